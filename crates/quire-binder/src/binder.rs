@@ -1,4 +1,4 @@
-//! The state of one statement's binding, and what the binder finds beside the tree.
+//! The binder's state for one statement, and the metadata that binding collects beside the tree.
 
 use quire_types::{Catalog, ColumnId, FunctionId, Rights, RightsTarget, RoleId, TableId, TypeId};
 
@@ -6,47 +6,47 @@ use crate::scope::Scope;
 use crate::tree::{Id, RowLock};
 use crate::{Environment, Type, Variables};
 
-/// Binds one statement, or the expressions of one definition.
+/// Resolves the names and types in one statement, or in the expressions of one definition.
 pub struct Binder<'a> {
     pub(crate) env: &'a dyn Environment,
     pub(crate) catalog: &'a Catalog,
     pub(crate) options: Options<'a>,
     pub(crate) scope: Scope,
-    /// The fields of anonymous rows. The modifier of a `record` is a place here.
+    /// The field lists of anonymous row types. The type modifier of a `record` is an index into this list.
     pub(crate) records: Vec<Vec<(String, Type)>>,
     pub(crate) findings: Findings,
     pub(crate) exprs: crate::expr::State,
     pub(crate) collations: crate::collations::State,
 }
 
-/// How a text is bound.
+/// Options that control how the binder treats a statement or definition.
 #[derive(Clone, Copy, Default)]
 pub struct Options<'a> {
-    /// The tree is to run: it gets the queries of views, the conditions of policies and the bodies of simple functions. A tree that is
-    /// to be printed does not.
+    /// Whether the tree is bound for execution: views, policies and simple functions are expanded. A tree that is bound for printing is not
+    /// expanded.
     pub expands: bool,
-    /// The statement may have more parameters than were given.
+    /// Whether the statement may use more parameters than the caller gave types for.
     pub infers_parameters: bool,
-    /// The text is a stored definition: see [`crate::stored`].
+    /// Whether the text is a definition from the catalog, which [`crate::stored`] describes.
     pub is_stored: bool,
     pub variables: Option<&'a dyn Variables>,
 }
 
-/// What binding yields beside the tree.
+/// The metadata that binding collects beside the tree: parameter types, required privileges, dependencies and locked relations.
 #[derive(Clone, Debug, Default)]
 pub struct Findings {
-    /// The types of `$1`, `$2` and so on; `unknown` where nothing has decided one yet.
+    /// The types of the parameters `$1`, `$2` and so on. A type is `unknown` until something decides it.
     pub parameters: Vec<Type>,
-    /// Also those that views and policies need, if the binder expands them.
+    /// The privileges that the statement requires, including those for views and policies if the binder expands them.
     pub privileges: Vec<Privilege>,
-    /// What the text itself names, each once.
+    /// The catalog objects that the text itself names, without duplicates.
     pub dependencies: Vec<Dependency>,
     pub locked: Vec<LockedRelation>,
-    /// The system catalogs that are read, each with the role of the view or the policy that reads it.
+    /// The system catalogs that the statement reads, each with the role of the view or policy that reads it.
     pub system_catalogs: Vec<(Option<RoleId>, &'static str)>,
-    /// The tables with an applied policy that has a subquery or calls a user's function.
+    /// The names of the tables with an applied policy that has a subquery or calls a user-defined function.
     pub querying_policies: Vec<String>,
-    /// A policy or a barrier view hides rows from the role.
+    /// Whether a policy or a security barrier view hides rows from the role.
     pub hides_rows: bool,
 }
 
@@ -55,14 +55,14 @@ pub struct Findings {
 pub struct LockedRelation {
     pub id: TableId,
     pub lock: RowLock,
-    /// The role that needs UPDATE on some column; see [`Privilege::role`].
+    /// The role that needs the UPDATE privilege on some column of the relation, or `None` for the current role.
     pub role: Option<RoleId>,
 }
 
 /// A privilege that a statement needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Privilege {
-    /// The role that needs the privilege for a view or a policy; `None` for what the statement itself names.
+    /// The role that needs the privilege, for an access within a view or policy. `None` means the current role.
     pub role: Option<RoleId>,
     pub on: RightsTarget,
     pub any_of: Rights,
@@ -70,13 +70,13 @@ pub struct Privilege {
 }
 
 impl Privilege {
-    /// A privilege of the current role on a whole object.
+    /// Builds the requirement that the current role has one of the given privileges on a whole object.
     pub fn whole(on: RightsTarget, any_of: Rights) -> Privilege {
         Privilege { role: None, on, any_of, columns: Columns::Whole }
     }
 }
 
-/// The part of a relation on which a privilege suffices.
+/// The columns of a relation that a required privilege must cover: the whole relation, each listed column, or any column.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Columns {
     Whole,
@@ -84,7 +84,7 @@ pub enum Columns {
     Any,
 }
 
-/// An object that a definition needs.
+/// A catalog object that a definition depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Dependency {
     Relation(TableId),
@@ -94,7 +94,8 @@ pub enum Dependency {
     Extension(&'static str),
 }
 
-/// Where an expression stands. The clause decides whether aggregates, window functions, sets, subqueries and columns are allowed.
+/// The clause in which an expression appears. It decides whether aggregates, window functions, set-returning functions, subqueries and
+/// columns are allowed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Clause {
     #[default]
@@ -112,7 +113,7 @@ pub enum Clause {
     Limit,
     Offset,
     Values,
-    /// The only row of an INSERT's VALUES, which may return a set.
+    /// The only row of an INSERT's VALUES, which may call a set-returning function.
     SingleValues,
     Update,
     MergeWhen,
@@ -126,7 +127,7 @@ pub enum Clause {
     PartitionBound,
     Policy,
     TriggerWhen,
-    /// USING of ALTER COLUMN … TYPE.
+    /// The USING expression of ALTER COLUMN … TYPE.
     Transform,
     ExecuteParameter,
     CallArgument,
@@ -134,7 +135,7 @@ pub enum Clause {
 }
 
 impl<'a> Binder<'a> {
-    /// `parameters` are the types of `$1`, `$2` and so on; `unknown` leaves a type to the binder.
+    /// Creates a binder. `parameters` are the types of `$1`, `$2` and so on; the binder infers those that are `unknown`.
     pub fn new(env: &'a dyn Environment, options: Options<'a>, parameters: Vec<Type>) -> Binder<'a> {
         let findings = Findings { parameters, ..Findings::default() };
         Binder {
@@ -157,7 +158,7 @@ impl<'a> Binder<'a> {
         self.scope.add_id(Default::default())
     }
 
-    /// Leaves out the ids that another binder has given to parts of the same tree.
+    /// Reserves all ids up to `id`, which another binder has already used in the same tree.
     pub fn continue_after(&mut self, id: Id) {
         self.scope.ids.resize(self.scope.ids.len().max(id.0 as usize + 1), Default::default());
     }

@@ -1,4 +1,4 @@
-//! The bodies of SQL functions: the names of their arguments, and the bodies that replace their calls.
+//! Binds the bodies of SQL functions, and inlines simple bodies in place of their calls.
 
 use std::collections::HashMap;
 
@@ -10,17 +10,18 @@ use crate::tree::walk::{Node, NodeMut};
 use crate::tree::{Call, CastContext, Expr, ExprKind, Function, Position, Statement, Volatility};
 use crate::{Binder, Environment, Findings, Options, Result, Type, VariableConflict, Variables, stored};
 
-/// The arguments of a SQL function as its body names them. A column hides an argument of the same name.
+/// Resolves the argument names in the body of a SQL function. A column hides an argument of the same name.
 pub struct FunctionArguments<'a>(pub &'a FunctionDef);
 
 impl FunctionArguments<'_> {
-    /// The types of `$1`, `$2` and so on. The call has checked the domains, so the body gets their base types.
+    /// Returns the types of the function's arguments `$1`, `$2` and so on. The call has already checked domains, so the body gets their
+    /// base types.
     pub fn types(&self) -> Vec<Type> {
         let without_domain = |ty| if let FunctionType::Value(held, _) = ty { FunctionType::Value(held, None) } else { ty };
         self.0.given().map(|argument| Type::of_function(without_domain(argument.ty))).collect()
     }
 
-    /// The place of the argument that a dotted name begins with, and how many parts of the name that takes.
+    /// Returns the index of the function argument that a dotted name begins with, and the number of name parts that refer to it.
     pub fn place_of(&self, name: &[String]) -> Option<(usize, usize)> {
         let named = |part: usize| {
             let wanted = name.get(part)?;
@@ -48,7 +49,7 @@ impl Variables for FunctionArguments<'_> {
 }
 
 impl Binder<'_> {
-    /// A variable, or the field that these names lead to; `None` if there is no such field.
+    /// Applies a path of field names to a variable's value. Returns `None` if a field does not exist.
     pub fn variable(&mut self, mut value: Expr, fields: &[String]) -> Result<Option<Expr>> {
         let at = value.at;
         self.note_collation_of(value.ty);
@@ -61,7 +62,7 @@ impl Binder<'_> {
         Ok(Some(value))
     }
 
-    /// Binds a statement of a function's body. The names in BEGIN ATOMIC mean what they meant at CREATE FUNCTION.
+    /// Binds a statement of a function's body. Names in a BEGIN ATOMIC body keep the meaning that they had at CREATE FUNCTION.
     pub fn body_statement(&mut self, function: &FunctionDef, statement: &ast::Statement) -> Result<Statement> {
         let FunctionBody::Parsed { reads, .. } = &function.body else { return self.statement(statement) };
         let mut statement = statement.clone();
@@ -69,8 +70,8 @@ impl Binder<'_> {
         self.stored_statement(&statement, reads)
     }
 
-    /// The body of a SQL function in the place of its call, if the body is one expression and means the same there.
-    /// A function that takes or returns a text keeps its call for now: the body depends on the collation of the call.
+    /// Returns the body of a SQL function to replace its call, if the body is one expression and inlining keeps its meaning. For a function
+    /// that takes or returns strings, the body is stored in the call instead, until the call's collation is known.
     pub(crate) fn inline(&mut self, call: &mut Call, ty: Type) -> Result<Option<Expr>> {
         let Function::User(function) = &call.function else { return Ok(None) };
         if !self.options.expands || !is_plain(function) || !self.env.may_inline(&function.0) {
@@ -88,7 +89,7 @@ impl Binder<'_> {
         Ok(Some(body.with_arguments(&call.args)))
     }
 
-    /// Gives new ids to the operands of CASE in a body, which another binder has numbered.
+    /// Gives fresh ids to the CASE operands in an inlined body, which another binder has numbered.
     pub(crate) fn renumber_operands(&mut self, body: &mut Expr) {
         let mut operands = HashMap::new();
         body.walk_mut(&mut |node| {
@@ -104,7 +105,8 @@ impl Binder<'_> {
         });
     }
 
-    /// A body that is one expression over the arguments and built-in functions. If a body is wrong, the call says so when it runs.
+    /// Binds a function's body if it is one expression over the arguments and built-in functions. An invalid body yields `None`, and the
+    /// call reports the error when it runs.
     fn simple_body(&self, function: &FunctionDef) -> Option<Expr> {
         let (FunctionBody::Text(sql) | FunctionBody::Parsed { sql, .. }) = &function.body;
         let [statement @ ast::Statement::Query(query)] = &parse::parse(sql).ok()?[..] else { return None };
@@ -113,7 +115,7 @@ impl Binder<'_> {
         let body = statement.simple_expression()?;
         // Only the body's own binder knows the fields of anonymous rows.
         let has_record = body.any(&mut |expr| matches!(expr.ty.plain(), Type::RECORD | Type::RECORD_ARRAY));
-        // The body must keep the promise of its function: an index over an IMMUTABLE function would else match a stable expression.
+        // The body must be no more volatile than its function, or an index over an IMMUTABLE function would match a stable expression.
         let keeps_promise = match body.volatility(self.catalog) {
             Volatility::Immutable => true,
             Volatility::Stable => function.volatility != FunctionVolatility::Immutable,
@@ -123,7 +125,7 @@ impl Binder<'_> {
     }
 }
 
-/// Whether a call does nothing but evaluate the body.
+/// Whether calling a function does nothing but evaluate its SQL body, so that it is a candidate for inlining.
 fn is_plain(function: &FunctionDef) -> bool {
     let is_concrete = |ty| matches!(ty, FunctionType::Value(..)) && ty != FunctionType::RECORD;
     // A strict call with a NULL argument is NULL, whatever the domain of the result says.
@@ -137,7 +139,8 @@ fn is_plain(function: &FunctionDef) -> bool {
         && function.types().all(is_concrete)
 }
 
-/// Whether the body computes each argument exactly once, and is NULL where a strict function would be.
+/// Whether a body may be inlined with these arguments: it evaluates each non-trivial argument exactly once, and is NULL wherever a strict
+/// function would be.
 pub(crate) fn fits_call(body: &Expr, args: &[Expr], is_strict: bool) -> bool {
     let mut uses = vec![0; args.len()];
     body.walk(&mut |node| {

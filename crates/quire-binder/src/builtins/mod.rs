@@ -11,45 +11,46 @@ use quire_types::function_properties::Properties;
 use crate::Type;
 use crate::tree::{CastContext, Volatility};
 
-/// A row of `pg_type`.
+/// A built-in type, as a row of `pg_type` describes it.
 #[derive(Debug)]
 pub struct TypeInfo {
     pub ty: Type,
     pub name: &'static str,
     /// `typtype`: `b` for a base type, `p` for a pseudo-type, `r` for a range, `m` for a multirange.
     pub kind: u8,
-    /// `typcategory`
+    /// The type's category letter, `pg_type.typcategory`.
     pub category: u8,
     pub is_preferred: bool,
-    /// The type that a subscript yields. Only category `A` has true arrays.
+    /// The element type that a subscript yields. Only types of category `A` are true arrays.
     pub element: Option<Type>,
     pub array: Option<Type>,
-    /// Of a range or a multirange: the types of the bounds, of the range and of the multirange.
+    /// For a range or multirange type: the types of the bounds, of the range and of the multirange.
     pub range: Option<[Type; 3]>,
 }
 
-/// A row of `pg_cast`.
+/// A built-in cast, as a row of `pg_cast` describes it.
 #[derive(Debug)]
 pub struct CastInfo {
     pub context: CastContext,
-    /// PostgreSQL casts without a function: both types have the same bytes there.
+    /// Whether the cast is binary-coercible in PostgreSQL: both types have the same representation there.
     pub is_binary: bool,
     pub volatility: Volatility,
 }
 
-/// What a call computes its result from.
+/// The kind of a function: scalar, aggregate, ordered-set aggregate or window function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum FunctionKind {
     Scalar,
     Aggregate,
-    /// `percentile_cont(0.5) WITHIN GROUP (ORDER BY x)`. The last argument of the signature is the sort key.
+    /// An ordered-set aggregate, such as `percentile_cont(0.5) WITHIN GROUP (ORDER BY x)`. The last argument of its signature is the sort
+    /// key.
     OrderedSet,
-    /// `rank(3) WITHIN GROUP (ORDER BY x)`
+    /// A hypothetical-set aggregate, such as `rank(3) WITHIN GROUP (ORDER BY x)`.
     Hypothetical,
     Window,
 }
 
-/// A row of `pg_proc`.
+/// One overload of a built-in function, as a row of `pg_proc` describes it.
 #[derive(Debug)]
 pub struct Signature {
     pub name: &'static str,
@@ -60,32 +61,32 @@ pub struct Signature {
     pub properties: Properties,
     pub is_strict: bool,
     pub returns_set: bool,
-    /// The element type of the last argument, if that is VARIADIC.
+    /// The element type of the function's last argument, if that argument is VARIADIC.
     pub variadic: Option<Type>,
-    /// The names of the arguments; empty if they have none.
+    /// The names of the function's arguments, or empty if they are unnamed.
     pub names: Vec<&'static str>,
-    /// The defaults of the last arguments, as the texts of constants.
+    /// The default values of the function's last arguments, as literal text.
     pub defaults: Vec<&'static str>,
-    /// The OUT arguments.
+    /// The names and types of the function's OUT arguments.
     pub columns: Vec<(&'static str, Type)>,
     pub extension: Option<&'static str>,
-    /// 0 for the functions of extensions and for Quire's own.
+    /// The function's oid in PostgreSQL, or 0 for the functions of extensions and Quire's own.
     pub oid: u32,
 }
 
-/// A row of `pg_operator`.
+/// One overload of a built-in operator, as a row of `pg_operator` describes it.
 #[derive(Debug)]
 pub struct Operator {
     pub name: &'static str,
-    /// One for a prefix operator, otherwise two.
+    /// The operand types: one for a prefix operator, and otherwise two.
     pub operands: Vec<Type>,
     pub result: Type,
     pub function: &'static Signature,
-    /// 0 for the operators of extensions.
+    /// The operator's oid in PostgreSQL, or 0 for the operators of extensions.
     pub oid: u32,
 }
 
-/// Each row exists once, so its address identifies it.
+/// Implements equality and hashing by address for the rows of the static tables, each of which exists only once.
 macro_rules! identified_by_address {
     ($($row:ty),*) => {$(
         impl PartialEq for $row {
@@ -106,24 +107,24 @@ macro_rules! identified_by_address {
 
 identified_by_address!(Signature, Operator);
 
-/// All types, by oid.
+/// Returns all built-in types, sorted by oid.
 pub fn types() -> &'static [TypeInfo] {
     static ALL: LazyLock<Vec<TypeInfo>> = LazyLock::new(|| rows(include_str!("types.tsv")).map(read_type).collect());
     &ALL
 }
 
-/// The type with an oid.
+/// Looks up a built-in type by its oid.
 pub fn type_info(oid: u32) -> Option<&'static TypeInfo> {
     types().binary_search_by_key(&oid, |info| info.ty.oid).ok().map(|at| &types()[at])
 }
 
-/// The type with a name of `pg_type`, such as `int4` or `_text`.
+/// Looks up a built-in type by its `pg_type` name, such as `int4` or `_text`.
 pub fn type_named(name: &str) -> Option<&'static TypeInfo> {
     static BY_NAME: LazyLock<HashMap<&str, &TypeInfo>> = LazyLock::new(|| types().iter().map(|info| (info.name, info)).collect());
     BY_NAME.get(name).copied()
 }
 
-/// The cast between two types. A cast from a type to itself applies a modifier.
+/// Looks up the built-in cast between two types. A cast from a type to itself applies a type modifier.
 pub fn cast(source: Type, target: Type) -> Option<&'static CastInfo> {
     static ALL: LazyLock<Vec<((u32, u32), CastInfo)>> = LazyLock::new(|| {
         let mut all: Vec<_> = rows(include_str!("casts.tsv")).map(read_cast).collect();
@@ -133,7 +134,7 @@ pub fn cast(source: Type, target: Type) -> Option<&'static CastInfo> {
     ALL.binary_search_by_key(&(source.oid, target.oid), |(types, _)| *types).ok().map(|at| &ALL[at].1)
 }
 
-/// All functions, by name.
+/// Returns all built-in functions, sorted by name.
 pub fn functions() -> &'static [Signature] {
     static ALL: LazyLock<Vec<Signature>> = LazyLock::new(|| {
         let mut all: Vec<_> =
@@ -144,28 +145,28 @@ pub fn functions() -> &'static [Signature] {
     &ALL
 }
 
-/// The overloads of a function.
+/// Returns all overloads of the built-in function with this name.
 pub fn functions_named(name: &str) -> &'static [Signature] {
     named(functions(), name, |function| function.name)
 }
 
-/// The function that is declared with exactly these arguments.
+/// Looks up the built-in function that is declared with exactly these argument types.
 pub fn function(name: &str, arguments: &[Type]) -> Option<&'static Signature> {
     functions_named(name).iter().find(|function| have_same_oids(&function.arguments, arguments))
 }
 
-/// All operators, by name.
+/// Returns all built-in operators, sorted by name.
 pub fn operators() -> &'static [Operator] {
     static ALL: LazyLock<Vec<Operator>> = LazyLock::new(|| rows(include_str!("operators.tsv")).map(read_operator).collect());
     &ALL
 }
 
-/// The overloads of an operator.
+/// Returns all overloads of the built-in operator with this symbol.
 pub fn operators_named(name: &str) -> &'static [Operator] {
     named(operators(), name, |operator| operator.name)
 }
 
-/// The operator that is declared with exactly these operands.
+/// Looks up the built-in operator that is declared with exactly these operand types.
 pub fn operator(name: &str, operands: &[Type]) -> Option<&'static Operator> {
     operators_named(name).iter().find(|operator| have_same_oids(&operator.operands, operands))
 }
@@ -179,7 +180,7 @@ fn named<T>(sorted: &'static [T], name: &str, name_of: fn(&T) -> &str) -> &'stat
     &rest[..rest.partition_point(|row| name_of(row) == name)]
 }
 
-/// The rows behind a table's header. A row may omit its last fields if they are empty.
+/// Splits a tab-separated table into rows of `N` fields, skipping comments and the header. A row may omit empty trailing fields.
 fn rows<const N: usize>(table: &'static str) -> impl Iterator<Item = [&'static str; N]> {
     table.lines().filter(|line| !line.is_empty() && !line.starts_with("# ")).skip(1).map(|line| {
         let mut fields = line.split('\t');

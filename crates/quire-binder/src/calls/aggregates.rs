@@ -8,7 +8,7 @@ use crate::builtins::FunctionKind;
 use crate::tree::{Aggregate, Call, Expr, Function, SortKey};
 use crate::{Binder, Clause, Result, SqlError, Type};
 
-/// What a call says beside its name and its arguments.
+/// The clauses of a function call other than its name and arguments, such as DISTINCT, FILTER and OVER.
 #[derive(Default)]
 struct Clauses<'s> {
     has_star: bool,
@@ -38,7 +38,7 @@ impl<'s> Clauses<'s> {
         }
     }
 
-    /// Refuses the clauses that a kind of function does not take, and the absence of those that it needs.
+    /// Checks that a call has the clauses that its kind of function requires, and none that the kind does not allow.
     fn check(&self, name: &QualifiedName, kind: FunctionKind, has_arguments: bool) -> Result<()> {
         use FunctionKind::{Aggregate, Hypothetical, OrderedSet, Scalar, Window};
         let (is_within, is_over, is_sorted) = (!self.within_group.is_empty(), self.over.is_some(), !self.order.is_empty());
@@ -82,14 +82,15 @@ impl<'s> Clauses<'s> {
     }
 }
 
-/// Whether a call means the query engine's function: `percentile_cont(x, 0.5)` does, although PostgreSQL has the name.
+/// Whether a call refers to DataFusion's function and not PostgreSQL's. `percentile_cont(x, 0.5)` does, although PostgreSQL has a function
+/// of that name.
 fn is_of_engine(call: &Call) -> bool {
     let is_fraction = |last: &Expr| last.ty == Type::FLOAT8 && last.without_implicit_casts().as_constant().is_some();
     matches!(call.function, Function::Foreign(..)) || call.function.name() == "percentile_cont" && call.args.last().is_some_and(is_fraction)
 }
 
 impl Binder<'_> {
-    /// Binds a call in an expression.
+    /// Binds a function call in an expression, with its aggregate and window clauses.
     pub(crate) fn written_call(&mut self, call: &ast::Function) -> Result<Expr> {
         let (name, clauses) = (QualifiedName::of(&call.name)?, Clauses::of(call));
         if let Some(value) = self.keyword_function(&call.name, arguments::written(call))? {
@@ -105,7 +106,7 @@ impl Binder<'_> {
         self.call_with_clauses(&name, args, &clauses)
     }
 
-    /// Binds a call without clauses.
+    /// Binds a function call that has no aggregate or window clauses.
     pub(crate) fn plain_call(&mut self, name: &QualifiedName, args: Arguments) -> Result<Expr> {
         self.call_with_clauses(name, args, &Clauses::default())
     }
@@ -154,7 +155,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Binds the keys of ORDER BY, and checks what DISTINCT needs.
+    /// Binds the ORDER BY keys of an aggregate call, and checks that its arguments allow DISTINCT.
     fn aggregate_order(&mut self, call: &mut Call, clauses: &Clauses<'_>) -> Result<Vec<Expr>> {
         for argument in call.args.iter_mut().filter(|_| clauses.distinct) {
             *argument = self.resolve_unknown(argument.take())?;
@@ -178,7 +179,7 @@ impl Binder<'_> {
         Ok(keys)
     }
 
-    /// Takes the keys of WITHIN GROUP out of the arguments.
+    /// Splits the WITHIN GROUP sort keys off the arguments of an ordered-set aggregate, and returns them.
     fn within_group(&mut self, name: &QualifiedName, call: &mut Call, kind: FunctionKind, count: usize) -> Result<Vec<Expr>> {
         let (direct, is_hypothetical) = (call.args.len().saturating_sub(count), kind == FunctionKind::Hypothetical);
         if count != if is_hypothetical { direct } else { 1 } {

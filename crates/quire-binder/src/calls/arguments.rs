@@ -11,20 +11,20 @@ use crate::expr::{syntax_error, words};
 use crate::tree::{Call, CallForm, CastContext, Expr, ExprKind, Function};
 use crate::{Binder, Clause, Dependency, Result, SqlError, Type};
 
-/// PostgreSQL's limit for the arguments of a call.
+/// The maximum number of arguments of a function call, as in PostgreSQL.
 const ARGUMENTS_MAX: usize = 100;
-/// How deeply defaults may call functions that need defaults. A default can call its own function.
+/// The maximum nesting depth of argument defaults that call functions with further defaults. A default can call its own function.
 const DEFAULT_DEPTH_MAX: usize = 8;
 
 /// The bound arguments of a call, in the written order.
 #[derive(Clone, Default)]
 pub(crate) struct Arguments {
     pub(super) values: Vec<Expr>,
-    /// The names of the last values.
+    /// The names of the trailing arguments that are passed by name.
     pub(super) names: Vec<String>,
-    /// VARIADIC stands before the last value.
+    /// Whether the last argument is written with VARIADIC.
     pub(super) is_variadic: bool,
-    /// The statement is CALL.
+    /// Whether the arguments belong to a CALL statement.
     pub(super) is_call: bool,
 }
 
@@ -85,7 +85,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Converts values to the types that a function or an operator takes.
+    /// Coerces argument values to the declared types of a function or operator, and returns how its polymorphic types were resolved.
     pub(super) fn convert_arguments(&mut self, values: &mut [Expr], taken: &[Type]) -> Result<Substitution> {
         let given: Vec<Type> = values.iter().map(|value| value.ty).collect();
         let substitution = self.substitution(&given, taken);
@@ -97,7 +97,7 @@ impl Binder<'_> {
         Ok(substitution)
     }
 
-    /// The call of the chosen function, and the type of its result.
+    /// Builds the call of the chosen overload, with its arguments coerced, ordered and completed by defaults. Also returns the result type.
     pub(super) fn apply(&mut self, candidate: Candidate, args: Arguments) -> Result<(Call, Type)> {
         let Candidate { function, parameters, mut places, mut taken, is_spread, .. } = candidate;
         let mut values = args.values;
@@ -147,7 +147,7 @@ impl Binder<'_> {
         if ty.is_polymorphic() { value } else { self.cast(value?, ty) }
     }
 
-    /// The type of a call's result, and its fields if OUT parameters declare them.
+    /// Returns the result type of a call, and the result's fields if OUT parameters declare them.
     fn result_of(&mut self, function: &Function, substitution: &Substitution) -> Result<(Type, Vec<(String, Type)>)> {
         let (declared, mut columns): (Type, Vec<(String, Type)>) = match function {
             Function::Builtin(signature) => {

@@ -1,4 +1,4 @@
-//! The functions that a name can mean, and how each would take the arguments of a call.
+//! Finds the functions that a name can refer to, and matches the arguments of a call to the parameters of each.
 
 use std::sync::Arc;
 
@@ -10,43 +10,43 @@ use crate::names::schemas;
 use crate::tree::{Defined, Function};
 use crate::{Binder, Type};
 
-/// A function that has a parameter for each argument of a call, and a default for each other parameter.
+/// A candidate in overload resolution: a function with a parameter for each argument of the call, and a default for each other parameter.
 pub(super) struct Candidate {
     pub(super) function: Function,
-    /// The types of all parameters.
+    /// The types of all the function's parameters.
     pub(super) parameters: Vec<Type>,
-    /// For each argument: the place of its parameter.
+    /// For each argument of the call, the index of its parameter.
     pub(super) places: Vec<usize>,
-    /// For each argument: the type that the function takes.
+    /// For each argument of the call, the type that the function expects.
     pub(super) taken: Vec<Type>,
-    /// The last arguments are the elements of a VARIADIC parameter.
+    /// Whether the trailing arguments are the separate elements of a VARIADIC parameter.
     pub(super) is_spread: bool,
-    /// Another function of the schema takes the same arguments.
+    /// Whether another function in the same schema takes the same argument types.
     pub(super) is_ambiguous: bool,
-    /// The place of the function's schema in the search path.
+    /// The position of the function's schema in the search path.
     rank: usize,
 }
 
-/// The functions among which a call is looked up.
+/// The set of functions in which a call is looked up.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Among {
-    /// Those that PostgreSQL would have in this database. They come first, so that a call means what it means there.
+    /// The functions that PostgreSQL would have in this database. They are tried first, so that a call means what it means in PostgreSQL.
     Defined,
-    /// Also Quire's own, and those of extensions that the database has not created.
+    /// All functions, including Quire's own and those of extensions that the database has not created.
     All,
 }
 
-/// What built-in functions and those of users have in common.
+/// The parameter list of a built-in or user-defined function, in one form for both.
 struct Declaration<'d> {
     types: Vec<Type>,
     names: Vec<&'d str>,
-    /// How many of the last parameters have defaults.
+    /// The number of trailing parameters that have defaults.
     defaults: usize,
     /// The element type of a VARIADIC parameter.
     variadic: Option<Type>,
 }
 
-/// The parameters for which a call gives arguments. CALL also gives one for each OUT parameter.
+/// Returns the parameters of a function that a call passes arguments for. CALL also passes one for each OUT parameter.
 pub(super) fn parameters_of(def: &FunctionDef, is_call: bool) -> impl Iterator<Item = &ArgumentDef> {
     def.arguments.iter().filter(move |parameter| parameter.mode.is_given() || is_call && def.is_procedure())
 }
@@ -72,7 +72,8 @@ impl Declaration<'_> {
 }
 
 impl Binder<'_> {
-    /// Of candidates that take the same types, the first in the search path hides the others, and a plain one hides a variadic one.
+    /// Returns the visible functions that could take a call's arguments. Among those with the same argument types, the first in the search
+    /// path hides the others, and a non-variadic function hides a variadic one.
     pub(super) fn candidates(&self, name: &QualifiedName, args: &Arguments, among: Among) -> Vec<Candidate> {
         let overloads = builtins::functions_named(&name.name);
         // The search path of a reader must not change what a stored definition calls.
@@ -111,14 +112,14 @@ impl Binder<'_> {
         visible
     }
 
-    /// Whether a name means only functions of users that return sets of values which are no arrays.
+    /// Whether a name refers only to user-defined functions that return sets of non-array values.
     pub(crate) fn names_set_of_scalars(&self, name: &QualifiedName) -> bool {
         let functions = self.user_functions(name);
         let returns_scalars = |def: &FunctionDef| def.returns_set && Type::of_function(def.returns).element(self.catalog).is_none();
         !functions.is_empty() && functions.iter().all(|(_, def)| returns_scalars(def))
     }
 
-    /// A schema's place in the search path, from 1. `pg_catalog` comes before all unless the path names it.
+    /// Returns a schema's position in the search path, from 1, or 0 if the path does not name it. An unnamed `pg_catalog` thus comes first.
     fn rank(&self, schema: &str) -> usize {
         self.env.search_path().iter().position(|name| name == schema).map_or(0, |place| place + 1)
     }
@@ -154,7 +155,8 @@ impl Binder<'_> {
         }
     }
 
-    /// The functions of an extension need no schema, and can be named with the extension's.
+    /// Whether a built-in function is found under the schema of `name`. An extension's functions need no schema, and may be qualified by
+    /// the extension's.
     fn is_in_schema(&self, signature: &Signature, name: &QualifiedName) -> bool {
         match name.schema.as_deref() {
             None | Some("pg_catalog") => true,
@@ -164,7 +166,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Whether a function takes the type of an extension that neither the database nor an argument has.
+    /// Whether a function takes a type of an extension that is not installed, and that no given argument has.
     pub(super) fn lacks_types(&self, signature: &Signature, given: &[Type]) -> bool {
         let is_absent = |ty: &Type| !given.contains(ty) && ty.extension().is_some_and(|name| self.catalog.extension(name).is_none());
         signature.extension.is_some() && signature.arguments.iter().any(is_absent)
@@ -172,7 +174,7 @@ impl Binder<'_> {
 }
 
 impl QualifiedName {
-    /// The id in `"function:id"."name"`, by which a stored definition calls a user's function.
+    /// Returns the id in the name `"function:id"."name"`, by which a stored definition calls a user-defined function.
     pub(super) fn function_id(&self) -> Option<FunctionId> {
         let id = self.schema.as_ref().unwrap_or(&self.name).strip_prefix("function:")?;
         id.trim_end_matches(":aggregate").parse().ok().map(FunctionId)

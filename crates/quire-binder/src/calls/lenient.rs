@@ -7,11 +7,12 @@ use crate::leniency::{Leniency, Overload, Usage};
 use crate::tree::{Call, Constant, Expr, Function, Position, Volatility};
 use crate::{Binder, Result, Type};
 
-/// Where the query engine's `date_bin` begins its bins. A `timestamp` ignores the offset.
+/// The origin that DataFusion's `date_bin` uses if the call gives none. A `timestamp` ignores the offset.
 const BIN_ORIGIN: &str = "1970-01-01 00:00:00+00";
 
 impl Binder<'_> {
-    /// Converts arguments that no overload takes, if an overload takes them afterwards. Returns whether it has done so.
+    /// Applies lenient conversions to arguments that no overload accepts, if an overload accepts the result. Returns whether it changed the
+    /// arguments.
     pub(super) fn fit_arguments(&mut self, name: &QualifiedName, args: &mut Arguments) -> Result<bool> {
         let means_function = |binder: &Self, types: &[Type]| {
             let values = types.iter().map(|ty| Expr::null(*ty)).collect();
@@ -39,7 +40,7 @@ impl Binder<'_> {
         self.convert_leniently(&mut args.values, &types).map(|()| true)
     }
 
-    /// Converts operands that no operator takes, and returns the operator that takes them afterwards.
+    /// Applies lenient conversions to operands that no operator accepts, and returns the operator that accepts the result.
     pub(super) fn fit_operands(&mut self, name: &str, operands: &mut [Expr], at: Position) -> Result<Option<&'static Operator>> {
         let (given, usage) = (operands.iter().map(|operand| operand.ty).collect::<Vec<Type>>(), Usage::of_operator(name));
         let may_apply = |operator: &&Operator| operator.operands.len() == given.len() && !self.lacks_types(operator.function, &given);
@@ -50,7 +51,8 @@ impl Binder<'_> {
         self.convert_leniently(operands, &types).map(|()| Some(operator))
     }
 
-    /// Makes the query engine's aggregate of a window function that is called without OVER. Returns whether there is such an aggregate.
+    /// Turns a call of `first_value`, `last_value` or `nth_value` without OVER into DataFusion's aggregate of that name. Returns whether it
+    /// did.
     pub(super) fn use_engine_aggregate(&self, call: &mut Call) -> bool {
         let name = call.function.name().to_string();
         match (name.as_str(), call.args.as_mut_slice()) {

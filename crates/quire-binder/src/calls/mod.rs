@@ -1,7 +1,7 @@
-//! Calls of functions, aggregates, procedures and operators.
+//! Resolves calls of functions, aggregates, procedures and operators.
 //!
-//! `candidates` finds what a name can mean, `selection` chooses by the types of the arguments, and `arguments` converts them and puts
-//! them in their places.
+//! `candidates` finds the functions that a name can refer to, `selection` chooses among them by the argument types, and `arguments` coerces
+//! and orders the arguments.
 
 mod aggregates;
 mod arguments;
@@ -26,22 +26,22 @@ use crate::coerce::{Conversion, conversion};
 use crate::tree::{Call, CastContext, Constant, Expr, ExprKind, Function, Position};
 use crate::{Binder, Clause, Dependency, Result, SqlError, Type};
 
-/// What a name means for the arguments of a call.
+/// What a call's name resolves to for its arguments: a function, a cast or a field selection.
 enum Meaning {
     Function(Candidate),
-    /// `text(x)` is `x::text`.
+    /// A cast in function notation: `text(x)` means `x::text`.
     Cast(Type),
-    /// `x(row)` is `(row).x`.
+    /// A field selection in function notation: `x(row)` means `(row).x`.
     Field,
 }
 
-/// A call with its arguments converted, before the clauses of aggregates and windows are looked at.
+/// A resolved call with coerced arguments, before its aggregate and window clauses are bound.
 enum Resolved {
     Call(Call, Type, FunctionKind),
     Value(Expr),
 }
 
-/// The fields of the row that one of the query engine's two constructors makes.
+/// Returns the fields of the row that DataFusion's `struct` or `named_struct` function builds from these arguments.
 fn constructed_struct(function: &str, args: &[Expr]) -> Option<Vec<(String, Type)>> {
     let named = |pair: &[Expr]| match pair[0].as_constant() {
         Some(Constant::Text(name)) => Some((name.to_string(), pair[1].ty.plain())),
@@ -55,12 +55,12 @@ fn constructed_struct(function: &str, args: &[Expr]) -> Option<Vec<(String, Type
 }
 
 impl Binder<'_> {
-    /// Calls a built-in function.
+    /// Resolves and builds a call of a built-in function with already bound arguments.
     pub fn call(&mut self, name: &str, args: Vec<Expr>, at: Position) -> Result<Expr> {
         self.plain_call(&QualifiedName { schema: Some("pg_catalog".into()), name: name.into(), at }, args.into())
     }
 
-    /// Binds a call in FROM.
+    /// Binds a function call in a FROM clause.
     pub fn function_call(&mut self, name: &ast::ObjectName, args: &[ast::FunctionArg]) -> Result<Expr> {
         if let Some(value) = self.keyword_function(name, args)? {
             return Ok(value);
@@ -69,7 +69,7 @@ impl Binder<'_> {
         self.plain_call(&QualifiedName::of(name)?, args)
     }
 
-    /// Binds what follows CALL. The arguments include those for OUT parameters.
+    /// Binds the procedure call of a CALL statement. The arguments include those for OUT parameters.
     pub fn procedure_call(&mut self, written: &ast::Function) -> Result<Call> {
         let name = QualifiedName::of(&written.name)?;
         let args = self.in_clause(Clause::CallArgument, |binder| binder.call_arguments(arguments::written(written)))?;
@@ -94,7 +94,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Adds NULLs to a CALL that leaves out all OUT arguments, which PostgreSQL would refuse.
+    /// Adds a NULL for each OUT parameter to a CALL that omits all of them. PostgreSQL would reject such a call.
     fn add_out_arguments(&self, name: &QualifiedName, args: &mut Arguments) {
         let inputs = Arguments { is_call: false, ..args.clone() };
         let Ok(Meaning::Function(Candidate { function: Function::User(def), .. })) = self.meaning(name, &inputs) else { return };
@@ -105,7 +105,7 @@ impl Binder<'_> {
         }
     }
 
-    /// `(value).name`: a field, or else the call `name(value)`; `None` if there is neither.
+    /// Binds `(value).name` as a field of the value, or else as the call `name(value)`. Returns `None` if neither exists.
     pub fn field_or_call(&mut self, value: &Expr, name: &str, at: Position) -> Result<Option<Expr>> {
         if self.has_field(value.ty, name) {
             return self.field(value.clone(), name, at).map(Some);
@@ -192,7 +192,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The type of this name, if a value becomes one without a function.
+    /// Returns the type with this name if the call `name(value)` is a cast, which is so if the conversion needs no cast function.
     fn type_called(&self, name: &QualifiedName, value: &Expr) -> Option<Type> {
         let ty = Type::find(self.catalog, self.env.search_path(), name.schema.as_deref(), &name.name)?;
         let is_cast = match conversion(self.catalog, value.ty, ty, CastContext::Explicit) {
@@ -204,7 +204,7 @@ impl Binder<'_> {
         (is_cast && !ty.is_row(self.catalog)).then_some(ty)
     }
 
-    /// Calls a function of the query engine whose name PostgreSQL does not have.
+    /// Resolves a call to a DataFusion function whose name PostgreSQL does not have.
     fn foreign_call(&mut self, name: &QualifiedName, args: &Arguments) -> Result<Option<Resolved>> {
         let is_known = !self.options.is_stored && !builtins::functions_named(&name.name).is_empty();
         if is_known || !name.may_be_builtin() || !args.names.is_empty() || args.is_variadic {
@@ -221,7 +221,7 @@ impl Binder<'_> {
         Ok(Some(Resolved::Call(Call::new(Function::Foreign(name.name.clone(), found.volatility), values), found.result, found.kind)))
     }
 
-    /// The value of a call that is neither an aggregate nor a window function.
+    /// Builds the expression for a call that is neither an aggregate nor a window function, inlining a simple SQL function.
     fn scalar_call(&mut self, mut call: Call, ty: Type, at: Position) -> Result<Expr> {
         self.note_collation_of(ty);
         if self.clause() == Clause::FromFunction
@@ -252,7 +252,7 @@ impl Binder<'_> {
         }
     }
 
-    /// `f(integer, b => text)`
+    /// Formats a call with its argument types for an error message, as in `f(integer, b => text)`.
     fn shown_call(&self, name: &QualifiedName, args: &Arguments) -> String {
         let mut types: Vec<String> = args.values.iter().map(|value| self.shown(value.ty)).collect();
         types.iter_mut().rev().zip(args.names.iter().rev()).for_each(|(ty, name)| *ty = format!("{name} => {ty}"));

@@ -11,7 +11,7 @@ use crate::Result;
 use crate::names::schemas;
 use crate::tree::Position;
 
-/// A name in the case in which the catalog has it.
+/// The case-folded name of a function, type or collation, with its optional schema and its position.
 #[derive(Default)]
 pub(crate) struct QualifiedName {
     pub(crate) schema: Option<String>,
@@ -20,7 +20,7 @@ pub(crate) struct QualifiedName {
 }
 
 impl QualifiedName {
-    /// The parser has removed the name of the session's own database.
+    /// Folds a parsed name into schema and name. The parser has already removed the name of the session's database.
     pub(crate) fn of(written: &ast::ObjectName) -> Result<QualifiedName> {
         let idents = || written.0.iter().filter_map(ast::ObjectNamePart::as_ident);
         let at = idents().next().map(|first| Position::from(first.span)).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The operator that a symbol means for the types of its operands.
+//! Resolves an operator symbol by the types of its operands.
 
 use quire_error::sqlstate;
 
@@ -9,7 +9,7 @@ use crate::tree::{Constant, Expr, ExprKind, Position, Quantifier};
 use crate::{Binder, Result, SqlError, Type};
 
 impl Binder<'_> {
-    /// Applies a prefix operator to one operand, or an infix operator to two. `at` is the position of the symbol.
+    /// Resolves and builds a prefix operation on one operand, or an infix operation on two. `at` is the position of the symbol.
     pub fn operator(&mut self, name: &str, mut operands: Vec<Expr>, at: Position) -> Result<Expr> {
         let (lookup, has_float) = (self.uuid_lookup(name, &operands)?, operands.iter().any(|operand| self.is_float(operand)));
         let (operator, ty) = self.resolve_operator(name, &mut operands, at)?;
@@ -23,7 +23,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Chooses an operator and converts the operands. Also returns the type of the result.
+    /// Chooses the operator for these operands and coerces them in place. Returns the operator and its result type.
     pub(crate) fn resolve_operator(&mut self, name: &str, operands: &mut [Expr], at: Position) -> Result<(&'static Operator, Type)> {
         if let [left, right] = operands {
             self.align_containers(name, left, right)?;
@@ -38,7 +38,7 @@ impl Binder<'_> {
         Ok((operator, self.substitute(&substitution, operator.result)?))
     }
 
-    /// `value op ANY (array)` and `value op ALL (array)`
+    /// Binds the comparison `value op ANY (array)` or `value op ALL (array)`.
     pub(crate) fn quantified(&mut self, name: &str, quantifier: Quantifier, value: Expr, array: Expr, at: Position) -> Result<Expr> {
         let refusal = |what: &str| at.error(sqlstate::WRONG_OBJECT_TYPE, format!("op ANY/ALL (array) requires {what}"));
         let element = match array.ty {
@@ -60,7 +60,8 @@ impl Binder<'_> {
         Ok(Expr { at: pair[0].at, ty: Type::BOOL, kind: ExprKind::Quantified(operator, quantifier, Box::new(pair)) })
     }
 
-    /// The operator for operands that PostgreSQL refuses with this error. The operands are converted for it.
+    /// Finds an operator by the lenient rules for operands that PostgreSQL rejects with `error`, and converts the operands. Returns `error`
+    /// if there is none.
     fn other_operator(&mut self, name: &str, operands: &mut [Expr], at: Position, error: SqlError) -> Result<&'static Operator> {
         match self.stored_operator(name, operands, at) {
             Some(operator) => Ok(operator),
@@ -69,7 +70,8 @@ impl Binder<'_> {
         }
     }
 
-    /// The operator that a stored definition means although none takes its operands, which are converted for it.
+    /// Finds the operator that a stored definition from an earlier release means although no operator accepts its operands, and converts
+    /// the operands.
     fn stored_operator(&mut self, name: &str, operands: &mut [Expr], at: Position) -> Option<&'static Operator> {
         let ExprKind::Operator(operator, mut converted) = self.lenient_operator(name, operands, at)?.kind else { return None };
         operands.swap_with_slice(&mut converted);
@@ -108,8 +110,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Gives one type to arrays of different number types, and to a composite value and a row constructor or a NULL. PostgreSQL refuses
-    /// to compare the former, and needs casts within the constructor.
+    /// Coerces two compared operands to one type if they are arrays of different numeric types, or a composite value and a row constructor
+    /// or NULL. PostgreSQL rejects the first case, and requires casts inside the constructor in the second.
     fn align_containers(&mut self, name: &str, left: &mut Expr, right: &mut Expr) -> Result<()> {
         if left.ty.is(right.ty) || !matches!(name, "=" | "<>" | "<" | "<=" | ">" | ">=" | "@>" | "<@" | "&&") {
             return Ok(());
@@ -134,7 +136,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Converts the fields of a row constructor to those of a row type where that loses nothing.
+    /// Coerces each field of a row constructor to the matching field type of a row type, where an implicit cast exists.
     fn row_like(&mut self, row: Expr, ty: Type) -> Result<Expr> {
         let ExprKind::Row(mut fields) = row.kind else { return self.convert(row, ty.base(self.catalog), Implicit) };
         for ((_, field), (_, ty)) in fields.iter_mut().zip(self.fields(ty).unwrap_or_default()) {

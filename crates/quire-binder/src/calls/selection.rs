@@ -1,20 +1,21 @@
-//! The choice among the overloads of a function or an operator: sections 10.2 and 10.3 of PostgreSQL's manual.
+//! Chooses among the overloads of a function or operator, by sections 10.2 and 10.3 of PostgreSQL's manual.
 
 use crate::tree::CastContext;
 use crate::{Binder, Type};
 
-/// Why no candidate was chosen.
+/// The reason why overload resolution failed: no candidate matches, or several do.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mismatch {
     None,
     Ambiguous,
 }
 
-/// A candidate's place in the caller's list, and the types that it takes.
+/// A candidate overload: its index in the caller's list, and its parameter types.
 type Entry<'t> = (usize, &'t [Type]);
 
 impl Binder<'_> {
-    /// The place of the best candidate. Each candidate takes as many arguments as are given.
+    /// Returns the index of the overload that best matches the given argument types. Each candidate has as many parameters as there are
+    /// arguments.
     pub(super) fn best_candidate(&self, given: &[Type], candidates: &[&[Type]]) -> Result<usize, Mismatch> {
         let mut left: Vec<Entry<'_>> = candidates.iter().copied().enumerate().filter(|(_, taken)| self.accepts(taken, given)).collect();
         if left.is_empty() {
@@ -41,8 +42,8 @@ impl Binder<'_> {
             && self.substitution(given, taken).is_some()
     }
 
-    /// An unknown argument is a string if any candidate takes one there, otherwise of the one category that all take. Returns the
-    /// candidates that agree, and among them those with preferred types; `None` if that decides nothing.
+    /// Narrows the candidates by the type category at each `unknown` argument: string if any candidate takes a string there, or else the
+    /// category that all take. Preferred types win. Returns `None` if this decides nothing.
     fn by_categories_of_unknowns<'t>(&self, all: &[Entry<'t>], given: &[Type]) -> Option<Vec<Entry<'t>>> {
         let mut left = all.to_vec();
         for place in (0..given.len()).filter(|place| given[*place] == Type::UNKNOWN) {
@@ -59,7 +60,7 @@ impl Binder<'_> {
     }
 }
 
-/// Keeps the candidates for which most of the known arguments pass a test.
+/// Retains the candidates for which the largest number of typed arguments pass `test`.
 fn keep_most(left: &mut Vec<Entry<'_>>, given: &[Type], test: &dyn Fn(Type, Type) -> bool) {
     let count =
         |taken: &[Type]| given.iter().zip(taken).filter(|(given, taken)| **given != Type::UNKNOWN && test(**given, **taken)).count();

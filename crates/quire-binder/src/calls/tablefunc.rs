@@ -1,4 +1,4 @@
-//! The functions of `tablefunc` that run queries. A statement treats them as it treats a user's function: its session serves the call.
+//! The functions of the `tablefunc` extension that run queries. The session executes their calls, like those of user-defined functions.
 
 use std::sync::Arc;
 
@@ -9,12 +9,13 @@ use quire_types::{
 use crate::Type;
 use crate::tree::{Defined, Function};
 
-/// The language of their definitions, which are in no catalog.
+/// The language name in the synthetic definitions of the `tablefunc` functions, which are in no catalog.
 pub const TABLEFUNC: &str = "tablefunc";
-/// Below the ids of users' functions.
+/// The id of the synthetic `tablefunc` definitions, below the ids of user-defined functions.
 const ID: FunctionId = FunctionId(14_098);
 
-/// The definition that stands for such a function in a statement that runs.
+/// Returns a synthetic user-defined function that replaces a query-running `tablefunc` function at execution, or `None` for any other
+/// function.
 pub(super) fn served(function: &Function) -> Option<Function> {
     let Function::Builtin(signature) = function else { return None };
     if signature.extension != Some(TABLEFUNC) || signature.result != Type::RECORD {

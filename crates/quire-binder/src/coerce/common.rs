@@ -1,4 +1,4 @@
-//! The one type of values among which CASE, UNION, ARRAY and their kind choose: section 10.5 of PostgreSQL's manual.
+//! Chooses the common type of the values in CASE, UNION, ARRAY and similar constructs, by section 10.5 of PostgreSQL's manual.
 
 use quire_error::sqlstate;
 
@@ -7,7 +7,7 @@ use crate::tree::{Constant, Expr};
 use crate::{Binder, Result, Type};
 
 impl Binder<'_> {
-    /// Converts values to their common type.
+    /// Coerces values to their common type, and returns them with that type. `construct` names the SQL construct in errors.
     pub fn unify(&mut self, mut values: Vec<Expr>, construct: &str) -> Result<(Vec<Expr>, Type)> {
         let ty = self.common_type(&values.iter().collect::<Vec<_>>(), construct)?;
         for value in &mut values {
@@ -17,7 +17,7 @@ impl Binder<'_> {
         Ok((values, ty))
     }
 
-    /// The common type, which has a modifier if all values have the same.
+    /// Chooses the common type of the values. It has a type modifier only if all values have the same one.
     pub fn common_type(&self, values: &[&Expr], construct: &str) -> Result<Type> {
         let types: Vec<Type> = values.iter().map(|value| value.ty).collect();
         let lenient = || self.lenient_common_type(&types).or_else(|| self.lenient_choice(values));
@@ -31,7 +31,7 @@ impl Binder<'_> {
         Ok(types.next().filter(|first| first.is(ty) && types.all(|other| other == *first)).unwrap_or(ty))
     }
 
-    /// Converts to the result of [`Self::common_type`]. A value that has that type keeps its modifier.
+    /// Coerces a value to the common type that [`Self::common_type`] chose. A value that already has that type keeps its modifier.
     pub fn coerce_to_common(&mut self, value: Expr, to: Type, construct: &str) -> Result<Expr> {
         if self.can_coerce(value.ty, to, Implicit) {
             return self.convert(value, to, Implicit);
@@ -45,12 +45,13 @@ impl Binder<'_> {
             .error(sqlstate::CANNOT_COERCE, format!("{construct} could not convert type {} to {}", self.shown(value.ty), self.shown(to))))
     }
 
-    /// The common type, if there is one and all types convert to it.
+    /// Returns the common type of these types, if there is one and each type coerces to it implicitly.
     pub(crate) fn find_common_type(&self, types: &[Type]) -> Option<Type> {
         self.leading_type(types).ok().filter(|common| types.iter().all(|ty| self.can_coerce(*ty, *common, Implicit)))
     }
 
-    /// The type that wins; or the type that led when one of another category came, and the place of that one.
+    /// Chooses the preferred type among `types`. If a type of another category appears, fails with the best type so far and the index of
+    /// the conflicting type.
     fn leading_type(&self, types: &[Type]) -> std::result::Result<Type, (Type, usize)> {
         // A domain is kept only if all values are of it.
         if let Some(first) = types.first().filter(|first| **first != Type::UNKNOWN && types.iter().all(|ty| ty.is(**first))) {

@@ -10,18 +10,18 @@ use quire_types::{Catalog, TableId};
 use crate::tree::{CastContext, Constant, Expr, ExprKind, Position};
 use crate::{Binder, Dependency, Result, SqlError, Type, builtins};
 
-/// How a value of one type becomes a value of another.
+/// The method by which a value of one type is converted to another type.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Conversion {
-    /// PostgreSQL keeps the bytes.
+    /// A binary-coercible conversion: PostgreSQL keeps the value's bytes.
     Relabel,
     Function,
     Elements,
-    /// The value is printed and read.
+    /// An I/O conversion: the value is formatted as text and parsed as the target type.
     Text,
 }
 
-/// The conversion that a context allows between the base types.
+/// Returns how the base type of `from` converts to that of `to`, or `None` if the cast context allows no conversion.
 pub(crate) fn conversion(catalog: &Catalog, from: Type, to: Type, context: CastContext) -> Option<Conversion> {
     let (from, to) = (from.base(catalog), to.base(catalog));
     if from.is(to) {
@@ -63,7 +63,7 @@ impl Binder<'_> {
             || to.is(Type::RECORD_ARRAY) && from.element(self.catalog).is_some_and(is_row)
     }
 
-    /// Converts to a type and its modifier; `None` if the context has no such cast.
+    /// Coerces a value to a type, including its modifier. Returns `None` if the context allows no such cast.
     pub fn coerce(&mut self, value: Expr, to: Type, context: CastContext) -> Result<Option<Expr>> {
         if !self.can_coerce(value.ty, to, context) {
             return Ok(None);
@@ -73,7 +73,7 @@ impl Binder<'_> {
         Ok(Some(if is_done { value } else { cast_node(value, to, context) }))
     }
 
-    /// `CAST(value AS to)`
+    /// Builds the explicit cast `CAST(value AS to)`, or fails if no such cast exists.
     pub fn cast(&mut self, value: Expr, to: Type) -> Result<Expr> {
         let (from, at) = (value.ty, value.at);
         if to.is_polymorphic() && from != Type::UNKNOWN && self.substitution(&[from], &[to]).is_some() {
@@ -86,7 +86,7 @@ impl Binder<'_> {
         at.error(sqlstate::CANNOT_COERCE, format!("cannot cast type {} to {}", self.shown(from), self.shown(to)))
     }
 
-    /// Converts a value that is stored in a column.
+    /// Coerces a value to a column's type with an assignment cast. `column` names the column in the error.
     pub fn assign(&mut self, value: Expr, to: Type, column: &str) -> Result<Expr> {
         // Earlier releases stored defaults that need an explicit cast.
         if self.options.is_stored && !self.can_coerce(value.ty, to, CastContext::Assignment) {
@@ -95,7 +95,7 @@ impl Binder<'_> {
         self.assign_to(value, to, &|| format!("column \"{column}\" is of type"))
     }
 
-    /// `target` begins the message of the error.
+    /// Coerces a value to a type with an assignment cast. `target` supplies the start of the error message.
     pub(crate) fn assign_to(&mut self, value: Expr, to: Type, target: &dyn Fn() -> String) -> Result<Expr> {
         let (from, at) = (value.ty, value.at);
         // A column that is declared as an array of a domain over arrays has the domain's base type.
@@ -111,7 +111,7 @@ impl Binder<'_> {
         })
     }
 
-    /// Converts the one value that a construct such as LIMIT takes.
+    /// Coerces the single argument of a construct such as LIMIT to the required type, and checks that it does not return a set.
     pub fn argument_of(&mut self, value: Expr, to: Type, construct: &str) -> Result<Expr> {
         let (from, at) = (value.ty, value.at);
         let is_parsed = self.is_text_parameter(&value) && !self.can_coerce(from, to, CastContext::Assignment);
@@ -131,7 +131,7 @@ impl Binder<'_> {
         self.argument_of(value, Type::BOOL, construct)
     }
 
-    /// Makes a `text` of a literal or a parameter to which nothing has given a type.
+    /// Gives the type `text` to a literal or parameter whose type is still `unknown`.
     pub fn resolve_unknown(&mut self, value: Expr) -> Result<Expr> {
         if value.ty == Type::UNKNOWN { self.convert(value, Type::TEXT, CastContext::Implicit) } else { Ok(value) }
     }
@@ -142,7 +142,7 @@ impl Binder<'_> {
         if base == value.ty { value } else { cast_node(value, base, CastContext::Implicit) }
     }
 
-    /// Converts a value for which [`Self::can_coerce`] holds. The result may have another modifier than `to`.
+    /// Coerces a value for which [`Self::can_coerce`] holds. The result may have a different type modifier than `to`.
     #[recursive::recursive]
     pub(crate) fn convert(&mut self, mut value: Expr, to: Type, context: CastContext) -> Result<Expr> {
         if value.ty.is(to) || to == Type::ANY {
@@ -181,7 +181,7 @@ impl Binder<'_> {
         Ok(cast_node(value, to, context))
     }
 
-    /// Converts a value of type `unknown`.
+    /// Gives a type to a literal or parameter of type `unknown`.
     fn give_type(&mut self, value: Expr, to: Type, context: CastContext) -> Result<Expr> {
         let (at, base) = (value.at, to.base(self.catalog));
         let typed = match value.kind {
@@ -202,7 +202,7 @@ impl Binder<'_> {
         Ok(if typed.ty.is(to) { typed.at(at) } else { cast_node(typed.at(at), to, context) })
     }
 
-    /// The constant that a text means in a type that is no domain.
+    /// Parses the text of a literal into a constant of a type that is not a domain.
     pub(crate) fn read_literal(&mut self, text: &str, ty: Type) -> Result<Expr> {
         // The fields of an interval decide how its text is read. Other modifiers are applied by a cast.
         let ty = if ty.is(Type::INTERVAL) { ty } else { ty.plain() };
@@ -229,7 +229,7 @@ impl Binder<'_> {
         Ok(self.constant(self.env.read_literal(text, ty)?, ty))
     }
 
-    /// Notes what a constant depends on.
+    /// Builds a constant expression, and records the relation and type that it depends on.
     fn constant(&mut self, constant: Constant, ty: Type) -> Expr {
         if let (Type::REGCLASS, Constant::Integer(oid)) = (ty, &constant)
             && let Some(relation) = u32::try_from(*oid).ok().map(TableId).filter(|id| self.catalog.schema_of(*id).is_some())
@@ -240,7 +240,7 @@ impl Binder<'_> {
         Expr::new(ExprKind::Constant(constant), ty)
     }
 
-    /// The first conversion of a parameter decides its type.
+    /// Records the type of an untyped parameter at its first coercion. Fails if another use has inferred a different type.
     fn infer_parameter(&mut self, place: usize, ty: Type, at: Position) -> Result<Expr> {
         if let Some(known) = self.findings.parameters.get_mut(place).map(|known| std::mem::replace(known, ty))
             && known != Type::UNKNOWN

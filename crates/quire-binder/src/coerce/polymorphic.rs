@@ -1,24 +1,24 @@
-//! What `anyelement`, `anycompatible` and their relatives stand for in one call.
+//! Resolves polymorphic types such as `anyelement` and `anycompatible` for one call.
 
 use quire_error::sqlstate;
 
 use crate::types::polymorphism::{COMPATIBLE, SIMPLE, Shape};
 use crate::{Binder, Result, SqlError, Type};
 
-/// What the arguments of a call say about each of the two families.
+/// The actual types that a call's arguments give to the `anyelement` and `anycompatible` families of polymorphic types.
 #[derive(Default)]
 pub(crate) struct Substitution([Family; 2]);
 
 #[derive(Default)]
 struct Family {
     element: Option<Type>,
-    /// The array that was given for `anyarray`, which may be a vector of the system catalogs.
+    /// The array type that was passed for `anyarray`, which may be a vector type of the system catalogs.
     array: Option<Type>,
     range: Option<[Type; 3]>,
 }
 
 impl Binder<'_> {
-    /// `None` if the given types contradict each other or the declared ones.
+    /// Resolves the polymorphic types among `declared` from the given argument types. Returns `None` if the arguments are inconsistent.
     pub(crate) fn substitution(&self, given: &[Type], declared: &[Type]) -> Option<Substitution> {
         if !declared.iter().any(|ty| ty.is_polymorphic()) {
             return Some(Substitution::default());
@@ -57,7 +57,7 @@ impl Binder<'_> {
         members.into_iter().all(fits).then_some(family)
     }
 
-    /// The type that a declared type has in a call.
+    /// Returns the actual type of a possibly polymorphic declared type under a call's substitution.
     pub(crate) fn substitute(&self, substitution: &Substitution, declared: Type) -> Result<Type> {
         let Some((which, shape)) = declared.family_and_shape() else { return Ok(declared) };
         let family = &substitution.0[which];
@@ -76,7 +76,7 @@ impl Binder<'_> {
         Ok(if matches!(ty.plain(), Type::RECORD | Type::RECORD_ARRAY) { ty } else { ty.plain() })
     }
 
-    /// The type that `declared` has in a call that gives these types for these parameters.
+    /// Resolves the possibly polymorphic type `declared` for a call that passes the `given` types for these parameters.
     pub fn actual_type(&self, declared: Type, given: &[Type], parameters: &[Type]) -> Result<Type> {
         self.substitute(&self.substitution(given, parameters).unwrap_or_default(), declared)
     }

@@ -8,7 +8,7 @@ use crate::tree::walk::NodeMut;
 use crate::tree::{Aggregate, Call, Case, Constant, Expr, ExprKind, Function, Id, Select, SortKey, Test, Volatility, Window};
 use crate::{Binder, Result, Type};
 
-/// The sort key by which a `min` or `max` of texts chooses under a collation; `None` for any other aggregate.
+/// Returns the collation sort key by which a `min` or `max` of strings compares, or `None` for any other aggregate.
 pub fn collated_key(aggregate: &Aggregate) -> Option<Expr> {
     let ("quire_min_by" | "quire_max_by", [value, rules @ ..]) = (aggregate.call.function.name(), &aggregate.call.args[..]) else {
         return None;
@@ -17,7 +17,8 @@ pub fn collated_key(aggregate: &Aggregate) -> Option<Expr> {
     is_of_texts.then(|| super::keys::call(KEY_FUNCTION, [value].into_iter().chain(rules).cloned().collect()))
 }
 
-/// Whether DISTINCT goes by the keys of ORDER BY alone, because different arguments may be equal under their collation.
+/// Whether an aggregate's DISTINCT must compare only its ORDER BY keys, because different strings may be equal under a nondeterministic
+/// collation.
 pub fn is_distinct_by_order(aggregate: &Aggregate) -> bool {
     let is_nondeterministic = |key: &Expr| match &key.kind {
         ExprKind::Call(call) if call.function.name() == KEY_FUNCTION => match call.args.last().and_then(Expr::as_constant) {
@@ -47,7 +48,7 @@ impl Binder<'_> {
         keys.into_iter().try_for_each(|(place, key)| self.group_by_key(select, place, key))
     }
 
-    /// Groups by a value's key. The first value of each group stands for all.
+    /// Replaces a GROUP BY key with its collation key. The first value of each group then represents the group.
     fn group_by_key(&mut self, select: &mut Select, place: usize, key: Expr) -> Result<()> {
         let Some(grouping) = &mut select.grouping else { return Ok(()) };
         let (key_id, key_type, has_sets) = (self.new_id(), key.ty, !grouping.sets.is_empty());
@@ -78,7 +79,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// DISTINCT sorts an aggregate's arguments. Where a collation decides that order, they become keys of ORDER BY.
+    /// Adds the arguments of a DISTINCT aggregate to its ORDER BY if a collation decides their order, since DISTINCT sorts the arguments.
     fn order_distinct_values(&mut self, aggregate: &mut Aggregate) -> Result<()> {
         let mut has_key = false;
         for mut value in aggregate.call.args.iter().filter(|value| value.as_constant().is_none()).cloned() {
@@ -144,7 +145,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Each value of the hypothetical row is compared with one key.
+    /// Replaces each direct argument of a hypothetical-set aggregate, and the sort key that it is compared with, by collation keys.
     fn collate_hypothetical(&mut self, values: &mut [Expr], order: &mut [SortKey<Expr>]) -> Result<()> {
         for (value, order) in values.iter_mut().zip(order) {
             let derivation = self.collate_all(&mut [&mut *value, &mut order.key].into_iter())?;
@@ -156,7 +157,7 @@ impl Binder<'_> {
     }
 }
 
-/// Makes a `min` or `max` choose under the collations that these further arguments name.
+/// Turns a `min` or `max` call into the variant that compares under collations, which the extra arguments `rules` name.
 fn choose_by(call: &mut Call, name: &str, rules: Vec<Expr>) {
     call.args.extend(rules);
     let signature = builtins::functions_named(&format!("quire_{name}_by")).iter().find(|own| own.arguments.len() == call.args.len());

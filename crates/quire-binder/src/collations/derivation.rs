@@ -1,4 +1,4 @@
-//! Where an expression's collation comes from, and which of two collations wins.
+//! The derivation of an expression's collation, and the rules that combine two collations.
 
 use std::sync::Arc;
 
@@ -11,18 +11,19 @@ use crate::{Binder, Result, SqlError, Type};
 
 #[derive(Clone, Default)]
 pub(super) enum Derivation {
-    /// The database's collation, or none for a type without collations.
+    /// The database's default collation, or no collation for a type that is not collatable.
     #[default]
     Default,
-    /// The collation of a function's argument or variable under [`Leniency::VariableCollation`]. It causes no refusal.
+    /// The collation of a function's argument or variable under [`Leniency::VariableCollation`]. Any other collation overrides it, and it
+    /// never causes an error.
     Yielding(Collation),
-    /// The collation of a column or of a type.
+    /// An implicit collation, from a column or a type.
     Implicit(Collation),
-    /// Two implicit collations differ. That is an error only where a collation is needed.
+    /// A conflict between two implicit collations, by their oids. It is an error only where a collation is needed.
     Conflict([u32; 2]),
-    /// COLLATE
+    /// An explicit collation, from a COLLATE clause.
     Explicit(Collation),
-    /// The derivations of the fields of a row, or of the rows in an array, where the type does not tell them.
+    /// The collation derivation of each field of a row, or of the rows in an array, where the type does not record them.
     Fields(Arc<[Derivation]>),
 }
 
@@ -31,7 +32,7 @@ impl Derivation {
         collation.filter(|own| own.oid != Collation::DEFAULT_OID).cloned().map_or(Derivation::Default, Derivation::Implicit)
     }
 
-    /// The derivation of a result's column, as an outer query sees it.
+    /// Returns the collation derivation of a result column as an outer query sees it: an explicit collation becomes implicit.
     pub(super) fn exported(self) -> Derivation {
         if let Derivation::Explicit(collation) = &self { Derivation::implicit(Some(collation)) } else { self }
     }
@@ -45,7 +46,7 @@ impl Derivation {
         }
     }
 
-    /// Whether an operation that can only compare bytes is refused.
+    /// Whether the collation is nondeterministic, so that an operation that can only compare bytes must be rejected.
     pub(super) fn forbids_bytes(&self) -> bool {
         self.collation().is_some_and(|own| !own.is_deterministic) && !matches!(self, Derivation::Yielding(_))
     }
@@ -60,7 +61,7 @@ impl Binder<'_> {
         Derivation::implicit(if ty == Type::NAME { Collation::builtin("C") } else { ty.domain_collation(self.catalog) })
     }
 
-    /// The derivation of a function's argument or variable.
+    /// Returns the collation derivation of a function's argument or variable that has this collation.
     pub(super) fn derivation_of_variable(&self, collation: &Collation) -> Derivation {
         match Derivation::implicit(Some(collation)) {
             Derivation::Implicit(own) if self.allows(Leniency::VariableCollation) => Derivation::Yielding(own),
@@ -68,7 +69,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The derivation of the field at a place of a row, which has this type and this derivation.
+    /// Returns the collation derivation of the field at index `place` of a row with the given type and derivation.
     pub(super) fn derivation_of_field(&self, (row, derivation): (Type, &Derivation), place: usize, field: Type) -> Derivation {
         if let Derivation::Fields(fields) = derivation {
             return fields.get(place).cloned().unwrap_or_default();
@@ -79,7 +80,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The derivation of an expression with these two inputs. Collations that both order by bytes do not conflict.
+    /// Combines the collation derivations of two inputs of an expression. Two collations that both order by bytes do not conflict.
     pub(super) fn merge_derivations(&self, left: Derivation, right: Derivation, at: Position) -> Result<Derivation> {
         use Derivation::{Conflict, Default, Explicit, Fields, Implicit, Yielding};
         let differ = |one: &Collation, other: &Collation| {
@@ -100,7 +101,7 @@ impl Binder<'_> {
         })
     }
 
-    /// The language's rules for an operation; `None` if bytes decide.
+    /// Returns the linguistic collation that an operation must use, or `None` if it compares bytes. Fails if implicit collations conflict.
     pub(super) fn rules_for(&self, derivation: &Derivation, operation: &str) -> Result<Option<Collation>> {
         match derivation {
             Derivation::Conflict(_) => {
@@ -111,7 +112,8 @@ impl Binder<'_> {
         }
     }
 
-    /// The language's rules for a key of a sort, a group or a set operation.
+    /// Returns the linguistic collation for a key of a sort, grouping or set operation, or `None` if it compares bytes. Fails if implicit
+    /// collations conflict.
     pub(super) fn rules_for_key(&self, derivation: &Derivation, at: Position) -> Result<Option<Collation>> {
         match derivation {
             Derivation::Conflict(oids) => Err(at
@@ -127,7 +129,7 @@ impl Binder<'_> {
     }
 }
 
-/// 0A000 for an operation that needs equal texts to have equal bytes.
+/// Returns the error 0A000 for an operation that does not support nondeterministic collations.
 pub(super) fn needs_deterministic(operation: &str) -> SqlError {
     SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("nondeterministic collations are not supported for {operation}"))
 }

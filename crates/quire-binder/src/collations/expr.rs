@@ -13,7 +13,7 @@ use crate::{Binder, Result, Type};
 const COMPARISON: &str = "string comparison";
 
 impl Binder<'_> {
-    /// Applies collations to the outermost nodes that a walk meets, and returns the derivations of the expressions among them.
+    /// Applies collations to the outermost nodes that `walk` visits, and returns the collation derivations of the expressions among them.
     pub(super) fn collate_nodes(&mut self, walk: &mut dyn FnMut(&mut VisitMut<'_>)) -> Result<Vec<Derivation>> {
         let (mut derivations, mut outcome) = (vec![], Ok(()));
         walk(&mut |node| {
@@ -78,7 +78,7 @@ impl Binder<'_> {
         Ok(if fits_type { derivation } else { Derivation::Default })
     }
 
-    /// The common derivation of several expressions.
+    /// Applies collations to several expressions, and returns their combined collation derivation.
     pub(super) fn collate_all(&mut self, values: &mut dyn Iterator<Item = &mut Expr>) -> Result<Derivation> {
         let mut common = Derivation::Default;
         for value in values {
@@ -88,7 +88,7 @@ impl Binder<'_> {
         Ok(common)
     }
 
-    /// An expression whose inputs have one common collation.
+    /// Applies collations to an operator, call or other expression whose inputs share one collation, and returns its derivation.
     fn collate_operation(&mut self, expr: &mut Expr) -> Result<Derivation> {
         let (ty, at, mut is_root) = (expr.ty, expr.at, true);
         let inputs = self.collate_nodes(&mut |visit| expr.walk_mut(&mut |node| std::mem::take(&mut is_root) || visit(node)))?;
@@ -157,7 +157,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// ILIKE compares texts as `lower` returns them, and Turkish and Azerbaijani have `ı` as the lower case of `I`.
+    /// Lowercases both operands of ILIKE under a Turkish or Azerbaijani collation, where the lower case of `I` is `ı`.
     fn lower_dotted_letters(&self, operator: &Operator, operands: &mut [Expr], derivation: &Derivation) {
         let is_turkic = |rules: &Collation| matches!(rules.locale.split('-').next(), Some("tr" | "az"));
         let rules = self.catalog.linguistic(derivation.collation().as_ref()).filter(is_turkic);
@@ -211,12 +211,13 @@ impl Binder<'_> {
         if derivation.forbids_bytes() { Err(needs_deterministic(operation)) } else { Ok(()) }
     }
 
-    /// Whether values with different bytes may be equal under a collation, their own or one within them.
+    /// Whether values of a type can be equal despite different bytes, because the type or a part of it has a nondeterministic collation.
     pub(super) fn has_equal_spellings(&self, ty: Type, derivation: &Derivation) -> bool {
         self.listed_collations(ty, derivation, Purpose::Equality).is_some()
     }
 
-    /// What a sort or a group compares in the place of a value whose collations are applied; `None` if that is the value itself.
+    /// Returns the collation key that a sort or grouping compares in place of an already collated value, or `None` if it compares the value
+    /// itself.
     #[recursive::recursive]
     pub(super) fn compared_key(&mut self, value: &Expr, derivation: &Derivation, purpose: Purpose) -> Result<Option<Expr>> {
         if let ExprKind::Row(fields) = &value.kind {
@@ -234,7 +235,7 @@ impl Binder<'_> {
         Ok(rules.map(|rules| self.collation_key(value.clone(), &rules)))
     }
 
-    /// Applies collations to a value that is only compared, and replaces it by its key.
+    /// Applies collations to a value that is only compared, and replaces the value with its collation key.
     pub(super) fn collate_key(&mut self, value: &mut Expr, purpose: Purpose) -> Result<()> {
         let derivation = self.collate_expr(value)?;
         if let Some(key) = self.compared_key(value, &derivation, purpose)? {

@@ -1,4 +1,5 @@
-//! Hands the collation of a call's arguments to a user's function, as in PostgreSQL: all its collatable arguments and variables get it.
+//! Passes the collation of a call's arguments to a user-defined function. As in PostgreSQL, all its collatable arguments and variables get
+//! that collation.
 
 use quire_types::{Collation, FunctionBody};
 
@@ -8,7 +9,7 @@ use crate::tree::{Call, Expr, ExprKind, Function};
 use crate::{Binder, Result};
 
 impl Binder<'_> {
-    /// Makes the arguments of CALL ready to run, and gives the procedure their collation.
+    /// Applies collations to the arguments of a CALL statement, and passes their collation to the procedure.
     pub(crate) fn apply_collations_to_call(&mut self, call: &mut Call) -> Result<()> {
         if self.has_collations() {
             let derivation = self.collate_all(&mut call.args.iter_mut())?;
@@ -17,14 +18,15 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// The collation of a call; `None` if the function does the same with the database's.
+    /// Returns the collation to pass to a user-defined function, or `None` if the database's default has the same effect.
     pub(super) fn collation_for_function(&self, call: &Call, arguments: &Derivation) -> Option<Collation> {
         // The collations within BEGIN ATOMIC and RETURN were decided at CREATE FUNCTION.
         let takes_one = matches!(&call.function, Function::User(function) if matches!(function.body, FunctionBody::Text(_)));
         arguments.collation().filter(|own| takes_one && (own.is_linguistic() || self.catalog.linguistic(None).is_some()))
     }
 
-    /// Applies the collation of a call's arguments to a user's function, and inlines a body that has waited for it.
+    /// Passes the collation of a call's arguments to a user-defined function, and inlines the body if inlining was deferred until the
+    /// collation was known.
     pub(super) fn collate_user_call(&mut self, expr: &mut Expr, arguments: &Derivation) -> Result<()> {
         let ExprKind::Call(call) = &mut expr.kind else { return Ok(()) };
         let Function::User(function) = &call.function else { return Ok(()) };
@@ -37,7 +39,7 @@ impl Binder<'_> {
         let outer = std::mem::replace(&mut self.collations.parameters, parameters);
         let collated = self.collate_expr(&mut body);
         self.collations.parameters = outer;
-        // A body that fails says so when it runs. A collation may make the body read an argument twice.
+        // An invalid body reports its error when it runs. A collation may make the body read an argument twice.
         if collated.is_ok() && fits_call(&body, &call.args, is_strict) {
             *expr = body.with_arguments(&call.args).at(expr.at);
         }

@@ -1,4 +1,4 @@
-//! Sort keys as expressions. A query and an index spell the key of one value alike, so that the index is found.
+//! Builds collation sort keys as expressions. A query and an index build the same expression for a value, so that the planner matches them.
 
 use quire_types::{Catalog, Collation, ConstraintKind, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef};
 
@@ -6,10 +6,10 @@ use super::nested::entry;
 use crate::tree::{Call, CastContext, Expr, ExprKind, Function};
 use crate::{Binder, Type, builtins, stored};
 
-/// The function from a text, a language tag and whether the collation is deterministic to the sort key.
+/// The name of the function that computes a collation sort key from a string, a language tag and whether the collation is deterministic.
 pub const KEY_FUNCTION: &str = "quire_collation_key";
 
-/// What a key is compared for. Under a deterministic collation the text itself serves for equality.
+/// Whether a value is compared for equality or for order. Equality under a deterministic collation needs no sort key.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
     Equality,
@@ -22,7 +22,7 @@ impl Purpose {
     }
 }
 
-/// The index over sort keys that serves the order of an index with collations; `None` if bytes decide for all its keys.
+/// Returns the form of an index with collation sort keys in place of its collated keys, or `None` if all its keys compare bytes.
 pub fn ordered_form(catalog: &Catalog, table: &TableDef, index: &ConstraintKind) -> Option<IndexForm> {
     if catalog.linguistic(None).is_none() && table.collations().next().is_none() {
         return None;
@@ -52,14 +52,14 @@ fn index_key(catalog: &Catalog, table: &TableDef, key: &IndexKey, purpose: Purpo
     Some(IndexKey { part: KeyPart::Expression { sql, ty: SqlType::Bytea }, class: None, collation: None, ..key.clone() })
 }
 
-/// A call of a built-in function that takes exactly these arguments.
+/// Builds a call of the built-in function that is declared with exactly the types of these arguments.
 pub(super) fn call(name: &str, args: Vec<Expr>) -> Expr {
     let signature =
         builtins::function(name, &args.iter().map(|arg| arg.ty).collect::<Vec<_>>()).expect("the pass calls only built-in signatures");
     Expr::new(ExprKind::Call(Box::new(Call::new(Function::Builtin(signature), args))), signature.result)
 }
 
-/// The arguments by which a call names a collation.
+/// Returns the two constant arguments that identify a collation in a call: its locale, and whether it is deterministic.
 pub(super) fn arguments(rules: &Collation) -> [Expr; 2] {
     [Expr::text(&rules.locale, Type::TEXT), Expr::boolean(rules.is_deterministic)]
 }
@@ -68,13 +68,13 @@ pub(super) fn cast(value: Expr, ty: Type) -> Expr {
     if value.ty == ty { value } else { Expr::new(ExprKind::Cast(Box::new(value), CastContext::Implicit), ty) }
 }
 
-/// Whether an expression may stand twice in a tree.
+/// Whether an expression may be duplicated in a tree: it is not volatile and has no subquery or set-returning call.
 pub(super) fn is_repeatable(value: &Expr) -> bool {
     !value.is_volatile() && !value.has_subquery() && value.set_call().is_none()
 }
 
 impl Binder<'_> {
-    /// The sort key of a text, or the array of the keys of an array's elements.
+    /// Builds the collation sort key of a string, or the array of sort keys for an array of strings.
     pub fn collation_key(&self, mut value: Expr, rules: &Collation) -> Expr {
         let array = value.ty;
         if let ExprKind::Array(items) = &mut value.kind
@@ -95,7 +95,7 @@ impl Binder<'_> {
         call(KEY_FUNCTION, [text].into_iter().chain(arguments(rules)).collect())
     }
 
-    /// A value as a `text` or a `text[]`, without COLLATE and with at most one cast.
+    /// Converts a value to `text` or `text[]`, removing COLLATE and leaving at most one cast.
     pub(super) fn bare_text(&self, mut value: Expr) -> Expr {
         let ty = if value.ty.element(self.catalog).is_some() { Type::TEXT_ARRAY } else { Type::TEXT };
         loop {

@@ -1,7 +1,8 @@
 //! Applies collations to a bound tree.
 //!
-//! One pass derives the collation of each expression, by section 24.2.1 of PostgreSQL's manual. Where a language's rules decide, the pass
-//! puts sort keys in the place of the texts, so that whoever runs the tree compares only bytes. A tree that is to be printed is left as it is.
+//! One pass derives the collation of each expression, by section 24.2.1 of PostgreSQL's manual. Where a linguistic collation applies, the
+//! pass replaces strings with their sort keys, so that the executor compares only bytes. A tree that is bound for printing is left
+//! unchanged.
 
 mod aggregates;
 mod derivation;
@@ -22,24 +23,24 @@ use crate::text_objects::TextNames;
 use crate::tree::{Expr, Id, Relation, Statement};
 use crate::{Binder, Result, Type};
 
-/// What a binder knows about collations.
+/// The collations that the binder has derived for the columns, parameters and WITH queries of a statement.
 #[derive(Default)]
 pub(crate) struct State {
-    /// Binding has met a collation. Most statements have none, and skip the pass.
+    /// Whether binding has seen a non-default collation. Most statements have none, and skip the collation pass.
     pub(crate) is_met: bool,
     columns: HashMap<Id, Derivation>,
     parameters: HashMap<usize, Derivation>,
-    /// The columns of each WITH query.
+    /// The collation derivations of the columns of each WITH query.
     results: HashMap<Id, Vec<Derivation>>,
 }
 
 impl<'a> Binder<'a> {
-    /// Makes an expression ready to run, and returns its collation unless that is the default one.
+    /// Rewrites an expression to compare by collation keys, and returns its collation unless that is the default.
     pub fn apply_collations(&mut self, expr: &mut Expr) -> Result<Option<Collation>> {
         if self.has_collations() { Ok(self.collate_expr(expr)?.collation()) } else { Ok(None) }
     }
 
-    /// Makes a statement ready to run, and gives the columns of its result their collations.
+    /// Rewrites a statement to compare by collation keys, and sets the collations of its result columns.
     pub fn apply_collations_to(&mut self, statement: &mut Statement) -> Result<()> {
         if self.has_collations() {
             let derivations = self.collate_statement(statement)?;
@@ -58,15 +59,16 @@ impl<'a> Binder<'a> {
             || self.findings.parameters.iter().any(|ty| self.brings_collation(*ty))
     }
 
-    /// Stored text names only built-in objects, which no search path may hide.
+    /// Returns the resolver for names of collations and text search objects. Stored text names only built-in objects, so it ignores the
+    /// search path.
     pub(crate) fn text_names(&self) -> TextNames<'a> {
         TextNames { catalog: self.catalog, path: if self.options.is_stored { &[] } else { self.env.search_path() } }
     }
 
-    /// Notes the collations of a table's columns.
+    /// Records the collations of a table's columns for the collation pass.
     pub(crate) fn note_collations(&mut self, relation: &Relation, table: &TableDef) {
         for (column, def) in relation.columns.iter().zip(&table.columns) {
-            // A column may set aside the collation of its domain.
+            // A column's collation may override that of its domain.
             if def.collation.is_some() || self.brings_collation(column.ty) {
                 self.collations.is_met = true;
                 self.collations.columns.insert(column.id, Derivation::implicit(def.collation.as_ref()));
@@ -74,14 +76,14 @@ impl<'a> Binder<'a> {
         }
     }
 
-    /// Gives a parameter the collation of the variable that it stands for.
+    /// Records that a parameter has the collation of the variable that it stands for.
     pub fn note_parameter_collation(&mut self, place: usize, collation: &Collation) {
         self.collations.is_met = true;
         let derivation = self.derivation_of_variable(collation);
         self.collations.parameters.insert(place, derivation);
     }
 
-    /// Notes that the statement has a value of a type.
+    /// Records that the statement has a value of this type, so that the collation pass runs if the type has a collation.
     pub(crate) fn note_collation_of(&mut self, ty: Type) {
         self.collations.is_met |= self.brings_collation(ty);
     }

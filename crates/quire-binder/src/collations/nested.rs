@@ -1,4 +1,4 @@
-//! Sort keys of values that have texts within them: rows, `jsonb`, and arrays. quire-functions' `nested_collations` computes the keys.
+//! Collation sort keys for values that contain strings: rows, `jsonb` and arrays. quire-functions' `nested_collations` computes the keys.
 
 use quire_types::{Collation, SqlType};
 
@@ -8,22 +8,22 @@ use crate::builtins::{self, Operator};
 use crate::tree::{Call, Choice, Expr, ExprKind, Function};
 use crate::{Binder, Type};
 
-/// Marks a nondeterministic collation in a list of collations.
+/// The character that flags a nondeterministic collation in an encoded list of collations.
 pub(super) const NONDETERMINISTIC: char = '~';
 
-/// One entry in a list of collations: the dotted places of the fields that lead to a text, and the text's rules.
+/// Encodes one entry in a list of collations: the dotted field indexes that lead to a string, and that string's collation.
 pub(super) fn entry(path: &str, rules: &Collation) -> String {
     let mark = if rules.is_deterministic { String::new() } else { NONDETERMINISTIC.to_string() };
     format!("{path}={mark}{}", rules.locale)
 }
 
-/// A call of the built-in function that has this name and these declared arguments.
+/// Builds a call, with result type `ty`, of the built-in function that has this name and these declared argument types.
 fn polymorphic_call(name: &str, declared: &[Type], args: Vec<Expr>, ty: Type) -> Expr {
     let signature = builtins::function(name, declared).expect("the pass calls only built-in signatures");
     Expr::new(ExprKind::Call(Box::new(Call::new(Function::Builtin(signature), args))), ty)
 }
 
-/// The key of a value under a list of collations.
+/// Builds the sort key of a nested value under an encoded list of collations.
 pub(super) fn nested_key(value: Expr, list: &Expr) -> Expr {
     polymorphic_call(KEY_FUNCTION, &[Type::ANYELEMENT, Type::TEXT], vec![value, list.clone()], Type::BYTEA)
 }
@@ -32,14 +32,14 @@ fn element_keys(array: Expr, list: &Expr) -> Expr {
     polymorphic_call("quire_collation_keys", &[Type::ANYARRAY, Type::TEXT], vec![array, list.clone()], Type::of(SqlType::Bytea.array()))
 }
 
-/// `greatest` or `least` under a list of collations.
+/// Builds a call of `greatest` or `least` that compares nested values under an encoded list of collations.
 pub(super) fn nested_choice(choice: Choice, values: Vec<Expr>, list: Expr, ty: Type) -> Expr {
     let name = if choice == Choice::Greatest { "quire_collated_greatest" } else { "quire_collated_least" };
     polymorphic_call(name, &[Type::TEXT, Type::ANYELEMENT, Type::ANY], [list].into_iter().chain(values).collect(), ty)
 }
 
 impl Binder<'_> {
-    /// The list of the collations within a value, as a constant; `None` if bytes decide for all its texts.
+    /// Returns a constant that lists the collations of the strings nested in a type, or `None` if all of them compare by bytes.
     pub(super) fn listed_collations(&self, ty: Type, derivation: &Derivation, purpose: Purpose) -> Option<Expr> {
         let mut entries = vec![];
         self.list_collations((ty, derivation), "", &mut |path, rules| entries.extend(purpose.needs_key(rules).then(|| entry(path, rules))));
@@ -63,7 +63,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Replaces the two operands of a comparison by their keys. Behind ANY or ALL, the second operand is an array of such values.
+    /// Replaces the two nested operands of a comparison with their collation keys. After ANY or ALL, the second operand is an array of such
+    /// values.
     pub(super) fn collate_nested_operator(&self, operator: &mut &'static Operator, operands: &mut [Expr], derivation: &Derivation) {
         let purpose = match operator.name {
             "<" | "<=" | ">" | ">=" => Purpose::Order,
@@ -82,7 +83,7 @@ impl Binder<'_> {
         *operator = builtins::operator(operator.name, &[Type::BYTEA; 2]).expect("bytea has each comparison");
     }
 
-    /// Whether the keys of two types can be compared. PostgreSQL refuses to compare records whose fields differ in type.
+    /// Whether the collation keys of two types are comparable. PostgreSQL rejects comparing records whose fields differ in type.
     #[recursive::recursive]
     fn have_same_keys(&self, one: Type, other: Type) -> bool {
         let [one, other] = [one, other].map(|ty| ty.base(self.catalog));

@@ -9,7 +9,7 @@ use crate::tree::{
 use crate::{Binder, Result, Type};
 
 impl Binder<'_> {
-    /// Returns the derivations of the result's columns.
+    /// Applies collations to a statement, and returns the collation derivations of its result columns.
     pub(super) fn collate_statement(&mut self, statement: &mut Statement) -> Result<Vec<Derivation>> {
         match statement {
             Statement::Query(query) => self.collate_query(query),
@@ -85,7 +85,7 @@ impl Binder<'_> {
         values.iter_mut().map(|value| self.collate_expr(value)).collect()
     }
 
-    /// Returns the derivations of the result's columns.
+    /// Applies collations to a query, and returns the collation derivations of its result columns.
     #[recursive::recursive]
     pub(super) fn collate_query(&mut self, query: &mut Query) -> Result<Vec<Derivation>> {
         query.with.iter_mut().try_for_each(|cte| self.collate_cte(cte))?;
@@ -133,7 +133,7 @@ impl Binder<'_> {
         Ok(common.into_iter().map(Derivation::exported).collect())
     }
 
-    /// A set operation as a SELECT DISTINCT, which can compare keys and return values.
+    /// Rewrites a set operation as a SELECT DISTINCT, which can compare collation keys and still return the original values.
     fn set_operation_by_keys(&mut self, operation: &mut SetOperation, columns: &[Column], derivations: &[Derivation]) -> Result<Select> {
         if operation.all {
             return Err(needs_deterministic("INTERSECT ALL and EXCEPT ALL"));
@@ -162,7 +162,7 @@ impl Binder<'_> {
         Ok(Select { filter: Some(Expr::and(conditions)), distinct: Some(Distinct::Rows), ..own })
     }
 
-    /// Adds the keys that ORDER BY and DISTINCT compare to a query's targets.
+    /// Adds the collation keys that ORDER BY and DISTINCT compare to a query's target list.
     fn collate_order(&mut self, query: &mut Query, derivations: &[Derivation]) -> Result<()> {
         let (compared, mut keys, mut is_nondeterministic) = (compared_places(query), vec![], false);
         for &(place, purpose) in &compared {
@@ -200,7 +200,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Afterwards each target of the query is a plain column.
+    /// Moves a query's body into a subquery, so that each target of the query is a plain column.
     fn move_body_into_subquery(&mut self, query: &mut Query) {
         let mut body = std::mem::replace(&mut query.body, Body::Values(vec![]));
         let (types, distinct): (Vec<Type>, _) = match &mut body {
@@ -222,7 +222,7 @@ impl Binder<'_> {
         Query::new(body, (1..).zip(types).map(column).collect())
     }
 
-    /// Selects all columns of a query, in these types.
+    /// Builds a SELECT of all columns of a subquery, cast to the given types.
     fn select_as(&mut self, query: Query, types: &[Type]) -> Select {
         let rows = self.subquery_relation(query);
         let targets = rows.columns.iter().zip(types).map(|(column, ty)| cast(column.expr(), *ty)).collect();
@@ -230,7 +230,7 @@ impl Binder<'_> {
     }
 }
 
-/// The places of the targets that ORDER BY compares, and then of the others that DISTINCT compares.
+/// Returns the indexes of the targets that ORDER BY compares, followed by those that only DISTINCT compares.
 fn compared_places(query: &Query) -> Vec<(usize, Purpose)> {
     let distinct = match &query.body {
         Body::Select(select) if let Some(Distinct::On(places)) = &select.distinct => places.clone(),

@@ -1,4 +1,4 @@
-//! Calls of functions, aggregates and window functions.
+//! Prints calls of functions, aggregates and window functions.
 
 use quire_error::quoted;
 use quire_syntax::marks;
@@ -10,7 +10,7 @@ use crate::builtins::{self, FunctionKind};
 use crate::stored::{FUNCTION, sequence_of};
 use crate::tree::{Aggregate, Call, Constant, Expr, ExprKind, FrameBound, FrameUnits, Function, SortKey, Window};
 
-/// Whether an expression needs no parentheses as a key of an index, or can stand in FROM.
+/// Whether an expression prints like a function call, and so needs no parentheses as an index key and may appear in FROM.
 pub fn looks_like_call(expr: &Expr) -> bool {
     matches!(expr.kind, ExprKind::Call(_) | ExprKind::NullIf(..) | ExprKind::Choice(..))
 }
@@ -24,7 +24,7 @@ impl<'a> Printer<'a> {
         with_keywords.unwrap_or_else(|| format!("{}({})", self.function_name(&call.function), self.arguments(call)))
     }
 
-    /// A call in SQL's own syntax.
+    /// Prints a call in SQL's keyword syntax, such as `EXTRACT(… FROM …)`. Returns `None` if the function has no such syntax.
     fn with_keywords(&mut self, call: &'a Call, expr: &'a Expr) -> Option<String> {
         let word = |value: &Expr| if let Some(Constant::Text(word)) = value.as_constant() { Some(word.to_string()) } else { None };
         let name = call.function.name();
@@ -80,7 +80,7 @@ impl<'a> Printer<'a> {
         schema.map_or_else(|| quoted(function.name()), |schema| format!("{schema}.{}", self.name(function.name())))
     }
 
-    /// Whether the search path finds a function before any other with its name and arguments.
+    /// Whether the search path finds this function before any other with the same name and argument types.
     fn is_visible(&self, def: &FunctionDef) -> bool {
         let signature = def.signature();
         let first = self
@@ -178,7 +178,7 @@ impl<'a> Printer<'a> {
         format!("ORDER BY {}", self.list(keys, ", ", |printer, key| printer.key(&key.key) + direction(key)))
     }
 
-    /// A key of a sort or a grouping. A constant must not look like a position, nor a call like ROLLUP.
+    /// Prints a sort or grouping key so that a constant is not read as a column position, nor a call as ROLLUP.
     pub(super) fn key(&mut self, key: &'a Expr) -> String {
         let shown = self.visible(key);
         if let Some(constant) = shown.as_constant() {
@@ -194,7 +194,7 @@ impl<'a> Printer<'a> {
     }
 }
 
-/// Whether the last argument is an array of the variadic ones.
+/// Whether the last argument of a call is the array of its variadic arguments.
 pub(super) fn ends_with_array(call: &Call) -> bool {
     let takes_any = matches!(call.function, Function::Builtin(signature) if signature.variadic == Some(Type::ANY));
     call.form.is_variadic || call.function.is_variadic() && !takes_any

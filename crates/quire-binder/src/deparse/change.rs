@@ -1,4 +1,4 @@
-//! INSERT, UPDATE, DELETE and MERGE, which stand in the bodies of functions.
+//! Prints INSERT, UPDATE, DELETE and MERGE, which appear in the bodies of functions.
 
 use super::{Printer, STEP, when};
 use crate::tree::{
@@ -45,7 +45,7 @@ impl<'a> Printer<'a> {
         self.targets(text + &self.line(-STEP, 2) + "RETURNING", &returning.values, &names, has_names)
     }
 
-    /// The columns and the rows. A single row's line is indented by `extra`.
+    /// Prints the column list and the rows of an INSERT. The line of a single row is indented by `extra`.
     fn insert(&mut self, insert: &'a Insert, target: &Relation, extra: i32) -> String {
         let mut rows: Vec<_> = insert.rows.iter().map(|row| self.assigned(&insert.columns, row, target)).collect();
         if let Some(query) = &insert.query {
@@ -71,7 +71,7 @@ impl<'a> Printer<'a> {
         format!("{}{overriding}{source}", when(!insert.columns.is_empty(), &columns))
     }
 
-    /// Each column, or part of one, with its new value.
+    /// Returns the printed name of each assigned column, or part of a column, with its new value.
     fn assigned(&mut self, columns: &[usize], values: &'a [Expr], target: &Relation) -> Vec<(String, &'a Expr)> {
         let mut all = vec![];
         for (column, mut value) in columns.iter().zip(values) {

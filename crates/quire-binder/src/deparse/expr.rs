@@ -1,4 +1,4 @@
-//! Expressions, and the parentheses that they need.
+//! Prints expressions, with the parentheses that they need.
 
 use quire_types::SqlType;
 
@@ -9,17 +9,17 @@ use crate::tree::{Case, CastContext, Choice, Constant, DEFAULT, Expr, ExprKind, 
 use crate::{SqlError, Type};
 
 impl<'a> Printer<'a> {
-    /// Prints an expression without the implicit casts at its top.
+    /// Prints an expression without its outermost implicit casts.
     pub(crate) fn hidden(&mut self, expr: &'a Expr) -> String {
         self.expr(expr, false)
     }
 
-    /// Prints an expression with the implicit casts at its top, if the text is for users.
+    /// Prints an expression, with its outermost implicit casts if the text is for users.
     pub(super) fn explicit(&mut self, expr: &'a Expr) -> String {
         self.expr(expr, !self.is_stored())
     }
 
-    /// Prints an item of a list in which `t.*` would stand for columns.
+    /// Prints an item of a list in which `t.*` would expand to columns, so a whole-row reference gets a cast.
     pub(super) fn item(&mut self, expr: &'a Expr, shows_casts: bool) -> String {
         let text = self.expr(expr, shows_casts && !self.is_stored());
         if text.ends_with(".*") && self.is_whole_row(expr) { self.with_type(text, expr.ty) } else { text }
@@ -58,7 +58,7 @@ impl<'a> Printer<'a> {
         self.enclosed(text)
     }
 
-    /// Prints an expression that has no operator at its top.
+    /// Prints an expression whose outermost node is not an operator.
     fn primary(&mut self, expr: &'a Expr, shows_casts: bool) -> String {
         match &expr.kind {
             ExprKind::Constant(constant) => self.constant(constant, expr.ty, false),
@@ -103,7 +103,7 @@ impl<'a> Printer<'a> {
         if is_typed && !needs_type { text } else { self.with_type(text, ty) }
     }
 
-    /// A constant's literal, and whether that alone has the constant's type.
+    /// Prints a constant as a literal without a cast, and returns whether the literal alone has the constant's type.
     fn bare_constant(&mut self, constant: &Constant, ty: Type) -> (String, bool) {
         let text = match constant {
             Constant::Null => return ("NULL".into(), ty == Type::UNKNOWN && self.is_stored()),
@@ -127,7 +127,8 @@ impl<'a> Printer<'a> {
         }
     }
 
-    /// Whether a constant's own text has a place for a dropped attribute, which a literal must not have.
+    /// Whether a composite type has a dropped attribute at any depth. A constant's internal text has a slot for that attribute, which a
+    /// literal must not have.
     fn has_dropped_attribute(&self, ty: Type) -> bool {
         let def = ty.element(self.catalog).unwrap_or(ty).definition(self.catalog);
         def.is_some_and(|def| def.attributes().iter().any(|part| part.is_dropped || self.has_dropped_attribute(Type::of(part.ty))))
@@ -180,7 +181,8 @@ impl<'a> Printer<'a> {
         }
     }
 
-    /// The expression whose text stands for `expr`: that of a group key, and in stored text the one below implicit casts.
+    /// Returns the expression that is actually printed for `expr`: the definition of a grouping key, and in stored text the expression
+    /// below implicit casts.
     pub(super) fn visible(&self, expr: &'a Expr) -> &'a Expr {
         let expr = if self.is_stored() { expr.without_implicit_casts() } else { expr };
         match expr.as_column().and_then(|id| self.referents.get(&id)) {
@@ -189,7 +191,7 @@ impl<'a> Printer<'a> {
         }
     }
 
-    /// The printed name of a plain column.
+    /// Returns the printed name of an expression that is a plain column.
     pub(super) fn column_name(&self, expr: &'a Expr) -> Option<String> {
         let expr = self.visible(expr);
         match expr.as_column().and_then(|id| self.referents.get(&id)) {
@@ -214,7 +216,7 @@ impl<'a> Printer<'a> {
         format!("{} {operator} {}", self.operand(left, true, parent), self.operand(right, true, parent))
     }
 
-    /// Prints an operand, in parentheses if it could bind otherwise without.
+    /// Prints an operand, in parentheses if precedence requires them.
     pub(super) fn operand(&mut self, operand: &'a Expr, shows_casts: bool, parent: &'a Expr) -> String {
         let text = self.expr(operand, shows_casts && !self.is_stored());
         if self.style == Style::Plain || self.stands_alone(operand, parent) { text } else { format!("({text})") }
@@ -312,12 +314,12 @@ impl<'a> Printer<'a> {
     }
 }
 
-/// Whether PostgreSQL casts by a function, whose call needs no parentheses.
+/// Whether PostgreSQL performs this cast by calling a function, in which case it prints no parentheses.
 fn calls_function(source: Type, target: Type) -> bool {
     target.modifier >= 0 || builtins::cast(source, target).is_some_and(|cast| !cast.is_binary)
 }
 
-/// How tightly an arithmetic operator binds.
+/// Returns the precedence of a binary arithmetic operator, or `None` for other operators.
 fn precedence(operator: &Operator) -> Option<u8> {
     match (operator.name, operator.operands.len()) {
         ("+" | "-", 2) => Some(1),

@@ -1,4 +1,4 @@
-//! FROM: unique names for relations and their columns, and the items themselves.
+//! Prints FROM clauses, and chooses unique names for their relations and columns.
 
 use std::collections::HashSet;
 
@@ -9,14 +9,14 @@ use super::{Printer, Referent, Style, looks_like_call, when};
 use crate::SqlError;
 use crate::tree::{Expr, ExprKind, FromItem, HiddenColumn, Id, Join, JoinKind, Relation, Select, Source, TableFunction};
 
-/// Bytes of a name, as in PostgreSQL.
+/// The maximum length of an identifier in bytes, as in PostgreSQL.
 const NAME_BYTES_MAX: usize = 63;
 
-/// The name of a column of USING, and the comparison of the columns that must have this name.
+/// A column name from a USING list, and the join comparison whose columns must print with that name.
 type Shared<'a> = (&'a String, &'a Expr);
 
 impl<'a> Printer<'a> {
-    /// Names the relations of an item. `is_optional` on the nullable side of an outer join.
+    /// Assigns printed names to the relations of a FROM item. `is_optional` is true on the nullable side of an outer join.
     #[recursive::recursive]
     pub(super) fn declare(&mut self, item: &'a FromItem, shared: &[Shared<'a>], is_optional: bool) {
         let join = match item {
@@ -64,7 +64,8 @@ impl<'a> Printer<'a> {
         }
     }
 
-    /// The computed columns of a USING that is the whole FROM. Their bare names mean nothing else, unless a result has one.
+    /// Returns the computed USING columns of a join that is the whole FROM clause. They can be printed by their bare names, unless a result
+    /// column has the same name.
     pub(super) fn merged_columns(&self, select: &'a Select, names: &[&str]) -> Vec<&'a (String, Expr)> {
         let ([FromItem::Join(join)], false) = (select.from.as_slice(), self.style == Style::Legacy) else { return vec![] };
         let is_free = |(name, value): &&'a (String, Expr)| {
@@ -147,7 +148,7 @@ impl<'a> Printer<'a> {
         format!("{text} TABLESAMPLE {} ({}){seed}", sample.method, self.hidden(&sample.percent))
     }
 
-    /// The text that names a source, the source's own name, and the names of its columns.
+    /// Returns the SQL that refers to a table, view or WITH query, its unqualified name, and the names of its columns.
     pub(super) fn named_source(&mut self, source: &'a Source) -> (String, Option<&'a str>, Vec<String>) {
         let columns = match source {
             Source::Table(table) => table.def.columns.iter().map(|column| column.name.clone()).collect(),
@@ -217,7 +218,7 @@ impl<'a> Printer<'a> {
     }
 }
 
-/// The relations that a locking clause without OF means.
+/// Returns the relations in a FROM list that a locking clause without OF applies to.
 #[recursive::recursive]
 pub(super) fn lockable(items: &[FromItem]) -> Vec<Id> {
     let of = |item: &FromItem| match item {
@@ -239,7 +240,7 @@ fn object_of(source: &Source) -> Option<(TableId, SchemaId, &str)> {
     }
 }
 
-/// Takes the first of `name`, `name_1`, `name_2`, … that is free.
+/// Returns the first of `name`, `name_1`, `name_2`, … that is not in `taken`, and adds it there.
 fn unique(name: &str, taken: &mut HashSet<String>) -> String {
     let (mut free, mut number) = (name.to_string(), 0);
     while !taken.insert(free.clone()) {

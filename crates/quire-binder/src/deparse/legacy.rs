@@ -1,5 +1,5 @@
-//! The spellings that releases without a binder need in stored text, so that their nodes can use a new definition during an upgrade.
-//! They hand the text to DataFusion without resolving it again.
+//! Prints stored text in the forms that releases without a binder need, so that their nodes can use a new definition during an upgrade.
+//! Those releases pass the text to DataFusion without resolving it again.
 
 use quire_syntax::marks;
 use quire_types::{SqlType, TextObjectKind, TypeId};
@@ -11,7 +11,8 @@ use crate::text_objects::builtin_name;
 use crate::tree::{Call, Constant, Expr, ExprKind, Function, HiddenColumn, Relation, RowLock, Sample, Source, SubqueryKind, TableFunction};
 
 impl<'a> Printer<'a> {
-    /// Spells a whole row by its columns, and marks the documents that a function returns.
+    /// Registers the legacy forms for a relation's columns: a whole row is spelled out by its columns, and a function's JSON results are
+    /// tagged with their type.
     pub(super) fn declare_legacy(&mut self, relation: &'a Relation, is_optional: bool) {
         if self.style != Style::Legacy {
             return;
@@ -71,7 +72,8 @@ impl<'a> Printer<'a> {
         })
     }
 
-    /// A user's function gets all its arguments by position, and a variadic function the items of a written array.
+    /// Prints a call's arguments in the legacy form: all by position for a user-defined function, and the items of an array constructor
+    /// separately for a variadic function.
     pub(super) fn legacy_arguments(&mut self, call: &'a Call) -> Option<String> {
         let is_of_user = matches!(call.function, Function::User(_));
         let (last, others) = call.args.split_last().filter(|_| self.style == Style::Legacy)?;
@@ -83,7 +85,7 @@ impl<'a> Printer<'a> {
         Some(self.list(others.iter().chain(last), ", ", |printer, value| printer.expr(value, is_of_user)))
     }
 
-    /// A user's function in FROM, or one whose rows are of a user's type, as a subquery.
+    /// Prints a function in FROM as a subquery in the legacy form, if the function is user-defined or returns rows of a user-defined type.
     pub(super) fn legacy_function(&mut self, function: &'a TableFunction, with_ordinality: bool) -> Option<String> {
         let (ExprKind::Call(call), Style::Legacy) = (&function.expr.kind, self.style) else { return None };
         let attributes = function.expr.ty.attributes(self.catalog);
@@ -108,13 +110,14 @@ impl<'a> Printer<'a> {
         Some(format!("(SELECT {}{number} FROM (SELECT {rows}) AS \"{alias}\")", if function.fields.is_some() { fields } else { row }))
     }
 
-    /// A key whose stored type is `numeric` without digits. Those releases would compute it in 128 bits, unless it comes from a text.
+    /// Prints an index key whose stored type is unconstrained `numeric`. The legacy form casts through `text`, since releases without a
+    /// binder would otherwise compute the key in 128 bits.
     pub(crate) fn numeric_key(&mut self, key: &'a Expr) -> String {
         let text = self.hidden(key);
         if self.style == Style::Legacy { format!("({text})::text::numeric") } else { text }
     }
 
-    /// TABLESAMPLE as a subquery with a condition.
+    /// Prints TABLESAMPLE in the legacy form, as a subquery with a filter.
     pub(super) fn legacy_sample(&mut self, table: &str, relation: &Relation, sample: &'a Sample) -> String {
         let row = self.column(HiddenColumn::WholeRow.id(relation.id), false);
         let place = match &sample.seed {
@@ -124,7 +127,7 @@ impl<'a> Printer<'a> {
         format!("(SELECT * FROM {table} WHERE quire_in_sample(CAST({} AS float8), {place}))", self.hidden(&sample.percent))
     }
 
-    /// The words between FOR and the name of a locked relation.
+    /// Prints the text of a locking clause between FOR and the name of the locked relation.
     pub(super) fn lock_of(&self, lock: RowLock) -> String {
         let marked = if self.style == Style::Legacy { marks::print_key_lock(lock.mode) } else { None };
         marked.unwrap_or_else(|| format!("{} OF ", lock.strength()))

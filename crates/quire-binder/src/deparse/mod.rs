@@ -19,69 +19,69 @@ use crate::text_objects::{TextNames, stored_collation};
 use crate::tree::{Aggregate, Body, Column, Expr, Id, Query, Relation, Statement, Window};
 use crate::{Environment, Result, SqlError, Type};
 
-/// Stands for a line break that removes the blanks before it. No SQL text has this character.
+/// The placeholder for a line break that also removes the spaces before it. No SQL text contains this character.
 const BREAK: char = '\0';
-/// Blanks by which a query is indented.
+/// The number of spaces by which a nested query is indented.
 const STEP: i32 = 8;
-/// Indentation grows more slowly from this column on, and wraps around, so that deep trees do not give quadratic text.
+/// The column from which indentation grows more slowly and wraps around, so that deep trees do not print as quadratic text.
 const INDENT_MAX: i32 = 40;
 
-/// For whom a text is.
+/// The style of printed SQL, which depends on whether users or the catalog get the text.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Style {
-    /// For users, with all parentheses.
+    /// SQL for users, with all parentheses.
     Plain,
-    /// For users, with few parentheses.
+    /// SQL for users, without unneeded parentheses.
     Pretty,
-    /// For the catalog: one line, objects by their ids, and no implicit casts.
+    /// SQL for the catalog: on one line, with objects named by their ids, and without implicit casts.
     Stored,
-    /// For the catalog, in the spellings of releases without a binder.
+    /// SQL for the catalog, in the forms that releases without a binder can read.
     Legacy,
 }
 
-/// What the id of a column stands for.
+/// How a column id of the bound tree is printed: as a name, as fixed text, or as an expression.
 #[derive(Clone)]
 enum Referent<'a> {
-    /// The printed names of the relation and of the column.
+    /// A column, with the printed names of its relation and of itself.
     Column(String, String),
-    /// The whole row of the relation with this printed name.
+    /// A whole-row reference to the relation with this printed name.
     Row(String),
-    /// A text that is the same everywhere.
+    /// Fixed text that is printed for the column wherever it appears.
     Text(String),
     Value(&'a Expr),
     Aggregate(&'a Aggregate, Option<&'a Window>),
 }
 
-/// Prints one tree.
+/// Prints one bound query or expression as SQL text.
 pub struct Printer<'a> {
     env: &'a dyn Environment,
     catalog: &'a Catalog,
     style: Style,
-    /// The text has no line breaks.
+    /// Whether the text is printed without line breaks.
     is_flat: bool,
-    /// Lists of targets and relations are broken at this column; never if it is negative.
+    /// The column at which lists of targets and relations wrap. A negative value disables wrapping.
     wrap: i64,
     indent: i32,
-    /// Columns are printed with their relations.
+    /// Whether columns are printed qualified by their relations.
     qualifies: bool,
     referents: HashMap<Id, Referent<'a>>,
-    /// The unique names of each relation and of its columns.
+    /// The unique printed name of each relation, and the printed names of its columns.
     relations: HashMap<Id, (String, Vec<String>)>,
-    /// The relations' names in the queries under way.
+    /// The relation names in use in the queries that are being printed.
     taken: HashSet<String>,
-    /// The WITH queries in sight, each with the names of its columns.
+    /// The WITH queries in scope, each with its name and the names of its columns.
     ctes: Vec<(Id, &'a str, Vec<String>)>,
-    /// The computed columns of USING that the current SELECT can call by their names.
+    /// The computed USING columns that the current SELECT can refer to by name.
     merged: Vec<&'a (String, Expr)>,
     function: Option<&'a FunctionDef>,
     /// The names that relations had in the text from which the tree was bound.
     former: &'a [ViewRead],
-    /// The relations that the printed text names.
+    /// The relations that the printed text refers to.
     reads: Vec<ViewRead>,
     error: Option<SqlError>,
 }
 
-/// The catalog's text of a view with these column names, and the relations that it reads.
+/// Prints a view's query with these column names in the form that the catalog stores. Also returns the relations that it reads.
 pub fn stored_view(env: &dyn Environment, query: &Query, names: &[String], former: &[ViewRead]) -> Result<(String, Vec<ViewRead>)> {
     stored(env, &|printer| {
         printer.former = former;
@@ -90,7 +90,8 @@ pub fn stored_view(env: &dyn Environment, query: &Query, names: &[String], forme
     })
 }
 
-/// The catalog's form of a function's body. Every release resolves a body when it is called, so one spelling serves.
+/// Prints a function's SQL-standard body in the form that the catalog stores. Every release resolves a body when it is called, so no legacy
+/// form is needed.
 pub fn stored_body(env: &dyn Environment, statements: &[Statement]) -> Result<FunctionBody> {
     let mut printer = Printer::new(env, Style::Stored);
     let text = printer.list(statements, "; ", |printer, statement| printer.statement(statement, true));
@@ -104,36 +105,36 @@ pub(crate) fn stored<'a>(env: &'a dyn Environment, print: &dyn Fn(&mut Printer<'
 }
 
 impl<'a> Printer<'a> {
-    /// A printer of text for users.
+    /// Creates a printer of SQL for users, in the style of PostgreSQL's `pg_get_expr`.
     pub fn shown(env: &'a dyn Environment) -> Printer<'a> {
         Printer::new(env, Style::Plain)
     }
 
-    /// Leaves out the parentheses that are not needed.
+    /// Sets whether unneeded parentheses are omitted.
     pub fn pretty(self, pretty: bool) -> Self {
         Printer { style: if pretty { Style::Pretty } else { Style::Plain }, ..self }
     }
 
-    /// Prints these columns by their bare names.
+    /// Registers columns to be printed by their unqualified names.
     pub fn columns(mut self, columns: &[Column]) -> Self {
         self.referents.extend(columns.iter().map(|column| (column.id, Referent::Text(quoted(&column.name)))));
         self
     }
 
-    /// `pg_get_expr`
+    /// Prints an expression as `pg_get_expr` does.
     pub fn expression(mut self, expr: &'a Expr) -> Result<String> {
         let text = self.hidden(expr);
         self.finish(&text)
     }
 
-    /// `pg_get_viewdef` of a view with these column names and reads.
+    /// Prints a view's query with these column names, as `pg_get_viewdef` does.
     pub fn view(mut self, query: &'a Query, names: &[String], reads: &'a [ViewRead], wrap: i64) -> Result<String> {
         (self.former, self.wrap) = (reads, wrap);
         let text = self.query(query, names, true) + ";";
         self.finish(&text)
     }
 
-    /// `pg_get_function_sqlbody`
+    /// Prints a function's SQL-standard body as `pg_get_function_sqlbody` does.
     pub fn body(mut self, function: &'a FunctionDef, statements: &'a [Statement]) -> Result<String> {
         (self.function, self.indent) = (Some(function), 1);
         if let FunctionBody::Parsed { reads, .. } = &function.body {
@@ -152,7 +153,7 @@ impl<'a> Printer<'a> {
         self.finish(&format!("BEGIN ATOMIC\n{text}END"))
     }
 
-    /// Makes the relations of a definition's expression known.
+    /// Registers the relations that an expression in a definition of this kind may refer to.
     pub(crate) fn at(&mut self, site: Site<'a>, relations: &'a [Relation]) {
         relations.iter().for_each(|relation| self.declare_relation(relation, &[]));
         match site {
@@ -184,7 +185,7 @@ impl<'a> Printer<'a> {
         }
     }
 
-    /// Lays out the breaks of a text, unless printing has failed.
+    /// Turns the line-break placeholders of a printed text into its final layout, or returns the first error that printing recorded.
     fn finish(&mut self, text: &str) -> Result<String> {
         let mut lines = text.split(BREAK);
         let mut out = lines.next().unwrap_or_default().to_string();
@@ -200,7 +201,7 @@ impl<'a> Printer<'a> {
         self.error.take().map_or(Ok(out), Err)
     }
 
-    /// Notes an error for [`Self::finish`].
+    /// Records an error for [`Self::finish`] to return, and returns an empty text.
     fn fail(&mut self, error: SqlError) -> String {
         self.error.get_or_insert(error);
         String::new()
@@ -210,14 +211,14 @@ impl<'a> Printer<'a> {
         matches!(self.style, Style::Stored | Style::Legacy)
     }
 
-    /// A new line, indented by `offset` more than the current level.
+    /// Returns a line break, indented by `offset` and `extra` beyond the current level.
     fn line(&self, offset: i32, extra: i32) -> String {
         let level = (self.indent + offset).max(0);
         let blanks = if level < INDENT_MAX { level } else { (level - INDENT_MAX) / (STEP / 2) % INDENT_MAX };
         format!("{BREAK}{}", " ".repeat((blanks + extra) as usize))
     }
 
-    /// A new line that begins a clause.
+    /// Returns a line break followed by the keyword that begins a clause.
     fn keyword(&self, word: &str, extra: i32) -> String {
         format!("{} {word} ", self.line(-STEP, extra))
     }
@@ -226,12 +227,12 @@ impl<'a> Printer<'a> {
         items.into_iter().map(|item| print(self, item)).collect::<Vec<_>>().join(separator)
     }
 
-    /// Adds the parentheses that only the plain style has.
+    /// Wraps a text in parentheses in the plain style, which prints all of them.
     fn enclosed(&self, text: String) -> String {
         if self.style == Style::Plain { format!("({text})") } else { text }
     }
 
-    /// A stored name always has quotes, since sqlparser has more keywords than PostgreSQL.
+    /// Prints an identifier. Stored text always quotes it, since sqlparser has more keywords than PostgreSQL.
     fn name(&self, name: &str) -> String {
         if self.is_stored() { format!("\"{}\"", name.replace('"', "\"\"")) } else { quoted(name) }
     }
@@ -253,7 +254,7 @@ impl<'a> Printer<'a> {
         crate::names::schemas(self.catalog, self.env.search_path(), None)
     }
 
-    /// The schema of an extension, if a user has to name it.
+    /// Returns the quoted schema of an extension if that schema is not in the search path, so that a user must write it.
     fn hidden_schema(&self, extension: Option<&str>) -> Option<String> {
         let schema = self.catalog.extension(extension?).filter(|_| !self.is_stored())?;
         let name = self.schema_name(schema);
@@ -273,7 +274,8 @@ impl<'a> Printer<'a> {
         }
     }
 
-    /// sqlparser prints two quotes in a row, and a quote behind a backslash, rightly only in an `E` string.
+    /// Prints a string literal. Stored text uses an `E` string for two adjacent quotes or a quote after a backslash, which sqlparser would
+    /// otherwise print wrongly.
     fn literal(&self, text: &str) -> String {
         match self.is_stored() && (text.contains("''") || text.contains("\\'")) {
             true => format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "\\'")),
@@ -282,7 +284,7 @@ impl<'a> Printer<'a> {
     }
 }
 
-/// The text if the condition holds.
+/// Returns `text` if the condition holds, and otherwise the empty string.
 fn when(condition: bool, text: &str) -> &str {
     if condition { text } else { "" }
 }

@@ -1,4 +1,4 @@
-//! Queries and their clauses.
+//! Prints queries and their clauses.
 
 use quire_syntax::marks;
 
@@ -9,7 +9,7 @@ use crate::tree::{
 };
 
 impl<'a> Printer<'a> {
-    /// `has_names` if the names of the result's columns matter.
+    /// Prints a query or a data-modifying statement. `has_names` says whether the names of the result columns matter.
     pub(super) fn statement(&mut self, statement: &'a Statement, has_names: bool) -> String {
         match statement {
             Statement::Query(query) => self.query(query, &[], has_names),
@@ -17,7 +17,7 @@ impl<'a> Printer<'a> {
         }
     }
 
-    /// `names` replace those of the first columns.
+    /// Prints a query. `names` replace the names of its first result columns.
     #[recursive::recursive]
     pub(super) fn query(&mut self, query: &'a Query, names: &[String], has_names: bool) -> String {
         self.nested(|printer| {
@@ -33,7 +33,7 @@ impl<'a> Printer<'a> {
         })
     }
 
-    /// Prints a statement whose names are not seen outside it.
+    /// Runs `print` in a nested scope, so that the names that it declares are not visible afterwards.
     fn nested(&mut self, print: impl FnOnce(&mut Self) -> String) -> String {
         let outer = (self.indent, std::mem::replace(&mut self.qualifies, true), self.taken.clone(), std::mem::take(&mut self.merged));
         let ctes = self.ctes.len();
@@ -43,7 +43,7 @@ impl<'a> Printer<'a> {
         text
     }
 
-    /// The first words of a statement. What follows them is indented.
+    /// Prints the first keywords of a statement, and indents what follows them.
     pub(super) fn opening(&mut self, words: &str) -> String {
         self.indent += STEP;
         format!("{}{words}", when(!self.is_flat, " "))
@@ -68,7 +68,7 @@ impl<'a> Printer<'a> {
         opening + &list + &self.line(0, 0)
     }
 
-    /// Makes group keys, aggregates and window functions known.
+    /// Registers the grouping keys, aggregates and window calls of a SELECT, so that references to them print as their expressions.
     pub(super) fn declare_computed(&mut self, select: &'a Select) {
         if let Some(grouping) = &select.grouping {
             self.referents.extend(grouping.keys.iter().chain(&grouping.determined).map(|(id, key)| (*id, Referent::Value(key))));
@@ -102,7 +102,7 @@ impl<'a> Printer<'a> {
         text + when(!windows.is_empty(), &self.keyword("WINDOW", 1)) + &windows
     }
 
-    /// Adds a select list to the text that begins its line.
+    /// Appends a printed select list to `text`, which begins the list's first line.
     pub(super) fn targets(&mut self, mut text: String, values: &'a [Expr], names: &[&str], has_names: bool) -> String {
         let mut follows_lines = false;
         for (at, (value, name)) in values.iter().zip(names).enumerate() {
@@ -121,7 +121,7 @@ impl<'a> Printer<'a> {
         text
     }
 
-    /// The break that an item of a list needs behind `text`.
+    /// Returns a line break if a list item would not fit on the last line of `text`, and otherwise the empty string.
     pub(super) fn wrapped(&self, text: &str, item: &str, is_forced: bool) -> String {
         let width = text.rsplit([BREAK, '\n']).next().unwrap_or_default().len() + item.len();
         let breaks = self.wrap >= 0 && !item.starts_with(BREAK) && (is_forced || width as i64 > self.wrap);
@@ -132,7 +132,8 @@ impl<'a> Printer<'a> {
         self.list(value, "", |printer, value| printer.keyword(word, extra) + &printer.hidden(value))
     }
 
-    /// A key that is the target at a place. Stored text has the position of a computed result, which then needs no comparison.
+    /// Prints the select-list target at index `at` as a sort or grouping key. Stored text uses the position of a computed result column, so
+    /// that binding it again needs no comparison.
     fn target_key(&mut self, select: &'a Select, at: usize, results: usize) -> String {
         let key = &select.targets[at];
         if self.is_stored() && at < results && self.column_name(key).is_none() { (at + 1).to_string() } else { self.key(key) }
@@ -153,7 +154,7 @@ impl<'a> Printer<'a> {
         if keys.is_empty() { keys } else { self.keyword("GROUP BY", 1) + when(grouping.is_distinct, "DISTINCT ") + &keys }
     }
 
-    /// `is_bare` if a single key needs no parentheses.
+    /// Prints one grouping set, ROLLUP or CUBE. `is_bare` says whether a single key may omit its parentheses.
     fn grouping_set(&mut self, set: &GroupingSet, grouping: &'a Grouping, is_bare: bool) -> String {
         let keys = |printer: &mut Self, ids: &[Id], is_bare: bool| {
             let keys = ids.iter().filter_map(|id| grouping.keys.iter().find(|(own, _)| own == id));
@@ -170,7 +171,7 @@ impl<'a> Printer<'a> {
         }
     }
 
-    /// VALUES, within a SELECT if its columns need other names.
+    /// Prints a VALUES list, wrapped in a SELECT if its columns need other names.
     fn named_values(&mut self, rows: &'a [Vec<Expr>], columns: &[Column], names: &[String]) -> String {
         let is_plain = self.is_stored() || columns.iter().zip(names).all(|(column, name)| column.name == *name);
         let opening = self.opening(when(!is_plain, "SELECT "));
@@ -214,7 +215,7 @@ impl<'a> Printer<'a> {
         text
     }
 
-    /// ORDER BY, limits and locking clauses.
+    /// Prints a query's ORDER BY, OFFSET, LIMIT and locking clauses.
     fn tail(&mut self, query: &'a Query, select: Option<&'a Select>) -> String {
         let keys = self.list(&query.order, ", ", |printer, key| {
             select.map_or_else(|| (key.key + 1).to_string(), |select| printer.target_key(select, key.key, query.columns.len()))

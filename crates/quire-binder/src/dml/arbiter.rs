@@ -10,14 +10,15 @@ use crate::tree::implication::{implies, is_same};
 use crate::tree::{Action, Change, Column, ConflictTarget, Expr, Relation};
 use crate::{Binder, Clause, Result, SqlError};
 
-/// The keys and the predicate of an index, over a relation's columns.
+/// The key expressions and the predicate of an index, bound over a relation's columns.
 pub struct BoundIndex {
     pub keys: Vec<Expr>,
     pub predicate: Option<Expr>,
 }
 
 impl Binder<'_> {
-    /// Sets the arbiter, and says whether the statement names one.
+    /// Finds the unique index or constraint that ON CONFLICT targets, and stores it in the change. Returns whether the statement names a
+    /// target.
     pub(super) fn find_arbiter(&mut self, change: &mut Change, role: Option<RoleId>) -> Result<bool> {
         let table = change.table();
         let Action::Insert(_, Some(conflict)) = &mut change.action else { return Ok(false) };
@@ -59,7 +60,7 @@ impl Binder<'_> {
         Ok(true)
     }
 
-    /// [`Self::infer_index`] for each partition. A partition without such an index is left out.
+    /// Infers the ON CONFLICT arbiter index of each partition. A partition without a matching index is omitted.
     fn partition_arbiters(
         &mut self,
         table: &Arc<TableDef>,
@@ -78,7 +79,8 @@ impl Binder<'_> {
         Ok(found)
     }
 
-    /// The first unique index that has just these keys, and all the rows of which the predicate is true.
+    /// Returns the position, among a table's constraints, of the first unique index that has exactly these keys and covers all rows that
+    /// satisfy the predicate.
     fn infer_index(&mut self, table: &Arc<TableDef>, target: &Relation, keys: &[Expr], predicate: Option<&Expr>) -> Result<usize> {
         // The expressions of indexes are compared with their collations applied.
         let (mut keys, mut predicate) = (keys.to_vec(), predicate.cloned());
@@ -100,7 +102,8 @@ impl Binder<'_> {
         ))
     }
 
-    /// Binds an index of a table over a relation that begins with the table's columns. The keys have their stored types.
+    /// Binds the keys and predicate of a table's index over a relation that begins with the table's columns. The keys have their stored
+    /// types.
     pub fn index_over(&mut self, table: &Arc<TableDef>, form: &IndexForm, rows: &Relation) -> Result<BoundIndex> {
         self.index_with(table, form, rows, Self::stored_key)
     }

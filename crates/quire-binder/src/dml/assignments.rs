@@ -10,7 +10,7 @@ use crate::names::position;
 use crate::tree::{Assignments, Column, DEFAULT, Expr, ExprKind, Position, Relation, Step, SubqueryKind, definition};
 use crate::{Binder, Clause, Result, SqlError, Type};
 
-/// A column, or a part of one, that gets a value.
+/// The target of an assignment: a column, or a field or element of it.
 pub(super) struct Destination {
     pub(super) column: usize,
     pub(super) steps: Vec<AccessExpr>,
@@ -18,7 +18,7 @@ pub(super) struct Destination {
 }
 
 impl Destination {
-    /// Whether two destinations exclude each other. Only parts of a column can be assigned side by side.
+    /// Whether two assignment targets conflict. A column may be assigned twice only if both assignments are to parts of it.
     pub(super) fn overlaps(&self, other: &Destination) -> bool {
         self.column == other.column && (self.steps.is_empty() || other.steps.is_empty())
     }
@@ -51,7 +51,7 @@ impl Binder<'_> {
         if is_default(value) { Ok(Expr::column(DEFAULT, Type::UNKNOWN).at(start(value))) } else { self.expr(value) }
     }
 
-    /// The values of a row, which may say DEFAULT and `t.*`.
+    /// Binds the values of an inserted or assigned row, which may contain DEFAULT and `t.*`.
     pub(super) fn assigned_row<'e>(&mut self, row: impl ExactSizeIterator<Item = &'e ast::Expr>) -> Result<Vec<Expr>> {
         let mut values = Vec::with_capacity(row.len());
         for value in row {
@@ -63,7 +63,7 @@ impl Binder<'_> {
         Ok(values)
     }
 
-    /// The column's value after an assignment. `before` counts only if a part is assigned.
+    /// Builds a column's value after an assignment. The old value `before` is used only if a part of the column is assigned.
     pub(super) fn assigned(&mut self, column: &Column, steps: &[AccessExpr], before: Expr, value: Expr) -> Result<Expr> {
         let whole = match (steps.first(), value.as_column() == Some(DEFAULT)) {
             (None, true) => return Ok(Expr { ty: column.ty, ..value }),
@@ -79,7 +79,7 @@ impl Binder<'_> {
         self.assign(whole, column.ty, &column.name)
     }
 
-    /// SET
+    /// Binds the SET list of an UPDATE, MERGE or ON CONFLICT.
     pub(super) fn assignments(&mut self, target: &Relation, list: &[ast::Assignment]) -> Result<Assignments> {
         self.set_clause(Clause::Update);
         let (mut set, mut given) = (Assignments::default(), vec![]);
@@ -116,7 +116,7 @@ impl Binder<'_> {
         Ok(set)
     }
 
-    /// The right side of `(a, b) = …`.
+    /// Binds the right side of a multiple-column assignment `(a, b) = …`, and returns one value for each column.
     fn values_for_several(&mut self, source: &ast::Expr, set: &mut Assignments) -> Result<Vec<Expr>> {
         let (source, at) = (without_parentheses(source), start(source));
         let query = match source {
@@ -148,7 +148,7 @@ pub(super) fn assigned_twice(column: &str) -> SqlError {
     SqlError::syntax(format!("multiple assignments to same column \"{column}\""))
 }
 
-/// The fields of `ROW (…)`.
+/// Returns the field expressions of a parsed `ROW (…)` constructor.
 fn row_fields(call: &ast::Function) -> Result<Vec<ast::Expr>> {
     let refused = || SqlError::unsupported("this form of ROW");
     let ast::FunctionArguments::List(list) = &call.args else { return Err(refused()) };

@@ -38,7 +38,8 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Leaves out the columns that get their default in every row, unless another value reads the numbers that they draw.
+    /// Expands DEFAULT and checks generated columns in an INSERT. A column that gets its default in every row is dropped from the list,
+    /// unless another value reads a sequence's current value.
     fn insert_defaults(&mut self, insert: &mut Insert, table: &TableDef) -> Result<()> {
         let mut is_reading = |expr: &Expr| expr.calls(Property::ReadsSequence);
         let reads_numbers = insert.rows.iter().flatten().any(|value| value.as_constant().is_none() && value.any(&mut is_reading));
@@ -67,8 +68,8 @@ impl Binder<'_> {
         self.omitted_sequences(insert, table, reads_numbers && is_one_row)
     }
 
-    /// Requires the sequences of omitted columns. Those columns are computed after the given ones. So if a single row reads `currval`,
-    /// they join the row, which PostgreSQL computes in the order of the table's columns.
+    /// Requires the privileges on the sequences of columns that an INSERT omits. Omitted columns are computed after the given ones, so if a
+    /// single row calls `currval`, they are added to the row in the table's column order, as PostgreSQL evaluates them.
     fn omitted_sequences(&mut self, insert: &mut Insert, table: &TableDef, reads_numbers: bool) -> Result<()> {
         for (position, column) in table.columns.iter().enumerate() {
             let draws = matches!(column.generated, Some(Generated::Identity { .. })) || sequences(column).next().is_some();
@@ -90,7 +91,8 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Replaces DEFAULT among a column's values. A value for a view's column gets the type of the table's.
+    /// Replaces DEFAULT among the values for a column with the column's default, and coerces values that were bound for a view's column to
+    /// the table's type.
     fn fill_defaults(&mut self, values: &mut dyn Iterator<Item = &mut Expr>, column: &ColumnDef) -> Result<()> {
         let (ty, mut default) = (Type::of_column(column, self.catalog), None::<Expr>);
         for value in values {
@@ -104,7 +106,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// The value of DEFAULT for a column. A generated column is NULL until it is computed.
+    /// Binds the value that DEFAULT gives a column: its default expression, or NULL. A generated column is NULL until it is computed.
     pub fn default_or_null(&mut self, column: &ColumnDef) -> Result<Expr> {
         let null = Expr::null(Type::of(column.ty));
         match self.column_default(column)? {
@@ -119,7 +121,7 @@ fn is_default(value: &Expr) -> bool {
     value.as_column() == Some(DEFAULT)
 }
 
-/// Keeps the columns at these places, in this order.
+/// Keeps only the INSERT columns at these indexes, in this order.
 fn rearrange(insert: &mut Insert, places: Vec<usize>) {
     for row in &mut insert.rows {
         *row = places.iter().map(|place| row[*place].take()).collect();
@@ -127,13 +129,13 @@ fn rearrange(insert: &mut Insert, places: Vec<usize>) {
     insert.columns = places.into_iter().map(|place| insert.columns[place]).collect();
 }
 
-/// The sequences that a column's default draws from. The stored text names them by oid.
+/// Returns the sequences that a column's default calls `nextval` on. The stored text names them by oid.
 fn sequences(column: &ColumnDef) -> impl Iterator<Item = TableId> {
     let calls = column.default.iter().flat_map(|sql| sql.split("nextval(").skip(1));
     calls.filter_map(|rest| rest.split_once(')')?.0.parse().ok().map(TableId))
 }
 
-/// Why a column takes no value, as an error's detail.
+/// Returns the error detail that explains why a generated column accepts no value, or `None` if it accepts one.
 fn generated_always(column: &ColumnDef) -> Option<String> {
     match column.generated.as_ref()? {
         Generated::Identity { always: false, .. } => None,

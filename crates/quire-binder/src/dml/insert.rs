@@ -10,16 +10,16 @@ use super::hidden_column_in;
 use crate::tree::{Action, Body, Change, ConflictTarget, ConflictUpdate, Expr, HiddenColumn, Insert, OnConflict, Relation};
 use crate::{Binder, Clause, Result, SqlError, Type, Visibility};
 
-/// The columns of an INSERT.
+/// The target columns of an INSERT.
 pub(super) struct ColumnList<'t> {
     target: &'t Relation,
-    /// Each with the place of its column among the distinct ones.
+    /// Each assignment target, with the index of its column among the distinct target columns.
     destinations: Vec<(Destination, usize)>,
     is_written: bool,
 }
 
 impl ColumnList<'_> {
-    /// The INSERT of rows that [`Binder::inserted_row`] has made.
+    /// Builds an INSERT into these columns from rows that [`Binder::inserted_row`] has bound.
     pub(super) fn insert(&self, rows: Vec<Vec<Expr>>) -> Insert {
         let mut columns = vec![0; rows.first().map_or(0, Vec::len)];
         for (destination, place) in &self.destinations {
@@ -55,7 +55,7 @@ impl Binder<'_> {
         Ok(Change { returning, ..Change::new(target, Action::Insert(Insert { overriding: marks::overriding(insert), ..rows }, conflict)) })
     }
 
-    /// The columns that a list names; all of them if the list is empty.
+    /// Resolves the column list of an INSERT. An empty list means all columns.
     pub(super) fn inserted_columns<'t>(&self, target: &'t Relation, names: &[ast::ObjectName]) -> Result<ColumnList<'t>> {
         if names.is_empty() {
             let all = (0..target.columns.len()).map(|column| (Destination { column, steps: vec![], at: Default::default() }, column));
@@ -98,7 +98,7 @@ impl Binder<'_> {
         Ok(list.insert(rows))
     }
 
-    /// A quoted literal or a parameter that the query selects gets the type of its column.
+    /// Binds the query of INSERT … SELECT. An untyped literal or parameter in its select list gets the type of its target column.
     fn inserted_query(&mut self, list: &ColumnList<'_>, query: &ast::Query) -> Result<Insert> {
         let mut query = self.query_with_unknowns(query)?;
         let mut given = vec![];
@@ -120,7 +120,7 @@ impl Binder<'_> {
         Ok(Insert { query: Some(Box::new(query)), ..list.insert(vec![self.inserted_row(list, given)?]) })
     }
 
-    /// One value for each distinct column that the row reaches.
+    /// Assigns a row's values to the INSERT's targets, and returns one value for each distinct column that gets one.
     fn inserted_row(&mut self, list: &ColumnList<'_>, given: Vec<Expr>) -> Result<Vec<Expr>> {
         if let Some(extra) = given.get(list.destinations.len()) {
             return Err(extra.at.error(sqlstate::SYNTAX_ERROR, "INSERT has more expressions than target columns"));
@@ -185,7 +185,7 @@ impl Binder<'_> {
     }
 }
 
-/// The VALUES of a query that has no other clause. Each of its values is assigned by itself.
+/// Returns the VALUES list of a query that has no other clause. An INSERT coerces each value of such a list separately.
 fn plain_values(mut query: &ast::Query) -> Option<&ast::Values> {
     loop {
         let ast::Query { with: None, body, order_by: None, limit_clause: None, fetch: None, locks, .. } = query else { return None };

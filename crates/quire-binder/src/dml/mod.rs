@@ -21,7 +21,7 @@ use crate::tree::{Action, CURRENT_OF, Change, Expr, HiddenColumn, Position, Rela
 use crate::{Binder, Clause, Result, SqlError, Type};
 
 impl Binder<'_> {
-    /// Binds a change in the current level, which has no relations yet.
+    /// Binds an INSERT, UPDATE, DELETE or MERGE in the current query level, which must have no relations yet.
     pub(crate) fn change(&mut self, statement: &ast::Statement, with: Option<&ast::With>) -> Result<Change> {
         if matches!(statement, ast::Statement::Merge(_)) && with.is_some_and(|with| with.recursive) {
             return Err(SqlError::syntax("WITH RECURSIVE is not supported for MERGE statement"));
@@ -79,7 +79,7 @@ impl Binder<'_> {
         self.changed_relation(name, alias.as_ref().map(|alias| &alias.name), marks::is_only(factor))
     }
 
-    /// Puts the table or view that a statement changes in scope.
+    /// Resolves the table or view that a statement modifies, and adds it to the scope.
     fn changed_relation(&mut self, name: &ast::ObjectName, alias: Option<&ast::Ident>, only: bool) -> Result<Relation> {
         let target = self.add_target(name, alias, only)?;
         let refused = |kind: &str, name: &str| Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot change {kind} \"{name}\"")));
@@ -92,7 +92,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The WHERE of an UPDATE or a DELETE, which may be CURRENT OF.
+    /// Binds the WHERE clause of an UPDATE or DELETE, which may be CURRENT OF.
     fn change_filter(&mut self, filter: &ast::Expr, target: &Relation) -> Result<Expr> {
         let Some((name, span)) = marks::current_of(filter) else { return self.condition(filter, Clause::Where, "WHERE") };
         let at = Position::from(span);
@@ -118,7 +118,7 @@ impl Binder<'_> {
     }
 }
 
-/// Refuses the system columns that a written row does not have yet: its place is known only when it is committed.
+/// Rejects system columns in RETURNING that a written row does not have yet, since its location is known only at commit.
 fn check_returned_columns(change: &Change) -> Result<()> {
     use HiddenColumn::{Cmax, Cmin, Ctid, TableOid, Xmax, Xmin};
     let (Some(returning), Source::Table(table)) = (&change.returning, &change.target.source) else { return Ok(()) };
@@ -134,7 +134,7 @@ fn check_returned_columns(change: &Change) -> Result<()> {
     }
 }
 
-/// The first of these hidden columns that one of the values reads.
+/// Returns the first system column of `relation`, among the listed ones, that any of the values reads.
 fn hidden_column_in<'e>(values: impl IntoIterator<Item = &'e Expr>, relation: &Relation, among: &[HiddenColumn]) -> Option<HiddenColumn> {
     let mut found = None;
     for value in values {

@@ -6,7 +6,8 @@ use crate::tree::{Action, Change, CheckKind, Expr, MergeAction, RowCheck, Source
 use crate::{Binder, Columns, Dependency, Privilege, Result, RowVersion};
 
 impl Binder<'_> {
-    /// `role` is that of the view above the target, if there is one.
+    /// Records the privileges that a data-modifying statement needs on its target. `role` is the role of the view above the target, if
+    /// there is one.
     pub(super) fn require_to_change(&mut self, change: &mut Change, role: Option<RoleId>) {
         let table = change.table();
         for (positions, is_new) in change.assigned_columns() {
@@ -24,13 +25,14 @@ impl Binder<'_> {
         }
     }
 
-    /// Without a listed column, the privilege on any column suffices.
+    /// Records that a role needs a privilege on each listed column of a table, or on any column if the list is empty.
     pub(super) fn require_on_columns(&mut self, role: Option<RoleId>, table: TableId, any_of: Rights, columns: Vec<ColumnId>) {
         let columns = if columns.is_empty() { Columns::Any } else { Columns::Each(columns) };
         self.require(Privilege { role, on: RightsTarget::Relation(table), any_of, columns });
     }
 
-    /// A statement that reads the target's columns may neither find nor write a row that SELECT would not show.
+    /// Adds the row security conditions of the target table to a data-modifying statement. If the statement reads the target's columns, it
+    /// may neither find nor write a row that SELECT would hide.
     pub(super) fn add_change_policies(&mut self, change: &mut Change, role: Option<RoleId>, is_read: bool) -> Result<()> {
         use PolicyCommand::{Delete, Insert, Select, Update};
         let lists: Vec<bool> = change.assigned_columns().into_iter().map(|(_, is_new)| is_new).collect();

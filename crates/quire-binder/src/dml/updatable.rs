@@ -19,11 +19,11 @@ use crate::{Binder, Result, SqlError};
 
 const NOT_ONE: &str = "Views that do not select from a single table or view are not automatically updatable.";
 
-/// The nodes that one view's expressions may add to a change. Each view of a chain may double them.
+/// The maximum number of nodes that substituting one view's expressions may add to a statement. Each view in a chain can double the size.
 const ADDED_NODES_MAX: usize = 100_000;
 
-/// The one relation of a view's query, and the place there of each column that the view does not compute. The error is PostgreSQL's
-/// reason why the view is not updatable.
+/// Returns the single base relation of an updatable view's query, and the base column index of each view column that is not computed. The
+/// error is PostgreSQL's reason why the view is not updatable.
 pub fn base_relation(query: &Query) -> std::result::Result<(&Relation, Vec<Option<usize>>), &'static str> {
     let select = plain_select(query)?;
     let [FromItem::Relation(base)] = select.from.as_slice() else { return Err(NOT_ONE) };
@@ -79,7 +79,8 @@ pub(super) fn is_materialized(table: &TableDef, catalog: &Catalog) -> bool {
 }
 
 impl Binder<'_> {
-    /// Replaces the views in the target's place. Gives the role of the lowest one, whose privileges and policies count for the table.
+    /// Replaces an updatable view that is a statement's target with its base relation, repeatedly. Returns the role of the innermost view,
+    /// whose privileges and policies apply to the table.
     pub(super) fn expand_target(&mut self, change: &mut Change, is_read: bool) -> Result<Option<RoleId>> {
         let command = match change.action {
             Action::Insert(..) => PolicyCommand::Insert,
@@ -121,7 +122,7 @@ impl Binder<'_> {
         Ok(role)
     }
 
-    /// Makes the relation of the view's query the target. Gives the query's SELECT.
+    /// Makes the base relation of a view the target of a data-modifying statement, and returns the view's SELECT.
     fn replace_view<'q>(&mut self, change: &mut Change, view: &ViewDef, query: &'q Query, command: PolicyCommand) -> Result<&'q Select> {
         let refused = |reason| not_updatable(view, command, reason);
         let (select, (base, places)) = (plain_select(query).map_err(refused)?, base_relation(query).map_err(refused)?);
@@ -167,7 +168,7 @@ impl Binder<'_> {
     }
 }
 
-/// The columns of its relation that a view reads.
+/// Returns the columns of its base relation that a view's SELECT reads.
 fn columns_read(select: &Select, base: &Relation) -> Vec<ColumnId> {
     let mut read = HashSet::new();
     select.walk(&mut |node| {

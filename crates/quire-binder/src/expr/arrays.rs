@@ -8,7 +8,7 @@ use crate::tree::{Expr, ExprKind};
 use crate::{Binder, Result, SqlError, Type};
 
 impl Binder<'_> {
-    /// `ARRAY[…]`, with the array type that it is cast to.
+    /// Binds an `ARRAY[…]` constructor. `cast_to` is the array type that the constructor is directly cast to, if any.
     #[recursive::recursive]
     pub(super) fn array(&mut self, written: &[ast::Expr], cast_to: Option<Type>) -> Result<Expr> {
         let mut items = Vec::with_capacity(written.len());
@@ -32,7 +32,7 @@ impl Binder<'_> {
         Ok(Expr::new(ExprKind::Array(items), self.array_with(item_type)?))
     }
 
-    /// The type of an array of such items. Items that are arrays add a dimension.
+    /// Returns the type of an array with items of this type. Items that are arrays add a dimension and keep their type.
     pub(super) fn array_with(&self, item: Type) -> Result<Type> {
         if self.is_array(item) { Ok(item) } else { self.array_type(item) }
     }

@@ -7,7 +7,7 @@ use crate::tree::{Expr, Position};
 use crate::{Binder, Clause, Result};
 
 impl Clause {
-    /// The clause in "… are not allowed in …".
+    /// Returns the clause's name as it appears in the message "… are not allowed in …".
     fn plural(self) -> &'static str {
         match self {
             Clause::Select => "SELECT",
@@ -42,7 +42,7 @@ impl Clause {
         }
     }
 
-    /// `what` is "aggregate functions" or "grouping operations".
+    /// Fails unless this clause allows aggregates. `what` is "aggregate functions" or "grouping operations", for the message.
     pub(crate) fn check_aggregate(self, what: &str, at: Position) -> Result<()> {
         match self {
             Clause::Select | Clause::Having | Clause::OrderBy | Clause::WindowDefinition => Ok(()),
@@ -87,7 +87,7 @@ impl Binder<'_> {
         Err(at.error(sqlstate::FEATURE_NOT_SUPPORTED, format!("cannot use column reference in {place} expression")))
     }
 
-    /// Checks that the current clause allows a call that returns a set.
+    /// Records a call of a set-returning function, and fails unless the current clause allows one.
     pub(crate) fn note_set_call(&mut self, at: Position) -> Result<()> {
         self.exprs.has_set_call = true;
         match self.clause() {
@@ -99,7 +99,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The position of [`Expr::set_call`].
+    /// Returns the position of a set-returning call in an expression, if it has one.
     pub(crate) fn set_call_in(&self, value: &Expr) -> Option<Position> {
         if self.exprs.has_set_call { value.set_call().map(|call| call.at) } else { None }
     }

@@ -13,7 +13,7 @@ impl Binder<'_> {
         self.proper_name(written).or_else(|| self.fallback_name(written)).unwrap_or_else(|| "?column?".into())
     }
 
-    /// The name of the column, field or function that yields the value.
+    /// Derives a result column's name from the column, field or function that produces its value.
     #[recursive::recursive]
     fn proper_name(&self, written: &ast::Expr) -> Option<String> {
         match written {
@@ -36,7 +36,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The name of the outermost type, or `case`.
+    /// Derives a result column's name from its outermost cast's type, or `case`, when no column or function names it.
     #[recursive::recursive]
     fn fallback_name(&self, written: &ast::Expr) -> Option<String> {
         match written {

@@ -12,7 +12,7 @@ use crate::tree::{CastContext, Constant, Expr, ExprKind, Position, Quantifier, T
 use crate::{Binder, Result, Type};
 
 impl Binder<'_> {
-    /// The symbol of an operator. Users define no operators, so the schema in `OPERATOR(schema.+)` chooses nothing.
+    /// Returns the symbol of a parsed operator. Users cannot define operators, so the schema in `OPERATOR(schema.+)` is only checked.
     pub(super) fn symbol(&self, op: &BinaryOperator) -> Result<String> {
         match op {
             BinaryOperator::PGCustomBinaryOperator(name) => {
@@ -39,7 +39,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Compares two rows field by field.
+    /// Binds the comparison of two rows, field by field.
     pub(super) fn compare_rows(&mut self, symbol: &str, rows: [Vec<Expr>; 2], at: Position) -> Result<Expr> {
         let mut pairs = vec![];
         for mut pair in paired(rows, at)? {
@@ -100,7 +100,8 @@ impl Binder<'_> {
         Ok(if negated { Expr::or(both) } else { Expr::and(both) })
     }
 
-    /// The items that read no column become one array if they have a common type. Each other item is compared by itself.
+    /// Binds `value [NOT] IN (list)`. The items that read no column become one array if they have a common type, and each other item is
+    /// compared separately.
     pub(super) fn in_list(&mut self, written: &ast::Expr, list: &[ast::Expr], negated: bool) -> Result<Expr> {
         let (symbol, quantifier) = if negated { ("<>", Quantifier::All) } else { ("=", Quantifier::Any) };
         let at = of_operator(written, "IN ", list.first().map(start).unwrap_or_default());
@@ -155,7 +156,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Matches with a pattern that a function translates for the operator.
+    /// Binds LIKE … ESCAPE or SIMILAR TO, in which the built-in `function` translates the pattern for the operator `symbol`.
     pub(super) fn escaped_match(
         &mut self,
         symbol: &str,
@@ -172,7 +173,7 @@ impl Binder<'_> {
     }
 }
 
-/// What follows ESCAPE.
+/// The literal after ESCAPE in a pattern match, if there is one.
 type Escape<'s> = Option<&'s ast::ValueWithSpan>;
 
 fn paired([left, right]: [Vec<Expr>; 2], at: Position) -> Result<Vec<[Expr; 2]>> {
@@ -182,7 +183,7 @@ fn paired([left, right]: [Vec<Expr>; 2], at: Position) -> Result<Vec<[Expr; 2]>>
     Ok(left.into_iter().zip(right).map(|(left, right)| [left, right]).collect())
 }
 
-/// The parser takes `ALL (…)` and `SOME (…)` behind LIKE for calls.
+/// Recognizes `ALL (…)` and `SOME (…)` after LIKE, which sqlparser parses as function calls. Returns the quantifier and the patterns.
 fn quantified_patterns(pattern: &ast::Expr) -> Option<(Quantifier, &ast::Expr)> {
     let ast::Expr::Function(ast::Function { name, args: ast::FunctionArguments::List(list), .. }) = pattern else { return None };
     let [FunctionArg::Unnamed(FunctionArgExpr::Expr(patterns))] = &list.args[..] else { return None };

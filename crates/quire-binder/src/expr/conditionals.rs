@@ -45,7 +45,7 @@ impl Binder<'_> {
         Ok(chosen)
     }
 
-    /// The result has the type that `=` takes on its left.
+    /// Binds NULLIF. The result has the type that the `=` operator takes as its left operand.
     pub(super) fn null_if(&mut self, values: Vec<Expr>, at: Position) -> Result<Expr> {
         let mut pair = <[Expr; 2]>::try_from(values).map_err(|values| syntax_error(&if values.len() < 2 { ")" } else { "," }))?;
         let (equality, _) = self.resolve_operator("=", &mut pair, at)?;

@@ -9,7 +9,7 @@ use crate::calls::QualifiedName;
 use crate::tree::{Choice, Constant, Expr, ExprKind, Position};
 use crate::{Binder, Result, Type};
 
-/// The keywords that are values, each with its function.
+/// The keywords that are values, such as CURRENT_DATE, each with the function that computes it.
 const VALUE_KEYWORDS: [(&str, &str); 11] = [
     ("current_date", "current_date"),
     ("current_time", "current_time"),
@@ -24,7 +24,7 @@ const VALUE_KEYWORDS: [(&str, &str); 11] = [
     ("current_schema", "current_schema"),
 ];
 
-/// The function that an expression with a syntax of its own calls.
+/// Returns the function that an expression in keyword syntax, such as EXTRACT or TRIM, stands for.
 pub(super) fn function_of(written: &ast::Expr) -> Option<&'static str> {
     use ast::Expr as E;
     Some(match written {
@@ -45,7 +45,7 @@ pub(super) fn function_of(written: &ast::Expr) -> Option<&'static str> {
 }
 
 impl Binder<'_> {
-    /// One word: a keyword such as CURRENT_USER, or a column.
+    /// Binds a single identifier: a keyword such as CURRENT_USER, or a column.
     pub(super) fn word(&mut self, word: &ast::Ident) -> Result<Expr> {
         let at = Position::from(word.span);
         match VALUE_KEYWORDS.iter().find(|(keyword, _)| is_keyword(word, keyword)) {
@@ -63,7 +63,7 @@ impl Binder<'_> {
         Ok(value)
     }
 
-    /// Binds the expressions that [`function_of`] knows, and refuses all others.
+    /// Binds an expression in keyword syntax, such as EXTRACT or TRIM, as a function call. Any other expression is a syntax error.
     pub(super) fn keyword_syntax(&mut self, written: &ast::Expr) -> Result<Expr> {
         use ast::Expr as E;
         let (function, at) = (function_of(written).ok_or_else(|| syntax_error(written))?, start(written));
@@ -122,7 +122,7 @@ impl Binder<'_> {
         self.keyword_call("overlaps", args, start(right).back("OVERLAPS ".len()))
     }
 
-    /// Binds a keyword with a list in parentheses; `None` if the name is that of a function.
+    /// Binds a keyword construct that looks like a call, such as COALESCE or ROW. Returns `None` if the name is an ordinary function's.
     pub(crate) fn keyword_function(&mut self, name: &ast::ObjectName, args: &[FunctionArg]) -> Result<Option<Expr>> {
         let Some(word) = only_word(name).filter(|word| word.quote_style.is_none()) else { return Ok(None) };
         let (keyword, at) = (word.value.to_ascii_uppercase(), Position::from(word.span));
@@ -150,7 +150,7 @@ impl Binder<'_> {
         Ok(Some(value?.at(at)))
     }
 
-    /// Binds a list without names. `expands` says whether `t.*` stands for the columns or for the whole row.
+    /// Binds a list of positional arguments. `expands` says whether `t.*` stands for the columns of `t` or for its whole row.
     fn listed(&mut self, args: &[FunctionArg], expands: bool) -> Result<Vec<Expr>> {
         let mut values = Vec::with_capacity(args.len());
         for argument in args {

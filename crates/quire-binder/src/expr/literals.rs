@@ -9,9 +9,9 @@ use crate::tree::{CastContext, Expr, ExprKind, Position};
 use crate::types::IntervalField;
 use crate::{Binder, Result, SqlError, Type};
 
-/// The protocol counts parameters in 16 bits.
+/// The highest parameter number, since the wire protocol counts parameters in 16 bits.
 const PARAMETERS_MAX: usize = u16::MAX as usize;
-/// A decimal literal up to this length is within the limits of `numeric` without being read.
+/// The number of digits below which a decimal literal is known to fit `numeric` without being parsed.
 const PLAIN_DIGITS_MAX: usize = 1000;
 
 impl Binder<'_> {
@@ -67,7 +67,7 @@ impl Binder<'_> {
         }
     }
 
-    /// A minus before a number is a part of the literal, so that `-2147483648` is an `integer`.
+    /// Binds a prefix operator. A minus before a number becomes part of the literal, so that `-2147483648` is an `integer`.
     pub(super) fn prefix_operation(&mut self, whole: &ast::Expr, op: &UnaryOperator, operand: &ast::Expr) -> Result<Expr> {
         let (mut inner, mut is_negative, at) = (whole, false, start(whole));
         while let ast::Expr::UnaryOp { op: UnaryOperator::Minus, expr } = inner {
@@ -85,7 +85,7 @@ impl Binder<'_> {
         self.operator(&op.to_string(), vec![operand], at)
     }
 
-    /// `date '2026-01-01'`
+    /// Binds a literal that is prefixed by its type, such as `date '2026-01-01'`.
     pub(super) fn typed_literal(&mut self, written: &ast::TypedString) -> Result<Expr> {
         let ty = match &written.data_type {
             // Before a literal these keywords do not mean a length of 1.
@@ -97,7 +97,7 @@ impl Binder<'_> {
         self.cast(value, ty)
     }
 
-    /// `INTERVAL '1 2' DAY TO HOUR`, and `INTERVAL 2 WEEK` as other databases write it.
+    /// Binds an interval literal such as `INTERVAL '1 2' DAY TO HOUR`, or `INTERVAL 2 WEEK` as other databases write it.
     pub(super) fn interval_literal(&mut self, written: &ast::Interval) -> Result<Expr> {
         let value = self.expr(&written.value)?;
         let (at, unit) = (value.at, written.leading_field.as_ref().map(ToString::to_string));
@@ -139,7 +139,7 @@ impl Binder<'_> {
         self.cast(value, ty)
     }
 
-    /// `value COLLATE name`
+    /// Binds the expression `value COLLATE name`.
     pub(super) fn collated(&mut self, value: Expr, name: &ast::ObjectName) -> Result<Expr> {
         let at = QualifiedName::of(name)?.at.back("COLLATE ".len());
         if !value.ty.is_collatable(self.catalog) {

@@ -22,22 +22,24 @@ use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 use crate::tree::{Expr, ExprKind, Quantifier, Test};
 use crate::{Binder, Clause, Result, SqlError, Type};
 
-/// BETWEEN, IN and `(row).*` copy an operand, so nested ones grow exponentially. This many copied nodes take about 100 MB.
+/// The maximum number of expression nodes that a statement may copy, about 100 MB. BETWEEN, IN and `(row).*` copy an operand, so nesting
+/// them grows the tree exponentially.
 const COPIED_NODES_MAX: usize = 1 << 20;
-/// A copy of this many nodes does not count, so that a long list may repeat a small operand.
+/// The number of nodes in each copy of an operand that do not count towards the limit on copies, so that a long list may repeat a small
+/// operand.
 const FREE_NODES: usize = 32;
 
-/// What the binding of expressions remembers within a statement.
+/// The counters and flags that expression binding keeps during one statement.
 #[derive(Default)]
 pub(crate) struct State {
-    /// The statement calls a function that returns a set. Most do not, and need no search for one.
+    /// Whether the statement calls a set-returning function. Most do not, and need no search for such calls.
     has_set_call: bool,
     copied_nodes: usize,
-    /// How many defaults of functions are being bound within each other.
+    /// The current nesting depth of argument defaults that are being bound.
     pub(crate) default_depth: usize,
-    /// A reading of a stored text is being tried, which PostgreSQL's rules alone must accept.
+    /// Whether the binder is trying one interpretation of a stored text, which must pass without lenient rules.
     pub(crate) is_trying_reading: bool,
-    /// How often [`crate::leniency`] had a clause bound again.
+    /// The number of times that [`crate::leniency`] has had a clause bound again.
     pub(crate) rebindings: usize,
 }
 
@@ -54,7 +56,7 @@ fn is_keyword(word: &ast::Ident, keyword: &str) -> bool {
     word.quote_style.is_none() && word.value.eq_ignore_ascii_case(keyword)
 }
 
-/// The word, if a name is one word.
+/// Returns the identifier of a name that has only one part.
 fn only_word(name: &ast::ObjectName) -> Option<&ast::Ident> {
     if let [word] = &name.0[..] { word.as_ident() } else { None }
 }
@@ -72,12 +74,12 @@ impl Binder<'_> {
         self.in_clause(clause, |binder| binder.expr(written))
     }
 
-    /// Binds the condition of a construct such as WHERE.
+    /// Binds the condition of a construct such as WHERE, and coerces it to `boolean`.
     pub fn condition(&mut self, written: &ast::Expr, clause: Clause, construct: &str) -> Result<Expr> {
         self.in_clause(clause, |binder| binder.truth(written, construct))
     }
 
-    /// Binds an expression of the current clause. A quoted literal, a NULL and a new parameter are of type `unknown`.
+    /// Binds an expression in the current clause. A quoted literal, a NULL and a parameter without a type yet get the type `unknown`.
     #[recursive::recursive]
     pub fn expr(&mut self, written: &ast::Expr) -> Result<Expr> {
         use ast::Expr as E;
@@ -144,7 +146,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Is called before so many further copies of an expression are made.
+    /// Counts `copies` further copies of an expression against the statement's limit, and fails with 54001 beyond it. Call this before
+    /// copying.
     pub(crate) fn allow_copies(&mut self, value: &Expr, copies: usize) -> Result<()> {
         let mut nodes: usize = 0;
         value.walk(&mut |_| {
@@ -166,7 +169,7 @@ impl Binder<'_> {
         self.boolean(value, construct)
     }
 
-    /// The conditions of a chain of AND or of OR, which can be thousands long.
+    /// Binds the operands of a chain of AND or of OR without recursion, since a chain can have thousands.
     fn connected(&mut self, chain: &ast::Expr, connective: &BinaryOperator, construct: &str) -> Result<Vec<Expr>> {
         let (mut first, mut others) = (chain, vec![]);
         while let ast::Expr::BinaryOp { left, op, right } = without_parentheses(first)

@@ -1,4 +1,4 @@
-//! Subscripts and fields behind a value: read, and assigned.
+//! Binds subscripts and field selections, both for reading and as assignment targets.
 
 use quire_error::sqlstate;
 use quire_syntax::identifiers::fold;
@@ -10,10 +10,10 @@ use crate::builtins::type_info;
 use crate::tree::{CastContext, Expr, ExprKind, Position, Step};
 use crate::{Binder, Result, SqlError, Type};
 
-/// PostgreSQL's limit for the dimensions of an array.
+/// The maximum number of dimensions of an array, as in PostgreSQL.
 const DIMENSIONS_MAX: usize = 6;
 
-/// The word behind a dot. The parser takes `user` and its kind for calls.
+/// Returns the field name after a dot. sqlparser parses `user` and similar keywords there as calls.
 pub(super) fn field_word(access: &AccessExpr) -> Option<&ast::Ident> {
     match access {
         AccessExpr::Dot(ast::Expr::Identifier(word)) => Some(word),
@@ -43,7 +43,7 @@ impl Binder<'_> {
         Ok(value)
     }
 
-    /// Binds each field and each run of subscripts, without regard to what they are applied to.
+    /// Binds a chain of field selections and subscripts into steps, without checking them against the value's type.
     fn steps(&mut self, chain: &[AccessExpr]) -> Result<Vec<Step>> {
         let runs = chain.chunk_by(|left, right| matches!((left, right), (AccessExpr::Subscript(_), AccessExpr::Subscript(_))));
         runs.map(|run| self.step(run)).collect()
@@ -70,13 +70,14 @@ impl Binder<'_> {
         Ok(if is_slice { Step::Slices(slices) } else { Step::Subscripts(slices.into_iter().filter_map(|[_, index]| index).collect()) })
     }
 
-    /// The new value of a column after `SET column[1].x = value`. `whole` is its value so far.
+    /// Builds the new value of a column after `SET column[1].x = value`. `whole` is the column's value before the assignment.
     pub fn assign_part(&mut self, whole: Expr, chain: &[AccessExpr], value: Expr, column: &str) -> Result<Expr> {
         let steps = self.steps(chain)?;
         self.with_part(whole, steps, value, column)
     }
 
-    /// [`Self::assign_part`] for bound steps. It converts their subscripts, and finds the places of their fields by name.
+    /// Builds the new value of a column after assigning to the part that the bound `steps` select. Coerces their subscripts and resolves
+    /// their field names.
     pub fn with_part(&mut self, whole: Expr, mut steps: Vec<Step>, value: Expr, column: &str) -> Result<Expr> {
         let (whole_type, at) = (whole.ty, whole.at);
         let (mut ty, mut target) = (whole_type, column.to_string());
@@ -113,7 +114,7 @@ impl Binder<'_> {
         Ok((place, fields[place].1))
     }
 
-    /// Converts a run of subscripts, and returns the type of what it selects.
+    /// Coerces one run of subscripts for a container type, and returns the type of the selected element or slice.
     fn subscripts(&mut self, container: Type, step: &mut Step, at: Position) -> Result<Type> {
         let container = container.base(self.catalog);
         let (is_slice, count, values): (bool, usize, Vec<&mut Expr>) = match step {

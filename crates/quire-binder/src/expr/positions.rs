@@ -1,13 +1,13 @@
-//! Where expressions stand in the text.
+//! Positions of expressions in the statement's text.
 //!
-//! The parser records the places of names, literals and a few keywords. The place of any other token is estimated from a neighbour,
+//! sqlparser records the positions of names, literals and a few keywords. The position of any other token is estimated from a neighbour,
 //! and is exact if the statement has the usual spacing.
 
 use sqlparser::ast::{self, Expr as E};
 
 use crate::tree::Position;
 
-/// The position of an expression's first token.
+/// Returns the position of an expression's first token.
 pub(crate) fn start(mut written: &ast::Expr) -> Position {
     let of_name = |name: &ast::ObjectName| name.0.first().and_then(|part| part.as_ident()).map(|word| word.span.into());
     let mut before = 0;
@@ -44,7 +44,7 @@ pub(crate) fn start(mut written: &ast::Expr) -> Position {
     found.unwrap_or_default().back(before)
 }
 
-/// The position of the parenthesis before a subquery.
+/// Returns the position of the parenthesis that opens a subquery.
 pub(super) fn of_subquery(query: &ast::Query) -> Position {
     let mut body = &*query.body;
     while let ast::SetExpr::SetOperation { left, .. } = body {
@@ -57,7 +57,8 @@ pub(super) fn of_subquery(query: &ast::Query) -> Position {
     }
 }
 
-/// The position behind an expression's last name or literal, if only closing brackets follow. An error there moves on to the next token.
+/// Returns the position after an expression's last name or literal, if only closing brackets follow. An error at that position is reported
+/// at the next token.
 pub(super) fn end(mut written: &ast::Expr) -> Option<Position> {
     let span = loop {
         written = match written {
@@ -78,7 +79,7 @@ pub(super) fn end(mut written: &ast::Expr) -> Option<Position> {
     Some(Position { line: span.end.line as u32, column: span.end.column as u32 })
 }
 
-/// The position of the symbol or keyword behind `left`. What follows it begins at `right`.
+/// Returns the position of the operator symbol or keyword after `left`. `right` is the position of the right operand.
 pub(super) fn of_operator(left: &ast::Expr, symbol: &str, right: Position) -> Position {
     end(left).unwrap_or(right.back(symbol.len() + 1))
 }

@@ -8,10 +8,10 @@ use super::{is_keyword, only_word, without_parentheses, words};
 use crate::tree::{Expr, ExprKind, Position, Step};
 use crate::{Binder, Result, Type};
 
-/// PostgreSQL's limit for the fields of a row constructor.
+/// The maximum number of fields in a row constructor, as in PostgreSQL.
 const FIELDS_MAX: usize = 1664;
 
-/// Whether an expression is `(a, b)` or `ROW(…)`.
+/// Whether an expression is a row constructor: `(a, b)` or `ROW(…)`.
 pub(super) fn is_row_constructor(written: &ast::Expr) -> bool {
     match without_parentheses(written) {
         ast::Expr::Tuple(_) => true,
@@ -20,7 +20,7 @@ pub(super) fn is_row_constructor(written: &ast::Expr) -> bool {
     }
 }
 
-/// The fields of a row constructor. Any other value counts as a row of one field.
+/// Returns the fields of a row constructor. Any other value counts as a row of one field.
 pub(super) fn constructed_fields(value: Expr) -> Vec<Expr> {
     if let ExprKind::Row(fields) = value.kind { fields.into_iter().map(|(_, field)| field).collect() } else { vec![value] }
 }
@@ -30,7 +30,7 @@ fn field_at(row: Expr, place: usize, (name, ty): (String, Type)) -> Expr {
 }
 
 impl Binder<'_> {
-    /// The `record` with these fields. Equal fields give an equal type.
+    /// Returns the anonymous `record` type with these fields. Equal field lists give equal types.
     pub fn record_type(&mut self, fields: Vec<(String, Type)>) -> Type {
         let place = self.records.iter().position(|known| *known == fields).unwrap_or_else(|| {
             self.records.push(fields);
@@ -39,7 +39,7 @@ impl Binder<'_> {
         Type::RECORD.with_modifier(place as i32)
     }
 
-    /// The fields of a row type; `None` for other types, and for a `record` whose fields are not known.
+    /// Returns the fields of a row type, or `None` for other types and for a `record` whose fields are not known.
     pub fn fields(&self, ty: Type) -> Option<Vec<(String, Type)>> {
         if ty.is(Type::RECORD) { self.records.get(usize::try_from(ty.modifier).ok()?).cloned() } else { ty.attributes(self.catalog) }
     }
@@ -48,7 +48,8 @@ impl Binder<'_> {
         self.fields(ty).is_some_and(|fields| fields.iter().any(|(known, _)| known == name))
     }
 
-    /// A `record` of values. One of type `unknown` stays so, for a cast of the row, and otherwise counts as a `text`.
+    /// Builds an anonymous row from named values. A value of type `unknown` keeps that type for a later cast of the row, and otherwise
+    /// counts as `text`.
     pub fn row(&mut self, fields: Vec<(String, Expr)>) -> Expr {
         let types = fields.iter().map(|(name, value)| (name.clone(), if value.ty == Type::UNKNOWN { Type::TEXT } else { value.ty }));
         let ty = self.record_type(types.collect());
@@ -62,7 +63,7 @@ impl Binder<'_> {
         Ok(self.row(values.into_iter().enumerate().map(|(place, value)| (format!("f{}", place + 1), value)).collect()).at(at))
     }
 
-    /// `(row).name`
+    /// Binds the field selection `(row).name`, or the call `name(row)` if there is no such field.
     pub fn field(&mut self, row: Expr, name: &str, at: Position) -> Result<Expr> {
         if let Some((place, field)) = self.fields(row.ty).into_iter().flatten().enumerate().find(|(_, (known, _))| known == name) {
             [row.ty, field.1].into_iter().for_each(|ty| self.note_collation_of(ty));
@@ -80,7 +81,7 @@ impl Binder<'_> {
         })
     }
 
-    /// Binds a list in which `t.*` and `(row).*` stand for all columns or fields.
+    /// Binds a list of expressions, expanding `t.*` and `(row).*` into their columns or fields.
     pub fn expr_list(&mut self, written: &[ast::Expr]) -> Result<Vec<Expr>> {
         let mut values = Vec::with_capacity(written.len());
         for item in written {
@@ -92,7 +93,7 @@ impl Binder<'_> {
         Ok(values)
     }
 
-    /// The columns of `t.*` or the fields of `(row).*`; `None` for any other expression.
+    /// Expands `t.*` or `(row).*` into named values. Returns `None` for any other expression.
     pub fn expand(&mut self, written: &ast::Expr) -> Result<Option<Vec<(String, Expr)>>> {
         let (root, steps) = match without_parentheses(written) {
             ast::Expr::QualifiedWildcard(relation, _) => return self.relation_columns(&words(relation)).map(Some),
@@ -113,7 +114,7 @@ impl Binder<'_> {
         Ok(Some(fields))
     }
 
-    /// All fields of a row, each of which computes the row anew.
+    /// Returns one expression for each field of a row. Each of them evaluates the row again.
     pub fn expand_row(&mut self, row: Expr) -> Result<Vec<(String, Expr)>> {
         let fields = self.fields(row.ty).ok_or_else(|| match row.ty.is(Type::RECORD) {
             true => crate::SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "record type has not been registered"),

@@ -40,7 +40,7 @@ impl Binder<'_> {
         Ok(Expr { at, ty: self.array_with(only_type(&query, at)?)?, kind: ExprKind::Subquery(query, SubqueryKind::Array) })
     }
 
-    /// `left IN (SELECT …)`, `left < ALL (SELECT …)`, and without a quantifier `(a, b) < (SELECT …)`.
+    /// Binds a comparison with a subquery: `left IN (SELECT …)`, `left < ALL (SELECT …)`, or without a quantifier `(a, b) < (SELECT …)`.
     pub(super) fn compared_subquery(
         &mut self,
         symbol: &str,

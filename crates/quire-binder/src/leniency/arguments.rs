@@ -1,16 +1,16 @@
-//! The rows of the table that convert arguments and operands which no overload takes.
+//! The lenient conversions of arguments and operands that no overload accepts.
 
 use super::Leniency;
 use crate::tree::{CastContext, Expr, ExprKind};
 use crate::{Binder, Result, Type};
 
-/// The conversions, the cheapest first. The overload that needs the cheapest conversions wins.
+/// The lenient argument conversions, cheapest first. The overload that needs the cheapest conversions wins.
 const CONVERSIONS: [Leniency; 5] = {
     use Leniency::*;
     [TextParameter, NarrowedInteger, FloatAsNumeric, ValueAsText, ParsedText]
 };
 
-/// What an overload does with its arguments, as far as that decides which conversions keep their meaning.
+/// How an overload uses its arguments, which decides the lenient conversions that keep their meaning.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Usage {
     Equality,
@@ -32,13 +32,13 @@ impl Usage {
     }
 }
 
-/// A function or an operator that takes as many arguments as a call gives.
+/// A function or operator overload with as many parameters as a call has arguments.
 pub(crate) struct Overload<'t> {
     pub(crate) taken: &'t [Type],
     pub(crate) usage: Usage,
 }
 
-/// A call that PostgreSQL's rules refuse, and one of the overloads of its name.
+/// The arguments of a call that PostgreSQL's rules reject, paired with one overload to try lenient conversions for.
 struct Attempt<'c> {
     values: &'c [Expr],
     overload: &'c Overload<'c>,
@@ -46,8 +46,8 @@ struct Attempt<'c> {
 }
 
 impl Binder<'_> {
-    /// The types to which the table converts the arguments, so that PostgreSQL's rules can choose an overload. A string that is to be read
-    /// like a literal becomes `unknown`.
+    /// Returns the argument types after the cheapest lenient conversions with which PostgreSQL's rules can choose an overload. A string
+    /// that is to be parsed like a literal becomes `unknown`.
     pub(crate) fn lenient_types(&self, values: &[Expr], overloads: &[Overload<'_>]) -> Option<Vec<Type>> {
         let fit = |overload: &Overload<'_>| Some((self.fitted_types(&Attempt { values, overload, overloads })?, overload.usage));
         let fitting: Vec<((usize, Vec<Type>), Usage)> = overloads.iter().filter_map(fit).collect();
@@ -57,7 +57,7 @@ impl Binder<'_> {
         (!is_ambiguous).then(|| best.clone())
     }
 
-    /// Converts arguments to the result of [`Self::lenient_types`].
+    /// Casts arguments to the types that [`Self::lenient_types`] chose.
     pub(crate) fn convert_leniently(&mut self, values: &mut [Expr], types: &[Type]) -> Result<()> {
         for (value, ty) in values.iter_mut().zip(types).filter(|(value, ty)| value.ty != **ty) {
             *value = match *ty {
@@ -70,7 +70,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// The cost of the conversions that one overload needs, and the types after them.
+    /// Returns the cost of the lenient conversions that one overload needs, and the argument types after them.
     fn fitted_types(&self, attempt: &Attempt<'_>) -> Option<(usize, Vec<Type>)> {
         let (taken, priced) = (attempt.overload.taken, || CONVERSIONS.into_iter().zip(1_usize..));
         let (mut cost, mut types) = (0, attempt.values.iter().map(|value| value.ty).collect::<Vec<Type>>());
@@ -95,7 +95,7 @@ impl Binder<'_> {
         })
     }
 
-    /// The type that a row of the table makes of one argument.
+    /// Returns the type that one lenient rule converts the argument at `place` to, or `None` if the rule does not apply.
     fn converted_type(&self, row: Leniency, attempt: &Attempt<'_>, place: usize) -> Option<Type> {
         let (value, wanted, usage) = (&attempt.values[place], attempt.overload.taken[place].base(self.catalog), attempt.overload.usage);
         let scalar = self.scalar_type(value.ty);
@@ -116,7 +116,7 @@ impl Binder<'_> {
         if value.ty.element(self.catalog).is_some() { converted.array(self.catalog) } else { Some(converted) }
     }
 
-    /// Whether an argument's text is the only thing that the call can mean. `a_date = 1` must not compare two texts.
+    /// Whether a call can only mean the text form of the argument at `place`. For example, `a_date = 1` must not compare two strings.
     fn stands_for_text(&self, attempt: &Attempt<'_>, place: usize) -> bool {
         let given = attempt.values[place].ty;
         let (scalar, category) = (self.scalar_type(given), given.category(self.catalog));
