@@ -1,4 +1,4 @@
-//! What a client is told when something fails: SQLSTATE, message, detail, hint, position.
+//! The error that a client receives: SQLSTATE, message, detail, hint and position.
 #![forbid(unsafe_code)]
 
 use std::fmt;
@@ -12,67 +12,62 @@ pub mod sqlstate;
 pub use names::{is_reserved, quoted};
 pub use notice::Notice;
 
-/// An error in Postgres' terms. Made here and in the engine, printed by the door.
+/// An error with the fields of PostgreSQL's error response. quire-pg sends it to the client.
 ///
-/// The fields are boxed, because each result of each call would otherwise be as large as they are.
+/// The fields are boxed to keep every `Result` small.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SqlError(Box<ErrorFields>);
 
-/// What an [`SqlError`] says.
+/// The fields of an [`SqlError`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ErrorFields {
     /// SQLSTATE, five characters.
     pub code: &'static str,
     /// Primary message: lower case, no full stop.
     pub message: String,
-    /// What exactly.
+    /// The error's DETAIL: a secondary message with more information.
     pub detail: Option<String>,
-    /// What to do.
+    /// The error's HINT: advice on how to solve the problem.
     pub hint: Option<String>,
     /// Character position in the query text, from 1.
     pub position: Option<usize>,
-    /// The same as line and column, from 1, until the session that has the text turns it into a position.
+    /// The error's line and column, counted from 1. The session, which has the query text, converts them to a character position.
     place: Option<(u64, u64)>,
-    /// Where it happened (`COPY t, line 3, column b: "x"`).
+    /// The error's CONTEXT, such as `COPY t, line 3, column b: "x"`.
     pub context: Option<String>,
-    /// The schema, table, column and constraint concerned.
+    /// The schema, table, column and constraint that the error is about.
     pub object: ErrorObject,
-    /// A statement that a function ran, and the character of it at which the error is.
+    /// The text of a statement that failed inside a function, and the character position of the error in that text.
     pub inner: Option<Box<(String, usize)>>,
     /// The values of rows that the error is about.
     pub values: RowValues,
 }
 
-/// The values of rows in an error. The session decides which of them its role may read.
+/// Whether an error exposes row values. The session removes the values that its role may not read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RowValues {
-    /// The detail may name a key.
+    /// Privileges have not been checked yet, and the error's detail may contain a key value.
     Unchecked,
-    /// A row that a table refuses, as text by column. The error has no detail yet.
+    /// A row that violates a constraint of the table, as one text per column. The error's detail is not written yet.
     FailingRow(TableId, Box<[String]>),
-    /// The detail shows only what the role may read.
+    /// The error's detail contains only values that the role may read.
     Checked,
 }
 
-/// The object that an error is about, for drivers that show it.
+/// The database object that an error is about. Drivers expose these fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ErrorObject {
-    /// Schema name.
     pub schema: Option<String>,
-    /// The schema, until the session that has the catalog names it.
+    /// The id of the schema. The session, which has the catalog, resolves the id to a name.
     pub schema_id: Option<SchemaId>,
-    /// Table name.
     pub table: Option<String>,
-    /// Column name.
     pub column: Option<String>,
-    /// Constraint name.
     pub constraint: Option<String>,
-    /// Type name.
     pub datatype: Option<String>,
 }
 
 impl SqlError {
-    /// An error with a code and a message.
+    /// Creates an error with a SQLSTATE and a message.
     #[cold]
     pub fn new(code: &'static str, message: impl Into<String>) -> SqlError {
         SqlError(Box::new(ErrorFields {
@@ -89,30 +84,30 @@ impl SqlError {
         }))
     }
 
-    /// Takes the error apart.
+    /// Unboxes the error's fields.
     pub fn into_fields(self) -> ErrorFields {
         *self.0
     }
 
-    /// Adds a detail.
+    /// Sets the error's DETAIL.
     pub fn with_detail(mut self, detail: impl Into<String>) -> SqlError {
         self.detail = Some(detail.into());
         self
     }
 
-    /// Adds the row that a constraint refuses.
+    /// Attaches the row that violates a constraint to the error.
     pub fn with_failing_row(mut self, table: TableId, values: Vec<String>) -> SqlError {
         self.values = RowValues::FailingRow(table, values.into());
         self
     }
 
-    /// Adds a hint.
+    /// Sets the error's HINT.
     pub fn with_hint(mut self, hint: impl Into<String>) -> SqlError {
         self.hint = Some(hint.into());
         self
     }
 
-    /// Adds a position, in characters from 1.
+    /// Sets the error's position in the query text, in characters from 1.
     pub fn at(mut self, position: usize) -> SqlError {
         self.position = Some(position);
         self
@@ -126,7 +121,7 @@ impl SqlError {
         self
     }
 
-    /// Adds a place, line and column from 1, unless there is one. Line 0 is nowhere.
+    /// Sets the line and column of the error, both counted from 1, unless they are already set. Line 0 means that the place is unknown.
     pub fn or_at_place(mut self, line: u64, column: u64) -> SqlError {
         if line > 0 {
             self.place.get_or_insert((line, column));
@@ -134,13 +129,13 @@ impl SqlError {
         self
     }
 
-    /// Forgets the place: the text it is in is not the statement's.
+    /// Clears the error's line and column. Used when they refer to a text other than the client's statement.
     pub fn without_place(mut self) -> SqlError {
         self.place = None;
         self
     }
 
-    /// Turns the place into a position in the query text.
+    /// Converts the error's line and column to a character position in the query text `source`.
     pub fn located_in(mut self, source: &str) -> SqlError {
         if let (None, Some((line, column))) = (self.position, self.place.take()) {
             // The place of an operator is known only as the end of the last name or literal before it.
@@ -152,48 +147,48 @@ impl SqlError {
         self
     }
 
-    /// Adds a context line below those that there are.
+    /// Appends a line to the error's CONTEXT.
     pub fn with_context(mut self, context: impl Into<String>) -> SqlError {
         let context = context.into();
         self.context = Some(self.context.take().map_or(context.clone(), |inner| format!("{inner}\n{context}")));
         self
     }
 
-    /// Names the table concerned.
+    /// Sets the table and schema that the error is about.
     pub fn on_table(mut self, table: &TableDef) -> SqlError {
         self.object.table = Some(table.name.clone());
         self.object.schema_id = Some(table.schema);
         self
     }
 
-    /// Names the column concerned.
+    /// Sets the column that the error is about.
     pub fn on_column(mut self, column: &str) -> SqlError {
         self.object.column = Some(column.to_string());
         self
     }
 
-    /// Names the constraint concerned.
+    /// Sets the constraint that the error is about.
     pub fn on_constraint(mut self, constraint: &str) -> SqlError {
         self.object.constraint = Some(constraint.to_string());
         self
     }
 
-    /// 42601, for text that does not parse.
+    /// Creates a syntax error (42601).
     pub fn syntax(message: impl Into<String>) -> SqlError {
         SqlError::new(sqlstate::SYNTAX_ERROR, message)
     }
 
-    /// 0A000, for what Quire does not do (yet).
+    /// Creates the error "… is not supported" (0A000).
     pub fn unsupported(what: impl fmt::Display) -> SqlError {
         SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("{what} is not supported"))
     }
 
-    /// XX000: a bug.
+    /// Creates an internal error (XX000), which indicates a bug.
     pub fn internal(message: impl Into<String>) -> SqlError {
         SqlError::new(sqlstate::INTERNAL_ERROR, message)
     }
 
-    /// 25P02.
+    /// Creates the error for a statement in an aborted transaction block (25P02).
     pub fn aborted_block() -> SqlError {
         SqlError::new(
             sqlstate::IN_FAILED_SQL_TRANSACTION,
@@ -201,7 +196,7 @@ impl SqlError {
         )
     }
 
-    /// 57014.
+    /// Creates the error for a statement that the user has cancelled (57014).
     pub fn cancelled() -> SqlError {
         SqlError::new(sqlstate::QUERY_CANCELED, "canceling statement due to user request")
     }
@@ -235,7 +230,7 @@ impl From<quire_kit::cancel::Cancelled> for SqlError {
     }
 }
 
-/// The position in a text, in characters from 1, of a line and column from 1.
+/// Converts a line and column to a character position in a text. All three are counted from 1.
 pub fn character_position(text: &str, line: usize, column: usize) -> Option<usize> {
     let before: usize = text.split_inclusive('\n').take(line.checked_sub(1)?).map(|l| l.chars().count()).sum();
     Some(before + column)

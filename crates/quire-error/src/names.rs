@@ -1,6 +1,6 @@
-//! Names as SQL text.
+//! Quotes SQL identifiers.
 
-/// Words that Postgres reserves: a name must be quoted to be one of them.
+/// PostgreSQL's reserved words, which are identifiers only when quoted.
 const RESERVED: &[&str] = &[
     "all",
     "analyse",
@@ -60,7 +60,7 @@ const RESERVED: &[&str] = &[
     "with",
 ];
 
-/// Words that are a name only in some places, or that the parser takes for one.
+/// Keywords that are valid identifiers only in some positions, or that the parser accepts as identifiers. `quoted` quotes them too.
 const ELSEWHERE: &[&str] = &[
     "any",
     "array",
@@ -159,12 +159,12 @@ const ELSEWHERE: &[&str] = &[
     "xmltable",
 ];
 
-/// Whether a name must be quoted to be one.
+/// Whether a word is reserved, and so is an identifier only when quoted.
 pub fn is_reserved(name: &str) -> bool {
     RESERVED.contains(&name)
 }
 
-/// A name as SQL text: quoted where it must be in some place.
+/// Formats a name as an SQL identifier, in double quotes if any position in a statement would require them.
 pub fn quoted(name: &str) -> String {
     let plain = name.chars().enumerate().all(|(i, c)| c == '_' || c.is_ascii_lowercase() || i > 0 && c.is_ascii_digit());
     if plain && !name.is_empty() && !is_reserved(name) && !ELSEWHERE.contains(&name) {

@@ -1,9 +1,9 @@
-//! How the elements of an array are arranged: in up to six dimensions, each of which may begin with any number.
+//! The shape of an array: up to six dimensions, each with any lower bound.
 //!
-//! The type of an array says nothing of this, so its value has to. An array is kept as the list of its elements, and nearly all are no more than that: of
-//! one dimension that begins with 1. The others have more items behind their elements, of which only is read whether they are NULL: a shape in binary, and a
-//! mark. So equal arrays are equal lists, and lists sort by their elements. A plain list that ends like the mark gets a shape and a mark, too: none is taken
-//! for what it is not.
+//! An array's type does not record the shape, so the value must. An array is stored as the flat list of its elements. A plain array, which
+//! has one dimension with lower bound 1, needs nothing more. Any other array has a trailer of extra items, whose null flags encode the
+//! shape and then a marker. So equal arrays are equal lists, and lists sort by their elements. A plain array that happens to end like the
+//! marker also gets a trailer, so the encoding is unambiguous.
 
 use std::sync::Arc;
 
@@ -16,40 +16,40 @@ use quire_types::{concatenated, with_few_buffers};
 
 use crate::ValueError;
 
-/// Dimensions of an array, as many as in PostgreSQL.
+/// The maximum number of dimensions of an array, as in PostgreSQL.
 pub const DIMENSIONS_MAX: usize = 6;
-/// Elements of an array, as many as in PostgreSQL.
+/// The maximum number of elements of an array, as in PostgreSQL.
 pub const ITEMS_MAX: usize = 134_217_727;
 
-/// The last items of an array that is no plain list: a NULL for each bit that is 1, the highest first. These are the digits of the golden ratio, which
-/// arrays do not end with by chance.
+/// The marker that ends an array's shape trailer: a NULL item for each 1 bit, highest bit first. The bits are those of the golden ratio,
+/// which an array is unlikely to end with by chance.
 const MARK: u64 = 0x9e37_79b9;
 const MARK_BITS: usize = 32;
-/// Bits before the mark that say how many are before them.
+/// The width of the trailer's field, just before the marker, that holds the bit length of the encoded shape.
 const COUNT_BITS: usize = 9;
-/// Bits that say how many a number has.
+/// The width of the length prefix of a number in an encoded shape.
 const LENGTH_BITS: usize = 5;
-/// A list with fewer items ends like no mark.
+/// The minimum length of a list that can end with a shape trailer.
 pub const MARKED_MIN: usize = MARK_BITS + COUNT_BITS;
 
-/// A dimension: the number of its first element, and how many there are.
+/// One dimension of an array: its lower bound and its length.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Dimension {
-    /// The lower bound.
+    /// The dimension's lower bound: the subscript of its first element.
     pub first: i32,
-    /// Never 0 in a shape.
+    /// The number of subscripts in the dimension. Never 0 within a `Shape`.
     pub length: i32,
 }
 
 impl Dimension {
-    /// The upper bound.
+    /// Returns the upper bound of an array dimension.
     #[inline]
     pub fn last(self) -> i32 {
         self.first + (self.length - 1)
     }
 }
 
-/// All dimensions of an array, the outermost first. An array without elements has none.
+/// The dimensions of an array, outermost first. An empty array has none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Shape {
     count: usize,
@@ -57,14 +57,14 @@ pub struct Shape {
 }
 
 impl Shape {
-    /// One dimension that begins with 1.
+    /// Returns the shape of a one-dimensional array with lower bound 1.
     pub fn list(length: usize) -> Shape {
         let mut shape = Shape { count: usize::from(length > 0), ..Shape::default() };
         shape.dimensions[0] = if length > 0 { Dimension { first: 1, length: length as i32 } } else { Dimension::default() };
         shape
     }
 
-    /// 54000 when there are too many dimensions or elements, or their numbers have no room.
+    /// Creates a shape. Fails with 54000 if there are too many dimensions or elements, or if an upper bound overflows.
     pub fn new(dimensions: &[Dimension]) -> Result<Shape, ValueError> {
         if dimensions.len() > DIMENSIONS_MAX {
             return Err(too_many_dimensions(dimensions.len()));
@@ -85,26 +85,27 @@ impl Shape {
         Ok(shape)
     }
 
-    /// The dimensions, the outermost first.
+    /// Returns the array's dimensions, outermost first.
     #[inline]
     pub fn dimensions(&self) -> &[Dimension] {
         &self.dimensions[..self.count]
     }
 
-    /// Elements in all dimensions.
+    /// Returns the total number of elements in all dimensions.
     #[inline]
     pub fn items(&self) -> usize {
         let lengths = self.dimensions().iter().map(|dimension| dimension.length as usize);
         if self.count == 0 { 0 } else { lengths.product() }
     }
 
-    /// Whether it is that of a list, which needs no word.
+    /// Whether the array is empty, or has one dimension with lower bound 1. Such a shape needs no trailer.
     #[inline]
     pub fn is_plain(&self) -> bool {
         self.count == 0 || self.count == 1 && self.dimensions[0].first == 1
     }
 
-    /// Where the element with these numbers is among all. `None` when there is none: a number is outside, or there are more or fewer than dimensions.
+    /// Returns the flat index of the element with these subscripts. Returns `None` if a subscript is out of bounds, or their number differs
+    /// from the number of dimensions.
     pub fn place(&self, numbers: &[i64]) -> Option<usize> {
         if numbers.len() != self.count || self.count == 0 {
             return None;
@@ -115,7 +116,7 @@ impl Shape {
         })
     }
 
-    /// An array that is kept as this list: how it is arranged, and its elements.
+    /// Splits the stored list of one array into its shape and its elements.
     pub fn split(items: &ArrayRef) -> (Shape, ArrayRef) {
         match Shape::read(items, 0, items.len()) {
             Some((shape, after)) => (shape, items.slice(0, items.len() - after)),
@@ -123,7 +124,8 @@ impl Shape {
         }
     }
 
-    /// The shape that is said behind the elements of one of the lists in `items`, and by how many others.
+    /// Decodes the shape trailer of the list at `from` in `items`. Returns the shape and the number of items in the trailer, or `None` if
+    /// the list has no trailer.
     fn read(items: &ArrayRef, from: usize, length: usize) -> Option<(Shape, usize)> {
         if !is_marked(items, from, length) {
             return None;
@@ -132,11 +134,11 @@ impl Shape {
         let count = number(&mut bits(items, end, COUNT_BITS), COUNT_BITS)? as usize;
         let elements = (end - from).checked_sub(count)?;
         let shape = Shape::decode(&mut bits(items, end - count, count))?;
-        // What says something else was kept before there was a mark.
+        // A list whose trailer does not fit its elements was stored before trailers existed.
         (elements > 0 && shape.items() == elements).then_some((shape, length - elements))
     }
 
-    /// What says the shape behind such elements, if anything has to.
+    /// Builds the trailer that encodes this shape after the elements `items`. Returns `None` if no trailer is needed.
     fn after(&self, items: &ArrayRef) -> Option<ArrayRef> {
         if self.is_plain() && !is_marked(items, 0, items.len()) {
             return None;
@@ -144,20 +146,21 @@ impl Shape {
         let mut bits = self.encode();
         write_number(bits.len() as u64, COUNT_BITS, &mut bits);
         write_number(MARK, MARK_BITS, &mut bits);
-        // The zero of any type is a value of it, and stays one in a cast.
+        // The zero of any type is a valid value, and remains valid after a cast.
         let zeros = new_null_array(items.data_type(), bits.len()).to_data();
         let valid: Vec<bool> = bits.into_iter().map(|bit| !bit).collect();
         let data = zeros.into_builder().nulls(Some(NullBuffer::from(valid))).build();
         Some(make_array(data.expect("values of any type may be NULL or not")))
     }
 
-    /// Bits that sort as PostgreSQL sorts arrays of equal elements: by the number of dimensions, by their lengths, and by what they begin with.
+    /// Encodes the shape as bits that sort as PostgreSQL sorts arrays with equal elements: by the number of dimensions, then their lengths,
+    /// then their lower bounds.
     fn encode(&self) -> Vec<bool> {
         let mut bits = vec![];
         write_number(self.count as u64 - 1, 3, &mut bits);
         self.dimensions().iter().for_each(|dimension| write_sized(dimension.length as u64, false, &mut bits));
         for dimension in self.dimensions() {
-            // Below 1, at 1, above it.
+            // 0, 1 or 2 for a lower bound below, at or above 1.
             let from_one = i64::from(dimension.first) - 1;
             write_number((from_one.signum() + 1) as u64, 2, &mut bits);
             if from_one != 0 {
@@ -186,13 +189,13 @@ impl Shape {
     }
 }
 
-/// 54000.
+/// Creates the error for an array with too many dimensions (54000).
 pub fn too_many_dimensions(count: usize) -> ValueError {
     let message = format!("number of array dimensions ({count}) exceeds the maximum allowed ({DIMENSIONS_MAX})");
     ValueError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message)
 }
 
-/// 54000.
+/// Creates the error for an array with too many elements (54000).
 pub fn too_many_items() -> ValueError {
     ValueError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, format!("array size exceeds the maximum allowed ({ITEMS_MAX})"))
 }
@@ -206,7 +209,7 @@ fn bits(items: &ArrayRef, from: usize, count: usize) -> impl Iterator<Item = boo
     (from..from + count).map(|at| items.is_null(at))
 }
 
-/// Appends the lowest bits of a number, the highest of them first.
+/// Appends the lowest `count` bits of a number, most significant first.
 fn write_number(number: u64, count: usize, bits: &mut Vec<bool>) {
     bits.extend((0..count).rev().map(|bit| number >> bit & 1 == 1));
 }
@@ -215,7 +218,7 @@ fn number(bits: &mut impl Iterator<Item = bool>, count: usize) -> Option<u64> {
     (0..count).try_fold(0, |number, _| Some(number << 1 | u64::from(bits.next()?)))
 }
 
-/// Appends a number of which it is said how many bits follow its highest one; in reverse, the largest sorts first.
+/// Appends a positive number with a prefix that gives its bit length. `is_reversed` inverts the bits, so that larger numbers sort first.
 fn write_sized(number: u64, is_reversed: bool, bits: &mut Vec<bool>) {
     let below = number.ilog2() as usize;
     let from = bits.len();
@@ -230,17 +233,17 @@ fn sized(bits: &mut impl Iterator<Item = bool>, is_reversed: bool) -> Option<u64
     Some(1 << below | number(&mut bits, below)?)
 }
 
-/// A column of arrays, taken apart: lists of nothing but the elements, and how they are arranged.
+/// A column of arrays in decoded form: the lists of their elements without trailers, and their shapes.
 #[derive(Clone, Debug)]
 pub struct Arrays {
-    /// The elements of each array.
+    /// The flat elements of each array.
     pub lists: ListArray,
-    /// By row; `None` when all are plain lists.
+    /// The shape of each row's array. `None` if all arrays have one dimension with lower bound 1.
     shapes: Option<Vec<Shape>>,
 }
 
 impl Arrays {
-    /// Arrays as they are kept. Of plain lists this is nothing but a look whether elements are NULL.
+    /// Decodes a column of stored arrays. If all are plain, this only inspects null flags and copies nothing.
     pub fn of(lists: &ListArray) -> Arrays {
         if !has_marks(lists) {
             return Arrays { lists: lists.clone(), shapes: None };
@@ -258,17 +261,17 @@ impl Arrays {
         Arrays { lists: listed(lists, lengths, items), shapes: Some(shapes) }
     }
 
-    /// Lists of elements, arranged like that; as plain lists where nothing is said.
+    /// Combines lists of elements with their shapes. Without shapes, all arrays have one dimension with lower bound 1.
     pub fn new(lists: ListArray, shapes: Option<Vec<Shape>>) -> Arrays {
         Arrays { lists, shapes }
     }
 
-    /// Other elements, arranged in the same way.
+    /// Returns arrays with the same shapes and other elements.
     pub fn with_lists(&self, lists: ListArray) -> Arrays {
         Arrays { lists, shapes: self.shapes.clone() }
     }
 
-    /// How an array is arranged; without elements if it is NULL.
+    /// Returns the shape of the array in a row. A NULL array has the empty shape.
     pub fn shape(&self, row: usize) -> Shape {
         match &self.shapes {
             Some(shapes) => shapes[row],
@@ -277,13 +280,13 @@ impl Arrays {
         }
     }
 
-    /// Whether all are of one dimension that begins with 1.
+    /// Whether all arrays have one dimension with lower bound 1.
     #[inline]
     pub fn are_plain(&self) -> bool {
         self.shapes.is_none()
     }
 
-    /// The arrays as they are kept.
+    /// Encodes the arrays in their stored form, with shape trailers where needed.
     pub fn kept(self) -> ListArray {
         if self.shapes.is_none() && !has_marks(&self.lists) {
             return self.lists;
@@ -307,13 +310,13 @@ impl Arrays {
     }
 }
 
-/// Lists of other items, NULL where these are.
+/// Builds a list column from `items` and `lengths`, with the field and the nulls of `lists`.
 fn listed(lists: &ListArray, lengths: Vec<usize>, items: ArrayRef) -> ListArray {
     let DataType::List(field) = lists.data_type() else { unreachable!("lists are of that type") };
     ListArray::new(field.clone(), OffsetBuffer::from_lengths(lengths), items, lists.nulls().cloned())
 }
 
-/// Whether a list ends like those that say how they are arranged.
+/// Whether any list in the column ends with the marker of a shape trailer.
 fn has_marks(lists: &ListArray) -> bool {
     let items = lists.values();
     let is_marked =
@@ -363,7 +366,7 @@ mod tests {
         for items in items {
             let flat = lists(items, &[2, 2, 2, 2]);
             let kept = Arrays::new(flat.clone(), Some(shapes.to_vec())).kept();
-            // A plain one is as it was.
+            // A plain array is stored unchanged.
             assert_eq!(&kept.value(0), &flat.value(0));
             let back = Arrays::of(&kept);
             assert_eq!(back.lists, flat);
@@ -381,7 +384,7 @@ mod tests {
         let kept = Arrays::new(flat.clone(), None).kept();
         assert!(kept.value_length(0) > flat.value_length(0));
         assert_eq!(Arrays::of(&kept).lists, flat);
-        // One from before there was a mark.
+        // This list was stored before trailers existed.
         assert_eq!(Arrays::of(&flat).lists, flat);
     }
 

@@ -1,4 +1,4 @@
-//! Reading the text form of arrays: `{1,NULL,"a b"}`, `{{1,2},{3,4}}`, `[0:1]={1,2}`.
+//! Parses the text form of arrays: `{1,NULL,"a b"}`, `{{1,2},{3,4}}`, `[0:1]={1,2}`.
 
 use quire_error::sqlstate;
 
@@ -6,12 +6,12 @@ use crate::ValueError;
 use crate::array_output::{is_blank, trimmed};
 use crate::array_shape::{DIMENSIONS_MAX, Dimension, Shape, too_many_dimensions};
 
-/// The items of an array in text, those of all dimensions.
+/// Parses an array literal, and returns the elements of all its dimensions as one flat list.
 pub fn array_items(text: &str) -> Result<Vec<Option<String>>, ValueError> {
     read_array(text, b',').map(|(_, items)| items)
 }
 
-/// How an array in text is arranged, and its items.
+/// Parses an array literal into its shape and the texts of its elements.
 pub fn read_array(text: &str, delimiter: u8) -> Result<(Shape, Vec<Option<String>>), ValueError> {
     let mut reader = Reader { text, rest: trimmed(text), delimiter: delimiter.into() };
     let bounds = reader.bounds()?;
@@ -30,14 +30,14 @@ pub fn read_array(text: &str, delimiter: u8) -> Result<(Shape, Vec<Option<String
 }
 
 struct Reader<'a> {
-    /// All of it, for messages.
+    /// The whole array literal, for error messages.
     text: &'a str,
     rest: &'a str,
-    /// Between items.
+    /// The character that separates array elements.
     delimiter: char,
 }
 
-/// What came before, within braces.
+/// The previous token inside the braces of an array literal.
 #[derive(Clone, Copy, PartialEq)]
 enum Last {
     Open,
@@ -47,13 +47,13 @@ enum Last {
     CommaAfterClose,
 }
 
-/// The lists that are under way, and how long those of each dimension are.
+/// The array parser's nesting state: the open lists, and the length found for each dimension.
 #[derive(Default)]
 struct Levels {
     depth: usize,
     counts: [i32; DIMENSIONS_MAX],
     lengths: [Option<i32>; DIMENSIONS_MAX],
-    /// How deep the items are.
+    /// The nesting depth of the elements, once the first has been read.
     deepest: Option<usize>,
 }
 
@@ -81,7 +81,7 @@ impl Reader<'_> {
         }
     }
 
-    /// `[0:1][3]=`, if it begins like that.
+    /// Parses optional explicit bounds at the start of an array literal, such as `[0:1][3]=`.
     fn bounds(&mut self) -> Result<Vec<Dimension>, ValueError> {
         let mut dimensions = vec![];
         while self.take('[') {
@@ -100,7 +100,7 @@ impl Reader<'_> {
             if last < first {
                 return Err(ValueError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, "upper bound cannot be less than lower bound"));
             }
-            // More than an array may have is none of its lengths.
+            // A length that overflows cannot match the contents anyway.
             let length = i32::try_from(i64::from(last) - i64::from(first) + 1).unwrap_or(i32::MAX);
             dimensions.push(Dimension { first, length });
             self.rest = self.rest.trim_start_matches(is_blank);
@@ -120,7 +120,7 @@ impl Reader<'_> {
         if self.rest.starts_with('{') { Ok(dimensions) } else { Err(self.malformed("Array contents must start with \"{\".")) }
     }
 
-    /// A bound; `None` where there are no digits. One that has no room is as near as there is room.
+    /// Parses an array bound, clamped to the range of `i32`. Returns `None` if there are no digits.
     fn number(&mut self) -> Option<i32> {
         let end = self.rest.find(|c: char| !(c.is_ascii_digit() || matches!(c, '-' | '+'))).unwrap_or(self.rest.len());
         let (digits, rest) = self.rest.split_at(end);
@@ -129,7 +129,7 @@ impl Reader<'_> {
         (!digits.is_empty()).then_some(number as i32)
     }
 
-    /// The lengths of the dimensions, and all items.
+    /// Parses the braces of an array literal. Returns the length of each dimension, and all elements.
     fn contents(&mut self) -> Result<(Vec<i32>, Vec<Option<String>>), ValueError> {
         let (mut levels, mut items) = (Levels::default(), vec![]);
         self.rest = &self.rest[1..];
@@ -174,7 +174,7 @@ impl Reader<'_> {
         self.malformed("Multidimensional arrays must have sub-arrays with matching dimensions.")
     }
 
-    /// An item, up to what follows it.
+    /// Parses one quoted or unquoted array element. Returns `None` for NULL.
     fn item(&mut self) -> Result<Option<String>, ValueError> {
         if let Some(quoted) = self.rest.strip_prefix('"') {
             let (item, after) = until(quoted, |c| c == '"').ok_or_else(|| self.ended())?;
@@ -189,7 +189,7 @@ impl Reader<'_> {
             Some('{') => return Err(self.unexpected('{')),
             _ => {}
         }
-        // A blank at the end counts if there is a backslash before it.
+        // A trailing blank is kept if a backslash escapes it.
         let blanks = written.len() - written.trim_end_matches(is_blank).len();
         let backslashes = written[..written.len() - blanks].bytes().rev().take_while(|b| *b == b'\\').count();
         let escaped = usize::from(blanks > 0 && backslashes % 2 == 1);
@@ -208,7 +208,7 @@ impl Levels {
         Ok(())
     }
 
-    /// `None` when the list is longer or shorter than those beside it.
+    /// Closes the innermost list. Returns `None` if its length differs from that of the other lists in its dimension.
     fn close(&mut self) -> Option<()> {
         self.depth -= 1;
         let count = self.counts[self.depth];
@@ -221,14 +221,14 @@ impl Levels {
         Some(())
     }
 
-    /// `None` when others are in more or fewer lists.
+    /// Counts an element. Returns `None` if earlier elements were at a different depth.
     fn add_item(&mut self) -> Option<()> {
         self.counts[self.depth - 1] += 1;
         (*self.deepest.get_or_insert(self.depth) == self.depth).then_some(())
     }
 }
 
-/// What stands before the first character that ends it, without its backslashes, and the rest from there on.
+/// Reads up to the first unescaped character for which `ends` is true. Returns the unescaped text, and the rest from that character on.
 fn until(text: &str, ends: impl Fn(char) -> bool) -> Option<(String, &str)> {
     let mut item = String::new();
     let mut chars = text.char_indices();

@@ -1,4 +1,4 @@
-//! Arrays: built from their text and binary forms, and brought from one type of items to another.
+//! Builds arrays from their text and binary forms, and converts their elements to another type.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -14,15 +14,15 @@ use crate::array_output::delimiter;
 use crate::array_shape::{Arrays, DIMENSIONS_MAX, Dimension, Shape, too_many_dimensions};
 use crate::{ColumnBuilder, TimeContext, ValueError, oid_of, read_array, sql_type_of_oid, write_binary};
 
-/// A column of arrays under construction.
+/// A builder for a column of arrays.
 pub(crate) struct ArraysBuilder {
     items: Box<ColumnBuilder>,
-    /// The type of the items, by its number.
+    /// The OID of the element type.
     oid: u32,
     delimiter: u8,
     lengths: Vec<usize>,
     valid: Vec<bool>,
-    /// By row, from the first array on that is no plain list.
+    /// The shape of each row. `None` until an array has several dimensions or a lower bound other than 1.
     shapes: Option<Vec<Shape>>,
     count: usize,
 }
@@ -73,7 +73,7 @@ impl ArraysBuilder {
         self.count += shape.items();
     }
 
-    /// Bytes of all items, about.
+    /// Returns the approximate size of all appended elements in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.items.long_bytes() + 8 * self.count
     }
@@ -88,7 +88,7 @@ impl ArraysBuilder {
     }
 }
 
-/// Arrays whose items became others. `from` is the type that they have now.
+/// Applies `change` to the elements of a column of arrays. `from` is the arrays' current type.
 pub(crate) fn with_items(
     lists: &ArrayRef,
     from: SqlType,
@@ -99,11 +99,11 @@ pub(crate) fn with_items(
     map_elements(lists.as_list(), &change)
 }
 
-/// Replaces the elements of arrays by as many others, and keeps the shapes.
+/// Replaces the elements of a column of arrays with the result of `change`, and keeps the shapes.
 pub fn map_elements<E>(lists: &ListArray, change: &dyn Fn(&ArrayRef) -> Result<ArrayRef, E>) -> Result<ArrayRef, E> {
     let arrays = Arrays::of(lists);
     let lists = &arrays.lists;
-    // A slice keeps all that is behind it, which may have items that the other type has no room for.
+    // A sliced list keeps elements outside the slice, which the conversion might fail on.
     let (first, last) = (lists.value_offsets()[0], lists.value_offsets()[lists.len()]);
     let offsets = OffsetBuffer::from_lengths((0..lists.len()).map(|row| lists.value_length(row) as usize));
     let items = change(&lists.values().slice(first as usize, (last - first) as usize))?;
@@ -112,7 +112,8 @@ pub fn map_elements<E>(lists: &ListArray, change: &dyn Fn(&ArrayRef) -> Result<A
     Ok(Arc::new(arrays.with_lists(changed).kept()))
 }
 
-/// How an array is arranged, and its items, of its binary form, which says that they are of a type; texts may be of any.
+/// Parses the binary form of an array into its shape and the bytes of its elements. The element OID must be `expected`, but text types are
+/// interchangeable.
 pub fn binary_items(mut bytes: &[u8], expected: u32) -> Result<(Shape, Vec<Option<&[u8]>>), ValueError> {
     let short = || ValueError::new(sqlstate::PROTOCOL_VIOLATION, "insufficient data left in message");
     let next = |bytes: &mut &[u8]| {
@@ -144,7 +145,7 @@ pub fn binary_items(mut bytes: &[u8], expected: u32) -> Result<(Shape, Vec<Optio
         *dimension = Dimension { length: next(&mut bytes)?, first: next(&mut bytes)? };
     }
     let shape = Shape::new(&dimensions[..count])?;
-    // Each has at least its length: what a message says of their number takes no memory before they are there.
+    // Each element takes at least four bytes, which bounds the allocation whatever count the message claims.
     let mut items = Vec::with_capacity(shape.items().min(bytes.len() / 4));
     for _ in 0..shape.items() {
         items.push(match usize::try_from(next(&mut bytes)?) {
@@ -163,8 +164,8 @@ pub fn binary_items(mut bytes: &[u8], expected: u32) -> Result<(Shape, Vec<Optio
     }
 }
 
-/// Appends the binary form of an array: dimensions, whether there are NULLs, the items' type, of each dimension length and first subscript, and
-/// each item by `write`.
+/// Appends the binary form of an array: the number of dimensions, a null flag, the element OID, each dimension's length and lower bound,
+/// and the elements, which `write` encodes.
 pub fn write_binary_items<E>(
     shape: &Shape,
     items: &ArrayRef,
@@ -194,7 +195,7 @@ pub fn write_binary_items<E>(
     Ok(())
 }
 
-/// Of an array that is kept as this list of items.
+/// Appends the binary form of one stored array whose elements have the type `item`.
 pub(crate) fn write_binary_array(items: &ArrayRef, item: SqlType, out: &mut Vec<u8>) {
     let (shape, items) = Shape::split(items);
     let Ok(()) = write_binary_items(&shape, &items, oid_of(item), out, |i, out| {

@@ -1,4 +1,4 @@
-//! Postgres' binary forms: its send and receive functions.
+//! PostgreSQL's binary wire formats: the send and receive functions.
 
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::{
@@ -13,14 +13,15 @@ use crate::network::write_network_binary;
 use crate::records::write_binary_record;
 use crate::{DAY_MICROS, ValueError, bits, exact, geometry, hstore, money, ranges, text_search, tid, timetz, write_text};
 
-/// Days from 1970-01-01 to 2000-01-01, where binary dates begin.
+/// The days from 1970-01-01 to 2000-01-01, the epoch of PostgreSQL's binary dates.
 const EPOCH_DAYS: i32 = 10_957;
 const EPOCH_MICROS: i64 = EPOCH_DAYS as i64 * DAY_MICROS;
-/// What PostgreSQL takes for a date and a timestamp, counted from 2000.
+/// PostgreSQL's valid range of dates, in days since 2000-01-01.
 const DATES: std::ops::Range<i32> = -2_451_545..2_145_031_949;
 const TIMESTAMPS: std::ops::Range<i64> = -211_813_488_000_000_000..9_223_371_331_200_000_000;
 
-/// Appends a value (not NULL) in Postgres' binary form. The array has the type's Arrow type; values of composite types are structs.
+/// Appends a non-NULL value in PostgreSQL's binary format. The array must have the Arrow type of `ty`, and composite values must be
+/// structs.
 pub fn write_binary(array: &ArrayRef, row: usize, ty: SqlType, out: &mut Vec<u8>) {
     debug_assert!(array.is_valid(row), "NULL has no bytes");
     match ty {
@@ -76,21 +77,21 @@ pub fn write_binary(array: &ArrayRef, row: usize, ty: SqlType, out: &mut Vec<u8>
     }
 }
 
-/// Days since 1970. The first and the last number are the infinities, here as there.
+/// Encodes a date, in days since 1970, in PostgreSQL's binary format. `i32::MIN` and `i32::MAX` are the infinities in both.
 #[inline]
 pub fn days_bytes(days: i32) -> [u8; 4] {
     let days = if matches!(days, i32::MIN | i32::MAX) { days } else { days.saturating_sub(EPOCH_DAYS) };
     days.to_be_bytes()
 }
 
-/// Microseconds since 1970, likewise.
+/// Encodes a timestamp, in microseconds since 1970, in PostgreSQL's binary format. `i64::MIN` and `i64::MAX` are the infinities in both.
 #[inline]
 pub fn micros_bytes(micros: i64) -> [u8; 8] {
     let micros = if matches!(micros, i64::MIN | i64::MAX) { micros } else { micros.saturating_sub(EPOCH_MICROS) };
     micros.to_be_bytes()
 }
 
-/// Digit groups of 10000: count, weight of the first, sign, digits after the point, groups.
+/// Appends a decimal in PostgreSQL's binary `numeric` format: group count, weight, sign, scale, and base-10000 digit groups.
 pub fn write_numeric(value: i128, scale: i8, out: &mut Vec<u8>) {
     let (mut buffer, scale) = (itoa::Buffer::new(), scale.max(0) as usize);
     let digits = buffer.format(value.unsigned_abs()).as_bytes();
@@ -114,12 +115,12 @@ pub fn write_numeric(value: i128, scale: i8, out: &mut Vec<u8>) {
     }
 }
 
-/// A value's bytes, of which there must be so many.
+/// Converts a binary value to exactly `N` bytes. Fails if it has another length.
 pub(crate) fn exactly<const N: usize>(bytes: &[u8]) -> Result<[u8; N], ValueError> {
     bytes.try_into().map_err(|_| wrong_length(bytes.len() < N))
 }
 
-/// 08P01 for a value that ends too early.
+/// Creates the error for a binary value that ends too early (08P01).
 pub(crate) fn cut_off() -> ValueError {
     ValueError::new(sqlstate::PROTOCOL_VIOLATION, "insufficient data left in message")
 }
@@ -135,7 +136,7 @@ fn out_of_range(what: &str) -> ValueError {
     ValueError::new(sqlstate::DATETIME_FIELD_OVERFLOW, format!("{what} out of range"))
 }
 
-/// Days since 1970.
+/// Decodes a binary `date` into days since 1970.
 pub(crate) fn read_date(bytes: &[u8]) -> Result<i32, ValueError> {
     match i32::from_be_bytes(exactly(bytes)?) {
         infinite @ (i32::MIN | i32::MAX) => Ok(infinite),
@@ -144,13 +145,13 @@ pub(crate) fn read_date(bytes: &[u8]) -> Result<i32, ValueError> {
     }
 }
 
-/// Microseconds since midnight, which 24:00 is, too.
+/// Decodes a binary `time` into microseconds since midnight. 24:00 is valid.
 pub(crate) fn read_time(bytes: &[u8]) -> Result<i64, ValueError> {
     let micros = i64::from_be_bytes(exactly(bytes)?);
     if (0..=DAY_MICROS).contains(&micros) { Ok(micros) } else { Err(out_of_range("time")) }
 }
 
-/// Microseconds since 1970. They end thirty years before PostgreSQL's do, which are counted from 2000.
+/// Decodes a binary timestamp into microseconds since 1970. The range ends thirty years before PostgreSQL's, which counts from 2000.
 pub(crate) fn read_timestamp(bytes: &[u8]) -> Result<i64, ValueError> {
     match i64::from_be_bytes(exactly(bytes)?) {
         infinite @ (i64::MIN | i64::MAX) => Ok(infinite),
@@ -168,7 +169,7 @@ pub(crate) fn read_interval(bytes: &[u8]) -> Result<IntervalMonthDayNano, ValueE
     Ok(IntervalMonthDayNano::new(i32::from_be_bytes([i, j, k, l]), i32::from_be_bytes(days), nanos))
 }
 
-/// A numeric as text: its groups of four digits, cut to the digits that it says it shows.
+/// Converts a binary `numeric` to decimal text, truncated to its declared scale.
 pub(crate) fn numeric_text(bytes: &[u8]) -> Result<String, ValueError> {
     let invalid =
         |what: &str| ValueError::new(sqlstate::INVALID_BINARY_REPRESENTATION, format!("invalid {what} in external \"numeric\" value"));
@@ -192,7 +193,7 @@ pub(crate) fn numeric_text(bytes: &[u8]) -> Result<String, ValueError> {
     if groups.chunks(2).any(|group| u16::from_be_bytes([group[0], group[1]]) >= 10_000) {
         return Err(invalid("digit"));
     }
-    // The first group stands for units of 10000 to the weight.
+    // The first group counts units of 10000 to the power of the weight.
     let group = |power: i32| {
         let at = usize::try_from(weight - power).ok().filter(|at| *at < count);
         at.map_or(0, |at| u16::from_be_bytes([groups[2 * at], groups[2 * at + 1]]))

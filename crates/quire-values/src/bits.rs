@@ -1,4 +1,4 @@
-//! `bit` and `bit varying`: kept as their digits, which sort as PostgreSQL sorts the bits.
+//! `bit` and `bit varying`. Values are stored as strings of `0` and `1`, which sort as PostgreSQL sorts bit strings.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use quire_types::SqlType;
 
 use crate::ValueError;
 
-/// Reads `101`, `b101` or `x5`.
+/// Parses a bit string such as `101`, `b101` or `x5` into binary digits.
 pub fn digits(text: &str) -> Result<String, ValueError> {
     let invalid =
         |c: char, kind: &str| ValueError::new(sqlstate::INVALID_TEXT_REPRESENTATION, format!("\"{c}\" is not a valid {kind} digit"));
@@ -24,7 +24,7 @@ pub fn digits(text: &str) -> Result<String, ValueError> {
     }
 }
 
-/// Refuses bits that a column of the type has no room for, or too few of them.
+/// Checks that a bit string has a length that its type allows.
 fn checked(digits: String, ty: SqlType) -> Result<String, ValueError> {
     let length = digits.len();
     match ty {
@@ -43,7 +43,7 @@ pub(crate) fn read(text: &str, ty: SqlType) -> Result<String, ValueError> {
     digits(text).and_then(|digits| checked(digits, ty))
 }
 
-/// The length in bits, and the bits, with zeros up to a whole byte.
+/// Appends a bit string in binary format: the length in bits, then the bits, padded with zeros to a whole byte.
 pub(crate) fn write_binary(digits: &str, out: &mut Vec<u8>) {
     out.extend_from_slice(&(digits.len() as i32).to_be_bytes());
     let byte = |digits: &[u8]| digits.iter().zip([128, 64, 32, 16, 8, 4, 2, 1]).map(|(digit, value)| (digit - b'0') * value).sum::<u8>();
@@ -63,7 +63,7 @@ pub(crate) fn read_binary(bytes: &[u8], ty: SqlType) -> Result<String, ValueErro
     checked(digits, ty)
 }
 
-/// An explicit cast cuts what is too long, and puts zeros behind what is too short.
+/// Truncates or zero-pads a bit string to the length of a type, as an explicit cast does.
 fn fitted(digits: &str, ty: SqlType) -> String {
     match ty {
         SqlType::Bit(Some(n)) => {
@@ -75,7 +75,7 @@ fn fitted(digits: &str, ty: SqlType) -> String {
     }
 }
 
-/// What casts of texts and bits give: `None` is NULL.
+/// Casts a column of texts or bit strings to a bit string type.
 pub(crate) fn from_texts(texts: &ArrayRef, ty: SqlType) -> Result<ArrayRef, ValueError> {
     let mut out = StringViewBuilder::with_capacity(texts.len());
     for text in texts.as_string_view() {
@@ -84,7 +84,7 @@ pub(crate) fn from_texts(texts: &ArrayRef, ty: SqlType) -> Result<ArrayRef, Valu
     Ok(Arc::new(out.finish()))
 }
 
-/// The lowest bits of integers, of which the sign goes on before those that they have.
+/// Casts integers to `bit(n)`: takes the lowest `n` bits, with sign extension.
 pub(crate) fn from_integers(numbers: &ArrayRef, ty: SqlType) -> ArrayRef {
     let length = if let SqlType::Bit(Some(n)) = ty { n as usize } else { 1 };
     let bits = |number: i64| {
@@ -100,7 +100,7 @@ pub(crate) fn from_integers(numbers: &ArrayRef, ty: SqlType) -> ArrayRef {
     Arc::new(out.finish())
 }
 
-/// The integers that have these bits as their lowest.
+/// Casts bit strings to integers. Fails if a string has more bits than the integer type.
 pub(crate) fn to_integers(bits: &ArrayRef, ty: SqlType) -> Result<ArrayRef, ValueError> {
     let number = |digits: &str, most: usize| match digits.len() {
         length if length > most => Err(ValueError::number_out_of_range(ty)),

@@ -1,4 +1,4 @@
-//! Columns built from text and binary values.
+//! Builds Arrow columns from values in text or binary format.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -24,17 +24,17 @@ use crate::{ValueError, bits, exact, geometry, hstore, json, ltree, money, netwo
 mod fields;
 pub use fields::FieldRange;
 
-/// Rows that there is room for at the start when it is not known how many will come.
+/// The initial capacity of a column builder whose number of rows is unknown.
 const ROWS: usize = 1024;
-/// Blocks that long text is kept in, of many rows and of fewer.
+/// The size of the data blocks of a text column with many rows.
 const TEXT_BLOCK_BYTES: u32 = 1 << 20;
 const SHORT_TEXT_BLOCK_BYTES: u32 = 8 << 10;
 
-/// One column under construction.
+/// Builds one Arrow column from values in PostgreSQL's text or binary format.
 pub struct ColumnBuilder {
     ty: SqlType,
     inner: Inner,
-    /// Bytes of text and bytea so far.
+    /// The bytes of variable-length values appended so far.
     long_bytes: usize,
 }
 
@@ -52,7 +52,7 @@ enum Inner {
     Time(Time64MicrosecondBuilder),
     Timestamp(TimestampMicrosecondBuilder),
     Interval(IntervalMonthDayNanoBuilder),
-    /// Addresses of networks, times in zones, and amounts.
+    /// A builder for fixed-size binary values: network addresses, `timetz`, `money` and `tid`.
     Fixed(FixedSizeBinaryBuilder),
     Array(ArraysBuilder),
     Exact(LargeBinaryBuilder),
@@ -60,12 +60,12 @@ enum Inner {
 }
 
 impl ColumnBuilder {
-    /// An empty column, for rows of which there may be many.
+    /// Creates a column builder for an unknown, possibly large number of rows.
     pub fn new(ty: SqlType) -> ColumnBuilder {
         ColumnBuilder::for_rows(ty, ROWS)
     }
 
-    /// An empty column, for about so many rows.
+    /// Creates a column builder with capacity for about `rows` rows.
     pub fn for_rows(ty: SqlType, rows: usize) -> ColumnBuilder {
         // One value gets a block of its own size.
         let block = match rows {
@@ -145,7 +145,7 @@ impl ColumnBuilder {
         }
     }
 
-    /// Appends what a type's input function makes of text.
+    /// Parses a text with the input function of the column's type, and appends the value.
     pub fn append_text(&mut self, text: &str, time_context: &TimeContext<'_>) -> Result<(), ValueError> {
         let ty = self.ty;
         match &mut self.inner {
@@ -198,7 +198,7 @@ impl ColumnBuilder {
         Ok(())
     }
 
-    /// Appends what a type's receive function makes of bytes.
+    /// Decodes a value in PostgreSQL's binary format, and appends it to the column.
     pub fn append_binary(&mut self, bytes: &[u8], time_context: &TimeContext<'_>) -> Result<(), ValueError> {
         let ty = self.ty;
         macro_rules! fixed {
@@ -262,14 +262,14 @@ impl ColumnBuilder {
         Ok(())
     }
 
-    /// Appends one of these as it is kept.
+    /// Appends a fixed-size binary value that is already in its stored form.
     pub(crate) fn append_fixed(&mut self, value: &[u8]) {
         if let Inner::Fixed(b) = &mut self.inner {
             b.append_value(value).expect("an address has as many bytes as its type");
         }
     }
 
-    /// Appends a range or a multirange.
+    /// Appends a range or a multirange to the column.
     pub fn append_spans(&mut self, spans: &[Span]) {
         if let Inner::Ranges(over, b) = &mut self.inner {
             let bytes = ranges::write(*over, spans);
@@ -289,12 +289,12 @@ impl ColumnBuilder {
         Ok(())
     }
 
-    /// Bytes of the long values so far; fixed-width ones are counted by their rows.
+    /// Returns the bytes of variable-length values appended so far. Fixed-width values are not included.
     pub fn long_bytes(&self) -> usize {
         self.long_bytes
     }
 
-    /// The column; the builder begins again.
+    /// Returns the finished column, and resets the builder.
     pub fn finish(&mut self) -> ArrayRef {
         self.long_bytes = 0;
         match &mut self.inner {
@@ -319,21 +319,21 @@ impl ColumnBuilder {
     }
 }
 
-/// One value from text, as a one-row array.
+/// Parses one value from text, and returns it as a one-row array.
 pub fn parse_text(ty: SqlType, text: &str, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let mut builder = ColumnBuilder::for_rows(ty, 1);
     builder.append_text(text, time_context)?;
     Ok(builder.finish())
 }
 
-/// One value from its binary form, as a one-row array.
+/// Decodes one value from PostgreSQL's binary format, and returns it as a one-row array.
 pub fn parse_binary(ty: SqlType, bytes: &[u8], time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let mut builder = ColumnBuilder::for_rows(ty, 1);
     builder.append_binary(bytes, time_context)?;
     Ok(builder.finish())
 }
 
-/// Checks text for a type that is kept as text, and gives the form in which it is kept.
+/// Validates a value of a type that is stored as text, and returns its stored form.
 pub fn normalize_text(ty: SqlType, text: &str) -> Result<String, ValueError> {
     stored_text(ty, text).map(|t| t.to_string())
 }
@@ -352,7 +352,7 @@ fn stored_text(ty: SqlType, text: &str) -> Result<Cow<'_, str>, ValueError> {
         SqlType::Char(n) => limited(ty, text.trim_end_matches(' '), n).map(Cow::Borrowed),
         SqlType::Uuid => {
             let braced = text.strip_prefix('{').and_then(|t| t.strip_suffix('}')).unwrap_or(text);
-            // A hyphen may follow each four digits.
+            // A hyphen may follow any group of four digits.
             let groups = braced.split('-').all(|group| !group.is_empty() && group.len() % 4 == 0);
             let plain: String = braced.chars().filter(|c| *c != '-').collect();
             let parsed = uuid::Uuid::try_parse(if groups { &plain } else { braced }).map_err(|_| ValueError::invalid(ty, text))?;
@@ -374,7 +374,7 @@ fn stored_text(ty: SqlType, text: &str) -> Result<Cow<'_, str>, ValueError> {
     }
 }
 
-/// What is kept of a value that has a text in its binary form, or a row.
+/// Decodes the binary form of a text-based or composite value into its stored text.
 fn text_of_binary<'a>(ty: SqlType, bytes: &'a [u8], time_context: &TimeContext<'_>) -> Result<Cow<'a, str>, ValueError> {
     if let SqlType::Composite(id) = ty {
         return records::kept_of_binary(id, bytes, time_context).map(Into::into);
@@ -391,7 +391,7 @@ fn has_version(ty: SqlType) -> bool {
     matches!(ty, SqlType::Jsonb | SqlType::Jsonpath | SqlType::Ltree | SqlType::Lquery | SqlType::Ltxtquery)
 }
 
-/// What follows the version, with which the binary forms of some types begin. There is one of each.
+/// Checks and strips the version byte with which the binary form of some types begins. The only version is 1.
 fn versioned(ty: SqlType, bytes: &[u8]) -> Result<&[u8], ValueError> {
     if !has_version(ty) {
         return Ok(bytes);
@@ -403,7 +403,8 @@ fn versioned(ty: SqlType, bytes: &[u8]) -> Result<&[u8], ValueError> {
     }
 }
 
-/// The first character of a text, or the byte that `\101` is. One that is no character by itself stays as it is written: so it is shown, too.
+/// Parses a `"char"` value: the first character of the text, or an octal escape such as `\101`. An escape of a non-ASCII byte is stored and
+/// shown as written.
 fn one_byte(text: &str) -> Cow<'_, str> {
     let byte = text.strip_prefix('\\').filter(|digits| digits.len() == 3).and_then(|digits| u8::from_str_radix(digits, 8).ok());
     match byte {
@@ -414,7 +415,7 @@ fn one_byte(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// At most `n` characters; excess blanks are cut, anything else is an error.
+/// Limits a text to `n` characters. Excess blanks are removed, and any other excess is an error.
 fn limited(ty: SqlType, text: &str, n: u32) -> Result<&str, ValueError> {
     if text.len() <= n as usize {
         return Ok(text);
@@ -434,7 +435,8 @@ pub(crate) fn int(ty: SqlType, text: &str) -> Result<i64, ValueError> {
     }
 }
 
-/// PostgreSQL reads digit by digit, and does not come to what stands behind too many of them.
+/// Whether the leading digits of a text already overflow an integer type. PostgreSQL then reports the overflow, and not the invalid
+/// characters that follow.
 fn begins_out_of_range(ty: SqlType, text: &str) -> bool {
     let bits = match ty {
         SqlType::Int2 => i16::BITS,
@@ -447,7 +449,7 @@ fn begins_out_of_range(ty: SqlType, text: &str) -> bool {
     digits.fold(0u64, |value, digit| value.saturating_mul(10).saturating_add((digit - b'0').into())) > 1 << (bits - 1)
 }
 
-/// Also the negative number whose 32 bits are the same.
+/// Parses an OID. A negative 32-bit number is accepted as the OID with the same bits.
 pub(crate) fn oid(text: &str) -> Result<i64, ValueError> {
     let number = int(SqlType::Oid, text)?;
     let is_signed = i32::try_from(number).is_ok_and(|number| number < 0);
@@ -455,10 +457,10 @@ pub(crate) fn oid(text: &str) -> Result<i64, ValueError> {
     u32::try_from(number).map(i64::from).map_err(|_| ValueError::out_of_range(SqlType::Oid, text))
 }
 
-/// Bytes of a name.
+/// The maximum length of an identifier in bytes.
 const NAME_BYTES_MAX: usize = 63;
 
-/// What a name has room for, in whole characters.
+/// Truncates an identifier to 63 bytes, at a character boundary.
 pub fn cut_name(text: &str) -> &str {
     &text[..text.floor_char_boundary(NAME_BYTES_MAX)]
 }

@@ -1,4 +1,4 @@
-//! Explicit casts: what `CAST(x AS type)` makes of a value. Assignment, which refuses more, is in `coerce`.
+//! Explicit casts: `CAST(x AS type)`. Assignment casts, which are stricter, are in `coerce`.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ use crate::{
     nested_text, network, timetz, write_styled,
 };
 
-/// Types that convert among themselves alike.
+/// A group of types that are cast by the same rules.
 #[derive(Clone, Copy, PartialEq)]
 enum Family {
     Bool,
@@ -93,13 +93,13 @@ fn family(ty: SqlType) -> Family {
     }
 }
 
-/// True when Postgres has a cast from one type to the other.
+/// Whether PostgreSQL has a cast from one type to the other.
 pub(crate) fn can_cast(from: SqlType, to: SqlType) -> bool {
     if let (SqlType::Array(from), SqlType::Array(to)) = (from, to) {
         return can_cast(from.ty(), to.ty());
     }
     let (a, b) = (family(from), family(to));
-    // A range is a multirange, and not the other way round.
+    // A range can be cast to a multirange, but not the reverse.
     a == b && !matches!((from, to), (SqlType::Multirange(_), SqlType::Range(_)))
         || a == Family::Text
         || b == Family::Text
@@ -127,7 +127,7 @@ fn becomes_money(ty: SqlType) -> bool {
     matches!(ty, SqlType::Int4 | SqlType::Int8 | SqlType::Numeric { .. } | SqlType::Exact(_))
 }
 
-/// Casts an array; `time_context` is the session's, for dates and times.
+/// Applies an explicit cast to a column. `time_context` has the session's time zone and output style.
 pub fn cast_to(array: &ArrayRef, from: &Field, to: SqlType, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let zone = time_context.zone();
     let wanted = to.arrow();
@@ -169,7 +169,7 @@ pub fn cast_to(array: &ArrayRef, from: &Field, to: SqlType, time_context: &TimeC
         (Family::Bits, _) => bits::to_integers(array, to),
         (_, Family::Bits) => Ok(bits::from_integers(array, to)),
         (Family::Network, _) => Ok(network::between(array, to)),
-        // They have the same bytes.
+        // Ranges and multiranges have the same stored bytes.
         (Family::Range(_), _) => range_bytes(array).map(|bytes| range_column(to, bytes)).ok_or_else(mismatch),
         (Family::Macaddr, _) => macaddr::between(array, to),
         (Family::Bool, _) => {
@@ -217,7 +217,7 @@ pub fn cast_to(array: &ArrayRef, from: &Field, to: SqlType, time_context: &TimeC
     }
 }
 
-/// Rows that were made of their parts, and arrays of such.
+/// Casts a column of struct rows, or of arrays of such rows, to a composite type, an array type or text.
 fn from_rows(array: &ArrayRef, from: &Field, to: SqlType, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     match (to, array.data_type()) {
         (SqlType::Composite(TypeId::RECORD), _) => Ok(array.clone()),
@@ -235,7 +235,7 @@ fn from_rows(array: &ArrayRef, from: &Field, to: SqlType, time_context: &TimeCon
     }
 }
 
-/// Between json and jsonb, and from a jsonb that is a number or truth.
+/// Casts between `json` and `jsonb`, or from a `jsonb` number or boolean to a scalar type.
 fn from_json(array: &ArrayRef, from: SqlType, to: SqlType, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     if from == to || to == SqlType::Json {
         return Ok(array.clone());
@@ -247,7 +247,7 @@ fn from_json(array: &ArrayRef, from: SqlType, to: SqlType, time_context: &TimeCo
     let mut text = StringViewBuilder::with_capacity(array.len());
     for value in array.as_string_view() {
         match value.map(|value| (json::kind(value), value)) {
-            // As PostgreSQL 15: a null is none of them.
+            // As in PostgreSQL 15, a JSON null cannot be cast.
             Some((kind, value)) if kind == wanted => text.append_value(value),
             Some((kind, _)) => {
                 return Err(ValueError::new(
@@ -277,7 +277,7 @@ fn hstore_as_json(array: &ArrayRef, to: SqlType) -> Result<ArrayRef, ValueError>
     Ok(Arc::new(documents.finish()))
 }
 
-/// When days begin; before all days and after them there are such moments, too. `None` when a day is none of a timestamp's.
+/// Converts dates to timestamps at midnight, keeping the infinities. Returns `None` if a date is out of range for a timestamp.
 fn midnights(days: &ArrayRef) -> Option<ArrayRef> {
     let begins = |day: i32| match day {
         i32::MAX => Some(i64::MAX),
@@ -289,18 +289,18 @@ fn midnights(days: &ArrayRef) -> Option<ArrayRef> {
     Some(Arc::new(begun))
 }
 
-/// The days of moments, likewise.
+/// Converts timestamps to their dates, keeping the infinities.
 fn days(moments: &ArrayRef) -> ArrayRef {
     let day = |micros: i64| match micros {
         i64::MAX => i32::MAX,
         i64::MIN => i32::MIN,
-        // There are fewer days in a timestamp than numbers in a date.
+        // Every timestamp's day fits into a date.
         micros => micros.div_euclid(DAY_MICROS) as i32,
     };
     Arc::new(moments.as_primitive::<TimestampMicrosecondType>().unary::<_, Date32Type>(day))
 }
 
-/// Converts every value to or from the local time of a zone. `None` when a conversion fails.
+/// Converts every timestamp to or from the local time of a zone. Returns `None` if a conversion fails.
 fn shift<'z>(array: &ArrayRef, to: SqlType, zone: &'z str, by: fn(&mut Offsets<'z>, i64) -> Option<i64>) -> Option<ArrayRef> {
     let (mut offsets, nulls) = (Offsets::of(zone), array.nulls());
     let mut values = array.as_primitive::<TimestampMicrosecondType>().values().to_vec();
@@ -312,7 +312,7 @@ fn shift<'z>(array: &ArrayRef, to: SqlType, zone: &'z str, by: fn(&mut Offsets<'
     Some(Arc::new(TimestampMicrosecondArray::new(values.into(), nulls.cloned()).with_data_type(to.arrow())))
 }
 
-/// Arrays, each item by the cast of its own type.
+/// Casts a column of arrays by casting each element.
 fn cast_items(array: &ArrayRef, from: SqlType, to: SqlType, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let (SqlType::Array(item), SqlType::Array(wanted)) = (from, to) else { return Ok(array.clone()) };
     with_items(array, from, |items| cast_to(items, &item.ty().field("", true), wanted.ty(), time_context))
@@ -339,7 +339,7 @@ fn from_text(text: &ArrayRef, to: SqlType, time_context: &TimeContext<'_>) -> Re
     Ok(builder.finish())
 }
 
-/// The values' text forms, as a cast to text gives them: `true`, where the output function says `t`.
+/// Casts a column to text. Unlike the output function, the cast writes a boolean as `true`, not `t`.
 pub fn text_of(array: &ArrayRef, ty: SqlType, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     if let SqlType::Array(_) | SqlType::Composite(_) = ty {
         return nested_text(array, &ty.field("", true), time_context);
@@ -360,7 +360,7 @@ pub fn text_of(array: &ArrayRef, ty: SqlType, time_context: &TimeContext<'_>) ->
             continue;
         }
         value.clear();
-        // Each byte may have four characters.
+        // A byte may take up to four characters.
         if ty == SqlType::Bytea && array.as_binary_view().value(row).len() > VALUE_BYTES_MAX / 4 {
             let bytes = array.as_binary_view().value(row);
             let shown = match time_context.style().bytes {
@@ -385,7 +385,7 @@ pub fn text_of(array: &ArrayRef, ty: SqlType, time_context: &TimeContext<'_>) ->
     Ok(Arc::new(text.finish()))
 }
 
-/// An explicit cast cuts what is too long, where an assignment refuses it.
+/// Truncates texts to the length of the type `to`, as an explicit cast does. An assignment would fail instead.
 fn limit_text(text: ArrayRef, to: SqlType) -> Result<ArrayRef, ValueError> {
     let (length, blanks) = match to {
         SqlType::Name | SqlType::QuotedChar => return from_text(&text, to, &TimeContext::unknown()),
@@ -418,7 +418,7 @@ fn number(array: &ArrayRef, to: SqlType, mismatch: &dyn Fn() -> ValueError) -> R
         SqlType::Oid | SqlType::Reg(_) => to_oid(array, mismatch),
         SqlType::Int2 | SqlType::Int4 | SqlType::Int8 => to_int(array.clone(), to, mismatch),
         SqlType::Numeric { precision, scale } => match array.data_type() {
-            // A float has 15 or 6 digits that mean something; the rest is noise of its binary form.
+            // A float has 15 or 6 significant digits. Further digits are artifacts of its binary form.
             DataType::Float64 => {
                 decimals(array.as_primitive::<Float64Type>().iter().map(|v| v.map(|v| format!("{v:.14e}"))), precision, scale)
             }
@@ -432,7 +432,7 @@ fn number(array: &ArrayRef, to: SqlType, mismatch: &dyn Fn() -> ValueError) -> R
     }
 }
 
-/// 22003 where nothing is left of a number, or too much.
+/// Casts numbers to `real`. Fails with 22003 on overflow or underflow.
 pub(crate) fn to_float4(array: &ArrayRef) -> Result<ArrayRef, ValueError> {
     let out_of_range = |_| ValueError::number_out_of_range(SqlType::Float4);
     let out = strict(array, &DataType::Float32).map_err(out_of_range)?;
@@ -449,7 +449,7 @@ pub(crate) fn to_float4(array: &ArrayRef) -> Result<ArrayRef, ValueError> {
     Ok(out)
 }
 
-/// Of integers only. One of 32 bits becomes the number that has the same bits.
+/// Casts integers to `oid`. A negative 32-bit integer becomes the OID with the same bits.
 pub(crate) fn to_oid(array: &ArrayRef, mismatch: &dyn Fn() -> ValueError) -> Result<ArrayRef, ValueError> {
     if !array.data_type().is_integer() {
         return Err(mismatch());
@@ -471,7 +471,7 @@ fn decimals(texts: impl Iterator<Item = Option<String>>, precision: u8, scale: i
     Ok(Arc::new(values.with_data_type(ty.arrow())))
 }
 
-/// An infinite timestamp has no time of day.
+/// Extracts the time of day from timestamps. An infinite timestamp gives NULL.
 fn times(moments: &ArrayRef) -> ArrayRef {
     let time = |micros: i64| (!matches!(micros, i64::MIN | i64::MAX)).then_some(micros.rem_euclid(DAY_MICROS));
     Arc::new(moments.as_primitive::<TimestampMicrosecondType>().unary_opt::<_, Time64MicrosecondType>(time))

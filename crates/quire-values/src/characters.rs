@@ -1,6 +1,6 @@
 //! Counts and positions of characters in UTF-8, a machine word at a time. The standard library is tuned for longer texts than most columns have.
 
-/// The lowest bit of each byte of a word.
+/// A mask with the lowest bit of each byte of a 64-bit word.
 const LOW_BITS: u64 = u64::from_ne_bytes([1; 8]);
 
 #[inline]
@@ -24,13 +24,13 @@ fn union_of_words<const N: usize>(bytes: &[u8]) -> u64 {
     bits
 }
 
-/// The number of characters.
+/// Counts the characters of a UTF-8 text.
 #[inline]
 pub fn count(text: &str) -> usize {
     if is_ascii(text.as_bytes()) { text.len() } else { text.len() - continuation_bytes(text.as_bytes()) }
 }
 
-/// The number of bytes of the form `10xxxxxx`, which begin no character.
+/// Counts the UTF-8 continuation bytes, which have the form `10xxxxxx`.
 fn continuation_bytes(bytes: &[u8]) -> usize {
     let (words, rest) = bytes.as_chunks::<8>();
     let mut found = 0;

@@ -1,4 +1,4 @@
-//! Assignment: what a query's value becomes in a column.
+//! Assignment casts, which convert a query's values to the type of a table column.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::{
     ColumnBuilder, TimeContext, ValueError, Way, can_cast, cast_to, composed, exact, nested_text, text_of, with_digits, with_one_nan,
 };
 
-/// Brings an array to a column's type as Postgres' assignment casts do; text is read by the type's input function, at `time_context`.
+/// Converts values to a column's type by PostgreSQL's assignment casts. Text is parsed with the type's input function.
 pub fn coerce(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let values = in_type(array, from, to, table, time_context)?;
     Ok(match to.digits {
@@ -29,7 +29,7 @@ fn in_type(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, time_cont
     if *array.data_type() == DataType::Null {
         return Ok(new_null_array(&wanted, array.len()));
     }
-    // Ranges that were a result say in which zone they are shown.
+    // Ranges from a query result carry a display time zone, which is dropped here.
     if let Some(ranges) = quire_types::range_bytes(&array).filter(|_| SqlType::of_arrow(array.data_type()) == Some(to.ty)) {
         return Ok(quire_types::range_column(to.ty, ranges));
     }
@@ -38,7 +38,7 @@ fn in_type(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, time_cont
         return of_rows(&array, from, to, table, time_context);
     }
     if is_text {
-        // An enum becomes no other, and nothing else but text; likewise a composite's value.
+        // An enum or composite value can be assigned only to its own type or to text.
         let is_text = |ty: SqlType| {
             matches!(ty, SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Citext | SqlType::Name | SqlType::QuotedChar)
         };
@@ -47,7 +47,8 @@ fn in_type(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, time_cont
         {
             return if is_text(to.ty) { to_text(array, from, to, table, time_context) } else { Err(mismatch(from, to, table)) };
         }
-        // A field's note is no proof of a length, a label or a form: a UNION has that of one of its queries.
+        // A field's type annotation does not prove that lengths, labels or syntax are valid: a UNION has the annotation of one of its
+        // inputs.
         let is_checked = SqlType::of_field(from) == Some(to.ty) && matches!(to.ty, SqlType::Composite(_) | SqlType::Void);
         if is_checked && *array.data_type() == wanted || to.ty == SqlType::Text || matches!(to.ty, SqlType::Varchar(None) | SqlType::Citext)
         {
@@ -80,7 +81,7 @@ fn in_type(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, time_cont
         SqlType::Float8 if is_number(array.data_type()) => {
             strict(&array, &wanted).map(with_one_nan).map_err(|_| ValueError::number_out_of_range(to.ty))
         }
-        // By its decimal digits: 1.005 is less than that in binary.
+        // Round by the decimal digits: in binary, 1.005 is slightly less than 1.005.
         SqlType::Numeric { .. } if matches!(array.data_type(), DataType::Float32 | DataType::Float64) => {
             cast_to(&array, from, to.ty, time_context)
         }
@@ -91,7 +92,7 @@ fn in_type(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, time_cont
         SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Citext => to_text(array, from, to, table, time_context),
         SqlType::Date | SqlType::Time | SqlType::Timestamp | SqlType::Timestamptz if array.data_type().is_temporal() => {
             match SqlType::of_field(from).filter(|given| given.arrow() == *array.data_type() && can_cast(*given, to.ty)) {
-                // The session's zone is between the clock on the wall and a moment.
+                // The cast applies the session's time zone.
                 Some(_) => cast_to(&array, from, to.ty, time_context),
                 None => strict(&array, &wanted).map_err(|_| ValueError::number_out_of_range(to.ty)),
             }
@@ -118,7 +119,7 @@ fn in_type(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, time_cont
     }
 }
 
-/// Rows that were made of their parts, and arrays of such.
+/// Assigns struct rows, or arrays of such rows, to a column of a composite, array or text type.
 fn of_rows(array: &ArrayRef, from: &Field, to: &ColumnDef, table: &str, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     match (to.ty, array.data_type()) {
         (SqlType::Composite(id), DataType::Struct(_)) => match SqlType::of_rows(from) {
@@ -139,7 +140,7 @@ fn item_of(ty: SqlType) -> SqlType {
     ty.element().unwrap_or(ty)
 }
 
-/// Arrays, each item as if it were assigned by itself.
+/// Assigns arrays to a column by applying the assignment cast to each element.
 fn items(
     array: &ArrayRef,
     from: &Field,
@@ -151,7 +152,7 @@ fn items(
     let Some(SqlType::Array(given)) = SqlType::of_field(from) else {
         return Err(mismatch(from, to, table));
     };
-    // Text by itself is read by any type; in an array it has been given that of text, which is kept for these only.
+    // A plain text is parsed as any type, but an array of texts can only be assigned to types that are stored as text.
     let kept_as_text = |ty: SqlType| ty.arrow() == DataType::Utf8View;
     if kept_as_text(given.ty()) && !kept_as_text(item) && !matches!(item, SqlType::Reg(_)) {
         return Err(mismatch(from, to, table));
@@ -174,7 +175,7 @@ fn is_number(data_type: &DataType) -> bool {
     data_type.is_numeric()
 }
 
-/// 42804.
+/// Creates the error for an expression whose type cannot be assigned to a column (42804).
 fn mismatch(from: &Field, to: &ColumnDef, _table: &str) -> ValueError {
     let given = SqlType::of_rows(from).or_else(|| SqlType::of_field(from));
     let given = given.map_or_else(|| from.data_type().to_string(), SqlType::name);
@@ -198,7 +199,7 @@ fn from_text(array: &ArrayRef, to: &ColumnDef, from: &Field, table: &str, time_c
     Ok(builder.finish())
 }
 
-/// Fractions are rounded: half to even from floats, half away from zero from numerics.
+/// Converts numbers to an integer type. Floats round half to even, and numerics round half away from zero.
 pub(crate) fn to_int(array: ArrayRef, ty: SqlType, mismatch: &dyn Fn() -> ValueError) -> Result<ArrayRef, ValueError> {
     let whole: ArrayRef = match array.data_type() {
         DataType::Float16 | DataType::Float32 | DataType::Float64 => {
@@ -224,7 +225,7 @@ pub(crate) fn to_int(array: ArrayRef, ty: SqlType, mismatch: &dyn Fn() -> ValueE
     strict(&whole, &ty.arrow()).map_err(|_| ValueError::number_out_of_range(ty))
 }
 
-/// Anything can be assigned to text.
+/// Assigns values of any type to a text column.
 fn to_text(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let ty = SqlType::of_field(from).ok_or_else(|| mismatch(from, to, table))?;
     from_text(&text_of(&array, ty, time_context)?, to, from, table, time_context)

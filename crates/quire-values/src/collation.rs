@@ -1,4 +1,4 @@
-//! Sort keys by ICU4X: bytes that compare as a collation compares the texts.
+//! Collation sort keys, computed by ICU4X. The keys compare bytewise as the collation compares the texts.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -15,14 +15,14 @@ use crate::map_elements;
 mod fingerprint;
 pub use fingerprint::fingerprint;
 
-/// Locales whose rules a thread keeps loaded. An application uses a few.
+/// The number of collators that each thread caches. An application uses only a few.
 const LOADED_MAX: usize = 16;
-/// ICU's own limit for the name of a locale.
+/// ICU's limit for the length of a locale name.
 const LOCALE_BYTES_MAX: usize = 157;
-/// Keys between two checks for cancellation: less than a millisecond for names.
+/// The number of sort keys computed between two cancellation checks. For names they take less than a millisecond.
 const CHECKED_ROWS: usize = 256;
 
-/// Makes the sort keys of one collation.
+/// Computes the sort keys of one collation.
 #[derive(Clone)]
 pub struct Collator {
     rules: Arc<CollatorBorrowed<'static>>,
@@ -30,12 +30,12 @@ pub struct Collator {
 }
 
 impl Collator {
-    /// The collator of a linguistic collation.
+    /// Returns the collator of a linguistic (ICU) collation.
     pub fn of(collation: &Collation) -> Result<Collator, SqlError> {
         Collator::new(&collation.locale, collation.is_deterministic)
     }
 
-    /// The collator for a language tag. A deterministic one orders texts by their bytes where the language finds no difference.
+    /// Returns the collator for a language tag. A deterministic collator breaks ties by comparing the bytes of the texts.
     pub fn new(tag: &str, is_deterministic: bool) -> Result<Collator, SqlError> {
         thread_local!(static LOADED: RefCell<Vec<(String, Collator)>> = const { RefCell::new(vec![]) });
         LOADED.with_borrow_mut(|loaded| {
@@ -51,24 +51,24 @@ impl Collator {
         })
     }
 
-    /// Appends the key of a text.
+    /// Appends the sort key of a text.
     pub fn write_key(&self, text: &str, key: &mut Vec<u8>) {
         let Ok(()) = self.rules.write_sort_key_to(text, key);
         if self.is_deterministic {
-            // ICU's keys have no zero, so a key still sorts before those that begin with it.
+            // ICU's keys contain no zero byte, so a key still sorts before the keys that it is a prefix of.
             key.push(0);
             key.extend_from_slice(text.as_bytes());
         }
     }
 
-    /// The key of a text.
+    /// Returns the sort key of a text.
     pub fn key(&self, text: &str) -> Vec<u8> {
         let mut key = Vec::with_capacity(2 * text.len() + 16);
         self.write_key(text, &mut key);
         key
     }
 
-    /// The keys of a column of texts, or the arrays of keys of a column of arrays.
+    /// Computes the sort keys of a text column. For a column of arrays, it returns arrays of keys.
     pub fn keys(&self, column: &ArrayRef) -> Result<ArrayRef, SqlError> {
         if let Some(lists) = column.as_list_opt::<i32>() {
             return map_elements(lists, &|elements| self.keys(elements));
@@ -87,7 +87,8 @@ impl Collator {
     }
 }
 
-/// The language tag for an ICU locale: a tag itself, or the older form `de_DE@collation=phonebook;colStrength=primary`.
+/// Validates an ICU locale and returns its BCP 47 language tag. Also accepts the legacy form
+/// `de_DE@collation=phonebook;colStrength=primary`.
 pub fn language_tag(written: &str) -> Result<String, SqlError> {
     let (name, keywords) = written.split_once('@').unwrap_or((written, ""));
     let mut tag = match name.split('.').next().unwrap_or_default() {
@@ -102,7 +103,7 @@ pub fn language_tag(written: &str) -> Result<String, SqlError> {
     Ok(parsed(&tag)?.to_string())
 }
 
-/// What BCP 47 has for a keyword or a value of the older form.
+/// Translates a keyword or value of a legacy ICU locale to its BCP 47 form.
 fn short_form(word: &str) -> &str {
     const FORMS: &str = "collation=co colstrength=ks colalternate=ka colbackwards=kb colcaselevel=kc colcasefirst=kf colnormalization=kk \
         colnumeric=kn colreorder=kr maxvariable=kv primary=level1 secondary=level2 tertiary=level3 quaternary=level4 identical=identic \
@@ -117,7 +118,7 @@ pub fn parsed(tag: &str) -> Result<Locale, SqlError> {
     Locale::try_from_str(tag).map_err(|error| invalid(tag, &error))
 }
 
-/// The attributes of a tag that ICU4X takes as options. It reads `co`, `kf` and `kn` from the tag itself, and always normalizes.
+/// Converts the attributes of a language tag to ICU4X options. ICU4X reads `co`, `kf` and `kn` from the tag itself, and always normalizes.
 fn options(locale: &Locale) -> Result<CollatorOptions, SqlError> {
     let mut options = CollatorOptions::default();
     for (key, value) in locale.extensions.unicode.keywords.iter() {

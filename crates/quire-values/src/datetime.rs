@@ -1,4 +1,4 @@
-//! Dates and times from and to text. Years before 1 and after 9999 are read and shown with four or more digits, as ISO 8601 has it.
+//! Parses and formats dates and times. Years before 1 and after 9999 have four or more digits, as in ISO 8601.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -28,67 +28,68 @@ pub(crate) use zones::write_offset;
 pub use zones::{Zone, abbreviation_at, local_to_utc, utc_to_local};
 
 pub(crate) const MICROS: i64 = 1_000_000;
-/// A day without a change of clocks.
+/// The microseconds in a day of 24 hours.
 pub const DAY_MICROS: i64 = 86_400 * MICROS;
-/// How infinite dates and timestamps are kept; both ends sort where they belong.
+/// The stored value of the date `infinity`, which sorts after all other dates.
 const DATE_INFINITY: i32 = i32::MAX;
 const DATE_MINUS_INFINITY: i32 = i32::MIN;
-/// 4714-11-24 BC, the Julian day 0: there is no date before it.
+/// The earliest valid date, 4714-11-24 BC (Julian day 0), in days since 1970.
 const FIRST_DAY: i64 = -2_440_588;
-/// The day after the last date: 5874898-01-01.
+/// The day after the last valid date, 5874898-01-01, in days since 1970.
 const DAYS_END: i64 = 2_145_042_906;
 
-/// Where, when and by whom text is read and written: the zone of times that name none, when `now` and `today` are, and the session's style.
+/// The session state that parsing and formatting of values depend on: time zone, current time, output style and catalog.
 #[derive(Clone, Debug)]
 pub struct TimeContext<'a> {
     zone: Cow<'a, str>,
-    /// Microseconds since 1970.
+    /// The current time, in microseconds since 1970.
     now: i64,
     style: Style,
-    /// What there is, where the session is known: among it types that users define.
+    /// The session's catalog, for user-defined types. `None` outside a session.
     catalog: Option<Arc<Catalog>>,
-    /// Who knows what oids stand for, likewise.
+    /// The resolver between OIDs and object names. `None` outside a session.
     objects: Option<Arc<dyn ObjectNames>>,
-    /// What is read was written by us, to be kept.
+    /// Whether the text being parsed is a stored form that Quire wrote, and not user input.
     is_at_rest: bool,
-    /// Counts how often somebody asked for it.
+    /// A counter of the reads of the current time and of object names, which make a result unfit for caching.
     asked: Option<&'a AtomicU64>,
 }
 
 impl<'a> TimeContext<'a> {
-    /// A time zone, and the moment that is now, with the default style.
+    /// Creates a context with a time zone, the current time and the default style.
     pub fn new(zone: impl Into<Cow<'a, str>>, now: i64) -> TimeContext<'a> {
         TimeContext { zone: zone.into(), now, style: Style::default(), catalog: None, objects: None, is_at_rest: false, asked: None }
     }
 
-    /// The same with a session's style.
+    /// Returns the context with a session's output style.
     pub fn styled(self, style: Style) -> TimeContext<'a> {
         TimeContext { style, ..self }
     }
 
-    /// The same with the types that this catalog has.
+    /// Returns the context with a catalog for user-defined types.
     pub fn with_types_of(self, catalog: Arc<Catalog>) -> TimeContext<'a> {
         TimeContext { catalog: Some(catalog), ..self }
     }
 
-    /// The same with a session's names of things.
+    /// Returns the context with a session's resolver of object names.
     pub fn with_names_of(self, objects: Option<Arc<dyn ObjectNames>>) -> TimeContext<'a> {
         TimeContext { objects, ..self }
     }
 
-    /// Who knows the names of things. They change, and with the search path: what was made with them lasts as little as `today`.
+    /// Returns the resolver of object names. Names change with the catalog and the search path, so the call is counted like a read of the
+    /// current time.
     pub fn objects(&self) -> Option<&dyn ObjectNames> {
         self.count_asking();
         self.objects.as_deref()
     }
 
-    /// Where the types are; `None` where the session is not known.
+    /// Returns the catalog with the user-defined types, or `None` outside a session.
     #[inline]
     pub fn catalog(&self) -> Option<&Catalog> {
         self.catalog.as_deref()
     }
 
-    /// For values within others, as they are kept.
+    /// Returns the context for the stored form of nested values: UTC and the default style.
     pub fn at_rest(self) -> TimeContext<'a> {
         TimeContext { zone: "UTC".into(), style: Style::default(), is_at_rest: true, ..self }
     }
@@ -97,23 +98,23 @@ impl<'a> TimeContext<'a> {
         self.is_at_rest
     }
 
-    /// Counts in `asked` when what is read depends on when it is read.
+    /// Returns a context that increments `asked` whenever a result depends on the current time or on object names.
     pub fn counting(self, asked: &'a AtomicU64) -> TimeContext<'a> {
         TimeContext { asked: Some(asked), ..self }
     }
 
-    /// UTC, in 1970, in the default style: for text that says all by itself.
+    /// Returns a context without a session: UTC, the time 1970-01-01 and the default style. It suits text that does not depend on settings.
     pub fn unknown() -> TimeContext<'static> {
         TimeContext::new("UTC", 0)
     }
 
-    /// The name of the time zone.
+    /// Returns the name of the session's time zone.
     #[inline]
     pub fn zone(&self) -> &str {
         &self.zone
     }
 
-    /// How the session writes values.
+    /// Returns the session's output style.
     #[inline]
     pub fn style(&self) -> Style {
         self.style
@@ -130,22 +131,22 @@ impl<'a> TimeContext<'a> {
         self.now
     }
 
-    /// What a clock on the wall shows.
+    /// Returns the current local time in the session's zone, in microseconds since 1970.
     fn local_now(&self) -> i64 {
         let now = self.now();
         utc_to_local(now, &self.zone).unwrap_or(now)
     }
 
-    /// The day, since 1970-01-01.
+    /// Returns the current local date, in days since 1970-01-01.
     pub fn today(&self) -> i64 {
         self.local_now().div_euclid(DAY_MICROS)
     }
 }
 
-/// Whether what text says as a date, time or interval depends on the session: on when it is read (`today`), on which number is the month
-/// (`1/2/2025`), or on what a sign is for (`-1 2:03`). A zone that it does not name is another matter.
+/// Whether a date, time or interval literal depends on the current time (`today`), on `datestyle` (`1/2/2025`), or on `intervalstyle` (`-1
+/// 2:03`). Dependence on the time zone is not considered.
 pub fn is_relative(text: &str) -> bool {
-    // What begins like this is never either; and this is asked of texts that are no dates at all.
+    // An ISO date never depends on the session. Callers also pass texts that are not dates at all.
     if iso_date(text.as_bytes()).is_ok_and(|date| date.is_some()) || !text.contains(|c: char| c.is_ascii_alphanumeric()) {
         return false;
     }
@@ -157,7 +158,7 @@ pub fn is_relative(text: &str) -> bool {
     asked.load(Ordering::Relaxed) > 0 || one != other || other != third || super::interval::depends_on_style(text)
 }
 
-/// Days since 1970-01-01 of a civil date (Howard Hinnant, "chrono-Compatible Low-Level Date Algorithms").
+/// Converts a calendar date to days since 1970-01-01 (Howard Hinnant, "chrono-Compatible Low-Level Date Algorithms").
 #[inline]
 pub fn days_from_civil(year: i64, month: u32, day: u32) -> i64 {
     let year = if month <= 2 { year - 1 } else { year };
@@ -169,7 +170,7 @@ pub fn days_from_civil(year: i64, month: u32, day: u32) -> i64 {
     era * 146_097 + day_of_era - 719_468
 }
 
-/// The inverse of [`days_from_civil`].
+/// Converts days since 1970-01-01 to (year, month, day).
 #[inline]
 pub fn civil_from_days(days: i64) -> (i64, u32, u32) {
     let days = days + 719_468;
@@ -193,17 +194,17 @@ pub(crate) fn days_in_month(year: i64, month: u32) -> u32 {
     }
 }
 
-/// Why text is no date or time.
+/// The reason why a text is not a valid date or time.
 #[derive(Debug, PartialEq)]
 enum Wrong {
     Format,
-    /// A number is too large for what it is.
+    /// A date or time field is out of range.
     Field,
-    /// Likewise a month or day: they may have been taken for each other.
+    /// The month or the day is out of range, perhaps because the two are swapped.
     MonthOrDay,
-    /// An offset from UTC is too large.
+    /// The offset from UTC is out of range.
     Offset,
-    /// There is no such zone.
+    /// The named time zone does not exist.
     Zone(String),
 }
 
@@ -227,7 +228,8 @@ fn field_range(text: &str) -> ValueError {
     ValueError::new(sqlstate::DATETIME_FIELD_OVERFLOW, format!("date/time field value out of range: \"{text}\""))
 }
 
-/// `Some((days, bytes read))` for text that begins like YYYY-MM-DD; `Err` when the numbers are no date.
+/// Parses a leading `YYYY-MM-DD` into (days since 1970, bytes consumed). Returns `Ok(None)` for another format, and `Err` for an invalid
+/// date.
 fn iso_date(text: &[u8]) -> Result<Option<(i64, usize)>, ()> {
     let number = |bytes: &[u8]| bytes.iter().fold(0u32, |n, b| n * 10 + u32::from(b - b'0'));
     let [y0, y1, y2, y3, b'-', m0, m1, b'-', d0, d1, rest @ ..] = text else { return Ok(None) };
@@ -242,7 +244,7 @@ fn iso_date(text: &[u8]) -> Result<Option<(i64, usize)>, ()> {
     Ok(Some((days_from_civil(year.into(), month, day), 10)))
 }
 
-/// `hh:mm:ss` with a fraction of up to six digits, or nothing: microseconds since midnight.
+/// Parses `hh:mm:ss` with up to six fractional digits into microseconds since midnight. An empty text is midnight.
 fn iso_time(text: &[u8]) -> Option<i64> {
     let two =
         |tens: u8, ones: u8| (tens.is_ascii_digit() && ones.is_ascii_digit()).then(|| i64::from(tens - b'0') * 10 + i64::from(ones - b'0'));
@@ -258,14 +260,14 @@ fn iso_time(text: &[u8]) -> Option<i64> {
     (hour < 24 && minute < 60 && second < 60).then_some(((hour * 60 + minute) * 60 + second) * MICROS + micros)
 }
 
-/// The common form, `YYYY-MM-DD[ hh:mm:ss[.ffffff]]`, read without taking it apart: the day and the time on it.
+/// The fast path for `YYYY-MM-DD[ hh:mm:ss[.ffffff]]`. Returns days since 1970 and microseconds since midnight.
 fn iso_moment(text: &str) -> Option<(i64, i64)> {
     let (days, end) = iso_date(text.as_bytes()).ok()??;
     let time = text.as_bytes().get(end + 1..).unwrap_or_default();
     Some((days, iso_time(time).filter(|_| text.len() != end + 1)?))
 }
 
-/// Days since 1970-01-01.
+/// Parses a `date` into days since 1970-01-01.
 pub(crate) fn parse_date(text: &str, time_context: &TimeContext<'_>) -> Result<i32, ValueError> {
     if let Some((days, _)) = iso_moment(text) {
         return Ok(days as i32);
@@ -282,7 +284,8 @@ pub(crate) fn parse_date(text: &str, time_context: &TimeContext<'_>) -> Result<i
     }
 }
 
-/// Microseconds since 1970-01-01; UTC for timestamptz (text without a zone is of the home's), local otherwise (a zone is ignored).
+/// Parses a timestamp into microseconds since 1970-01-01. A `timestamptz` is converted to UTC, from the session's zone if the text names
+/// none. A `timestamp` ignores any zone.
 pub(crate) fn parse_timestamp(text: &str, ty: SqlType, time_context: &TimeContext<'_>) -> Result<i64, ValueError> {
     let said = match iso_moment(text) {
         Some((days, time)) => Said::Moment(Moment { days: Some(days), time, east: None }),
@@ -295,7 +298,7 @@ pub(crate) fn parse_timestamp(text: &str, ty: SqlType, time_context: &TimeContex
         Said::Moment(Moment { days, time, east }) => (days, time, east),
     };
     let out_of_range = || ValueError::new(sqlstate::DATETIME_FIELD_OVERFLOW, format!("timestamp out of range: \"{text}\""));
-    // The first moment is one of UTC: west of there it is on the day before.
+    // The earliest timestamp is in UTC. West of UTC it falls on the day before.
     let first_day = if ty == SqlType::Timestamptz { FIRST_DAY - 1 } else { FIRST_DAY };
     let days = days.filter(|days| *days >= first_day).ok_or_else(out_of_range)?;
     let local = days.checked_mul(DAY_MICROS).and_then(|d| d.checked_add(time)).filter(|at| !is_infinite(*at)).ok_or_else(out_of_range)?;
@@ -313,7 +316,7 @@ pub(crate) fn parse_timestamp(text: &str, ty: SqlType, time_context: &TimeContex
     local.checked_sub(east * MICROS).filter(|at| *at >= FIRST_DAY * DAY_MICROS).ok_or_else(out_of_range)
 }
 
-/// Microseconds since midnight.
+/// Parses a `time` into microseconds since midnight.
 pub(crate) fn parse_time(text: &str, time_context: &TimeContext<'_>) -> Result<i64, ValueError> {
     match iso_time(text.as_bytes()).filter(|_| !text.is_empty()) {
         Some(time) => Ok(time),
@@ -321,13 +324,14 @@ pub(crate) fn parse_time(text: &str, time_context: &TimeContext<'_>) -> Result<i
     }
 }
 
-/// Whether there is a day so many after 1970-01-01.
+/// Whether a number of days since 1970-01-01 is within the valid range of dates.
 #[inline]
 pub fn is_day(days: i64) -> bool {
     (FIRST_DAY..DAYS_END).contains(&days)
 }
 
-/// Microseconds since midnight, and seconds east of UTC: without a zone those of the home's, on the day that is named or today.
+/// Parses a `timetz` into microseconds since midnight and seconds east of UTC. Without a zone, the offset is that of the session's zone on
+/// the given date, or today.
 pub(crate) fn parse_zoned_time(text: &str, time_context: &TimeContext<'_>) -> Result<(i64, i64), ValueError> {
     let (time, local, east) = read::read_zoned_time(text, time_context).map_err(|wrong| wrong.of(SqlType::Timetz, text))?;
     if let Some(east) = east {
@@ -343,7 +347,7 @@ fn is_infinite(micros: i64) -> bool {
     micros == i64::MAX || micros == i64::MIN
 }
 
-/// For tests: the same by another way.
+/// Formats a date with chrono, as an independent reference for tests.
 #[cfg(test)]
 pub(crate) fn reference_date(days: i32) -> Option<String> {
     let date = chrono::NaiveDate::default().checked_add_signed(chrono::TimeDelta::days(i64::from(days)))?;

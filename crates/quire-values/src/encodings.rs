@@ -1,14 +1,14 @@
-//! Encodings of text other than UTF-8, by PostgreSQL's names.
+//! Converts text between UTF-8 and the other encodings that PostgreSQL names.
 
 use encoding_rs::{DecoderResult, EncoderResult};
 use quire_error::sqlstate;
 
 use crate::ValueError;
 
-/// Of any encoding here.
+/// The maximum length of a character in any supported encoding.
 const CHARACTER_BYTES_MAX: usize = 4;
 
-/// An encoding that text comes in, or is wanted in.
+/// A character encoding for input or output.
 #[derive(Clone, Debug)]
 pub struct Encoding {
     name: &'static str,
@@ -17,41 +17,41 @@ pub struct Encoding {
 
 #[derive(Clone, Debug)]
 enum Form {
-    /// As text is kept.
+    /// UTF-8, in which text is stored, so no conversion is needed.
     Utf8,
-    /// A byte a character: what those from 128 on mean.
+    /// A single-byte encoding, with the characters for the bytes from 128 on.
     Bytes(Box<[Option<char>; 128]>),
-    /// One or more bytes a character.
+    /// A multibyte encoding, which encoding_rs converts.
     Words(&'static encoding_rs::Encoding),
-    /// PostgreSQL converts it, and nothing here does.
+    /// An encoding that PostgreSQL converts and Quire does not.
     Other,
 }
 
 impl Encoding {
-    /// By one of its names, as PostgreSQL compares them: by letters and digits.
+    /// Looks up an encoding by any of its names. As in PostgreSQL, only letters and digits are compared.
     pub fn named(name: &str) -> Option<Encoding> {
         let plain: String = name.chars().filter(char::is_ascii_alphanumeric).collect::<String>().to_ascii_lowercase();
         let (name, form) = known(&plain)?;
         Some(Encoding { name, form })
     }
 
-    /// UTF-16, which PostgreSQL has no name for.
+    /// Returns the encoding UTF-16, which PostgreSQL does not have.
     pub fn utf16(little_endian: bool) -> Encoding {
         let form = Form::Words(if little_endian { encoding_rs::UTF_16LE } else { encoding_rs::UTF_16BE });
         Encoding { name: "UTF16", form }
     }
 
-    /// PostgreSQL's name.
+    /// Returns PostgreSQL's name for the encoding.
     pub fn name(&self) -> &'static str {
         self.name
     }
 
-    /// Whether text in it is as it is kept.
+    /// Whether text in this encoding needs no conversion to UTF-8.
     pub fn is_utf8(&self) -> bool {
         matches!(self.form, Form::Utf8)
     }
 
-    /// Brings text in this encoding to UTF-8.
+    /// Creates a decoder from this encoding to UTF-8. Fails if the conversion is not supported.
     pub fn decoder(&self) -> Result<Decoder, ValueError> {
         let words = match self.form {
             Form::Words(encoding) => Some(encoding.new_decoder_without_bom_handling()),
@@ -61,7 +61,7 @@ impl Encoding {
         Ok(Decoder { encoding: self.clone(), words, tail: vec![] })
     }
 
-    /// Appends text in this encoding. 22P05 for a character that it has not.
+    /// Converts a text to this encoding and appends it. Fails with 22P05 for a character that the encoding lacks.
     pub fn encode(&self, text: &str, out: &mut Vec<u8>) -> Result<(), ValueError> {
         if text.is_ascii() {
             out.extend_from_slice(text.as_bytes());
@@ -109,16 +109,16 @@ impl Encoding {
     }
 }
 
-/// Text in some encoding on its way to UTF-8, in pieces.
+/// A streaming converter from some encoding to UTF-8.
 pub struct Decoder {
     encoding: Encoding,
     words: Option<encoding_rs::Decoder>,
-    /// The last bytes of the pieces before, in which a character may have begun that turns out to be none.
+    /// The last bytes of earlier chunks, for the error message about an invalid sequence that began there.
     tail: Vec<u8>,
 }
 
 impl Decoder {
-    /// Appends what comes next. The pieces may be cut anywhere; `last` says that nothing follows.
+    /// Converts the next chunk of input to UTF-8 and appends it. A chunk may end within a character. `last` marks the final chunk.
     pub fn decode(&mut self, bytes: &[u8], last: bool, out: &mut Vec<u8>) -> Result<(), ValueError> {
         let name = self.encoding.name;
         let Some(decoder) = &mut self.words else {
@@ -139,7 +139,7 @@ impl Decoder {
         let mut rest = bytes;
         loop {
             let start = out.len();
-            // Three bytes for two, and for one in the encodings of East Asia; and what was cut before.
+            // Up to three output bytes for each input byte, and room for a character that began in the last chunk.
             out.resize(start + 3 * rest.len() + 16, 0);
             let (result, read, written) = decoder.decode_to_utf8_without_replacement(rest, &mut out[start..], last);
             out.truncate(start + written);
@@ -173,7 +173,7 @@ fn shown(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("0x{byte:02x}")).collect::<Vec<_>>().join(" ")
 }
 
-/// PostgreSQL's name and what it is, by its letters and digits.
+/// Looks up an encoding by the lower-case letters and digits of its name. Returns PostgreSQL's name and the conversion.
 fn known(plain: &str) -> Option<(&'static str, Form)> {
     use encoding_rs as e;
     Some(match plain {
@@ -183,7 +183,7 @@ fn known(plain: &str) -> Option<(&'static str, Form)> {
         "latin2" | "iso88592" => ("LATIN2", iso(e::ISO_8859_2)),
         "latin3" | "iso88593" => ("LATIN3", iso(e::ISO_8859_3)),
         "latin4" | "iso88594" => ("LATIN4", iso(e::ISO_8859_4)),
-        // The web takes it for Windows' page, which has letters in place of the controls.
+        // encoding_rs treats LATIN5 as the Windows code page, which has letters in place of the control characters.
         "latin5" | "iso88599" => {
             ("LATIN5", bytes(|byte| if byte < 0xA0 { Some(char::from(byte)) } else { character(e::WINDOWS_1254, byte) }))
         }
@@ -234,7 +234,7 @@ fn iso(encoding: &'static encoding_rs::Encoding) -> Form {
     bytes(|byte| character(encoding, byte))
 }
 
-/// The web reads bytes that mean nothing in Windows' pages as controls; PostgreSQL refuses them.
+/// Builds the table of a Windows code page. encoding_rs maps undefined bytes to control characters, but PostgreSQL rejects them.
 fn windows(encoding: &'static encoding_rs::Encoding) -> Form {
     bytes(|byte| character(encoding, byte).filter(|c| !c.is_control()))
 }
@@ -248,7 +248,7 @@ fn character(encoding: &'static encoding_rs::Encoding, byte: u8) -> Option<char>
 mod tests {
     use super::Encoding;
 
-    /// There in pieces of every size, and back.
+    /// Checks that `bytes` decode to `text` in chunks of every size, and that `text` encodes back to `bytes`.
     fn check(name: &str, bytes: &[u8], text: &str) {
         let encoding = Encoding::named(name).unwrap();
         for cut in 1..=bytes.len() {

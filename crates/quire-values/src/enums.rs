@@ -1,4 +1,4 @@
-//! Values of enums, which are kept as their labels.
+//! Enum values, which are stored as their labels.
 
 use quire_error::{SqlError, sqlstate};
 use quire_types::{SqlType, TypeId};
@@ -6,7 +6,7 @@ use quire_types::{SqlType, TypeId};
 use crate::{TimeContext, ValueError};
 
 impl TimeContext<'_> {
-    /// The labels of an enum, in the order of its values.
+    /// Returns the labels of an enum type in sort order.
     pub fn labels(&self, id: TypeId) -> Result<&[String], ValueError> {
         let found = self.catalog().and_then(|catalog| catalog.types.get(id));
         found
@@ -14,7 +14,7 @@ impl TimeContext<'_> {
             .ok_or_else(|| ValueError::new(sqlstate::UNDEFINED_OBJECT, format!("type {} does not exist", SqlType::Enum(id).name())))
     }
 
-    /// 22P02 for a text that is none of an enum's labels.
+    /// Fails with 22P02 unless a text is a label of the enum type.
     pub(crate) fn check_label(&self, id: TypeId, text: &str) -> Result<(), ValueError> {
         if self.labels(id)?.iter().any(|label| label == text) {
             return Ok(());
@@ -26,7 +26,7 @@ impl TimeContext<'_> {
     }
 }
 
-/// What is no value of the type: a constant in quotes beside enums, as in a UNION.
+/// Creates the error for a text that is not a label of its enum (22P02). An unchecked literal can reach an enum column in a UNION.
 pub fn none_of(value: &str) -> SqlError {
     SqlError::new(sqlstate::INVALID_TEXT_REPRESENTATION, format!("invalid input value for enum: \"{value}\""))
 }

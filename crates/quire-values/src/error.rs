@@ -3,29 +3,29 @@
 use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
 
-/// A value that a type does not take, in Postgres' words.
+/// An error from an input function or a cast, with PostgreSQL's code and wording.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct ValueError {
-    /// SQLSTATE.
+    /// The error's five-character SQLSTATE.
     pub code: &'static str,
-    /// Message.
+    /// The error's primary message.
     pub message: String,
-    /// Detail.
+    /// The error's DETAIL: a secondary message with more information.
     pub detail: Option<String>,
-    /// Hint.
+    /// The error's HINT: advice on how to solve the problem.
     pub hint: Option<String>,
-    /// Where in the value it is.
+    /// The error's CONTEXT, which locates the error within the input value.
     pub context: Option<String>,
 }
 
 impl ValueError {
-    /// An error with a code and a message.
+    /// Creates an error with a SQLSTATE and a message.
     pub fn new(code: &'static str, message: impl Into<String>) -> ValueError {
         ValueError { code, message: message.into(), detail: None, hint: None, context: None }
     }
 
-    /// 22P02, or 22007 for dates and times.
+    /// Creates the error "invalid input syntax for type …": 22P02 for most types, and 22007 for dates and times.
     pub(crate) fn invalid(ty: SqlType, text: &str) -> ValueError {
         let (code, name) = match ty {
             SqlType::Date => (sqlstate::INVALID_DATETIME_FORMAT, "date"),
@@ -71,17 +71,17 @@ impl ValueError {
         ValueError::new(code, format!("invalid input syntax for type {name}: \"{text}\""))
     }
 
-    /// 22003, of text.
+    /// Creates the error for an input text that is out of range for its type (22003).
     pub fn out_of_range(ty: SqlType, text: &str) -> ValueError {
         ValueError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, format!("value \"{text}\" is out of range for type {}", ty.name()))
     }
 
-    /// 22003, of a number that was computed.
+    /// Creates the error for a computed number that is out of range for its type (22003).
     pub(crate) fn number_out_of_range(ty: SqlType) -> ValueError {
         ValueError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, format!("{} out of range", ty.name()))
     }
 
-    /// 22003, with the bound.
+    /// Creates the error "numeric field overflow" (22003), with the type's limit as detail.
     pub(crate) fn numeric_overflow(precision: u8, scale: i8) -> ValueError {
         let digits = i32::from(precision) - i32::from(scale);
         let bound = if digits == 0 { "1".to_string() } else { format!("10^{digits}") };
@@ -91,7 +91,7 @@ impl ValueError {
         error
     }
 
-    /// 22001.
+    /// Creates the error for a text that is too long for its type (22001).
     pub(crate) fn too_long(ty: SqlType) -> ValueError {
         ValueError::new(sqlstate::STRING_DATA_RIGHT_TRUNCATION, format!("value too long for type {}", ty.name()))
     }
@@ -106,7 +106,7 @@ impl From<ValueError> for SqlError {
     }
 }
 
-/// What a value is refused for has no place in a statement, and names no object.
+/// Drops the position and the object, which an error about a value does not have.
 impl From<SqlError> for ValueError {
     fn from(error: SqlError) -> ValueError {
         let quire_error::ErrorFields { code, message, detail, hint, context, .. } = error.into_fields();

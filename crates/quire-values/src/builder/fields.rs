@@ -1,4 +1,4 @@
-//! Appends many fields of one text to a column, with one loop for each common type.
+//! Appends many fields of one input text to a column, with a specialized loop for each common type.
 
 use arrow::array::{ArrowPrimitiveType, PrimitiveBuilder, StringViewBuilder};
 use quire_types::SqlType;
@@ -6,23 +6,23 @@ use quire_types::SqlType;
 use super::{ColumnBuilder, Inner};
 use crate::{TimeContext, ValueError, plain_forms};
 
-/// Values that go to Arrow's builder in one call, and wait on the stack until then.
+/// The number of parsed values that are buffered on the stack and passed to Arrow's builder in one call.
 const GATHERED: usize = 64;
 
-/// Where a field is in a text.
+/// The byte range of a field within an input text.
 #[derive(Clone, Copy, Debug)]
 pub struct FieldRange {
-    /// Its first byte.
+    /// The offset of the field's first byte.
     pub start: u32,
-    /// The byte behind it.
+    /// The offset just past the field's last byte.
     pub end: u32,
 }
 
 impl FieldRange {
-    /// A field that is NULL.
+    /// The range that stands for a NULL field.
     pub const NULL: FieldRange = FieldRange { start: u32::MAX, end: 0 };
 
-    /// The field's text; `None` for NULL.
+    /// Returns the field's slice of `text`, or `None` for NULL.
     #[inline]
     pub fn of(self, text: &str) -> Option<&str> {
         if self.start > self.end { None } else { Some(&text[self.start as usize..self.end as usize]) }
@@ -30,9 +30,9 @@ impl FieldRange {
 }
 
 impl ColumnBuilder {
-    /// Appends each field as [`ColumnBuilder::append_text`] would. The caller has made sure that `text` has no zero byte.
+    /// Parses and appends each field, as [`ColumnBuilder::append_text`] would. The caller must ensure that `text` has no zero byte.
     ///
-    /// An error comes with the position of its field.
+    /// An error is returned with the index of the failing field.
     pub fn append_fields(&mut self, text: &str, fields: &[FieldRange], time_context: &TimeContext<'_>) -> Result<(), (usize, ValueError)> {
         let plain = match (&mut self.inner, self.ty) {
             (Inner::Int2(b), _) => append_numbers(b, text, fields, |text| i16::try_from(plain_forms::integer(text)?).ok()),
@@ -55,7 +55,7 @@ impl ColumnBuilder {
     }
 }
 
-/// Appends fields up to the first that `read` does not take, and returns how many.
+/// Appends numeric fields until `read` rejects one. Returns the number of fields appended.
 fn append_numbers<T: ArrowPrimitiveType>(
     builder: &mut PrimitiveBuilder<T>,
     text: &str,
@@ -82,7 +82,7 @@ fn append_numbers<T: ArrowPrimitiveType>(
     taken
 }
 
-/// Appends fields up to the first that may not be kept as it is written, and returns how many.
+/// Appends text fields until one needs a length check or trimming. Returns the number of fields appended.
 fn append_texts(builder: &mut StringViewBuilder, ty: SqlType, text: &str, fields: &[FieldRange], bytes: &mut usize) -> usize {
     let (bytes_max, is_padded) = match ty {
         SqlType::Text | SqlType::Varchar(None) => (usize::MAX, false),

@@ -1,4 +1,4 @@
-//! Tells the rules of one build of ICU4X from those of another. Any update of the library or of its data may change sort keys.
+//! Fingerprints the collation rules of this build of ICU4X. Any update of the library or its data may change sort keys.
 
 use std::sync::LazyLock;
 
@@ -9,17 +9,18 @@ use quire_types::Collation;
 use super::{Collator, parsed};
 use crate::hash_bytes;
 
-/// The rules that no language's own tag selects: regions with rules of their own, variants and attributes.
+/// Language tags to fingerprint besides the plain languages: regions with their own rules, variants and attributes.
 const FURTHER_TAGS: &str = "fr-CA de-u-co-phonebk de-AT-u-co-phonebk es-u-co-trad fi-u-co-trad sv-u-co-trad zh-u-co-stroke zh-u-co-zhuyin \
     zh-u-co-unihan und-u-co-emoji und-u-co-eor und-u-kn und-u-kf-upper und-u-ka-shifted-ks-level4 und-u-ka-shifted-kv-currency \
     und-u-ks-level1-kc und-u-ks-level2 und-u-ks-identic";
-/// Sequences that languages sort as one letter, numbers, and letters with combining marks.
+/// Sample texts for the fingerprint: digraphs that some languages sort as one letter, numbers, and letters with combining marks.
 const SEQUENCES: &str =
     "aa Aa ch Ch cs dz dzs d\u{17e} gy ij lj ll ly ng nj ny rr sh sz th ty zs 9 10 007 a\u{308} e\u{301}\u{323} co\u{302}te\u{301}";
-/// Beyond the alphabets of Europe, one code point in so many is a sample: a few of each script.
+/// The distance between sampled code points outside the European alphabets, which gives a few samples of each script.
 const STRIDE: usize = 67;
 
-/// A hash of what this build makes of sample texts. A stored key is used only by a build that has the fingerprint of its maker.
+/// Returns a hash of this build's sort keys for sample texts. A stored key is used only if it was written by a build with the same
+/// fingerprint.
 pub fn fingerprint() -> u64 {
     static OF_THIS_BUILD: LazyLock<u64> = LazyLock::new(|| {
         let is_region = |subtag: &str| !subtag.chars().any(char::is_lowercase);

@@ -1,12 +1,12 @@
-//! What has been read of a date and time so far, and which of its parts the next number is.
+//! The fields of a date and time that have been parsed so far, and the rules that assign the next number to a field.
 //!
-//! A number says by its place what it is, as in PostgreSQL: with more than two digits in front the year comes first, else `datestyle` decides.
+//! As in PostgreSQL, position decides: a leading number of more than two digits is the year, and otherwise `datestyle` gives the order.
 
 use super::words::{Word, word};
 use super::{Wrong, civil_from_days, days_from_civil, days_in_month};
 use crate::style::DateOrder;
 
-/// Parts that a text has said: one may not come twice.
+/// The flag for the year in the bit set of parsed fields. No field may occur twice.
 pub(super) const YEAR: u32 = 1;
 pub(super) const MONTH: u32 = 1 << 1;
 pub(super) const DAY: u32 = 1 << 2;
@@ -23,7 +23,7 @@ pub(super) const HALF_DAY: u32 = 1 << 10;
 pub(super) const ERA: u32 = 1 << 11;
 pub(super) const SPECIAL: u32 = 1 << 12;
 
-/// Numbers of a date and time, and how they were written.
+/// The fields of a date and time during parsing, and how they were written.
 #[derive(Debug, Default)]
 pub(super) struct Fields {
     pub(super) seen: u32,
@@ -36,22 +36,22 @@ pub(super) struct Fields {
     pub(super) minute: i64,
     pub(super) second: i64,
     pub(super) micros: i64,
-    /// The year has one or two digits.
+    /// Whether the year was written with one or two digits.
     pub(super) short_year: bool,
     pub(super) named_month: bool,
-    /// The date is a Julian day, and right as it is.
+    /// Whether the date was computed from a day number, so that its year needs no adjustment.
     pub(super) julian: bool,
     pub(super) before_christ: bool,
 }
 
-/// The number that a text begins with, and what follows.
+/// Splits a text into its leading number and the rest.
 pub(super) fn leading(text: &str) -> Result<(i64, &str), Wrong> {
     let end = text.bytes().take_while(u8::is_ascii_digit).count();
     let number = if end == 0 { 0 } else { text[..end].parse::<i32>().map_err(|_| Wrong::Field)? };
     Ok((number.into(), &text[end..]))
 }
 
-/// A fraction of a second with its point, in microseconds.
+/// Parses a fraction of a second such as `.25` into microseconds.
 fn fraction(text: &str) -> Result<i64, Wrong> {
     if text == "." {
         return Ok(0);
@@ -61,7 +61,7 @@ fn fraction(text: &str) -> Result<i64, Wrong> {
 }
 
 impl Fields {
-    /// Notes what has been read.
+    /// Marks fields as parsed. Fails if one of them was already seen.
     pub(super) fn see(&mut self, parts: u32) -> Result<(), Wrong> {
         if self.seen & parts != 0 {
             return Err(Wrong::Format);
@@ -74,7 +74,7 @@ impl Fields {
         self.seen & parts == parts
     }
 
-    /// `1/8/1999`, `08-jan-99`: what it says.
+    /// Parses a date such as `1/8/1999` or `08-jan-99`. Returns the flags of the fields that it set.
     pub(super) fn read_date(&mut self, text: &str) -> Result<u32, Wrong> {
         let before = self.seen;
         let mut numbers = vec![];
@@ -91,7 +91,7 @@ impl Fields {
                 self.see(MONTH)?;
                 (self.month, self.named_month) = (month, true);
             }
-            // One character separates, whatever it is.
+            // Any single character is a separator.
             rest = after.get(1..).unwrap_or_default();
         }
         for number in numbers {
@@ -106,7 +106,7 @@ impl Fields {
         Ok(said)
     }
 
-    /// A number that stands for itself: which part it is depends on those before it.
+    /// Assigns a lone number to a date field, depending on the fields already seen. Returns the flags of the fields that it set.
     pub(super) fn read_number(&mut self, text: &str) -> Result<u32, Wrong> {
         let (value, rest) = leading(text)?;
         let digits = text.len() - rest.len();
@@ -114,7 +114,7 @@ impl Fields {
             return Err(Wrong::Format);
         }
         if rest.starts_with('.') {
-            // Several digits before a point are a time: 040506.789
+            // More than two digits before a point are a time: 040506.789
             if digits > 2 {
                 return self.read_joined(text, true);
             }
@@ -136,7 +136,7 @@ impl Fields {
             MONTH => DAY,
             parts if parts == YEAR | MONTH => {
                 if self.named_month && text.len() >= 3 && self.short_year {
-                    // What was taken for the year is the day: 08-Jan-1999, where the year comes first.
+                    // In 08-Jan-1999 with year-first order, the supposed year turns out to be the day.
                     self.day = self.year;
                     self.year = value;
                     self.short_year = false;
@@ -157,7 +157,7 @@ impl Fields {
         Ok(part)
     }
 
-    /// Numbers without separators: `19990108`, `990108`, `040506`, `0405`, `040506.789`. With a date they are a time.
+    /// Parses a date or time without separators: `19990108`, `990108`, `040506`, `0405`, `040506.789`. After a date, the digits are a time.
     pub(super) fn read_joined(&mut self, text: &str, has_date: bool) -> Result<u32, Wrong> {
         let (digits, point) = text.find('.').map_or((text, ""), |at| text.split_at(at));
         if !digits.bytes().all(|b| b.is_ascii_digit()) {
@@ -183,7 +183,7 @@ impl Fields {
         Err(Wrong::Format)
     }
 
-    /// `04:05`, `04:05:06.789`; `05:06.789` are minutes and seconds.
+    /// Parses a time with colons, such as `04:05` or `04:05:06.789`. `05:06.789` means minutes and seconds.
     pub(super) fn read_time(&mut self, text: &str) -> Result<(), Wrong> {
         let (first, rest) = leading(text)?;
         let (second, rest) = leading(rest.strip_prefix(':').ok_or(Wrong::Format)?)?;
@@ -207,7 +207,7 @@ impl Fields {
         if self.minute > 59 || self.second > 60 { Err(Wrong::Field) } else { Ok(()) }
     }
 
-    /// Checks the date, and counts its years as the calendar does.
+    /// Validates the parsed date, and resolves BC years, two-digit years and the day of the year.
     pub(super) fn settle_date(&mut self) -> Result<(), Wrong> {
         if self.has(YEAR) && !self.julian {
             if self.before_christ {
@@ -234,13 +234,13 @@ impl Fields {
         Ok(())
     }
 
-    /// Days since 1970-01-01. `None` beyond the years that there are.
+    /// Returns the parsed date in days since 1970-01-01, or `None` if the year is out of range.
     pub(super) fn days(&self) -> Option<i64> {
         let known = (-10_000..=6_000_000).contains(&self.year);
         known.then(|| days_from_civil(self.year, self.month as u32, self.day as u32))
     }
 
-    /// Microseconds since midnight.
+    /// Returns the parsed time in microseconds since midnight.
     pub(super) fn time(&self) -> i64 {
         ((self.hour * 60 + self.minute) * 60 + self.second) * super::MICROS + self.micros
     }

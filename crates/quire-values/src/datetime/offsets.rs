@@ -1,6 +1,6 @@
 //! Converts many values between UTC and the local time of one zone.
 //!
-//! The zone's name is parsed once. Neighbouring rows often fall on one day, so the offset of the last day is kept.
+//! The zone's name is parsed once. Neighbouring rows often fall on the same day, so the offset of the last day is cached.
 
 use std::borrow::Cow;
 
@@ -11,7 +11,7 @@ use super::{DAY_MICROS, MICROS, is_infinite};
 
 pub struct Offsets<'a> {
     name: Cow<'a, str>,
-    /// `None` for an unknown name, which is an error only once a finite value is converted.
+    /// The parsed time zone. `None` for an unknown name, which is an error only once a finite value is converted.
     zone: Option<Zone>,
     utc_day: LastDay,
     local_day: LastDay,
@@ -31,7 +31,7 @@ impl<'a> Offsets<'a> {
         &self.name
     }
 
-    /// The local time at a moment. `None` for an unknown zone, and on overflow.
+    /// Converts a UTC timestamp to local time. Returns `None` for an unknown zone or on overflow.
     #[inline]
     pub fn checked_local(&mut self, micros: i64) -> Option<i64> {
         if is_infinite(micros) {
@@ -40,7 +40,7 @@ impl<'a> Offsets<'a> {
         micros.checked_add(self.utc_day.offset(self.zone.as_ref()?, micros, Zone::offset_at) * MICROS)
     }
 
-    /// The moment of a local time. `None` for an unknown zone, and on overflow.
+    /// Converts a local timestamp to UTC. Returns `None` for an unknown zone or on overflow.
     #[inline]
     pub fn checked_utc(&mut self, micros: i64) -> Option<i64> {
         if is_infinite(micros) {
@@ -50,13 +50,13 @@ impl<'a> Offsets<'a> {
     }
 }
 
-/// What is known about the day of the last value.
+/// A cache of the UTC offset for the day of the last converted value.
 #[derive(Clone, Copy)]
 enum LastDay {
     Unknown,
-    /// Only one value fell on this day, which does not pay for looking up both its ends.
+    /// Only one value has fallen on this day so far, so the offsets at the day's start and end have not been looked up.
     Seen(i64),
-    /// The day, and its offset in seconds unless the clocks change on it.
+    /// A day and its UTC offset in seconds. The offset is `None` if it changes during that day.
     Checked(i64, Option<i64>),
 }
 

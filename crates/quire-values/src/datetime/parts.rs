@@ -1,27 +1,27 @@
-//! The parts of a date's or time's text, by what they look like.
+//! Splits the text of a date or time into tokens.
 
 use super::words::word;
 
-/// What a part looks like.
+/// The kind of a token in a date or time literal.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Kind {
-    /// `1999`, `040506.789`
+    /// A number, such as `1999` or `040506.789`.
     Number,
-    /// `1/8/1999`, `08-jan-99`, `America/New_York`
+    /// A date or a zone name, such as `1/8/1999`, `08-jan-99` or `America/New_York`.
     Date,
-    /// `04:05:06`
+    /// A time with colons, such as `04:05:06`.
     Time,
-    /// `-08:00`
+    /// A UTC offset, such as `-08:00`.
     Offset,
-    /// `January`, `PST`, `-infinity`
+    /// A word, such as `January`, `PST` or `-infinity`.
     Word,
 }
 
-/// More parts, or bytes in them, than this no date has: Postgres' limits.
+/// PostgreSQL's limit for the number of tokens in a date or time literal.
 const PARTS_MAX: usize = 25;
 const BYTES_MAX: usize = 129;
 
-/// The parts, in lower case; other punctuation only separates them. `None` for text with characters that no date has.
+/// Splits a date or time literal into lower-case tokens. Returns `None` for invalid characters or too long a text.
 pub(super) fn parts(text: &str) -> Option<Vec<(Kind, String)>> {
     let mut scanner = Scanner { bytes: text.as_bytes(), at: 0 };
     let (mut parts, mut total) = (Vec::with_capacity(6), 0);
@@ -54,7 +54,7 @@ pub(super) fn parts(text: &str) -> Option<Vec<(Kind, String)>> {
     Some(parts)
 }
 
-/// What C takes for white space.
+/// Whether a byte is white space, as C's `isspace` defines it.
 fn is_blank(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t'..=b'\r')
 }
@@ -69,14 +69,14 @@ impl Scanner<'_> {
         self.bytes.get(self.at).copied()
     }
 
-    /// Goes on for as long as bytes fit.
+    /// Advances over the bytes that satisfy `fits`.
     fn run(&mut self, fits: impl Fn(u8) -> bool) {
         while self.next().is_some_and(&fits) {
             self.at += 1;
         }
     }
 
-    /// What begins with a digit.
+    /// Scans a token that begins with a digit, and returns its kind.
     fn number(&mut self) -> Kind {
         self.run(|b| b.is_ascii_digit());
         let separator = match self.next() {
@@ -89,7 +89,7 @@ impl Scanner<'_> {
         };
         self.at += 1;
         if !self.next().is_some_and(|b| b.is_ascii_digit()) {
-            // A month in words.
+            // The month is a name.
             self.run(|b| b.is_ascii_alphanumeric() || b == separator);
             return Kind::Date;
         }
@@ -102,7 +102,7 @@ impl Scanner<'_> {
         if separator == b'.' { Kind::Number } else { Kind::Date }
     }
 
-    /// What begins with a letter.
+    /// Scans a token that begins with a letter, and returns its kind.
     fn word(&mut self, text: &str) -> Kind {
         let start = self.at;
         self.run(|b| b.is_ascii_alphabetic());
@@ -119,7 +119,7 @@ impl Scanner<'_> {
         Kind::Word
     }
 
-    /// What begins with a sign, and where it begins behind it and blanks.
+    /// Scans a token that begins with a sign. Returns its kind, and its offset after the sign and any blanks.
     fn signed(&mut self) -> Option<(Kind, usize)> {
         self.at += 1;
         self.run(is_blank);

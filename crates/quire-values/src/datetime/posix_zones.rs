@@ -1,24 +1,24 @@
-//! Time zones as POSIX writes them: `EST5`, `<+03>-3`, `CET-1CEST,M3.5.0,M10.5.0/3`. Their offsets count west of UTC.
+//! Time zones in POSIX notation: `EST5`, `<+03>-3`, `CET-1CEST,M3.5.0,M10.5.0/3`. Their offsets count west of UTC.
 
 use super::{DAY_MICROS, MICROS, civil_from_days, days_from_civil};
 
 const HOUR: i64 = 3600;
 const DAY: i64 = 24 * HOUR;
-/// An offset is less than a week, as in PostgreSQL.
+/// The maximum hours of a POSIX zone's offset: less than a week, as in PostgreSQL.
 const HOURS_MAX: i64 = 167;
-/// The rules of a zone that names a summer time and gives none: those of the United States.
+/// The daylight saving rules for a POSIX zone that gives none: those of the United States.
 const DEFAULT_RULES: &str = ",M3.2.0,M11.1.0";
 
-/// A zone with its abbreviations.
+/// A parsed POSIX time zone, with its abbreviations.
 pub(super) struct PosixZone<'t> {
-    /// May be empty.
+    /// The abbreviation of the zone's standard time, which may be empty.
     pub(super) name: &'t str,
     /// Seconds east of UTC in standard time.
     pub(super) east: i64,
     pub(super) summer: Option<(&'t str, Seasons)>,
 }
 
-/// When a zone has which of its two offsets, in seconds east of UTC.
+/// A zone's standard and daylight saving offsets, in seconds east of UTC, and the yearly transitions between them.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Seasons {
     standard: i64,
@@ -27,7 +27,7 @@ pub struct Seasons {
     end: Change,
 }
 
-/// A yearly change of the clocks, at so many seconds after midnight on the clocks before the change.
+/// A yearly daylight saving transition: a day, and seconds after midnight in the local time before the transition.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Change {
     day: Day,
@@ -36,11 +36,11 @@ struct Change {
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Day {
-    /// `J60`: from 1, without February 29.
+    /// A transition day written `J60`: the day of the year from 1, not counting February 29.
     Julian(i64),
-    /// `59`: from 0.
+    /// A transition day written `59`: the day of the year from 0.
     OfYear(i64),
-    /// `M3.5.0`: week 5 is the last one, and weekday 0 is Sunday.
+    /// A transition day written `M3.5.0`: month, week and weekday. Week 5 is the last one, and weekday 0 is Sunday.
     OfMonth { month: u32, week: i64, weekday: i64 },
 }
 
@@ -60,7 +60,7 @@ impl<'t> PosixZone<'t> {
         reader.0.is_empty().then_some(PosixZone { name, east, summer: Some((summer_name, seasons)) })
     }
 
-    /// The abbreviation at a moment.
+    /// Returns the zone's abbreviation at a UTC timestamp.
     pub(super) fn name_at(&self, utc: i64) -> &'t str {
         self.summer.filter(|(_, seasons)| seasons.is_summer(utc)).map_or(self.name, |(name, _)| name)
     }
@@ -79,7 +79,7 @@ impl Seasons {
         if self.is_summer(utc) { self.summer } else { self.standard }
     }
 
-    /// As in PostgreSQL, a local time that occurs twice or never has the smaller offset.
+    /// Returns the UTC offset at a local time. As in PostgreSQL, an ambiguous or skipped time gets the smaller offset.
     pub(super) fn offset_of_local(self, local: i64) -> i64 {
         let fits = |offset: i64| self.offset_at(local.saturating_sub(offset * MICROS)) == offset;
         let (smaller, larger) = (self.standard.min(self.summer), self.standard.max(self.summer));
@@ -88,7 +88,7 @@ impl Seasons {
 }
 
 impl Change {
-    /// The local time of the change in a year, in seconds since 1970.
+    /// Returns the local time of the transition in a year, in seconds since 1970.
     fn local(self, year: i64) -> i64 {
         let day = match self.day {
             Day::Julian(day @ 60..) => days_from_civil(year, 3, 1) + day - 60,
@@ -105,7 +105,7 @@ impl Change {
     }
 }
 
-/// The text that is left to read.
+/// A parser for POSIX time zones, which holds the remaining text.
 struct Reader<'t>(&'t str);
 
 impl<'t> Reader<'t> {
@@ -131,7 +131,7 @@ impl<'t> Reader<'t> {
         digits.parse().ok().filter(|number| (least..=most).contains(number))
     }
 
-    /// `-3`, `+5:30`, `1:02:03`
+    /// Parses an offset or a time such as `-3`, `+5:30` or `1:02:03` into seconds.
     fn seconds(&mut self) -> Option<i64> {
         let is_negative = !self.take('+') && self.take('-');
         let mut seconds = self.number(0, HOURS_MAX)? * HOUR;
@@ -144,7 +144,7 @@ impl<'t> Reader<'t> {
         Some(if is_negative { -seconds } else { seconds })
     }
 
-    /// `,M10.5.0/3`
+    /// Parses a daylight saving transition such as `,M10.5.0/3`.
     fn change(&mut self) -> Option<Change> {
         self.take(',').then_some(())?;
         let day = if self.take('J') {

@@ -1,4 +1,4 @@
-//! Text to moments: every spelling that PostgreSQL takes ("Date/Time Input" and appendix B of its manual), read by its rules.
+//! Parses dates and times in every format that PostgreSQL accepts, by its rules ("Date/Time Input" and appendix B of its manual).
 
 use super::fields::{DATE, DAY, ERA, Fields, HALF_DAY, HOUR, MINUTE, MONTH, SECOND, SPECIAL, SUMMER, TIME, WEEKDAY, YEAR, ZONE, leading};
 use super::parts::{Kind, parts};
@@ -9,7 +9,7 @@ use super::{DAY_MICROS, MICROS, TimeContext, Wrong, civil_from_days};
 /// The Julian day of 1970-01-01.
 const JULIAN_EPOCH: i64 = 2_440_588;
 
-/// What a text says.
+/// The result of parsing a date or timestamp literal: a date and time, or a special value.
 #[derive(Debug, PartialEq)]
 pub(super) enum Said {
     Moment(Moment),
@@ -18,18 +18,18 @@ pub(super) enum Said {
     MinusInfinity,
 }
 
-/// A day and a time on it.
+/// A parsed date and time of day, with an optional UTC offset.
 #[derive(Debug, PartialEq)]
 pub(super) struct Moment {
-    /// Since 1970-01-01; `None` for a year that there is none.
+    /// The date in days since 1970-01-01. `None` if the year is out of range.
     pub(super) days: Option<i64>,
-    /// Microseconds since midnight.
+    /// The time of day in microseconds since midnight.
     pub(super) time: i64,
-    /// Seconds east of UTC, where the text says so.
+    /// The offset in seconds east of UTC, if the text specifies a zone.
     pub(super) east: Option<i64>,
 }
 
-/// Reads a date, a time on it, or both.
+/// Parses a date with an optional time and zone, or a special value such as `infinity`.
 pub(super) fn read_moment(text: &str, time_context: &TimeContext<'_>) -> Result<Said, Wrong> {
     let mut reader = Reader::new(time_context, false);
     reader.read(text)?;
@@ -44,12 +44,13 @@ pub(super) fn read_moment(text: &str, time_context: &TimeContext<'_>) -> Result<
     Ok(Said::Moment(Moment { days, time, east: reader.offset(local)? }))
 }
 
-/// Reads a time of day, in microseconds since midnight. It may have a date and a zone, which say nothing.
+/// Parses a time of day into microseconds since midnight. A date and a zone in the text are ignored.
 pub(super) fn read_time(text: &str, time_context: &TimeContext<'_>) -> Result<i64, Wrong> {
     read_zoned_time(text, time_context).map(|(time, ..)| time)
 }
 
-/// Likewise, with what clocks show on the day that is named, and with the seconds east of UTC, where the text says these.
+/// Parses a time of day. Returns microseconds since midnight, the local timestamp if the text has a date, and the seconds east of UTC if it
+/// has a zone.
 pub(super) fn read_zoned_time(text: &str, time_context: &TimeContext<'_>) -> Result<(i64, Option<i64>, Option<i64>), Wrong> {
     let mut reader = Reader::new(time_context, true);
     reader.read(text)?;
@@ -58,7 +59,7 @@ pub(super) fn read_zoned_time(text: &str, time_context: &TimeContext<'_>) -> Res
     if fields.hour > 24 || fields.minute > 59 || fields.second > 60 || time > DAY_MICROS {
         return Err(Wrong::Field);
     }
-    // When clocks in a zone change is known for a date only.
+    // The offset of a zone with daylight saving time depends on the date.
     if !fields.has(TIME) || matches!(reader.zone, Some(Zone::Named(_) | Zone::Seasonal(_))) && !fields.has(DATE) {
         return Err(Wrong::Format);
     }
@@ -69,10 +70,10 @@ pub(super) fn read_zoned_time(text: &str, time_context: &TimeContext<'_>) -> Res
 
 struct Reader<'a, 'b> {
     time_context: &'b TimeContext<'a>,
-    /// A time of day is wanted: numbers are times.
+    /// Whether only a time of day is being parsed, so that numbers are times and not dates.
     time_only: bool,
     fields: Fields,
-    /// What the next number is.
+    /// The field that the next number belongs to, if a letter such as `y` or `T` has announced it.
     label: Option<Label>,
     afternoon: Option<bool>,
     zone: Option<Zone>,
@@ -126,7 +127,8 @@ impl<'a, 'b> Reader<'a, 'b> {
         Ok(())
     }
 
-    /// A date; after one a zone's name, or a time with its zone: `America/New_York`, `040506-08`.
+    /// Parses a token of the kind `Date`. After the date, such a token is a zone name or a time with an offset: `America/New_York`,
+    /// `040506-08`.
     fn date(&mut self, text: &str, kinds: &[Kind], i: usize) -> Result<u32, Wrong> {
         if self.label == Some(Label::Julian) {
             self.label = None;
@@ -176,7 +178,7 @@ impl<'a, 'b> Reader<'a, 'b> {
         }
     }
 
-    /// `y2001m02d04`, `J2451187`, `T040506`
+    /// Parses a number that follows a label letter, as in `y2001m02d04`, `J2451187` or `T040506`.
     fn labelled(&mut self, label: Label, text: &str) -> Result<u32, Wrong> {
         let (value, rest) = leading(text)?;
         let may_have_fraction = matches!(label, Label::Julian | Label::Time | Label::Second);
@@ -186,7 +188,7 @@ impl<'a, 'b> Reader<'a, 'b> {
         let fields = &mut self.fields;
         let (part, field) = match label {
             Label::Year => (YEAR, &mut fields.year),
-            // The letter stands for both.
+            // `m` stands for both month and minute.
             Label::Month if fields.has(MONTH | HOUR) => (MINUTE, &mut fields.minute),
             Label::Month => (MONTH, &mut fields.month),
             Label::Day => (DAY, &mut fields.day),
@@ -292,7 +294,7 @@ impl<'a, 'b> Reader<'a, 'b> {
         })
     }
 
-    /// Of a year that counts as the calendar does.
+    /// Sets the date fields from days since 1970-01-01. The year needs no further adjustment.
     fn day(&mut self, days: i64) {
         let (year, month, day) = civil_from_days(days);
         (self.fields.year, self.fields.month, self.fields.day) = (year, month.into(), day.into());
@@ -309,7 +311,7 @@ impl<'a, 'b> Reader<'a, 'b> {
         self.fields.micros = micros % MICROS;
     }
 
-    /// Seconds east of UTC when clocks show `local`, as the text says.
+    /// Returns the parsed zone's offset at the local time `local`, in seconds east of UTC. Returns `None` if the text has no zone.
     fn offset(&self, local: Option<i64>) -> Result<Option<i64>, Wrong> {
         let summer = self.fields.has(SUMMER);
         match self.zone {
@@ -321,7 +323,7 @@ impl<'a, 'b> Reader<'a, 'b> {
     }
 }
 
-/// `-08`, `+0530`, `-08:00:00`: seconds east of UTC.
+/// Parses a UTC offset such as `-08`, `+0530` or `-08:00:00` into seconds east of UTC.
 fn read_offset(text: &str) -> Result<i64, Wrong> {
     let digits = text.strip_prefix(['+', '-']).ok_or(Wrong::Format)?;
     let number = |text| leading(text).map_err(|_| Wrong::Offset);

@@ -1,6 +1,6 @@
-//! Words that dates and times are written with.
+//! The keywords of date and time literals.
 
-/// What a word in a date or time says.
+/// A keyword in a date or time literal.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Word {
     Month(i64),
@@ -10,22 +10,22 @@ pub(super) enum Word {
     AfterChrist,
     BeforeChrist,
     Now,
-    /// So many days from today.
+    /// `yesterday`, `today` or `tomorrow`, as a number of days from today.
     Day(i64),
-    /// Midnight, in UTC.
+    /// `allballs`: midnight in UTC.
     Zulu,
     Epoch,
     Infinity,
     MinusInfinity,
-    /// An hour more than the zone beside it.
+    /// `dst`: adds an hour to the offset of the accompanying zone.
     Summer,
-    /// What the number behind it is.
+    /// A letter that names the field of the following number.
     Label(Label),
-    /// `at`, `on`
+    /// A noise word that is ignored: `at` or `on`.
     Filler,
 }
 
-/// What a number is, where a letter before it says so.
+/// The field that a letter assigns to the number after it, as in `y2001m02d04`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Label {
     Year,
@@ -36,11 +36,11 @@ pub(super) enum Label {
     Second,
     Julian,
     Time,
-    /// Units that no date is written with.
+    /// A unit such as `dow` or `doy`, which is invalid in a date literal.
     Other,
 }
 
-/// In lower case. Zones are looked for elsewhere, and before.
+/// Looks up a lower-case keyword of date and time literals. The caller checks zone abbreviations first.
 pub(super) fn word(text: &str) -> Option<Word> {
     Some(match text {
         "jan" | "january" => Word::Month(1),

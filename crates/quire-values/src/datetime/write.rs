@@ -1,14 +1,14 @@
-//! Moments to text, in the forms of `datestyle`.
+//! Formats dates and times in the styles of `datestyle`.
 
 use super::zones::{Zone, abbreviation_at, write_offset};
 use super::{DATE_INFINITY, DATE_MINUS_INFINITY, DAY_MICROS, MICROS, civil_from_days, is_infinite};
 use crate::style::{DateForm, DateOrder, Style};
 
 const MONTHS: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
-/// Of 1970-01-01 and the days after it.
+/// The abbreviated weekday names, starting with the weekday of 1970-01-01.
 const WEEKDAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
 
-/// PostgreSQL cuts the abbreviation of a zone to so many characters.
+/// The length to which PostgreSQL truncates a zone's abbreviation.
 const ABBREVIATION_MAX: usize = 10;
 
 pub(super) fn two_digits(value: i64, out: &mut Vec<u8>) {
@@ -16,7 +16,7 @@ pub(super) fn two_digits(value: i64, out: &mut Vec<u8>) {
     out.push(b'0' + (value % 10) as u8);
 }
 
-/// A day of the calendar as it is shown: years before 1 count backwards from 1.
+/// A calendar date prepared for output. Years before 1 count backwards from 1 BC.
 struct Shown {
     year: i64,
     month: i64,
@@ -40,7 +40,7 @@ impl Shown {
         }
     }
 
-    /// Without its era.
+    /// Appends the date in a style, without the suffix BC.
     fn write(&self, style: Style, out: &mut Vec<u8>) {
         let (separator, day_first) = match style.dates {
             DateForm::Iso => {
@@ -80,7 +80,7 @@ pub fn write_date(days: i32, style: Style, out: &mut Vec<u8>) {
     shown.write_era(out);
 }
 
-/// Hours, minutes and seconds, with as many digits of a fraction as there are.
+/// Appends a time as `hh:mm:ss`, with a fraction if it is not zero.
 pub fn write_time(micros: i64, out: &mut Vec<u8>) {
     let seconds = micros / MICROS;
     if seconds >= 100 * 3600 {
@@ -95,7 +95,7 @@ pub fn write_time(micros: i64, out: &mut Vec<u8>) {
     write_fraction(micros % MICROS, out);
 }
 
-/// `.5`, or nothing.
+/// Appends a fraction of a second such as `.5`, without trailing zeros. Appends nothing for zero.
 pub(crate) fn write_fraction(mut micros: i64, out: &mut Vec<u8>) {
     if micros > 0 {
         out.push(b'.');
@@ -108,17 +108,17 @@ pub(crate) fn write_fraction(mut micros: i64, out: &mut Vec<u8>) {
     }
 }
 
-/// A timestamptz, as the clock shows it in a zone, in the default style.
+/// Appends a `timestamptz` as local time in a zone, in the default style.
 pub fn write_timestamp_in(micros: i64, zone: &str, out: &mut Vec<u8>) {
     write_timestamp(micros, Some(zone), Style::default(), out);
 }
 
-/// A timestamp; or a timestamptz, as the clock shows it in a zone.
+/// Appends a `timestamp`, or a `timestamptz` as local time if `zone` is given.
 pub fn write_timestamp(micros: i64, zone: Option<&str>, style: Style, out: &mut Vec<u8>) {
     if is_infinite(micros) {
         return out.extend_from_slice(if micros > 0 { b"infinity" } else { b"-infinity" });
     }
-    // Most are shown in UTC, which needs no look at the calendar of zones.
+    // Most values are shown in UTC, which needs no zone lookup.
     let zone = zone.map(|name| (name, if name == "UTC" { 0 } else { offset_in(name, micros) }));
     let local = zone.map_or(micros, |(_, offset)| micros.saturating_add(offset * MICROS));
     let days = local.div_euclid(DAY_MICROS);
@@ -147,7 +147,7 @@ pub fn write_timestamp(micros: i64, zone: Option<&str>, style: Style, out: &mut 
     shown.write_era(out);
 }
 
-/// A zone's seconds east of UTC at a moment; 0 for a name that no zone has.
+/// Returns a zone's offset at a UTC timestamp, in seconds east of UTC. Returns 0 for an unknown zone.
 fn offset_in(name: &str, micros: i64) -> i64 {
     Zone::parse(name).map_or(0, |zone| zone.offset_at(micros))
 }

@@ -1,4 +1,4 @@
-//! Time zones: names of the tz database, offsets, zones in POSIX form, and the abbreviations that Postgres knows.
+//! Time zones: names of the tz database, offsets, zones in POSIX notation, and PostgreSQL's abbreviations.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -9,7 +9,7 @@ use chrono_tz::{OffsetName, TZ_VARIANTS, Tz};
 use super::posix_zones::{PosixZone, Seasons};
 use super::{MICROS, is_infinite};
 
-/// Abbreviations that stand for an offset, with their minutes east of UTC: the default set of Postgres.
+/// PostgreSQL's default zone abbreviations that have a fixed offset, each with its minutes east of UTC.
 const FIXED: &str = "\
     acdt+630 acsst+630 acst+570 act-300 acwst+525 adt-180 aedt+660 aesst+660 aest+600 aft+270 akdt-480 akst-540 almst+420 almt+360 \
     amt-240 ast-240 awsst+540 awst+480 azost+0 azot-60 bdst+120 bdt+360 bnt+480 bort+480 bot-240 bra-180 brst-120 brt-180 bst+60 \
@@ -21,7 +21,7 @@ const FIXED: &str = "\
     pmdt-120 pmst-180 pont+660 pst-480 pwt+540 pyst-180 ret+240 sadt+630 sast+120 sct+240 taht-600 tft+300 tjt+300 tot+780 trut+600 \
     tvt+720 uct+0 ulast+540 ut+0 utc+0 uyst-120 uyt-180 uzst+360 uzt+300 vut+660 wadt+480 wakt+720 wast+420 wat+60 wdt+540 wet+0 \
     wetdst+60 wft+720 wgst-120 wgt-180 xjt+360 yapt+600 yekst+360 z+0 zulu+0";
-/// Abbreviations that stand for whatever clocks in a zone show at the time.
+/// The zone abbreviations whose offset varies over time, each with the tz database zone that it follows.
 const OF_ZONES: &str = "\
     amst=Asia/Yerevan anast=Asia/Anadyr anat=Asia/Anadyr arst=America/Argentina/Buenos_Aires art=America/Argentina/Buenos_Aires \
     azst=Asia/Baku azt=Asia/Baku ckt=Pacific/Rarotonga clt=America/Santiago davt=Antarctica/Davis easst=Pacific/Easter \
@@ -45,22 +45,22 @@ static ABBREVIATIONS: LazyLock<HashMap<&'static str, Zone>> = LazyLock::new(|| {
     fixed.chain(zones).collect()
 });
 
-/// Names of the tz database in lower case: any spelling of them is taken.
+/// The zones of the tz database by lower-case name, for case-insensitive lookup.
 static NAMES: LazyLock<HashMap<String, Tz>> =
     LazyLock::new(|| TZ_VARIANTS.iter().map(|zone| (zone.name().to_ascii_lowercase(), *zone)).collect());
 
-/// A time zone.
+/// A time zone: a fixed offset, a zone of the tz database, or a POSIX rule.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Zone {
-    /// So many seconds east of UTC, always.
+    /// A fixed offset, in seconds east of UTC.
     East(i64),
     Named(Tz),
-    /// A zone in POSIX form that has a summer time.
+    /// A zone in POSIX notation that has daylight saving time.
     Seasonal(Seasons),
 }
 
 impl Zone {
-    /// A zone as a session's is kept and as EXTRACT and the like take it: a name, or an offset that counts east.
+    /// Parses a session's stored time zone, or the zone argument of a function: a name, or an offset that counts east of UTC.
     pub fn parse(text: &str) -> Option<Zone> {
         let text = text.trim();
         if text.is_empty() {
@@ -69,7 +69,7 @@ impl Zone {
         if text.starts_with(['+', '-']) { offset(text).map(Zone::East) } else { Zone::named(text) }
     }
 
-    /// A zone by name, or as POSIX writes one: `XYZ+3` is three hours west.
+    /// Looks up a zone by its tz database name, or parses POSIX notation, in which `XYZ+3` is three hours west of UTC.
     pub fn named(name: &str) -> Option<Zone> {
         if let Some(known) = of_database(name) {
             return Some(Zone::Named(known));
@@ -78,12 +78,12 @@ impl Zone {
         Some(zone.summer.map_or(Zone::East(zone.east), |(_, seasons)| Zone::Seasonal(seasons)))
     }
 
-    /// `EST`, `msk`.
+    /// Looks up a zone abbreviation such as `EST` or `msk`, ignoring case.
     pub fn abbreviated(word: &str) -> Option<Zone> {
         ABBREVIATIONS.get(word.to_ascii_lowercase().as_str()).copied()
     }
 
-    /// What [`Zone::parse`] reads as this zone. `None` for a zone in POSIX form with a summer time.
+    /// Returns a name that [`Zone::parse`] reads as this zone. Returns `None` for a POSIX zone with daylight saving time.
     pub fn name(self) -> Option<String> {
         match self {
             Zone::East(seconds) => {
@@ -96,7 +96,7 @@ impl Zone {
         }
     }
 
-    /// Seconds east of UTC when clocks there show this.
+    /// Returns the zone's offset at a local time, in seconds east of UTC.
     pub(crate) fn offset_of_local(self, local: i64) -> i64 {
         let zone = match self {
             Zone::East(seconds) => return seconds,
@@ -108,12 +108,12 @@ impl Zone {
             let resolved: DateTime<Tz> = zone.from_local_datetime(&local).latest()?;
             Some(local.signed_duration_since(resolved.naive_utc()).num_seconds())
         };
-        // As PostgreSQL: of a time that there is twice, the second one; of one that clocks leave out, as if they had not been changed yet.
-        // Samoa has left out a whole day.
+        // As in PostgreSQL, an ambiguous time is the later one, and a skipped time uses the offset before the transition. Samoa once
+        // skipped a whole day.
         [0, 3, 27].into_iter().find_map(|hours| offset(local.checked_sub_signed(TimeDelta::hours(hours))?)).unwrap_or(0)
     }
 
-    /// Seconds east of UTC at a moment.
+    /// Returns the zone's offset at a UTC timestamp, in seconds east of UTC.
     pub fn offset_at(self, utc: i64) -> i64 {
         match self {
             Zone::East(seconds) => seconds,
@@ -127,19 +127,19 @@ impl Zone {
 }
 
 fn of_database(name: &str) -> Option<Tz> {
-    // A session whose zone is an offset has such a name, and reads it for each value.
+    // A session whose zone is an offset has such a name, and parses it for each value.
     if name.starts_with('<') {
         return None;
     }
     name.parse().ok().or_else(|| NAMES.get(&name.to_ascii_lowercase()).copied())
 }
 
-/// Whether a text is a zone in POSIX form, with or without a name before its offset.
+/// Whether a text is a time zone in POSIX notation, with or without a name before its offset.
 pub fn is_posix_zone(text: &str) -> bool {
     PosixZone::parse(text).is_some()
 }
 
-/// The abbreviation of a session's zone at a moment: `CEST`, or `+0545` where the tz database has no letters for it.
+/// Returns the abbreviation of a zone at a UTC timestamp: `CEST`, or `+0545` if the tz database has no letters for it.
 pub fn abbreviation_at(zone: &str, utc: i64) -> String {
     let Some(known) = of_database(zone) else { return PosixZone::parse(zone).map_or(zone, |zone| zone.name_at(utc)).to_string() };
     let offset = *moment(utc).with_timezone(&known).offset();
@@ -147,16 +147,16 @@ pub fn abbreviation_at(zone: &str, utc: i64) -> String {
     offset.abbreviation().map_or_else(digits, str::to_string)
 }
 
-/// How far from 1970 the tz database's rules are asked for, in microseconds: chrono has dates for some years more.
+/// The distance from 1970, in microseconds, to which timestamps are clamped for zone lookups. chrono's dates reach a few years further.
 const RULES_REACH: i64 = 8_200_000_000_000_000_000;
 
-/// From this year on chrono has no changes of clocks. They go on as in the years before.
+/// The first year for which chrono has no daylight saving transitions. Later years reuse the rules of the years before.
 const FIRST_WITHOUT_RULES: i32 = 2100;
-/// Among so many years each begins on each weekday, also a leap year.
+/// The length of the calendar cycle in years, within which both common and leap years begin on every weekday.
 const YEARS_OF_CYCLE: i32 = 28;
 
-/// A moment at which clocks are as at the one asked for: that itself, the nearest one that there is a date for, or, later than there are rules for,
-/// the same of a year that has the same calendar.
+/// Converts a timestamp to a chrono value that has the same zone offsets. The value is clamped to chrono's range, and a year without rules
+/// is replaced by an earlier year with the same calendar.
 fn moment(micros: i64) -> DateTime<Utc> {
     let moment = DateTime::from_timestamp_micros(micros.clamp(-RULES_REACH, RULES_REACH)).unwrap_or_default();
     if moment.year() < FIRST_WITHOUT_RULES {
@@ -169,7 +169,7 @@ fn moment(micros: i64) -> DateTime<Utc> {
     like.map_or(moment, |like| moment - own.signed_duration_since(like))
 }
 
-/// `+05`, `+0530`, `-05:30:15`: seconds.
+/// Parses an offset such as `+05`, `+0530` or `-05:30:15` into seconds.
 fn offset(text: &str) -> Option<i64> {
     let (sign, digits) = if let Some(digits) = text.strip_prefix('-') { (-1, digits) } else { (1, text.strip_prefix('+').unwrap_or(text)) };
     let number = |part: &str| part.bytes().all(|b| b.is_ascii_digit()).then(|| part.parse::<i64>().ok()).flatten();
@@ -185,7 +185,7 @@ fn offset(text: &str) -> Option<i64> {
     fits.then_some(sign * (hours * 3600 + minutes * 60 + seconds))
 }
 
-/// `+05`, `-03:30`.
+/// Appends a UTC offset such as `+05` or `-03:30`.
 pub(crate) fn write_offset(seconds: i64, out: &mut Vec<u8>) {
     out.push(if seconds < 0 { b'-' } else { b'+' });
     let seconds = seconds.abs();
@@ -203,7 +203,7 @@ pub(crate) fn write_offset(seconds: i64, out: &mut Vec<u8>) {
     }
 }
 
-/// The local time in a zone at a moment. `None` for a zone that is not known.
+/// Converts a UTC timestamp to local time in a zone. Returns `None` for an unknown zone.
 pub fn utc_to_local(micros: i64, zone: &str) -> Option<i64> {
     if is_infinite(micros) {
         return Some(micros);
@@ -211,7 +211,7 @@ pub fn utc_to_local(micros: i64, zone: &str) -> Option<i64> {
     micros.checked_add(Zone::parse(zone)?.offset_at(micros) * MICROS)
 }
 
-/// The moment of a local time in a zone. `None` for a zone that is not known.
+/// Converts a local timestamp in a zone to UTC. Returns `None` for an unknown zone.
 pub fn local_to_utc(micros: i64, zone: &str) -> Option<i64> {
     if is_infinite(micros) {
         return Some(micros);

@@ -1,4 +1,4 @@
-//! `+ - * / %`, with the digits after the point that PostgreSQL gives their results.
+//! The operators `+ - * / %` for numerics, with PostgreSQL's result scales.
 
 use std::cmp::Ordering;
 
@@ -9,16 +9,16 @@ use quire_error::{SqlError, sqlstate};
 use super::number::{digits, ten};
 use super::{Exact, Finite, SCALE_MAX};
 
-/// Significant digits that a quotient, a root or a logarithm has at least.
+/// The minimum number of significant digits of a quotient, a root or a logarithm.
 pub(super) const SIGNIFICANT: i64 = 16;
-/// Digits after the point that they have at most.
+/// The maximum scale of a quotient, a root or a logarithm.
 pub(super) const SHOWN_MAX: i64 = 1000;
 
 pub(crate) fn division_by_zero() -> SqlError {
     SqlError::new(sqlstate::DIVISION_BY_ZERO, "division by zero")
 }
 
-/// A quotient of integers, half rounded away from zero.
+/// Divides integers, and rounds half away from zero.
 pub(super) fn rounded_quotient(dividend: IBig, divisor: &IBig) -> IBig {
     let (quotient, rest) = dividend.div_rem(divisor);
     if rest.clone().abs() * 2 < divisor.clone().abs() {
@@ -27,7 +27,7 @@ pub(super) fn rounded_quotient(dividend: IBig, divisor: &IBig) -> IBig {
     if (rest < IBig::ZERO) == (*divisor < IBig::ZERO) { quotient + 1 } else { quotient - 1 }
 }
 
-/// Where a number begins, in groups of four digits as PostgreSQL keeps them: which group before the point is the first, and what it says.
+/// Returns the weight and the value of a number's first base-10000 digit, as PostgreSQL stores it.
 pub(super) fn leading(number: &Finite) -> (i64, u32) {
     let digits = digits(&number.unscaled);
     if digits.is_empty() {
@@ -40,7 +40,8 @@ pub(super) fn leading(number: &Finite) -> (i64, u32) {
     (weight, first)
 }
 
-/// PostgreSQL's `select_div_scale`, from where the dividend and the divisor [begin](leading) and from the greater of their scales.
+/// Computes the scale of a quotient like PostgreSQL's `select_div_scale`, from the [leading](leading) digits of the dividend and the
+/// divisor and the greater of their scales.
 #[inline]
 pub(super) fn quotient_scale((weight, first): (i64, u32), (other_weight, other_first): (i64, u32), scale: usize) -> usize {
     let weight = weight - other_weight - i64::from(first <= other_first);
@@ -48,7 +49,7 @@ pub(super) fn quotient_scale((weight, first): (i64, u32), (other_weight, other_f
 }
 
 impl Finite {
-    /// With so many digits after the point, which must not be fewer than there are.
+    /// Returns the unscaled digits of the number at a scale that is not smaller than its own.
     pub(super) fn lengthened(&self, scale: usize) -> IBig {
         match scale - self.scale {
             0 => self.unscaled.clone(),
@@ -56,13 +57,13 @@ impl Finite {
         }
     }
 
-    /// Both with the digits of the longer one.
+    /// Rescales two numbers to the greater of their scales. Returns both unscaled values and that scale.
     pub(super) fn aligned(&self, other: &Finite) -> (IBig, IBig, usize) {
         let scale = self.scale.max(other.scale);
         (self.lengthened(scale), other.lengthened(scale), scale)
     }
 
-    /// With so many digits after the point, half rounded away from zero.
+    /// Rounds the number to a scale, half away from zero.
     pub fn rounded(&self, scale: usize) -> Finite {
         let unscaled = match self.scale.checked_sub(scale) {
             None | Some(0) => self.lengthened(scale),
@@ -75,7 +76,7 @@ impl Finite {
         quotient_scale(leading(self), leading(divisor), self.scale.max(divisor.scale))
     }
 
-    /// The quotient with so many digits after the point. The divisor is not 0.
+    /// Divides by a non-zero divisor, and rounds the quotient to `scale`.
     pub(super) fn quotient(&self, divisor: &Finite, scale: usize) -> Finite {
         let up = scale as i64 + divisor.scale as i64 - self.scale as i64;
         let power = ten(up.unsigned_abs() as usize);
@@ -87,7 +88,7 @@ impl Finite {
     }
 }
 
-/// An infinity with a sign.
+/// Returns the numeric infinity with the given sign.
 pub(super) fn infinite(sign: i32) -> Exact {
     if sign < 0 { Exact::NegativeInfinity } else { Exact::Infinity }
 }
@@ -143,7 +144,7 @@ impl Exact {
         self.divided(other, |a, b| a.quotient(b, a.quotient_scale(b)))
     }
 
-    /// `div(a, b)`: the quotient without its fraction.
+    /// Computes `div(a, b)`: the quotient truncated to an integer.
     pub fn divide_whole(&self, other: &Exact) -> Result<Exact, SqlError> {
         self.divided(other, |a, b| {
             let (a, b, _) = a.aligned(b);
@@ -175,7 +176,7 @@ impl Exact {
         })
     }
 
-    /// As Postgres sorts them: NaN equals NaN and is above all else.
+    /// Compares numerics in PostgreSQL's order: NaN equals NaN and is greater than all other values.
     pub fn compare(&self, other: &Exact) -> Ordering {
         let rank = |value: &Exact| match value {
             Exact::NegativeInfinity => 0,

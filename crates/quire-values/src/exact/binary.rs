@@ -1,8 +1,8 @@
-//! Postgres' binary form: count, weight, sign, digits after the point, and groups of four digits.
+//! PostgreSQL's binary format of `numeric`: group count, weight, sign, scale, and groups of four digits.
 
 use super::{Decimal, Sign};
 
-/// Appends it.
+/// Appends a numeric in PostgreSQL's binary format.
 pub(crate) fn write_binary(value: &Decimal, out: &mut Vec<u8>) {
     let (sign, is_finite) = match value.sign {
         Sign::Positive => (0u16, true),
@@ -11,7 +11,7 @@ pub(crate) fn write_binary(value: &Decimal, out: &mut Vec<u8>) {
         Sign::Infinity => (0xD000, false),
         Sign::NegativeInfinity => (0xF000, false),
     };
-    // The first group has what is left before the point when the others have four each.
+    // The first group takes the digits that remain when the other groups before the point have four each.
     let whole = value.whole();
     let weight = if value.digits.is_empty() { 0 } else { (whole - 1).div_euclid(4) };
     let first = (whole - 4 * weight).max(0) as usize;

@@ -1,16 +1,16 @@
-//! The bytes of a numeric: a key that sorts as the numbers do, and the digits shown after the point in the last two.
+//! The stored form of a numeric: a key that sorts as the numbers do, followed by the scale in two bytes.
 //!
 //! | Value | Key |
 //! |---|---|
 //! | -Infinity | `10` |
-//! | below 0 | as above 0, each bit the other way |
+//! | below 0 | the key of the absolute value, with all bits inverted |
 //! | 0 | `80` |
 //! | above 0 | `a0 00 00` + 65536 + weight (three bytes), then the digits in pairs, each pair one more than its value, and `00` |
 //! | Infinity | `e0` |
 //! | NaN | `f0` |
 //!
-//! The weight is how many pairs stand before the point; pairs of zeros at either end are left out. So 1.5 and 1.50 have one key and differ in the last
-//! two bytes only.
+//! The weight is the number of digit pairs before the point. Pairs of zeros at either end are omitted. So 1.5 and 1.50 have the same key,
+//! and differ only in the last two bytes.
 
 use super::words::{DIGITS_MAX, TENS, digit_count, power_of_ten, signed};
 use super::{SCALE_MAX, Short, ValueError, WHOLE_DIGITS_MAX, overflow};
@@ -19,31 +19,31 @@ const NEGATIVE_INFINITY: u8 = 0x10;
 const ZERO: u8 = 0x80;
 const INFINITY: u8 = 0xE0;
 const NAN: u8 = 0xF0;
-/// What the weight is added to, in the first three bytes.
+/// The bias that is added to the weight in the first three bytes of a stored numeric.
 const WEIGHTS: i64 = 0xA0_0000 + 0x1_0000;
-/// Bytes of the weight.
+/// The number of bytes that hold the weight of a stored numeric.
 const HEAD: usize = 3;
-/// Bytes of the number of digits after the point.
+/// The number of bytes that hold the scale of a stored numeric.
 const TAIL: usize = 2;
 
-/// What a value is, apart from its digits.
+/// The sign of a numeric, or its special value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sign {
     NegativeInfinity,
     Negative,
-    /// 0 as well.
+    /// A positive number or zero.
     Positive,
     Infinity,
     NaN,
 }
 
-/// A value in digits.
+/// A numeric as a sign, decimal digits and a scale.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decimal {
     pub sign: Sign,
-    /// ASCII digits, those after the point included: of 0.05 it is `5`, and nothing of 0.
+    /// The unscaled ASCII digits, without leading zeros: `5` for 0.05, and none for 0.
     pub digits: Vec<u8>,
-    /// Digits after the point.
+    /// The number of digits after the decimal point.
     pub scale: usize,
 }
 
@@ -52,12 +52,12 @@ impl Decimal {
         Decimal { sign, digits: vec![], scale: 0 }
     }
 
-    /// Digits before the point: none of 0.5, and fewer than none of 0.05.
+    /// Returns the number of digits before the decimal point: 0 for 0.5, and -1 for 0.05.
     pub fn whole(&self) -> i64 {
         self.digits.len() as i64 - self.scale as i64
     }
 
-    /// Appends the value's bytes. 22003 if a numeric has no room for its digits.
+    /// Appends the numeric's stored form. Fails with 22003 if it has too many digits.
     pub fn write(&self, out: &mut Vec<u8>) -> Result<(), ValueError> {
         let zeros = self.digits.iter().take_while(|digit| **digit == b'0').count();
         let digits = &self.digits[zeros..];
@@ -75,7 +75,7 @@ impl Decimal {
                 let weight = (whole + 1).div_euclid(2);
                 out.extend_from_slice(&((WEIGHTS + weight) as u32).to_be_bytes()[4 - HEAD..]);
                 let pair = |tens: u8, ones: u8| (tens - b'0') * 10 + (ones - b'0') + 1;
-                // Of an odd number before the point the first stands by itself.
+                // With an odd number of digits before the point, the first digit forms its own pair.
                 let (first, rest) = if whole.rem_euclid(2) == 1 { digits.split_at(1) } else { (&[][..], digits) };
                 out.extend(first.iter().map(|ones| pair(b'0', *ones)));
                 out.extend(rest.chunks(2).map(|two| pair(two[0], two.get(1).copied().unwrap_or(b'0'))));
@@ -92,7 +92,7 @@ impl Decimal {
         Ok(())
     }
 
-    /// The inverse. Bytes that no value has are NaN: what is stored was checked when it was written.
+    /// Decodes a stored numeric. Invalid bytes give NaN, since values are validated when they are written.
     pub fn read(bytes: &[u8]) -> Decimal {
         let Some((key, scale)) = bytes.split_last_chunk::<TAIL>() else { return Decimal::special(Sign::NaN) };
         let scale = usize::from(u16::from_be_bytes(*scale));
@@ -122,13 +122,13 @@ impl Decimal {
     }
 }
 
-/// So many pairs are made at a time, in 64 bits.
+/// The number of digit pairs that are computed at a time in a 64-bit word.
 const WORD_PAIRS: usize = 8;
-/// The pairs of 128 bits come from three such words.
+/// The maximum number of digit pairs of a 128-bit number, which come from three 64-bit words.
 const SHORT_PAIRS: usize = 3 * WORD_PAIRS;
 
 impl Short {
-    /// The value of these bytes, if it is finite and fits.
+    /// Decodes a stored numeric. Returns `None` unless it is finite and fits into 128 bits.
     pub fn read(bytes: &[u8]) -> Option<Short> {
         let [key @ .., high, low] = bytes else { return None };
         let scale = usize::from(u16::from_be_bytes([*high, *low]));
@@ -150,7 +150,7 @@ impl Short {
         Some(Short { unscaled: signed(magnitude, *a < ZERO)?, scale })
     }
 
-    /// Appends the value's bytes.
+    /// Appends the numeric's stored form.
     pub fn write(self, out: &mut Vec<u8>) {
         let [high, low] = (self.scale as u16).to_be_bytes();
         if self.unscaled == 0 {
@@ -188,12 +188,12 @@ impl Short {
     }
 }
 
-/// What equal values have in common, however many digits they show.
+/// Returns the sort key of a stored numeric: its bytes without the scale, which are the same for equal values.
 pub fn key(bytes: &[u8]) -> &[u8] {
     bytes.split_last_chunk::<TAIL>().map_or(bytes, |(key, _)| key)
 }
 
-/// The key that bytes begin with, and what is behind it.
+/// Splits bytes into a leading numeric sort key and the rest.
 pub(crate) fn split_key(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let end = match bytes.first()? {
         &NEGATIVE_INFINITY | &ZERO | &INFINITY | &NAN => 1,
@@ -205,7 +205,7 @@ pub(crate) fn split_key(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     Some(bytes.split_at(end))
 }
 
-/// The value with no more digits after the point than it needs: the same bytes for all that are equal.
+/// Appends a stored numeric with its smallest possible scale, so that equal values have equal bytes.
 pub fn canonical(bytes: &[u8], out: &mut Vec<u8>) {
     let key = key(bytes);
     out.extend_from_slice(key);

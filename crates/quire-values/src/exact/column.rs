@@ -8,7 +8,7 @@ use arrow::datatypes::DataType;
 
 use super::{Decimal, Exact, Short, Sum, ValueError, canonical};
 
-/// The buffer begins with so many bytes for each row: a quotient of twenty digits takes them.
+/// The initial buffer capacity for each row of a numeric column, which fits a quotient of twenty digits.
 const VALUE_BYTES: usize = 16;
 
 pub struct Column {
@@ -41,7 +41,7 @@ impl Column {
         self.end_row(true);
     }
 
-    /// Appends the numeric with these bytes, in its [canonical] form.
+    /// Appends a stored numeric in its [canonical] form, with the smallest possible scale.
     #[inline]
     pub fn push_canonical(&mut self, value: &[u8]) {
         canonical(value, &mut self.bytes);
@@ -54,7 +54,7 @@ impl Column {
         Ok(())
     }
 
-    /// 22003 if a numeric has no room for the value's digits.
+    /// Appends a numeric to the column. Fails with 22003 if it has too many digits.
     pub fn push(&mut self, value: &Exact) -> Result<(), ValueError> {
         value.write(&mut self.bytes)?;
         self.end_row(true);
@@ -67,7 +67,7 @@ impl Column {
         Ok(())
     }
 
-    /// The bytes that the rows take so far.
+    /// Returns the bytes that the appended rows use.
     pub fn size(&self) -> usize {
         self.bytes.len() + size_of_val(self.offsets.as_slice())
     }
@@ -77,7 +77,7 @@ impl Column {
     }
 }
 
-/// Whether a type is that of these numerics.
+/// Whether an Arrow type is the one that holds arbitrary-precision numerics.
 #[inline]
 pub fn is_exact(ty: &DataType) -> bool {
     *ty == DataType::LargeBinary

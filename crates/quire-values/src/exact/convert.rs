@@ -1,4 +1,4 @@
-//! Columns of other numbers as numerics with all their digits, and back.
+//! Converts columns between arbitrary-precision numerics and the other number types.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use super::words::TENS;
 use super::{Column, Cut, Decimal, Exact, Short, Sign, ValueError, parse};
 use crate::numeric::{parse_decimal, parse_float, parse_int};
 
-/// Numbers of any type, in the digits of a column if it has any. `None` when they are no numbers.
+/// Converts a column of any number type to numerics, rounded to `digits` if given. Returns `None` if the column does not hold numbers.
 pub fn from_numbers(array: &ArrayRef, digits: Option<Digits>) -> Option<Result<ArrayRef, ValueError>> {
     let of_shorts =
         |short: &dyn Fn(usize) -> Short| built(array, digits, &|row| Some(short(row)), &|row| Ok(Exact::from(short(row)).decimal()));
@@ -30,7 +30,7 @@ pub fn from_numbers(array: &ArrayRef, digits: Option<Digits>) -> Option<Result<A
             let values = array.as_primitive::<Decimal256Type>().values();
             built(array, digits, &|_| None, &|row| parse(format!("{}e-{scale}", values[row]).as_bytes(), None))
         }
-        // A float has 15 or 6 digits that mean something; the rest is noise of its binary form.
+        // A float has 15 or 6 significant digits. Further digits are artifacts of its binary form.
         DataType::Float64 => {
             let values = array.as_primitive::<Float64Type>().values();
             built(array, digits, &|_| None, &|row| of_float(values[row], format!("{:.14e}", values[row])))
@@ -49,7 +49,7 @@ pub fn from_numbers(array: &ArrayRef, digits: Option<Digits>) -> Option<Result<A
     })
 }
 
-/// The digits of a float without the zeros at their end.
+/// Converts a float, given also in scientific notation as `shown`, to a decimal without trailing zeros.
 fn of_float(value: f64, shown: String) -> Result<Decimal, ValueError> {
     if value.is_nan() {
         return Ok(Decimal::special(Sign::NaN));
@@ -62,7 +62,7 @@ fn of_float(value: f64, shown: String) -> Result<Decimal, ValueError> {
     parse(format!("{mantissa}e{exponent}").as_bytes(), None)
 }
 
-/// A column with the NULLs of `array`. A row's value comes from `short`, or from `long` if `short` has none that fits.
+/// Builds a numeric column with the nulls of `array`. Each value comes from `short` if it fits into 128 bits, and otherwise from `long`.
 fn built(
     array: &ArrayRef,
     digits: Option<Digits>,
@@ -83,7 +83,7 @@ fn built(
     Ok(column.finish())
 }
 
-/// As another type of numbers: a fraction is rounded away from zero at half, and what has no room is refused.
+/// Converts numerics to another number type. Fractions round half away from zero, and a value out of range is an error.
 pub(crate) fn to_numbers(values: &LargeBinaryArray, to: SqlType) -> Result<ArrayRef, ValueError> {
     Ok(match to {
         SqlType::Int2 | SqlType::Int4 | SqlType::Int8 => {
@@ -122,7 +122,8 @@ fn text(value: &Decimal) -> String {
     String::from_utf8_lossy(&out).into_owned()
 }
 
-/// One division rounds correctly if a float holds both of its operands exactly.
+/// Converts a decimal to the nearest float by one division. Returns `None` unless a float holds both operands exactly, which makes the
+/// rounding correct.
 pub fn nearest_float(value: Short) -> Option<f64> {
     let (unscaled, power) = (value.unscaled, TENS.get(value.scale)?.value);
     let are_exact = unscaled.unsigned_abs().max(power) <= (1 << f64::MANTISSA_DIGITS);

@@ -1,4 +1,4 @@
-//! Functions of numerics, with the digits after the point that PostgreSQL gives their results.
+//! Mathematical functions of numerics, with PostgreSQL's result scales.
 
 use dashu_float::DBig;
 use dashu_int::IBig;
@@ -10,17 +10,17 @@ use super::arithmetic::{SHOWN_MAX, SIGNIFICANT, leading};
 use super::number::{digits, ten};
 use super::{Exact, Finite, SCALE_MAX, WHOLE_DIGITS_MAX, overflow};
 
-/// e to the power of this has more digits than are computed of it.
+/// The limit for the argument of `exp`, above which the result has too many digits to compute.
 const EXPONENT_MAX: f64 = 6000.0;
-/// Digits that are computed beyond those that are shown.
+/// The number of guard digits that are computed beyond the result's scale.
 const SPARE: i64 = 12;
-/// The greatest number whose factorial a numeric has room for.
+/// The greatest number whose factorial fits into a numeric.
 const FACTORIAL_MAX: i64 = 32_177;
 
-/// How a number loses digits.
+/// The rounding mode for reducing a number's scale.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Cut {
-    /// Half away from zero.
+    /// Rounds half away from zero.
     Round,
     Truncate,
     Floor,
@@ -31,7 +31,7 @@ fn no_logarithm(of: &str) -> SqlError {
     SqlError::new(sqlstate::INVALID_ARGUMENT_FOR_LOGARITHM, format!("cannot take logarithm of {of}"))
 }
 
-/// A number's size, roughly: any that is too large for a float is its greatest.
+/// Approximates a numeric as a float. A value that is too large becomes the greatest finite float.
 fn float(number: &Finite) -> f64 {
     let digits = digits(&number.unscaled);
     let shown = digits.iter().take(17).fold(0.0, |value, digit| value * 10.0 + f64::from(digit - b'0'));
@@ -44,7 +44,7 @@ fn big(number: &Finite, precision: i64) -> DBig {
     DBig::from_parts(number.unscaled.clone(), -(number.scale as isize)).with_precision(precision.max(1) as usize).value()
 }
 
-/// A result with so many digits after its point.
+/// Converts a big float to a numeric, rounded to `scale`.
 fn shown(value: &DBig, scale: i64) -> Exact {
     let (significand, exponent) = (value.repr().significand().clone(), value.repr().exponent());
     let whole = match exponent >= 0 {
@@ -54,13 +54,14 @@ fn shown(value: &DBig, scale: i64) -> Exact {
     Exact::Finite(whole.rounded(scale as usize))
 }
 
-/// Digits after the point of a result whose first digit is at so many before it: enough for the significant ones, and not fewer than arguments have.
+/// Chooses the scale of a result whose first digit is at the decimal position `weight`: enough for 16 significant digits, and at least the
+/// arguments' scales.
 fn scale_for(weight: i64, arguments: &[&Finite]) -> i64 {
     let given = arguments.iter().map(|number| number.scale as i64).max().unwrap_or(0);
     (SIGNIFICANT - weight).max(given).clamp(0, SHOWN_MAX)
 }
 
-/// The decimal place of the first digit of a number's logarithm.
+/// Estimates the decimal position of the first digit of a number's natural logarithm.
 fn logarithm_weight(number: &Finite) -> i64 {
     let tenths = |tenths: i32| number.compare(&Finite { unscaled: tenths.into(), scale: 1 });
     if tenths(9).is_ge() && tenths(11).is_le() {
@@ -85,13 +86,13 @@ impl Finite {
         self.compare(&Finite { unscaled: IBig::ONE, scale: 0 }).is_eq()
     }
 
-    /// Its value as an integer, if it is one.
+    /// Returns the number as an integer, or `None` if it has a fraction.
     fn integer(&self) -> Option<IBig> {
         let size = ten(self.scale);
         (&self.unscaled % &size == IBig::ZERO).then(|| &self.unscaled / size)
     }
 
-    /// The power of an integer, which is not below 0 if this is 0.
+    /// Raises the number to an integer power. The exponent must not be negative if the number is 0.
     fn whole_power(&self, exponent: i32) -> Result<Exact, SqlError> {
         let scale = SIGNIFICANT.max(self.scale as i64).min(SHOWN_MAX);
         if exponent == 0 {
