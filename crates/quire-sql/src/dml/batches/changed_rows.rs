@@ -25,11 +25,11 @@ pub(crate) struct ChangedRows {
 }
 
 impl ChangedRows {
-    fn operation(&self) -> Operation {
+    pub(super) fn operation(&self) -> Operation {
         if self.after.is_some() { Operation::Update } else { Operation::Delete }
     }
 
-    fn chosen(&self, wanted: &BooleanArray) -> Result<ChangedRows, SqlError> {
+    pub(super) fn chosen(&self, wanted: &BooleanArray) -> Result<ChangedRows, SqlError> {
         let after = self.after.as_ref().map(|rows| chosen(rows, wanted)).transpose()?;
         Ok(ChangedRows { ids: chosen_numbers(&self.ids, wanted), before: chosen(&self.before, wanted)?, after })
     }
@@ -75,7 +75,7 @@ impl ChangedColumns {
     }
 
     /// Whether the new values leave every unique key of the found rows as it is.
-    fn keeps_keys(&self, found: &RecordBatch) -> Result<bool, SqlError> {
+    pub(super) fn keeps_keys(&self, found: &RecordBatch) -> Result<bool, SqlError> {
         let table = &self.table;
         let is_unique = |position: usize| table.unique_keys().any(|(.., columns)| columns.contains(&table.columns[position].id));
         for (i, position) in self.set.iter().enumerate().filter(|(_, position)| is_unique(**position)) {

@@ -41,16 +41,16 @@ pub(crate) struct KeyAction {
 
 /// Values of a foreign key that queries can read: the keys, what an update has made of them, and their numbers.
 pub(crate) struct StagedKeys {
-    child: Arc<TableDef>,
+    pub(super) child: Arc<TableDef>,
     /// The foreign key's columns in the child.
     positions: Vec<usize>,
     /// The nondeterministic collations of the referenced columns, which decide what is equal.
     collations: Vec<Option<Collation>>,
     /// The keys, where a query is to list them as constants too.
-    listed: Option<RecordBatch>,
+    pub(super) listed: Option<RecordBatch>,
     types: Vec<Type>,
-    batches: Vec<RecordBatch>,
-    rows: EphemeralRelation,
+    pub(super) batches: Vec<RecordBatch>,
+    pub(super) rows: EphemeralRelation,
 }
 
 /// The staged keys beside the child's rows.
@@ -110,7 +110,7 @@ pub(super) async fn first_referenced(cx: &mut WriteContext, mut keys: StagedKeys
 
 impl StagedKeys {
     /// What a prepared query over the keys depends on, beside the child's definition.
-    fn shape(&self) -> String {
+    pub(super) fn shape(&self) -> String {
         format!("{:?} {:?} {:?}", self.positions, self.types, self.collations)
     }
 
@@ -139,7 +139,7 @@ impl StagedKeys {
     }
 
     /// CASCADE, SET NULL or SET DEFAULT as a change of the child.
-    fn action(&self, binder: &mut Binder<'_>, action: &KeyAction) -> Result<Change, SqlError> {
+    pub(super) fn action(&self, binder: &mut Binder<'_>, action: &KeyAction) -> Result<Change, SqlError> {
         let target = own_rows(binder, &self.child);
         let JoinedKeys { keys, condition, .. } = self.joined_with(binder, &target)?;
         let set: Vec<usize> =
