@@ -16,6 +16,7 @@ pub(crate) mod response;
 pub(crate) mod returning;
 pub(crate) mod row_expressions;
 pub(crate) mod rows;
+pub(crate) mod rules;
 pub(crate) mod statement_end;
 pub(crate) mod table_cache;
 pub(crate) mod triggers;

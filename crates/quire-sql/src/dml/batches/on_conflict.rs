@@ -15,7 +15,7 @@ use arrow::record_batch::RecordBatch;
 use quire_binder::tree::{Action, Change, CheckKind};
 use quire_error::sqlstate;
 use quire_table::indexes::unique_key::UniqueKey;
-use quire_types::{Deferrable, LockMode, Lsn, TableDef};
+use quire_types::{LockMode, Lsn, TableDef};
 use roaring::RoaringTreemap;
 
 use crate::SqlError;
@@ -32,6 +32,7 @@ use crate::dml::constraints::exclusions::{excluded_rows, lock_excluded};
 use crate::dml::constraints::index_keys::unique_keys;
 use crate::dml::constraints::row_checks::enforce_checks;
 use crate::dml::constraints::unique_keys::present;
+use crate::dml::rules::on_conflict::{arbiters, twice};
 use crate::dml::write_context::WriteContext;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::locks::row_locks::concurrent;
@@ -357,26 +358,6 @@ fn met_among_themselves(
     Ok(())
 }
 
-/// The unique keys, and the ordinals of the exclusion constraints, that decide what conflicts: the chosen constraint, or all.
-fn arbiters(table: &TableDef, keys: Vec<UniqueKey>, chosen: Option<usize>) -> Result<(Vec<Arc<UniqueKey>>, Vec<usize>), SqlError> {
-    let decides = |ordinal: &usize| chosen.is_none_or(|chosen| chosen == *ordinal);
-    let keys: Vec<_> = keys.into_iter().filter(|key| decides(&(key.ordinal as usize))).map(Arc::new).collect();
-    let excludes = |ordinal: &usize| table.constraints[*ordinal].kind.exclusion().is_some();
-    let excluding: Vec<usize> = (0..table.constraints.len()).filter(decides).filter(excludes).collect();
-    excluding.iter().copied().chain(keys.iter().map(|key| key.ordinal as usize)).try_for_each(|ordinal| check_immediate(table, ordinal))?;
-    Ok((keys, excluding))
-}
-
-/// 55000: what conflicts has to be known when the row comes.
-fn check_immediate(table: &TableDef, ordinal: usize) -> Result<(), SqlError> {
-    let constraint = &table.constraints[ordinal];
-    if constraint.deferrable == Deferrable::Not {
-        return Ok(());
-    }
-    let message = "ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters";
-    Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message).on_table(table).on_constraint(&constraint.name))
-}
-
 /// Takes the rows that a batch of [`meet`] found and WHERE accepts: the numbers of the new rows, and the changes.
 fn change_met(
     columns: &ChangedColumns,
@@ -404,9 +385,4 @@ fn change_met(
     let found = found.project(&keep).map_err(|e| SqlError::internal(e.to_string()))?;
     let before = changed_rows::table_rows(&table.arrow_schema_nullable(), found.columns()[1..=width].to_vec())?;
     Ok(Some((new, ChangedRows { ids, before, after: Some(columns.replaced(&found)?) })))
-}
-
-pub(crate) fn twice() -> SqlError {
-    SqlError::new(sqlstate::CARDINALITY_VIOLATION, "ON CONFLICT DO UPDATE command cannot affect row a second time")
-        .with_hint("Ensure that no rows proposed for insertion within the same command have duplicate constrained values.")
 }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray};
+use arrow::array::{Array, AsArray};
 use arrow::compute::concat_batches;
 use arrow::datatypes::SchemaRef;
 use arrow::record_batch::RecordBatch;
@@ -19,7 +19,7 @@ use quire_table::indexes::unique_key::{UniqueKey, arrow_error};
 use quire_table::page_reader::PageColumns;
 use quire_table::permits::Permit;
 use quire_table::read_set::ReadsOf;
-use quire_types::{ColumnDef, ConstraintDef, LockMode, Lsn, Outcome, RowId, SEGMENT_ROWS, SegmentMeta, TableDef, TableView, bytes_of_rows};
+use quire_types::{ConstraintDef, LockMode, Lsn, Outcome, RowId, SEGMENT_ROWS, SegmentMeta, TableDef, TableView, bytes_of_rows};
 use quire_values::TimeContext;
 use roaring::RoaringTreemap;
 use tokio::sync::oneshot;
@@ -30,6 +30,7 @@ use crate::base::errors::outcome_error;
 use crate::dml::batches::new_segments::{LOG_BYTES_MAX, LOG_ROWS_MAX, SEGMENT_BYTES_MAX, encode, put, take_rows};
 use crate::dml::batches::partition_rows::Place;
 use crate::dml::constraints::key_effects::KeyEffects;
+use crate::dml::rules::row_values::{check_places, check_violated, failing_row, null_violated};
 use crate::lower::domain_checks::DomainChecks;
 use crate::transaction::locks::key_locks::{KEY_LOCKS_MAX, KeyValues};
 use crate::transaction::pending_write::{PILED_BYTES_MAX, PendingWrite};
@@ -483,41 +484,4 @@ fn check_constraints(target: &WriteTarget, rows: &RecordBatch) -> Result<(), Sql
         }
     }
     Ok(())
-}
-
-/// 23514.
-pub(crate) fn check_places(
-    table: &TableDef,
-    places: &[Place],
-    rows: &RecordBatch,
-    time_context: &dyn Fn() -> TimeContext<'static>,
-) -> Result<(), SqlError> {
-    for place in places {
-        if let Some(row) = place.fits(rows)?.iter().position(|fits| fits != Some(true)) {
-            return Err(SqlError::new(
-                sqlstate::CHECK_VIOLATION,
-                format!("new row for relation \"{}\" violates partition constraint", table.name),
-            )
-            .with_failing_row(table.id, failing_row(table, rows, row, &time_context()))
-            .on_table(table));
-        }
-    }
-    Ok(())
-}
-
-pub(crate) fn null_violated(table: &TableDef, column: &ColumnDef, row: Vec<String>) -> SqlError {
-    let message = format!("null value in column \"{}\" of relation \"{}\" violates not-null constraint", column.name, table.name);
-    SqlError::new(sqlstate::NOT_NULL_VIOLATION, message).with_failing_row(table.id, row).on_table(table).on_column(&column.name)
-}
-
-pub(crate) fn check_violated(table: &TableDef, check: &str, row: Vec<String>) -> SqlError {
-    let message = format!("new row for relation \"{}\" violates check constraint \"{check}\"", table.name);
-    SqlError::new(sqlstate::CHECK_VIOLATION, message).with_failing_row(table.id, row).on_table(table).on_constraint(check)
-}
-
-/// A row's values as text, by column.
-pub(crate) fn failing_row(table: &TableDef, rows: &RecordBatch, row: usize, time_context: &TimeContext<'_>) -> Vec<String> {
-    let shown =
-        |array: &ArrayRef, ty| if array.is_null(row) { "null".to_string() } else { quire_values::shown_text(array, row, ty, time_context) };
-    table.columns.iter().zip(rows.columns()).map(|(column, array)| shown(array, column.ty)).collect()
 }

@@ -12,14 +12,13 @@ use roaring::RoaringTreemap;
 
 use crate::SqlError;
 use crate::dml::constraints::unique_keys::present;
+use crate::dml::rules::on_conflict::LOCKS_MAX;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::locks::key_locks::{KeyValues, key_names};
 use crate::transaction::locks::row_locks::row_key;
 use crate::transaction::locks::transaction_locks::Locks;
 use crate::transaction::state::Transaction;
 
-/// A transaction that would hold more locks takes none for its upserts. It gets 40001 if another one inserts such a key before its commit.
-pub(crate) const LOCKS_MAX: usize = 1 << 18;
 /// So many rows of a DO UPDATE lock the rows that they may meet together with the keys, which spares a round trip and a restart.
 const AHEAD_ROWS_MAX: usize = 64;
 

@@ -17,9 +17,10 @@ use quire_types::{ConstraintKind, LockMode, TableDef};
 
 use crate::SqlError;
 use crate::dml::constraints::exclusions::exclude_waiting;
-use crate::dml::constraints::foreign_keys::{kept_keys, parent_key, pointing_row, points_nowhere, referenced_table, refuse_referenced};
+use crate::dml::constraints::foreign_keys::{kept_keys, parent_key, pointing_row, referenced_table, refuse_referenced};
 use crate::dml::constraints::key_effects::distinct;
 use crate::dml::constraints::unique_keys::check_distinct;
+use crate::dml::rules::foreign_key::points_nowhere;
 use crate::dml::triggers::firing::fire_deferred;
 use crate::dml::write_context::WriteContext;
 use crate::planner::statement_context::StatementContext;

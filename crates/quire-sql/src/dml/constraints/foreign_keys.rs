@@ -14,16 +14,17 @@ use arrow::record_batch::RecordBatch;
 use quire_client::IfLocked;
 use quire_error::sqlstate;
 use quire_table::indexes::unique_key::{UniqueKey, arrow_error};
-use quire_types::{ColumnDef, ColumnId, ConstraintKind, LockMode, Lsn, TableDef, TableId};
+use quire_types::{ColumnId, ConstraintKind, LockMode, Lsn, TableDef, TableId};
 use quire_values::TimeContext;
 
 use crate::SqlError;
 use crate::dml::batches::changed_rows::{row_ids, table_rows};
 use crate::dml::constraints::foreign_key_values::as_values_of;
 use crate::dml::constraints::index_keys::unique_keys;
-use crate::dml::constraints::key_effects::{Outgoing, distinct, foreign_key_violated};
+use crate::dml::constraints::key_effects::{Outgoing, distinct};
 use crate::dml::constraints::referencing_rows::{first_referenced, stage_keys};
 use crate::dml::own_queries::{compose, id_and_columns, own_rows, select};
+use crate::dml::rules::foreign_key::{key_text, points_nowhere};
 use crate::dml::triggers::firing::FIRE_DEFERRED;
 use crate::dml::write_context::WriteContext;
 use crate::names::inherited::holders;
@@ -189,17 +190,6 @@ pub(super) fn newest_scope(child: &Arc<TableDef>, transaction: &Transaction) -> 
     transaction.scope().at_newest(transaction.catalog().with_rows(child).iter().map(|table| table.id))
 }
 
-/// 23503 for rows of a table that point, by columns and constraint, at a key that there is not.
-pub(crate) fn points_nowhere(
-    (table, columns, constraint): (&TableDef, &[ColumnId], &str),
-    parent: &TableDef,
-    key: &RecordBatch,
-    time_context: &TimeContext<'_>,
-) -> Result<SqlError, SqlError> {
-    let detail = format!("{} is not present in table \"{}\".", key_text(table, columns, key, time_context)?, parent.name);
-    Ok(foreign_key_violated(table, constraint).with_detail(detail))
-}
-
 /// The unique key of the referenced table, and the values in its columns' order and types.
 pub(super) fn parent_key(
     parent: &TableDef,
@@ -220,21 +210,4 @@ pub(super) fn parent_key(
     }
     let wanted = RecordBatch::try_new(Arc::new(Schema::new(fields)), arrays).map_err(arrow_error)?;
     Ok((key, wanted))
-}
-
-/// `Key (a, b)=(1, x)`
-pub(crate) fn key_text(
-    def: &TableDef,
-    columns: &[ColumnId],
-    row: &RecordBatch,
-    time_context: &TimeContext<'_>,
-) -> Result<String, SqlError> {
-    let columns: Vec<&ColumnDef> = columns.iter().filter_map(|id| def.column(*id)).collect();
-    let mut shown = vec![];
-    for (column, array) in columns.iter().zip(row.columns()) {
-        let array = arrow::compute::cast(array, &column.ty.arrow()).map_err(|e| SqlError::internal(e.to_string()))?;
-        shown.push(quire_values::shown_text(&array, 0, column.ty, time_context));
-    }
-    let names: Vec<&str> = columns.iter().map(|c| c.name.as_str()).collect();
-    Ok(format!("Key ({})=({})", names.join(", "), shown.join(", ")))
 }

@@ -8,11 +8,11 @@ use arrow::array::{Array, BooleanArray};
 use arrow::compute::{concat_batches, filter_record_batch};
 use arrow::record_batch::RecordBatch;
 use arrow::row::{RowConverter, SortField};
-use quire_error::sqlstate;
 use quire_table::indexes::unique_key::arrow_error;
 use quire_types::{ColumnId, ConstraintDef, ConstraintKind, TableDef};
 
 use crate::SqlError;
+use crate::dml::rules::foreign_key::{MIXED, foreign_key_violated};
 use crate::lower::definitions::columns_read;
 use crate::transaction::scope::ScopeCell;
 
@@ -183,15 +183,6 @@ impl Excluding {
         self.added.push(rows.project(&self.positions).map_err(arrow_error)?);
         Ok(())
     }
-}
-
-/// What PostgreSQL says of a row that MATCH FULL refuses.
-pub(crate) const MIXED: &str = "MATCH FULL does not allow mixing of null and nonnull key values.";
-
-/// 23503 for rows of a table.
-pub(crate) fn foreign_key_violated(table: &TableDef, constraint: &str) -> SqlError {
-    let message = format!("insert or update on table \"{}\" violates foreign key constraint \"{constraint}\"", table.name);
-    SqlError::new(sqlstate::FOREIGN_KEY_VIOLATION, message).on_table(table).on_constraint(constraint)
 }
 
 /// Keys that were there before a statement, each once.

@@ -18,6 +18,7 @@ use crate::dml::own_queries::{
     batch_of, binary, columns_of, compose, equality_key, exists, from_item, new_columns, numbered, numbered_rows, own_rows, redirecting,
     select, stage, stored_rows,
 };
+use crate::dml::rules::foreign_key::KeyAction;
 use crate::dml::table_cache::prepared_for;
 use crate::dml::write_context::WriteContext;
 use crate::planner::statement_context::StatementContext;
@@ -30,14 +31,6 @@ const LISTED_MAX: usize = 1000;
 
 /// For so many keys a query or an action is prepared once.
 pub(super) const PREPARED_KEYS_MAX: usize = 64;
-
-/// What a foreign key does when referenced keys go.
-#[derive(Debug)]
-pub(crate) struct KeyAction {
-    pub(crate) kind: ReferentialAction,
-    /// The referencing columns that it sets, unless it deletes the rows.
-    pub(crate) set: Vec<ColumnId>,
-}
 
 /// Values of a foreign key that queries can read: the keys, what an update has made of them, and their numbers.
 pub(crate) struct StagedKeys {

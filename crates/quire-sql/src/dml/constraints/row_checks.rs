@@ -9,8 +9,8 @@ use quire_error::sqlstate;
 use quire_types::TableDef;
 
 use crate::SqlError;
-use crate::dml::batches::table_writer::failing_row;
 use crate::dml::own_queries::{compile, compose_after, evaluate, needs_plan, numbered, numbered_rows, select, spelled_out, stage};
+use crate::dml::rules::row_values::failing_row;
 use crate::planner::statement_context::StatementContext;
 
 /// Fails unless rows of the target pass the change's checks of one kind.

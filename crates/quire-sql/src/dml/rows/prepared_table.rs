@@ -15,12 +15,12 @@ use quire_types::{Catalog, ColumnDef, ColumnId, ConstraintKind, SqlType, TableDe
 use crate::SqlError;
 use crate::base::row_value::RowValue;
 use crate::dml::batches::partition_rows::{Place, places};
-use crate::dml::batches::table_writer::{check_violated, failing_row, null_violated};
 use crate::dml::constraints::index_keys::unique_keys;
 use crate::dml::constraints::key_effects::KeyEffects;
 use crate::dml::generated_columns::stored_expression;
 use crate::dml::own_queries::unnamed_column;
 use crate::dml::row_expressions::{compile_over, value_of};
+use crate::dml::rules::row_values::{check_violated, failing_row, null_violated};
 use crate::dml::table_cache::prepared_for;
 use crate::dml::write_context::WriteContext;
 use crate::lower::definitions::{BoundRow, bind_default, bind_over};

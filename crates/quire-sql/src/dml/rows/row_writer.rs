@@ -11,7 +11,6 @@ use smallvec::SmallVec;
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::row_value::RowValue;
-use crate::dml::batches::table_writer::check_places;
 use crate::dml::constraints::key_checks::KeyChecks;
 use crate::dml::rows::prepared_table::{PreparedTable, Reference, differs};
 use crate::dml::triggers::firing::{Triggers, before_each};
@@ -19,6 +18,7 @@ use crate::planner::statement_context::StatementContext;
 
 use crate::dml::batches::changed_rows::table_rows;
 use crate::dml::change_errors::in_use;
+use crate::dml::rules::row_values::check_places;
 use crate::dml::statement_end::{end_foreign_keys, end_triggers};
 use crate::dml::write_context::WriteContext;
 use crate::transaction::pending_write::PILED_BYTES_MAX;
