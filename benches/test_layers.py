@@ -21,7 +21,7 @@ class Layers(unittest.TestCase):
     def test_the_innermost_layer_counts(self):
         outer = "quire_pg::connection::Connection::run"
         self.assertEqual(self.layer("compute", "tcp_sendmsg", "tokio::net", "quire_pg::wire::Wire::flush", outer), "client's socket")
-        self.assertEqual(self.layer("compute", "memmove", "quire_sql::table::lookup::Lookup::find", outer), "statement: row found")
+        self.assertEqual(self.layer("compute", "memmove", "quire_table::cursor::Cursor::step", outer), "statement: row found")
         self.assertEqual(self.layer("compute", "memmove", outer), "statement: result, protocol")
 
     def test_the_thread_says_whose_messages_they_are(self):
