@@ -12,19 +12,14 @@ const FOLDERS: &[(&str, &[&str])] = &[
     ("base", &[]),
     ("postgres", &["base"]),
     ("names", &["postgres", "base"]),
-    ("execution", &["base"]),
-    ("table", &["execution", "base"]),
-    ("transaction", &["table", "execution", "names", "postgres", "base"]),
-    ("lower", &["transaction", "table", "execution", "names", "postgres", "base"]),
-    ("planner", &["lower", "transaction", "table", "execution", "names", "postgres", "base"]),
-    ("program", &["planner", "lower", "transaction", "table", "execution", "names", "postgres", "base"]),
-    ("pg_catalog", &["planner", "lower", "transaction", "table", "execution", "names", "postgres", "base"]),
-    ("dml", &["pg_catalog", "program", "planner", "lower", "transaction", "table", "execution", "names", "postgres", "base"]),
-    ("ddl", &["dml", "pg_catalog", "program", "planner", "lower", "transaction", "table", "execution", "names", "postgres", "base"]),
-    (
-        "session",
-        &["ddl", "dml", "pg_catalog", "program", "planner", "lower", "transaction", "table", "execution", "names", "postgres", "base"],
-    ),
+    ("transaction", &["names", "postgres", "base"]),
+    ("lower", &["transaction", "names", "postgres", "base"]),
+    ("planner", &["lower", "transaction", "names", "postgres", "base"]),
+    ("program", &["planner", "lower", "transaction", "names", "postgres", "base"]),
+    ("pg_catalog", &["planner", "lower", "transaction", "names", "postgres", "base"]),
+    ("dml", &["pg_catalog", "program", "planner", "lower", "transaction", "names", "postgres", "base"]),
+    ("ddl", &["dml", "pg_catalog", "program", "planner", "lower", "transaction", "names", "postgres", "base"]),
+    ("session", &["ddl", "dml", "pg_catalog", "program", "planner", "lower", "transaction", "names", "postgres", "base"]),
 ];
 
 /// The modules in quire-functions' `functions`, from the lowest up. Each may use only those before it.
@@ -49,8 +44,24 @@ const KERNEL_MODULES: &[&str] = &[
     "variadic",
 ];
 
+/// The most files that one folder of quire-sql may contain, not counting its subfolders. A longer listing hides the subjects.
+const FOLDER_FILES_MAX: usize = 30;
+
 /// Files of a crate that may use each other in one circle: whoever reads one of them needs the others.
 const CIRCLE_MAX: usize = 10;
+
+#[test]
+fn a_folder_of_quire_sql_has_few_files() -> Result<()> {
+    let files = files()?;
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for (folder, _) in files.iter().filter(|(path, _)| path.starts_with("crates/quire-sql/")).filter_map(|(path, _)| path.rsplit_once('/'))
+    {
+        *counts.entry(folder).or_default() += 1;
+    }
+    ensure!(!counts.is_empty(), "quire-sql has moved");
+    counts.retain(|_, count| *count > FOLDER_FILES_MAX);
+    none(&counts.iter().map(|(folder, count)| format!("{folder} has {count} files: group them by subject")).collect::<Vec<_>>())
+}
 
 #[test]
 fn a_folder_of_quire_sql_uses_only_those_below_it() -> Result<()> {
@@ -151,6 +162,7 @@ fn named_below<'a>(mut text: &'a str, mut base: Vec<String>, named: &mut Vec<Vec
 #[test]
 fn few_files_need_each_other() -> Result<()> {
     check_circles("crates/quire-sql/src/")?;
+    check_circles("crates/quire-table/src/")?;
     check_circles("crates/quire-values/src/")?;
     check_circles("crates/quire-functions/src/")
 }
