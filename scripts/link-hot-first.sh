@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # link-hot-first.sh ARGUMENTS…: links the program as cc does, with the functions of hot-functions.txt next to each other.
-# Why: docs/internals/decisions/2027-01-01-hot-functions.md
+# Why: docs/internals/build.md
 #
 # The linker takes whole symbols, whose hashes differ from build to build. So a first link tells the symbols, and a second one orders them.
 set -euo pipefail
