@@ -121,11 +121,13 @@ pub struct Committed {
 }
 
 impl TableAccess {
+    #[inline]
     pub fn source(&self) -> Arc<PageColumns> {
         self.source.upgrade().expect("the engine outlives its statements")
     }
 
     /// About how many distinct values the column at a position has; `None` if no segment at hand tells.
+    #[inline]
     pub fn distinct(&self, view: &View, column: usize) -> Option<f64> {
         let source = self.source();
         let rows = source.client.table_at_hand(view, self.def.id)?;

@@ -107,16 +107,19 @@ impl Partitions {
         Ok(partitions)
     }
 
+    #[inline]
     pub fn strategy(&self) -> PartitionStrategy {
         self.key.strategy
     }
 
     /// The types of the key's parts.
+    #[inline]
     pub fn types(&self) -> &[SqlType] {
         &self.types
     }
 
     /// The columns that are the key, if it is made of columns alone.
+    #[inline]
     pub fn columns(&self) -> Option<Vec<ColumnId>> {
         let column = |part: &KeyPart| if let KeyPart::Column(id) = part { Some(*id) } else { None };
         self.key.parts.iter().map(|part| column(&part.part)).collect()

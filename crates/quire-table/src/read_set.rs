@@ -65,6 +65,7 @@ impl ReadsOf {
     }
 
     /// The version of the table's committed definition.
+    #[inline]
     pub fn version(&self) -> u64 {
         self.version
     }
@@ -75,6 +76,7 @@ impl ReadsOf {
     }
 
     /// True when more of it cannot be read.
+    #[inline]
     pub fn is_whole(&self) -> bool {
         self.with(|of| of.whole)
     }

@@ -86,6 +86,7 @@ impl RunPart {
     }
 
     /// Whether its bytes sort as its values do. Otherwise they only tell which values are equal.
+    #[inline]
     pub fn is_ordered(&self) -> bool {
         !matches!(self.ty, SqlType::Enum(_) | SqlType::Array(_) | SqlType::Composite(_))
     }
@@ -97,6 +98,7 @@ impl RunPart {
     }
 
     /// Appends a value of its type to a key.
+    #[inline]
     pub fn push(&self, values: &ArrayRef, row: usize, out: &mut Vec<u8>) -> Result<(), SqlError> {
         let value = unpack(&values.slice(row, 1), &self.ty.arrow()).map_err(run_error)?;
         self.order.value(self.normal(value).as_ref(), 0, out).map_err(run_error)

@@ -109,6 +109,7 @@ impl UniqueKey {
     }
 
     /// Whether the bytes in which its columns are kept do not tell which rows have a key.
+    #[inline]
     pub fn is_hashed(&self) -> bool {
         self.form.is_some() || self.is_keyed()
     }
