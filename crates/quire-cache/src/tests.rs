@@ -12,7 +12,7 @@ use quire_types::{ColumnId, PageError, PageId, PageRead, PageSource, SegmentId, 
 use crate::disk::DiskTier;
 use crate::{CacheError, CacheOptions, CacheStats, PageCache, Tier};
 
-/// Serves pages made from their number, and counts.
+/// A page source that generates each page from its number, and counts reads.
 #[derive(Default)]
 struct Source(AtomicU64);
 
@@ -196,7 +196,7 @@ async fn an_unusable_directory_is_said_at_once() {
     assert!(matches!(error, CacheError::Open(_)), "{error}");
 }
 
-/// The files of blocks, by their lengths.
+/// Returns the lengths of the block files.
 fn blocks(dir: &Path) -> Vec<u64> {
     let entries = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap());
     entries.filter(|e| e.file_name().to_str().unwrap().starts_with("foyer-")).map(|e| e.metadata().unwrap().len()).collect()

@@ -226,7 +226,7 @@ fn a_plan_for_an_older_definition_never_writes() {
     check(&[commit(2, 1, vec![CatalogChange::ReplaceTable(replace)], vec![])], lost);
 }
 
-/// A row elsewhere whose foreign key points at these keys of T; the table U is made for it.
+/// Builds a commit of a row in table U whose foreign key references these keys of T.
 fn refer(txn: u128, snapshot: u64, keys: &[u64], all: bool) -> LogEntry {
     let key_reads: Vec<KeyAssert> = keys.iter().map(|&hash| KeyAssert { constraint: 0, hash }).collect();
     commit(txn, snapshot, vec![], vec![TableWrite { table: T, version: 1, key_reads, all_key_reads: all, ..TableWrite::default() }])
@@ -299,7 +299,7 @@ fn a_foreign_key_is_never_without_its_table() {
     check(&[commit(2, 1, child(), vec![]), commit(3, 2, both, vec![])], "Committed(Lsn(2)), Committed(Lsn(3))");
 }
 
-/// T with one index more.
+/// Returns table T with one more index.
 fn with_index(version: u64, name: &str, unique: bool) -> TableDef {
     let mut def = TableDef { version, ..table(T, "t") };
     def.constraints.push(ConstraintDef::new(name, ConstraintKind::Index { columns: vec![ColumnId(1)], unique, form: None }));
@@ -743,10 +743,10 @@ fn any_read(kind: u8, values: &[u64]) -> TableRead {
     }
 }
 
-/// The rules again, by looking at the whole history of commits.
+/// A reference model of certification, which checks each commit against the whole history.
 #[derive(Default)]
 struct Model {
-    /// What committed, with the LSNs.
+    /// The committed steps, with their LSNs.
     history: Vec<(u64, Step)>,
     answered: std::collections::BTreeMap<u128, bool>,
 }

@@ -49,7 +49,7 @@ impl Member {
     }
 }
 
-/// Below those that the kernel gives to outgoing connections: one of these could take it while its member is stopped.
+/// Returns a free port below the kernel's ephemeral range, so that no outgoing connection takes it while its member is stopped.
 fn free_port() -> u16 {
     const FIRST: u32 = 5_600;
     const PORTS: u32 = 4_000;
@@ -92,7 +92,7 @@ fn members(dir: &Path, size: u64) -> Vec<Member> {
     members
 }
 
-/// Asks until the leader answers.
+/// Repeats a call on the members until the leader answers.
 async fn ask<T, F, Fut>(members: &[Member], call: F) -> T
 where
     F: Fn(StorageClient<tonic::transport::Channel>) -> Fut,
@@ -180,7 +180,7 @@ fn insert(txn: u128) -> Commit {
     }
 }
 
-/// The rows of the delta as this member has them.
+/// Reads the delta rows from one member.
 async fn rows_at(member: &Member, lsn: u64, count: u64) -> Vec<String> {
     let mut client = StorageClient::connect(format!("http://{}", member.address())).await.unwrap();
     let request = v1::ReadDeltasRequest { table: TABLE.0, first: (0..count).collect(), lsn };
@@ -263,7 +263,7 @@ async fn status(member: &Member) -> v1::StatusReply {
     client.status(v1::StatusRequest {}).await.unwrap().into_inner()
 }
 
-/// What it had sent to others and not flushed itself would otherwise be written twice, in the same term.
+/// In the same term, the leader could write different entries at indexes that it had sent to others but not flushed itself.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_comes_back_leads_in_a_new_term() {
     let dir = tempfile::tempdir().unwrap();

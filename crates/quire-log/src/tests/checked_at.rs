@@ -4,7 +4,7 @@ use quire_types::{EarlierVersions, RowsCheckedAt, WriteCheckedAt};
 
 use super::*;
 
-/// The entry with its commit changed.
+/// Returns the log entry with its commit modified by `change`.
 fn changed(entry: LogEntry, change: impl FnOnce(&mut Commit)) -> LogEntry {
     let LogEntry::Commit(mut commit) = entry else { unreachable!() };
     change(&mut commit);

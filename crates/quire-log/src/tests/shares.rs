@@ -6,7 +6,7 @@ use super::*;
 
 const CLONE: TableId = TableId(16_500);
 
-/// T with a segment of three rows, at LSN 2.
+/// Returns a state in which table T has a segment of three rows, at LSN 2.
 fn loaded() -> (State, Arc<SegmentMeta>) {
     let mut state = State::new();
     state.apply(create(1, 0, "t"));

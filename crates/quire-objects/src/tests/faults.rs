@@ -22,11 +22,11 @@ use crate::{ObjectError, Objects, PutOutcome};
 #[derive(Debug, Default)]
 struct Faulty {
     store: InMemory,
-    /// So many reads are never answered.
+    /// The number of reads that are never answered.
     hanging: AtomicUsize,
     /// Puts are done, and the answer is lost.
     loses_answers: AtomicBool,
-    /// Every put writes.
+    /// Every put overwrites an existing object.
     writes_over: AtomicBool,
 }
 

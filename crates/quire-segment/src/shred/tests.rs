@@ -90,7 +90,7 @@ fn a_row_group_tells_what_it_knows() {
     assert_eq!((taken[0].0, &taken[1]), (Told::Nothing, &(Told::Keys, (None, None), some(&[long, "0.1"]))));
 }
 
-/// What `->>` gives, found in the simplest way.
+/// Evaluates `->>` in the simplest way, as a reference.
 fn member(document: &str, path: &[String]) -> Option<String> {
     match path {
         [] => match kind(document) {

@@ -9,7 +9,7 @@ use super::*;
 use crate::strips::StripSize;
 use crate::{Encoder, bounds, sketch};
 
-/// Has `distinct` values at most, which stay the same for `run` rows. Of four such runs, `nulls` are NULL.
+/// Generates a column with at most `distinct` values, in runs of `run` rows. Of every four runs, `nulls` are NULL.
 fn column(ty: SqlType, rows: usize, distinct: i64, run: usize, nulls: i64) -> ArrayRef {
     let number = |row: usize| scattered(row / run).rem_euclid(distinct) - distinct / 2;
     let numbers = (0..rows).map(|row| (scattered(!(row / run)).rem_euclid(4) >= nulls).then(|| number(row)));

@@ -24,7 +24,7 @@ fn asked(number: u64) -> RequestKey {
     RequestKey { owner: owner(number), request: number, mark: 0 }
 }
 
-/// A table in which owner n belongs to session n.
+/// A lock table in which owner n belongs to session n.
 struct Locks(LockTable);
 
 impl Locks {

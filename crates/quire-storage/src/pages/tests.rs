@@ -22,7 +22,7 @@ fn page(i: u64) -> Vec<u8> {
     (0..1000 + i).map(|b| (b * 7 + i) as u8).collect()
 }
 
-/// An object of all pages, and the requests for them.
+/// Builds a segment object, and the read requests for all its pages.
 fn segment(id: u64) -> (Bytes, Vec<PageRead>) {
     let mut bytes = b"PAR1".to_vec();
     let reads = (0..PAGES)

@@ -15,7 +15,7 @@ use crate::retired::RetiredSegments;
 use crate::store::{Family, OrderedStore, RocksStore};
 use crate::{RestoreError, RestoreOptions, RestoreTarget, Restored, Verified, VerifyOptions, restore, verify};
 
-/// A group of one, its log, and what it was at each LSN.
+/// A single-node group, with its log id and its snapshot at each LSN.
 pub(super) struct History {
     pub(super) members: Vec<Member>,
     log: String,
@@ -49,7 +49,7 @@ impl History {
         self.write(Commit { catalog: vec![], writes: vec![write], ..create(0) }).await;
     }
 
-    /// As a compute node that knows nothing is told.
+    /// Records the current full snapshot.
     pub(super) async fn remember(&mut self) {
         let parts = snapshot(&self.members, "", 0).await;
         self.lsn = parts[0].lsn;
@@ -65,7 +65,7 @@ impl History {
         clock::timeout(WAIT, archived).await.unwrap();
     }
 
-    /// As a compute node is told that reads it as it was; else why not.
+    /// Returns the full snapshot as of an earlier LSN, or the reason that it cannot be read.
     async fn past(&self, lsn: u64) -> Result<Vec<v1::Change>, String> {
         let parts = ask(&self.members, |mut client| async move {
             let (log_id, reader) = (self.log.clone(), Bytes::from_static(&[1; 16]));
@@ -90,7 +90,7 @@ impl History {
         Ok(changes)
     }
 
-    /// Every point reads as it was, with its rows.
+    /// Checks that every recorded LSN still reads as it did, with its rows.
     async fn check_past(&self) {
         for (lsn, state) in &self.states {
             let read = self.past(*lsn).await.unwrap();
@@ -128,7 +128,7 @@ fn deletes(ids: &[u64]) -> TableWrite {
     TableWrite { table: TABLE, version: 1, deletes: ids.iter().copied().map(RowId).collect(), ..TableWrite::default() }
 }
 
-/// What a data directory's log has led to, and its store.
+/// Loads the published state and the store from a data directory.
 fn load(data_dir: &Path) -> (Arc<Published>, Arc<dyn OrderedStore>) {
     let (store, _) = RocksStore::open(&data_dir.join("log")).unwrap();
     let published = Arc::new(Published::default());
@@ -210,7 +210,7 @@ async fn a_time_leads_to_what_was_committed_by_then() {
     assert!(later.to_string().contains("future"), "{later}");
 }
 
-/// One node has what was restored, and not the one that forms new groups; the others come with empty disks.
+/// The restored data is on a node other than the founder; the other nodes start with empty disks.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restored_database_goes_on_in_a_group_of_three() {
     let dir = tempfile::tempdir().unwrap();
@@ -246,7 +246,7 @@ async fn a_restored_database_goes_on_in_a_group_of_three() {
     }
 }
 
-/// A store that is away holds up no commit, and has everything when it is back.
+/// An unavailable object store delays no commit, and the archive catches up when it is back.
 #[tokio::test(flavor = "multi_thread")]
 async fn commits_do_not_wait_for_the_archive() {
     let dir = tempfile::tempdir().unwrap();
@@ -305,7 +305,7 @@ async fn a_damaged_or_missing_part_is_said() {
     assert_eq!(history.restore(&dir.path().join("reached"), RestoreTarget::Lsn(reached)).await.unwrap().lsn, reached);
 }
 
-/// Both go on in one object store: neither removes what the other one needs.
+/// Both databases continue in one object store, and neither deletes what the other needs.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_old_database_and_the_restored_one_live_side_by_side() {
     let dir = tempfile::tempdir().unwrap();
@@ -365,7 +365,7 @@ async fn a_wrong_object_store_is_said_and_left_as_it_is() {
     assert_eq!(std::fs::read_dir(&empty).unwrap().count(), 0);
 }
 
-/// What only earlier points need goes when their time is over, also after a restart, and then they are refused.
+/// Data that only earlier LSNs need is deleted when it expires, also after a restart, and reads of those LSNs then fail.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_before_the_horizon_is_refused_and_removed() {
     let dir = tempfile::tempdir().unwrap();

@@ -134,7 +134,7 @@ fn what_is_written_of_schemas_under_other_names_is_what_is_read_again() {
     assert_eq!(catalogs[3].schemas[&SchemaId(2200)].name, "main");
 }
 
-/// Commits one list after the other and looks each time whether a restart would find the same. The catalogs after each.
+/// Commits each list of changes and checks that a reload finds the same state. Returns the catalog after each commit.
 fn each_is_read_again(commits: impl IntoIterator<Item = Vec<CatalogChange>>) -> Vec<Arc<Catalog>> {
     let dir = tempfile::tempdir().unwrap();
     let (store, _closed) = RocksStore::open(dir.path()).unwrap();

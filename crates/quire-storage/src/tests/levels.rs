@@ -26,7 +26,7 @@ use crate::replica::Published;
 use crate::retired::RetiredSegments;
 use crate::store::{Family, OrderedStore, RocksStore, Write};
 
-/// An encoded `LogEntry` of a kind that is not there yet.
+/// An encoded `LogEntry` of a kind that this version does not know.
 const LATER: Bytes = Bytes::from_static(&[15 << 3 | 2, 0]);
 
 fn entry(term: u64, node_id: u64, index: u64, proposal: Proposal) -> EntryOf<Group> {
@@ -37,7 +37,7 @@ fn encoded(commit: Commit) -> Bytes {
     encode_entry(&LogEntry::Commit(commit))
 }
 
-/// A state machine by itself.
+/// A state machine without Raft.
 pub(super) struct Machine {
     pub(super) store: Arc<dyn OrderedStore>,
     pub(super) published: Arc<Published>,
@@ -168,7 +168,7 @@ async fn a_snapshot_that_was_installed_in_part_leaves_the_state_as_it_was() {
     assert_eq!((pairs(&to), to.published.view().lsn), (sent, Lsn(8)), "as of when the snapshot was asked for");
 }
 
-/// A leader of a later version, to whom this node's level is news.
+/// The leader runs a later version, and does not know this node's level.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_meets_a_later_entry_stops_for_good() {
     let dir = tempfile::tempdir().unwrap();
@@ -198,7 +198,7 @@ async fn a_node_that_meets_a_later_entry_stops_for_good() {
     let _ended = members[0].node.take().unwrap().stopped().await;
 }
 
-/// A member of an earlier version, as far as others ask it: it is there and takes no entries.
+/// A mock member of an earlier version, which answers status requests and accepts no entries.
 struct Earlier {
     newest_level: Arc<AtomicU32>,
 }
@@ -223,7 +223,7 @@ impl v1::admin_server::Admin for Earlier {
 }
 
 impl Earlier {
-    /// Listens in the place of this member. What is returned is the newest level that it says it knows.
+    /// Starts the mock at the member's address. Returns the newest level that it reports, for the test to change.
     fn start(member: &Member) -> Arc<AtomicU32> {
         let newest_level = Arc::new(AtomicU32::new(0));
         let service = v1::admin_server::AdminServer::new(Earlier { newest_level: newest_level.clone() });
@@ -236,7 +236,7 @@ impl Earlier {
     }
 }
 
-/// In which form the entries are that a stopped member has in its log, and whether they have times.
+/// Returns the encoding of each entry in a stopped member's log, and whether the entry has a time.
 fn forms(member: &Member) -> Vec<(RaftEncoding, bool)> {
     let (store, _) = RocksStore::open(&member.options.data_dir.join("log")).unwrap();
     let entries = store.scan(Family::Log, &[], None, usize::MAX).unwrap();

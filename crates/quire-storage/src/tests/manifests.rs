@@ -32,7 +32,7 @@ fn segment(id: u64) -> SegmentMeta {
     }
 }
 
-/// The transaction whose number is the next LSN.
+/// Builds the proposal of a transaction whose id is the next LSN.
 fn write(txn: u128, write: TableWrite) -> Proposal {
     let commit = Commit { catalog: vec![], writes: vec![TableWrite { table: TABLE, version: 1, ..write }], ..create(txn) };
     Proposal::Timed {
@@ -45,13 +45,13 @@ fn load(txn: u128, segments: &[u64]) -> Proposal {
     write(txn, TableWrite { segments: segments.iter().map(|id| segment(*id)).collect(), ..TableWrite::default() })
 }
 
-/// So many records begin with each of these letters: places in manifests, descriptions, segments that left.
+/// Counts the stored records of manifest positions, segment metadata and retired segments.
 fn records(machine: &Machine) -> [usize; 3] {
     let of = |letter: u8| machine.store.scan(Family::State, &[letter], Some([letter + 1].as_slice()), usize::MAX).unwrap().len();
     [b'e', b'S', b'R'].map(of)
 }
 
-/// As it is after a restart, too.
+/// Checks the manifest and the record counts, also after a restart.
 fn check(machine: &mut Machine, segments: &[u64], expected: [usize; 3]) {
     let shown = machine.published.view();
     assert!(shown.tables[&TABLE].segments.iter().map(|segment| segment.id.0).eq(segments.iter().copied()));
@@ -82,7 +82,7 @@ async fn a_description_is_written_once_and_outlives_its_place() {
     check(&mut machine, &[], [0, 0, 0]);
 }
 
-/// A full snapshot for who asks for descriptions when it needs them.
+/// Fetches a full snapshot that lists segments by id only.
 async fn named(members: &[Member]) -> Vec<v1::SnapshotReply> {
     ask(members, |mut client| async move {
         let mut stream = client.snapshot(v1::SnapshotRequest { names_only: true, ..Default::default() }).await?.into_inner();
@@ -141,7 +141,7 @@ async fn who_knows_a_name_is_told_what_the_segment_is_like() {
     history.members[0].stop().await;
 }
 
-/// Made up, so that they take no time; nobody reads their objects.
+/// The number of synthetic segments, whose objects are never written or read.
 const MANY: u64 = 100_000;
 const AT_ONCE: u64 = 5_000;
 

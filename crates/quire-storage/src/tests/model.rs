@@ -21,22 +21,22 @@ use crate::persist::{self, StoreIndex};
 use crate::seal::rows;
 use crate::store::{OrderedStore, RocksStore};
 
-/// What happens next. Numbers choose among what there is.
+/// One step of a random test. Its numbers select among the existing rows, segments or snapshots.
 #[derive(Clone, Debug)]
 enum Step {
     Insert(u8),
     Load(u8),
-    /// Of rows visible now.
+    /// Deletes rows that are visible now.
     Delete(Vec<u16>),
     Update(u16),
-    /// Of a row that some held snapshot sees, which may be long gone.
+    /// Deletes a row that a held snapshot sees, which may be long gone.
     DeleteOld(u8, u16),
     Truncate,
     Hold,
-    /// Reads and encodes; the entry is applied later, if it still fits.
+    /// Reads and encodes a seal, whose entry is applied later if it is not stale.
     BeginSeal,
     BeginCompact(Vec<u8>),
-    /// What the compactor itself would do.
+    /// Begins the job that the compactor would choose.
     BeginChosen,
     Finish(u8),
     Restart,
@@ -63,7 +63,7 @@ struct World {
     state: State,
     index: StoreIndex,
     store: Arc<dyn OrderedStore>,
-    /// Never removed: garbage collection is not what is tested.
+    /// The segment objects. They are never removed, since garbage collection is not under test.
     objects: HashMap<SegmentId, Bytes>,
     deltas: HashMap<RowId, Bytes>,
     model: Rows,
@@ -131,7 +131,7 @@ impl World {
         }))
     }
 
-    /// New rows with keys in no order.
+    /// Generates new rows with unordered keys.
     fn rows(&mut self, count: u64) -> (RecordBatch, Vec<(i64, String)>) {
         let rows: Vec<(i64, String)> = (0..count).map(|_| (self.number() * 7919 % 1000) as i64).map(|k| (k, format!("v{k}"))).collect();
         let keys = Int64Array::from_iter_values(rows.iter().map(|r| r.0));
@@ -208,7 +208,7 @@ impl World {
         self.begun.push(LogEntry::Compact(Compact { table: T, inputs: inputs.iter().map(|s| s.id).collect(), outputs, dropped }));
     }
 
-    /// As `Compactor` does it: count first where it must.
+    /// Begins a compaction as `Compactor` does, counting deleted rows first where needed.
     fn begin_chosen(&mut self) {
         let (def, rows) = (self.def(), self.state.view().tables[&T].clone());
         let mut counted = DeleteCounts::new();

@@ -4,7 +4,7 @@ use futures::future::join_all;
 
 use super::*;
 
-/// One node with two tables; commits to the first wait for half a second, those to the second do not.
+/// Starts one node with two tables. Commits to the first are delayed by half a second, those to the second are not.
 async fn pressed(dir: &Path) -> (Member, String) {
     let mut members = group(dir, 1).await;
     members[0].stop().await;

@@ -12,7 +12,7 @@ use super::network::{Name, Network};
 
 const BYTES_PER_SECOND: u64 = 1200 << 20;
 const WRITER: Name = 100;
-/// Shorter than many a put, so that the queue often has more when a put ends.
+/// The time between commits: shorter than many puts, so that the queue often has more when a put ends.
 const BETWEEN_COMMITS: Duration = Duration::from_millis(50);
 /// Long enough for 100 objects, and for 300 with the puts that are slow.
 const FIRST_SECONDS: u64 = 120;

@@ -17,11 +17,11 @@ use tonic::{Code, Status, Streaming};
 
 use super::network::{Name, Network};
 
-/// A request without an answer is made again, of another node.
+/// The timeout after which a request is retried on another node.
 const ANSWER_MAX: Duration = Duration::from_secs(8);
-/// Then nobody knows what became of a commit.
+/// The time after which a client gives up, leaving a commit's outcome unknown.
 const GIVE_UP: Duration = Duration::from_secs(30);
-/// Between two questions, at most.
+/// The longest pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// The one transaction of a connection for locks.
@@ -41,11 +41,11 @@ impl HeldLock {
     }
 }
 
-/// One of them.
+/// A simulated client of the storage group.
 pub(super) struct Client {
     network: Network,
     name: Name,
-    /// Whom it asks first.
+    /// The presumed leader, which is asked first.
     leader: Name,
 }
 
@@ -54,7 +54,7 @@ impl Client {
         Client::at(network, name, 1)
     }
 
-    /// One that takes this node for the leader.
+    /// Creates a client that takes the given node for the leader.
     pub(super) fn at(network: Network, name: Name, leader: Name) -> Client {
         Client { network, name, leader }
     }
@@ -77,7 +77,7 @@ impl Client {
         None
     }
 
-    /// Whom to ask next.
+    /// Returns the node to ask after a failure.
     fn next(&self, status: &Status) -> Name {
         // The last one while the log's level is not raised yet.
         let may_be = [
@@ -93,7 +93,7 @@ impl Client {
         leader.unwrap_or_else(|| self.network.after(self.leader))
     }
 
-    /// What became of a commit, if anybody says it.
+    /// Commits, and returns the outcome if any node reports it.
     pub(super) async fn commit(&mut self, log: &str, commit: &Commit) -> Option<Outcome> {
         self.commit_holding(log, commit, vec![]).await
     }
@@ -142,18 +142,18 @@ impl Client {
         Some(HeldLock { connection, _events: events, lsn })
     }
 
-    /// Where the log is now, and its name, for one who knows it up to `known`.
+    /// Returns the log's id and current LSN, for a caller that knows the log up to `known`.
     pub(super) async fn snapshot(&mut self, log: &str, known: Lsn) -> Option<(String, Lsn)> {
         self.first_part(log, known).await.map(|(_, part)| (part.log_id, Lsn(part.lsn)))
     }
 
-    /// Where the log is now, and until when it stays there, if that is promised.
+    /// Returns the log's current LSN, and the end of the read lease if there is one.
     pub(super) async fn leased_snapshot(&mut self, log: &str, known: Lsn) -> Option<(Lsn, Option<Instant>)> {
         let (asked, part) = self.first_part(log, known).await?;
         Some((Lsn(part.lsn), (part.lease_us > 0).then(|| asked + Duration::from_micros(part.lease_us.into()))))
     }
 
-    /// When a snapshot was asked for, and how it begins.
+    /// Requests a snapshot, and returns the time of the request and the first part.
     async fn first_part(&mut self, log: &str, known: Lsn) -> Option<(Instant, v1::SnapshotReply)> {
         let request = v1::SnapshotRequest { log_id: log.to_string(), known_lsn: known.0, ..Default::default() };
         let answer = self.ask(|line| {
@@ -164,7 +164,7 @@ impl Client {
         Some((asked, part?))
     }
 
-    /// What the log remembers of a transaction.
+    /// Looks up a transaction's outcome.
     pub(super) async fn outcome(&mut self, log: &str, id: TxnId) -> Option<Outcome> {
         let request = v1::TransactionOutcomeRequest { log_id: log.to_string(), txn_id: id.0.to_be_bytes().to_vec().into() };
         let reply = self.ask(|line| {
@@ -174,7 +174,7 @@ impl Client {
         reply.await.expect("the group is whole again").outcome.map(|outcome| outcome.try_into().unwrap())
     }
 
-    /// Asks until the members are as wished for.
+    /// Repeats a membership change until it is complete.
     pub(super) async fn change_members(&mut self, wish: v1::ChangeMembersRequest) {
         loop {
             let reply = self.ask(|line| {

@@ -39,7 +39,7 @@ struct World {
     past: Vec<(Arc<View>, Tables)>,
 }
 
-/// Returns the events.
+/// Runs the simulation of clones and returns its events.
 pub(super) async fn tell() -> Vec<String> {
     let network = Network::new(BYTES_PER_SECOND, None);
     let mut group = Group::new(network.clone());
@@ -128,7 +128,7 @@ impl World {
         self.tables.remove(&id);
     }
 
-    /// Heals the group if the group cannot answer.
+    /// Commits a transaction, and heals the group if it cannot answer.
     async fn commit(&mut self, catalog: Vec<CatalogChange>, writes: Vec<TableWrite>) -> Outcome {
         let commit = Commit { catalog, writes, ..ledger::commit(TxnId(random::u128()), self.committed, TableWrite::default()) };
         let outcome = match clock::timeout(2 * PAUSE, self.client.commit(&self.log, &commit)).await {

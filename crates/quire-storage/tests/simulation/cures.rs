@@ -4,19 +4,19 @@ use std::time::Duration;
 
 use tonic::Status;
 
-/// What a group is without. It is not taken out of the code: what it needs of others fails.
+/// A safeguard that a simulation can disable. The code stays in place, and the calls that it needs fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cure {
-    /// A large entry has the time that it needs to arrive. Otherwise it is sent again for ever, and nobody commits.
+    /// A large entry gets enough time to arrive. Without that it is resent for ever, and nothing commits.
     TimeForLargeEntries,
-    /// A node knows how far its log had come, and so that some of it is gone. Otherwise it votes for who lacks it, too.
+    /// A node records its durable log position, and so detects lost entries. Without that it also votes for nodes that lack them.
     NoteBesideTheLog,
-    /// A leader that stops, or has no room, has another one lead. Otherwise nobody commits until the others have waited long enough, or ever.
+    /// A leader that stops or has no disk space transfers leadership. Without that nothing commits until an election, or ever.
     Succession,
 }
 
 impl Cure {
-    /// What becomes of a call of another node without it: the longest time that it may take.
+    /// Returns the effect of the disabled safeguard on a call between nodes: an error, or a limit on its duration.
     pub(super) fn without(self, call: &str) -> Result<Option<Duration>, Status> {
         match (self, call) {
             (Cure::TimeForLargeEntries, "SendAhead" | "Appends") => Err(Status::unimplemented("sent whole")),

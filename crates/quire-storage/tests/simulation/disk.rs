@@ -7,24 +7,24 @@ use std::{fs, io};
 use quire_kit::random;
 use quire_storage::simulation::durable_position_file;
 
-/// What happens to a disk while nobody uses it.
+/// Damage to the disk of a stopped node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Damage {
-    /// What was being written is there in part, and no record.
+    /// The last write is incomplete, and is not a valid record.
     Torn,
     /// Some bytes of the log have changed.
     Changed,
-    /// It is replaced by a new one.
+    /// The disk is replaced by an empty one.
     Lost,
 }
 
-/// Where simulated disks are: in memory, if the machine has such a place.
+/// Creates a directory for simulated disks, in memory if the machine has a place for that.
 pub(super) fn place() -> tempfile::TempDir {
     let memory = Path::new("/dev/shm");
     if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() }.unwrap()
 }
 
-/// What the files of a process have at this moment. What it has not written yet is only in its memory.
+/// Copies a process's files as they are at this moment, without the writes that are only in its memory.
 pub(super) fn copy(from: &Path, to: &Path) {
     loop {
         // RocksDB has threads of its own that change files, and what is in them does not depend on when.
@@ -51,7 +51,7 @@ fn copy_all(from: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// All of them, and their lengths; nothing when one has gone meanwhile.
+/// Lists all files with their lengths; `None` if one disappears meanwhile.
 fn files(dir: &Path) -> Option<BTreeMap<PathBuf, u64>> {
     let mut files = BTreeMap::new();
     for entry in fs::read_dir(dir).ok()? {
@@ -65,7 +65,7 @@ fn files(dir: &Path) -> Option<BTreeMap<PathBuf, u64>> {
     Some(files)
 }
 
-/// Nothing says any more how far the log had come.
+/// Deletes the durable position file.
 pub(super) fn forget_note(data_dir: &Path) {
     let note = durable_position_file(data_dir);
     if note.exists() {
@@ -74,7 +74,7 @@ pub(super) fn forget_note(data_dir: &Path) {
 }
 
 impl Damage {
-    /// To the disk with this data directory.
+    /// Applies the damage to a data directory.
     pub(super) fn to(self, data_dir: &Path) {
         match self {
             Damage::Lost => fs::remove_dir_all(data_dir).unwrap(),
@@ -91,7 +91,7 @@ impl Damage {
     }
 }
 
-/// Changes what was written last, given its bytes up to the last one that is not zero.
+/// Modifies the last written log file, given its bytes up to the last nonzero one.
 fn change(data_dir: &Path, change: impl FnOnce(&mut Vec<u8>)) {
     let Some(path) = write_ahead_log(data_dir) else { return };
     let mut bytes = fs::read(&path).unwrap();

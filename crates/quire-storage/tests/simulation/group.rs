@@ -20,28 +20,28 @@ use super::cures::Cure;
 use super::disk::{self, Damage};
 use super::network::{Name, Network, address};
 
-/// The group begins with these.
+/// The group's initial members.
 const FIRST: [Name; 3] = [1, 2, 3];
-/// What no new snapshot names is kept for so long.
+/// The retention of retired data.
 pub(super) const RETENTION: Duration = Duration::from_secs(30);
-/// The group elects a leader, and a node has what it missed, within this.
+/// The time limit for the group to elect a leader and for a node to catch up.
 const HEALED_WITHIN: Duration = Duration::from_secs(30);
-/// The archive is up to date, and the log says so, within this.
+/// The time limit for the archive to catch up and for the log to record that.
 const ARCHIVED_WITHIN: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_millis(100);
-/// Bytes of a disk that has room, and of all disks.
+/// The free bytes of a disk that has room, and the size of every disk.
 const FREE: u64 = 100 << 30;
 const ALL: u64 = 200 << 30;
 
-/// One of them, running or not.
+/// A storage node of the group, running or not.
 #[derive(Default)]
 struct Member {
-    /// How often it was started: each time the disk is a copy.
+    /// The number of starts, each on a new copy of the disk.
     starts: u64,
     is_full: Arc<AtomicBool>,
-    /// Has no vote.
+    /// Whether the node is a learner.
     only_reads: bool,
-    /// Had everything that it ever acknowledged when it last ended.
+    /// Whether the node still had all entries it ever acknowledged when it last ended.
     was_whole: bool,
     running: Option<Running>,
 }
@@ -55,31 +55,31 @@ struct Running {
 pub(super) struct Group {
     pub(super) network: Network,
     pub(super) bucket: Bucket,
-    /// Those that belong to it, or are about to.
+    /// The current and prospective members.
     members: BTreeMap<Name, Member>,
-    /// Numbers are not given again.
+    /// The last node id in use. Ids are not reused.
     last: Name,
     disks: tempfile::TempDir,
 }
 
 impl Group {
-    /// Nodes with empty disks, none of them started.
+    /// Creates a group of nodes with empty disks, none of them started.
     pub(super) fn new(network: Network) -> Group {
         let members = FIRST.map(|name| (name, Member::default())).into();
         Group { network, bucket: Bucket::new(), members, last: FIRST[2], disks: disk::place() }
     }
 
-    /// Who belongs to it, or is about to.
+    /// Returns the current and prospective members.
     pub(super) fn names(&self) -> Vec<Name> {
         self.members.keys().copied().collect()
     }
 
-    /// Those of them that vote, or are about to.
+    /// Returns the current and prospective voters.
     pub(super) fn voters(&self) -> Vec<Name> {
         self.members.iter().filter(|(_, member)| !member.only_reads).map(|(name, _)| *name).collect()
     }
 
-    /// A node that the group does not know yet.
+    /// Starts a node that the group does not know yet.
     pub(super) async fn start_another(&mut self, votes: bool) -> Name {
         self.last += 1;
         self.members.insert(self.last, Member { only_reads: !votes, ..Member::default() });
@@ -99,7 +99,7 @@ impl Group {
         self.disks.path().join(format!("{name}-{starts}"))
     }
 
-    /// A directory for something else.
+    /// Returns a path for a scratch directory.
     pub(super) fn place(&self, name: &str) -> PathBuf {
         self.disks.path().join(name)
     }
@@ -137,7 +137,7 @@ impl Group {
         self.members.keys().all(|other| *other == name || self.is_whole(*other))
     }
 
-    /// Who leads, by the account of a node that runs.
+    /// Returns the leader, according to a running node.
     pub(super) fn leader(&self) -> Option<Name> {
         let leads = |member: &Member| member.running.as_ref().is_some_and(|running| Inspector(&running.node).is_leader());
         self.members.iter().find(|(_, member)| leads(member)).map(|(name, _)| *name)
@@ -160,13 +160,13 @@ impl Group {
         self.member(name).running = Some(Running { process, node, shutdown });
     }
 
-    /// What a killed process had on its disk, of which the next one has a copy.
+    /// Removes a killed process's old disk, of which the next process has a copy.
     fn remove_copied(&self, name: Name) {
         let before = self.members[&name].starts.checked_sub(1).map(|starts| self.disk(name, starts)).filter(|dir| dir.exists());
         before.map_or(Ok(()), fs::remove_dir_all).unwrap();
     }
 
-    /// Ends a process where it is, and does something to its disk.
+    /// Kills a process, and optionally damages its disk.
     pub(super) fn kill(&mut self, name: Name, damage: Option<Damage>) {
         let is_whole = self.is_whole(name) && matches!(damage, None | Some(Damage::Torn));
         self.member(name).was_whole = is_whole;
@@ -200,13 +200,13 @@ impl Group {
         }
     }
 
-    /// The disk has room for nothing new, or has it again.
+    /// Makes a node's disk full, or frees it again.
     pub(super) fn fill(&self, name: Name, is_full: bool) {
         self.network.note(format_args!("fill {name} {is_full}"));
         self.members[&name].is_full.store(is_full, Ordering::Relaxed);
     }
 
-    /// Everything is as it should be from now on.
+    /// Ends all faults.
     pub(super) async fn heal(&mut self) {
         self.network.note(format_args!("heal"));
         self.network.mend();
@@ -219,7 +219,7 @@ impl Group {
         }
     }
 
-    /// Waits until everybody is ready. Those that were removed find out, and stop.
+    /// Waits until all nodes are ready. Removed nodes find out and stop.
     pub(super) async fn gather(&mut self) {
         let mut awaited = String::new();
         let ready = async {
@@ -239,20 +239,20 @@ impl Group {
         assert!(ready.is_ok(), "the group does not heal: {awaited}");
     }
 
-    /// Who is not ready, and why not.
+    /// Lists the nodes that are not ready, with the reasons.
     fn unready(&self) -> Vec<String> {
         let states = self.names().into_iter().filter_map(|name| Some((name, self.running(name).node.readiness()().err()?)));
         states.map(|(name, reason)| format!("node {name}: {reason}")).collect()
     }
 
-    /// Who does not belong to it any more, by the latest that anybody knows.
+    /// Returns the removed nodes, according to the newest membership on any node.
     fn removed(&self) -> Vec<Name> {
         let known = self.names().into_iter().map(|name| self.node(name).removed_members());
         let removed = known.max_by_key(|(as_of, _)| *as_of).map(|(_, removed)| removed).unwrap_or_default();
         self.names().into_iter().filter(|name| removed.contains(&u64::from(*name))).collect()
     }
 
-    /// Takes a node away that the group does not have any more.
+    /// Discards a node that is no longer a member.
     pub(super) fn take_away(&mut self, name: Name) {
         self.kill(name, None);
         self.members.remove(&name);
@@ -303,7 +303,7 @@ impl Group {
     }
 }
 
-/// Everything that a node has in common with the others.
+/// Dumps the records that must be equal on all nodes.
 fn copy_of(node: Inspector<'_>) -> Vec<(&'static str, Vec<u8>, Vec<u8>)> {
     let Dump { state, deltas, archive_queue } = node.state().dump();
     let archive_queue = archive_queue.into_iter().map(|(key, value)| (key, without_count(&value))).collect();
@@ -311,7 +311,7 @@ fn copy_of(node: Inspector<'_>) -> Vec<(&'static str, Vec<u8>, Vec<u8>)> {
     families.into_iter().flat_map(|(family, pairs)| pairs.into_iter().map(move |(key, value)| (family, key, value))).collect()
 }
 
-/// Each node counts for itself what goes through its queue.
+/// Clears the queued byte count in an archive record, which differs between nodes.
 fn without_count(decided: &[u8]) -> Vec<u8> {
     v1::Decided { queued_bytes: 0, ..v1::Decided::decode(decided).unwrap() }.encode_to_vec()
 }

@@ -25,11 +25,11 @@ pub(super) struct Transaction {
     id: TxnId,
     inserted: Vec<(i64, String)>,
     deleted: Vec<u64>,
-    /// The key that it has locked, and the position at which it has read what the key stands for.
+    /// The key that the transaction has locked, and the LSN at which it read the key's value.
     locked: Option<(Guard, Lsn)>,
 }
 
-/// What keeps two transactions from changing a key at the same time. Each guard has a key of its own.
+/// The mechanism that keeps two transactions from changing a key at the same time. Each guard has a key of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Guard {
     /// The log certifies the key, and a transaction that has lost its lock may commit.
@@ -40,9 +40,9 @@ enum Guard {
     Both,
 }
 
-/// A transaction usually holds its lock for up to so long.
+/// The usual maximum time for which a transaction holds its lock.
 const HOLDS: Duration = Duration::from_millis(200);
-/// One in fifty is silent for so long that the leader takes its lock away.
+/// The silence of one transaction in fifty, long enough for the leader to take its lock away.
 const HANGS: Duration = Duration::from_secs(5);
 
 impl Guard {
@@ -51,24 +51,24 @@ impl Guard {
     }
 }
 
-/// Shared by all clients.
+/// The record of all clients' transactions. Clones share it.
 #[derive(Clone)]
 pub(super) struct Ledger(Arc<Mutex<State>>);
 
 struct State {
     log: String,
     done: Vec<(Transaction, Option<Outcome>)>,
-    /// The last position that somebody was told.
+    /// The last LSN that a client was told.
     known: Lsn,
-    /// So many rows were inserted, as far as clients know.
+    /// The number of inserted rows, as far as clients know.
     rows: u64,
-    /// When somebody was last told that a commit has happened, and the longest time without since this was asked last.
+    /// The time of the last acknowledged commit, and the longest gap between commits since that was last read.
     last: Instant,
     silence: Duration,
 }
 
 impl Ledger {
-    /// Makes the table.
+    /// Creates the table and an empty ledger.
     pub(super) async fn begin(client: &mut Client) -> Ledger {
         let (log, _) = client.snapshot("", Lsn(0)).await.expect("the group begins");
         let create = Commit { catalog: vec![CatalogChange::CreateTable(table())], ..commit(TxnId(1), Lsn(0), TableWrite::default()) };
@@ -82,12 +82,12 @@ impl Ledger {
         self.0.lock().log.clone()
     }
 
-    /// The last position that somebody was told.
+    /// Returns the last LSN that a client was told.
     pub(super) fn known(&self) -> Lsn {
         self.0.lock().known
     }
 
-    /// The longest time since the last such question in which nobody was told of a commit.
+    /// Returns the longest time without an acknowledged commit since the last call.
     pub(super) fn silence(&self) -> Duration {
         let mut state = self.0.lock();
         let longest = state.silence.max(clock::since(state.last));
@@ -95,7 +95,7 @@ impl Ledger {
         longest
     }
 
-    /// How many transactions were committed, for certain.
+    /// Returns the number of transactions that are known to have committed.
     pub(super) fn committed(&self) -> usize {
         let state = self.0.lock();
         state.done.iter().filter(|(_, outcome)| outcome.as_ref().is_some_and(|outcome| outcome.committed().is_some())).count()
@@ -107,7 +107,7 @@ impl Ledger {
         client.commit(&self.log(), &transaction.commit(self.known())).await.unwrap().committed().unwrap();
     }
 
-    /// One transaction of a client, whatever becomes of it.
+    /// Runs one random transaction, with any outcome.
     pub(super) async fn transact(&self, client: &mut Client) {
         let (transaction, snapshot) = {
             let state = self.0.lock();
@@ -122,7 +122,7 @@ impl Ledger {
         }
     }
 
-    /// One transaction that waits for a key's lock, and checks the key at a later position than its snapshot.
+    /// Runs one transaction that waits for a key's lock, and checks the key at a later LSN than its snapshot.
     pub(super) async fn transact_with_lock(&self, client: &mut Client) {
         let (log, snapshot) = (self.log(), self.known());
         let guard = [Guard::Log, Guard::Lock, Guard::Both][random::below(3) as usize];
@@ -151,7 +151,7 @@ impl Ledger {
         state.known
     }
 
-    /// What was committed. Of commits without an answer the log says what became of them.
+    /// Returns all committed transactions, asking the log for the outcome of commits that got no answer.
     pub(super) async fn history(&self, client: &mut Client) -> History {
         let (log, done) = {
             let state = self.0.lock();
@@ -170,11 +170,11 @@ impl Ledger {
     }
 }
 
-/// All that was committed, by position.
+/// All committed transactions, by LSN.
 pub(super) struct History(BTreeMap<Lsn, Transaction>);
 
 impl History {
-    /// Checks that each transaction with a lock has seen the commit before it to the same key. Gives how many there were.
+    /// Checks that each transaction with a lock has seen the previous commit to the same key. Returns their number.
     pub(super) fn check_locked_keys(&self) -> usize {
         let (mut changed_at, mut count) = (BTreeMap::new(), 0);
         for (lsn, transaction) in &self.0 {
@@ -186,7 +186,7 @@ impl History {
         count
     }
 
-    /// The database as it must be at a position.
+    /// Returns the expected rows at an LSN.
     pub(super) fn rows(&self, at: Lsn) -> Rows {
         let (mut rows, mut next) = (Rows::new(), 0);
         for (lsn, transaction) in self.0.range(..=at) {
@@ -203,7 +203,7 @@ impl History {
 }
 
 impl Transaction {
-    /// What a client does next, in a table that had so many rows in all.
+    /// Generates a random transaction for a table that has had `rows` rows in all.
     fn any(rows: u64) -> Transaction {
         let (inserted, deleted, length) = match random::below(200) {
             0..120 => (1 + random::below(10), 0, 8),
@@ -252,7 +252,7 @@ pub(super) fn commit(txn_id: TxnId, snapshot: Lsn, write: TableWrite) -> Commit 
     }
 }
 
-/// The rows that a state machine shows.
+/// Reads a table's visible rows from a state machine.
 pub(super) async fn read(state: &simulation::State, table: TableId, objects: &Objects) -> Rows {
     let rows = &state.view.tables[&table];
     // First: they may go while the others are read.

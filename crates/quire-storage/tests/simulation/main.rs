@@ -32,35 +32,35 @@ use quire_kit::{clock, random, simulation, telemetry};
 
 use cures::Cure;
 
-/// Seeds that have found something. They are run each time.
+/// Seeds that have found a bug. They are run each time.
 const FOUND: &[u64] = &[6, 61_011];
-/// And these, as many of them as a minute has room for: a change that breaks something is found out, and no change by another's bad luck.
+/// Further fixed seeds, as many as fit in a minute, so that a failure comes from the change under test and not from chance.
 const ALWAYS: Range<u64> = 1..8;
 const ALWAYS_MAX: Duration = Duration::from_secs(60);
-/// Seeds of new runs are below: easy to type.
+/// The upper bound of new seeds, which keeps them easy to type.
 const SEED_MAX: u64 = 1 << 32;
 /// From this seed on, some clients take locks. The worlds of lower seeds, which find the cured faults, have none.
 const LOCKS_FROM: u64 = 100_000;
 /// From this seed on, every fourth world has tables that are cloned and dropped.
 const CLONES_FROM: u64 = 200_000;
 
-/// What a healthy group needs after the end of its leader.
+/// The time that a healthy group needs to commit again after losing its leader.
 const GOES_ON_WITHIN: Duration = Duration::from_secs(3);
-/// Messages of a slow link, or a busy machine, take so long and up to ten times as long: answers come after 0.2 to 2 s.
+/// The message delay of a slow link or a busy machine, multiplied by up to ten: answers come after 0.2 to 2 s.
 const SLOW: Duration = Duration::from_millis(100);
-/// No client gives up before.
+/// The time that a slow group has to commit again; no client gives up earlier.
 const SLOW_GOES_ON_WITHIN: Duration = Duration::from_secs(30);
-/// What a group suffers from without a cure, and the seed to try first. A change of the nodes' messages may give a seed another story.
+/// The failure that each disabled safeguard causes, and the seed to try first. A change of the nodes' messages may change what a seed does.
 const FAULTS: &[(Cure, &str, u64)] = &[
     (Cure::TimeForLargeEntries, "the group does not heal", 16),
     (Cure::NoteBesideTheLog, "lacks what was acknowledged before", 6),
     (Cure::Succession, "is full, and nobody commits", 3),
     (Cure::Succession, "stops, and nobody commits", 1),
 ];
-/// It is found in one of so many stories.
+/// The number of seeds within which each such failure is found.
 const FOUND_WITHIN: u64 = 40;
 
-/// Says which seed it was.
+/// A guard that reports the seed of a failing run.
 struct Running(u64);
 
 impl Drop for Running {
@@ -71,7 +71,7 @@ impl Drop for Running {
     }
 }
 
-/// Runs a seed; what happened.
+/// Runs a seed and returns its events.
 fn run(seed: u64) -> Vec<String> {
     if seed >= CLONES_FROM && seed.is_multiple_of(4) {
         run_story(seed, clones::tell())
@@ -184,7 +184,7 @@ fn run_for(longest: Duration, seeds: impl Iterator<Item = u64>) {
     println!("{ran} seeds");
 }
 
-/// On all processors, each in a process of its own: nodes that were killed leave memory, files and threads behind.
+/// Runs seeds on all processors, each in its own process, since killed nodes leave memory, files and threads behind.
 fn run_all(seeds: impl Iterator<Item = u64> + Send) {
     let seeds = Mutex::new(seeds);
     let program = std::env::current_exe().unwrap();

@@ -28,50 +28,50 @@ use tower::Service;
 
 use super::cures::Cure;
 
-/// A message takes up to so long.
+/// The usual maximum latency of a message.
 const USUAL: Duration = Duration::from_micros(800);
-/// One in so many takes up to a hundred times as long.
+/// One message in this many takes up to a hundred times as long.
 const SLOW: u64 = 300;
-/// Who hears nothing for so long takes the connection for dead.
+/// The silence after which a connection counts as dead.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
-/// Between two looks at whether what is cut off is there again.
+/// The interval for polling whether a cut link is back.
 const LOOK: Duration = Duration::from_millis(20);
-/// Smaller messages find a gap between the others.
+/// The size from which a message queues for the link; smaller ones pass between the others.
 const BULK_BYTES: usize = 64 << 10;
 
-/// Whose address it is.
+/// The address of a node or client.
 pub(super) type Name = u8;
 
-/// From whom and to whom.
+/// A directed link: sender and receiver.
 type Way = (Name, Name);
 
-/// All links. Clones share them.
+/// The simulated network. Clones share it.
 #[derive(Clone)]
 pub(super) struct Network(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
-    /// Every node that ever was.
+    /// Every node that has ever existed.
     nodes: BTreeSet<Name>,
     ports: BTreeMap<Name, Open>,
     cut: BTreeSet<Way>,
-    /// Of each link.
+    /// The bandwidth of each link.
     bytes_per_second: u64,
     /// See [`Network::delay`].
     delay: Duration,
     without: Option<Cure>,
-    /// When the bulk that is on its way has arrived.
+    /// The time at which each link's large messages in flight will have arrived.
     busy: BTreeMap<Way, Instant>,
-    /// What has happened.
+    /// The events so far.
     trace: Vec<String>,
 }
 
-/// A port that answers.
+/// An open port.
 #[derive(Clone)]
 struct Open {
     process: Process,
     routes: Routes,
-    /// Each call that is under way has one.
+    /// A token that each call in progress holds.
     calls: Arc<()>,
 }
 
@@ -80,7 +80,7 @@ pub(super) fn address(of: Name) -> SocketAddr {
 }
 
 impl Network {
-    /// Whole, with links of so many bytes per second, between nodes that may be without a cure.
+    /// Creates an intact network with the given link bandwidth, optionally with one safeguard disabled.
     pub(super) fn new(bytes_per_second: u64, without: Option<Cure>) -> Network {
         Network(Arc::new(Mutex::new(State { bytes_per_second, without, ..State::default() })))
     }
@@ -89,12 +89,12 @@ impl Network {
         self.0.lock().without == Some(cure)
     }
 
-    /// From now on a message from one node to another takes so long, and up to ten times as long.
+    /// Makes each message between nodes take from `by` to ten times as long.
     pub(super) fn delay(&self, by: Duration) {
         self.0.lock().delay = by;
     }
 
-    /// From now on nothing gets from the one to the other.
+    /// Cuts the link from one node to another.
     pub(super) fn cut(&self, from: Name, to: Name) {
         self.0.lock().cut.insert((from, to));
     }
@@ -103,7 +103,7 @@ impl Network {
         self.0.lock().cut.clear();
     }
 
-    /// Notes what has happened, so that two runs can be compared.
+    /// Records an event, so that two runs can be compared.
     pub(super) fn note(&self, what: std::fmt::Arguments<'_>) {
         let event = format!("{} {what}", clock::wall().as_micros());
         tracing::debug!("{event}");
@@ -114,14 +114,14 @@ impl Network {
         std::mem::take(&mut self.0.lock().trace)
     }
 
-    /// Another node: one after the other.
+    /// Returns the node that follows `name`, in a cycle.
     pub(super) fn after(&self, name: Name) -> Name {
         let state = self.0.lock();
         let next = state.nodes.range(name + 1..).next().or(state.nodes.first());
         *next.expect("there are nodes")
     }
 
-    /// The port of a process.
+    /// Opens the port of a process.
     pub(super) fn port(&self, of: Name, process: Process) -> Port {
         self.0.lock().nodes.insert(of);
         let network = self.clone();
@@ -141,13 +141,13 @@ impl Network {
         Port { address: address(of), serve: Box::new(serve) }
     }
 
-    /// The process is gone.
+    /// Closes the port of a process that has ended.
     pub(super) fn close(&self, of: Name) {
         let closed = self.0.lock().ports.remove(&of);
         drop(closed);
     }
 
-    /// How a process reaches the others.
+    /// Returns the connector by which a process reaches the others.
     pub(super) fn reach(&self, from: Name) -> Connector {
         let network = self.clone();
         Connector::by(move |address| match address.parse::<SocketAddr>().ok()? {
@@ -199,7 +199,7 @@ impl Network {
         Ok(Response::from_parts(head, events.unwrap_or_else(|| message.into_body())))
     }
 
-    /// A call that stays open.
+    /// Carries a streaming call.
     async fn carry_stream(&self, (from, to): Way, request: Request<Body>) -> Result<Response<Body>, Status> {
         let headers = Message { bytes: Bytes::new(), trailers: None };
         self.travel((from, to), &headers).await?;
@@ -222,7 +222,7 @@ impl Network {
         Ok(Response::from_parts(head, self.relayed((to, from), body, false)))
     }
 
-    /// The same messages, each after it has travelled.
+    /// Returns a body that yields each message after its simulated transit.
     fn relayed(&self, (from, to): Way, body: Body, mut has_arrived: bool) -> Body {
         let network = self.clone();
         Body::new(StreamBody::new(BodyStream::new(body).and_then(move |frame| {
@@ -238,7 +238,7 @@ impl Network {
         })))
     }
 
-    /// Completes when the message is there, or has got lost.
+    /// Completes when the message has arrived or is lost.
     async fn travel(&self, way: Way, message: &Message) -> Result<(), Status> {
         let usual = USUAL.as_micros() as u64;
         let latency = random::below(if random::below(SLOW) == 0 { 100 * usual } else { usual });
@@ -263,7 +263,7 @@ impl Network {
         state.delay + Duration::from_micros(random::below(9 * state.delay.as_micros() as u64))
     }
 
-    /// How long it takes until so many bytes, and the bulk before them, have gone through.
+    /// Reserves the link for `bytes`, and returns the time until they and the large messages before them have passed.
     fn occupy(&self, way: Way, bytes: usize) -> Duration {
         let mut state = self.0.lock();
         let takes = Duration::from_micros(bytes as u64 * 1_000_000 / state.bytes_per_second);
@@ -277,12 +277,12 @@ impl Network {
     }
 }
 
-/// Which call it is.
+/// Returns the name of the called method.
 fn name_of(request: &Request<Body>) -> &str {
     request.uri().path().rsplit('/').next().unwrap_or_default()
 }
 
-/// The time that the caller gives the call.
+/// Returns the caller's timeout for a call.
 fn time_limit(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get("grpc-timeout")?.to_str().unwrap();
     let (number, unit) = text.split_at(text.len() - 1);
@@ -297,7 +297,7 @@ fn time_limit(headers: &HeaderMap) -> Option<Duration> {
     })
 }
 
-/// All of a request, or of an answer.
+/// A complete request or response.
 struct Message {
     bytes: Bytes,
     trailers: Option<HeaderMap>,
@@ -325,10 +325,10 @@ impl std::fmt::Display for Message {
     }
 }
 
-/// The answer of another process.
+/// A pending response from another process.
 struct Asked<T> {
     answer: task::JoinHandle<Result<T, Status>>,
-    /// Who asks tells the other process when it does not wait any longer, before that has done it.
+    /// Whether dropping the future cancels the call in the other process.
     gives_up: bool,
 }
 

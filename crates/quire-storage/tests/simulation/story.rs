@@ -21,22 +21,22 @@ use crate::two_columns::{Rows, T};
 /// Bytes a second of the links: 10 Gbit/s, 1 Gbit/s, and a slow one.
 const RATES: [u64; 3] = [1200 << 20, 120 << 20, 12 << 20];
 const CLIENTS: Name = 4;
-/// Further clients, whose transactions wait for each other's locks.
+/// The number of further clients, whose transactions wait for each other's locks.
 const LOCKING_CLIENTS: Name = 4;
 const VOTERS_MIN: usize = 3;
 const VOTERS_MAX: usize = 5;
-/// Clients' names begin here.
+/// The address of the first client.
 const FIRST_CLIENT: Name = 100;
 const ADMIN: Name = 99;
-/// Between two things that happen, at most.
+/// The longest pause between two faults.
 const PAUSE: Duration = Duration::from_secs(3);
 
-/// A change of the members that was under way ends within this.
+/// The time limit for a pending membership change to end.
 const CHANGED_WITHIN: Duration = Duration::from_secs(60);
-/// When all is well, commits go on while the lead passes from one to another.
+/// The longest gap between commits during a leadership transfer in a healthy group.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
 
-/// Of a group that may be without a cure; the events.
+/// Runs the simulation, optionally with one safeguard disabled, and returns its events.
 pub(super) async fn tell(without: Option<Cure>, has_locks: bool) -> Vec<String> {
     let network = Network::new(any(&RATES), without);
     let mut group = Group::new(network.clone());
@@ -105,7 +105,7 @@ pub(super) fn check(who: &str, expected: &Rows, rows: &Rows) {
     assert!(expected == rows, "{who} has {} rows of {}, and first in another way {other:?}", rows.len(), expected.len());
 }
 
-/// The object store alone has everything, too, and every earlier point.
+/// Checks that the database and its earlier points can be restored from the object store alone.
 async fn restore(group: &Group, log: String, history: &History) {
     let node = group.node(group.names()[0]);
     group.archived().await;
@@ -124,7 +124,7 @@ async fn restore(group: &Group, log: String, history: &History) {
     }
 }
 
-/// One thing that happens to the group, on top of what has happened.
+/// Applies one random event to the group, on top of earlier ones.
 pub(super) async fn happen(group: &mut Group) {
     let name = any(&group.names());
     match random::below(104) {
@@ -172,13 +172,13 @@ async fn forget(group: &mut Group) {
     }
 }
 
-/// A change of the members that was asked for, and who does not belong to them afterwards.
+/// A requested membership change, and the nodes that it removes.
 struct Change {
     asking: task::JoinHandle<()>,
     goes: Option<Name>,
 }
 
-/// Nodes come, go and are replaced, also one that only reads; nothing happens while the last change is under way.
+/// Randomly adds, removes or replaces nodes, including a learner. Does nothing while the last change is in progress.
 async fn change_members(group: &mut Group, last: Option<Change>) -> Option<Change> {
     if let Some(last) = last {
         if !last.asking.is_finished() {
@@ -206,7 +206,7 @@ async fn change_members(group: &mut Group, last: Option<Change>) -> Option<Chang
     Some(Change { asking: task::spawn("admin", async move { admin.change_members(wish).await }), goes })
 }
 
-/// What has become of the disk of a process that is killed. Only one at a time may forget what it has acknowledged.
+/// Chooses the damage to a killed process's disk. Only one node at a time may lose entries that it has acknowledged.
 fn any_damage(group: &Group, name: Name) -> Option<Damage> {
     let damage = match random::below(10) {
         0..3 => Damage::Torn,
@@ -217,7 +217,7 @@ fn any_damage(group: &Group, name: Name) -> Option<Damage> {
     (damage == Damage::Torn || group.may_forget(name)).then_some(damage)
 }
 
-/// In a group that is whole, the leader stops, or has no room any more: commits go on.
+/// Stops the leader of a healthy group or fills its disk, and checks that commits continue.
 async fn pass_the_lead(group: &mut Group, ledger: &Ledger) {
     pause(PAUSE).await;
     let Some(leader) = group.leader() else { panic!("the group is whole and has no leader") };

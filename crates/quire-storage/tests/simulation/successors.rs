@@ -12,7 +12,7 @@ use super::network::{Name, Network};
 const BYTES_PER_SECOND: u64 = 120 << 20;
 const CLIENT: Name = 100;
 const KILLS: usize = 3;
-/// Transactions between two of them, and the time between two of these.
+/// The number of transactions between two kills of the leader, and the time between two transactions.
 const TRANSACTIONS: usize = 20;
 const PAUSE: Duration = Duration::from_millis(200);
 

@@ -21,7 +21,7 @@ fn table() -> TableDef {
     }
 }
 
-/// `rows` rows with keys from `key` on and row ids from `first` to `last`.
+/// Builds the metadata of a segment with `rows` rows, keys from `key` on and row ids from `first` to `last`.
 fn segment(id: u64, key: i64, rows: u64, (first, last): (u64, u64), columns: &[u32]) -> Arc<SegmentMeta> {
     let page = |_: &u32| PageMeta { offset: 0, length: 1, checksum: 0, nulls: 0, min: Some(Datum::Int(key)), max: None };
     Arc::new(SegmentMeta {

@@ -4,7 +4,7 @@ fn address(id: u64) -> String {
     format!("host-{id}:7101")
 }
 
-/// Three nodes that vote, one that only reads, and one that is gone; all that are there answer.
+/// Returns a group of three voters, one learner and one removed node, in which all members respond.
 fn group() -> Group {
     Group {
         addresses: (1..=4).map(|id| (id, address(id))).collect(),
