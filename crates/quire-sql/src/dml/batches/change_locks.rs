@@ -11,6 +11,7 @@ use quire_types::LockMode;
 use crate::SqlError;
 use crate::dml::batches::changed_rows::ChangedRows;
 use crate::dml::batches::table_writer::{WriteTarget, same};
+use crate::dml::rules::unique_key::is_locked_with_row;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::locks::key_locks::key_names;
 use crate::transaction::locks::row_locks::{FoundKeys, FoundRows, row_key};
@@ -63,12 +64,11 @@ pub(crate) async fn lock_or_find_changed(
 pub(super) async fn lock_leaving_keys(cx: &StatementContext, target: &WriteTarget, rows: &ChangedRows) -> Result<(), SqlError> {
     let (table, mut wanted) = (&target.table, vec![]);
     let own_key = row_key(table);
-    // An earlier update has made such a row, and holds its old version in a mode that lets others reference the keys.
     let has_own_rows = rows.ids.iter().any(|id| *id >= OWN_SEGMENT_ROWS);
     for key in target.keys.iter() {
         let is_locked_or_kept = match &rows.after {
             Some(after) => key.positions.iter().all(|position| same(rows.before.column(*position), after.column(*position))),
-            None => Some(key.ordinal) == own_key && !has_own_rows,
+            None => is_locked_with_row(key, own_key, has_own_rows),
         };
         if is_locked_or_kept || !cx.cell.get().locks_keys(table.id, rows.ids.len(), LEAVING_LOCKS_MAX) {
             continue;

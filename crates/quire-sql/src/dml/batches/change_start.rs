@@ -8,6 +8,7 @@ use std::sync::Arc;
 use quire_types::{Catalog, KeyPart, TableDef, TriggerDef};
 
 use crate::SqlError;
+use crate::dml::rules::unique_key::checks_after_each_row;
 use crate::dml::triggers::firing::{Triggers, begin_triggers, triggers};
 use crate::dml::triggers::trigger_access::{TableAccess, table_access};
 use crate::dml::write_context::WriteContext;
@@ -114,7 +115,7 @@ async fn begin_with_triggers(
         let is_truncated = !transaction.own().of(part.id).is_some_and(|write| write.is_pinned_by(&pin));
         is_truncated || transaction.write_mark(part.id) != start.write_mark(part.id)
     });
-    let checks_each_key = access == TableAccess::Writes && operations == [Operation::Insert];
+    let checks_each_key = checks_after_each_row(access, operations);
     let row_by_row = (access > TableAccess::None || has_changed).then(|| Arc::new(RowByRow { start, pin, checks_each_key }));
     Ok(Begun { triggers, mode: WriteMode { row_by_row, moves_within: None } })
 }

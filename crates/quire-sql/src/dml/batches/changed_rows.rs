@@ -5,12 +5,13 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, AsArray, BooleanArray};
 use arrow::datatypes::{Int64Type, SchemaRef};
 use arrow::record_batch::RecordBatch;
-use quire_types::TableDef;
+use quire_types::{LockMode, TableDef};
 use quire_values::TimeContext;
 
 use crate::SqlError;
 use crate::dml::batches::table_writer::same;
 use crate::dml::generated_columns::{StoredColumns, stored_columns};
+use crate::dml::rules::unique_key::update_lock_mode;
 use crate::dml::triggers::firing::chosen;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::row_events::Operation;
@@ -69,23 +70,18 @@ pub(crate) struct ChangedColumns {
 }
 
 impl ChangedColumns {
+    /// Returns the mode in which the found rows are locked before they get their new values.
+    pub(super) fn lock_mode(&self, found: &RecordBatch) -> LockMode {
+        update_lock_mode(&self.table, self.set.iter().copied(), |index, position| {
+            let (old, new) = (found.column(1 + position), found.column(1 + self.table.columns.len() + index));
+            // A value that does not cast fails later, when it is assigned.
+            !arrow::compute::cast(new, old.data_type()).is_ok_and(|new| same(old, &new))
+        })
+    }
+
     /// Positions of the columns that are set.
     pub(crate) fn set(&self) -> &[usize] {
         &self.set
-    }
-
-    /// Whether the new values leave every unique key of the found rows as it is.
-    pub(super) fn keeps_keys(&self, found: &RecordBatch) -> Result<bool, SqlError> {
-        let table = &self.table;
-        let is_unique = |position: usize| table.unique_keys().any(|(.., columns)| columns.contains(&table.columns[position].id));
-        for (i, position) in self.set.iter().enumerate().filter(|(_, position)| is_unique(**position)) {
-            let (old, new) = (found.column(1 + position), found.column(1 + table.columns.len() + i));
-            // A value that does not cast is told so when it is assigned.
-            if !arrow::compute::cast(new, old.data_type()).is_ok_and(|new| same(old, &new)) {
-                return Ok(false);
-            }
-        }
-        Ok(true)
     }
 
     /// The table's rows with new values in the columns that are set. `found` is what [`crate::dml::batches::change_queries::change_query`] gave.

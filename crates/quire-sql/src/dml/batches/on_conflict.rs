@@ -15,7 +15,7 @@ use arrow::record_batch::RecordBatch;
 use quire_binder::tree::{Action, Change, CheckKind};
 use quire_error::sqlstate;
 use quire_table::indexes::unique_key::UniqueKey;
-use quire_types::{LockMode, Lsn, TableDef};
+use quire_types::{Lsn, TableDef};
 use roaring::RoaringTreemap;
 
 use crate::SqlError;
@@ -32,7 +32,8 @@ use crate::dml::constraints::exclusions::{excluded_rows, lock_excluded};
 use crate::dml::constraints::index_keys::unique_keys;
 use crate::dml::constraints::row_checks::enforce_checks;
 use crate::dml::constraints::unique_keys::present;
-use crate::dml::rules::on_conflict::{arbiters, twice};
+use crate::dml::rules::on_conflict::{Arbiters, conflict_lock_mode, twice};
+use crate::dml::rules::unique_key::sets_key;
 use crate::dml::write_context::WriteContext;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::locks::row_locks::concurrent;
@@ -89,7 +90,10 @@ pub(super) async fn insert_on_conflict(
     let Action::Insert(_, Some(conflict)) = &statement.action else { return Err(SqlError::internal("an upsert has no ON CONFLICT")) };
     let (table, (operations, set)) = (statement.table(), conflict_operations(statement));
     let rows = concat_batches(&table.arrow_schema_nullable(), &rows).map_err(|e| SqlError::internal(e.to_string()))?;
-    let (keys, excluding) = arbiters(&table, unique_keys(cx, &table)?, conflict.arbiter)?;
+    let keys = unique_keys(cx, &table)?;
+    let arbiters = Arbiters::of(&table, keys.iter(), conflict.arbiter)?;
+    let keys: Vec<_> = keys.into_iter().filter(|key| arbiters.contains(key)).map(Arc::new).collect();
+    let excluding = arbiters.exclusions;
     let update = match (&conflict.update, keys.first()) {
         (None, _) => None,
         (Some(_), Some(key)) => Some(ConflictUpdate { key: key.clone(), columns: changed_columns(cx, &table, set)? }),
@@ -99,7 +103,7 @@ pub(super) async fn insert_on_conflict(
     let begun = begin_change(cx, &intent, whole, transaction).await?;
     let mut change = table_change(cx, &intent, begun, transaction).await?;
     (change.locks_as_found, transaction.has_upserted) = (true, true);
-    let unchanged = keys.iter().filter(|key| !key.positions.iter().any(|position| set.contains(position)));
+    let unchanged = keys.iter().filter(|key| !sets_key(&key.positions, set));
     let late = LateDuplicates { keys: unchanged.map(|key| key.name.clone()).collect(), looked_at: None };
     let mut upsert =
         Upsert { statement: statement.clone(), table: table.clone(), keys, excluding, change, late, written: Upserted::default() };
@@ -296,9 +300,7 @@ async fn update_met(
     }
     // The keys go before the rows are waited for: the holder of a row may want its key.
     locks.release_met(&found.iter().flat_map(|batch| row_ids(batch, 0)).collect(), transaction.locks());
-    // As in PostgreSQL, the columns that SET names decide the mode here, not their values.
-    let is_set = |key: &UniqueKey| key.form.is_none() && key.positions.iter().any(|position| columns.set().contains(position));
-    let mode = if change.target().keys.iter().any(is_set) { LockMode::Delete } else { LockMode::Update };
+    let mode = conflict_lock_mode(&table, columns.set().iter().copied());
     for batch in found {
         // As in PostgreSQL, also the rows that WHERE refuses are locked.
         let before = changed_rows::table_rows(&table.arrow_schema_nullable(), batch.columns()[2..2 + table.columns.len()].to_vec())?;
@@ -323,7 +325,7 @@ async fn update_met(
         written.add(after, new.into_iter().map(|number| given[number as usize]), true);
     }
     // What was there, and was left as it is, may be met again; what was changed may not, whatever WHERE would say then.
-    let keeps_key = !key.positions.iter().any(|position| columns.set().contains(position));
+    let keeps_key = !sets_key(&key.positions, columns.set());
     let is_met_again = |(id, number): &(u64, u64)| last_to_meet.get(id).is_some_and(|last| last > number);
     if keeps_key && changed_by.iter().any(is_met_again) { Err(twice()) } else { Ok(met) }
 }

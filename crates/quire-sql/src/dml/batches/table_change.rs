@@ -10,7 +10,7 @@ use arrow::compute::{and, not};
 use arrow::record_batch::RecordBatch;
 use quire_kit::cancel;
 use quire_table::indexes::unique_key::arrow_error;
-use quire_types::{ConstraintDef, Deferrable, LockMode, TableDef};
+use quire_types::{ConstraintDef, LockMode, TableDef};
 use roaring::RoaringTreemap;
 
 use crate::SqlError;
@@ -24,6 +24,7 @@ use crate::dml::batches::table_writer::{TableWriter, WriteTarget};
 use crate::dml::batches::writer_setup::writer;
 use crate::dml::change_errors::{in_use, modified_by_trigger};
 use crate::dml::generated_columns::stored_positions;
+use crate::dml::rules::unique_key::allows_early_check;
 use crate::dml::statement_end::{end_foreign_keys, end_triggers, end_unique_keys, finish_write};
 use crate::dml::triggers::firing::{Triggers, before_rows, chosen};
 use crate::dml::write_context::{UncheckedKeys, WriteContext};
@@ -145,7 +146,7 @@ impl TableChange {
             writer.delete([id]);
             self.replaced.insert(id);
         }
-        let checks_later = |constraint: &ConstraintDef| !row_by_row.checks_each_key || constraint.deferrable != Deferrable::Not;
+        let checks_later = |constraint: &ConstraintDef| !row_by_row.checks_each_key || !allows_early_check(constraint);
         let mut writer = writer.leaving(checks_later).with_effects(std::mem::take(&mut self.writer.effects));
         if let Some(new) = new {
             writer.push(new.clone()).await?;

@@ -19,18 +19,18 @@ use quire_table::indexes::unique_key::{UniqueKey, arrow_error};
 use quire_table::page_reader::PageColumns;
 use quire_table::permits::Permit;
 use quire_table::read_set::ReadsOf;
-use quire_types::{ConstraintDef, LockMode, Lsn, Outcome, RowId, SEGMENT_ROWS, SegmentMeta, TableDef, TableView, bytes_of_rows};
+use quire_types::{ConstraintDef, LockMode, Lsn, RowId, SEGMENT_ROWS, SegmentMeta, TableDef, TableView, bytes_of_rows};
 use quire_values::TimeContext;
 use roaring::RoaringTreemap;
 use tokio::sync::oneshot;
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
-use crate::base::errors::outcome_error;
 use crate::dml::batches::new_segments::{LOG_BYTES_MAX, LOG_ROWS_MAX, SEGMENT_BYTES_MAX, encode, put, take_rows};
 use crate::dml::batches::partition_rows::Place;
 use crate::dml::constraints::key_effects::KeyEffects;
 use crate::dml::rules::row_values::{check_places, check_violated, failing_row, null_violated};
+use crate::dml::rules::unique_key::{duplicate_after_read, sets_key};
 use crate::lower::domain_checks::DomainChecks;
 use crate::transaction::locks::key_locks::{KEY_LOCKS_MAX, KeyValues};
 use crate::transaction::pending_write::{PILED_BYTES_MAX, PendingWrite};
@@ -158,7 +158,7 @@ impl TableWriter {
 
     /// For an UPDATE that sets these columns (positions in the table): the old rows' keys do not stand in the new ones' way.
     pub(crate) fn replacing(mut self, set: &[usize]) -> TableWriter {
-        self.unchanged = self.keys.iter().map(|key| !key.positions.iter().any(|p| set.contains(p))).collect();
+        self.unchanged = self.keys.iter().map(|key| !sets_key(&key.positions, set)).collect();
         self.deferred = Some(vec![]);
         if !set.is_empty() {
             self.effects.setting(set);
@@ -406,9 +406,8 @@ impl TableWriter {
         };
         let checked = self.find_duplicate((index, keys), sorted, segments, (&committed, view.lsn)).await;
         if let (Err(_), Some(reads)) = (&checked, &target.reads) {
-            // A transaction that has read the table, and whose snapshot does not have the key, may have inserted it for that reason.
             if reads.has_read() && self.find_duplicate((index, keys), sorted, segments, (&target.committed, seen)).await.is_ok() {
-                return Err(outcome_error(&Outcome::ReadConflict { table: target.table.id }, |_| Some(target.table.clone())));
+                return Err(duplicate_after_read(&target.table));
             }
             // The transaction may go on from a savepoint, and knows now that a row has the key.
             reads.note_whole();

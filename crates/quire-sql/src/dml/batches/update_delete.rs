@@ -71,8 +71,7 @@ async fn change_found(
             continue;
         };
         let batch = batch.map_err(datafusion_error)?;
-        let keeps_keys = changed.as_ref().map_or(Ok(false), |changed| changed.keeps_keys(&batch))?;
-        let mode = if keeps_keys { LockMode::Update } else { LockMode::Delete };
+        let mode = changed.as_ref().map_or(LockMode::Delete, |changed| changed.lock_mode(&batch));
         let batch = lock_batch(cx, change.target(), (batch, mode), newer.as_mut(), transaction).await?;
         for batch in slices(batch, change.rows_at_once()) {
             let mut batch = taken(&batch, operation, &mut change, transaction)?;

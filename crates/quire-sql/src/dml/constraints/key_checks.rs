@@ -8,13 +8,13 @@ use quire_client::{IfLocked, View, WantedLock};
 use quire_error::sqlstate;
 use quire_scan::OWN_SEGMENT_ROWS;
 use quire_table::cursor::Cursor;
-use quire_types::{LockMode, LockName, Outcome, RowId};
+use quire_types::{LockMode, LockName, RowId};
 
 use crate::SqlError;
-use crate::base::errors::outcome_error;
 use crate::dml::batches::change_locks::LEAVING_LOCKS_MAX;
 use crate::dml::constraints::unique_keys::check_distinct;
 use crate::dml::rows::prepared_table::PreparedTable;
+use crate::dml::rules::unique_key::duplicate_after_read;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::locks::key_locks::KEY_LOCKS_MAX;
 use crate::transaction::row_keys::{KeyValue, has_same_rows};
@@ -201,13 +201,10 @@ async fn refuse_duplicate(
         scope.locks.take_postponed().await?;
         scope.locks.release(vec![(value.lock_name(), LockMode::Insert)]);
     }
-    // A transaction that has read the table, and whose snapshot does not have the key, may have inserted it for that reason.
     let has_misread = scope.reads_of(table.id).is_some_and(|reads| reads.has_read())
         && duplicate(value, &mut value.key.cursor(&scope.view, transaction.own().get(&table.id), None).await?).await?.is_none();
     match Box::pin(check_distinct(cx, table, &value.key.key().name, &[value.to_batch()?], transaction)).await {
-        Err(error) if has_misread && error.code == sqlstate::UNIQUE_VIOLATION => {
-            Err(outcome_error(&Outcome::ReadConflict { table: table.id }, |_| Some(table.clone())))
-        }
+        Err(error) if has_misread && error.code == sqlstate::UNIQUE_VIOLATION => Err(duplicate_after_read(table)),
         checked => checked,
     }
 }

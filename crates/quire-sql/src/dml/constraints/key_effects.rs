@@ -13,6 +13,7 @@ use quire_types::{ColumnId, ConstraintDef, ConstraintKind, TableDef};
 
 use crate::SqlError;
 use crate::dml::rules::foreign_key::{MIXED, foreign_key_violated};
+use crate::dml::rules::unique_key::sets_key;
 use crate::lower::definitions::columns_read;
 use crate::transaction::scope::ScopeCell;
 
@@ -92,10 +93,9 @@ impl KeyEffects {
 
     /// For an UPDATE that sets these columns: the other ones' keys stay.
     pub(crate) fn setting(&mut self, set: &[usize]) {
-        let sets = |positions: &[usize]| positions.iter().any(|p| set.contains(p));
-        self.outgoing.retain(|o| sets(&o.positions));
-        self.incoming.retain(|i| self.rows_may_move || sets(&i.positions));
-        self.excluding.retain(|excluding| excluding.reads(set));
+        self.outgoing.retain(|outgoing| sets_key(&outgoing.positions, set));
+        self.incoming.retain(|incoming| self.rows_may_move || sets_key(&incoming.positions, set));
+        self.excluding.retain(|excluding| sets_key(&excluding.positions, set));
     }
 
     /// New rows of the table.
@@ -172,11 +172,6 @@ impl Excluding {
             all.push(Excluding { constraint, positions, added: vec![], may_be_outdated: false });
         }
         Ok(all)
-    }
-
-    /// Whether an UPDATE of these columns can make a difference.
-    fn reads(&self, set: &[usize]) -> bool {
-        self.positions.iter().any(|position| set.contains(position))
     }
 
     fn added(&mut self, rows: &RecordBatch) -> Result<(), SqlError> {

@@ -6,6 +6,7 @@ use smallvec::{SmallVec, smallvec};
 
 use crate::base::row_value::RowValue;
 use crate::dml::rows::row_change::{RowChange, RowSource};
+use crate::dml::rules::unique_key::update_lock_mode;
 use crate::planner::statement_context::StatementContext;
 use crate::program::expr::{Frame, RowExpr};
 use crate::program::prepared_query::PreparedQuery;
@@ -60,7 +61,9 @@ impl RowChange {
     pub(crate) fn naming_mode(&self) -> Option<LockMode> {
         let key = self.table.row_key.as_ref().filter(|_| !self.table.def.row_security.enabled)?.key();
         match (&self.change.action, &self.source) {
-            (Action::Update(set), _) => (!set.columns.iter().any(|position| self.is_in_key(*position))).then_some(LockMode::Update),
+            (Action::Update(set), _) => {
+                Some(update_lock_mode(&self.table.def, set.columns.iter().copied(), |_, _| true)).filter(|mode| *mode == LockMode::Update)
+            }
             (Action::Delete, _) => Some(LockMode::Delete),
             (Action::Insert(insert, Some(conflict)), RowSource::Values(rows)) => {
                 let is_fixed =

@@ -15,6 +15,8 @@ use crate::dml::change_kinds::{has_parts, operations_of};
 use crate::dml::own_queries::{spelled_out, unnamed_column};
 use crate::dml::row_expressions::{Computed, compile_over};
 use crate::dml::rows::prepared_table::{PreparedTable, prepared_table};
+use crate::dml::rules::on_conflict::Arbiters;
+use crate::dml::rules::unique_key::{allows_early_check, checks_after_each_row, sets_key};
 use crate::dml::triggers::firing::{Triggers, has_triggers};
 use crate::dml::triggers::trigger_access::{TableAccess, table_access};
 use crate::dml::write_context::WriteContext;
@@ -132,10 +134,8 @@ impl RowChange {
 
     /// Whether keys are checked after each row instead of at the end.
     pub(crate) fn checks_each_key(&self) -> bool {
-        let is_immediate = |key: &Arc<IndexedKey>| self.table.def.constraints[key.key().ordinal as usize].deferrable == Deferrable::Not;
-        self.trigger_access == Some(TableAccess::Writes)
-            && self.operations == [Operation::Insert]
-            && self.table.keys.iter().all(is_immediate)
+        self.trigger_access.is_some_and(|access| checks_after_each_row(access, &self.operations))
+            && self.table.keys.iter().all(|key| allows_early_check(&self.table.def.constraints[key.key().ordinal as usize]))
     }
 
     fn computed(&self) -> impl Iterator<Item = &Computed> {
@@ -157,8 +157,7 @@ impl RowChange {
     /// Whether no trigger, no action of a foreign key and no exclusion constraint does work of its own for the change.
     fn is_self_contained(&self) -> bool {
         let ((operations, set), effects) = (operations_of(&self.change), &self.table.effects);
-        let takes_keys =
-            effects.incoming.iter().any(|key| operations.contains(&Operation::Delete) || key.positions.iter().any(|at| set.contains(at)));
+        let takes_keys = effects.incoming.iter().any(|key| operations.contains(&Operation::Delete) || sets_key(&key.positions, &set));
         self.triggers.is_none() && !takes_keys && effects.excluding.is_empty() && !self.table.def.is_partitioned()
     }
 
@@ -210,12 +209,11 @@ impl RowSource {
 
 impl Upsert {
     fn new(cx: &StatementContext, change: &Change, conflict: &OnConflict, table: &PreparedTable) -> Option<Upsert> {
-        let decides = |ordinal: usize| conflict.arbiter.is_none_or(|chosen| chosen == ordinal);
-        let arbiters: Vec<_> = table.keys.iter().filter(|key| decides(key.key().ordinal as usize)).cloned().collect();
-        let is_deferrable = arbiters.iter().any(|key| table.def.constraints[key.key().ordinal as usize].deferrable != Deferrable::Not);
-        if is_deferrable || table.effects.excluding.iter().any(|excluding| decides(excluding.constraint)) {
-            return None;
-        }
+        // The executor for batches reports a deferrable arbiter, and alone can look for rows that an exclusion constraint excludes.
+        let chosen = Arbiters::of(&table.def, table.keys.iter().map(|key| key.key()), conflict.arbiter)
+            .ok()
+            .filter(|chosen| chosen.exclusions.is_empty())?;
+        let arbiters: Vec<_> = table.keys.iter().filter(|key| chosen.contains(key.key())).cloned().collect();
         let Some(update) = &conflict.update else { return Some(Upsert { arbiters, update: None }) };
         if !update.set.subqueries.is_empty() {
             return None;

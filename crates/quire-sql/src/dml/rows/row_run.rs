@@ -24,6 +24,7 @@ use crate::dml::row_expressions::value_of;
 use crate::dml::rows::prepared_table::{assign, prepared_table};
 use crate::dml::rows::row_change::{RowChange, RowSource, Step};
 use crate::dml::rows::row_writer::{OldRow, RowWriter, operation_of};
+use crate::dml::rules::unique_key::update_lock_mode;
 use crate::dml::statement_end::{begin_parts, end_parts};
 use crate::dml::triggers::firing::replicates;
 use crate::dml::write_context::WriteContext;
@@ -139,17 +140,11 @@ impl RowChange {
         (row[0].as_int().unwrap_or_default() as u64, &row[1..=self.table.all_columns.len()])
     }
 
-    /// Whether others may reference a column.
-    pub(super) fn is_in_key(&self, position: usize) -> bool {
-        self.table.keys.iter().any(|key| key.key().form.is_none() && key.key().positions.contains(&position))
-    }
-
     fn lock_mode(&self, row: &[RowValue]) -> Option<LockMode> {
         match self.step_for(row)? {
             (Step::Update(set), values) => {
-                let changes_key =
-                    set.iter().zip(&row[values.clone()]).any(|(at, value)| self.is_in_key(*at) && !value.is_identical(&row[1 + at]));
-                Some(if changes_key { LockMode::Delete } else { LockMode::Update })
+                let changes = |index: usize, position: usize| !row[values.start + index].is_identical(&row[1 + position]);
+                Some(update_lock_mode(&self.table.def, set.iter().copied(), changes))
             }
             (Step::Delete, _) => Some(LockMode::Delete),
             (Step::Insert(_) | Step::Nothing, _) => None,

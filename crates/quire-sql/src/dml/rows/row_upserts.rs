@@ -18,7 +18,7 @@ use crate::base::value_rows::ValueRows;
 use crate::dml::constraints::key_checks::LockRequest;
 use crate::dml::rows::row_change::{Upsert, UpsertUpdate};
 use crate::dml::rows::row_run::Run;
-use crate::dml::rules::on_conflict::{LOCKS_MAX, twice};
+use crate::dml::rules::on_conflict::{LOCKS_MAX, conflict_lock_mode, twice};
 use crate::dml::triggers::trigger_access::TableAccess;
 use crate::transaction::pending_write::next_own_id;
 use crate::transaction::row_keys::{KeyValue, has_same_rows};
@@ -77,9 +77,8 @@ impl<'a> Run<'a> {
         Ok(keys)
     }
 
-    /// As in PostgreSQL, the columns that SET names decide the mode, not their values.
     fn update_mode(&self, update: &UpsertUpdate) -> LockMode {
-        if update.set.iter().any(|(position, _)| self.plan.is_in_key(*position)) { LockMode::Delete } else { LockMode::Update }
+        conflict_lock_mode(&self.plan.table.def, update.set.iter().map(|(position, _)| *position))
     }
 
     /// Takes the locks that several rows are likely to need, in one request.

@@ -19,6 +19,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::dml::batches::changed_rows::table_rows;
 use crate::dml::change_errors::in_use;
 use crate::dml::rules::row_values::check_places;
+use crate::dml::rules::unique_key::is_locked_with_row;
 use crate::dml::statement_end::{end_foreign_keys, end_triggers};
 use crate::dml::write_context::WriteContext;
 use crate::transaction::pending_write::PILED_BYTES_MAX;
@@ -163,9 +164,8 @@ impl<'a> RowWriter<'a> {
         let table = self.table;
         for key in &table.keys {
             let positions = &key.key().positions;
-            // The lock on a deleted row is the lock on this key, unless an earlier update has locked the row in a weaker mode.
-            let is_locked =
-                new.is_none() && old.is_some_and(|(id, _)| id < OWN_SEGMENT_ROWS) && table.row_key.iter().any(|own| Arc::ptr_eq(own, key));
+            let row_key = table.row_key.as_ref().map(|own| own.key().ordinal);
+            let is_locked = new.is_none() && old.is_some_and(|(id, _)| is_locked_with_row(key.key(), row_key, id >= OWN_SEGMENT_ROWS));
             if is_locked || !differs(old.map(|(_, row)| row), new, positions) || self.is_decided(key) {
                 continue;
             }

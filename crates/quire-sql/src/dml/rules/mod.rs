@@ -6,3 +6,4 @@
 pub(crate) mod foreign_key;
 pub(super) mod on_conflict;
 pub(crate) mod row_values;
+pub(super) mod unique_key;

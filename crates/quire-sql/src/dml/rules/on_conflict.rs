@@ -1,41 +1,51 @@
-//! ON CONFLICT: which constraints decide whether a row conflicts, and the errors.
-
-use std::sync::Arc;
+//! ON CONFLICT: which constraints decide whether a row conflicts, how that row is locked, and the errors.
 
 use quire_error::sqlstate;
 use quire_table::indexes::unique_key::UniqueKey;
-use quire_types::{Deferrable, TableDef};
+use quire_types::{LockMode, TableDef};
 
 use crate::SqlError;
+use crate::dml::rules::unique_key::{allows_early_check, update_lock_mode};
 
-/// The unique keys, and the ordinals of the exclusion constraints, that decide what conflicts: the chosen constraint, or all.
-pub(crate) fn arbiters(
-    table: &TableDef,
-    keys: Vec<UniqueKey>,
-    chosen: Option<usize>,
-) -> Result<(Vec<Arc<UniqueKey>>, Vec<usize>), SqlError> {
-    let decides = |ordinal: &usize| chosen.is_none_or(|chosen| chosen == *ordinal);
-    let keys: Vec<_> = keys.into_iter().filter(|key| decides(&(key.ordinal as usize))).map(Arc::new).collect();
-    let excludes = |ordinal: &usize| table.constraints[*ordinal].kind.exclusion().is_some();
-    let excluding: Vec<usize> = (0..table.constraints.len()).filter(decides).filter(excludes).collect();
-    excluding.iter().copied().chain(keys.iter().map(|key| key.ordinal as usize)).try_for_each(|ordinal| check_immediate(table, ordinal))?;
-    Ok((keys, excluding))
+/// A transaction that would hold more locks takes none for its upserts. It gets 40001 if another one inserts such a key before its commit.
+pub(crate) const LOCKS_MAX: usize = 1 << 18;
+
+/// The constraints that decide whether a new row conflicts, by their ordinals.
+pub(crate) struct Arbiters {
+    keys: Vec<usize>,
+    pub(crate) exclusions: Vec<usize>,
 }
 
-/// 55000: what conflicts has to be known when the row comes.
-fn check_immediate(table: &TableDef, ordinal: usize) -> Result<(), SqlError> {
-    let constraint = &table.constraints[ordinal];
-    if constraint.deferrable == Deferrable::Not {
-        return Ok(());
+impl Arbiters {
+    /// Selects the `chosen` constraint, or without one all unique keys and exclusion constraints. `keys` are the table's unique keys.
+    ///
+    /// Fails with 55000 for a deferrable arbiter, because a conflict has to be known when the row arrives.
+    pub(crate) fn of<'a>(table: &TableDef, keys: impl Iterator<Item = &'a UniqueKey>, chosen: Option<usize>) -> Result<Arbiters, SqlError> {
+        let decides = |ordinal: &usize| chosen.is_none_or(|chosen| chosen == *ordinal);
+        let keys: Vec<usize> = keys.map(|key| key.ordinal as usize).filter(decides).collect();
+        let excludes = |ordinal: &usize| table.constraints[*ordinal].kind.exclusion().is_some();
+        let exclusions: Vec<usize> = (0..table.constraints.len()).filter(decides).filter(excludes).collect();
+        let mut constraints = exclusions.iter().chain(&keys).map(|ordinal| &table.constraints[*ordinal]);
+        if let Some(deferrable) = constraints.find(|constraint| !allows_early_check(constraint)) {
+            let message = "ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters";
+            return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message).on_table(table).on_constraint(&deferrable.name));
+        }
+        Ok(Arbiters { keys, exclusions })
     }
-    let message = "ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters";
-    Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message).on_table(table).on_constraint(&constraint.name))
+
+    /// Whether a unique key is one of the arbiters.
+    pub(crate) fn contains(&self, key: &UniqueKey) -> bool {
+        self.keys.contains(&(key.ordinal as usize))
+    }
 }
 
+/// Returns the mode in which DO UPDATE locks a conflicting row. As in PostgreSQL, the columns that SET names decide it, not their values.
+pub(crate) fn conflict_lock_mode(table: &TableDef, set: impl Iterator<Item = usize>) -> LockMode {
+    update_lock_mode(table, set, |_, _| true)
+}
+
+/// Returns the error for a statement whose DO UPDATE meets a row that the statement has itself inserted or updated.
 pub(crate) fn twice() -> SqlError {
     SqlError::new(sqlstate::CARDINALITY_VIOLATION, "ON CONFLICT DO UPDATE command cannot affect row a second time")
         .with_hint("Ensure that no rows proposed for insertion within the same command have duplicate constrained values.")
 }
-
-/// A transaction that would hold more locks takes none for its upserts. It gets 40001 if another one inserts such a key before its commit.
-pub(crate) const LOCKS_MAX: usize = 1 << 18;
