@@ -1,4 +1,4 @@
-//! Authentication: the operator's rules, and the proof that a client must give.
+//! Authentication: the access rules, and the checks of passwords and client certificates.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -23,65 +23,66 @@ use crate::tls::{Encrypted, Tls};
 use crate::watched_files::WatchedFiles;
 use crate::wire::{Wire, WireError};
 
-/// How often files are read again. By reading, since a mounted secret is replaced behind a link.
+/// Interval between reloads of the certificate, password and rule files. They are polled, because a mounted secret is replaced behind a
+/// symlink.
 const LOOK_EVERY: Duration = Duration::from_secs(30);
-/// What a wrong password costs, beside a new connection. The role is not locked: anybody could lock it then.
+/// Delay before a wrong password is reported. The role is not locked out instead, because any client could then lock any role.
 const PAUSE: Duration = Duration::from_millis(400);
 
-/// Files that say who is let in. Without any, everybody is, and in clear.
+/// Paths of the authentication and TLS files. Without any, every client is admitted and connections are unencrypted.
 #[derive(Clone, Debug)]
 pub struct AccessOptions {
-    /// The server's certificate with those that vouch for it, in PEM (`--tls-cert`).
+    /// The server's certificate chain, in PEM (`--tls-cert`).
     pub certificate: Option<PathBuf>,
-    /// Its key (`--tls-key`).
+    /// The private key of the server's certificate (`--tls-key`).
     pub key: Option<PathBuf>,
-    /// Certificates of those that vouch for clients (`--tls-client-ca`).
+    /// The CA certificates that client certificates are verified against (`--tls-client-ca`).
     pub client_authorities: Option<PathBuf>,
-    /// Whether logins are bound to the server's certificate (`--channel-binding`).
+    /// Whether SCRAM channel binding to the server's certificate is offered (`--channel-binding`).
     pub channel_binding: bool,
-    /// The password of role `quire`, or its verifier (`--admin-password-file`); it counts instead of one that ALTER ROLE has set.
+    /// The file with the password or SCRAM verifier of role `quire` (`--admin-password-file`). It overrides a password set with ALTER ROLE.
     pub admin_password: Option<PathBuf>,
-    /// Rules by host (`--hba-file`).
+    /// The file of host-based authentication rules (`--hba-file`).
     pub rules: Option<PathBuf>,
 }
 
-/// What the operator has said is no good.
+/// An error in the authentication or TLS configuration.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct AccessError(String);
 
-/// Decides who is let in. It follows its files while [`Access::watch`] runs.
+/// Authenticates clients. The configuration files are reloaded while [`Access::watch`] runs.
 pub struct Access {
     tls: Option<WatchedFiles<Tls>>,
     password: Option<WatchedFiles<AdminPassword>>,
     rules: Option<WatchedFiles<Rules>>,
-    /// From which roles that do not exist get theirs, while nobody has a password.
+    /// A random verifier from which mock verifiers of unknown roles are derived while no role has a password.
     unknown: Verifier,
     attempts: LoginAttempts,
 }
 
 impl Access {
-    /// Reads the files. A setting that would do nothing is an error.
+    /// Loads the authentication and TLS files. Fails if an option would have no effect.
     pub fn open(options: AccessOptions) -> Result<Access, AccessError> {
         open(options).map_err(AccessError)
     }
 
-    /// Whether nothing is asked of anybody.
+    /// Whether neither an admin password file nor a rule file is configured.
     pub fn is_open(&self) -> bool {
         self.password.is_none() && self.rules.is_none()
     }
 
-    /// Whether there is a password file, and a file of rules.
+    /// Returns whether an admin password file and whether a rule file is configured.
     pub(crate) fn checks(&self) -> (bool, bool) {
         (self.password.is_some(), self.rules.is_some())
     }
 
-    /// The certificate of the Postgres port for a browser, if there is one.
+    /// Returns a TLS acceptor for HTTPS with the certificate of the PostgreSQL port, if TLS is configured.
     pub fn https(&self) -> Option<TlsAcceptor> {
         self.tls().map(|tls| tls.https.clone())
     }
 
-    /// Reads the files again from time to time, until shutdown. What is no good changes nothing.
+    /// Reloads the authentication and TLS files periodically until shutdown. An invalid file leaves the previous configuration in force.
     pub async fn watch(self: Arc<Access>, shutdown: Shutdown) {
         loop {
             tokio::select! {
@@ -102,7 +103,7 @@ impl Access {
         self.tls.as_ref().map(WatchedFiles::current)
     }
 
-    /// Has the client show who it is, as far as that is asked. Who is asked for a password does not find out whether there is such a role.
+    /// Authenticates a client with the method of the matching rule. The password exchange does not reveal whether the role exists.
     pub(crate) async fn admit(
         &self,
         wire: &mut Wire,
@@ -146,7 +147,7 @@ impl Access {
         Ok(())
     }
 
-    /// Like [`Access::admit`], for the console, which is sent the password itself.
+    /// Authenticates a console user, who sends the password itself, by the same rules as [`Access::admit`].
     pub(crate) async fn admit_with_password(
         &self,
         caller: Caller<'_>,
@@ -179,7 +180,8 @@ impl Access {
             .await
     }
 
-    /// Lets in a caller with a token. A guessed password gives a token too, so a wrong signature counts as a wrong password.
+    /// Authenticates a caller that presents a token. A wrong signature counts as a wrong password, because a guessed password also yields a
+    /// token.
     pub(crate) async fn admit_again(&self, caller: &Caller<'_>, login: &Login, is_signed: bool) -> Result<(), SqlError> {
         match self.method(caller, login)? {
             Method::Reject | Method::Certificate => Err(rejected(caller)),
@@ -200,7 +202,7 @@ impl Access {
         }
     }
 
-    /// Changes with a role's password, wherever that is set.
+    /// Returns a key that changes whenever the role's password does, in the file or in the catalog. `None` if the role has no password.
     pub(crate) fn password_key(&self, role: &str, login: &Login) -> Option<Vec<u8>> {
         if let Some(file) = self.password.as_ref().filter(|_| login.is_first()) {
             return Some(file.current().key.clone());
@@ -209,11 +211,11 @@ impl Access {
         (!is_mock).then(|| verifier.stored_key.to_vec())
     }
 
-    /// What a role's password is checked by, and whether that is made up because the role has none.
+    /// Returns the SCRAM verifier of a role, and whether it is a mock because the role has no password.
     fn verifier(&self, role: &str, login: &Login) -> (Arc<Verifier>, bool) {
         let file = self.password.as_ref().map(|file| file.current().verifier.clone());
         let now = i64::try_from(clock::wall().as_micros()).unwrap_or(i64::MAX);
-        // The file is the operator's, who has the last word about the first role.
+        // The password file overrides the catalog for the first role.
         let own = file.clone().filter(|_| login.is_first()).or_else(|| Some(Arc::new(Verifier::parse(login.password(now)?)?)));
         let is_mock = own.is_none();
         let verifier = own.unwrap_or_else(|| {
@@ -223,7 +225,7 @@ impl Access {
         (verifier, is_mock)
     }
 
-    /// Checks a proof of a password, within the limit of attempts. The proof gives `None` if it is wrong.
+    /// Checks a password `proof`, subject to the rate limit on login attempts. `proof` yields `None` for a wrong password.
     async fn attempt<T>(
         &self,
         (from, role): (IpAddr, &str),
@@ -248,10 +250,10 @@ impl Access {
     }
 }
 
-/// What `--admin-password-file` says.
+/// The credentials derived from `--admin-password-file`.
 struct AdminPassword {
     verifier: Arc<Verifier>,
-    /// The same on all nodes, which the verifier's salt is not.
+    /// A key derived from the admin password. It is equal on all nodes, unlike the verifier, whose salt differs.
     key: Vec<u8>,
 }
 
@@ -289,14 +291,15 @@ fn open(options: AccessOptions) -> Result<Access, String> {
     Ok(Access { tls, password: password.transpose()?, rules: rules.transpose()?, unknown, attempts: LoginAttempts::default() })
 }
 
-/// What an editor puts at the end of a file is no part of a password.
+/// Strips the trailing newline from the contents of a password file. Fails if the file has more than one line.
 fn only_line(text: &[u8]) -> Result<&[u8], String> {
     let text = text.strip_suffix(b"\n").unwrap_or(text);
     let text = text.strip_suffix(b"\r").unwrap_or(text);
     if text.contains(&b'\n') { Err("it has more than one line".into()) } else { Ok(text) }
 }
 
-/// Talks SCRAM with a client, up to its last message. Who leaves instead of answering, as psql does to ask a person, is gone.
+/// Runs the SCRAM exchange up to the client's final message, which is returned. A client may disconnect instead of answering, as psql does
+/// to prompt for the password.
 async fn talk<'a>(wire: &mut Wire, verifier: &'a Verifier, certificate: Option<&[u8]>) -> Result<(Exchange<'a>, Bytes), WireError> {
     let mechanisms = certificate.map(|_| scram::MECHANISM_PLUS).into_iter().chain([scram::MECHANISM]);
     wire.send(Out::Authentication(Authentication::SASL(mechanisms.map(str::to_string).collect())));
@@ -309,7 +312,7 @@ async fn talk<'a>(wire: &mut Wire, verifier: &'a Verifier, certificate: Option<&
     Ok((exchange, last.0))
 }
 
-/// 28000.
+/// Builds a fatal authentication error with SQLSTATE 28000.
 fn refused(message: String) -> WireError {
     WireError::Protocol(SqlError::new(sqlstate::INVALID_AUTHORIZATION_SPECIFICATION, message))
 }

@@ -29,60 +29,60 @@ use crate::startup::{Who, refuse, shutting_down};
 use crate::wire::{Wire, WireError, protocol_violation};
 use crate::{copy, fields};
 
-/// Characters of a query string in logs.
+/// The most characters of a query string that are logged.
 const LOGGED_CHARACTERS: usize = 500;
 
-/// A connection past its startup.
+/// A client connection that has finished startup, with its session and protocol state.
 pub(crate) struct Connection {
     pub(crate) door: Arc<Door>,
     pub(crate) wire: Wire,
     pub(crate) session: SessionSlot,
     pub(crate) extended: Extended,
-    /// Of a session that a proxy relays.
+    /// The state reported to the proxy, if a proxy relays the session.
     pub(crate) relayed: Option<Relayed>,
-    /// The client has sent nothing since it was told that the session is ready.
+    /// Whether the client has sent no request since the last ReadyForQuery.
     is_at_rest: bool,
-    /// What the request under way listens to: triggered by a cancel request.
+    /// The cancellation signal of the current request. A cancel request triggers it.
     pub(crate) cancel: Shutdown,
-    /// Completes when another session has ended this one or the node abandons it, with what the client is told.
+    /// Completes with the error for the client when another session terminates this one or the node abandons it.
     is_to_end: Signal<SqlError>,
-    /// Completes when the node drains.
+    /// Completes when the node starts to drain.
     drains: Signal<()>,
-    /// What others notify the client of.
+    /// The queue of NOTIFY messages for the client.
     inbox: Arc<Inbox>,
     who: Who,
-    /// For how long the client may be silent now that it was told that the session is ready, and what it is told then.
+    /// The idle timeout that applies since the last ReadyForQuery, and the error to send when it expires.
     silence: Option<(Duration, SqlError)>,
-    /// Statements of the extended protocol since the last Sync are one transaction.
+    /// Whether an implicit transaction is open for the extended-protocol statements since the last Sync.
     pub(crate) pipeline: bool,
-    /// An extended-protocol message failed: everything up to Sync is skipped.
+    /// Whether messages are skipped up to the next Sync, because an extended-protocol message failed.
     pub(crate) skipping: bool,
 }
 
-/// What a statement did, for its log event.
+/// The command tag and row count of an executed statement.
 pub(crate) struct Done {
-    /// Its command tag, still to be sent; `None` for an empty query string and for a portal that is suspended.
+    /// The command tag, not yet sent. `None` for an empty query string and for a suspended portal.
     pub(crate) tag: Option<String>,
     pub(crate) rows: u64,
 }
 
 impl Done {
-    /// The rows that it gave, or else those that it changed, which its tag tells.
+    /// Returns the number of rows that the statement returned or, according to its command tag, changed.
     fn all_rows(&self) -> u64 {
         let changed = self.tag.as_deref().and_then(|tag| tag.rsplit(' ').next()?.parse().ok()).unwrap_or_default();
         self.rows.max(changed)
     }
 }
 
-/// How far sending a result came.
+/// How many rows of a result were sent, and whether the result is exhausted.
 pub(crate) enum Sent {
-    /// To its end.
+    /// The result was sent to its end, with this many rows.
     All(u64),
-    /// To the row limit; the rest is still in the stream.
+    /// This many rows were sent before the row limit was reached. The rest remains in the stream.
     Some(u64),
 }
 
-/// Waits until a client has been silent for too long.
+/// Sleeps for the idle timeout and returns its error. Never completes without a timeout.
 async fn over(silence: Option<(Duration, SqlError)>) -> SqlError {
     match silence {
         Some((limit, error)) => {
@@ -125,7 +125,7 @@ impl Connection {
         }
     }
 
-    /// Reads and answers until the client leaves, the server stops, or another session ends this one.
+    /// Serves messages until the client disconnects, the server stops, or another session terminates this one.
     pub(crate) async fn run(&mut self) -> Result<(), WireError> {
         let is_to_end = self.session.is_to_end();
         let overdue = Signal::new(async {
@@ -135,7 +135,7 @@ impl Connection {
         tokio::select! {
             biased;
             ended = self.converse() => ended,
-            // It does not read what it is sent, and would not read why that ends.
+            // The client does not read its output, so it would not read an error either.
             () = overdue => Err(WireError::Io(std::io::ErrorKind::TimedOut.into())),
         }
     }
@@ -143,7 +143,7 @@ impl Connection {
     async fn converse(&mut self) -> Result<(), WireError> {
         self.ready().await?;
         loop {
-            // Most messages come with the one before.
+            // Most messages are already in the buffer, having arrived with the previous one.
             let incoming = match self.wire.at_hand()? {
                 Some(incoming) => {
                     self.silence = None;
@@ -198,7 +198,7 @@ impl Connection {
                     self.ready().await?;
                 }
                 In::Flush(_) => self.wire.flush().await?,
-                // What is left of a COPY that failed.
+                // Leftover messages of a failed COPY.
                 In::CopyData(_) | In::CopyDone(_) | In::CopyFail(_) => {}
                 In::Parse(parse) => self.parse(parse).await?,
                 In::Bind(bind) => self.bind(bind)?,
@@ -214,17 +214,17 @@ impl Connection {
         }
     }
 
-    /// The client's next message. Meanwhile it is told what others notify it of, while it is in no transaction.
+    /// Waits for the client's next message. Outside a transaction, delivers notifications meanwhile.
     async fn listen(&mut self) -> Result<Option<Incoming>, WireError> {
         self.session.await_client();
         let mut silence = std::pin::pin!(over(self.silence.take()));
         loop {
             let is_idle = self.session.transaction_status() == TransactionStatus::Idle;
-            // A node that drains lets transactions end, and leaves it to a proxy to move its sessions.
+            // A draining node lets transactions finish, and leaves relayed sessions for the proxy to move.
             let may_end = is_idle && self.is_at_rest && self.relayed.is_none();
             tokio::select! {
                 biased;
-                // A message that is here already waits for nothing, and is answered.
+                // A message that has already arrived takes priority and is answered.
                 incoming = self.wire.read() => return incoming,
                 () = &mut self.drains, if may_end => return Err(WireError::Protocol(shutting_down())),
                 error = &mut self.is_to_end => return Err(WireError::Protocol(error)),
@@ -243,14 +243,14 @@ impl Connection {
         Ok(())
     }
 
-    /// The last words.
+    /// Closes the session and the connection, after sending the fatal error in `result` if there is one.
     pub(crate) async fn end(mut self, result: Result<(), WireError>) {
         self.session.close();
         match result {
             Ok(()) => self.wire.close().await,
-            // Nor would it read a farewell.
+            // A client that does not read would not read a final error either.
             Err(WireError::Io(error)) if error.kind() == std::io::ErrorKind::TimedOut => tracing::debug!("the client does not read"),
-            // The proxy goes on elsewhere, as if the node were lost.
+            // The proxy resumes the session on another node, as if this node were lost.
             Err(_) if self.relayed.is_some() && self.door.stop.abandon.is_triggered() => self.wire.close().await,
             Err(error) => {
                 self.relayed.iter().for_each(|_| put_control(&mut self.wire.output, ENDED, &[]));
@@ -259,7 +259,7 @@ impl Connection {
         }
     }
 
-    /// Commits what a pipeline of the extended protocol did, or rolls back when part of it failed.
+    /// Ends the implicit transaction of an extended-protocol pipeline: commits it, or rolls it back if a statement failed.
     async fn end_pipeline(&mut self) -> Result<(), WireError> {
         if std::mem::take(&mut self.pipeline)
             && let Err(error) = self.guarded(Place::of(self.session.ends_briefly()), |session| session.end_implicit()).await?
@@ -294,7 +294,7 @@ impl Connection {
         self.wire.flush().await
     }
 
-    /// Notices and changed parameters.
+    /// Sends the session's pending notices and ParameterStatus changes.
     pub(crate) fn send_asides(&mut self) {
         for notice in self.session.take_notices() {
             self.wire.send(Out::NoticeResponse(fields::notice(&notice)));
@@ -317,7 +317,7 @@ impl Connection {
         self.wire.send(Out::CommandComplete(CommandComplete::new(tag)));
     }
 
-    /// A query string: its statements one after the other, up to the first that fails.
+    /// Runs the statements of a simple Query message in order, up to the first that fails.
     async fn simple(&mut self, sql: String) -> Result<(), WireError> {
         let statements = match self.requests(sql).await? {
             Ok(statements) => statements,
@@ -334,7 +334,7 @@ impl Connection {
         if several {
             self.session.begin_implicit(Shared::QueryString);
         }
-        // The last statement is not complete before the transaction that it shares with the others.
+        // The last statement's CommandComplete waits until the implicit transaction has committed.
         let mut last_tag = None;
         let mut failed = false;
         for request in statements {
@@ -373,7 +373,7 @@ impl Connection {
         Ok(())
     }
 
-    /// The statements of a query string.
+    /// Turns a query string into one request per statement, using the session's statement cache if possible.
     async fn requests(&mut self, sql: String) -> Result<Result<Vec<Request>, SqlError>, WireError> {
         if let Some(known) = self.unless_panicking(|session| session.known_request(&sql)) {
             return Ok(Ok(vec![known]));
@@ -382,23 +382,24 @@ impl Connection {
         Ok(self.split(sql).await?.map(|statements| self.session.requests(statements, bytes)))
     }
 
-    /// Runs a statement here if it is brief, and otherwise where statements run.
+    /// Executes a statement: on the connection's thread if it is expected to be brief, otherwise on the statement threads.
     pub(crate) async fn run_request(&mut self, mut request: Request) -> Result<Result<Response, SqlError>, WireError> {
         let place = Place::of(self.unless_panicking(|session| session.runs_briefly(&mut request)));
         self.guarded(place, |session| session.execute(request)).await
     }
 
-    /// Asks the session about a statement that it may have to prepare first. After a panic the statement is prepared again under guard.
+    /// Calls `ask` on the session and returns the default value if it panics. The statement is then prepared again where a panic is
+    /// reported.
     fn unless_panicking<T: Default>(&mut self, ask: impl FnOnce(&mut Session) -> T) -> T {
         std::panic::catch_unwind(AssertUnwindSafe(|| ask(&mut self.session))).unwrap_or_default()
     }
 
-    /// Parses; a failure is in the log.
+    /// Parses a query string into statements, and logs a failure.
     pub(crate) async fn split(&mut self, sql: String) -> Result<Result<Vec<Parsed>, SqlError>, WireError> {
         let began = clock::now();
         let sql: Arc<str> = sql.into();
         let text = sql.clone();
-        // The session has long texts parsed elsewhere by itself.
+        // The session itself moves the parsing of long texts to another thread.
         let parsed = self.guarded(Place::Here, |session| session.parse(text)).await?;
         if let Err(error) = &parsed {
             self.log(|| sql.trim().chars().take(LOGGED_CHARACTERS).collect(), began, 0, Err(error));
@@ -406,14 +407,15 @@ impl Connection {
         Ok(parsed)
     }
 
-    /// A panic of the engine, as an error and in the log.
+    /// Logs a statement's panic, fails the transaction, and returns the internal error for the client.
     pub(crate) fn panicked(&mut self) -> SqlError {
         tracing::error!(peer = %self.who.peer, pid = self.who.pid, page = "docs/operating/statement-panic.md", "a statement panicked; its session goes on");
         self.session.fail();
         SqlError::internal("the statement failed because of a bug; the server's log has more")
     }
 
-    /// Runs a piece of the session's work. A panic in it ends the statement, not the connection; a client that leaves ends it too.
+    /// Runs `work` with the session on the given threads. A panic fails the statement but not the connection. The work is dropped if the
+    /// client disconnects.
     pub(crate) async fn guarded<T: Send + 'static>(
         &mut self,
         place: Place,
@@ -430,7 +432,7 @@ impl Connection {
         self.unless_ended(result)
     }
 
-    /// A session that is ended has its statement cancelled, which may be done first. Its client is told of the end only.
+    /// Replaces a cancellation error by the fatal error of the session's termination, if the termination caused the cancellation.
     fn unless_ended<T>(&mut self, result: Result<T, SqlError>) -> Result<Result<T, SqlError>, WireError> {
         let is_cancelled = result.as_ref().is_err_and(|error| error.code == sqlstate::QUERY_CANCELED);
         match is_cancelled.then(|| (&mut self.is_to_end).now_or_never()).flatten() {
@@ -439,12 +441,12 @@ impl Connection {
         }
     }
 
-    /// The next piece of a result; 57014 when a cancel request comes first.
+    /// Returns the next item of a result stream. Fails with 57014 if a cancel request arrives first.
     pub(crate) async fn next<T>(
         &mut self,
         stream: &mut BoxStream<'static, Result<T, SqlError>>,
     ) -> Result<Result<Option<T>, SqlError>, WireError> {
-        // To look costs less than to begin waiting, and most pieces are there.
+        // Checking the flag is cheaper than registering a waiter, and most items are ready.
         let is_wanted = !self.cancel.is_triggered();
         let next = tokio::select! {
             biased;
@@ -457,7 +459,7 @@ impl Connection {
         self.unless_ended(next)
     }
 
-    /// Sends a simple-protocol response, all but its CommandComplete.
+    /// Sends the response to a simple-protocol statement, except for its CommandComplete.
     async fn respond(&mut self, response: Response) -> Result<Result<Done, SqlError>, WireError> {
         match response {
             Response::Empty => {
@@ -490,13 +492,13 @@ impl Connection {
         Ok(sent.map(|(Sent::All(rows) | Sent::Some(rows))| Done { tag: Some(tag_of(results.tag, rows)), rows }))
     }
 
-    /// Sends up to `limit` rows.
+    /// Sends up to `limit` rows of a result to the client.
     pub(crate) async fn send_rows(&mut self, results: &mut Results, limit: usize) -> Result<Result<Sent, SqlError>, WireError> {
         let mut sent = 0;
         loop {
             let mut piece = match results.left.take() {
                 Some(left) => left,
-                // As in Postgres, a limit that is met exactly suspends: whether there is more is not asked.
+                // As in PostgreSQL, reaching the limit exactly suspends the portal, without checking for more rows.
                 None if sent == limit => return Ok(Ok(Sent::Some(sent as u64))),
                 None if results.is_complete => return Ok(Ok(Sent::All(sent as u64))),
                 None => match self.next(&mut results.pieces).await? {
@@ -515,7 +517,7 @@ impl Connection {
         }
     }
 
-    /// Counts a statement, and writes its wide event: `sql` is asked for then.
+    /// Updates the statement metrics and writes the statement's log event. `sql` is called only if statements are logged.
     pub(crate) fn log(&mut self, sql: impl FnOnce() -> String, began: clock::Instant, bytes: u64, outcome: Result<&Done, &SqlError>) {
         let seconds = began.elapsed().as_secs_f64();
         let statements = &self.door.statements;
@@ -576,7 +578,7 @@ fn statement_in(message: &In) -> Option<&str> {
     }
 }
 
-/// The work, unless its client leaves, the server stops, or the session is to end before it is done.
+/// Awaits `work`, and fails early if the client disconnects, the server stops, or the session is terminated.
 async fn while_wanted<T>(work: impl Future<Output = T>, wire: &Wire, is_to_end: &mut Signal<SqlError>) -> Result<T, WireError> {
     tokio::select! {
         biased;
@@ -586,7 +588,7 @@ async fn while_wanted<T>(work: impl Future<Output = T>, wire: &Wire, is_to_end: 
     }
 }
 
-/// `SELECT 5`, `INSERT 0 5`, `SHOW`.
+/// Formats a command tag, such as `SELECT 5`, `INSERT 0 5` or `SHOW`.
 pub(crate) fn tag_of((word, counted): (&str, bool), count: u64) -> String {
     match (counted, word) {
         (false, _) => word.to_string(),

@@ -1,4 +1,4 @@
-//! Connections on their way to a session. They take nobody's place, and have bounds of their own.
+//! Limits on connections that are still in startup. They do not count towards the limit on sessions.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -6,31 +6,31 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use parking_lot::Mutex;
 use quire_kit::Shutdown;
 
-/// Whose word is awaited.
+/// The stage of startup that a connection has reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub(crate) enum Stage {
-    /// The client has not said who it is.
+    /// The client has not sent its startup packet yet.
     Silent,
-    /// It has, and waits for us.
+    /// The client has sent its startup packet and waits for the server.
     Served,
-    /// It is asked for its password.
+    /// The server waits for the client's password.
     Asked,
 }
 
-/// Those on their way to a session.
+/// The set of connections that are still in startup, with a limit for each stage.
 #[derive(Default)]
 pub(crate) struct ConnectionsStarting(Mutex<Waiting>);
 
 #[derive(Default)]
 struct Waiting {
-    /// By stage, and the oldest first.
+    /// The eviction signal of each starting connection, ordered by stage and then by arrival.
     starting: BTreeMap<(u8, u64), Shutdown>,
 }
 
 impl Waiting {
-    /// Puts one into a stage. When there are more than `most`, the one that has come first makes room: whoever means it is soon through, so that
-    /// those who only wait cannot keep others out, whichever stage they wait in.
+    /// Adds a connection to a startup stage, and evicts the stage's oldest connection if there are more than `most`. A real client passes
+    /// quickly, so stalled connections cannot lock others out, in whichever stage they stall.
     fn put(&mut self, stage: Stage, number: u64, displaced: Shutdown, most: usize) {
         let stage = stage as u8;
         self.starting.insert((stage, number), displaced);
@@ -43,19 +43,19 @@ impl Waiting {
     }
 }
 
-/// One of them, for as long as it is.
+/// A guard that keeps a connection registered as starting until it is dropped.
 pub(crate) struct StartingConnection<'a> {
     starting: &'a ConnectionsStarting,
     number: u64,
     most: usize,
     stage: AtomicU8,
-    /// It is to make room for others.
+    /// Triggered when the starting connection is evicted to make room for newer ones.
     pub(crate) displaced: Shutdown,
 }
 
 impl ConnectionsStarting {
-    /// Takes one in, where there may be `most` in each stage. `number` counts connections as they were accepted, which is not the order in which
-    /// their tasks begin: of a burst, the last often begins first.
+    /// Registers a new connection as starting, with at most `most` connections in each stage. `number` is the order of acceptance, which
+    /// differs from the order in which tasks start: the last of a burst often starts first.
     pub(crate) fn enter(&self, number: u64, most: usize) -> StartingConnection<'_> {
         let displaced = Shutdown::new();
         self.0.lock().put(Stage::Silent, number, displaced.clone(), most);
@@ -67,7 +67,7 @@ impl StartingConnection<'_> {
     pub(crate) fn moves_to(&self, stage: Stage) {
         let mut waiting = self.starting.0.lock();
         let before = self.stage.swap(stage as u8, Ordering::Relaxed);
-        // One that is displaced already is gone from there.
+        // An evicted connection is no longer in the map.
         if let Some(displaced) = waiting.starting.remove(&(before, self.number)) {
             waiting.put(stage, self.number, displaced, self.most);
         }

@@ -1,4 +1,4 @@
-//! The console's way to SQL: it logs in by the rules of the Postgres port, and runs each query string in a session of its own.
+//! SQL for the web console. Logins follow the rules of the PostgreSQL port, and each query string runs in a session of its own.
 
 use std::net::SocketAddr;
 
@@ -17,65 +17,65 @@ use crate::relayed::Hello;
 use crate::serve::Server;
 use crate::session_state::State;
 
-/// Of the rows of all results of a query string, as [`text_bytes`] counts them. Rows beyond it are left out unread.
+/// The most bytes of result rows kept for one console query string, as [`text_bytes`] counts them. Further rows are discarded.
 const ROW_BYTES_MAX: usize = 16 << 20;
-/// Of the names of all its columns, and of all its notices.
+/// The most bytes of column names and notices kept for one console query string.
 const LABEL_BYTES_MAX: usize = 2 << 20;
-/// Of an error or a notice. A longer text is cut.
+/// The most bytes kept of one error or notice. A longer text is truncated.
 const REPORT_BYTES_MAX: usize = 64 << 10;
-/// What a text takes in memory beside its characters.
+/// The memory that a string takes in addition to its characters.
 const TEXT_OVERHEAD_BYTES: usize = 32;
-/// Of the results of a query string, and of its notices.
+/// The most result sets, and the most notices, kept for one console query string.
 const RESULTS_MAX: usize = 1000;
 
-/// A browser's connection.
+/// The addresses and encryption of a browser's connection to the console.
 #[derive(Clone, Copy, Debug)]
 pub struct Browser {
-    /// Its address.
+    /// The browser's address.
     pub from: SocketAddr,
-    /// The address that it has connected to.
+    /// The server address that the browser connected to.
     pub to: SocketAddr,
-    /// Whether it uses TLS.
+    /// Whether the connection uses TLS.
     pub is_encrypted: bool,
 }
 
-/// Somebody who has logged in to the console.
+/// A user who has logged in to the console.
 #[derive(Clone)]
 pub struct Visitor {
     pub(crate) user: String,
     pub(crate) database: String,
-    /// The login is void once the name means another role, or the role has another password.
+    /// The role's id and password key at login. The login becomes invalid when either changes.
     pub(crate) credentials: (Option<u32>, Option<Vec<u8>>),
 }
 
-/// What a query string gave.
+/// The results, notices and error of a console query string.
 #[derive(Default, Serialize)]
 pub struct Outcome {
-    /// Of each statement that has succeeded.
+    /// One result set for each statement that succeeded.
     pub results: Vec<ResultSet>,
-    /// With their severities.
+    /// The notices that the statements raised, each prefixed with its severity.
     pub notices: Vec<String>,
-    /// Of the statement that has failed.
+    /// The error of the statement that failed, if any.
     pub error: Option<Failure>,
 }
 
-/// What a statement gave, in text.
+/// The columns, rows and command tag of one statement, as text.
 #[derive(Default, Serialize)]
 pub struct ResultSet {
     columns: Vec<String>,
-    /// Its values.
+    /// The result rows, with each value as text or `None` for NULL.
     pub rows: Vec<Vec<Option<String>>>,
     tag: String,
-    /// Rows are left out.
+    /// Whether rows were omitted because of a size limit.
     is_cut: bool,
 }
 
-/// The fields of an error.
+/// An SQL error as the console reports it: the fields of an ErrorResponse.
 #[derive(Serialize)]
 pub struct Failure {
-    /// Its SQLSTATE.
+    /// The error's SQLSTATE.
     pub code: String,
-    /// What has happened.
+    /// The primary error message.
     pub message: String,
     detail: Option<String>,
     hint: Option<String>,
@@ -107,7 +107,8 @@ impl Server {
         (login.role_id(), self.0.access.password_key(user, login))
     }
 
-    /// Checks a password. `may_trust`: a role that needs no password on the Postgres port needs none here either.
+    /// Logs a console user in with a password. With `may_trust`, a role that needs no password on the PostgreSQL port needs none here
+    /// either.
     pub fn log_in(
         &self,
         browser: Browser,
@@ -120,14 +121,15 @@ impl Server {
             let caller = Caller { role: &user, groups: login.groups(), database: &database, from, to, is_encrypted: browser.is_encrypted };
             self.0.access.admit_with_password(caller, &login, password, may_trust).await?;
             let visitor = Visitor { credentials: self.credentials(&user, &login), user, database };
-            // The role may not exist, or may not connect to the database.
+            // The role may not exist, or may lack the CONNECT privilege.
             self.run(&visitor, browser, "", None).await.map(|_| visitor)
         }
         .boxed()
     }
 
-    /// Runs a query string. With `rows_max` it is the visitor's own: it runs on a compute node, and so many rows of each result are kept.
-    /// Without, it is one of the console's, which a proxy runs by itself. To drop the future cancels the statement.
+    /// Runs a query string in a new session. With `rows_max`, it is the user's query: it runs on a compute node, and that many rows of each
+    /// result are kept. Without, it is a monitoring query of the console, which a proxy runs itself. Dropping the future cancels the
+    /// statement.
     pub fn run<'a>(
         &'a self,
         visitor: &'a Visitor,
@@ -192,7 +194,7 @@ impl Server {
     }
 }
 
-/// Sends what waits, and reads up to ReadyForQuery.
+/// Flushes the pipe's output, and collects the results up to ReadyForQuery.
 async fn read(pipe: &mut Pipe, rows_max: usize) -> std::io::Result<Outcome> {
     let (mut outcome, mut result) = (Outcome::default(), ResultSet::default());
     let (mut row_room, mut label_room) = (ROW_BYTES_MAX, LABEL_BYTES_MAX);
@@ -200,7 +202,7 @@ async fn read(pipe: &mut Pipe, rows_max: usize) -> std::io::Result<Outcome> {
     loop {
         pipe.drain().await?;
         let (kind, length) = match pipe.next_header().await {
-            // The error was the node's last word.
+            // The node closed the connection after a fatal error.
             Err(_) if outcome.error.is_some() => return Ok(outcome),
             header => header?,
         };
@@ -250,12 +252,12 @@ async fn read(pipe: &mut Pipe, rows_max: usize) -> std::io::Result<Outcome> {
     }
 }
 
-/// The memory that a text of an answer takes. JSON spells a control character with up to six bytes.
+/// Returns the memory that a string takes in a console response. JSON escapes a control character with up to six bytes.
 fn text_bytes(text: &str) -> usize {
     TEXT_OVERHEAD_BYTES + text.len() + 5 * text.bytes().filter(u8::is_ascii_control).count()
 }
 
-/// The names in a RowDescription.
+/// Extracts the column names from the body of a RowDescription.
 fn names(mut body: &[u8]) -> Option<Vec<String>> {
     const BEHIND_NAME: usize = 19;
     let count = body.try_get_u16().ok()?;
@@ -267,7 +269,7 @@ fn names(mut body: &[u8]) -> Option<Vec<String>> {
     (0..count).map(name).collect()
 }
 
-/// The values in a DataRow.
+/// Extracts the values from the body of a DataRow.
 fn values(mut body: &[u8]) -> Option<Vec<Option<String>>> {
     let count = body.try_get_u16().ok()?;
     let value = |_| {

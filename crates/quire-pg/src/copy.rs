@@ -1,4 +1,4 @@
-//! COPY, both ways. What the caller is given back still needs its CommandComplete.
+//! The protocol of COPY FROM STDIN and COPY TO STDOUT. The caller sends the final CommandComplete.
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -14,10 +14,10 @@ use crate::place::Place;
 use crate::startup::shutting_down;
 use crate::wire::WireError;
 
-/// Data that is taken together.
+/// The amount of CopyData that is gathered before it is passed to the session.
 const TAKEN_BYTES_MAX: usize = 1 << 20;
 
-/// Takes the client's data. An error goes out at once; what the client still sends is dropped by the main loop.
+/// Receives the data of COPY FROM STDIN. An error is returned at once, and the main loop discards any further data from the client.
 pub(crate) async fn copy_in(connection: &mut Connection, mut copy: Box<CopyIn>) -> Result<Result<Done, SqlError>, WireError> {
     let format = i8::from(copy.binary);
     let columns = match columns(copy.columns) {
@@ -26,10 +26,10 @@ pub(crate) async fn copy_in(connection: &mut Connection, mut copy: Box<CopyIn>) 
     };
     connection.wire.send(Out::CopyInResponse(CopyInResponse::new(format, columns, vec![format.into(); copy.columns])));
     connection.wire.flush().await?;
-    // What came behind data that was taken together.
+    // A message that was read while gathering data, and is still to be handled.
     let mut behind = None;
     loop {
-        // A client that leaves here takes its rows with it: the COPY is dropped with the connection.
+        // If the client disconnects here, the COPY and its rows are dropped with the connection.
         let incoming = match behind.take() {
             Some(incoming) => incoming,
             None => tokio::select! {
@@ -46,10 +46,10 @@ pub(crate) async fn copy_in(connection: &mut Connection, mut copy: Box<CopyIn>) 
         };
         let cancel = connection.cancel.clone();
         match message {
-            // The next data is not read before this is taken: the client is slowed to what storage takes.
+            // Backpressure: no more data is read until this data is consumed, so the client is slowed to the rate of storage.
             In::CopyData(CopyData { data, .. }) => {
                 let data = with_what_is_here(connection, data, &mut behind).await?;
-                // The session's work owns what it works on for as long as it runs.
+                // The future owns the COPY state while it runs.
                 let pushed = connection.guarded(Place::Apart, |session| {
                     async move {
                         for data in data {
@@ -83,7 +83,8 @@ pub(crate) async fn copy_in(connection: &mut Connection, mut copy: Box<CopyIn>) 
     }
 }
 
-/// A client's data with what has come of it since: clients send a row at a time, and each way to where rows are read costs more than reading one.
+/// Gathers `first` and the CopyData messages that have already arrived after it. Clients send one row per message, and a hand-over to the
+/// statement threads costs more than parsing a row.
 async fn with_what_is_here(
     connection: &mut Connection,
     first: Bytes,
@@ -107,7 +108,7 @@ async fn with_what_is_here(
     Ok(data)
 }
 
-/// Sends rows as they come.
+/// Streams the rows of COPY TO STDOUT to the client.
 pub(crate) async fn copy_out(connection: &mut Connection, mut copy: CopyOut) -> Result<Result<Done, SqlError>, WireError> {
     let format = i8::from(copy.binary);
     let columns = match columns(copy.columns) {
@@ -131,7 +132,7 @@ fn columns(count: usize) -> Result<i16, SqlError> {
     i16::try_from(count).map_err(|_| SqlError::new(sqlstate::TOO_MANY_COLUMNS, format!("a COPY has at most {} columns", i16::MAX)))
 }
 
-/// The work, or 57014 when a cancel request comes first.
+/// Awaits `work`, or fails with 57014 if a cancel request arrives first.
 async fn cancellable<T>(cancel: &Shutdown, work: impl Future<Output = Result<T, SqlError>>) -> Result<T, SqlError> {
     tokio::select! {
         biased;

@@ -1,4 +1,4 @@
-//! Text in the encoding that the client has chosen, on its way in and out. Everything else in this program is UTF-8.
+//! Conversion of text between the client encoding and UTF-8, which the rest of the server uses.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -8,13 +8,13 @@ use quire_sql::{Encoding, SqlError};
 
 use crate::frame::{HEADER_BYTES, utf8};
 
-/// `None` for UTF-8.
+/// The session's client encoding, or `None` for UTF-8.
 pub(crate) type ClientEncoding = Option<Arc<Encoding>>;
 
-/// Bytes of a field in a RowDescription, behind its name: two oids, three numbers of two bytes, one of four.
+/// The bytes that follow a field's name in a RowDescription: two oids, three 16-bit numbers and one 32-bit number.
 const FIELD_BYTES: usize = 18;
 
-/// Text that has come.
+/// Decodes text from the client encoding to UTF-8.
 pub(crate) fn decoded<'a>(bytes: &'a [u8], encoding: Option<&Encoding>) -> Result<Cow<'a, str>, SqlError> {
     let Some(encoding) = encoding.filter(|_| !bytes.is_ascii()) else { return utf8(bytes).map(Cow::Borrowed) };
     let mut out = vec![];
@@ -22,7 +22,7 @@ pub(crate) fn decoded<'a>(bytes: &'a [u8], encoding: Option<&Encoding>) -> Resul
     utf8(&out).map(|text| Cow::Owned(text.to_string()))
 }
 
-/// Brings the text at the end of `out`, from `start` on, to the client's encoding. 22P05 for a character that this has not.
+/// Converts `out[start..]` from UTF-8 to the client encoding. Fails with 22P05 for a character that the encoding lacks.
 pub(crate) fn encode_end(out: &mut Vec<u8>, start: usize, encoding: &Encoding) -> Result<(), SqlError> {
     if !out[start..].is_ascii() {
         let text = out.split_off(start);
@@ -31,13 +31,14 @@ pub(crate) fn encode_end(out: &mut Vec<u8>, start: usize, encoding: &Encoding) -
     Ok(())
 }
 
-/// Appends a message with its texts in the client's encoding. It may be what says that a character is missing there: such a one becomes a question mark.
+/// Appends a backend message with its strings converted to the client encoding. A character that the encoding lacks becomes a question
+/// mark, because the message may be the error about that very character.
 pub(crate) fn message(message: &[u8], encoding: &Encoding, out: &mut Vec<u8>) {
     let start = out.len();
     let (header, mut body) = message.split_at(HEADER_BYTES);
     out.extend_from_slice(header);
     match header[0] {
-        // Texts, each with a zero behind it.
+        // Null-terminated strings.
         response::MESSAGE_TYPE_BYTE_ERROR_RESPONSE
         | response::MESSAGE_TYPE_BYTE_NOTICE_RESPONSE
         | startup::MESSAGE_TYPE_BYTE_PARAMETER_STATUS => encode_known(body, encoding, out),

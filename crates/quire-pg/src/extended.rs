@@ -25,17 +25,17 @@ use crate::rows::Formats;
 use crate::wire::WireError;
 use crate::{copy, params};
 
-/// Portals a session may hold: far more than any driver keeps, and a bound on its memory.
+/// The most portals in a session. It bounds memory, and is far more than any driver keeps.
 const NAMES_MAX: usize = 100_000;
 
-/// Portals of a connection, by name; the unnamed one is named "". Prepared statements are the session's.
+/// The portals of a connection, by name; the unnamed portal has the name "". Prepared statements are stored in the session.
 #[derive(Default)]
 pub(crate) struct Extended {
     portals: HashMap<String, Portal>,
 }
 
 struct Portal {
-    /// Its statement; none for an empty query string.
+    /// The portal's prepared statement, or `None` for an empty query string.
     prepared: Option<Arc<Prepared>>,
     parameters: Vec<RowValue>,
     formats: Formats,
@@ -43,13 +43,14 @@ struct Portal {
 }
 
 enum Progress {
-    /// Not executed yet.
+    /// The portal is bound and has not been executed yet.
     Bound,
-    /// Some of its rows were sent.
+    /// The portal has a result, of which some rows may have been sent.
     Rows(Results),
-    /// All its rows were sent: executing it again finds none. The first word of its tag, and whether rows are counted.
+    /// All rows of the portal were sent, and another Execute returns none. Holds the command tag's first word and whether the tag has a row
+    /// count.
     Exhausted((&'static str, bool)),
-    /// It had no rows, or failed, and cannot be run again.
+    /// The portal's statement returns no rows, or failed, and cannot be run again.
     Done,
 }
 
@@ -62,7 +63,7 @@ impl Extended {
         self.portals.contains_key(portal)
     }
 
-    /// Portals end with their transaction.
+    /// Closes all portals, at the end of their transaction.
     pub(crate) fn close_portals(&mut self) {
         self.portals.clear();
     }
@@ -73,7 +74,8 @@ fn no_portal(name: &str) -> SqlError {
 }
 
 impl Connection {
-    /// Fails the message; the rest up to Sync is skipped. Portals end with the transaction that has failed.
+    /// Reports an error for an extended-protocol message, fails the transaction and closes its portals. Messages up to the next Sync are
+    /// skipped.
     pub(crate) fn reject(&mut self, error: &SqlError) {
         self.session.fail();
         self.extended.close_portals();
@@ -132,7 +134,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Analyses a statement that has come with the session from another node. False if that fails, and with it the message.
+    /// Prepares again a statement that came with the session from another node. Returns false, after reporting the error, if that fails.
     pub(crate) async fn revive(&mut self, name: String) -> Result<bool, WireError> {
         let revived = self.guarded(Place::Apart, |session| async move { session.revive(&name).await }.boxed()).await?;
         Ok(revived.inspect_err(|error| self.reject(error)).is_ok())
@@ -225,7 +227,7 @@ impl Connection {
     pub(crate) async fn execute(&mut self, execute: Execute) -> Result<(), WireError> {
         let name = execute.name.unwrap_or_default();
         let limit = if execute.max_rows > 0 { execute.max_rows as usize } else { usize::MAX };
-        // Out of the map while it runs: the session is needed beside it.
+        // The portal is taken out of the map while it runs, because running it borrows the whole connection.
         let own = self.extended.portals.remove(&name);
         let is_cursor = own.is_none();
         let mut portal = match own.map_or_else(|| self.cursor_portal(&name, limit), Ok) {
@@ -257,7 +259,7 @@ impl Connection {
         self.wire.flush_if_full().await
     }
 
-    /// FETCH, MOVE or CLOSE of a portal, which is a cursor to statements.
+    /// Runs the SQL command FETCH, MOVE or CLOSE on a protocol portal, which SQL sees as a cursor.
     pub(crate) async fn on_portal(&mut self, name: String, command: PortalCommand) -> Result<Result<Done, SqlError>, WireError> {
         if self.session.transaction_status() == TransactionStatus::Failed {
             return Ok(Err(SqlError::aborted_block()));
@@ -284,7 +286,7 @@ impl Connection {
         Ok(done)
     }
 
-    /// Sends so many of a portal's rows, in the formats that it was bound with.
+    /// Sends up to `rows` rows of a portal, in the formats that it was bound with.
     async fn fetch_from(
         &mut self,
         portal: &mut Portal,
@@ -304,7 +306,7 @@ impl Connection {
         Ok(sent.map(|(Sent::All(rows) | Sent::Some(rows))| Done { tag: Some(format!("FETCH {rows}")), rows }))
     }
 
-    /// Passes over so many of them.
+    /// Skips up to `rows` rows of a portal, for MOVE.
     async fn move_in(&mut self, portal: &mut Portal, rows: usize) -> Result<Result<Done, SqlError>, WireError> {
         let mut moved = 0;
         while moved < rows
@@ -327,7 +329,7 @@ impl Connection {
         Ok(Ok(Done { tag: Some(format!("MOVE {moved}")), rows: 0 }))
     }
 
-    /// The next rows of what DECLARE has made, which is a portal to clients.
+    /// Builds a temporary portal with the next rows of a DECLARE cursor, which clients may execute like a portal.
     fn cursor_portal(&mut self, name: &str, limit: usize) -> Result<Portal, SqlError> {
         if self.session.cursor_columns(name).is_none() {
             return Err(no_portal(name));
@@ -338,7 +340,7 @@ impl Connection {
         Ok(Portal { prepared: None, parameters: vec![], formats, progress })
     }
 
-    /// Runs what is bound; `None` when it has rows to give.
+    /// Executes a bound portal. Returns `None` if the portal now has rows to send.
     async fn start(&mut self, portal: &mut Portal) -> Result<Result<Option<Done>, SqlError>, WireError> {
         let Some(prepared) = &portal.prepared else {
             self.wire.send(Out::EmptyQueryResponse(EmptyQueryResponse::new()));
@@ -374,7 +376,8 @@ impl Connection {
 
     async fn advance(&mut self, portal: &mut Portal, limit: usize) -> Result<Result<Done, SqlError>, WireError> {
         if matches!(portal.progress, Progress::Bound) {
-            // Statements between two Syncs are one transaction. One that is alone needs none, and can then be tried again unseen.
+            // Statements between two Syncs share an implicit transaction. A lone statement needs none, and can then be retried
+            // transparently.
             if portal.prepared.is_some() && !self.pipeline && !self.wire.syncs_next() {
                 self.session.begin_implicit(Shared::Pipeline);
                 self.pipeline = true;
@@ -410,8 +413,8 @@ impl Connection {
     }
 }
 
-/// The client was told the result's columns, and chose formats for them, when the statement was prepared. Whether a CASE gives `text` or
-/// `character varying` may depend on its parameters; both are the same bytes.
+/// Whether the result columns have the type oids that the client was given when the statement was prepared, and chose its formats for.
+/// Whether a CASE returns `text` or `character varying` may depend on its parameters; both have the same bytes.
 fn same_shape(prepared: Option<&Prepared>, columns: &[OutputColumn]) -> bool {
     let told = prepared.and_then(|p| p.columns.as_ref()).map(|c| c.as_slice()).unwrap_or_default();
     told.len() == columns.len() && told.iter().zip(columns).all(|(told, given)| told.ty.oid == given.ty.oid)

@@ -1,10 +1,11 @@
-//! Errors and notices as message fields.
+//! Conversion of errors and notices to ErrorResponse and NoticeResponse messages.
 
 use pgwire::messages::response::{ErrorResponse, NoticeResponse};
 use quire_error::sqlstate;
 use quire_sql::{CHANGED_RESULT, Notice, SqlError};
 
-/// PostgreSQL's function that reports an error, by which drivers know that they are to prepare a statement anew.
+/// Returns the name of PostgreSQL's reporting routine for the errors on which drivers prepare a statement again. Drivers recognize them by
+/// this field.
 fn routine(error: &SqlError) -> Option<String> {
     match error.code {
         sqlstate::FEATURE_NOT_SUPPORTED if error.message == CHANGED_RESULT => Some("RevalidateCachedQuery".into()),
@@ -52,7 +53,7 @@ pub(crate) fn notice(notice: &Notice) -> NoticeResponse {
     NoticeResponse::new(fields)
 }
 
-/// A NUL would end the field early, and the client would lose its place.
+/// Replaces NUL characters, which would end a message field early and desynchronize the client.
 fn clean(text: &str) -> String {
     text.replace('\0', "\u{fffd}")
 }

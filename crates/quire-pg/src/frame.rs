@@ -1,7 +1,7 @@
-//! Bytes to requests, with every length checked.
+//! Splits the input into frontend messages and decodes them, checking every length.
 //!
-//! `pgwire` names the messages; taking them apart is done here, because its decoders trust the lengths inside a message
-//! (a short one panics) and replace what is not UTF-8.
+//! The message types come from `pgwire`. Decoding is done here, because pgwire's decoders trust the lengths inside a message (a short one
+//! panics) and replace invalid UTF-8.
 
 use bytes::{Buf, Bytes, BytesMut};
 use pgwire::messages::{PgWireFrontendMessage, copy, extendedquery, simplequery, startup, terminate};
@@ -10,24 +10,24 @@ use quire_sql::{Encoding, SqlError};
 
 use crate::encoding::decoded;
 
-/// FunctionCall, which pgwire does not know.
+/// The type byte of the FunctionCall message, which pgwire lacks.
 const FUNCTION_CALL: u8 = b'F';
-/// Bytes before a message's body: its type and its length.
+/// The size of a message header: the type byte and the length.
 pub(crate) const HEADER_BYTES: usize = 5;
-/// Bytes of a message whose kind is never long (Postgres' PQ_SMALL_MESSAGE_LIMIT).
+/// The size limit for message types that are never long (PostgreSQL's PQ_SMALL_MESSAGE_LIMIT).
 const SMALL_MESSAGE_BYTES_MAX: usize = 10_000;
 
-/// A message of a client.
+/// A message received from a client.
 #[derive(Debug)]
 pub(crate) struct Incoming {
-    /// The byte that says what it is.
+    /// The message's type byte.
     pub(crate) kind: u8,
-    /// What it says; or why that cannot be made out, which the session survives.
+    /// The decoded message, or a decoding error that does not end the session.
     pub(crate) message: Result<PgWireFrontendMessage, SqlError>,
 }
 
 impl Incoming {
-    /// Whether it belongs to the extended protocol, in which an error is followed by silence until Sync.
+    /// Whether the message belongs to the extended protocol, in which an error makes the server skip messages until Sync.
     pub(crate) fn is_extended(&self) -> bool {
         matches!(
             self.kind,
@@ -40,15 +40,15 @@ impl Incoming {
         )
     }
 
-    /// Whether that silence ends here.
+    /// Whether the message is Sync or Terminate, which end the skipping after an extended-protocol error.
     pub(crate) fn ends_skipping(&self) -> bool {
         matches!(self.kind, extendedquery::MESSAGE_TYPE_BYTE_SYNC | terminate::MESSAGE_TYPE_BYTE_TERMINATE)
     }
 }
 
-/// Takes the next whole message off the front of `buffer`, whose texts are in `encoding`; `None` when more bytes are needed.
+/// Removes the next complete message from `buffer` and decodes it, with strings in `encoding`. Returns `None` if more bytes are needed.
 ///
-/// An error means that the stream has lost its framing: the connection is to be closed.
+/// An error means that the framing is lost and the connection must be closed.
 pub(crate) fn split(buffer: &mut BytesMut, bytes_max: usize, encoding: Option<&Encoding>) -> Result<Option<Incoming>, SqlError> {
     let Some(&kind) = buffer.first() else { return Ok(None) };
     let bytes_max = match kind {
@@ -71,7 +71,7 @@ pub(crate) fn split(buffer: &mut BytesMut, bytes_max: usize, encoding: Option<&E
     Ok(cut(buffer, bytes_max)?.map(|body| Incoming { kind, message: decode(kind, Fields(body, encoding)) }))
 }
 
-/// Takes the body of the next whole message off the front of `buffer`.
+/// Removes the next complete message from `buffer` and returns its body, or `None` if more bytes are needed.
 pub(crate) fn cut(buffer: &mut BytesMut, bytes_max: usize) -> Result<Option<Bytes>, SqlError> {
     if buffer.len() < HEADER_BYTES {
         return Ok(None);
@@ -90,11 +90,11 @@ pub(crate) fn cut(buffer: &mut BytesMut, bytes_max: usize) -> Result<Option<Byte
     Ok(Some(body.freeze()))
 }
 
-/// What a client says while it logs in.
+/// The body of a SASL message that a client sends during authentication.
 pub(crate) struct LoginMessage(pub(crate) Bytes);
 
 impl LoginMessage {
-    /// Takes the next one off the front of `buffer`. Nothing else may come before a login is done.
+    /// Removes the next SASL message from `buffer`. Any other message type is an error during authentication.
     pub(crate) fn split(buffer: &mut BytesMut) -> Result<Option<LoginMessage>, SqlError> {
         match buffer.first() {
             None => Ok(None),
@@ -103,7 +103,7 @@ impl LoginMessage {
         }
     }
 
-    /// The mechanism that the client has chosen, and its first message in it.
+    /// Parses a SASLInitialResponse into the chosen mechanism and the client's first message.
     pub(crate) fn begins(self) -> Result<(String, Bytes), SqlError> {
         let mut body = Fields(self.0, None);
         let (mechanism, message) = (body.text()?, body.value()?);
@@ -129,7 +129,7 @@ pub(crate) fn syncs_next(mut arrived: &[u8]) -> bool {
     false
 }
 
-/// Takes a message apart. An error leaves the framing intact: the session goes on.
+/// Decodes a message body. An error leaves the framing intact, so the session continues.
 fn decode(kind: u8, mut body: Fields<'_>) -> Result<PgWireFrontendMessage, SqlError> {
     let request = match kind {
         simplequery::MESSAGE_TYPE_BYTE_QUERY => PgWireFrontendMessage::Query(simplequery::Query::new(body.text()?)),
@@ -170,7 +170,7 @@ fn bind(body: &mut Fields<'_>) -> Result<extendedquery::Bind, SqlError> {
     Ok(extendedquery::Bind::new(Some(portal), Some(statement), formats, parameters, result_formats))
 }
 
-/// A message's body, read from the front, and the encoding of its texts.
+/// A cursor over a message body, with the encoding of its strings.
 struct Fields<'a>(Bytes, Option<&'a Encoding>);
 
 impl Fields<'_> {
@@ -198,7 +198,7 @@ impl Fields<'_> {
         (0..count).map(|_| self.u16().map(|f| f as i16)).collect()
     }
 
-    /// A parameter; its length is -1 for NULL.
+    /// Reads a length-prefixed parameter value. A length of -1 means NULL.
     fn value(&mut self) -> Result<Option<Bytes>, SqlError> {
         let length = self.i32()?;
         let Ok(length) = usize::try_from(length) else { return Ok(None) };
@@ -206,7 +206,7 @@ impl Fields<'_> {
         Ok(Some(self.0.split_to(length)))
     }
 
-    /// Text up to a NUL.
+    /// Reads a null-terminated string.
     fn text(&mut self) -> Result<String, SqlError> {
         let end = self.0.iter().position(|b| *b == 0);
         let end = end.ok_or_else(|| SqlError::new(sqlstate::PROTOCOL_VIOLATION, "invalid string in message"))?;
@@ -216,7 +216,7 @@ impl Fields<'_> {
     }
 }
 
-/// 22021 for what is not UTF-8.
+/// Validates bytes as UTF-8. Fails with 22021 otherwise.
 pub(crate) fn utf8(bytes: &[u8]) -> Result<&str, SqlError> {
     std::str::from_utf8(bytes).map_err(|e| {
         let bad = &bytes[e.valid_up_to()..];
@@ -245,7 +245,7 @@ mod tests {
         incoming.message
     }
 
-    /// Encodes, decodes, and shows both.
+    /// Encodes and decodes a message, and returns the debug output of the original and of the result.
     fn there_and_back(message: impl Message + std::fmt::Debug) -> (String, String) {
         let shown = format!("{message:?}");
         let back = format!("{:?}", decoded(encoded(message)).unwrap());

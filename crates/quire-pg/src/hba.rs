@@ -1,25 +1,25 @@
-//! Who may come in from where, in the words of PostgreSQL's `pg_hba.conf`.
+//! Host-based authentication rules, in the format of PostgreSQL's `pg_hba.conf`.
 
 use std::net::IpAddr;
 
-/// How a client shows that it is who it says.
+/// The authentication method of an HBA rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Method {
-    /// Not at all.
+    /// The client is admitted without authentication.
     Trust,
-    /// By a password.
+    /// The client must prove its password.
     Password,
-    /// By a certificate.
+    /// The client must present a TLS certificate.
     Certificate,
-    /// It is not let in.
+    /// The connection is rejected.
     Reject,
 }
 
-/// Somebody at the door.
+/// The attributes of a connection attempt that HBA rules are matched against.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Caller<'a> {
     pub(crate) role: &'a str,
-    /// What the role is a member of, itself included.
+    /// The roles that the connecting role is a member of, including itself.
     pub(crate) groups: &'a [String],
     pub(crate) database: &'a str,
     pub(crate) from: IpAddr,
@@ -28,7 +28,7 @@ pub(crate) struct Caller<'a> {
     pub(crate) is_encrypted: bool,
 }
 
-/// What the methods need. A rule that could never let anybody in is an error.
+/// The TLS features that the server has configured. An HBA rule that needs a missing feature is an error.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Means {
     pub(crate) tls: bool,
@@ -40,7 +40,7 @@ pub(crate) struct Rules(Vec<Rule>);
 
 #[derive(Debug)]
 struct Rule {
-    /// Only for connections that are encrypted, or only for those that are not.
+    /// Restricts the rule to encrypted (`true`) or unencrypted (`false`) connections.
     encrypted: Option<bool>,
     databases: Vec<Name>,
     roles: Vec<Name>,
@@ -51,22 +51,22 @@ struct Rule {
 #[derive(Debug, PartialEq, Eq)]
 enum Name {
     All,
-    /// The database that is called like the role.
+    /// Matches the database that has the same name as the role.
     SameUser,
     One(String),
-    /// Of a role, and of its members.
+    /// Matches the named role and its members.
     Member(String),
 }
 
 #[derive(Debug)]
 enum Addresses {
     All,
-    /// Those of the server's own machine.
+    /// Matches the addresses of the server's own machine.
     SameHost,
     Network(IpAddr, u32),
 }
 
-/// What stands between commas; in quotation marks, a keyword is a name.
+/// One item of a comma-separated list in an HBA rule. A quoted keyword counts as a name.
 #[derive(Debug, PartialEq, Eq)]
 struct Word {
     text: String,
@@ -80,7 +80,7 @@ impl Word {
 }
 
 impl Rules {
-    /// Reads rules; an error names its line. Rules that are for connections which Quire does not have are left out, with a notice.
+    /// Parses HBA rules; an error names its line. Rules for local and replication connections, which Quire lacks, are skipped and logged.
     pub(crate) fn read(text: &str, means: Means) -> Result<Rules, String> {
         let mut rules = vec![];
         for (number, line) in (1..).zip(text.lines()) {
@@ -102,7 +102,7 @@ impl Rules {
         Ok(Rules(rules))
     }
 
-    /// The method of the first rule that is for this caller.
+    /// Returns the authentication method of the first rule that matches the caller.
     pub(crate) fn method(&self, caller: &Caller<'_>) -> Option<Method> {
         self.0.iter().find(|rule| rule.is_for(caller)).map(|rule| rule.method)
     }
@@ -141,7 +141,7 @@ impl Addresses {
     }
 }
 
-/// The fields of a line, each a list. A comma goes on with the list, also before a space.
+/// Splits a line of the HBA file into fields, each a list of words. A comma continues the list, even when a space follows.
 fn fields(line: &str) -> Result<Vec<Vec<Word>>, String> {
     let mut fields: Vec<Vec<Word>> = vec![];
     let mut goes_on = false;
@@ -175,7 +175,7 @@ fn word(text: &str) -> Result<(Word, &str), String> {
     Ok((Word { text: text.to_string(), is_quoted }, rest))
 }
 
-/// `None` for a rule about connections that there are none of.
+/// Parses the fields of one HBA rule. Returns `None` for a rule about local or replication connections.
 fn rule(fields: &[Vec<Word>], means: Means) -> Result<Option<Rule>, String> {
     let [kind, rest @ ..] = fields else { return Err("it is empty".into()) };
     let encrypted = match only(kind)? {
@@ -233,7 +233,7 @@ fn role(word: &Word) -> Result<Name, String> {
     }
 }
 
-/// An address, with its mask from the next field if it needs one, and what is left of the fields.
+/// Parses the address of an HBA rule, taking a netmask from the next field if needed. Also returns the remaining fields.
 fn addresses<'a>(text: &str, rest: &'a [Vec<Word>]) -> Result<(Addresses, &'a [Vec<Word>]), String> {
     match text {
         "all" => return Ok((Addresses::All, rest)),
@@ -254,7 +254,7 @@ fn addresses<'a>(text: &str, rest: &'a [Vec<Word>]) -> Result<(Addresses, &'a [V
     Ok((Addresses::Network(address, bits), rest))
 }
 
-/// How many bits a mask for this address leaves; `None` if it has holes, or is of another kind.
+/// Returns the prefix length of a netmask, or `None` if the mask is not contiguous or is of another address family.
 fn bits_of(address: IpAddr, mask: IpAddr) -> Option<u32> {
     match (address, mask) {
         (IpAddr::V4(_), IpAddr::V4(mask)) => {

@@ -1,4 +1,4 @@
-//! How TCP finds out that a client is gone: `tcp_keepalives_idle` and its kind, put on the socket.
+//! TCP keep-alive: applies `tcp_keepalives_idle` and the related settings to a client's socket.
 
 use std::io;
 
@@ -6,7 +6,7 @@ use quire_sql::Keepalive;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 
-/// Turns keep-alive on; what the system has chosen for it.
+/// Enables TCP keep-alive and returns the operating system's default parameters.
 pub(crate) fn begin(stream: &TcpStream) -> io::Result<Keepalive> {
     let socket = SockRef::from(stream);
     socket.set_keepalive(true)?;
@@ -18,7 +18,7 @@ pub(crate) fn begin(stream: &TcpStream) -> io::Result<Keepalive> {
     })
 }
 
-/// Puts what the session's settings say on its socket.
+/// Applies the session's keep-alive settings to its socket.
 pub(crate) fn apply(stream: &TcpStream, keepalive: &Keepalive) -> io::Result<()> {
     let socket = SockRef::from(stream);
     let Keepalive { idle, interval, count, user_timeout } = *keepalive;
@@ -36,7 +36,7 @@ fn set_user_timeout(socket: &SockRef<'_>, timeout: std::time::Duration) -> io::R
     socket.set_tcp_user_timeout(Some(timeout).filter(|timeout| !timeout.is_zero()))
 }
 
-/// Only Linux has it.
+/// Returns zero, because only Linux has a TCP user timeout.
 #[cfg(not(target_os = "linux"))]
 fn user_timeout(_: &SockRef<'_>) -> io::Result<std::time::Duration> {
     Ok(std::time::Duration::ZERO)

@@ -1,14 +1,15 @@
-//! The Postgres wire: what a client says, turned into calls of a session, and what the session gives, turned into messages.
+//! The server side of PostgreSQL's wire protocol: turns client messages into calls of a session, and the results into messages.
 //!
-//! Framing and messages are the `pgwire` crate's; the conversation is ours, because a session, its transaction, its portals and its
-//! COPY live as long as the connection and are driven by one loop. Nothing here knows SQL.
+//! The message types come from the `pgwire` crate. The message loop is ours, because a session, its transaction, its portals and its COPY
+//! live as long as the connection and are driven by one loop. This crate does not parse SQL.
 //!
-//! How data goes through it: `serve` accepts, `startup` greets, `access` decides who is let in (`hba` by whose rules, `scram` and `tls` by what
-//! a client shows), `connection` reads a message, calls the session and writes the answer; `results` has `rows` encode batches a piece at a time, so
-//! that a slow reader holds its query back. Connections are served on threads that nothing keeps for long; what a statement computes, its messages
-//! included, is made on others (`quire_kit::threads`).
+//! `serve` accepts connections, `startup` handles the startup packet, and `access` authenticates the client (with the rules of `hba`, and
+//! with `scram` and `tls`). `connection` reads a message, calls the session and writes the response. `results` and `rows` encode batches
+//! one chunk at a time, so that a slow reader applies backpressure to its query. Connections are served on threads that are never blocked
+//! for long; statements, including the encoding of their rows, run on other threads (`quire_kit::threads`).
 //!
-//! In `quire proxy` a client that is let in goes to `proxy` instead, which relays its session to a compute node; there `relayed` takes it.
+//! In `quire proxy`, an authenticated client goes to `proxy` instead, which relays its session to a compute node. There, `relayed` accepts
+//! the session.
 #![forbid(unsafe_code)]
 
 mod serve;

@@ -1,11 +1,11 @@
-//! What the log shows of a statement and of its error: nothing that may be a password.
+//! Redacts possible passwords from the statements and error messages that are logged.
 
 use quire_error::sqlstate;
 use quire_sql::SqlError;
 
 const NOT_LOGGED: &str = "(not logged: it may hold a password)";
 
-/// A statement's text and its error's message, as they may be logged.
+/// Returns a statement's text and its error message with anything that may be a password redacted.
 pub(crate) fn without_passwords(mut sql: String, error: Option<&SqlError>) -> (String, Option<&str>) {
     let is_misread = error.is_some_and(|error| matches!(error.code, sqlstate::SYNTAX_ERROR | sqlstate::FEATURE_NOT_SUPPORTED));
     if mentions_password(&sql) || is_misread && defines_role(&sql) {
@@ -37,7 +37,7 @@ fn defines_role(sql: &str) -> bool {
     words().zip(words().skip(1)).any(|(verb, noun)| is_among(verb, &["create", "alter"]) && is_among(noun, &["role", "user", "group"]))
 }
 
-/// Where the first quote or dollar quote is. `$1` is a parameter.
+/// Returns the offset of the first quote or dollar quote in `sql`. A parameter such as `$1` does not count.
 fn first_constant(sql: &str) -> Option<usize> {
     let is_parameter = |at: usize| sql[at..].starts_with('$') && sql[at + 1..].starts_with(|c: char| c.is_ascii_digit());
     sql.match_indices(['\'', '$']).map(|(at, _)| at).find(|at| !is_parameter(*at))

@@ -1,8 +1,8 @@
-//! The rate limit of password attempts: a few times at once, and then a few times a second.
+//! The rate limit on password attempts: a small burst, and then a few per second.
 //!
-//! Attempts are counted by role and by where they come from, so that nobody can keep a role's owner out from elsewhere. An attempt is counted before its
-//! password is looked at, whatever it is: who has many connections would not wait for the answers to wrong ones. A right one is taken back, so that
-//! the connections of a pool come in together.
+//! Attempts are counted by role and source address, so that a client cannot lock out a role's owner who connects from elsewhere. An attempt
+//! is counted before its password is checked, because a client with many connections need not wait for the answers. A successful attempt is
+//! refunded, so that the connections of a pool can log in together.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -12,29 +12,29 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quire_kit::clock::Instant;
 
-/// Between two attempts, in the long run.
+/// The sustained interval between two password attempts.
 const INTERVAL: Duration = Duration::from_millis(400);
-/// Attempts without a wait, when there was none for a while: people mistype.
+/// The burst of password attempts allowed without delay after a quiet period, because people mistype.
 const AT_ONCE: u32 = 5;
-/// Who would have to wait longer is sent away.
+/// The longest delay for a password attempt. An attempt that would wait longer is rejected.
 const WAIT_MAX: Duration = Duration::from_secs(10);
-/// Places and roles that are remembered. Each is 16 bytes, however long the role's name is.
+/// The most pairs of source and role that the rate limiter tracks. Each takes 16 bytes, however long the role's name is.
 const KNOWN_MAX: usize = 16_384;
 
-/// The attempts of late.
+/// A rate limiter for password attempts, by source address and role.
 #[derive(Default)]
 pub(crate) struct LoginAttempts {
     hasher: RandomState,
-    /// For a place and a role: when its attempts will have been waited for.
+    /// For each hash of source and role, the time until which its past attempts count.
     known: Mutex<HashMap<u64, Instant>>,
 }
 
-/// An attempt that counts.
+/// A handle to a counted password attempt, used to refund it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Attempt(u64);
 
 impl LoginAttempts {
-    /// Counts an attempt: what it has to wait for before its password is looked at. `None` when there are too many before it.
+    /// Counts a password attempt and returns how long it must wait before being checked. Returns `None` if the wait would be too long.
     pub(crate) fn count(&self, from: IpAddr, role: &str, now: Instant) -> Option<(Attempt, Duration)> {
         let key = self.hasher.hash_one((network(from), role));
         let mut known = self.known.lock();
@@ -54,7 +54,7 @@ impl LoginAttempts {
         Some((Attempt(key), wait))
     }
 
-    /// The password was right.
+    /// Refunds an attempt whose password was correct.
     pub(crate) fn take_back(&self, Attempt(key): Attempt, now: Instant) {
         let mut known = self.known.lock();
         match known.get_mut(&key) {
@@ -64,7 +64,8 @@ impl LoginAttempts {
     }
 }
 
-/// Who has one address of IPv6 has all of its network.
+/// Returns the source that attempts are counted by: the IPv4 address, or the /64 network of an IPv6 address, since a host controls all of
+/// it.
 fn network(address: IpAddr) -> IpAddr {
     match address {
         IpAddr::V4(_) => address,

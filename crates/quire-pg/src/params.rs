@@ -1,4 +1,4 @@
-//! Parameters of Bind: bytes to values.
+//! Decoding of the parameter values of a Bind message.
 
 use std::cell::LazyCell;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use quire_values::{Arrays, Shape, TimeContext};
 use crate::encoding::decoded;
 use crate::rows::is_text;
 
-/// Decodes the parameters of one Bind: texts are in `encoding`, dates and times are read as the session reads them.
+/// Decodes the parameters of a Bind message. Text is in `encoding`; dates and times are parsed with the session's settings.
 pub(crate) fn decode(
     types: &[WireType],
     codes: &[i16],
@@ -60,7 +60,7 @@ fn text(ty: WireType, text: &str, time_context: &TimeContext<'_>) -> Result<Arra
     }
     let stored = ty.stored();
     match stored.element().unwrap_or(stored) {
-        // The statement looks the names up, on its own snapshot.
+        // The statement resolves the names itself, on its own snapshot.
         SqlType::Reg(_) => Ok(quire_values::parse_text(SqlType::Text, text, time_context)?),
         item if ty.is_vector() => {
             let items: Vec<Item> =
@@ -78,7 +78,7 @@ fn binary(ty: WireType, bytes: &[u8], encoding: Option<&Encoding>, time_context:
     list(item, shape, items.into_iter().map(|bytes| Some(scalar(item, bytes?, encoding, time_context))).collect())
 }
 
-/// Text is text in the binary format, too.
+/// Decodes a non-array parameter in binary format. Text types are still converted from the client encoding.
 fn scalar(ty: SqlType, bytes: &[u8], encoding: Option<&Encoding>, time_context: &TimeContext<'_>) -> Result<ArrayRef, SqlError> {
     match encoding {
         Some(_) if is_text(ty) => Ok(quire_values::parse_binary(ty, decoded(bytes, encoding)?.as_bytes(), time_context)?),
@@ -86,7 +86,7 @@ fn scalar(ty: SqlType, bytes: &[u8], encoding: Option<&Encoding>, time_context: 
     }
 }
 
-/// What a value says that has more bytes than its type; it does not know which parameter it is.
+/// The error message for a binary value that is longer than its type allows, before the parameter number is added.
 const INCORRECT: &str = "incorrect binary data format";
 
 fn incorrect(parameter: usize) -> SqlError {

@@ -1,4 +1,4 @@
-//! On which threads a piece of a session's work runs.
+//! Chooses the threads on which a session's work runs.
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use quire_kit::{clock, threads};
 
-/// Work that has kept the connection's thread for so long was misjudged: its table has grown, or has got a trigger.
+/// The most time that work may spend on the connection's thread before it is moved. Longer work was misjudged as brief: its table has
+/// grown, or has a new trigger.
 const HERE_MAX: Duration = Duration::from_millis(5);
 
 pub(crate) enum Place {
-    /// With the connection: it is over in no time, or else moves when it next waits.
+    /// Runs on the connection's thread. Work that turns out not to be brief moves to the statement threads at its next await.
     Here,
-    /// Where statements run.
+    /// Runs on the statement threads.
     Apart,
 }
 

@@ -1,9 +1,9 @@
 //! `quire proxy`: one address for clients, whose sessions move between compute nodes.
 //!
-//! The proxy lets clients in as a compute node does. `relay` then passes their messages on, and keeps each session's state as its node
-//! reports it. `balancer` chooses nodes, `upstream` opens sessions on them, and `requests` knows what a client has asked for and not got.
-//! While a group has no node, its sessions are *parked* in an engine within the proxy, which answers health checks. `scaler` stops idle
-//! groups and starts them again.
+//! The proxy authenticates clients as a compute node does. `relay` then forwards their messages, and keeps each session's state as its node
+//! reports it. `balancer` chooses nodes, `upstream` opens sessions on them, and `requests` tracks a client's unanswered requests. While a
+//! group has no node, its sessions are *parked* in an engine within the proxy, which answers health checks. `scaler` stops idle groups and
+//! starts them again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,16 +21,16 @@ use balancer::Balancer;
 use scaler::Scaler;
 pub use scaler::{Scale, Scaling};
 
-/// How a proxy behaves.
+/// The configuration of a proxy.
 #[derive(Clone)]
 pub struct ProxyOptions {
-    /// A statement waits so long for a compute node.
+    /// How long a statement waits for a compute node to become available.
     pub wake_timeout: Duration,
-    /// How groups are stopped and started.
+    /// The configuration for stopping idle compute groups and starting them again.
     pub scaling: Option<Scaling>,
 }
 
-/// What the sessions of a proxy share.
+/// The load balancer and scaler that all sessions of a proxy share.
 pub(crate) struct Proxy {
     balancer: Arc<Balancer>,
     scaler: Option<Arc<Scaler>>,
@@ -48,7 +48,7 @@ impl Proxy {
         Proxy { balancer, scaler: options.scaling.map(|scaling| Arc::new(Scaler::new(scaling))), wake_timeout: options.wake_timeout }
     }
 
-    /// Follows the list of nodes until the future is dropped.
+    /// Feeds each update of the node list to the balancer and the scaler, until the future is dropped.
     pub(crate) async fn follow(&self, peers: &Peers) {
         let mut list = peers.watch();
         loop {

@@ -1,7 +1,7 @@
-//! Sessions that a proxy relays, as their node serves them, and the messages that proxy and node add to PostgreSQL's.
+//! The compute node's side of sessions that a proxy relays, and the control messages that proxy and node add to PostgreSQL's protocol.
 //!
-//! The proxy has checked the client. It begins with a [`Hello`] and the session's state, and the node answers [`ACCEPTED`] or with an error.
-//! From then on the connection carries the client's messages. The node adds what the proxy needs to move the session at any time.
+//! The proxy has already authenticated the client. It sends a [`Hello`] and the session's state, and the node answers [`ACCEPTED`] or an
+//! error. From then on the connection carries the client's messages. The node adds what the proxy needs to move the session at any time.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,27 +20,28 @@ use crate::startup::{Who, open_session, refuse, shutting_down, welcome};
 use crate::stream::Stream;
 use crate::wire::{Wire, WireError, protocol_violation};
 
-/// The type of these messages, which PostgreSQL does not use. The first byte of the body says which of the following it is.
+/// The type byte of control messages between proxy and node, which PostgreSQL does not use. The first byte of the body is the subtype.
 pub(crate) const CONTROL: u8 = b'x';
-/// To the node: a [`Hello`] as JSON.
+/// The control message from proxy to node that opens a session: a [`Hello`] as JSON.
 pub(crate) const HELLO: u8 = b'H';
-/// Both ways: an entry of the session's state, as its key, a zero byte and its value.
+/// The control message, sent in both directions, with one entry of the session's state: its key, a zero byte and its value.
 pub(crate) const STATE: u8 = b'S';
-/// The session is open.
+/// The control message by which a node confirms that the session is open.
 pub(crate) const ACCEPTED: u8 = b'A';
-/// What keeps the session on its node, in words; empty when nothing does any more.
+/// The control message with the reason why the session is pinned to its node. An empty reason unpins it.
 pub(crate) const PIN: u8 = b'P';
-/// Before each ReadyForQuery: how many [counted](is_counted) messages the node has read, in eight bytes.
+/// The control message before each ReadyForQuery, with the number of [counted](is_counted) messages that the node has read, in eight bytes.
 pub(crate) const ANSWERED: u8 = b'R';
-/// The node ends the session on purpose, and tells the client why.
+/// The control message by which a node announces that it ends the session deliberately, before it sends the client the reason.
 pub(crate) const ENDED: u8 = b'E';
 
-/// A startup packet has at most 10,000 bytes, and JSON takes up to six for one.
+/// The size limit of a [`Hello`]. A startup packet has at most 10,000 bytes, and JSON takes up to six bytes for each.
 const HELLO_BYTES_MAX: usize = 128 << 10;
-/// A proxy of an earlier version has no limit on a state.
+/// The size limit of one session state entry. It is this large because a proxy of an earlier version does not limit the state.
 const ENTRY_BYTES_MAX: usize = i32::MAX as usize;
 
-/// Whether a client's message is answered by the next ReadyForQuery. What is left of a failed COPY, and a Flush, may come after that.
+/// Whether a client message of this type is answered by the next ReadyForQuery. Leftover COPY messages and Flush are not, since they may
+/// arrive after it.
 pub(crate) fn is_counted(kind: u8) -> bool {
     !matches!(kind, b'd' | b'c' | b'f' | b'H')
 }
@@ -61,17 +62,18 @@ pub(crate) fn state_entry(payload: &[u8]) -> Option<StateEntry> {
     Some((String::from_utf8(payload[..end].to_vec()).ok()?, payload[end + 1..].to_vec()))
 }
 
-/// Whose session it is. Other versions of Quire read it: a new field needs a default.
+/// The proxy's first message to a node, which identifies the client and its session. Other versions of Quire read it, so a new field needs
+/// a default.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Hello {
-    /// The node's, from the list of nodes.
+    /// The node's secret token, from the node list.
     pub(crate) token: String,
     pub(crate) proxy: String,
-    /// Whether the proxy has a password file, and a file of rules.
+    /// Whether the proxy has an admin password file, and whether it has a rule file.
     pub(crate) checks: (bool, bool),
     pub(crate) user: String,
-    /// The id of the role that the proxy has let in. A proxy of an earlier version does not tell it.
+    /// The id of the role that the proxy authenticated. A proxy of an earlier version omits it.
     pub(crate) role: Option<u32>,
     pub(crate) database: String,
     pub(crate) parameters: Vec<(String, String)>,
@@ -83,14 +85,15 @@ pub(crate) struct Hello {
     pub(crate) pid: i32,
     pub(crate) secret: Vec<u8>,
     pub(crate) is_monitor: bool,
-    /// So many entries of state follow. With any, the session has been on another node, and its client is not greeted again.
+    /// The number of state entries that follow. If there are any, the session is resumed from another node and the client is not greeted
+    /// again.
     pub(crate) entries: usize,
-    /// The session had a transaction block on a node that was lost; and whether the client is still to be told.
+    /// Set if the session lost a transaction block with its previous node. The value is whether the client has yet to be told.
     pub(crate) lost_block: Option<bool>,
 }
 
 impl Hello {
-    /// For the session of a client that this node has let in.
+    /// Builds the hello for the session of a client that this process has authenticated.
     pub(crate) fn of(door: &Door, options: SessionOptions) -> Hello {
         let role = options.login.as_ref().and_then(Login::role_id);
         let SessionOptions { user, database, parameters, group, local, encryption, offers_tls, is_monitor, .. } = options;
@@ -116,7 +119,7 @@ impl Hello {
     }
 }
 
-/// Serves a connection of the peer port that carries a session.
+/// Serves a peer-port connection that carries a relayed session.
 pub(crate) async fn greet(door: &Arc<Door>, connection: quire_link::Connection) {
     let mut wire = Wire::over(match connection {
         quire_link::Connection::Plain(stream) => Stream::Clear(stream),
@@ -193,7 +196,7 @@ async fn open(door: &Arc<Door>, wire: &mut Wire) -> Result<(Session, Option<Plac
 
 fn check(door: &Door, hello: &Hello) -> Result<(), SqlError> {
     if !is_same_secret(hello.token.as_bytes(), door.node.token.as_bytes()) {
-        // A node that has taken the address of another may get that one's sessions for a moment.
+        // A node that has taken over another node's address may briefly receive that node's sessions.
         return Err(SqlError::new(sqlstate::CANNOT_CONNECT_NOW, "the token is not this node's"));
     }
     let ((has_password, has_rules), (asks_password, asks_rules)) = (hello.checks, door.access.checks());
@@ -207,16 +210,16 @@ fn check(door: &Door, hello: &Hello) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// What a connection has told its proxy.
+/// The pin and session state that a connection has reported to its proxy.
 pub(crate) struct Relayed {
     pin: Option<&'static str>,
     state: StateAccount,
-    /// The client has had its ReadyForQuery from the session's last node.
+    /// Whether the client has already received its ReadyForQuery from the session's previous node.
     pub(crate) was_ready: bool,
 }
 
 impl Connection {
-    /// Sends the proxy, if there is one, what has changed in the session's state.
+    /// Sends the changes of the session's state and pin to the proxy, if the session is relayed.
     pub(crate) fn tell_proxy(&mut self) {
         let Some(relayed) = &mut self.relayed else { return };
         let entries = relayed.state.entries_to_send(self.session.take_state_changes());

@@ -1,4 +1,4 @@
-//! Results as they go out: rows become DataRow messages where statements run, and the connection only sends them.
+//! Result streams. Rows are encoded as DataRow messages on the statement threads, and the connection only sends them.
 
 use std::sync::Arc;
 
@@ -17,14 +17,14 @@ use crate::rows::{DataRows, Formats, check};
 /// A guess at the size of a row, for the first allocation.
 const ROW_BYTES: usize = 128;
 
-/// A result of which some rows may have been sent.
+/// A stream of encoded result rows, of which some may have been sent.
 pub(crate) struct Results {
-    /// First word of the command tag, and whether rows are counted behind it.
+    /// The first word of the command tag, and whether a row count follows it.
     pub(crate) tag: (&'static str, bool),
     pub(crate) pieces: BoxStream<'static, Result<Piece, SqlError>>,
-    /// What a limit has left of a piece.
+    /// The unsent part of the chunk in which a row limit was reached.
     pub(crate) left: Option<Piece>,
-    /// No piece follows that one.
+    /// Whether the stream has no further chunks after the pending one.
     pub(crate) is_complete: bool,
 }
 
@@ -37,7 +37,7 @@ impl Results {
         Results { tag, pieces, left: None, is_complete: false }
     }
 
-    /// A few rows that are all there become one piece at once.
+    /// Encodes a small materialized result at once, as a single chunk.
     pub(crate) fn of_values(values: &ValueResult, formats: &Formats, session: &Session) -> Result<Results, SqlError> {
         let (printer, rows) = (session.printer(&values.columns, formats.are_binary()), values.iter());
         let (mut bytes, mut ends) = (Vec::with_capacity(rows.len() * ROW_BYTES), Vec::with_capacity(rows.len()));
@@ -56,17 +56,17 @@ impl Results {
     }
 }
 
-/// Rows as messages.
+/// A chunk of rows encoded as DataRow messages.
 pub(crate) struct Piece {
     bytes: Vec<u8>,
-    /// Where the message of each row ends. The bytes behind the last are those of a row that failed, and are never sent.
+    /// The end offset of each row's message. Bytes after the last offset belong to a row that failed, and are never sent.
     ends: Vec<usize>,
-    /// Rows that were taken.
+    /// The number of rows already consumed.
     taken: usize,
 }
 
 impl Piece {
-    /// The messages of up to so many rows that were not taken yet, and how many they are.
+    /// Consumes up to `limit` rows, and returns their messages and their count.
     pub(crate) fn take(&mut self, limit: usize) -> (&[u8], usize) {
         let start = self.taken.checked_sub(1).map_or(0, |last| self.ends[last]);
         let rows = limit.min(self.ends.len() - self.taken);
@@ -86,9 +86,9 @@ struct Writer {
     formats: Formats,
     style: Style,
     encoding: ClientEncoding,
-    /// A batch, and how many of its rows were written.
+    /// The batch being encoded, and how many of its rows are done.
     begun: Option<(RecordBatch, usize)>,
-    /// Why the row after the last piece could not be.
+    /// The error from encoding the row after the last chunk, to be returned next.
     failed: Option<SqlError>,
 }
 

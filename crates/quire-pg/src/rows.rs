@@ -13,15 +13,15 @@ use quire_values::{Output, Printer, Shape, Style};
 use crate::encoding::encode_end;
 use crate::frame::HEADER_BYTES;
 
-/// Columns of a result: the protocol counts them in 16 bits.
+/// The most columns in a result. The protocol counts them in 16 bits.
 const COLUMNS_MAX: usize = i16::MAX as usize;
 
-/// Text or binary, for each column.
+/// The format of each result column: true for binary, false for text.
 #[derive(Clone, Debug)]
 pub(crate) struct Formats(Vec<bool>);
 
 impl Formats {
-    /// From Bind's format codes: none, one for all, or one each.
+    /// Builds the column formats from Bind's format codes: none, one for all columns, or one for each.
     pub(crate) fn new(codes: &[i16], columns: usize) -> Result<Formats, SqlError> {
         let binary = |code: i16| match code {
             0 => Ok(false),
@@ -76,14 +76,14 @@ pub(crate) fn row_description(columns: &[OutputColumn], formats: Option<&Formats
     Ok(())
 }
 
-/// Whether a batch is of the types that the columns promise: encoding relies on it.
+/// Checks that a batch has the types of the declared result columns, which encoding relies on.
 pub(crate) fn check(batch: &RecordBatch, columns: &[OutputColumn], formats: &Formats) -> Result<(), SqlError> {
     if batch.num_columns() != columns.len() || formats.len() != columns.len() {
         return Err(SqlError::internal(format!("a batch of {} columns came for a result of {}", batch.num_columns(), columns.len())));
     }
     for (array, column) in batch.columns().iter().zip(columns) {
         let is_of = |found: &DataType, ty: SqlType| match ty {
-            // Its zone is the one that it is shown in.
+            // The array's time zone is the one that values are displayed in.
             SqlType::Timestamptz => matches!(found, DataType::Timestamp(TimeUnit::Microsecond, Some(_))),
             SqlType::Range(_) | SqlType::Multirange(_) => SqlType::of_arrow(found) == Some(ty),
             SqlType::Composite(id) => matches!(found, DataType::Struct(_)) || id == TypeId::RECORD && *found == DataType::Utf8View,
@@ -101,7 +101,7 @@ pub(crate) fn check(batch: &RecordBatch, columns: &[OutputColumn], formats: &For
     Ok(())
 }
 
-/// Writes the rows of a batch that has passed [`check`].
+/// Encodes the rows of a batch as DataRow messages. The batch must have passed [`check`].
 pub(crate) struct DataRows<'a> {
     columns: Vec<Column<'a>>,
     style: Style,
@@ -132,7 +132,7 @@ impl<'a> DataRows<'a> {
         DataRows { columns: columns.collect(), style, encoding }
     }
 
-    /// Appends one row. An error leaves a part of a message, which the caller must not send.
+    /// Appends one row as a DataRow. An error leaves a partial message, which the caller must not send.
     pub(crate) fn write(&self, row: usize, out: &mut Output) -> Result<(), SqlError> {
         let body = out.begin_message(MESSAGE_TYPE_BYTE_DATA_ROW);
         out.put((self.columns.len() as i16).to_be_bytes());
@@ -182,7 +182,7 @@ fn value(
     encoding.filter(|_| !binary).map_or(Ok(()), |encoding| encode_end(out, start, encoding))
 }
 
-/// `1 2`
+/// Writes an `int2vector` or `oidvector` as text, with its items separated by spaces: `1 2`.
 fn vector_text(items: &ArrayRef, ty: SqlType, out: &mut Vec<u8>) {
     for i in 0..items.len() {
         if i > 0 {
@@ -192,7 +192,7 @@ fn vector_text(items: &ArrayRef, ty: SqlType, out: &mut Vec<u8>) {
     }
 }
 
-/// An array of `int2` or `oid` whose first item is number 0.
+/// Writes an `int2vector` or `oidvector` in binary format: an array with lower bound 0.
 fn vector_binary(items: &ArrayRef, ty: SqlType, out: &mut Vec<u8>) {
     for word in [1, 0, quire_values::oid_of(ty) as i32, items.len() as i32, 0] {
         out.extend_from_slice(&word.to_be_bytes());
@@ -208,7 +208,7 @@ fn array_binary(items: &ArrayRef, ty: SqlType, oid: u32, encoding: Option<&Encod
     quire_values::write_binary_items(&shape, &items, oid, out, |i, out| scalar_binary(&items, i, ty, encoding, out))
 }
 
-/// A value with its texts, and those of its parts, in the client's encoding.
+/// Writes a value in binary format, converting its text, including that of nested values, to the client encoding.
 fn scalar_binary(array: &ArrayRef, row: usize, ty: SqlType, encoding: Option<&Encoding>, out: &mut Vec<u8>) -> Result<(), SqlError> {
     match (ty, encoding) {
         (SqlType::Composite(_), Some(_)) => {

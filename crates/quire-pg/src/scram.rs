@@ -1,4 +1,4 @@
-//! SCRAM-SHA-256 and SCRAM-SHA-256-PLUS, the server's side (RFC 5802 and 7677): text in, text out.
+//! The server side of SCRAM-SHA-256 and SCRAM-SHA-256-PLUS (RFC 5802 and 7677), without any I/O.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quire_error::sqlstate;
@@ -9,10 +9,10 @@ use quire_sql::password::{Key, Verifier, hash, sign};
 use quire_client::is_same_secret;
 
 pub(crate) const MECHANISM: &str = "SCRAM-SHA-256";
-/// The same, bound to the certificate that the client sees: nobody can stand in between.
+/// The name of the SCRAM mechanism with channel binding to the server's certificate, which defeats a man in the middle.
 pub(crate) const MECHANISM_PLUS: &str = "SCRAM-SHA-256-PLUS";
 
-/// The flag that goes with [`MECHANISM_PLUS`].
+/// The channel-binding flag that a client sends with [`MECHANISM_PLUS`].
 const BINDING_FLAG: &str = "p=tls-server-end-point";
 const NONCE_BYTES: usize = 18;
 
@@ -20,27 +20,28 @@ fn malformed(detail: &str) -> SqlError {
     SqlError::new(sqlstate::PROTOCOL_VIOLATION, "malformed SCRAM message").with_detail(detail)
 }
 
-/// What is new in the server's nonce.
+/// Generates the server's random part of the SCRAM nonce.
 pub(crate) fn nonce() -> String {
     let mut bytes = [0; NONCE_BYTES];
     random::fill(&mut bytes);
     BASE64_STANDARD.encode(bytes)
 }
 
-/// A login whose first half is done.
+/// The state of a SCRAM exchange after the client's first message.
 pub(crate) struct Exchange<'a> {
     verifier: &'a Verifier,
-    /// What the client has to say of the channel, in base64, and whether that is the certificate's hash.
+    /// The channel-binding data that the client must send, in base64.
     channel: String,
     is_bound: bool,
     client_first: String,
     nonce: String,
-    /// What it is told now.
+    /// The server-first message to send to the client.
     pub(crate) challenge: String,
 }
 
 impl<'a> Exchange<'a> {
-    /// Takes the client's first message. `certificate` is the hash of the server's, where [`MECHANISM_PLUS`] was offered; `nonce` is [`nonce`]'s.
+    /// Starts a SCRAM exchange from the client's first message. `certificate` is the hash of the server's certificate if [`MECHANISM_PLUS`]
+    /// was offered, and `nonce` comes from [`nonce`].
     pub(crate) fn begin(
         verifier: &'a Verifier,
         certificate: Option<&[u8]>,
@@ -58,7 +59,7 @@ impl<'a> Exchange<'a> {
         if client_first.starts_with("m=") {
             return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "client requires an unsupported SCRAM extension"));
         }
-        // The name is not looked at, as in PostgreSQL: the startup packet has the role.
+        // The user name is ignored, as in PostgreSQL: the startup packet names the role.
         let theirs = client_first.strip_prefix("n=").and_then(|rest| rest.split(',').nth(1)?.strip_prefix("r="));
         let theirs = theirs.filter(|nonce| !nonce.is_empty() && nonce.bytes().all(|b| b.is_ascii_graphic()));
         let nonce = format!("{}{nonce}", theirs.ok_or_else(|| malformed("It has no name or no nonce."))?);
@@ -73,7 +74,8 @@ impl<'a> Exchange<'a> {
         })
     }
 
-    /// Takes the client's last message: the server's last word, by which it proves itself, or `None` when the password is wrong.
+    /// Verifies the client's final SCRAM message. Returns the server's final message with its signature, or `None` if the password is
+    /// wrong.
     pub(crate) fn finish(self, message: &[u8]) -> Result<Option<String>, SqlError> {
         let message = std::str::from_utf8(message).map_err(|_| malformed("It is not UTF-8."))?;
         let (unproven, proof) = message.rsplit_once(",p=").ok_or_else(|| malformed("It has no proof."))?;
@@ -99,8 +101,8 @@ impl<'a> Exchange<'a> {
     }
 }
 
-/// The certificate's hash, if the login is to be bound to it. What the client says of the channel must agree with the mechanism that it chose, and
-/// with what it was offered: else somebody in between has changed the offer.
+/// Returns the certificate hash if the login uses channel binding. Fails if the client's binding flag contradicts its mechanism or the
+/// server's offer, which means that a man in the middle changed the offer.
 fn bound_to<'a>(mechanism: &str, flag: &str, certificate: Option<&'a [u8]>) -> Result<Option<&'a [u8]>, SqlError> {
     match (mechanism, flag, certificate) {
         (MECHANISM_PLUS, BINDING_FLAG, Some(_)) => Ok(certificate),

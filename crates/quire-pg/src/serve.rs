@@ -22,50 +22,50 @@ use crate::signal::Signal;
 use crate::wire::WireError;
 use crate::{relayed, startup};
 
-/// How long a client that is sent away may take to read why.
+/// How long a client that is being disconnected may take to read the final error.
 pub(crate) const FAREWELL: Duration = Duration::from_secs(1);
-/// Cancel requests that are on their way to the other nodes at once. Anybody may send one, and it costs a call to each node.
+/// The most cancel requests forwarded to other nodes at once. They need no authentication, and each costs a call to every node.
 const CANCELS_MAX: usize = 16;
 
-/// How the door behaves.
+/// The configuration of the PostgreSQL protocol server.
 #[derive(Clone)]
 pub struct PgOptions {
-    /// Sessions at once; more get 53300. And as many connections may be on their way to one.
+    /// The most concurrent sessions; further clients get 53300. The same limit applies to connections in startup.
     pub connections_max: usize,
-    /// A connection must have said who it is by then.
+    /// The time within which a new connection must finish startup.
     pub startup_timeout: Duration,
-    /// Where this process reaches its own peer port.
+    /// The address at which this process reaches its own peer port.
     pub own_address: SocketAddr,
-    /// With this, the sessions of clients are relayed to compute nodes.
+    /// If set, the server is a proxy and relays client sessions to compute nodes.
     pub proxy: Option<ProxyOptions>,
 }
 
-/// The steps by which a node stops, in their order.
+/// The signals for the phases of a node's shutdown, in order.
 #[derive(Clone, Default)]
 pub struct Stop {
-    /// No new client is accepted.
+    /// Signals that the server stops accepting clients.
     pub close: Shutdown,
-    /// Sessions end with 57P01, or move, as soon as they are in no transaction.
+    /// Signals that sessions must end with 57P01, or move, as soon as they are outside a transaction.
     pub drain: Shutdown,
-    /// What still runs is abandoned.
+    /// Signals that running statements and sessions are aborted.
     pub abandon: Shutdown,
 }
 
-/// The Postgres port of a compute node or proxy. Cheap to clone.
+/// The PostgreSQL protocol server of a compute node or proxy. Cheap to clone.
 #[derive(Clone)]
 pub struct Server(pub(crate) Arc<Door>);
 
-/// What connections share.
+/// The state that all connections of a server share.
 pub(crate) struct Door {
     pub(crate) engine: Arc<Engine>,
-    /// This node as others know it.
+    /// This node's entry in the node list.
     pub(crate) node: Peer,
     pub(crate) options: PgOptions,
     pub(crate) access: Arc<Access>,
     pub(crate) stop: Stop,
     pub(crate) proxy: Option<Proxy>,
     pub(crate) starting: ConnectionsStarting,
-    /// Those on their way to one included.
+    /// The number of open connections, including those still in startup.
     connections: AtomicUsize,
     sessions_open: AtomicUsize,
     pub(crate) statements: Statements,
@@ -73,7 +73,7 @@ pub(crate) struct Door {
     cancels: Semaphore,
 }
 
-/// Figures of statements. Held, because finding one by its name and labels takes longer than counting.
+/// Handles to the statement metrics. They are cached because a lookup by name and labels takes longer than the update.
 pub(crate) struct Statements {
     pub(crate) ok: Counter,
     pub(crate) error: Counter,
@@ -93,7 +93,7 @@ impl Statements {
     }
 }
 
-/// Counts a connection for as long as it lives, however it ends.
+/// A guard that counts a connection as open until it is dropped.
 struct Counted(Arc<Door>);
 
 impl Counted {
@@ -109,7 +109,7 @@ impl Drop for Counted {
     }
 }
 
-/// A session's place among those that there may be.
+/// A permit for one session within the connection limit, released when dropped.
 pub(crate) struct Place(Arc<Door>);
 
 impl Drop for Place {
@@ -120,7 +120,7 @@ impl Drop for Place {
 }
 
 impl Door {
-    /// A place for one more session; 53300 when all are taken.
+    /// Acquires a permit for one more session. Fails with 53300 if the connection limit is reached.
     pub(crate) fn place(self: &Arc<Door>) -> Result<Place, WireError> {
         let open = |open: usize| (open < self.options.connections_max).then_some(open + 1);
         let full = |_| WireError::Protocol(SqlError::new(sqlstate::TOO_MANY_CONNECTIONS, "sorry, too many clients already"));
@@ -129,7 +129,7 @@ impl Door {
         Ok(Place(self.clone()))
     }
 
-    /// The options of a new session, as far as they do not depend on its client: among them its pid, and a cancel key of so many bytes.
+    /// Returns the session options that do not depend on the client, including a new pid and a cancel key of `key_bytes` bytes.
     pub(crate) fn new_options(&self, key_bytes: usize) -> SessionOptions {
         let mut cancel_secret = vec![0; key_bytes];
         quire_kit::random::fill(&mut cancel_secret);
@@ -142,7 +142,7 @@ impl Door {
         }
     }
 
-    /// The group that serves a new session. 08004 if this is a compute node, and the client has chosen another group than its own.
+    /// Returns the compute group for a new session. Fails with 08004 on a compute node if the client chose another group than the node's.
     pub(crate) fn group_of(&self, options: &SessionOptions) -> Result<String, SqlError> {
         let own = &self.node.group;
         match self.engine.chosen_group(options)? {
@@ -156,7 +156,7 @@ impl Door {
         }
     }
 
-    /// Cancels what a session is doing, on whichever node it is, for one who knows its secret.
+    /// Cancels the current statement of session `pid`, on whichever node it runs, if `secret` is its cancel key.
     pub(crate) async fn cancel(&self, pid: i32, secret: Vec<u8>) {
         // A session that a proxy has just moved from its own engine may still be there too.
         if !self.engine.cancel_here(pid, &secret) || self.proxy.is_some() {
@@ -165,7 +165,7 @@ impl Door {
         }
     }
 
-    /// Serves a connection in a task of its own, and counts it meanwhile.
+    /// Spawns a task that serves a connection, and counts the connection while the task runs.
     fn spawn<F: Future<Output = ()> + Send + 'static>(self: &Arc<Door>, connection: impl FnOnce(Arc<Door>) -> F) {
         let (counted, connection) = (Counted::new(self), connection(self.clone()));
         task::spawn("connection", async move {
@@ -183,7 +183,7 @@ impl Door {
 }
 
 impl Server {
-    /// Nothing is served before [`Server::serve`].
+    /// Creates a server. It accepts no connections before [`Server::serve`] is called.
     pub fn new(engine: Arc<Engine>, options: PgOptions, access: Arc<Access>, stop: Stop) -> Server {
         Server(Arc::new(Door {
             node: engine.peers().own(),
@@ -196,15 +196,15 @@ impl Server {
             connections: AtomicUsize::new(0),
             sessions_open: AtomicUsize::new(0),
             statements: Statements::new(),
-            // Sessions of all nodes stand side by side in views, and are signalled by their numbers.
+            // Pids start at random, because system views list the sessions of all nodes together and signals address them by pid.
             next_pid: AtomicI32::new(1000 + quire_kit::random::below(1 << 30) as i32),
             cancels: Semaphore::new(CANCELS_MAX),
         }))
     }
 
-    /// Serves clients, and the sessions that come to the peer port, until the node stops and the last connection has ended.
+    /// Serves clients and relayed sessions until the node stops and the last connection has ended.
     pub fn serve(self, listener: TcpListener, mut relayed: mpsc::Receiver<quire_link::Connection>) -> BoxFuture<'static, ()> {
-        // Boxed here, so that this crate compiles all that it calls, and not the caller's once more.
+        // Boxed here, so that the future is compiled in this crate and not again in the caller's.
         async move {
             let door = &self.0;
             let take_relayed = async {

@@ -1,4 +1,4 @@
-//! A connection's session, which a statement takes to the threads where it runs, and puts back.
+//! A slot for a connection's session, which a statement takes to the statement threads and puts back.
 
 use std::ops::{Deref, DerefMut};
 
@@ -6,7 +6,7 @@ use quire_sql::{CancelHandle, Session};
 
 const AWAY: &str = "a connection waits for the statement that has its session, or ends";
 
-/// Whoever takes it puts it back before the connection does anything else.
+/// Holds a connection's session. Code that takes the session must put it back before the connection does anything else.
 pub(crate) struct SessionSlot(Option<Box<Session>>, CancelHandle);
 
 impl SessionSlot {
@@ -23,7 +23,7 @@ impl SessionSlot {
         self.0 = Some(session);
     }
 
-    /// Ends it, unless it is with a statement that was told to end, and ends with that.
+    /// Closes the session. If a running statement has taken the session, cancels the statement instead, and the session ends with it.
     pub(crate) fn close(&mut self) {
         match &mut self.0 {
             Some(session) => session.close(),

@@ -7,14 +7,15 @@ use std::collections::{BTreeMap, HashMap};
 
 use quire_sql::StateEntry;
 
-/// Room for 2,000 prepared statements of the size that an ORM writes. A proxy with 1 GiB holds 200 such sessions.
+/// The size limit of a session's state in the proxy: room for 2,000 prepared statements as an ORM writes them. A proxy with 1 GiB holds 200
+/// such sessions.
 pub(crate) const STATE_BYTES_MAX: usize = 4 << 20;
-/// What a map spends on an entry beside its key and value.
+/// The memory that a map entry takes in addition to its key and value.
 const ENTRY_OVERHEAD_BYTES: usize = 128;
 /// The value of `quire_sessions.pinned_by` for a session whose state is over the limit.
 pub(crate) const LARGE_STATE: &str = "large session state";
 
-/// What an entry counts towards the limit. An empty value stands for no entry.
+/// Returns the bytes that a state entry counts towards the size limit. An empty value means that the entry is absent.
 fn entry_bytes(key: &str, value: &[u8]) -> usize {
     if value.is_empty() { 0 } else { key.len() + value.len() + ENTRY_OVERHEAD_BYTES }
 }
@@ -35,7 +36,8 @@ impl State {
         self.bytes
     }
 
-    /// Replaces or removes an entry. False if the new value does not fit; the state then lacks the entry.
+    /// Replaces or removes an entry of the session state. Returns false, and leaves the entry absent, if the new value exceeds the size
+    /// limit.
     pub(crate) fn set(&mut self, (key, value): StateEntry) -> bool {
         self.bytes -= self.entries.remove(&key).map_or(0, |old| entry_bytes(&key, &old));
         let bytes = self.bytes + entry_bytes(&key, &value);
@@ -48,19 +50,19 @@ impl State {
     }
 }
 
-/// A node's account of the [`State`] in its session's proxy.
+/// A node's record of which entries of the session's [`State`] its proxy has, and which are withheld because of the size limit.
 #[derive(Default)]
 pub(crate) struct StateAccount {
-    /// The size of each entry that the proxy has, and the sum.
+    /// The size of each state entry that the proxy has, by key.
     sent: HashMap<String, usize>,
     sent_bytes: usize,
-    /// The entries that have not fitted, and the sum of their sizes.
+    /// The state entries that were not sent because they exceed the size limit.
     withheld: HashMap<String, Vec<u8>>,
     withheld_bytes: usize,
 }
 
 impl StateAccount {
-    /// For a session that has come with this state.
+    /// Creates the record for a session that arrived from the proxy with `state`.
     pub(crate) fn new(state: &[StateEntry]) -> StateAccount {
         let sent: HashMap<_, _> = state.iter().map(|(key, value)| (key.clone(), entry_bytes(key, value))).collect();
         StateAccount { sent_bytes: sent.values().sum(), sent, ..StateAccount::default() }

@@ -1,7 +1,7 @@
-//! A future for a rare event, which a connection waits for beside each of its messages.
+//! A future for a rare event, which a connection awaits alongside each message.
 //!
-//! A task polls all its futures whenever one of them wakes it. Those of a shutdown take locks that all connections share, so they are
-//! polled only when they have asked for it.
+//! A task polls all its futures whenever one of them wakes it. Shutdown futures take locks that all connections share, so they are polled
+//! only after their own waker has fired.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use futures::future::BoxFuture;
 use futures::task::AtomicWaker;
 
-/// Once it is ready, it stays so.
+/// A future that polls its inner future only after that was woken, and stays ready once it has completed.
 pub(crate) struct Signal<T> {
     future: BoxFuture<'static, T>,
     outcome: Poll<T>,

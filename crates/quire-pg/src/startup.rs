@@ -1,4 +1,4 @@
-//! The beginning of a connection: encryption, cancel requests, who is there.
+//! The startup phase of a connection: TLS negotiation, cancel requests, the startup packet and authentication.
 
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -22,20 +22,20 @@ use crate::stream::Stream;
 use crate::tls::Encrypted;
 use crate::wire::{Wire, WireError, protocol_violation};
 
-/// Bytes of a cancel key, up to protocol 3.0 and from 3.2 on.
+/// The length of a cancel key in protocol 3.0. From 3.2 on, keys are longer.
 const KEY_BYTES: usize = 4;
 const LONG_KEY_BYTES: usize = 32;
 
 const SSL_REQUEST: u32 = 80_877_103;
 const GSS_REQUEST: u32 = 80_877_104;
 
-/// A client that has been let in.
+/// The session options and connection permit of an authenticated client.
 struct Admitted {
     options: SessionOptions,
     place: Place,
 }
 
-/// Who is connected, for logs.
+/// The user, database, address and pid of a connection, for logs.
 #[derive(Clone, Debug)]
 pub(crate) struct Who {
     pub(crate) user: String,
@@ -44,7 +44,7 @@ pub(crate) struct Who {
     pub(crate) pid: i32,
 }
 
-/// Talks to a client from its first byte to its last. `arrival` counts connections as they were accepted.
+/// Serves a client connection from startup to its end. `arrival` numbers connections in the order of acceptance.
 pub(crate) async fn greet(door: &Arc<Door>, stream: TcpStream, peer: SocketAddr, arrival: u64) {
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "cannot set TCP_NODELAY");
@@ -92,7 +92,7 @@ pub(crate) fn open_session(door: &Door, options: SessionOptions) -> Result<Sessi
     session.map_err(WireError::Protocol)
 }
 
-/// What a client is told of its new session, but for ReadyForQuery.
+/// Sends AuthenticationOk, the session's parameters and its cancel key. ReadyForQuery is left to the caller.
 pub(crate) fn welcome(wire: &mut Wire, session: &Session, pid: i32, secret: Vec<u8>) {
     wire.send(Out::Authentication(Authentication::Ok));
     for (name, value) in session.parameters() {
@@ -101,7 +101,7 @@ pub(crate) fn welcome(wire: &mut Wire, session: &Session, pid: i32, secret: Vec<
     wire.send(Out::BackendKeyData(BackendKeyData::new(pid, SecretKey::Bytes(secret.into()))));
 }
 
-/// Says why, where that is possible, and closes.
+/// Sends a fatal error to the client if possible, and closes the connection.
 pub(crate) async fn refuse(mut wire: Wire, error: WireError) {
     match error {
         WireError::Io(error) => tracing::debug!(%error, "connection lost"),
@@ -111,7 +111,7 @@ pub(crate) async fn refuse(mut wire: Wire, error: WireError) {
             let told = clock::timeout(FAREWELL, async {
                 wire.flush().await?;
                 wire.close().await;
-                // Who broke the protocol may still be sending.
+                // A client that violated the protocol may still be sending.
                 if error.code.starts_with("08") { wire.discard().await } else { Ok(()) }
             });
             if !matches!(told.await, Ok(Ok(()))) {
@@ -123,12 +123,12 @@ pub(crate) async fn refuse(mut wire: Wire, error: WireError) {
     wire.close().await;
 }
 
-/// 53300, for a connection that has waited longest without saying who it is.
+/// Builds the error 53300 for a starting connection that is evicted to make room for newer ones.
 fn too_many_arrivals() -> SqlError {
     SqlError::new(sqlstate::TOO_MANY_CONNECTIONS, "too many connections that have not sent a startup packet")
 }
 
-/// 57P01.
+/// Builds the error 57P01 for a connection that is ended by a shutdown.
 pub(crate) fn shutting_down() -> SqlError {
     SqlError::new(sqlstate::ADMIN_SHUTDOWN, "terminating connection due to administrator command")
 }
@@ -139,7 +139,7 @@ async fn open(
     peer: SocketAddr,
     starting: &StartingConnection<'_>,
 ) -> Result<Option<Admitted>, WireError> {
-    // Taken once: a certificate that is replaced meanwhile is for the next connection.
+    // Read once, so that a certificate reload affects only later connections.
     let tls = door.access.tls();
     let mut encrypted: Option<Encrypted> = None;
     if let Some(tls) = &tls
@@ -218,14 +218,14 @@ async fn start(
         )));
     };
     let database = startup.parameters.get("database").filter(|d| !d.is_empty()).unwrap_or(user);
-    // Who listens on [::] sees an IPv4 address within an IPv6 one.
+    // A listener on [::] sees IPv4 addresses mapped into IPv6.
     let local = wire.local_address()?;
     let (from, to) = (peer.ip().to_canonical(), local.ip().to_canonical());
     let login = door.engine.login(user).await.map_err(WireError::Protocol)?;
     let caller = Caller { role: user, groups: login.groups(), database, from, to, is_encrypted: encrypted.is_some() };
     door.access.admit(wire, caller, &login, encrypted, starting).await?;
     starting.moves_to(Stage::Served);
-    // Only now: who does not get in takes nobody's place.
+    // Taken only after authentication, so that rejected clients do not use up the limit.
     let place = door.place()?;
     if door.stop.drain.is_triggered() {
         return Err(WireError::Protocol(SqlError::new(sqlstate::CANNOT_CONNECT_NOW, "the database system is shutting down")));

@@ -1,4 +1,4 @@
-//! A connection's socket, in clear or encrypted.
+//! A connection's socket, with or without TLS.
 
 use std::io;
 use std::mem;
@@ -13,12 +13,12 @@ use tokio_rustls::server::TlsStream;
 pub(crate) enum Stream {
     Clear(TcpStream),
     Encrypted(Box<TlsStream<TcpStream>>),
-    /// A TLS handshake did not come to its end: there is nothing left to say, and nobody who would understand it.
+    /// The socket was consumed by a TLS handshake that did not complete, so nothing more can be sent.
     Lost,
 }
 
 impl Stream {
-    /// The socket below.
+    /// Returns the underlying TCP socket.
     pub(crate) fn socket(&self) -> io::Result<&TcpStream> {
         match self {
             Stream::Clear(socket) => Ok(socket),
@@ -27,10 +27,10 @@ impl Stream {
         }
     }
 
-    /// Shakes hands, and is encrypted from then on.
+    /// Performs the TLS handshake and switches the stream to encryption.
     pub(crate) async fn encrypt(&mut self, acceptor: &TlsAcceptor) -> io::Result<&ServerConnection> {
         let Stream::Clear(socket) = mem::replace(self, Stream::Lost) else { return Err(io::ErrorKind::NotConnected.into()) };
-        // Boxed: few connections come this way, and all of them have room for what they may hold.
+        // Boxed, because few connections take this path and the future of every connection would otherwise reserve the space.
         *self = Stream::Encrypted(Box::new(Box::pin(acceptor.accept(socket)).await?));
         match self {
             Stream::Encrypted(stream) => Ok(stream.get_ref().1),
@@ -38,12 +38,12 @@ impl Stream {
         }
     }
 
-    /// Reads what has come; 0 when the client has gone. Loses nothing when dropped.
+    /// Reads available bytes into `buffer`, and returns 0 if the client has disconnected. Cancel-safe.
     pub(crate) async fn read(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
         match self {
             Stream::Clear(socket) => socket.read_buf(buffer).await,
             Stream::Encrypted(stream) => match stream.read_buf(buffer).await {
-                // Without TLS' own farewell: where a message ends is known from its length, so nothing can be cut off unseen.
+                // A missing TLS close_notify is harmless: messages carry their lengths, so truncation is detected.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(0),
                 read => read,
             },
@@ -51,13 +51,13 @@ impl Stream {
         }
     }
 
-    /// Sends all of it.
+    /// Writes all of `bytes` to the socket.
     pub(crate) async fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         match self {
             Stream::Clear(socket) => socket.write_all(bytes).await,
             Stream::Encrypted(stream) => {
                 stream.write_all(bytes).await?;
-                // What is encrypted already waits in a buffer when the socket is full.
+                // Encrypted bytes stay in a buffer while the socket is full.
                 stream.flush().await
             }
             Stream::Lost => Err(io::ErrorKind::NotConnected.into()),

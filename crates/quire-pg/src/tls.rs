@@ -1,4 +1,4 @@
-//! TLS of the Postgres port: what its files say, and what is known of a client that uses it.
+//! TLS on the PostgreSQL port: the server's configuration, and the results of a handshake.
 
 use std::io;
 use std::sync::Arc;
@@ -19,31 +19,31 @@ mod client_verifier;
 mod der;
 use client_verifier::ClientVerifier;
 
-/// What a client of PostgreSQL's protocol says that it speaks; who begins with TLS unasked has to.
+/// The ALPN name of PostgreSQL's protocol. A client that starts TLS without an SSLRequest must send it.
 const PROTOCOL: &[u8] = b"postgresql";
 
-/// A certificate with its key, and what goes with them. Replaced as a whole, so that a handshake never sees parts of two.
+/// The server's TLS configuration. It is replaced as a whole, so that a handshake never mixes two certificates.
 pub(crate) struct Tls {
     acceptor: TlsAcceptor,
-    /// The same certificate for the console.
+    /// The TLS acceptor for the console's HTTPS, with the certificate of the PostgreSQL port.
     pub(crate) https: TlsAcceptor,
-    /// The certificate's hash, to which logins can be bound.
+    /// The hash of the server's certificate, for SCRAM channel binding.
     hash: Option<Vec<u8>>,
 }
 
-/// What a handshake said.
+/// The results of a TLS handshake with a client.
 pub(crate) struct Encrypted {
-    /// What a login can be bound to.
+    /// The hash of the server's certificate, if SCRAM channel binding is available.
     pub(crate) certificate_hash: Option<Vec<u8>>,
-    /// The common name in the client's certificate, if it showed one that is good.
+    /// The common name in the client's certificate, if it presented a valid one.
     pub(crate) client: Option<String>,
-    /// Whether it said that it speaks PostgreSQL's protocol.
+    /// Whether the client negotiated PostgreSQL's protocol with ALPN.
     pub(crate) names_protocol: bool,
     suite: Option<SupportedCipherSuite>,
 }
 
 impl Encrypted {
-    /// As `pg_stat_ssl` has it.
+    /// Returns the connection's TLS details as `pg_stat_ssl` shows them.
     pub(crate) fn shown(&self) -> Encryption {
         let version = self.suite.and_then(|suite| suite.version().version.as_str()).unwrap_or_default().replace('_', ".");
         let cipher = self.suite.and_then(|suite| suite.suite().as_str()).unwrap_or_default().replace("TLS13_", "TLS_");
@@ -53,7 +53,7 @@ impl Encrypted {
 }
 
 impl Tls {
-    /// Of PEM: the certificate with those that vouch for it, its key, and the authorities of clients' certificates.
+    /// Builds the TLS configuration from PEM: the certificate chain, its key, and the optional CAs for client certificates.
     pub(crate) fn new(certificates: &[u8], key: &[u8], client_authorities: Option<&[u8]>, binding: bool) -> Result<Tls, String> {
         let chain = read_certificates(certificates).map_err(|error| format!("the certificate: {error}"))?;
         let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| match error {
@@ -75,7 +75,7 @@ impl Tls {
         };
         let mut config = builder.with_single_cert(chain, key).map_err(|error| format!("the certificate and its key: {error}"))?;
         config.alpn_protocols = vec![PROTOCOL.to_vec()];
-        // As PostgreSQL: connections last, and its clients do not resume sessions.
+        // Session resumption is off, as in PostgreSQL: connections are long-lived, and its clients do not resume.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         if let Some(expires) = expires {
@@ -89,7 +89,7 @@ impl Tls {
         Ok(Tls { acceptor: Arc::new(config).into(), https: Arc::new(https).into(), hash: hash.filter(|_| binding) })
     }
 
-    /// Shakes hands with a client.
+    /// Performs the TLS handshake with a client.
     pub(crate) async fn accept(&self, stream: &mut Stream) -> io::Result<Encrypted> {
         let peer = stream.socket()?.peer_addr()?;
         let shaken = stream.encrypt(&self.acceptor).await;
@@ -104,7 +104,7 @@ impl Tls {
     }
 }
 
-/// The one place that says whose cryptography it is.
+/// Returns the cryptography provider for rustls. This is the only place that chooses it.
 #[allow(deprecated, reason = "later versions of rustls say so, since ring has no post-quantum key exchange")]
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(tokio_rustls::rustls::crypto::ring::default_provider())

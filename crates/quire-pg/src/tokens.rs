@@ -1,5 +1,5 @@
-//! Tokens of the Iceberg catalog. A token is signed with a key of the role's password and of the cluster's secret: every node can check
-//! one, and a verifier from a dump or from the bucket makes none.
+//! Bearer tokens for the Iceberg catalog. The signing key is derived from the role's password and the cluster's secret, so every node can
+//! verify a token, and a verifier from a dump or from the bucket is not enough to forge one.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use ring::hmac;
 use crate::hba::Caller;
 use crate::{Browser, Failure, Server, Visitor};
 
-/// A token ends after so long, with a change of the password, or when the whole cluster restarts.
+/// The lifetime of a catalog token. A token also ends when the password changes or the whole cluster restarts.
 pub const TOKEN_LIFETIME: Duration = Duration::from_secs(8 * 3600);
 
 impl Visitor {
@@ -28,7 +28,7 @@ impl Visitor {
     }
 }
 
-/// The role, the end of the token's life, and the signature.
+/// Splits a token into its role name, expiry time and signature.
 fn parts(token: &str) -> Option<(String, u64, Vec<u8>)> {
     let (user, rest) = token.split_once('.')?;
     let (expires, signature) = rest.split_once('.')?;
@@ -36,14 +36,14 @@ fn parts(token: &str) -> Option<(String, u64, Vec<u8>)> {
 }
 
 impl Server {
-    /// A token for a visitor's role and database.
+    /// Issues a signed token for a logged-in user's role and database.
     pub async fn token(&self, visitor: &Visitor) -> String {
         let expires = (clock::wall() + TOKEN_LIFETIME).as_secs();
         let (key, claim) = visitor.claim(&self.0.engine.peers().secret().await, expires);
         format!("{}.{expires}.{}", BASE64.encode(&visitor.user), BASE64.encode(hmac::sign(&key, claim.as_bytes())))
     }
 
-    /// Like [`Server::log_in`], with a token in the place of a role and its password.
+    /// Logs a user in like [`Server::log_in`], with a token instead of a role and password.
     pub fn log_in_again<'a>(
         &'a self,
         browser: Browser,
@@ -60,7 +60,7 @@ impl Server {
             let visitor = Visitor { credentials: self.credentials(&user, &login), user, database };
             let (key, claim) = visitor.claim(&self.0.engine.peers().secret().await, expires);
             let is_signed = hmac::verify(&key, claim.as_bytes(), &signature).is_ok();
-            // A role without a password has got its token without any proof.
+            // A role without a password got its token without any proof.
             if visitor.credentials.1.is_none() && may_trust {
                 return self.log_in(browser, [visitor.user, String::new(), visitor.database], true).await;
             }

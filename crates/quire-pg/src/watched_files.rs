@@ -8,17 +8,17 @@ use std::sync::Arc;
 use parking_lot::{Mutex, RwLock};
 use ring::digest::{Context, SHA256};
 
-/// More than all authorities of an operating system together.
+/// The size limit of a watched file. It exceeds the whole CA bundle of an operating system.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 
 type Contents = Vec<Vec<u8>>;
 
-/// Something made of files. Who has taken it keeps it as it was.
+/// A value built from files and rebuilt when they change. A reader keeps the version that it obtained.
 pub(crate) struct WatchedFiles<T> {
     files: Vec<PathBuf>,
     make: Box<dyn Fn(&[Vec<u8>]) -> Result<T, String> + Send + Sync>,
     current: RwLock<Arc<T>>,
-    /// What was in the files at the last look: a hash, because they hold secrets; or why they could not be read.
+    /// The hash of the files at the last check, or the error from reading them. Only a hash is kept, because the files hold secrets.
     seen: Mutex<Result<Vec<u8>, String>>,
 }
 
@@ -36,7 +36,7 @@ impl<T> WatchedFiles<T> {
         self.current.read().clone()
     }
 
-    /// Reads the files again. If they have changed and are no good, what was made of them before stays.
+    /// Rereads the files and rebuilds the value if they changed. If the new contents are invalid, the previous value stays.
     pub(crate) fn look(&self) {
         let contents = read(&self.files);
         let found = contents.as_ref().map(|contents| hash(contents)).map_err(Clone::clone);

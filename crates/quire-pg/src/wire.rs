@@ -1,4 +1,4 @@
-//! Messages in and out of a socket, within bounds.
+//! Buffered reading and writing of protocol messages on a socket, with size limits.
 
 use std::io;
 use std::net::SocketAddr;
@@ -18,24 +18,24 @@ use crate::rows::{Formats, row_description};
 use crate::stream::Stream;
 use crate::tls::{Encrypted, Tls};
 
-/// A message of a client: a COPY row or a parameter is well below it.
+/// The size limit of a client message. A COPY row or a parameter is well below it.
 const MESSAGE_BYTES_MAX: usize = 256 << 20;
-/// The first message, as in Postgres.
+/// The size limit of the startup packet, as in PostgreSQL.
 const STARTUP_BYTES_MAX: usize = 10_000;
-/// Output is sent when this much has gathered.
+/// The amount of buffered output that triggers a flush.
 const FLUSH_BYTES: usize = 64 << 10;
-/// Asked of the socket at once; doubles while the client fills it, as in a COPY.
+/// The initial size of a socket read. It doubles while the client keeps filling it, as in a COPY.
 const READ_BYTES: usize = 8 << 10;
 const READ_BYTES_MAX: usize = 256 << 10;
 /// The first byte of a TLS handshake. No startup packet begins with it: it would be too long.
 const TLS_HANDSHAKE: u8 = 0x16;
 
-/// Why the conversation cannot go on.
+/// An error that ends a connection.
 #[derive(Debug)]
 pub(crate) enum WireError {
-    /// The socket failed or the client went.
+    /// The socket failed or the client disconnected.
     Io(io::Error),
-    /// The client does not speak the protocol: told so, then closed.
+    /// A fatal error, such as a protocol violation, which is sent to the client before the connection is closed.
     Protocol(SqlError),
 }
 
@@ -53,17 +53,17 @@ pub(crate) fn protocol_violation(message: impl Into<String>) -> WireError {
 pub(crate) struct Wire {
     stream: Stream,
     input: BytesMut,
-    /// Messages not sent yet.
+    /// The buffer of encoded messages that have not been sent yet.
     pub(crate) output: Vec<u8>,
     scratch: BytesMut,
     read_bytes: usize,
-    /// What the socket does to find out that the client is gone.
+    /// The TCP keep-alive parameters currently set on the socket.
     pub(crate) keepalive: Keepalive,
-    /// Of all texts, both ways.
+    /// The client encoding of all strings, in both directions.
     pub(crate) encoding: ClientEncoding,
-    /// Bytes sent since the start.
+    /// The bytes sent since the connection was opened.
     pub(crate) sent: u64,
-    /// The messages that were read, as a proxy [counts](is_counted) them.
+    /// The number of messages read that a proxy [counts](is_counted).
     pub(crate) taken: u64,
 }
 
@@ -86,7 +86,7 @@ impl Wire {
         }
     }
 
-    /// For a proxy, which passes on what the client sends from now on.
+    /// Converts the connection into a pipe, through which a proxy forwards the client's messages.
     pub(crate) fn into_pipe(self) -> Option<Pipe> {
         let io: Box<dyn Duplex> = match self.stream {
             Stream::Clear(socket) => Box::new(socket),
@@ -96,7 +96,7 @@ impl Wire {
         Some(Pipe::new(io, self.input, BytesMut::from(&self.output[..])))
     }
 
-    /// The body of a message of a proxy's own.
+    /// Reads a control message from a proxy and returns its body.
     pub(crate) async fn read_control(&mut self, bytes_max: usize) -> Result<Bytes, WireError> {
         loop {
             if self.input.first().is_some_and(|kind| *kind != CONTROL) {
@@ -111,7 +111,7 @@ impl Wire {
         }
     }
 
-    /// Lets the socket do what the session's settings say.
+    /// Applies the session's TCP keep-alive settings to the socket if they have changed.
     pub(crate) fn keep_alive(&mut self, wanted: Keepalive) {
         if wanted == self.keepalive {
             return;
@@ -122,7 +122,7 @@ impl Wire {
         }
     }
 
-    /// The next message; `None` when the client has closed the connection between messages. Loses nothing when dropped.
+    /// Reads the next message. Returns `None` if the client closed the connection between messages. Cancel-safe.
     pub(crate) async fn read(&mut self) -> Result<Option<Incoming>, WireError> {
         loop {
             if let Some(incoming) = self.at_hand()? {
@@ -134,20 +134,21 @@ impl Wire {
         }
     }
 
-    /// The next message, if all of it has been read from the socket.
+    /// Returns the next message if it is completely in the input buffer.
     pub(crate) fn at_hand(&mut self) -> Result<Option<Incoming>, WireError> {
         let incoming = frame::split(&mut self.input, MESSAGE_BYTES_MAX, self.encoding.as_deref()).map_err(WireError::Protocol)?;
         self.taken += u64::from(incoming.as_ref().is_some_and(|incoming| is_counted(incoming.kind)));
         Ok(incoming)
     }
 
-    /// The first message, which has no type byte; `None` when the client has gone.
+    /// Reads the startup packet, which has no type byte. Returns `None` if the client has disconnected.
     pub(crate) async fn read_startup(&mut self) -> Result<Option<PgWireFrontendMessage>, WireError> {
         loop {
             if let Some(length) = self.startup_length()?
                 && self.input.len() >= length
             {
-                // Cut off, so that nothing in it can reach into what follows. Cancel keys are longer than four bytes from 3.2 on.
+                // The packet is split off, so that its decoding cannot read past its end. From 3.2 on, cancel keys are longer than four
+                // bytes.
                 let mut packet = self.input.split_to(length);
                 let mut context = DecodeContext::new(ProtocolVersion::PROTOCOL3_2);
                 context.awaiting_frontend_ssl = false;
@@ -163,8 +164,8 @@ impl Wire {
         }
     }
 
-    /// Its length is checked before anything is made room for. Who sends another has not begun to speak the protocol, and is told nothing: a client
-    /// that is closed before it has begun says goodbye here, and would take an answer for a failure.
+    /// Returns the startup packet's length, validated before any allocation. An invalid length is an I/O error and gets no reply: a client
+    /// that is closed before startup sends Terminate here, and would take a reply for a failure.
     fn startup_length(&self) -> Result<Option<usize>, WireError> {
         let Some(mut header) = self.input.get(..4) else { return Ok(None) };
         let length = header.get_u32() as usize;
@@ -174,7 +175,7 @@ impl Wire {
         Ok(Some(length))
     }
 
-    /// Reads what has come. Memory follows what has arrived, never what a length promises.
+    /// Reads available bytes into the input buffer. The buffer grows with the bytes received, never with a declared length.
     async fn fill(&mut self) -> Result<usize, WireError> {
         self.input.reserve(self.read_bytes);
         let read = self.stream.read(&mut self.input).await?;
@@ -187,8 +188,8 @@ impl Wire {
         frame::syncs_next(&self.input)
     }
 
-    /// Takes what a client goes on sending after it was told why the connection ends: closing with unread data would reset the
-    /// connection, and the client might never see the reason.
+    /// Discards the client's input after a fatal error, until it disconnects. Closing with unread data would reset the connection, and the
+    /// client might never see the error.
     pub(crate) async fn discard(&mut self) -> Result<(), WireError> {
         loop {
             self.input.clear();
@@ -198,7 +199,8 @@ impl Wire {
         }
     }
 
-    /// The first eight bytes of a startup packet say what it is: `Some` with the request code once they are here.
+    /// Waits for the first eight bytes of a startup packet and returns its request code without consuming it. Returns `None` if the client
+    /// disconnects.
     pub(crate) async fn peek_request_code(&mut self) -> Result<Option<u32>, WireError> {
         loop {
             self.startup_length()?;
@@ -211,14 +213,15 @@ impl Wire {
         }
     }
 
-    /// Drops an eight-byte request (SSL, GSS encryption) and answers it with one byte.
+    /// Consumes an SSL or GSS encryption request and declines it.
     pub(crate) async fn refuse_encryption(&mut self) -> Result<(), WireError> {
         self.input.advance(8);
         self.stream.write(b"N").await?;
         Ok(())
     }
 
-    /// The same for one that is granted: the client's handshake comes next. Whoever has put something before it could pass for the client.
+    /// Consumes an SSL request and accepts it. Fails if unencrypted data follows the request, which a man in the middle could have
+    /// injected.
     pub(crate) async fn grant_encryption(&mut self) -> Result<(), WireError> {
         self.input.advance(8);
         if !self.input.is_empty() {
@@ -236,18 +239,18 @@ impl Wire {
         Ok(self.stream.socket()?.local_addr()?)
     }
 
-    /// Whether the client begins with a TLS handshake, without having asked. Nothing is read.
+    /// Whether the client starts with a TLS handshake instead of an SSLRequest. No input is consumed.
     pub(crate) async fn begins_with_tls(&self) -> Result<bool, WireError> {
         let mut byte = [0];
         Ok(self.stream.socket()?.peek(&mut byte).await? == 1 && byte == [TLS_HANDSHAKE])
     }
 
-    /// Shakes hands: everything is encrypted from here on.
+    /// Performs the TLS handshake. All further traffic is encrypted.
     pub(crate) async fn encrypt(&mut self, tls: &Tls) -> Result<Encrypted, WireError> {
         Ok(tls.accept(&mut self.stream).await?)
     }
 
-    /// What the client answers while it logs in.
+    /// Reads the client's next SASL message during authentication.
     pub(crate) async fn read_login(&mut self) -> Result<LoginMessage, WireError> {
         loop {
             if let Some(message) = LoginMessage::split(&mut self.input).map_err(WireError::Protocol)? {
@@ -259,7 +262,7 @@ impl Wire {
         }
     }
 
-    /// Puts a message into the output.
+    /// Appends a message to the output buffer.
     pub(crate) fn send(&mut self, message: PgWireBackendMessage) {
         self.scratch.clear();
         match message.encode(&mut self.scratch) {
@@ -268,7 +271,7 @@ impl Wire {
         }
     }
 
-    /// Puts a RowDescription into the output. Without formats it is that of a statement.
+    /// Appends a RowDescription to the output buffer. Without `formats`, it describes a statement rather than a portal.
     pub(crate) fn send_description(&mut self, columns: &[OutputColumn], formats: Option<&Formats>) -> Result<(), SqlError> {
         self.scratch.clear();
         row_description(columns, formats, &mut self.scratch).map(|()| self.send_scratch())
@@ -281,17 +284,17 @@ impl Wire {
         }
     }
 
-    /// Whether what has gathered is enough to be sent.
+    /// Whether the output buffer has reached the flush threshold.
     pub(crate) fn is_full(&self) -> bool {
         self.output.len() >= FLUSH_BYTES
     }
 
-    /// Sends what has gathered, if it is enough to be worth it. Waits for a slow reader.
+    /// Flushes the output buffer if it has reached the threshold. Waits for a slow reader.
     pub(crate) async fn flush_if_full(&mut self) -> Result<(), WireError> {
         if self.is_full() { self.flush().await } else { Ok(()) }
     }
 
-    /// Sends messages that are made already, behind the others. Waits for a slow reader.
+    /// Sends already encoded messages after the buffered output. Waits for a slow reader.
     pub(crate) async fn send_messages(&mut self, messages: &[u8]) -> Result<(), WireError> {
         if self.output.len() + messages.len() < FLUSH_BYTES {
             self.output.extend_from_slice(messages);
@@ -303,24 +306,24 @@ impl Wire {
         Ok(())
     }
 
-    /// Sends everything.
+    /// Writes the whole output buffer to the socket.
     pub(crate) async fn flush(&mut self) -> Result<(), WireError> {
         self.sent += self.output.len() as u64;
         self.stream.write(&self.output).await?;
         self.output.clear();
-        // One huge row must not keep its room for ever.
+        // Do not keep the capacity of one huge row forever.
         if self.output.capacity() > 16 * FLUSH_BYTES {
             self.output.shrink_to(2 * FLUSH_BYTES);
         }
         Ok(())
     }
 
-    /// Bytes sent or about to be.
+    /// Returns the bytes sent so far plus those in the output buffer.
     pub(crate) fn total(&self) -> u64 {
         self.sent + self.output.len() as u64
     }
 
-    /// Completes when the client has gone. Never, while it has sent something that was not read yet.
+    /// Completes when the client has disconnected. Never completes while the socket has unread data.
     pub(crate) async fn gone(&self) {
         let mut byte = [0];
         let Ok(socket) = self.stream.socket() else { return };

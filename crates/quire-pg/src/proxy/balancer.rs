@@ -1,4 +1,4 @@
-//! Which compute node gets a session. Each proxy keeps its own sessions even among the nodes of a group, so all sessions are even too.
+//! Chooses the compute node for a session. Each proxy spreads its own sessions evenly over a group's nodes, which also balances the total.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,22 +11,23 @@ use quire_kit::clock::{self, Instant};
 use quire_sql::DEFAULT_GROUP;
 use tokio::sync::watch;
 
-/// A node that could not be reached or was full gets no session by a move for so long.
+/// How long no session is moved to a node after it was unreachable or full.
 const AVOIDED_FOR: Duration = Duration::from_secs(2);
-/// A new leader has heard of all nodes after 5 s. Until then its list may lack a node that drains, which still has transactions.
+/// How long a draining node with sessions is kept after it disappears from the node list. A new leader needs 5 s to hear from all nodes,
+/// and the node may still have transactions.
 const DRAINING_KEPT_FOR: Duration = Duration::from_secs(6);
-/// Names of groups that are remembered after their last node has gone.
+/// The most compute group names that the balancer remembers, including groups whose last node is gone.
 const GROUPS_MAX: usize = 1024;
 
 pub(crate) struct Balancer {
     state: Mutex<State>,
-    /// Tells sessions to look whether they should move.
+    /// Notifies sessions that they should check whether to move to another node.
     changed: watch::Sender<()>,
 }
 
 struct State {
     nodes: Vec<Node>,
-    /// Those that have or had nodes, or can be woken.
+    /// The names of the compute groups that have or had nodes, or can be woken.
     groups: BTreeSet<String>,
 }
 
@@ -38,25 +39,25 @@ struct Node {
     avoided_until: Option<Instant>,
 }
 
-/// A session's place on a node.
+/// A session's assignment to a compute node. It counts towards the node's load until dropped.
 pub(crate) struct Seat {
     balancer: Arc<Balancer>,
     pub(crate) peer: Peer,
-    /// Triggered when the node has left the list.
+    /// Triggered when the compute node has left the node list.
     pub(crate) gone: Shutdown,
     is_counted: bool,
 }
 
-/// What a session at rest should do.
+/// The balancer's decision on whether an idle session stays, moves or is parked.
 pub(crate) enum Advice {
     Stay,
     MoveTo(Box<Seat>),
-    /// Its node is stopping, and the group has no other.
+    /// Park the session in the proxy: its node is draining, and the group has no other.
     Park,
 }
 
 impl State {
-    /// The node with the fewest of this proxy's sessions; among equals, with the fewest of all.
+    /// Returns the group's node with the fewest sessions of this proxy. Ties go to the node with the fewest sessions in total.
     fn best(&mut self, group: &str, allows: impl Fn(&Node) -> bool) -> Option<&mut Node> {
         let nodes = self.nodes.iter_mut().filter(|node| node.peer.group == group && !node.peer.is_draining && allows(node));
         nodes.min_by_key(|node| (node.is_avoided(), node.seats, node.peer.load.sessions))
@@ -90,7 +91,7 @@ impl Balancer {
         Balancer { state: Mutex::new(state), changed: watch::Sender::new(()) }
     }
 
-    /// Takes the newest list of nodes.
+    /// Updates the balancer with the latest list of nodes.
     pub(super) fn update(&self, peers: &[Peer]) {
         let mut state = self.state.lock();
         let is_kept = |node: &Node| node.peer.is_draining && node.seats > 0 && clock::since(node.listed) < DRAINING_KEPT_FOR;
@@ -121,14 +122,15 @@ impl Balancer {
         self.state.lock().groups.contains(group)
     }
 
-    /// A place on the best node of a group, but for those that were tried.
+    /// Assigns a session to the least loaded node of a group, excluding the nodes in `tried`.
     pub(super) fn seat(self: &Arc<Self>, group: &str, tried: &[u64]) -> Option<Seat> {
         Some(self.state.lock().best(group, |node| !tried.contains(&node.peer.id))?.seat(self))
     }
 }
 
 impl Seat {
-    /// A session that is to move counts on its new node from now on, so that others do not follow it needlessly.
+    /// Decides whether the session should move. A moving session counts on its new node at once, so that other sessions do not follow it
+    /// needlessly.
     pub(super) fn advice(&mut self) -> Advice {
         let mut state = self.balancer.state.lock();
         let Some((seats, is_draining)) = state.node(self.peer.id).map(|own| (own.seats, own.peer.is_draining)) else { return Advice::Stay };
@@ -141,7 +143,7 @@ impl Seat {
         Advice::MoveTo(Box::new(better))
     }
 
-    /// The move has failed: the session counts on this node again.
+    /// Counts the session on its current node again after a failed move.
     pub(super) fn stay(&mut self) {
         if !std::mem::replace(&mut self.is_counted, true) {
             self.balancer.state.lock().node(self.peer.id).into_iter().for_each(|node| node.seats += 1);
@@ -155,7 +157,7 @@ impl Seat {
 
 impl Drop for Seat {
     fn drop(&mut self) {
-        // A node that has left the list and come back counts anew.
+        // A node that left the list and came back has a fresh count.
         if self.is_counted && !self.gone.is_triggered() {
             self.balancer.state.lock().node(self.peer.id).into_iter().for_each(|node| node.seats = node.seats.saturating_sub(1));
         }
@@ -170,7 +172,7 @@ mod tests {
         Peer { id, group: DEFAULT_GROUP.into(), is_draining, ..Peer::default() }
     }
 
-    /// All sessions decide before any has moved. Gives the number of sessions on each of three nodes.
+    /// Lets all sessions decide before any moves, and returns the number of sessions on each of three nodes.
     fn rebalance(seats: &mut [Seat]) -> [usize; 3] {
         let advice: Vec<Advice> = seats.iter_mut().map(Seat::advice).collect();
         for (seat, advice) in seats.iter_mut().zip(advice) {

@@ -1,4 +1,4 @@
-//! A connection with a buffer for each direction, for one who reads and writes two connections at once.
+//! A connection with an input and an output buffer, for a proxy that reads and writes two connections at once.
 
 use std::future::poll_fn;
 use std::io;
@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWrite};
 
 use crate::frame::HEADER_BYTES;
 
-/// Asked of the socket at once; doubles while the other side fills it.
+/// The initial size of a socket read. It doubles while the peer keeps filling it.
 const READ_BYTES: usize = 4 << 10;
 const READ_BYTES_MAX: usize = 64 << 10;
 
@@ -19,13 +19,14 @@ pub(crate) struct Pipe {
     io: Box<dyn Duplex>,
     pub(crate) input: BytesMut,
     pub(crate) output: BytesMut,
-    /// Bytes of a long message that are still to come. Its beginning has been passed on.
+    /// The bytes of a long message that have not arrived yet, after its beginning was forwarded.
     pub(crate) rest: usize,
     read_bytes: usize,
     needs_flush: bool,
 }
 
-/// The type and the whole length of the message that some bytes begin with, once its header is there. A length that cannot be is 0.
+/// Returns the type and total length of the message at the start of `bytes`, once its header is complete. An invalid length is returned as
+/// 0.
 pub(crate) fn header(bytes: &[u8]) -> Option<(u8, usize)> {
     let length = usize::try_from(bytes.get(1..HEADER_BYTES)?.get_i32()).ok().filter(|length| *length >= 4);
     Some((bytes[0], length.map_or(0, |length| 1 + length)))
@@ -36,7 +37,7 @@ impl Pipe {
         Pipe { io, input, output, rest: 0, read_bytes: READ_BYTES, needs_flush: false }
     }
 
-    /// Reads what has come. The end of the connection is an error.
+    /// Reads available bytes into the input buffer. End of stream is an error.
     pub(crate) fn poll_fill(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.input.reserve(self.read_bytes);
         let read = ready!(pin!(self.io.read_buf(&mut self.input)).poll(context))?;
@@ -44,7 +45,7 @@ impl Pipe {
         Poll::Ready(if read == 0 { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(()) })
     }
 
-    /// Sends all of the output.
+    /// Writes and flushes the whole output buffer.
     pub(crate) fn poll_drain(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.output.is_empty() {
             match ready!(Pin::new(&mut self.io).poll_write(context, &self.output))? {
@@ -64,7 +65,7 @@ impl Pipe {
         poll_fn(|context| self.poll_drain(context)).await
     }
 
-    /// The type and the whole length of a node's next message, which stays in the input.
+    /// Waits for the header of the node's next message and returns its type and total length, without consuming it.
     pub(crate) async fn next_header(&mut self) -> io::Result<(u8, usize)> {
         loop {
             match header(&self.input) {
@@ -75,7 +76,7 @@ impl Pipe {
         }
     }
 
-    /// Takes a node's next message, with its header. Of a message longer than `bytes_max`, the rest is dropped as it comes.
+    /// Reads the node's next message, including its header. Bytes beyond `bytes_max` are discarded as they arrive.
     pub(crate) async fn message(&mut self, bytes_max: usize) -> io::Result<Bytes> {
         let (_, length) = self.next_header().await?;
         let kept = length.min(bytes_max);
@@ -96,7 +97,7 @@ impl Pipe {
         poll_fn(|context| self.poll_fill(context)).await
     }
 
-    /// Moves what has come of a long message to an output, or drops it.
+    /// Moves the buffered remainder of a long message to `to`, or discards it if `to` is `None`.
     pub(crate) fn pass_rest(&mut self, to: Option<&mut BytesMut>) {
         let bytes = self.rest.min(self.input.len());
         to.into_iter().for_each(|to| to.extend_from_slice(&self.input[..bytes]));

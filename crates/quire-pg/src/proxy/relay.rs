@@ -1,6 +1,6 @@
-//! One client of the proxy: its messages go to a node and the answers come back, and between transactions its session may move.
+//! Relays one client's messages to a compute node and back. Between transactions, the session may move to another node.
 //!
-//! A request that a node has been sent is never sent to another, unless it reads and writes nothing. When the node is lost, the proxy
+//! A request that was sent to one node is never sent to another, unless it reads and writes nothing. When the node is lost, the proxy
 //! answers with an error in its place.
 
 use std::future::poll_fn;
@@ -25,15 +25,17 @@ use crate::serve::{Door, FAREWELL};
 use crate::session_state::{LARGE_STATE, STATE_BYTES_MAX, State};
 use crate::startup::shutting_down;
 
-/// A side is not read while so much waits to be sent to the other, so a slow client holds its query back.
+/// The backpressure limit of a relay: one side is not read while this many bytes wait to be sent to the other.
 const BUFFERED_MAX: usize = 64 << 10;
 const _: () = assert!(HEAD_BYTES <= BUFFERED_MAX, "the beginning of a message fits the buffer");
-/// A parked session costs the proxy many times the size of its state. When the state has grown by so much, the session needs a node.
+/// How much a parked session's state may grow before the session needs a compute node. A parked session costs the proxy many times the size
+/// of its state.
 const PARKED_GROWTH_BYTES_MAX: usize = 256 << 10;
-/// With a larger state a parked session needs a node too, while the state can still move: one request adds less than the difference.
+/// The state size above which a parked session needs a compute node. It leaves room for what one request can add, so the state can still
+/// move.
 const PARKED_STATE_BYTES_MAX: usize = STATE_BYTES_MAX - 32 * HEAD_BYTES;
 
-/// The status in ReadyForQuery.
+/// The transaction status byte of ReadyForQuery outside a transaction block.
 const IDLE: u8 = b'I';
 const IN_BLOCK: u8 = b'T';
 const FAILED: u8 = b'E';
@@ -44,39 +46,39 @@ struct Relay<'a> {
     hello: Hello,
     client: Pipe,
     state: State,
-    /// As the client was last told; `None` before it has been greeted.
+    /// The transaction status in the last ReadyForQuery sent to the client, or `None` before the first.
     status: Option<u8>,
-    /// After an error of the proxy's own, the client's messages are dropped up to its Sync.
+    /// Whether the client's messages are discarded up to its next Sync, after an error raised by the proxy itself.
     is_skipping: bool,
-    /// The session is to look whether it should move or end, when it is next at rest.
+    /// Whether to check, when the session is next idle, if it should move or end.
     should_look: bool,
-    /// The requests under way have been sent to a second node.
+    /// Whether the outstanding requests have already been resent to a second node.
     has_repeated: bool,
     /// Triggered by `pg_terminate_backend`. The node ends the session, unless the session is just leaving that node.
     terminate: Shutdown,
 }
 
-/// A session's stay on one node.
+/// The relay's state for the time that a session spends on one node.
 struct Stay {
     upstream: Upstream,
     requests: Requests,
-    /// What the node has said of its next ReadyForQuery.
+    /// The number of client messages that the node's next ReadyForQuery answers, as the node reported it.
     answered: u64,
     pin: Option<String>,
-    /// The node has sent more state than the proxy keeps, so the session cannot move any more.
+    /// Whether the node sent more session state than the proxy keeps, so that the session can no longer move.
     has_lost_state: bool,
-    /// The size of the state when the session came to the node.
+    /// The size of the session's state when the session arrived on the node.
     first_state_bytes: usize,
-    /// The rest of the node's current message is dropped, not passed to the client.
+    /// Whether the rest of the node's current message is discarded instead of forwarded to the client.
     drops_rest: bool,
-    /// The client has got a part of an answer.
+    /// Whether the client has received part of a response.
     is_answering: bool,
     is_copying_in: bool,
-    /// The node has got the beginning of the client's current message, and so gets its rest.
+    /// Whether the rest of the client's current message must be forwarded, because the node received its beginning.
     takes_rest: bool,
-    /// The node ends the session on purpose.
+    /// Whether the node is ending the session deliberately.
     is_ended: bool,
-    /// Of a parked session: bytes of the client's input that the proxy's own engine may have.
+    /// The bytes of a parked session's input that may be forwarded to the proxy's own engine.
     allowance: usize,
 }
 
@@ -88,7 +90,7 @@ enum Event {
     InvalidLength,
 }
 
-/// The session is over. The client gets this last message, if there is one.
+/// The end of a relayed session, with an optional last message for the client.
 struct End(Option<Bytes>);
 
 impl From<Refusal> for End {
@@ -103,7 +105,7 @@ impl From<SqlError> for End {
     }
 }
 
-/// Counts a session for as long as it lives.
+/// A guard that decrements the gauge of proxy sessions when dropped.
 struct Counted;
 
 impl Drop for Counted {
@@ -112,7 +114,7 @@ impl Drop for Counted {
     }
 }
 
-/// Serves a client that has been let in, until it leaves.
+/// Relays an authenticated client's session until it ends.
 pub(crate) async fn run(door: &Arc<Door>, proxy: &Proxy, client: Pipe, hello: Hello) {
     metrics::gauge!("quire_proxy_sessions").increment(1);
     let _counted = Counted;
@@ -149,12 +151,12 @@ impl Stay {
         }
     }
 
-    /// What keeps the session on its node.
+    /// Returns the reason why the session cannot leave its node, if it is pinned.
     fn pin(&self) -> Option<&str> {
         self.pin.as_deref().or(self.has_lost_state.then_some(LARGE_STATE))
     }
 
-    /// Whether a parked session may add to its state.
+    /// Whether a parked session's state is still small enough to grow.
     fn has_room(&self, state: &State) -> bool {
         self.pin().is_none() && state.bytes() <= PARKED_STATE_BYTES_MAX.min(self.first_state_bytes + PARKED_GROWTH_BYTES_MAX)
     }
@@ -163,7 +165,7 @@ impl Stay {
         self.upstream.seat.is_none()
     }
 
-    /// Completes when the node has left the list of nodes: it hangs, or its machine is gone.
+    /// Returns a future that completes when the node has left the node list, because it hangs or its machine is gone.
     fn gone(&self) -> BoxFuture<'static, ()> {
         match self.upstream.seat.as_ref().map(|seat| seat.gone.clone()) {
             Some(gone) => async move { gone.triggered().await }.boxed(),
@@ -207,7 +209,7 @@ impl Relay<'_> {
         }
     }
 
-    /// On a node of the group, or else parked.
+    /// Opens the session on a node of its group, or parks it in the proxy if there is none.
     async fn open_anywhere(&mut self) -> Result<Stay, End> {
         let upstream = match self.proxy.open(self.door, &self.hello, &self.state).await? {
             Some(upstream) => upstream,
@@ -216,7 +218,7 @@ impl Relay<'_> {
         Ok(Stay::new(upstream, &self.state))
     }
 
-    /// Moves the session if its node stops or has too many. A session that cannot be opened elsewhere stays, and tries again later.
+    /// Moves the session if its node is draining or has too many sessions. If it cannot be opened elsewhere, it stays and retries later.
     async fn rebalance(&mut self, mut stay: Stay) -> Stay {
         self.should_look = false;
         let may_move = stay.pin().is_none();
@@ -234,7 +236,7 @@ impl Relay<'_> {
         Stay::new(upstream, &self.state)
     }
 
-    /// Moves a parked session to a node, for which it waits. If none comes, the request that waits fails.
+    /// Waits for a compute node and moves a parked session to it. If no node becomes available, the pending request fails.
     async fn wake(&mut self, parked: Stay) -> Result<Stay, End> {
         let woken = tokio::select! {
             woken = self.proxy.wake(self.door, &self.hello, &self.state) => woken?,
@@ -261,9 +263,9 @@ impl Relay<'_> {
         Ok(parked)
     }
 
-    /// Opens the session elsewhere after its node was lost, and answers what that node has not.
+    /// Reopens the session elsewhere after its node was lost, and resends or fails the unanswered requests.
     async fn recover(&mut self, lost: Stay) -> Result<Stay, End> {
-        // In the middle of a message nothing more can be said.
+        // No error can be sent in the middle of a message.
         if lost.is_ended || lost.upstream.pipe.rest > 0 {
             return Err(End(None));
         }
@@ -308,14 +310,15 @@ impl Relay<'_> {
         self.client.output.extend_from_slice(&[b'Z', 0, 0, 0, 5, status]);
     }
 
-    /// Passes bytes both ways until something else is to be done. Neither way waits for the other: a client may write and read at once.
+    /// Forwards bytes in both directions until an event needs handling. Neither direction waits for the other, because a client may write
+    /// and read at once.
     fn poll_pass(&mut self, stay: &mut Stay, context: &mut Context<'_>) -> Poll<Event> {
         // The greeting comes together with the node's acceptance of the session.
         if self.pass_answers(stay).is_none() {
             return Poll::Ready(Event::NodeGone);
         }
         loop {
-            // Before the next request: a busy client is at rest only for this moment.
+            // Check before forwarding the next request: a busy client is idle only at this moment.
             let is_at_rest = stay.requests.are_answered() && self.client.rest == 0 && !self.is_skipping && stay.upstream.pipe.rest == 0;
             if self.should_look && is_at_rest && self.status == Some(IDLE) && !stay.is_ended {
                 return Poll::Ready(Event::AtRest);
@@ -323,7 +326,7 @@ impl Relay<'_> {
             if let Some(event) = self.pass_requests(stay) {
                 return Poll::Ready(event);
             }
-            // What the node has said before it was lost is still to be read, and the end of that tells of the loss.
+            // Input from a lost node must still be read; its end of stream reports the loss.
             if let Poll::Ready(Err(_)) = stay.upstream.pipe.poll_drain(context) {
                 stay.upstream.pipe.output.clear();
             }
@@ -381,7 +384,7 @@ impl Relay<'_> {
                 }
                 continue;
             }
-            // A client that sends ahead of the answers would never be at rest.
+            // Hold the request back: a client that pipelines its requests would otherwise never be idle.
             if self.should_look
                 && self.status == Some(IDLE)
                 && is_counted(kind)
@@ -411,7 +414,7 @@ impl Relay<'_> {
         }
     }
 
-    /// `None` if the node does not keep to the protocol.
+    /// Forwards the node's buffered messages to the client and handles its control messages. Returns `None` on a protocol violation.
     fn pass_answers(&mut self, stay: &mut Stay) -> Option<()> {
         loop {
             let node = &mut stay.upstream.pipe;
@@ -423,7 +426,7 @@ impl Relay<'_> {
             }
             if length > BUFFERED_MAX {
                 let Some(&control) = node.input.get(HEADER_BYTES) else { return Some(()) };
-                // Only entries of the state are so long. Another message would be of a later version, which does not depend on it.
+                // Only state entries are this long. Any other control message comes from a later version, and is safe to ignore.
                 if control != STATE || length > STATE_BYTES_MAX {
                     (node.rest, stay.drops_rest) = (length, true);
                     stay.has_lost_state |= control == STATE;
@@ -436,7 +439,7 @@ impl Relay<'_> {
                 (CONTROL, [PIN, pin @ ..]) => stay.pin = (!pin.is_empty()).then(|| String::from_utf8_lossy(pin).into_owned()),
                 (CONTROL, [ANSWERED, count @ ..]) => stay.answered = u64::from_be_bytes(count.try_into().ok()?),
                 (CONTROL, [ENDED]) => stay.is_ended = true,
-                // Of a later version, which does not depend on it.
+                // A control message of a later version, which is safe to ignore.
                 (CONTROL, _) => {}
                 (b'Z', &[status]) => {
                     self.client.output.extend_from_slice(message);

@@ -1,4 +1,4 @@
-//! What a client's messages ask for. The proxy reads them only while a session is parked, and when a node was lost before it answered.
+//! Classifies a client's requests. The proxy parses them only while a session is parked, and when a node was lost before it answered.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -10,31 +10,32 @@ use crate::frame::HEADER_BYTES;
 use crate::proxy::pipe::header;
 use crate::session_state::State;
 
-/// So much of each message is kept until it is answered, and so many messages. With more, nothing is known of a lost request.
+/// How many bytes of each client message the proxy keeps until it is answered. Beyond this, or beyond `KEPT_MAX` messages, a lost request
+/// cannot be classified.
 pub(super) const HEAD_BYTES: usize = 32 << 10;
 const KEPT_MAX: usize = 256;
 
-/// The messages that a node has been sent.
+/// Tracks the client messages that were sent to a node and which of them are answered.
 #[derive(Default)]
 pub(super) struct Requests {
-    /// The beginnings of the latest of those that are not answered.
+    /// The first bytes of the most recent unanswered messages.
     kept: VecDeque<Bytes>,
     sent: u64,
     answered: u64,
 }
 
-/// What becomes of the requests that a lost node had not answered.
+/// How to handle the requests that a lost node had not answered.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Loss {
-    /// For each request its error, and whether the client is in a transaction block afterwards.
+    /// For each lost request, its error and whether the client is in a transaction block afterwards.
     pub(super) errors: Vec<(SqlError, bool)>,
-    /// The last request has not come to its Sync.
+    /// Whether the last request has not reached its Sync yet.
     pub(super) is_unfinished: bool,
-    /// The requests begin a transaction at most, and read or write nothing, so they can be sent again.
+    /// Whether the requests can be resent, because they read and write nothing and at most begin a transaction.
     pub(super) is_harmless: bool,
 }
 
-/// 08007.
+/// Builds the error 08007 for a statement that may have committed before its node was lost.
 pub(super) fn unknown_outcome() -> SqlError {
     SqlError::new(sqlstate::TRANSACTION_RESOLUTION_UNKNOWN, "the compute node was lost while it ran the statement")
         .with_hint("The transaction may or may not have been committed; look before running it again.")
@@ -49,7 +50,7 @@ impl Requests {
         self.sent += 1;
     }
 
-    /// The node has answered so many messages since the session came to it.
+    /// Records that the node has answered `count` messages since the session arrived on it.
     pub(super) fn answer(&mut self, count: u64) {
         self.answered = count.min(self.sent);
         while self.kept.len() as u64 > self.sent - self.answered {
@@ -61,17 +62,18 @@ impl Requests {
         self.sent == self.answered
     }
 
-    /// Whether requests are under way, and the node has all that it needs to answer them.
+    /// Whether requests are outstanding and the last one is complete, so that the node can answer them all.
     pub(super) fn await_whole_answer(&self) -> bool {
         self.kept.back().is_some_and(|head| ends_request(head[0]))
     }
 
-    /// The messages that are not answered, one after the other.
+    /// Returns the unanswered messages, concatenated.
     pub(super) fn bytes(&self) -> Vec<u8> {
         self.kept.iter().flatten().copied().collect()
     }
 
-    /// `None` if a request cannot be read, so that nobody knows whether the client is in a transaction block.
+    /// Decides how to answer the requests of a lost node. Returns `None` if a request cannot be parsed, so that the client's transaction
+    /// status is unknown.
     pub(super) fn loss(&self, mut is_in_block: bool, state: &State) -> Option<Loss> {
         let is_whole = |head: &Bytes| header(head).is_some_and(|(_, length)| length == head.len());
         let mut loss = Loss { errors: vec![], is_unfinished: false, is_harmless: !is_in_block && self.kept.iter().all(is_whole) };
@@ -102,7 +104,7 @@ fn ends_request(kind: u8) -> bool {
     matches!(kind, b'Q' | b'S' | b'F')
 }
 
-/// Whether these bytes are one request, after which the client waits for an answer.
+/// Whether `input` is exactly one request, after which the client waits for an answer.
 pub(super) fn is_one_request(mut input: &[u8]) -> bool {
     while let Some((kind, length @ 1..)) = header(input) {
         if ends_request(kind) || length >= input.len() {
@@ -113,12 +115,12 @@ pub(super) fn is_one_request(mut input: &[u8]) -> bool {
     false
 }
 
-/// What a parked session's next request is.
+/// The classification of a parked session's next request.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Next {
-    /// It has not all come yet.
+    /// The request has not fully arrived yet.
     Incomplete,
-    /// So many bytes that need no compute node.
+    /// The request, of this many bytes, needs no compute node.
     Chatter(usize),
     Work,
 }
@@ -151,7 +153,7 @@ pub(super) fn next_request(input: &[u8], state: &State) -> Next {
     Next::Incomplete
 }
 
-/// Follows statements from Parse over Bind to Execute. `None` stands for a text that cannot be read.
+/// Tracks the kinds of statements through Parse, Bind and Execute messages. `None` stands for a text that cannot be parsed.
 struct Reader<'a> {
     state: &'a State,
     may_parse: fn(&str) -> bool,
@@ -159,7 +161,7 @@ struct Reader<'a> {
     portals: HashMap<&'a [u8], Option<Vec<StatementKind>>>,
 }
 
-/// The first two strings of a message, each if it is there with its end.
+/// Returns the first two null-terminated strings of a message, each if it is complete.
 fn strings(message: &[u8]) -> [Option<&[u8]>; 2] {
     let mut strings = message[HEADER_BYTES..].split_inclusive(|byte| *byte == 0).map(|string| string.strip_suffix(&[0]));
     [strings.next().flatten(), strings.next().flatten()]
@@ -189,11 +191,11 @@ impl<'a> Reader<'a> {
         statement_text(entry).map_or(Some(vec![StatementKind::Work]), |text| self.kinds(Some(text.as_bytes())))
     }
 
-    /// The statements that a message runs.
+    /// Returns the kinds of the statements that a message executes, or `None` if they cannot be parsed.
     fn runs(&mut self, message: &'a [u8]) -> Option<Vec<StatementKind>> {
         match (message[0], strings(message)) {
             (b'Q', [text, _]) => return self.kinds(text),
-            // A portal from an earlier request is a query's.
+            // A portal left from an earlier request belongs to a query.
             (b'E', [portal, _]) => return self.portals.get(portal?).cloned().unwrap_or(Some(vec![StatementKind::Work])),
             (b'P', _) => drop(self.parse(message)),
             (b'B', [portal, statement]) => drop(self.portals.insert(portal?, self.prepared(statement?))),

@@ -1,4 +1,4 @@
-//! Scales an idle group to no node, and wakes it for a statement. What is idle, the nodes' reports say, so all proxies agree.
+//! Scales an idle compute group to zero nodes, and wakes it for a statement. Idleness comes from the nodes' reports, so all proxies agree.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,30 +10,30 @@ use quire_client::Peer;
 use quire_kit::clock::{self, Instant};
 use quire_kit::task;
 
-/// While no node has come the group is woken again after so long: another proxy may have stopped it at the same moment.
+/// The interval after which a group that still has no node is woken again. Another proxy may have stopped it at the same moment.
 const WAKE_AGAIN: Duration = Duration::from_secs(10);
-/// Likewise after a wake that has failed.
+/// The interval before a failed wake of a compute group is retried.
 const WAKE_AGAIN_AFTER_FAILURE: Duration = Duration::from_secs(1);
-/// Nodes that were to stop and still serve are stopped again after so long.
+/// The interval after which nodes that should have stopped, and still run, are stopped again.
 const SLEEP_AGAIN: Duration = Duration::from_secs(60);
 
-/// What is to become of a group.
+/// A scaling action on a compute group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scale {
-    /// It gets a node, unless it has one.
+    /// Start a node for the group, unless it has one.
     Wake,
-    /// All its nodes stop.
+    /// Stop all nodes of the group.
     Sleep,
 }
 
-/// How groups are stopped and started.
+/// The configuration for stopping idle compute groups and starting them again.
 #[derive(Clone)]
 pub struct Scaling {
-    /// The groups that can be.
+    /// The compute groups that may be stopped and started.
     pub groups: Vec<String>,
-    /// A group without work for so long is stopped; `None` for never.
+    /// The idle time after which a group is stopped, or `None` for never.
     pub sleep_after: Option<Duration>,
-    /// Does it, or says why not.
+    /// The callback that wakes or stops the named group, or returns the reason for its failure.
     pub scale: Arc<dyn Fn(String, Scale) -> BoxFuture<'static, Result<(), String>> + Send + Sync>,
 }
 
@@ -46,9 +46,9 @@ pub(super) struct Scaler {
 struct Group {
     woken: Option<Instant>,
     failure: Option<String>,
-    /// When it was stopped, and the nodes that it had then.
+    /// When the group was last stopped, and the ids of its nodes at that time.
     stopped: Option<(Instant, Vec<u64>)>,
-    /// Held while it is being stopped: a wake in the middle of that might find the old node and do nothing.
+    /// A lock held while the group is being stopped. A concurrent wake might otherwise find the old node and do nothing.
     stopping: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -57,7 +57,7 @@ impl Scaler {
         Scaler { groups: Mutex::new(scaling.groups.iter().map(|name| (name.clone(), Group::default())).collect()), scaling }
     }
 
-    /// Stops the groups whose nodes are all idle, and have only sessions that can be parked.
+    /// Stops each group whose nodes are all idle and have no pinned sessions.
     pub(super) fn look(&self, peers: &[Peer]) {
         for (name, group) in self.groups.lock().iter_mut() {
             let nodes: Vec<&Peer> = peers.iter().filter(|peer| peer.group == *name && !peer.is_draining).collect();
@@ -88,7 +88,7 @@ impl Scaler {
         }
     }
 
-    /// A statement waits for a node of the group. An error says why the last wake has failed.
+    /// Starts waking a group for a waiting statement, unless it was woken recently. Returns the reason if the last wake failed.
     pub(super) fn wake(self: &Arc<Self>, name: &str) -> Result<(), String> {
         let mut groups = self.groups.lock();
         let Some(group) = groups.get_mut(name) else { return Ok(()) };

@@ -18,36 +18,36 @@ use crate::relayed::{ACCEPTED, CONTROL, HELLO, Hello, put_control, put_state};
 use crate::serve::Door;
 use crate::session_state::State;
 
-/// A node on the same network answers in microseconds; one that takes so long is gone.
+/// The timeout for connecting to a compute node. A live node on the same network answers in microseconds.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// While a statement waits for a node: how often the nodes that have refused it are tried again, and the wake is looked at.
+/// How often a statement that waits for a node retries the nodes that refused it and checks the wake.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// A node's first message: an error may quote the startup packet, which has up to 10,000 bytes.
+/// The size limit of a node's first message. An error may quote the startup packet, which has up to 10,000 bytes.
 const FIRST_MESSAGE_BYTES_MAX: usize = 64 << 10;
 
-/// A session on a node.
+/// The proxy's connection to a session on a compute node or in its own engine.
 pub(crate) struct Upstream {
     pub(crate) pipe: Pipe,
-    /// `None` for a session in this process.
+    /// The session's assignment to a compute node, or `None` for a session in this process.
     pub(crate) seat: Option<Seat>,
 }
 
-/// Why there is no session.
+/// The error with which opening an upstream session failed.
 pub(crate) struct Refusal {
-    /// An ErrorResponse for the client.
+    /// The encoded ErrorResponse for the client.
     pub(crate) message: Bytes,
-    /// Another node may take the session.
+    /// Whether the failure is specific to the node, so that another node may accept the session.
     is_of_node: bool,
 }
 
-/// An error as a message.
+/// Encodes an error as an ErrorResponse message.
 pub(crate) fn error_message(error: &SqlError, severity: &str) -> Bytes {
     let mut message = BytesMut::new();
     Out::ErrorResponse(fields::error(error, severity)).encode(&mut message).expect("an error of the proxy's own is short");
     message.freeze()
 }
 
-/// A field of an ErrorResponse or a NoticeResponse.
+/// Extracts the field of type `kind` from an ErrorResponse or NoticeResponse.
 pub(crate) fn field(message: &[u8], kind: u8) -> Option<String> {
     let mut fields = message.get(HEADER_BYTES..)?.split(|byte| *byte == 0);
     fields.find_map(|field| Some(String::from_utf8_lossy(field.strip_prefix(&[kind])?).into_owned()))
@@ -60,7 +60,7 @@ impl From<SqlError> for Refusal {
 }
 
 impl Upstream {
-    /// In this process.
+    /// Opens a session in this process's own engine.
     pub(crate) async fn here(door: &Door, hello: &Hello, state: &State) -> Result<Upstream, Refusal> {
         let own = Peer { address: door.options.own_address.to_string(), ..door.node.clone() };
         Ok(Upstream { pipe: open(door, &own, hello, state).await?, seat: None })
@@ -113,7 +113,7 @@ async fn open(door: &Door, node: &Peer, hello: &Hello, state: &State) -> Result<
 }
 
 impl Proxy {
-    /// 08004 for a group that has never had a node and cannot be woken.
+    /// Fails with 08004 if the compute group has never had a node and cannot be woken.
     pub(crate) fn check_group(&self, group: &str) -> Result<(), SqlError> {
         match self.balancer.knows(group) {
             true => Ok(()),
@@ -124,7 +124,7 @@ impl Proxy {
         }
     }
 
-    /// Opens a session on a node of its group; `None` if no node takes it now. A new session is refused where all nodes are full.
+    /// Opens a session on a node of its group, or returns `None` if no node accepts it now. A new session is refused if all nodes are full.
     pub(super) async fn open(&self, door: &Door, hello: &Hello, state: &State) -> Result<Option<Upstream>, Refusal> {
         let (mut tried, mut full) = (vec![], None);
         while let Some(seat) = self.balancer.seat(&hello.group, &tried) {
@@ -143,7 +143,8 @@ impl Proxy {
         full.map_or(Ok(None), Err)
     }
 
-    /// Like [`Proxy::open`], but wakes the group and waits for a node. The inner error says why none has come.
+    /// Opens a session like [`Proxy::open`], but wakes the group and waits for a node. The inner error explains why no node became
+    /// available.
     pub(crate) async fn wake(&self, door: &Door, hello: &Hello, state: &State) -> Result<Result<Upstream, SqlError>, Refusal> {
         let (began, mut changes, group) = (clock::now(), self.balancer.changes(), &hello.group);
         loop {

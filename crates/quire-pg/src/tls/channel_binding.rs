@@ -4,11 +4,12 @@ use sha2::{Digest, Sha224, Sha256, Sha384, Sha512, Sha512_224, Sha512_256};
 
 use super::der::{FIELD_0, OBJECT_ID, SEQUENCE, take};
 
-/// Prefixes of object identifiers, encoded: 1.2.840.113549.1.1, 1.2.840.10045.4, and 2.16.840.1.101.3.4.2.
+/// The encoded prefix of the object identifiers of RSA signatures, 1.2.840.113549.1.1. The next two are 1.2.840.10045.4 and
+/// 2.16.840.1.101.3.4.2.
 const RSA_SIGNATURES: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01];
 const ECDSA_SIGNATURES: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 0x04];
 const NIST_HASHES: &[u8] = &[0x60, 0x86, 0x48, 0x01, 0x65, 0x03, 0x04, 0x02];
-/// 1.3.14.3.2.26.
+/// The encoded object identifier of SHA-1, 1.3.14.3.2.26.
 const SHA_1: &[u8] = &[0x2b, 0x0e, 0x03, 0x02, 0x1a];
 
 type Hash = fn(&[u8]) -> Vec<u8>;
@@ -35,7 +36,7 @@ pub(super) fn certificate_hash(certificate: &[u8]) -> Option<Vec<u8>> {
     Some(function(certificate))
 }
 
-/// RSA-PSS has its hash function in its parameters (RFC 4055, 3.1). The default is SHA-1.
+/// Returns the hash function named in the parameters of an RSA-PSS signature (RFC 4055, 3.1). The default is SHA-1.
 fn hash_of_pss(mut parameters: &[u8]) -> Option<Hash> {
     let id = match take(&mut parameters, FIELD_0) {
         Some(mut field) => take(&mut take(&mut field.contents, SEQUENCE)?.contents, OBJECT_ID)?.contents,

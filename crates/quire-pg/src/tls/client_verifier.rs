@@ -40,7 +40,7 @@ impl ClientVerifier {
 }
 
 impl ClientCertVerifier for ClientVerifier {
-    /// A client needs no certificate where its rule does not ask for one.
+    /// Returns false: a client needs a certificate only if its HBA rule requires one.
     fn client_auth_mandatory(&self) -> bool {
         false
     }
@@ -121,7 +121,8 @@ struct Version1<'a> {
 }
 
 impl<'a> Version1<'a> {
-    /// `None` for anything else: later versions have their number before the serial number.
+    /// Parses an X.509 version 1 certificate. Returns `None` for anything else; later versions have a version field before the serial
+    /// number.
     fn parse(mut der: &'a [u8]) -> Option<Version1<'a>> {
         let mut outer = take(&mut der, SEQUENCE)?.contents;
         let (signed, algorithm, signature) = (take(&mut outer, SEQUENCE)?, take(&mut outer, SEQUENCE)?, take_bits(&mut outer)?);

@@ -1,11 +1,11 @@
 //! Reads the few elements of DER, the encoding of certificates, that the libraries do not expose.
 
-/// Tags of DER.
+/// The DER tag of an integer.
 pub(super) const INTEGER: u8 = 0x02;
 pub(super) const BIT_STRING: u8 = 0x03;
 pub(super) const OBJECT_ID: u8 = 0x06;
 pub(super) const SEQUENCE: u8 = 0x30;
-/// The explicit tag `[0]`.
+/// The DER tag of the explicit field `[0]`.
 pub(super) const FIELD_0: u8 = 0xa0;
 
 /// An element of DER, with and without its tag and length.
@@ -27,7 +27,7 @@ pub(super) fn take<'a>(der: &mut &'a [u8], tag: u8) -> Option<Element<'a>> {
     Some(Element { whole, contents: &whole[header..] })
 }
 
-/// Takes a bit string of whole bytes.
+/// Removes a DER bit string of whole bytes from the front of `der` and returns its contents.
 pub(super) fn take_bits<'a>(der: &mut &'a [u8]) -> Option<&'a [u8]> {
     take(der, BIT_STRING)?.contents.strip_prefix(&[0])
 }
