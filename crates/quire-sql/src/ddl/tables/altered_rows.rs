@@ -21,7 +21,7 @@ use crate::dml::constraints::exclusions::exclude_stored;
 use crate::dml::constraints::index_keys::{repeated_key, unique_keys};
 use crate::dml::generated_columns::stored_columns;
 use crate::dml::own_queries::{compose, equality_key, exists, select, stored_rows};
-use crate::dml::rules::foreign_key::{MIXED, foreign_key_violated, key_text};
+use crate::dml::rules::foreign_key::{mixed_nulls, points_nowhere};
 use crate::lower::definitions::bind_default;
 use crate::lower::environment::SessionEnvironment;
 use crate::planner::query;
@@ -181,16 +181,14 @@ pub(crate) async fn check_constraint(
                 Ok(Expr::and([null_tests(keys, false), vec![not(exists(binder, other, Expr::and(same)))]].concat()))
             })?;
             if let Some(row) = cx.first_row(dangling).await? {
-                let detail =
-                    format!("{} is not present in table \"{}\".", key_text(def, columns, &row, &cx.statement_time_context())?, parent.name);
-                return Err(foreign_key_violated(def, &constraint.name).with_detail(detail));
+                return Err(points_nowhere((def, columns, &constraint.name), &parent, &row, &cx.statement_time_context())?);
             }
             if *full {
                 let mixed = rows_where(cx, def, &[], &|_, rows| {
                     Ok(Expr::and([true, false].map(|is_null| Expr::or(null_tests(columns_of(def, columns, rows), is_null))).into()))
                 })?;
                 if cx.first_row(mixed).await?.is_some() {
-                    return Err(foreign_key_violated(def, &constraint.name).with_detail(MIXED));
+                    return Err(mixed_nulls(def, &constraint.name));
                 }
             }
             return Ok(Some(parent));

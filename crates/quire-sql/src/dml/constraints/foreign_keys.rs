@@ -12,7 +12,6 @@ use arrow::compute::{concat_batches, filter_record_batch};
 use arrow::datatypes::{Field, Schema};
 use arrow::record_batch::RecordBatch;
 use quire_client::IfLocked;
-use quire_error::sqlstate;
 use quire_table::indexes::unique_key::{UniqueKey, arrow_error};
 use quire_types::{ColumnId, ConstraintKind, LockMode, Lsn, TableDef, TableId};
 use quire_values::TimeContext;
@@ -24,7 +23,7 @@ use crate::dml::constraints::index_keys::unique_keys;
 use crate::dml::constraints::key_effects::{Outgoing, distinct};
 use crate::dml::constraints::referencing_rows::{first_referenced, stage_keys};
 use crate::dml::own_queries::{compose, id_and_columns, own_rows, select};
-use crate::dml::rules::foreign_key::{key_text, points_nowhere};
+use crate::dml::rules::foreign_key::{points_nowhere, referenced_view, still_referenced};
 use crate::dml::triggers::firing::FIRE_DEFERRED;
 use crate::dml::write_context::WriteContext;
 use crate::names::inherited::holders;
@@ -100,7 +99,7 @@ async fn lock_referenced(
 ) -> Result<(Vec<bool>, Lsn), SqlError> {
     let (scope, source) = (transaction.scope(), cx.engine.source.as_ref());
     scope.lock_table(table.id, LockMode::RowShare).await?;
-    let seen = if scope.is_repeatable { scope.view.clone() } else { scope.newest_view([table.id])? };
+    let seen = referenced_view(&scope, || scope.newest_view([table.id]))?;
     let was_there = key.present(wanted, &transaction.key_rows_in(&seen, table, source).await?, source).await?;
     let found = filter_record_batch(wanted, &BooleanArray::from(was_there.clone())).map_err(arrow_error)?;
     scope.lock_values(table, &[KeyValues { key, values: found, modes: &[LockMode::ForKeyShare] }], KEY_LOCKS_MAX, source).await?;
@@ -136,11 +135,7 @@ pub(crate) async fn refuse_referenced(
             break row;
         }
     };
-    let detail =
-        format!("{} is still referenced from table \"{}\".", key_text(table, referenced, &row, &cx.statement_time_context())?, child.name);
-    let message =
-        format!("update or delete on table \"{}\" violates foreign key constraint \"{name}\" on table \"{}\"", table.name, child.name);
-    Err(SqlError::new(sqlstate::FOREIGN_KEY_VIOLATION, message).with_detail(detail).on_table(&child).on_constraint(name))
+    Err(still_referenced((table, referenced), (&child, name), &row, &cx.statement_time_context())?)
 }
 
 /// Locks a row that references the key FOR KEY SHARE, as PostgreSQL does before it reports the row: another transaction may be deleting

@@ -14,6 +14,7 @@ use crate::SqlError;
 use crate::dml::batches::change_locks::LEAVING_LOCKS_MAX;
 use crate::dml::constraints::unique_keys::check_distinct;
 use crate::dml::rows::prepared_table::PreparedTable;
+use crate::dml::rules::foreign_key::referenced_view;
 use crate::dml::rules::unique_key::duplicate_after_read;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::locks::key_locks::KEY_LOCKS_MAX;
@@ -78,8 +79,7 @@ impl KeyChecks {
         for value in std::mem::take(&mut self.referenced) {
             let parent = value.key.table().id;
             scope.lock_table(parent, LockMode::RowShare).await?;
-            // A transaction with one snapshot references only rows that it can see.
-            let view = if scope.is_repeatable { scope.view.clone() } else { scope.newest_rows(parent)? };
+            let view = referenced_view(scope, || scope.newest_rows(parent))?;
             match value.first_row(&view, transaction.own().get(&parent)).await? {
                 Some(row) => parents.push((value, row, view)),
                 None => has_all = false,

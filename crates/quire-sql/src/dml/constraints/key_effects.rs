@@ -12,7 +12,7 @@ use quire_table::indexes::unique_key::arrow_error;
 use quire_types::{ColumnId, ConstraintDef, ConstraintKind, TableDef};
 
 use crate::SqlError;
-use crate::dml::rules::foreign_key::{MIXED, foreign_key_violated};
+use crate::dml::rules::foreign_key::{KeyMatch, mixed_nulls};
 use crate::dml::rules::unique_key::sets_key;
 use crate::lower::definitions::columns_read;
 use crate::transaction::scope::ScopeCell;
@@ -35,8 +35,32 @@ pub(crate) struct Outgoing {
     pub(crate) pointed: Vec<RecordBatch>,
     /// See [`KeyEffects::may_be_outdated`].
     pub(crate) may_be_outdated: bool,
-    /// With MATCH FULL, what a row meets that has NULL in some of the columns.
+    /// The error for a row with nulls in some of the columns; `None` unless the foreign key is MATCH FULL.
     mixed: Option<SqlError>,
+}
+
+impl Outgoing {
+    /// Returns what the foreign key requires of a row that has nulls in so many of its columns.
+    #[inline]
+    pub(crate) fn key_match(&self, nulls: usize) -> KeyMatch {
+        KeyMatch::of(self.mixed.is_some(), nulls, self.positions.len())
+    }
+
+    /// Returns the keys of new rows that the referenced table must have. Fails for a row that MATCH FULL refuses.
+    fn required_keys(&self, rows: &RecordBatch) -> Result<RecordBatch, SqlError> {
+        let keys = rows.project(&self.positions).map_err(arrow_error)?;
+        if keys.columns().iter().all(|column| column.null_count() == 0) {
+            return Ok(keys);
+        }
+        let mut is_required = Vec::with_capacity(keys.num_rows());
+        for row in 0..keys.num_rows() {
+            match (self.key_match(keys.columns().iter().filter(|column| column.is_null(row)).count()), &self.mixed) {
+                (KeyMatch::MixedNulls, Some(error)) => return Err(error.clone()),
+                (found, _) => is_required.push(matches!(found, KeyMatch::Required)),
+            }
+        }
+        filter_record_batch(&keys, &BooleanArray::from(is_required)).map_err(arrow_error)
+    }
 }
 
 /// Columns of the table that foreign keys point at, and the keys of rows that went or changed there.
@@ -58,7 +82,7 @@ impl KeyEffects {
             if let ConstraintKind::ForeignKey { columns, full, .. } = &def.kind
                 && !def.has_disabled_triggers
             {
-                let mixed = full.then(|| foreign_key_violated(table, &def.name).with_detail(MIXED));
+                let mixed = full.then(|| mixed_nulls(table, &def.name));
                 effects.outgoing.push(Outgoing {
                     constraint,
                     positions: positions(columns),
@@ -104,15 +128,7 @@ impl KeyEffects {
             excluding.added(rows)?;
         }
         for outgoing in &mut self.outgoing {
-            let keys = rows.project(&outgoing.positions).map_err(arrow_error)?;
-            if let Some(mixed) = &outgoing.mixed
-                && (0..keys.num_rows()).any(|row| keys.columns().iter().any(|c| c.is_null(row) != keys.column(0).is_null(row)))
-            {
-                return Err(mixed.clone());
-            }
-            let present: BooleanArray = (0..keys.num_rows()).map(|row| Some(keys.columns().iter().all(|c| c.is_valid(row)))).collect();
-            let keys =
-                if present.true_count() == keys.num_rows() { keys } else { filter_record_batch(&keys, &present).map_err(arrow_error)? };
+            let keys = outgoing.required_keys(rows)?;
             if keys.num_rows() > 0 {
                 outgoing.pointed.push(keys);
             }

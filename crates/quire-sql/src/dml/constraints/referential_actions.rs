@@ -93,17 +93,15 @@ async fn take_away(
     let pointing: Vec<_> = pointing
         .into_iter()
         .filter_map(|(child, constraint)| match &constraint.kind {
-            ConstraintKind::ForeignKey { columns, referenced, on_delete, on_update, .. } if *referenced == incoming.columns => {
-                let action = if gone.updated { *on_update } else { *on_delete };
-                // Only what NO ACTION asks for can wait.
-                if action == ReferentialAction::NoAction && transaction.deferred.is_deferred(child.id, &constraint) {
+            ConstraintKind::ForeignKey { columns, referenced, .. } if *referenced == incoming.columns => {
+                let action = KeyAction::of(&constraint, gone.updated)?;
+                if action.can_be_deferred() && transaction.deferred.is_deferred(child.id, &constraint) {
                     transaction.deferred.gone(child.id, &constraint.name, gone.keys.clone());
                     is_deferred = true;
                     return None;
                 }
                 transaction.note_checked(child.id, &constraint.name, Waiting { gone: vec![gone.keys.clone()], ..Waiting::default() });
-                let set = constraint.columns_set_on_delete().filter(|_| !gone.updated).unwrap_or_else(|| columns.clone());
-                Some((child, constraint.name.clone(), columns.clone(), KeyAction { kind: action, set }))
+                Some((child, constraint.name.clone(), columns.clone(), action))
             }
             _ => None,
         })
@@ -117,7 +115,7 @@ async fn take_away(
         }
     }
     for (child, _, columns, action) in &pointing {
-        if matches!(action.kind, ReferentialAction::NoAction | ReferentialAction::Restrict) {
+        if !action.changes_rows() {
             continue;
         }
         if follows_each_key(cx, child, action, gone, transaction)? {
@@ -126,16 +124,14 @@ async fn take_away(
             Box::pin(follow(cx, child, columns, action, gone, transaction)).await?;
         }
     }
-    // A default may be one of the keys that have gone.
-    let may_remain = |action: &KeyAction| matches!(action.kind, ReferentialAction::NoAction | ReferentialAction::SetDefault);
-    if pointing.iter().any(|(.., action)| may_remain(action)) {
+    if pointing.iter().any(|(.., action)| action.may_leave_references()) {
         // Another row may have the key by now.
         let there = present(cx, table, &key, &wanted, transaction).await?;
         let missing: BooleanArray = there.iter().map(|there| Some(!there)).collect();
         let missing = filter_record_batch(&gone.keys, &missing).map_err(arrow_error)?;
         if missing.num_rows() > 0 {
             for (child, name, _, action) in &pointing {
-                if may_remain(action) {
+                if action.may_leave_references() {
                     refuse_referenced(cx, (table, &incoming.columns), &missing, (child, name), transaction).await?;
                 }
             }

@@ -18,6 +18,7 @@ use crate::planner::statement_context::StatementContext;
 
 use crate::dml::batches::changed_rows::table_rows;
 use crate::dml::change_errors::in_use;
+use crate::dml::rules::foreign_key::KeyMatch;
 use crate::dml::rules::row_values::check_places;
 use crate::dml::rules::unique_key::is_locked_with_row;
 use crate::dml::statement_end::{end_foreign_keys, end_triggers};
@@ -227,7 +228,16 @@ impl<'a> RowWriter<'a> {
                 self.has_effects = true;
                 continue;
             };
-            let Some(value) = parent.value_at(row, positions)? else { continue };
+            let value = match outgoing.key_match(positions.iter().filter(|position| row[**position].is_null()).count()) {
+                KeyMatch::Required => parent.value_at(row, positions)?,
+                KeyMatch::Exempt => None,
+                KeyMatch::MixedNulls => {
+                    // The end of the statement reports the row.
+                    self.has_effects = true;
+                    None
+                }
+            };
+            let Some(value) = value else { continue };
             let last = self.keys.referenced.iter().rev().take(references.len()).find(|last| Arc::ptr_eq(&last.key, parent));
             if last.is_some_and(|last| last.is_same(&value)) {
                 continue;
