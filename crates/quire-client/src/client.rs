@@ -1,4 +1,4 @@
-//! `StorageClient`: the handle that a compute node has of the storage service, and its deadlines.
+//! `StorageClient`: a compute node's handle to the storage service, and its timeouts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,26 +14,26 @@ use crate::nodes::Nodes;
 use crate::recent_rows::RecentRows;
 use crate::snapshot::Snapshots;
 
-/// The way to one storage service. Cheap to clone; clones share connections, the last view and the page queues.
+/// A client of one storage service. Cheap to clone; clones share connections, the last read view and the page queues.
 ///
-/// Its methods need a tokio runtime; making one does not.
+/// Its methods need a tokio runtime; its constructors do not.
 #[derive(Clone, Debug)]
 pub struct StorageClient {
     pub(crate) inner: Arc<Inner>,
 }
 
-/// How long each kind of call may take in all, retries included.
+/// The total timeout of each kind of storage call, including retries.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Deadlines {
-    /// Long enough for an election and a slow one after it; short enough for a person to wait for the error.
+    /// The timeout for a snapshot: long enough for an election and a slow second one, short enough for a person to wait for the error.
     pub(crate) snapshot: Duration,
-    /// Long enough for a failover and the backlog after it.
+    /// The timeout for a commit: long enough for a failover and the backlog after it.
     pub(crate) commit: Duration,
-    /// Beside the time that the bytes may take. An object store that takes longer is as good as gone.
+    /// The timeout for an upload, in addition to the transfer time of its bytes. A slower object store counts as unavailable.
     pub(crate) upload: Duration,
-    /// As a snapshot.
+    /// The timeout for reading delta rows.
     pub(crate) deltas: Duration,
-    /// One page, all replicas.
+    /// The timeout for reading one page, across all replicas.
     pub(crate) page: Duration,
 }
 
@@ -48,43 +48,43 @@ const DEADLINES: Deadlines = Deadlines {
 #[derive(Debug)]
 pub(crate) struct Inner {
     pub(crate) deadlines: Deadlines,
-    /// Pages, deltas and uploads go to these.
+    /// The storage nodes, which serve pages, deltas and uploads.
     pub(crate) nodes: Arc<Nodes>,
-    /// Who is believed to lead.
+    /// Tracks which storage node is believed to be the leader.
     pub(crate) leader: Leader,
-    /// The last view, and who waits for the next one.
+    /// The last read view, and the callers that wait for the next one.
     pub(crate) snapshots: Snapshots,
-    /// The locks of transactions.
+    /// The connection to the leader's lock table, with the locks of this node's transactions.
     pub(crate) locks: LockConnections,
-    /// Set when a scan has failed at storage.
+    /// The time until which scan pushdown is suspended after a failure at storage.
     pub(crate) scans_paused_until: parking_lot::Mutex<Option<quire_kit::clock::Instant>>,
-    /// Likewise for rows that it picks.
+    /// The time until which requests for single rows (picks) are suspended after a failure at storage.
     pub(crate) picks_paused_until: parking_lot::Mutex<Option<quire_kit::clock::Instant>>,
-    /// Who waits to commit.
+    /// The queue of commits that wait to be sent.
     pub(crate) commits: Commits,
-    /// Delta rows that came with snapshots.
+    /// The cache of delta rows that arrived with snapshots.
     pub(crate) recent_rows: RecentRows,
-    /// By which storage nodes tell this client from others that read.
+    /// The random id by which storage nodes distinguish this client from other readers.
     pub(crate) reader: u128,
-    /// And people: the machine's name and the process id.
+    /// The human-readable name of this client: the host name and the process id.
     pub(crate) reader_name: String,
-    /// Earlier points that were read lately.
+    /// The cache of recently read views of past points in time.
     pub(crate) past: Kept,
 }
 
-/// What this machine calls itself; empty where the system does not say.
+/// Returns this machine's host name, or an empty string if the system does not provide it.
 fn machine() -> String {
     std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_string()
 }
 
 impl StorageClient {
-    /// A client of the nodes at these addresses (`host:port`). Connects when first used; an address that is none is
-    /// said when it is used.
+    /// Creates a client for the storage nodes at `addresses` (`host:port`). It connects on first use, and reports an invalid address only
+    /// then.
     pub fn new(addresses: Vec<String>) -> StorageClient {
         StorageClient::trusting(addresses, None)
     }
 
-    /// Likewise, encrypted: they and we show each other certificates.
+    /// Creates a client for the storage nodes at `addresses` that uses mutual TLS if `trust` is given.
     pub fn trusting(addresses: Vec<String>, trust: Option<Arc<Trust>>) -> StorageClient {
         StorageClient::with_deadlines(addresses, trust, DEADLINES)
     }
@@ -108,7 +108,7 @@ impl StorageClient {
         StorageClient { inner: Arc::new(inner) }
     }
 
-    /// The addresses it was made with.
+    /// Returns the storage addresses that the client was configured with.
     pub fn addresses(&self) -> Vec<String> {
         self.inner.nodes.configured().iter().map(|n| n.address().to_string()).collect()
     }

@@ -1,5 +1,5 @@
-//! Commits: the same transactions until there is an answer. Those that are at hand together share a request, and so a log entry, a flush
-//! and a round trip between storage nodes.
+//! Sends commits to the leader, and retries them until there is an answer. Concurrent commits share a request, and thus a log entry, a
+//! flush and a round trip between storage nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,26 +19,27 @@ use crate::leader::{Failed, FailedKind};
 use crate::node::{MESSAGE_BYTES_MAX, Node};
 use crate::transaction_locks::TransactionLocks;
 
-/// gRPC frames and the request's own fields.
+/// The bytes reserved in a commit message for gRPC framing and the request's own fields.
 const OVERHEAD_BYTES: usize = 1 << 10;
-/// A larger commit goes by itself: others do not wait for its bytes.
+/// The size above which a commit is sent in its own request, so that others do not wait for its bytes.
 const SHARED_BYTES_MAX: usize = 64 << 10;
-/// A larger request goes over the connection for pages and uploads.
+/// The size above which a commit request uses the bulk connection for pages and uploads.
 const LARGE_BYTES: usize = 1 << 20;
-/// Commits in one request.
+/// The most commits in one request.
 const SHARED_MAX: usize = 256;
-/// Shared requests under way. While one is, commits gather for the next: the fewer requests, the more share a flush and a round trip.
+/// The most group-commit requests in flight. Meanwhile commits queue for the next: the fewer requests, the more commits share a flush and a
+/// round trip.
 const REQUESTS_MAX: usize = 1;
-/// A request that carried fewer is no sign of many clients: the next one does not wait (`commit_siblings` of Postgres).
+/// The fewest commits that the last request must have carried for the next to wait for more (PostgreSQL's `commit_siblings`).
 const SIBLINGS_MIN: usize = 4;
-/// Nor does it wait longer for as many as the last one carried (`commit_delay`).
+/// The longest that a request waits for more commits (PostgreSQL's `commit_delay`).
 const DELAY_MAX: Duration = Duration::from_millis(2);
 
 /// Commits that wait to be sent.
 #[derive(Debug, Default)]
 pub(crate) struct Commits {
     queue: Mutex<Queue>,
-    /// Said when as many wait as the last request carried.
+    /// Notified when as many commits are queued as the last request carried.
     gathered: Notify,
 }
 
@@ -46,13 +47,13 @@ pub(crate) struct Commits {
 struct Queue {
     waiting: Vec<Waiting>,
     requests: usize,
-    /// Commits that the last request carried, and how long its answer took.
+    /// The number of commits in the last request, and its latency.
     last: (usize, Duration),
 }
 
 impl Queue {
-    /// How long the next request waits for more commits. What a request costs, in storage nodes' time more than in its own, hardly
-    /// depends on how many it carries; so where many clients commit, it waits for as many as came last time, as long as that took.
+    /// Returns how long the next request waits for more commits. A request's cost on the storage nodes hardly depends on its size, so under
+    /// load it waits for as many commits as the last request carried, for at most that request's latency.
     fn delay(&self) -> Duration {
         let (siblings, took) = self.last;
         if siblings < SIBLINGS_MIN || self.waiting.len() >= siblings { Duration::ZERO } else { took.min(DELAY_MAX) }
@@ -64,22 +65,22 @@ struct Waiting {
     commit: v1::Commit,
     locks: v1::CommitLocks,
     txn_id: TxnId,
-    /// Back-pressure has held it up already.
+    /// Whether backpressure has already delayed this commit.
     has_waited: bool,
-    /// To whoever asked, who may have gone.
+    /// The channel for the commit's outcome. The caller may have dropped its end.
     answer: oneshot::Sender<Result<Outcome, ClientError>>,
 }
 
 impl StorageClient {
-    /// Commits a transaction, or learns why not.
+    /// Commits a transaction and returns its outcome.
     ///
-    /// The answer is durable on a majority. Without an answer in time it is [`ClientError::Unknown`], and asking again
-    /// with the same `txn_id` tells what became of it; any other error says that nothing happened.
+    /// The outcome is durable on a majority. After a timeout the error is [`ClientError::Unknown`], and a retry with the same `txn_id`
+    /// returns the real outcome. Any other error means that nothing happened.
     pub async fn commit(&self, commit: Commit) -> Result<Outcome, ClientError> {
         self.commit_holding(commit, None).await
     }
 
-    /// Likewise of a transaction that may hold locks. If it commits, they are released by then.
+    /// Commits a transaction that may hold locks. If it commits, the locks are released by the time this returns.
     pub async fn commit_holding(&self, commit: Commit, locks: Option<&TransactionLocks>) -> Result<Outcome, ClientError> {
         let moves_only = |change: &CatalogChange| matches!(change, CatalogChange::MoveSequence { .. });
         let defines = !commit.catalog.iter().all(moves_only) || commit.writes.iter().any(|write| write.truncate);
@@ -117,12 +118,12 @@ impl StorageClient {
         }
         let (answer, answered) = oneshot::channel();
         enqueue(&self.inner, log_id, Waiting { commit: encoded, locks, txn_id, has_waited: false, answer });
-        // Without an answer the runtime is shutting down, and the request may be on its way.
+        // A dropped sender means that the runtime is shutting down, and the request may be in flight.
         answered.await.unwrap_or(Err(ClientError::Unknown(txn_id)))
     }
 }
 
-/// Lets a commit go with the next request.
+/// Queues a commit for the next request, and starts the sender task if none runs.
 fn enqueue(inner: &Arc<Inner>, log_id: String, waiting: Waiting) {
     let mut queue = inner.commits.queue.lock();
     queue.waiting.push(waiting);
@@ -135,8 +136,8 @@ fn enqueue(inner: &Arc<Inner>, log_id: String, waiting: Waiting) {
     }
 }
 
-/// Says, should the task end before its work does, that its request is not under way any more; whoever waits is told that the outcome is
-/// not known.
+/// A guard of the commit sender task. If the task ends early, the guard frees its request slot, and queued commits fail with an unknown
+/// outcome.
 struct Sending {
     inner: Arc<Inner>,
     ended: bool,
@@ -152,11 +153,11 @@ impl Drop for Sending {
     }
 }
 
-/// Sends what waits, as one request after another, until nothing does.
+/// Sends the queued commits, one request after another, until the queue is empty.
 async fn send_waiting(inner: Arc<Inner>, log_id: String) {
     let mut sending = Sending { inner: inner.clone(), ended: false };
     loop {
-        // A commit that waits keeps its locks, and those who wait for them cannot come.
+        // Do not delay while transactions wait for locks: a queued commit keeps its locks, so they could not join it.
         if !inner.locks.has_waiters() {
             gather(&inner.commits).await;
         }
@@ -178,12 +179,12 @@ async fn send_waiting(inner: Arc<Inner>, log_id: String) {
     }
 }
 
-/// Lets commits come that are about to.
+/// Waits briefly for more commits to join the next request.
 async fn gather(commits: &Commits) {
     let gathered = commits.gathered.notified();
     let delay = commits.queue.lock().delay();
     if !delay.is_zero() {
-        // late or gathered, what is there is sent
+        // The queue is sent whether or not the wait timed out.
         let _either = clock::timeout(delay, gathered).await;
     }
 }
@@ -215,7 +216,7 @@ async fn send_together(inner: &Arc<Inner>, log_id: &str, waiting: Vec<Waiting>) 
                 }
             }
         }
-        // One that storage will not have must not take the others with it.
+        // A commit that storage rejects must not fail the others, so each is resent alone.
         Err(failed) if failed.kind == FailedKind::Refused && callers.len() > 1 => {
             for (commit, (txn_id, answer)) in request.commits.into_iter().zip(request.locks).zip(callers) {
                 let _gone = answer.send(send_one(inner, log_id.to_string(), commit, txn_id).await);
@@ -234,11 +235,12 @@ async fn enqueue_later(inner: Arc<Inner>, log_id: String, waiting: Waiting, dela
     enqueue(&inner, log_id, waiting);
 }
 
-/// What storage says of a commit.
+/// The leader's answer for one commit: an outcome, or a delay.
 #[derive(Debug)]
 enum Answer {
     Decided(Outcome),
-    /// Its table is being written faster than it is sealed and merged, or another transaction holds up its commits: to be sent again after this time. Others of the request do not wait.
+    /// The commit must be resent after this delay: its table is written faster than it is sealed and compacted, or another transaction
+    /// blocks its commits. Other commits of the request are not delayed.
     Waits(Duration),
 }
 
@@ -248,7 +250,7 @@ async fn send_one(
     (commit, locks): (v1::Commit, v1::CommitLocks),
     txn_id: TxnId,
 ) -> Result<Outcome, ClientError> {
-    // Storage itself lets it wait, if need be.
+    // Storage applies any backpressure delay itself.
     let answers = ask(inner, &v1::CommitRequest { log_id, commits: vec![commit], locks: vec![locks], ..Default::default() }).await;
     match answers.map_err(|failed| error(&failed, txn_id))?.into_iter().next() {
         Some(Answer::Decided(outcome)) => Ok(outcome),
@@ -256,7 +258,7 @@ async fn send_one(
     }
 }
 
-/// One answer for each commit of the request.
+/// Sends a commit request to the leader, with retries, and returns one answer for each commit.
 async fn ask(inner: &Inner, request: &v1::CommitRequest) -> Result<Vec<Answer>, Failed> {
     let attempt = |node: Arc<Node>| async move { send(&node, request).await };
     inner.leader.call(inner.deadlines.commit, attempt).await
@@ -285,7 +287,7 @@ impl StorageClient {
         Ok(self.log_id().unwrap_or_default())
     }
 
-    /// What the log told a transaction; `None` when it has not met it, or no longer remembers.
+    /// Looks up a transaction's outcome in the log. Returns `None` if the log has not seen the transaction or no longer remembers it.
     pub async fn transaction_outcome(&self, txn_id: TxnId) -> Result<Option<Outcome>, ClientError> {
         let txn_id = Bytes::copy_from_slice(&txn_id.0.to_be_bytes());
         let request = v1::TransactionOutcomeRequest { log_id: self.known_log_id().await?, txn_id };
@@ -305,7 +307,8 @@ impl StorageClient {
     }
 }
 
-/// The node's reply. Shared requests follow each other on one call; any other has a call of its own, and so holds up none of them.
+/// Sends a commit request to a node and returns the reply. Group commits reuse one streaming call; any other request has its own call and
+/// does not delay them.
 async fn reply_to(node: &Node, request: &v1::CommitRequest) -> Result<v1::CommitReply, Status> {
     let is_large = request.encoded_len() > LARGE_BYTES;
     let open = |requests| async move { node.storage()?.commits(requests).await };
@@ -315,7 +318,7 @@ async fn reply_to(node: &Node, request: &v1::CommitRequest) -> Result<v1::Commit
     {
         return Ok(reply);
     }
-    // What is small never waits behind megabytes.
+    // Small requests must not wait behind megabytes.
     let mut client = if is_large { node.storage_bulk()? } else { node.storage()? };
     Ok(Box::pin(client.commit(request.clone())).await?.into_inner())
 }

@@ -1,4 +1,4 @@
-//! Delta rows: committed, and in no segment yet.
+//! Reads delta rows: rows that are committed but not yet in a segment.
 
 use std::time::Duration;
 
@@ -13,25 +13,26 @@ use crate::client::StorageClient;
 use crate::error::{ClientError, Verdict, reason};
 use crate::node::Node;
 
-/// Between two batches of one answer. A follower may have to catch up first, which it does within milliseconds or not soon.
+/// The timeout between two delta batches of one response. A follower may have to catch up first, which takes either milliseconds or a long
+/// time.
 const BATCH_TIMEOUT: Duration = Duration::from_secs(4);
-/// Batches in one request: their ids are 32 KiB.
+/// The most delta batches in one request. Their ids take 32 KiB.
 const BATCHES_MAX: usize = 4096;
-/// Bytes asked for in one request, so that a retry repeats little.
+/// The most bytes of delta rows asked for in one request, so that a retry repeats little.
 const REQUEST_BYTES_MAX: u64 = 32 << 20;
-/// Requests at once for one call.
+/// The most concurrent requests for one read of deltas.
 const REQUESTS_MAX: usize = 4;
 const BACKOFF_FIRST: Duration = Duration::from_millis(10);
 const BACKOFF_MAX: Duration = Duration::from_millis(300);
 
 impl StorageClient {
-    /// The encoded rows of delta batches, if all of them came with the latest snapshots.
+    /// Returns the encoded rows of delta batches without a request, if all of them arrived with recent snapshots.
     pub fn deltas_at_hand(&self, table: TableId, deltas: &[DeltaMeta]) -> Option<Vec<Bytes>> {
         self.inner.recent_rows.all(table, deltas)
     }
 
-    /// The rows of delta batches, each encoded (`quire_segment::encode_rows`), in the order of `deltas`. `None` for a batch that was sealed
-    /// or truncated since the view was taken: take a new snapshot.
+    /// Fetches the encoded rows (`quire_segment::encode_rows`) of each delta batch, in the order of `deltas`. A batch is `None` if it was
+    /// sealed or truncated since the view was taken; the caller then needs a new snapshot.
     pub async fn deltas(&self, table: TableId, deltas: &[DeltaMeta], lsn: Lsn) -> Result<Vec<Option<Bytes>>, ClientError> {
         if let Some(rows) = self.deltas_at_hand(table, deltas) {
             return Ok(rows.into_iter().map(Some).collect());
@@ -47,7 +48,7 @@ impl StorageClient {
 
     async fn read(&self, request: v1::ReadDeltasRequest) -> Result<Vec<Option<Bytes>>, ClientError> {
         let end = clock::now() + self.inner.deadlines.deltas;
-        // whoever leads has applied what it told us of; the others are as good a moment later
+        // Ask the leader first: it has applied everything that it reported. Followers catch up a moment later.
         let leader = self.inner.leader.believed();
         let members = self.inner.nodes.members();
         let others = members.iter().map(|member| &member.node);
@@ -79,7 +80,8 @@ impl StorageClient {
     }
 }
 
-/// What nodes have of some batches. One that has started or joined lately lacks rows that are in segments by now, and that older snapshots read.
+/// The delta batches collected from several nodes. A node that started or joined recently lacks rows that are sealed by now but that older
+/// snapshots still read.
 #[derive(Default)]
 struct Found {
     rows: Vec<Option<Bytes>>,
@@ -87,7 +89,7 @@ struct Found {
 }
 
 impl Found {
-    /// True when nothing is missing.
+    /// Merges one node's answer into the collected batches. Returns true if no batch is missing any more.
     fn add(&mut self, rows: Vec<Option<Bytes>>) -> bool {
         self.answers += 1;
         match self.rows.is_empty() {
@@ -98,7 +100,7 @@ impl Found {
     }
 }
 
-/// Cuts what is wanted into requests.
+/// Splits a list of delta batches into requests, limited by count and by bytes.
 fn requests(deltas: &[DeltaMeta]) -> Vec<&[DeltaMeta]> {
     let mut parts = Vec::new();
     let mut start = 0;

@@ -1,4 +1,4 @@
-//! The database as it was at earlier points, made by storage out of the archive.
+//! Read views of past points in time, which storage builds from the archive.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,23 +16,23 @@ use crate::leader::FailedKind;
 use crate::manifest::View;
 use crate::node::Node;
 
-/// Views of earlier points that are kept for the next transaction that reads them.
+/// The most views of past points that are cached.
 const KEPT_MAX: usize = 4;
-/// Unless nobody has asked for so long.
+/// How long an unused view of a past point stays cached.
 const UNUSED_MAX: Duration = Duration::from_secs(300);
-/// The leader reads up to some hundred megabytes of the archive first.
+/// The timeout for a view of a past point. The leader may first read several hundred megabytes of the archive.
 const DEADLINE: Duration = Duration::from_secs(120);
 
-/// An earlier point.
+/// A past point in the database's history, given as an LSN or a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PastPoint {
-    /// As of this LSN.
+    /// The state as of this LSN.
     Lsn(Lsn),
-    /// With all that was committed by then.
+    /// The state with everything that was committed by this time.
     Time(LogTime),
 }
 
-/// Views of earlier points, the last one first.
+/// A cache of read views of past points, most recently used first.
 #[derive(Debug, Default)]
 pub(crate) struct Kept(Mutex<Vec<(Arc<View>, Instant)>>);
 
@@ -56,7 +56,8 @@ impl Kept {
 }
 
 impl StorageClient {
-    /// The database as of an earlier point. What it needs stays for a minute, and then for as long as [`StorageClient::hold_snapshots`] says so.
+    /// Returns the read view of a past point. Storage retains its data for a minute, and after that for as long as
+    /// [`StorageClient::hold_snapshots`] asks for it.
     pub async fn past(&self, point: PastPoint) -> Result<Arc<View>, ClientError> {
         let log_id = match self.log_id() {
             Some(log_id) => log_id,
@@ -92,7 +93,7 @@ impl StorageClient {
     }
 }
 
-/// The view, or why there is none.
+/// Requests the view of a past point from one node. The inner error explains why the point cannot be read.
 async fn ask(node: &Node, request: v1::PastRequest, kept: &Kept) -> Result<Result<Arc<View>, String>, Status> {
     use v1::past_reply::Answer;
     let mut replies = node.storage_bulk()?.past(request).await?.into_inner();

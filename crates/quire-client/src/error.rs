@@ -5,63 +5,63 @@ use tonic::{Code, Status};
 
 use crate::node::BadAddress;
 
-/// Why storage did not do what was asked.
+/// An error of a call to the storage service.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ClientError {
-    /// No node could do it in time. Nothing was changed; try again later.
+    /// No storage node completed the request in time. Nothing was changed, and the call can be retried later.
     #[error("storage is unavailable: {reason}")]
     Unavailable {
-        /// What the last attempt said.
+        /// The error of the last attempt.
         reason: String,
     },
-    /// No answer to a commit in time: it may have committed. Ask again with the same id.
+    /// A commit timed out and may have succeeded. A retry with the same transaction id returns its outcome.
     #[error("no answer from storage: the outcome of transaction {0} is unknown")]
     Unknown(TxnId),
-    /// Storage will not do it, however often it is asked.
+    /// Storage rejected the request, and a retry would not help.
     #[error("storage refused the request: {reason}")]
     Refused {
-        /// Why.
+        /// The reason that storage gave for rejecting the request.
         reason: String,
     },
-    /// Some storage node is of a version that would not know what to do with it. Nothing was changed.
+    /// The request needs a newer version of Quire than some storage node runs. Nothing was changed.
     #[error("not before every storage node runs this version of Quire: {reason}")]
     NotYet {
-        /// What is missing.
+        /// A description of the feature that some storage node lacks.
         reason: String,
     },
-    /// The database cannot be read as of then.
+    /// The database cannot be read as of the requested point in time.
     #[error("the database cannot be read as of that point: {reason}")]
     Unreadable {
-        /// Why, and from when on it can.
+        /// Why the point cannot be read, and the earliest point that can.
         reason: String,
     },
-    /// The request does not fit in a message. Nothing was sent.
+    /// The request exceeds the message size limit. Nothing was sent.
     #[error("{what} of {bytes} bytes is larger than the limit of {bytes_max} bytes")]
     TooLarge {
-        /// What was to be sent.
+        /// A description of the oversized item, for the error message.
         what: &'static str,
-        /// Its size.
+        /// The size of the oversized item.
         bytes: u64,
-        /// The most there may be.
+        /// The size limit that was exceeded.
         bytes_max: u64,
     },
-    /// A disk, quota or bucket has no room left. Nothing was changed.
+    /// A disk, quota or bucket is full. Nothing was changed.
     #[error("storage is full: {reason}")]
     Full {
-        /// Which, and what it said.
+        /// Which disk, quota or bucket is full, with its error message.
         reason: String,
     },
 }
 
-/// What to do about a failed attempt.
+/// The classification of a failed storage call, which decides whether and where to retry.
 pub(crate) enum Verdict {
-    /// The node is not the leader; it named one, or knows none.
+    /// The node is not the leader. Holds the leader's address if the node knows it.
     NotLeader(Option<String>),
-    /// This node cannot do it now; another may.
+    /// This node cannot serve the request now, but another may.
     Elsewhere,
-    /// No room.
+    /// Storage is out of space.
     Full,
-    /// No node will do it.
+    /// The request was rejected, and no other node would accept it.
     Refused,
 }
 
@@ -84,7 +84,7 @@ impl Verdict {
     }
 }
 
-/// The address in "<node id>=<address>".
+/// Extracts the address from a leader hint of the form `<node id>=<address>`.
 fn leader_address(hint: &str) -> Option<String> {
     hint.split_once('=').map(|(_, address)| address.trim().to_string()).filter(|a| !a.is_empty())
 }
@@ -101,7 +101,7 @@ pub(crate) fn never_sent(status: &Status) -> bool {
     false
 }
 
-/// A status in words, with the causes that tonic keeps out of the message.
+/// Formats a gRPC status as text, including the causes that tonic omits from the message.
 pub(crate) fn reason(address: &str, status: &Status) -> String {
     let mut text = format!("{address}: {}", status.message());
     if status.message().is_empty() {

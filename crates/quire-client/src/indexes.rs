@@ -1,4 +1,4 @@
-//! Indexes in segments: the rows that one has found, and computed runs on their way to the leader.
+//! Index calls to storage: fetching the rows that an index found, and sending computed index runs to the leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,17 +14,17 @@ use crate::error::ClientError;
 use crate::node::{MESSAGE_BYTES_MAX, Node};
 use crate::tables::error;
 
-/// After so long the caller reads strips or pages, which any node can serve and a cache may have.
+/// The timeout for fetching single rows. After it the caller reads strips or pages, which any node can serve and a cache may hold.
 const PICK_DEADLINE: Duration = Duration::from_secs(1);
-/// No rows are asked for during this time after a failure, and after an answer of an earlier version.
+/// How long requests for single rows are suspended after a failure. `REFUSED_PAUSE` applies if storage is of an earlier version.
 const PAUSE: Duration = Duration::from_secs(5);
 const REFUSED_PAUSE: Duration = Duration::from_secs(60);
-/// The leader reads and writes a whole segment, and may wait for a compaction first.
+/// The timeout for adding index runs. The leader rewrites a whole segment, and may first wait for a compaction.
 const ADD_DEADLINE: Duration = Duration::from_secs(300);
 
 impl StorageClient {
-    /// Columns of the rows at ascending positions of segments, encoded like delta rows. A column that a segment lacks is NULL.
-    /// `None` if storage does not send them.
+    /// Fetches columns of the rows at the given ascending positions of segments, encoded like delta rows. A column that a segment lacks is
+    /// NULL. Returns `None` if storage does not send the rows.
     pub async fn pick(&self, table: TableId, rows: &[(SegmentId, Vec<u32>)], columns: &[(ColumnId, SqlType)]) -> Option<Bytes> {
         if self.inner.picks_paused_until.lock().is_some_and(|until| clock::now() < until) {
             return None;
@@ -44,18 +44,19 @@ impl StorageClient {
         None
     }
 
-    /// Whether the leader leaves it to this node to compute the runs that a segment lacks.
+    /// Asks the leader to let this node compute a segment's missing index runs. Returns whether the claim was granted.
     pub async fn claim_segment(&self, table: TableId, segment: SegmentId) -> Result<bool, ClientError> {
         let request = v1::ClaimSegmentRequest { table: table.0, segment: segment.0 };
         let attempt = |node: Arc<Node>| async move { Ok(node.indexes()?.claim_segment(request).await?.into_inner().granted) };
         Box::pin(self.inner.leader.call(self.inner.deadlines.snapshot, attempt)).await.map_err(error)
     }
 
-    /// Has the leader replace a segment by one with these runs, given with their ids. `used` names all runs that the table needs.
+    /// Asks the leader to replace a segment by one that includes these index runs, given with their ids. `used` lists all runs that the
+    /// table needs.
     pub async fn add_runs(&self, table: TableId, segment: SegmentId, runs: Vec<(u64, Bytes)>, used: Vec<u64>) -> Result<(), ClientError> {
         let runs = runs.into_iter().map(|(id, data)| v1::ComputedRun { id, data }).collect();
         let mut request = v1::AddRunsRequest { table: table.0, segment: segment.0, runs, used };
-        // The new segment lacks what does not fit, so that it comes with a later call.
+        // Runs that do not fit are left out. The new segment then lacks them, and a later call adds them.
         while let bytes @ MESSAGE_BYTES_MAX.. = prost::Message::encoded_len(&request) {
             request.runs.pop();
             if request.runs.is_empty() {

@@ -1,7 +1,7 @@
-//! Finding the leader, and asking it until it answers or the time is over.
+//! Finds the leader, and retries a call until it answers or the deadline passes.
 //!
-//! A leader that takes long is not asked a second time: it may be doing what it was asked. But when it has been silent for a while, the other
-//! nodes are asked whether one of them leads by now; it may hang, or be cut off from them.
+//! A slow leader is not asked a second time, because it may be executing the request. After a period of silence, the other nodes are asked
+//! whether one of them now leads, since the leader may hang or be cut off.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -18,18 +18,19 @@ use crate::error::{Verdict, never_sent, reason};
 use crate::node::Node;
 use crate::nodes::Nodes;
 
-/// Nodes that disagree about who leads can send a caller in circles: after this many hints in a row it waits.
+/// The most leader hints followed in a row before backing off. Nodes that disagree about the leader can send a caller in circles.
 const HINTS_FOLLOWED_MAX: u32 = 3;
-/// Waits between attempts: an election takes a second or two.
+/// The initial backoff between attempts to reach the leader. An election takes a second or two.
 const BACKOFF_FIRST: Duration = Duration::from_millis(10);
 const BACKOFF_MAX: Duration = Duration::from_millis(300);
-/// An answer that takes longer is worth a question to the others: the group elects a leader within two seconds.
+/// How long the leader may be silent before the other nodes are asked whether one of them leads. The group elects a leader within two
+/// seconds.
 const SILENCE: Duration = Duration::from_millis(700);
-/// Between two such questions, and the longest wait for an answer.
+/// The interval between two polls of the other nodes for a new leader.
 const ASK_INTERVAL: Duration = Duration::from_millis(250);
 const ASK_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Who is believed to lead.
+/// Tracks which storage node is believed to be the leader, and routes calls to it.
 #[derive(Debug)]
 pub(crate) struct Leader {
     nodes: Arc<Nodes>,
@@ -39,33 +40,33 @@ pub(crate) struct Leader {
 #[derive(Debug)]
 struct Belief {
     node: Option<Arc<Node>>,
-    /// The node that is tried next when the believed one fails.
+    /// The index of the member to try next when the presumed leader fails.
     next: usize,
-    /// A leader at an address that is none of ours (a node may advertise another one, or is new).
+    /// A leader at an address that is not among the known members, because it is new or advertises another address.
     other: Option<Arc<Node>>,
-    /// The latest term of which a leader was heard.
+    /// The latest Raft term for which a leader is known.
     term: u64,
 }
 
-/// Why a call to the leader ended without an answer.
+/// The failure of a call to the leader, after all retries.
 #[derive(Debug)]
 pub(crate) struct Failed {
-    /// The last attempt's words.
+    /// The error message of the last attempt.
     pub(crate) reason: String,
     /// True when no attempt can have had an effect.
     pub(crate) without_effect: bool,
     pub(crate) kind: FailedKind,
-    /// Refused for as long as some storage node is of an earlier version.
+    /// Whether the call was rejected because some storage node runs an earlier version.
     pub(crate) not_yet: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum FailedKind {
-    /// The time is over.
+    /// The deadline passed.
     Deadline,
-    /// No node will do it.
+    /// The request was rejected, and no other node would accept it.
     Refused,
-    /// No room; the time is over.
+    /// Storage was still out of space when the deadline passed.
     Full,
 }
 
@@ -82,7 +83,7 @@ impl Leader {
         self.believed.lock().node.clone()
     }
 
-    /// `from` did not do it: unless somebody else moved on already, the next node is believed.
+    /// Moves on to the next member as presumed leader after `from` failed, unless another caller already has.
     fn rotate(&self, from: &Arc<Node>) {
         let members = self.nodes.members();
         let mut belief = self.believed.lock();
@@ -93,7 +94,7 @@ impl Leader {
         }
     }
 
-    /// `from` says that the node at `address` leads.
+    /// Adopts the hint from node `from` that the node at `address` is the leader.
     fn follow(&self, from: &Arc<Node>, address: &str) {
         let members = self.nodes.members();
         let mut belief = self.believed.lock();
@@ -112,7 +113,7 @@ impl Leader {
         belief.node = Some(other);
     }
 
-    /// `node` leads in this term, and `from` has not answered.
+    /// Records that `node` is the leader in `term`, in place of the unresponsive node `from`.
     fn succeed(&self, from: &Arc<Node>, node: Arc<Node>, term: u64) {
         let mut belief = self.believed.lock();
         belief.term = belief.term.max(term);
@@ -121,7 +122,7 @@ impl Leader {
         }
     }
 
-    /// Completes when another node than the silent one has become the leader.
+    /// Waits until a node other than `silent` has become the leader, and returns that node and its term.
     async fn successor(&self, silent: &Arc<Node>) -> (Arc<Node>, u64) {
         clock::sleep(SILENCE).await;
         loop {
@@ -138,7 +139,7 @@ impl Leader {
         }
     }
 
-    /// Makes attempts at whoever leads until one succeeds, one is refused, or `deadline` passes.
+    /// Calls `attempt` on the current leader, and retries until it succeeds, is rejected, or `deadline` passes.
     pub(crate) async fn call<T, F, Fut>(&self, deadline: Duration, mut attempt: F) -> Result<T, Failed>
     where
         F: FnMut(Arc<Node>) -> Fut,
@@ -176,7 +177,7 @@ impl Leader {
                 Err(_) => Status::deadline_exceeded("no answer in time"),
             };
             let verdict = Verdict::of(&status);
-            // a refusal, or "no room", comes instead of the effect
+            // A rejection or "storage is full" means that the attempt had no effect.
             failed.without_effect &= never_sent(&status) || matches!(verdict, Verdict::Refused | Verdict::Full);
             failed.reason = reason(node.address(), &status);
             failed.kind = FailedKind::Deadline;
@@ -203,7 +204,7 @@ impl Leader {
     }
 }
 
-/// The term in which a node leads, by its own account.
+/// Asks a node for its status, and returns its Raft term if it considers itself the leader.
 async fn leads_in(node: &Node) -> Option<u64> {
     let mut client = node.admin().ok()?;
     let status = clock::timeout(ASK_TIMEOUT, client.status(v1::StatusRequest {})).await.ok()?.ok()?.into_inner();

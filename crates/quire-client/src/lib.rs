@@ -1,14 +1,13 @@
-//! Compute's only way to storage: snapshots, locks, commits, uploads, deltas, pages; and to other compute nodes, which storage lists.
+//! A compute node's only access to storage: snapshots, locks, commits, uploads, deltas and pages. It also reaches other compute nodes,
+//! which storage lists.
 //!
-//! A [`StorageClient`] knows the addresses of some storage nodes and nothing else that matters: who belongs to the group and who leads
-//! is found out by asking, and asked again when the answer stops being true. Every call has a deadline and ends by it with a reason;
-//! no call retries what it cannot repeat safely: snapshots and reads change nothing, a commit carries its transaction's
-//! name, an upload is put-if-absent. Protobuf types stop in this crate.
+//! A [`StorageClient`] needs only the addresses of some storage nodes. It discovers the group's members and leader, and rediscovers them
+//! when they change. Every call has a deadline and fails by then with a reason. Only idempotent calls are retried: snapshots and reads
+//! change nothing, a commit carries its transaction id, and an upload is put-if-absent. Protobuf types do not leave this crate.
 //!
-//! How data goes through it: [`StorageClient::snapshot`] keeps the last view and asks the leader for what changed since; [`StorageClient::table`]
-//! asks what a table's segments are like when somebody first reads it;
-//! [`StorageClient::commit`] and [`StorageClient::upload`] carry writes; pages (it is a `PageSource`) are gathered per
-//! node into few requests.
+//! [`StorageClient::snapshot`] keeps the last read view and asks the leader for the changes since. [`StorageClient::table`] fetches the
+//! descriptions of a table's segments on first use. [`StorageClient::commit`] and [`StorageClient::upload`] carry writes. The client is a
+//! `PageSource`, and batches page reads into few requests for each node.
 #![forbid(unsafe_code)]
 
 mod error;

@@ -25,24 +25,24 @@ use crate::leader::FailedKind;
 use crate::node::Node;
 use crate::snapshot;
 
-/// A node whose transactions hold locks shows so often that it is alive. The leader waits seven times as long.
+/// The heartbeat interval of a node whose transactions hold locks. The leader's timeout is seven times as long.
 const HEARTBEAT: Duration = Duration::from_millis(500);
-/// A log that is below level 7 is asked again after this time; a new group reaches the level within moments.
+/// The retry interval for a lock connection while the log is below level 7. A new group reaches that level within moments.
 const LEVEL_RETRY: Duration = Duration::from_millis(50);
-/// A storage node of an earlier version is asked again after this time.
+/// The retry interval for a lock connection when the storage node runs an earlier version.
 const VERSION_RETRY: Duration = Duration::from_secs(5);
 
-/// What a client knows of the locks of its transactions.
+/// The client's connection to the leader's lock table, with the state for reopening it.
 #[derive(Debug, Default)]
 pub(crate) struct LockConnections {
     pub(crate) current: Mutex<Option<Connection>>,
-    /// Held while a connection is opened. Until the time in it, storage is known to have no locks for transactions.
+    /// A lock held while a connection is opened. It stores the time until which storage is assumed not to support transaction locks.
     opening: tokio::sync::Mutex<Option<Instant>>,
     /// Whether the last answer to a request for a connection showed the log at level 7 or above.
     is_supported: AtomicBool,
-    /// The last number given to a transaction or a request.
+    /// The last id assigned to a transaction or a lock request.
     pub(crate) numbers: AtomicU64,
-    /// Each transaction that waits for a lock holds a clone.
+    /// Counts the transactions that wait for a lock: each holds a clone of this `Arc`.
     pub(crate) waiters: Arc<()>,
 }
 
@@ -51,16 +51,18 @@ pub(crate) struct Connection {
     pub(crate) id: u64,
     sequence: u64,
     operations: Vec<Operation>,
-    /// Tables to surrender. That happens when the next request is made, after the answer which may have cached them was read.
+    /// Tables whose cached lock the leader has revoked. They are surrendered with the next request, after the answer that may have cached
+    /// them was read.
     revoked: Vec<TableId>,
-    /// The tables on which this node grants the weak modes, and the LSN of the snapshot that came with each.
+    /// The tables on which this node grants weak lock modes itself, each with the LSN of the snapshot that came with the cached lock.
     pub(crate) cached: HashMap<TableId, Lsn>,
     pub(crate) owners: BTreeMap<u64, Owner>,
-    /// Who waits for the answer to a request, and for the event that ends its wait.
+    /// The channels of the callers that await the leader's answer to a lock request, by request id.
     pub(crate) answers: HashMap<u64, oneshot::Sender<v1::LockAnswer>>,
-    /// With a grant comes the LSN of a snapshot from after it, if the client has one.
+    /// The channels of the callers that await the end of a lock wait, by request id. A grant comes with the LSN of a later snapshot, if the
+    /// client has one.
     pub(crate) events: HashMap<u64, oneshot::Sender<(v1::LockAnswer, Option<Lsn>)>>,
-    /// Dropped with this, which ends the task that reads the events.
+    /// Dropping this sender with the connection ends the task that reads lock events.
     _is_open: oneshot::Sender<()>,
 }
 
@@ -71,11 +73,11 @@ pub(crate) struct Owner {
     pub(crate) held: BTreeMap<(LockName, LockMode), Grant>,
     /// The keys of `held` in the order of their marks. Some may have been released already.
     pub(crate) order: Vec<(u64, LockName, LockMode)>,
-    /// The leader knows the transaction, and has to be told of its end.
+    /// Whether the leader knows the transaction and must be told of its end.
     pub(crate) is_remote: bool,
-    /// The leader may learn of the transaction only after its commit.
+    /// Whether a locally granted lock was handed to the leader, which may then learn of the transaction only after its commit.
     pub(crate) was_surrendered: bool,
-    /// Its last request that nobody waits for, unless that was answered before its commit.
+    /// The id of the transaction's last lock request that no caller awaits, unless it was answered before the commit.
     pub(crate) unawaited: Option<u64>,
     pub(crate) reserved: Reserved,
 }
@@ -108,7 +110,7 @@ impl Reserved {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Grant {
     pub(crate) mark: u64,
-    /// This node has granted it.
+    /// Whether this compute node granted the lock itself, under a cached lock.
     pub(crate) is_local: bool,
 }
 
@@ -129,7 +131,7 @@ impl Owner {
         (name, LockMode::AccessShare)..=(name, LockMode::Cached)
     }
 
-    /// Whether it holds the lock in this mode or a stronger one.
+    /// Whether the transaction holds the lock in this mode or a stronger one.
     pub(crate) fn holds(&self, name: LockName, mode: LockMode) -> bool {
         self.held.range(Owner::modes(name)).any(|((_, held), _)| held.covers(mode))
     }
@@ -143,7 +145,7 @@ impl Owner {
 }
 
 impl Connection {
-    /// Lets an operation go with the next request.
+    /// Queues a lock operation for the next request to the leader.
     pub(crate) fn push(&mut self, operation: Operation) {
         self.operations.push(operation);
     }
@@ -170,12 +172,12 @@ impl LockConnections {
         Arc::strong_count(&self.waiters) > 1
     }
 
-    /// What goes with the request for a snapshot that is made now.
+    /// Takes the queued lock operations, as the message to send with the next snapshot request.
     pub(crate) fn next_message(&self) -> Option<v1::LockOperations> {
         let mut current = self.current.lock();
         let connection = current.as_mut()?;
-        // Surrenders come last: they tell what the node holds now, after all releases so far. A request in the same message caches no
-        // table that is revoked.
+        // Surrenders come last, because they report what the node holds after all releases so far. A request in the same message caches no
+        // revoked table.
         let surrenders: Vec<Operation> =
             std::mem::take(&mut connection.revoked).into_iter().map(|table| connection.surrender(table)).collect();
         let operations: Vec<_> =
@@ -184,7 +186,8 @@ impl LockConnections {
         Some(v1::LockOperations { connection: connection.id, sequence: connection.sequence, operations })
     }
 
-    /// Takes the answers to a message, which came with the snapshot at this LSN. Without them the connection is lost.
+    /// Delivers the leader's answers to lock requests, which came with the snapshot at the given LSN. If there are none, the connection
+    /// counts as lost.
     pub(crate) fn answered(&self, id: u64, answers: Option<(v1::LockAnswers, Lsn)>) {
         let Some((answers, lsn)) = answers else { return self.lose(id, "the leader does not answer for it") };
         let mut current = self.current.lock();
@@ -210,7 +213,7 @@ impl LockConnections {
     }
 }
 
-/// Opens a connection if there is none. False while storage has no locks for transactions.
+/// Opens a connection to the leader's lock table if there is none. Returns false while storage does not support transaction locks.
 pub(crate) async fn connect(inner: &Arc<Inner>) -> Result<bool, ClientError> {
     let locks = &inner.locks;
 
@@ -232,7 +235,7 @@ pub(crate) async fn connect(inner: &Arc<Inner>) -> Result<bool, ClientError> {
             quire_kit::threads::serve("lock events", listen(Arc::downgrade(inner), id, events, closed));
             return Ok(true);
         }
-        // Where nodes have certificates, a call that is not known is not allowed.
+        // With mutual TLS, an unknown call is rejected as not permitted.
         Err(failed) if failed.kind == FailedKind::Refused => VERSION_RETRY,
         Err(failed) => return Err(ClientError::Unavailable { reason: failed.reason }),
     };
@@ -249,7 +252,7 @@ async fn open(node: &Node) -> Result<(u64, Streaming<v1::LockEvent>), Status> {
     }
 }
 
-/// Reads the events of a connection, and keeps it alive.
+/// Reads the events of a lock connection, and sends its heartbeats.
 async fn listen(inner: Weak<Inner>, id: u64, mut events: Streaming<v1::LockEvent>, mut closed: oneshot::Receiver<()>) {
     let mut heartbeat = pin!(clock::sleep(HEARTBEAT));
     loop {

@@ -1,4 +1,4 @@
-//! A session's advisory locks: a stream to the leader, which has them for as long as the stream lives.
+//! A session's advisory locks. The leader holds them for as long as the session's stream to it is open.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,16 +15,16 @@ use crate::error::ClientError;
 use crate::leader::FailedKind;
 use crate::node::Node;
 
-/// A lock, as PostgreSQL's functions name it.
+/// An advisory lock's key, mode and database, as PostgreSQL's functions identify it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AdvisoryLock {
-    /// The bigint, or two ints in its halves.
+    /// The lock's key: a bigint, or two ints packed into its halves.
     pub key: i64,
-    /// Whether it is named by two ints. None of those is equal to one that is named by a bigint.
+    /// Whether the key consists of two ints. Such a key never equals a bigint key.
     pub is_pair: bool,
-    /// Whether others may have it too, shared.
+    /// Whether the lock is in shared rather than exclusive mode.
     pub is_shared: bool,
-    /// Each has locks of its own.
+    /// The database that the advisory lock belongs to. Each database has its own locks.
     pub database: DatabaseId,
 }
 
@@ -40,38 +40,38 @@ impl From<v1::AdvisoryLock> for AdvisoryLock {
     }
 }
 
-/// A session, as the leader knows the owners of locks.
+/// The identity of a session as an owner of locks at the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LockSession {
-    /// Drawn at random. By this number the search for deadlocks joins a session's advisory locks with those of its transaction.
+    /// A random session id, by which deadlock detection links a session's advisory locks with those of its transaction.
     pub id: u64,
-    /// What the session's client knows it by.
+    /// The session's backend pid, as its client sees it.
     pub pid: i32,
 }
 
 impl LockSession {
-    /// A new session.
+    /// Creates a lock session identity with a random id.
     pub fn new(pid: i32) -> LockSession {
         LockSession { id: quire_kit::random::u64().max(1), pid }
     }
 }
 
-/// A lock that a session of some compute node has or waits for.
+/// A lock that a session on some compute node holds or waits for.
 #[derive(Clone, Debug)]
 pub struct ListedLock {
-    /// What it is on.
+    /// The locked object.
     pub name: LockName,
-    /// In which mode.
+    /// The mode in which the lock is held or requested.
     pub mode: LockMode,
-    /// What the session's client knows it by.
+    /// The backend pid of the session that holds or awaits the lock.
     pub pid: i32,
-    /// The same number for all locks of one transaction.
+    /// A number that is the same for all locks of one transaction.
     pub transaction: u32,
-    /// False while it waits.
+    /// Whether the lock is held. False while the session waits for it.
     pub is_granted: bool,
-    /// While it waits: the pids of the sessions that it waits for. A leader of a version with advisory locks alone names none.
+    /// The pids of the sessions that block this waiting request. A leader of a version that has only advisory locks reports none.
     pub blockers: Vec<i32>,
-    /// While it waits: since when, in microseconds since 1970.
+    /// When the wait for the lock began, in microseconds since 1970.
     pub waits_since_us: Option<u64>,
 }
 
@@ -88,60 +88,60 @@ impl ListedLock {
         Some(ListedLock { name, mode, pid, transaction, is_granted, blockers: listed.blockers.clone(), waits_since_us })
     }
 
-    /// The lock, if it is an advisory one.
+    /// Returns the listed lock as an advisory lock, if it is one.
     pub fn advisory(&self) -> Option<AdvisoryLock> {
         let LockName::Advisory { database, key, is_pair } = self.name else { return None };
         Some(AdvisoryLock { key, is_pair, is_shared: self.mode == LockMode::Share, database })
     }
 }
 
-/// A time as requests have it, where 0 says that there is none.
+/// Converts a timeout to milliseconds for a request. The result is at least 1, because 0 means no timeout.
 pub(crate) fn milliseconds(time: Duration) -> u32 {
     u32::try_from(time.as_millis()).unwrap_or(u32::MAX).max(1)
 }
 
-/// What became of the wish for a lock.
+/// The outcome of a request for an advisory lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LockOutcome {
-    /// The session has it.
+    /// The lock was granted.
     Taken,
-    /// Somebody else has it, and the session did not want to wait.
+    /// Another session holds the lock, and the request did not wait.
     Busy,
-    /// The session would have waited for itself, by way of others.
+    /// Waiting for the lock would deadlock.
     Deadlock,
-    /// The session has as many locks as it may have.
+    /// The session has reached its limit on locks.
     Full,
 }
 
-/// The leader does not have the session's locks any more, or cannot be asked: others may have them.
+/// The error that the leader no longer holds the session's advisory locks, or is unreachable. Other sessions may hold them by now.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("advisory locks were lost: {0}")]
 pub struct LocksLost(String);
 
-/// The locks of one session. They end when this is dropped.
+/// The advisory locks of one session. Dropping this releases them.
 #[derive(Debug)]
 pub struct SessionLocks {
     requests: mpsc::UnboundedSender<v1::LockRequest>,
     replies: Streaming<v1::LockReply>,
     session: LockSession,
-    /// The number of the last request.
+    /// The id of the last request sent.
     last: u64,
     last_reply: LastReply,
-    /// For an answer that waits for no other session.
+    /// The timeout for requests that do not wait for another session.
     deadline: Duration,
 }
 
-/// What has become of the reply to a stream's last request.
+/// The state of the reply to the last request on an advisory lock stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LastReply {
     Received,
-    /// It will come, and nobody waits for it yet.
+    /// The reply will arrive, and no caller awaits it yet.
     Due,
-    /// It may never come: the request is given up, unless its caller still waits.
+    /// The reply may never arrive: the request was abandoned, unless its caller is still waiting.
     Uncertain,
 }
 
-/// A request without a reply. Dropped before there is one, it is given up: what it took is given back.
+/// A guard for an unanswered lock request. If dropped before the reply, it cancels the request and releases what that acquired.
 struct Pending {
     requests: mpsc::UnboundedSender<v1::LockRequest>,
     id: u64,
@@ -152,7 +152,7 @@ struct Pending {
 impl Drop for Pending {
     fn drop(&mut self) {
         if !self.is_answered {
-            // without a stream there is nothing to give up
+            // If the stream has ended, there is nothing to cancel.
             let LockSession { id: session, pid } = self.session;
             let _gone = self.requests.send(v1::LockRequest {
                 id: self.id,
@@ -166,7 +166,7 @@ impl Drop for Pending {
 }
 
 impl StorageClient {
-    /// Opens a session's locks; it has none yet.
+    /// Opens a stream to the leader for a session's advisory locks. No lock is held yet.
     pub async fn session_locks(&self, session: LockSession) -> Result<SessionLocks, ClientError> {
         let deadline = self.inner.deadlines.snapshot;
         match self.inner.leader.call(deadline, |node: Arc<Node>| async move { open(&node).await }).await {
@@ -176,8 +176,8 @@ impl StorageClient {
         }
     }
 
-    /// The locks of all sessions: for each who has it, then who waits, in the order of their turns. Locks of rows and keys are listed only
-    /// while somebody waits for them. The weak locks on tables are all there only `with_cached`, which makes every compute node report them.
+    /// Lists the locks of all sessions: for each lock its holders, then its waiters in queue order. Row and key locks are listed only while
+    /// they have waiters. Weak table locks are complete only `with_cached`, which makes every compute node report them.
     pub async fn listed_locks(&self, with_cached: bool) -> Result<Vec<ListedLock>, ClientError> {
         let attempt =
             |node: Arc<Node>| async move { Ok(node.locks()?.list(v1::ListLocksRequest { with_cached }).await?.into_inner().locks) };
@@ -192,7 +192,7 @@ impl StorageClient {
 type Stream = (mpsc::UnboundedSender<v1::LockRequest>, Streaming<v1::LockReply>);
 
 async fn open(node: &Node) -> Result<Stream, Status> {
-    // A request waits here for no longer than the connection takes it: there is one at a time.
+    // Unbounded, but a session has one request at a time, which stays here only until the connection takes it.
     let (requests, outgoing) = mpsc::unbounded_channel();
     let replies = node.locks()?.hold(UnboundedReceiverStream::new(outgoing)).await?.into_inner();
     Ok((requests, replies))
@@ -203,23 +203,23 @@ async fn within(deadline: Duration, reply: impl Future<Output = Result<LockOutco
 }
 
 impl SessionLocks {
-    /// Takes a lock, and waits for as long as others have it. Dropped before it is done, it takes nothing.
+    /// Acquires an advisory lock, waiting while other sessions hold it. If the future is dropped early, nothing is acquired.
     pub async fn take(&mut self, lock: AdvisoryLock, deadlock_timeout: Duration) -> Result<LockOutcome, LocksLost> {
         self.ask(v1::LockAction::Take, vec![lock], milliseconds(deadlock_timeout)).await
     }
 
-    /// Takes a lock if nobody has it.
+    /// Acquires an advisory lock if that is possible without waiting.
     pub async fn try_take(&mut self, lock: AdvisoryLock) -> Result<LockOutcome, LocksLost> {
         self.ask_soon(v1::LockAction::Try, vec![lock]).await
     }
 
-    /// Gives locks back, and does not wait for the leader. One that was taken twice is given back twice.
+    /// Releases advisory locks without waiting for the leader. A lock that was acquired twice must be released twice.
     pub fn give_back(&mut self, locks: Vec<AdvisoryLock>) {
         self.send(v1::LockAction::GiveBack, locks, 0);
         self.last_reply = LastReply::Due;
     }
 
-    /// Waits until the leader has done all requests so far, and has forgotten those that were given up.
+    /// Waits until the leader has processed all lock requests so far, including cancellations.
     pub async fn flush(&mut self) -> Result<(), LocksLost> {
         match self.last_reply {
             LastReply::Received => Ok(()),
@@ -228,7 +228,7 @@ impl SessionLocks {
         }
     }
 
-    /// Makes sure that the session still has what it has taken.
+    /// Checks with the leader that the session still holds its advisory locks.
     pub async fn confirm(&mut self) -> Result<(), LocksLost> {
         self.ask_soon(v1::LockAction::Confirm, vec![]).await.map(|_| ())
     }
@@ -253,7 +253,7 @@ impl SessionLocks {
         let _gone = self.requests.send(v1::LockRequest { id: self.last, action: action.into(), locks, pid, session, deadlock_timeout_ms });
     }
 
-    /// The reply to the last request.
+    /// Waits for the reply to the last lock request.
     async fn reply(&mut self) -> Result<LockOutcome, LocksLost> {
         loop {
             match self.replies.message().await {
@@ -266,7 +266,7 @@ impl SessionLocks {
                         v1::LockOutcome::Full => LockOutcome::Full,
                     });
                 }
-                // To a request that was given up, or that nobody has waited for.
+                // A reply to a request that was cancelled or not awaited.
                 Ok(Some(_)) => {}
                 Ok(None) => return Err(LocksLost("the storage node has ended them".into())),
                 Err(status) => return Err(LocksLost(status.message().to_string())),

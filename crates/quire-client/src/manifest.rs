@@ -1,5 +1,5 @@
-//! Which segments a table has, and what they are like: that is asked for when a statement needs it, so that a node which starts need not know
-//! everything.
+//! A table's list of segments. Their descriptions are fetched when a statement first needs them, so that a starting node need not load them
+//! all.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -17,23 +17,24 @@ use crate::error::ClientError;
 use crate::leader::FailedKind;
 use crate::node::Node;
 
-/// Descriptions in one request: some 40 MiB for segments of a million rows with a dozen columns, so that a retry repeats little.
+/// The most segment descriptions in one request, so that a retry repeats little: about 40 MiB for segments of a million rows and a dozen
+/// columns.
 const SEGMENTS_MAX: usize = 1024;
-/// Requests at once for one table.
+/// The most concurrent requests for one table's segment descriptions.
 const REQUESTS_MAX: usize = 4;
-/// Between two messages of one answer, each of some megabytes.
+/// The timeout between two messages of one response, each of which has some megabytes.
 const PART_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// A snapshot as compute nodes have it.
+/// A read view on a compute node, with lazily loaded segment descriptions.
 pub type View = quire_types::View<Manifest>;
 
-/// A table's segments: the names of all, and the descriptions of those that somebody has asked for, or that joined since.
+/// A table's segments: the ids of all, and the descriptions of those that were fetched or were added since.
 #[derive(Debug, Default)]
 pub struct Manifest {
     named: Vec<Named>,
-    /// All of them.
+    /// The descriptions of all segments, once they are complete.
     described: OnceLock<Arc<Segments>>,
-    /// Held by who asks for those that are missing.
+    /// A lock held while missing segment descriptions are fetched.
     asking: Mutex<()>,
 }
 
@@ -78,7 +79,7 @@ impl quire_types::Manifest for Manifest {
 }
 
 impl Manifest {
-    /// Bytes of the segments' objects.
+    /// Returns the total size of the segments' objects.
     pub fn bytes(&self) -> u64 {
         self.named.iter().map(|named| named.bytes).sum()
     }
@@ -93,12 +94,12 @@ impl Manifest {
         self.named.iter().map(|named| (named.id, named.bytes))
     }
 
-    /// Whether the segment is one of them.
+    /// Whether the manifest contains the segment.
     pub fn has(&self, segment: SegmentId) -> bool {
         self.named.iter().any(|named| named.id == segment)
     }
 
-    /// What was described stays so when the manifest is another one.
+    /// Prepares the manifest for a change by moving the complete list of descriptions into the single entries, so that they stay cached.
     fn begin_change(&mut self) {
         let Some(described) = self.described.take() else { return };
         for (named, description) in self.named.iter_mut().zip(described.iter()) {
@@ -106,14 +107,15 @@ impl Manifest {
         }
     }
 
-    /// What is described, by id.
+    /// Returns the cached segment descriptions, by id.
     fn descriptions(&self) -> HashMap<SegmentId, Arc<SegmentMeta>> {
         let one_by_one = self.named.iter().filter_map(|named| named.description.as_ref());
         let described = self.described.get().into_iter().flat_map(|all| all.iter());
         described.chain(one_by_one).map(|segment| (segment.id, segment.clone())).collect()
     }
 
-    /// Adds segments of which storage has said only the names; an earlier manifest may know some. Ids are drawn at random and never used again.
+    /// Adds segments for which storage sent only ids and sizes, reusing descriptions from an `earlier` manifest. Segment ids are random and
+    /// never reused.
     pub(crate) fn extend(&mut self, names: &v1::NamedSegments, earlier: Option<&Manifest>) -> Result<(), Status> {
         let v1::NamedSegments { ids, rows, bytes, .. } = names;
         if ids.len() != rows.len() || ids.len() != bytes.len() {
@@ -126,7 +128,7 @@ impl Manifest {
         Ok(())
     }
 
-    /// The descriptions, if all are there.
+    /// Returns the descriptions of all segments, if all are cached.
     fn at_hand(&self) -> Option<&Arc<Segments>> {
         if let Some(described) = self.described.get() {
             return Some(described);
@@ -135,7 +137,7 @@ impl Manifest {
         Some(self.described.get_or_init(|| Arc::new(all)))
     }
 
-    /// With the descriptions that were missing; `None` if one is still missing.
+    /// Completes the segment descriptions with those in `found`. Returns `None` if one is still missing.
     fn complete(&self, found: &HashMap<SegmentId, Arc<SegmentMeta>>) -> Option<&Arc<Segments>> {
         let description = |named: &Named| named.description.as_ref().or_else(|| found.get(&named.id)).cloned();
         let all: Segments = self.named.iter().map(description).collect::<Option<_>>()?;
@@ -144,7 +146,8 @@ impl Manifest {
 }
 
 impl StorageClient {
-    /// A table's rows as a snapshot has them. `None` when it is so old that storage has forgotten what it names: take a new one.
+    /// Returns a table's segments and deltas in a snapshot, fetching descriptions if needed. Returns `None` if the snapshot is so old that
+    /// storage has forgotten its segments; the caller then needs a new one.
     pub async fn table(&self, view: &View, table: TableId) -> Result<Option<Arc<TableView>>, ClientError> {
         if let Some(rows) = view.tables.get(&table).filter(|rows| rows.segments.at_hand().is_none()) {
             Box::pin(self.describe(view.lsn, table, &rows.segments)).await?;
@@ -152,14 +155,14 @@ impl StorageClient {
         Ok(self.table_at_hand(view, table))
     }
 
-    /// Like [`StorageClient::table`], but `None` also when storage would have to be asked.
+    /// Returns a table's segments and deltas like [`StorageClient::table`], or `None` if that would need a request to storage.
     pub fn table_at_hand(&self, view: &View, table: TableId) -> Option<Arc<TableView>> {
         let Some(rows) = view.tables.get(&table) else { return Some(Arc::default()) };
         let (next_row_id, segments) = (rows.next_row_id, rows.segments.at_hand()?.clone());
         Some(Arc::new(TableView { next_row_id, segments, delta: rows.delta.clone(), deleted: rows.deleted.clone() }))
     }
 
-    /// Segments of a snapshot that another compute node has taken. `None` when storage has forgotten one of them.
+    /// Returns the descriptions of segments from another compute node's snapshot, or `None` if storage has forgotten one of them.
     pub async fn segments(&self, table: TableId, ids: &[SegmentId], lsn: Lsn) -> Result<Option<Arc<Segments>>, ClientError> {
         let has_these = |view: &View| view.tables.get(&table).is_some_and(|rows| rows.segments.ids().eq(ids.iter().copied()));
         let view = match self.known_view().filter(|view| view.lsn >= lsn || has_these(view)) {
@@ -176,7 +179,7 @@ impl StorageClient {
         Ok(self.describe(lsn, table, &manifest).await?.cloned())
     }
 
-    /// Asks for the descriptions that are missing, unless somebody has meanwhile.
+    /// Fetches the manifest's missing segment descriptions, unless another caller has done so meanwhile.
     async fn describe<'a>(&self, lsn: Lsn, table: TableId, manifest: &'a Manifest) -> Result<Option<&'a Arc<Segments>>, ClientError> {
         let _asking = manifest.asking.lock().await;
         if let Some(segments) = manifest.at_hand() {
@@ -267,7 +270,7 @@ mod tests {
         let malformed = v1::NamedSegments { table: 1, ids: vec![1], rows: vec![], bytes: vec![100] };
         assert!(manifest.extend(&malformed, None).is_err());
 
-        // Told anew, after storage has forgotten what changed.
+        // The manifest is sent again in full, after storage has forgotten the changes.
         let mut anew = Manifest::default();
         let names = v1::NamedSegments { table: 1, ids: vec![2, 3, 4], rows: vec![10; 3], bytes: vec![100; 3] };
         anew.extend(&names, Some(&manifest)).unwrap();

@@ -1,4 +1,4 @@
-//! Changing who belongs to the storage group.
+//! Membership changes of the storage group.
 
 use std::sync::Arc;
 
@@ -10,30 +10,31 @@ use crate::error::ClientError;
 use crate::leader::FailedKind;
 use crate::node::Node;
 
-/// What the members are to be; of others nothing is said.
+/// A requested change of the storage group's members. Nodes that it does not name are unaffected.
 #[derive(Clone, Debug, Default)]
 pub struct MembersWish {
-    /// These are to be there, at these addresses.
+    /// The nodes that must be members, with their addresses.
     pub add: Vec<(NodeId, String)>,
-    /// They serve pages and do not vote.
+    /// Whether the added nodes are learners, which serve pages and do not vote.
     pub readers: bool,
-    /// These are not to be there.
+    /// The nodes to remove from the group.
     pub remove: Vec<NodeId>,
 }
 
-/// A new node that does not have enough of the log yet.
+/// A new storage node that is still catching up with the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CatchingUp {
-    /// Its number.
+    /// The id of the storage node.
     pub node: NodeId,
-    /// Entries that it lacks; `None` while nothing has arrived there.
+    /// The number of log entries that the node lacks, or `None` if it has received nothing yet.
     pub behind: Option<u64>,
-    /// Whether it answers.
+    /// Whether the node responds.
     pub is_up: bool,
 }
 
 impl StorageClient {
-    /// Goes towards the members that are wished for, as far as that is possible at once. Nobody is in the answer when it is done; else ask again.
+    /// Applies a membership change as far as is possible now, and returns the nodes that are still catching up. The caller repeats the call
+    /// until the result is empty.
     pub async fn change_members(&self, wish: &MembersWish) -> Result<Vec<CatchingUp>, ClientError> {
         let address = |(id, address): &(NodeId, String)| v1::MemberAddress { node_id: id.0, address: address.clone() };
         let request = v1::ChangeMembersRequest {

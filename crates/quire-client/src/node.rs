@@ -16,22 +16,21 @@ use quire_proto::v1::tables_client::TablesClient;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
-/// One message, either way: the largest commit with the manifest entries of some billion rows that it loaded, and one page that a single huge value
-/// made larger than others.
+/// The size limit of a gRPC message in either direction. It fits the largest commit with the manifest entries of some billion loaded rows,
+/// or a page enlarged by one huge value.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 256 << 20;
-/// A node on the same network answers a SYN in microseconds; two seconds is a dead one.
+/// The timeout for connecting to a storage node. A live node on the same network answers a SYN in microseconds.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// A connection whose other end vanished is replaced after the sum of these two.
+/// The interval of HTTP/2 keep-alive pings. A dead connection is replaced after this interval plus `KEEPALIVE_TIMEOUT`.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Bytes on the way to us per stream and per connection, so that one round trip does not bound the rate:
-/// 16 MiB covers 10 Gbit/s at 13 ms.
+/// The HTTP/2 receive window of a stream, large enough that the round trip does not limit throughput: 16 MiB covers 10 Gbit/s at 13 ms.
 const STREAM_WINDOW_BYTES: u32 = 16 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
-/// A frame, which is one system call of the sender: a part of a page in one.
+/// The largest HTTP/2 frame. A frame is one system call for the sender, and fits one part of a page.
 const FRAME_BYTES_MAX: u32 = 128 << 10;
 
-/// An address that no connection can be made to.
+/// The error for a malformed storage address.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct BadAddress(String);
@@ -41,9 +40,9 @@ pub(crate) struct BadAddress(String);
 pub(crate) struct Node {
     address: String,
     trust: Option<Arc<Trust>>,
-    /// Snapshots and commits: never behind bulk data.
+    /// The channel for snapshots and commits, which must never wait behind bulk data.
     control: OnceLock<Result<Channel, String>>,
-    /// Pages, deltas, uploads.
+    /// The channel for pages, deltas and uploads.
     bulk: OnceLock<Result<Channel, String>>,
     pub(crate) snapshots: ReusableCall<v1::SnapshotRequest, v1::SnapshotReply>,
     pub(crate) commits: ReusableCall<v1::CommitRequest, v1::CommitReply>,
@@ -62,7 +61,7 @@ impl Node {
         }
     }
 
-    /// Another of the group.
+    /// Creates a handle for another node of the group, with the same TLS configuration.
     pub(crate) fn beside(&self, address: &str) -> Node {
         Node::new(address, self.trust.clone())
     }
@@ -75,7 +74,7 @@ impl Node {
         Ok(sized_storage(StorageClient::new(self.channel(&self.control)?)))
     }
 
-    /// The storage service over the bulk connection, for deltas.
+    /// Returns a storage service client on the bulk connection, for deltas.
     pub(crate) fn storage_bulk(&self) -> Result<StorageClient<Channel>, Status> {
         Ok(sized_storage(StorageClient::new(self.channel(&self.bulk)?)))
     }
@@ -93,7 +92,7 @@ impl Node {
         Ok(MembersClient::new(self.channel(&self.control)?))
     }
 
-    /// The members service over the bulk connection, which a request opens.
+    /// Returns a members service client on the bulk connection. A request through it opens that connection.
     pub(crate) fn members_bulk(&self) -> Result<MembersClient<Channel>, Status> {
         Ok(MembersClient::new(self.channel(&self.bulk)?))
     }

@@ -1,6 +1,6 @@
-//! The storage nodes: those that were configured, and those that the group has by now.
+//! The set of storage nodes: the configured addresses, and the group's current members.
 //!
-//! Members come and go while a client lives. It asks who they are, so that what was configured need only lead to the group once.
+//! Members change during a client's life. The client polls the membership, so the configured addresses need to reach the group only once.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -18,11 +18,11 @@ use crate::client::StorageClient;
 use crate::node::Node;
 use crate::page_queue::PageQueue;
 
-/// Between two questions who belongs to the group. Who has not asked since it grew is lost if the nodes are that it knows.
+/// The interval between polls of the group's membership. A client loses the group if all nodes that it knows leave between two polls.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// All of them, by what is known.
+/// The configured storage nodes and the last known members of the group.
 #[derive(Debug)]
 pub(crate) struct Nodes {
     configured: Vec<Arc<Node>>,
@@ -32,15 +32,15 @@ pub(crate) struct Nodes {
 #[derive(Debug)]
 struct Known {
     members: Arc<[Member]>,
-    /// Who has said which number it has. Its address may be another one than the group's: ours is better for us.
+    /// The nodes by the id that each reported. The address that this client reached is preferred to the one that the group lists.
     by_number: BTreeMap<u64, Arc<Node>>,
 }
 
-/// A node that takes requests.
+/// A member of the storage group, with its page queue.
 #[derive(Clone, Debug)]
 pub(crate) struct Member {
     pub(crate) node: Arc<Node>,
-    /// Pages wanted from it.
+    /// The queue of page reads for this node.
     pub(crate) pages: Arc<PageQueue>,
 }
 
@@ -50,7 +50,7 @@ impl Member {
     }
 }
 
-/// A node, and whom it takes for members.
+/// A node and the membership list that it returned.
 type Answer = (Arc<Node>, v1::ListMembersReply);
 
 impl Nodes {
@@ -59,12 +59,12 @@ impl Nodes {
         Nodes { configured, known: Mutex::new(Known { members, by_number: BTreeMap::new() }) }
     }
 
-    /// As configured.
+    /// Returns the nodes at the configured addresses.
     pub(crate) fn configured(&self) -> &[Arc<Node>] {
         &self.configured
     }
 
-    /// The group's, or those that were configured while nothing else is known.
+    /// Returns the group's members, or the configured nodes while the membership is unknown.
     pub(crate) fn members(&self) -> Arc<[Member]> {
         self.known.lock().members.clone()
     }
@@ -77,7 +77,7 @@ impl Nodes {
         self.learn(answers.into_iter().flatten().collect());
     }
 
-    /// Takes the members from the latest answer. Configured nodes come first.
+    /// Updates the members from the most recent of the nodes' answers. Configured addresses are preferred.
     fn learn(&self, answers: Vec<Answer>) {
         let has_log = |(_, reply): &&Answer| !reply.log.is_empty() && !reply.members.is_empty();
         let Some((_, latest)) = answers.iter().filter(has_log).max_by_key(|(_, reply)| reply.as_of) else { return };
@@ -124,7 +124,7 @@ impl StorageClient {
         }
     }
 
-    /// Keeps up with who belongs to the storage group, for as long as the client is there.
+    /// Returns a future that polls the storage group's membership for as long as the client exists.
     pub fn follow_members(&self) -> impl Future<Output = ()> + Send + 'static {
         let inner = Arc::downgrade(&self.inner);
         async move {

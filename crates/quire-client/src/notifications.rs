@@ -1,4 +1,4 @@
-//! Notifications of all commits, in their order: a stream from the leader, taken up where it ended when another comes to lead.
+//! The notifications of all commits, in commit order: a stream from the leader, which is resumed after a change of leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,26 +11,26 @@ use tonic::{Code, Status, Streaming};
 use crate::client::StorageClient;
 use crate::node::Node;
 
-/// Between the end of a stream and the next: a node that stops may take calls for a moment yet.
+/// The pause before a notification stream is reopened. A stopping node may still accept calls for a moment.
 const BEFORE_NEXT: Duration = Duration::from_millis(20);
 
-/// Some notifications may have been missed: the storage nodes do not remember that far back, or none could be asked in time.
+/// The error that notifications may have been missed: storage no longer retains them, or no node answered in time.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("notifications may have been missed: {0}")]
 pub struct Missed(String);
 
-/// What commits tell after an LSN.
+/// A subscription to the NOTIFY messages of the commits after an LSN.
 #[derive(Debug)]
 pub struct Listening {
     client: StorageClient,
     log_id: String,
-    /// Everything up to here was heard.
+    /// The LSN up to which all notifications have been received.
     heard: Lsn,
     stream: Option<Streaming<v1::ListenReply>>,
 }
 
 impl StorageClient {
-    /// Listens to what commits tell from the last snapshot on.
+    /// Subscribes to the notifications of all commits after the last snapshot.
     pub fn listening(&self) -> Result<Listening, Missed> {
         let known = self.known_view().zip(self.log_id());
         let (view, log_id) = known.ok_or_else(|| Missed("no snapshot has been taken".into()))?;
@@ -39,7 +39,7 @@ impl StorageClient {
 }
 
 impl Listening {
-    /// What the next commit told, and the LSN up to which everything is heard with it. Without notifications it is only that.
+    /// Returns the next commit's notifications and the LSN up to which all have been received. The list is empty if only the LSN advanced.
     pub async fn next(&mut self) -> Result<(Lsn, Vec<Notification>), Missed> {
         loop {
             let stream = match &mut self.stream {

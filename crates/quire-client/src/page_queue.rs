@@ -1,7 +1,7 @@
-//! Pages wanted from one node, gathered into few requests.
+//! Batches the page reads for one storage node into few requests.
 //!
-//! Callers put single pages in; up to [`WORKERS_MAX`] workers take what has gathered and ask for it with one request
-//! each. While all are busy the queue grows, and the next request is larger: load makes batches, idleness adds no wait.
+//! Callers queue single pages. Up to [`WORKERS_MAX`] workers each take the queued reads and send one request. While all workers are busy
+//! the queue grows and the next request is larger, so load creates batches and an idle queue adds no delay.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,15 +18,15 @@ use tonic::Status;
 use crate::error::reason;
 use crate::node::Node;
 
-/// Pages in one request: what the page service accepts.
+/// The most pages in one request that the page service accepts.
 const READS_MAX: usize = 4096;
-/// Requests on their way to one node. An answer has as many pages as had gathered, and ends with the slowest of them, which may come from
-/// an object store; what a scan wants next does not wait for it.
+/// The most page requests in flight to one node. A response ends with its slowest page, which may come from the object store, and a scan's
+/// next reads should not wait for that.
 const WORKERS_MAX: usize = 16;
-/// Pages come in parts of so many bytes. gRPC keeps each message in memory of its own on both sides; pieces of this size are had again and
-/// again without the kernel, a whole page is new memory each time.
+/// The size of the parts in which pages are transferred. gRPC allocates each message on both sides: the allocator reuses blocks of this
+/// size, while a whole page needs new memory from the kernel.
 const PART_BYTES_MAX: u32 = 64 << 10;
-/// A node that failed is asked last for so long.
+/// How long a node is tried last after a failed page request.
 const DOWN: Duration = Duration::from_secs(1);
 
 const NOT_ASKED_FOR: &str = "a page that was not asked for";
@@ -34,15 +34,15 @@ const NOT_ASKED_FOR: &str = "a page that was not asked for";
 /// Why one node did not serve a page.
 #[derive(Clone, Debug)]
 pub(crate) enum Miss {
-    /// Its bytes are not what the manifest says, in any tier.
+    /// The page does not match the manifest's checksum, in any cache tier.
     Corrupt,
-    /// There is no such object.
+    /// The page's object does not exist.
     Missing,
-    /// Trouble that may pass.
+    /// A possibly transient failure, with its reason.
     Failed(String),
 }
 
-/// The pages wanted from one node.
+/// The queue of page reads for one storage node.
 #[derive(Debug)]
 pub(crate) struct PageQueue {
     node: Arc<Node>,
@@ -59,7 +59,7 @@ struct State {
 #[derive(Debug)]
 struct Wanted {
     read: PageRead,
-    /// A request that brings nothing for so long has failed.
+    /// The inactivity timeout of the request that carries this page read.
     patience: Duration,
     answer: oneshot::Sender<Result<Bytes, Miss>>,
 }
@@ -73,12 +73,12 @@ impl PageQueue {
         self.node.address()
     }
 
-    /// True shortly after a failure.
+    /// Whether a request to the node failed recently.
     pub(crate) fn is_down(&self) -> bool {
         self.state.lock().down_until.is_some_and(|until| clock::now() < until)
     }
 
-    /// Wants a page; dropping the future takes the wish back.
+    /// Queues a page read and waits for its bytes. Dropping the future cancels the read.
     pub(crate) async fn fetch(self: &Arc<Self>, read: PageRead, patience: Duration) -> Result<Bytes, Miss> {
         let (answer, receiver) = oneshot::channel();
         {
@@ -92,7 +92,7 @@ impl PageQueue {
         receiver.await.unwrap_or_else(|_| Err(Miss::Failed("the page request was abandoned".to_string())))
     }
 
-    /// What the next request asks for.
+    /// Removes the page reads for the next request from the queue.
     fn take(state: &mut State) -> Vec<Wanted> {
         let mut batch: Vec<Wanted> = Vec::new();
         let mut bytes = 0;
@@ -110,7 +110,7 @@ impl PageQueue {
         batch
     }
 
-    /// The node does not answer: everyone who waits for it tries another one now, and later ones try it last.
+    /// Marks the node as down and fails all queued reads, so that their callers try another node. Later reads try this node last.
     fn fail(&self, status: &Status) {
         let waiting = {
             let mut state = self.state.lock();
@@ -126,7 +126,7 @@ impl PageQueue {
     }
 }
 
-/// Counts itself out, however it ends.
+/// A guard of a page worker task, which decrements the worker count however the task ends.
 struct Worker {
     queue: Arc<PageQueue>,
     counted: bool,
@@ -162,7 +162,7 @@ async fn work(mut worker: Worker) {
     }
 }
 
-/// Asks for the pages of `batch` and hands them out as they come. Whoever got nothing when it fails is told.
+/// Requests the pages of `batch` and delivers each as it arrives. On failure, the remaining callers get the error.
 async fn ask(node: &Node, batch: Vec<Wanted>) -> Result<(), Status> {
     let patience = batch.iter().map(|w| w.patience).max().unwrap_or_default();
     let reads = batch.iter().map(|w| v1::PageRead::from(&w.read)).collect();
@@ -180,7 +180,7 @@ async fn ask(node: &Node, batch: Vec<Wanted>) -> Result<(), Status> {
     result
 }
 
-/// A page that was asked for, and what has come of it.
+/// A page read in flight, with the bytes received so far.
 struct Open {
     wanted: Wanted,
     bytes: Vec<u8>,
@@ -208,7 +208,7 @@ async fn receive(node: &Node, request: v1::ReadPagesRequest, patience: Duration,
 }
 
 impl Open {
-    /// What a reply says of the page; `None` while there is more to come.
+    /// Handles one reply for a page and returns the page's result, or `None` while more parts are expected.
     fn take(&mut self, node: &Node, result: Option<v1::read_pages_reply::Result>) -> Option<Result<Bytes, Miss>> {
         use v1::page_failure::Kind;
         use v1::read_pages_reply::Result as Reply;
@@ -223,7 +223,7 @@ impl Open {
         }
     }
 
-    /// The page's bytes when nothing more of them is to follow.
+    /// Appends a part of a page, and returns the whole page once it is complete.
     fn add(&mut self, part: Bytes) -> Option<Bytes> {
         let length = self.wanted.read.length as usize;
         if part.is_empty() || self.bytes.is_empty() && part.len() >= length {

@@ -1,4 +1,4 @@
-//! Pages: which node to ask, and which one next.
+//! Page reads: the choice of the storage node, and failover to the next.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,15 +14,14 @@ use crate::node::Node;
 use crate::nodes::Member;
 use crate::page_queue::{Miss, PageQueue};
 
-/// A request that brings no page for so long is given up in favour of the next replica; doubled in each round.
+/// The initial inactivity timeout of a page request, after which the next replica is tried. It doubles in each round.
 const PATIENCE_FIRST: Duration = Duration::from_secs(2);
 const PATIENCE_MAX: Duration = Duration::from_secs(10);
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 
-/// The replicas in the order to ask them: by rendezvous hashing, so that each page is in one node's cache and not in
-/// all; those that failed a moment ago last. A row group's columns lie side by side in its object and share a node,
-/// which reads them together.
+/// Orders the replicas for a page by rendezvous hashing, so that each page is cached on only one node. Recently failed nodes come last. A
+/// row group's columns are adjacent in the object and share a node, which reads them together.
 fn order(members: &[Member], page: PageId) -> Vec<Arc<PageQueue>> {
     let mut queues: Vec<Arc<PageQueue>> = members.iter().map(|member| member.pages.clone()).collect();
     queues.sort_by_cached_key(|q| (q.is_down(), std::cmp::Reverse(score(q.address(), page.segment.0, page.row_group))));
@@ -30,7 +29,7 @@ fn order(members: &[Member], page: PageId) -> Vec<Arc<PageQueue>> {
 }
 
 impl StorageClient {
-    /// The first node in rendezvous order for a segment that has not failed a moment ago.
+    /// Returns the first node in a segment's rendezvous order, preferring nodes that have not failed recently.
     pub(crate) fn answering_node(&self, segment: SegmentId) -> Option<Arc<Node>> {
         let members = self.inner.nodes.members();
         let best = members.iter().max_by_key(|member| (!member.pages.is_down(), score(member.node.address(), segment.0, 0)));
@@ -73,7 +72,7 @@ impl PageSource for StorageClient {
                 };
                 metrics::counter!("quire_client_page_retries_total").increment(1);
                 match miss {
-                    // this replica has nothing better to say; another may have a good copy in its cache
+                    // Do not retry this replica. Another may have a good copy in its cache.
                     Miss::Corrupt => lost = Some(PageError::Corrupt { page: read.page, table: read.table }),
                     Miss::Missing => {
                         let object = SegmentMeta::object_key(read.table, read.page.segment, read.term);

@@ -19,16 +19,16 @@ use tonic::transport::Server;
 use tonic::{Request, Response, Status};
 use tower::Service;
 
-/// A node sends its first bytes right after it has connected.
+/// The timeout for the first bytes on a peer connection. A node sends them right after connecting.
 const FIRST_BYTES: Duration = Duration::from_secs(10);
-/// Connections that wait to be served.
+/// The most accepted peer connections that wait to be served.
 const WAITING_MAX: usize = 64;
-/// A question is a few numbers.
+/// The size limit of a question from a peer, which is only a few numbers.
 const QUESTION_BYTES_MAX: usize = 64 << 10;
-/// After an accept that failed, for want of file descriptors for instance.
+/// The pause after a failed accept, for instance for lack of file descriptors.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Answers a question, or says why it cannot. It does not wait for anything.
+/// A non-blocking handler that answers a peer's encoded question, or returns an error message.
 pub type Answer = Box<dyn Fn(&[u8]) -> Result<Vec<u8>, String> + Send + Sync>;
 
 struct Questions {
@@ -36,8 +36,8 @@ struct Questions {
     answer: Answer,
 }
 
-/// Serves the port until the process ends. The receiver gets the connections that carry sessions. For these, and for `tasks`, the token is
-/// still to be checked.
+/// Serves the peer port until the process ends, and returns a receiver of the connections that carry relayed sessions. The token is not
+/// checked here for those connections or for `tasks`.
 pub fn serve_peers<S>(
     listener: TcpListener,
     trust: Option<Arc<Trust>>,
@@ -77,7 +77,7 @@ where
 
 async fn sort(connection: Connection, calls: mpsc::Sender<Connection>, sessions: mpsc::Sender<Connection>) {
     match clock::timeout(FIRST_BYTES, connection.carries_session()).await {
-        // Nobody receives once the node has stopped.
+        // The receiver is gone once the node has stopped.
         Ok(Ok(is_session)) => drop(if is_session { sessions } else { calls }.send(connection).await),
         Ok(Err(error)) => tracing::info!(%error, "a connection to the peer port was refused"),
         Err(_) => tracing::debug!("a connection to the peer port has sent nothing"),
@@ -96,7 +96,7 @@ impl v1::peers_server::Peers for Questions {
     }
 }
 
-/// Compares in a time that does not depend on where the difference is.
+/// Compares two secrets in constant time.
 pub fn is_same_secret(a: &[u8], b: &[u8]) -> bool {
     a.len() == b.len() && a.iter().zip(b).fold(0, |difference, (x, y)| difference | (x ^ y)) == 0
 }

@@ -19,42 +19,43 @@ use crate::error::{ClientError, reason};
 use crate::leader::FailedKind;
 use crate::node::{MESSAGE_BYTES_MAX, Node};
 
-/// For a report or an answer: long enough for an election, short enough for a person who waits for a view.
+/// The timeout for a report to the leader or a question to a peer: long enough for an election, short enough for a person who queries a
+/// system view.
 const DEADLINE: Duration = Duration::from_secs(3);
-/// After a report that has failed.
+/// The pause before a failed report to the leader is retried.
 const PAUSE: Duration = Duration::from_millis(100);
-/// After a refusal. A leader of an earlier version has no directory, and logs each call.
+/// The pause after the leader rejects a report. A leader of an earlier version has no directory, and logs each call.
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
-/// While a call is open, a silent connection is tested so often.
+/// The interval of keep-alive pings on a peer connection while a call is open.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
-/// What one call may send ahead of its reader.
+/// The HTTP/2 flow-control window of one call between peers.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
-/// The most that HTTP/2 allows: calls that are not read yet must not use up the window of those that are.
+/// The HTTP/2 connection window, at its maximum: calls that are not read yet must not use up the window of those that are.
 const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
 const FRAME_BYTES_MAX: u32 = 256 << 10;
 
 /// A compute node or a proxy. `proto/peers.proto` describes the fields.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Peer {
-    /// Drawn at its start.
+    /// The node's random id, chosen at startup.
     pub id: u64,
-    /// For people.
+    /// The node's human-readable name.
     pub name: String,
-    /// Empty for a proxy.
+    /// The node's compute group. Empty for a proxy.
     pub group: String,
-    /// Its peer port.
+    /// The address of the node's peer port.
     pub address: String,
-    /// The secret that its peer port asks for.
+    /// The secret that the node's peer port requires.
     pub token: String,
-    /// Its version of Quire.
+    /// The version of Quire that the node runs.
     pub version: String,
-    /// The processors that it may use.
+    /// The number of processors that the node may use.
     pub processors: u32,
-    /// Its start, in microseconds since 1970.
+    /// The node's start time, in microseconds since 1970.
     pub started_us: i64,
-    /// It is stopping.
+    /// Whether the node is shutting down and takes no new sessions.
     pub is_draining: bool,
-    /// As of its last report.
+    /// The node's load as of its last report.
     pub load: PeerLoad,
 }
 
@@ -70,7 +71,7 @@ impl From<Peer> for v1::Peer {
     }
 }
 
-/// Declares [`PeerLoad`] with its conversions, since all its fields are alike.
+/// Declares [`PeerLoad`] and its protobuf conversions from a list of `u64` fields.
 macro_rules! peer_load {
     ($($field:ident),*) => {
         /// How busy a node or a group is. `proto/peers.proto` describes the fields.
@@ -89,37 +90,37 @@ macro_rules! peer_load {
 
 peer_load! { sessions, pinned, running, queued, memory_bytes, memory_limit_bytes, idle_ms, statements, errors, statement_us, pages_hit, pages_read }
 
-/// A group at one moment.
+/// The load of a compute group at one moment.
 #[derive(Clone, Debug)]
 pub struct LoadSample {
-    /// Microseconds since 1970.
+    /// The time of the sample, in microseconds since 1970.
     pub at_us: i64,
-    /// The group.
+    /// The name of the compute group.
     pub group: String,
-    /// Its compute nodes.
+    /// The number of compute nodes in the group.
     pub nodes: u32,
-    /// Their sums; counters are since the sample before.
+    /// The load summed over the group's nodes. Counters cover the time since the previous sample.
     pub load: PeerLoad,
 }
 
-/// This node among the others.
+/// This node's view of the cluster's compute nodes and proxies, with its channels to them.
 pub struct Peers {
     client: StorageClient,
     trust: Option<Arc<Trust>>,
     own: Mutex<Peer>,
-    /// The oldest secret that this node has heard of, or else the one that it has drawn.
+    /// The cluster secret: the oldest that this node has learned of, or else the one that it generated.
     secret: Mutex<Bytes>,
-    /// The next report is due at once.
+    /// Notified to send the next report to the leader immediately.
     has_news: Notify,
     known: watch::Sender<Arc<[Peer]>>,
-    /// Triggered by the first answer to a report, or by its refusal.
+    /// Triggered when the leader first answers or rejects a report.
     has_reported: Shutdown,
-    /// By node, and by whether the channel carries tasks: their rows would hold up a cancel.
+    /// The gRPC channels by node id and by whether they carry tasks. Tasks have their own channel, because their rows would delay a cancel.
     channels: Mutex<HashMap<(u64, bool), Channel>>,
 }
 
 impl Peers {
-    /// Nobody knows of this node before [`Peers::keep_reporting`] runs.
+    /// Creates the peer list. Other nodes learn of this node only once [`Peers::keep_reporting`] runs.
     pub fn new(client: StorageClient, trust: Option<Arc<Trust>>, own: Peer) -> Peers {
         let (known, has_reported) = (watch::Sender::new(Arc::from([])), Shutdown::new());
         let mut drawn = [0; 32];
@@ -128,34 +129,36 @@ impl Peers {
         Peers { client, trust, own: Mutex::new(own), secret, has_news: Notify::new(), known, has_reported, channels: Mutex::default() }
     }
 
-    /// This node, with its load as of the last report.
+    /// Returns this node's own entry, with its load as of the last report.
     pub fn own(&self) -> Peer {
         self.own.lock().clone()
     }
 
-    /// All nodes, this one included. The list is sent anew with each answer to a report.
+    /// Subscribes to the list of all nodes, including this one. Each answer to a report updates it.
     pub fn watch(&self) -> watch::Receiver<Arc<[Peer]>> {
         self.known.subscribe()
     }
 
-    /// Completes when the leader knows this node, or has turned out to keep no list.
+    /// Waits until the leader has registered this node, or has turned out to keep no node list.
     pub async fn has_reported(&self) {
         self.has_reported.triggered().await;
     }
 
-    /// A secret of all compute nodes and proxies. It is in their memory and in the leader's only, and lasts while one of them runs.
+    /// Returns the secret shared by all compute nodes and proxies. It exists only in their memory and the leader's, and lasts while one of
+    /// them runs.
     pub async fn secret(&self) -> Bytes {
         self.has_reported().await;
         self.secret.lock().clone()
     }
 
-    /// Tells the others that this node takes no new sessions.
+    /// Announces to the other nodes that this node takes no new sessions.
     pub fn drain(&self) {
         self.own.lock().is_draining = true;
         self.has_news.notify_one();
     }
 
-    /// Reports until the future is dropped. `inherit` takes the totals of nodes that have stopped.
+    /// Reports this node's load to the leader until the future is dropped. `inherit` receives the statistics totals of nodes that have
+    /// stopped.
     pub async fn keep_reporting(&self, load: impl Fn() -> PeerLoad, inherit: impl Fn(&[u8])) {
         let (mut known, mut is_refused) = (None, false);
         loop {
@@ -195,13 +198,13 @@ impl Peers {
         }
     }
 
-    /// Takes this node off the list, and leaves its totals to another.
+    /// Removes this node from the node list, and hands its statistics totals to another node.
     pub async fn leave(&self, load: PeerLoad, totals: Bytes) -> Result<(), ClientError> {
         let node = Some(Peer { load, ..self.own() }.into());
         self.report(v1::ReportRequest { node, known: None, has_left: true, totals, secret: Bytes::new() }).await.map(drop)
     }
 
-    /// All nodes as the leader has them now; without the leader's answer, as they were last known.
+    /// Fetches the current node list from the leader. Falls back to the last known list if the leader does not answer.
     pub async fn all(&self) -> Arc<[Peer]> {
         match self.report(v1::ReportRequest::default()).await {
             Ok(reply) => self.merged(reply),
@@ -212,7 +215,8 @@ impl Peers {
         }
     }
 
-    /// A new leader may not have heard of all nodes yet. A node that was draining has most likely left.
+    /// Builds the node list from a reply. If a new leader has not heard from all nodes yet, previously known nodes are kept, except
+    /// draining ones, which have most likely left.
     fn merged(&self, reply: v1::ReportReply) -> Arc<[Peer]> {
         let mut nodes: Vec<Peer> = reply.nodes.into_iter().map(Peer::from).collect();
         if !reply.is_complete {
@@ -234,7 +238,7 @@ impl Peers {
         })
     }
 
-    /// The load of each group during the last hour, oldest first.
+    /// Fetches the load samples of each compute group for the last hour, oldest first.
     pub async fn history(&self) -> Result<Vec<LoadSample>, ClientError> {
         let attempt = |node: Arc<Node>| async move { Ok(node.directory()?.history(v1::HistoryRequest {}).await?.into_inner().samples) };
         let samples = self.client.inner.leader.call(DEADLINE, attempt).await;
@@ -243,7 +247,7 @@ impl Peers {
         Ok(samples.map_err(|failed| ClientError::Unavailable { reason: failed.reason })?.into_iter().map(sample).collect())
     }
 
-    /// Puts a question to another node. The error is the reason in words.
+    /// Sends an encoded question to another node and returns its answer, or an error message.
     pub async fn ask(&self, peer: &Peer, question: Bytes) -> Result<Bytes, String> {
         let mut client = PeersClient::new(self.channel((peer.id, false), &peer.address)?).max_decoding_message_size(MESSAGE_BYTES_MAX);
         match clock::timeout(DEADLINE, client.ask(v1::AskRequest { token: peer.token.clone(), question })).await {
@@ -252,7 +256,7 @@ impl Peers {
         }
     }
 
-    /// The channel for tasks of distributed queries. Its calls fail within four seconds when the node hangs.
+    /// Returns the channel to a node for tasks of distributed queries. Its calls fail within four seconds if the node hangs.
     pub fn task_channel(&self, node: u64, address: &str) -> Result<Channel, String> {
         self.channel((node, true), address)
     }
@@ -274,7 +278,7 @@ impl Peers {
         Ok(self.channels.lock().entry(key).or_insert_with(|| quire_link::dial_peer(&endpoint, self.trust.clone())).clone())
     }
 
-    /// A connection to the peer port at an address, for one client's session.
+    /// Opens a connection to a node's peer port for one relayed session.
     pub async fn connect_session(&self, address: &str) -> io::Result<Box<dyn Duplex>> {
         quire_link::connect_session(address, self.trust.clone()).await
     }

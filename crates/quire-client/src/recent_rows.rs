@@ -1,4 +1,4 @@
-//! Delta rows that come along with snapshots: those of the latest small commits, which the reader of a snapshot wants next.
+//! A cache of the delta rows that arrive with snapshots: those of the latest small commits, which the snapshot's reader needs next.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -7,10 +7,10 @@ use parking_lot::Mutex;
 use quire_proto::v1;
 use quire_types::{DeltaMeta, TableId};
 
-/// Batches kept, the latest ones; what falls out is asked for when it is wanted.
+/// The most delta batches cached. The oldest are evicted, and fetched again on demand.
 const BATCHES_MAX: usize = 4096;
 
-/// The rows, by table and first row id.
+/// A cache of recent delta batches, by table and first row id.
 #[derive(Debug, Default)]
 pub(crate) struct RecentRows {
     kept: Mutex<Kept>,
@@ -18,15 +18,15 @@ pub(crate) struct RecentRows {
 
 #[derive(Debug, Default)]
 struct Kept {
-    /// The log that they are of.
+    /// The id of the log that the cached rows belong to.
     log_id: String,
     rows: HashMap<(TableId, u64), Bytes>,
-    /// Oldest first.
+    /// The cache keys in insertion order, for eviction.
     order: VecDeque<(TableId, u64)>,
 }
 
 impl RecentRows {
-    /// Keeps what came with a snapshot of a log.
+    /// Caches the delta rows that arrived with a snapshot of log `log_id`.
     pub(crate) fn keep(&self, log_id: &str, rows: Vec<v1::SnapshotRows>) {
         if rows.is_empty() {
             return;
@@ -48,14 +48,14 @@ impl RecentRows {
         }
     }
 
-    /// Forgets those of a table that is dropped, or of all tables where that is not known: a new one may draw its id.
+    /// Evicts the cached rows of the tables for which `is_gone` is true. A new table may reuse the id of a dropped one.
     pub(crate) fn forget(&self, is_gone: impl Fn(TableId) -> bool) {
         let mut kept = self.kept.lock();
         kept.rows.retain(|(table, _), _| !is_gone(*table));
         kept.order.retain(|(table, _)| !is_gone(*table));
     }
 
-    /// The rows of these batches, when all of them are here.
+    /// Returns the rows of the given delta batches if all of them are cached.
     pub(crate) fn all(&self, table: TableId, deltas: &[DeltaMeta]) -> Option<Vec<Bytes>> {
         let kept = self.kept.lock();
         deltas.iter().map(|delta| kept.rows.get(&(table, delta.first.0)).cloned()).collect()

@@ -1,4 +1,4 @@
-//! A compute node's share of a scan, as it travels to that node.
+//! The serialization of a compute node's share of a distributed scan.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -7,22 +7,22 @@ use prost::Message;
 use quire_proto::{Malformed, decode_rows, encode_rows, v1};
 use quire_types::{Lsn, RowSet, SegmentId, TableDef};
 
-/// Some row groups of a table, as of a snapshot.
+/// The row groups of a table that one node scans in a distributed query, as of a snapshot.
 pub struct ScanShare {
     /// The table's definition.
     pub table: Arc<TableDef>,
-    /// The snapshot.
+    /// The LSN of the snapshot to read at.
     pub lsn: Lsn,
-    /// All segments of the table. The receiver asks storage what they are like.
+    /// The ids of all segments of the table. The receiver fetches their descriptions from storage.
     pub segments: Vec<SegmentId>,
     /// The row groups to read, by their segments and ordinals.
     pub row_groups: Arc<HashSet<(SegmentId, usize)>>,
-    /// Rows that are not to be seen.
+    /// The ids of deleted rows, which the scan must skip.
     pub deleted: RowSet,
 }
 
 impl ScanShare {
-    /// Its bytes.
+    /// Serializes the scan share as protobuf.
     pub fn encode(&self) -> Vec<u8> {
         let (row_group_segments, row_groups) = self.row_groups.iter().map(|(segment, ordinal)| (segment.0, *ordinal as u32)).unzip();
         let share = v1::ScanShare {
@@ -36,7 +36,7 @@ impl ScanShare {
         share.encode_to_vec()
     }
 
-    /// The inverse of [`ScanShare::encode`].
+    /// Deserializes a scan share written by [`ScanShare::encode`].
     pub fn decode(bytes: &[u8]) -> Result<ScanShare, Malformed> {
         let share = v1::ScanShare::decode(bytes).map_err(|_| Malformed("scan share"))?;
         let row_groups = share.row_group_segments.iter().zip(&share.row_groups);

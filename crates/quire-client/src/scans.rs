@@ -13,33 +13,34 @@ use tonic::{Code, Status};
 
 use crate::client::StorageClient;
 
-/// A scan may wait for an object store twice, and behind the other scans of its node.
+/// The timeout for a pushed-down scan. It may wait for the object store twice, and behind the node's other scans.
 const DEADLINE: Duration = Duration::from_secs(3);
-/// For so long after a failure, pages are read instead: they have retries and other replicas.
+/// How long pushdown is suspended after a failure. Pages are read instead, which have retries and other replicas.
 const PAUSE: Duration = Duration::from_secs(5);
-/// Storage of an earlier version has no scans, and logs each call.
+/// How long pushdown is suspended if storage does not support it. An earlier version logs each such call.
 const REFUSED_PAUSE: Duration = Duration::from_secs(300);
 
 /// Storage's answer to a [`RowFilter`].
 #[derive(Debug)]
 pub enum ScanReply {
-    /// The rows.
+    /// The rows that match the filter.
     Found {
-        /// Their positions in the row group.
+        /// The positions of the matching rows in the row group.
         positions: Vec<u32>,
-        /// Their columns, encoded like delta rows; empty if there is no row.
+        /// The columns of the matching rows, encoded like delta rows. Empty if no row matches.
         rows: Bytes,
-        /// What came over the network.
+        /// The size of the reply on the network.
         moved_bytes: u64,
     },
-    /// The filter leaves too many rows.
+    /// Too many rows match the filter for pushdown to pay off.
     TooMany,
-    /// The node is busy, or has failed.
+    /// The storage node is busy or has failed, so the caller must read pages.
     Declined,
 }
 
 impl StorageClient {
-    /// Asks the node that caches the row group, once. Whatever goes wrong is for the reading of pages to report.
+    /// Pushes a filter down to the storage node that caches the row group, without retries. Any failure counts as declined, and the
+    /// fallback to pages reports real errors.
     pub async fn scan(&self, filter: &RowFilter) -> ScanReply {
         if self.inner.scans_paused_until.lock().is_some_and(|until| clock::now() < until) {
             return ScanReply::Declined;

@@ -1,4 +1,4 @@
-//! Snapshots: the last view, brought up to date by one request that many callers share.
+//! Snapshots: the last read view, which is updated by one request that many callers share.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, OnceLock};
@@ -21,19 +21,19 @@ use crate::manifest::View;
 use crate::node::Node;
 use crate::snapshot_calls;
 
-/// For a storage node to note that its old rows are read.
+/// The timeout for telling a storage node which old snapshots are still read.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Purged rows that are kept of a table, in words of 8 bytes, and as many from before them: 4 MiB together at most.
+/// The size limit, in 8-byte words, of each of a table's two generations of purged row ids: at most 4 MiB together.
 const PURGED_WORDS_MAX: u64 = 1 << 18;
 
-/// What is known, and who waits to know more.
+/// The client's last read view, and the callers that wait for a newer one.
 #[derive(Debug, Default)]
 pub(crate) struct Snapshots {
     state: Mutex<State>,
-    /// Held while the next view is made, of an answer or of what came with a grant.
+    /// A lock held while the next read view is built, from a snapshot reply or a lock grant.
     advancing: Mutex<()>,
-    /// Metrics that are looked up once, because nearly every statement adds to one of them.
+    /// The counter of snapshots served under a read lease. The handle is cached, because nearly every statement updates a snapshot metric.
     leased: OnceLock<metrics::Counter>,
     callers: OnceLock<metrics::Histogram>,
 }
@@ -41,18 +41,18 @@ pub(crate) struct Snapshots {
 #[derive(Debug, Default)]
 struct State {
     known: Option<Known>,
-    /// Callers since the running request was sent: the next request is theirs.
+    /// The callers that arrived after the running request was sent. The next request serves them.
     waiting: Vec<oneshot::Sender<Result<Arc<View>, ClientError>>>,
     running: bool,
-    /// A request is to be sent even if nobody waits: it carries operations on locks.
+    /// Whether a snapshot request must be sent even without waiting callers, because it carries lock operations.
     is_due: bool,
-    /// What the running request's last attempt said, for callers whose time is over before its is.
+    /// The error of the running request's last attempt, for callers that time out before the request does.
     trouble: Option<String>,
-    /// How often definitions have changed through this client.
+    /// The number of catalog changes committed through this client.
     definitions: u64,
-    /// By table, the deleted rows that have lately left its segments and so its views' sets of deleted rows: the newer ones, and the older.
+    /// For each table, the deleted rows recently purged from its segments and thus from its delete set, in a newer and an older generation.
     purged: HashMap<TableId, [RowSet; 2]>,
-    /// The last snapshot that began from nothing. What was purged before it is not known.
+    /// The LSN of the last full snapshot. Rows purged before it are unknown.
     followed_since: Lsn,
 }
 
@@ -60,9 +60,9 @@ struct State {
 struct Known {
     log_id: String,
     view: Arc<View>,
-    /// How often they had when it was asked for.
+    /// The client's count of catalog changes at the time when this view was requested.
     definitions: u64,
-    /// It is the latest until then.
+    /// The end of the read lease, until which this view is known to be the latest.
     leased_until: Instant,
 }
 
@@ -73,30 +73,30 @@ impl State {
         }
     }
 
-    /// What is known, if it has every definition that was committed through this client.
+    /// Returns the last known view, if it includes every catalog change committed through this client.
     fn latest(&self) -> Option<&Known> {
         self.known.as_ref().filter(|known| known.definitions == self.definitions)
     }
 }
 
-/// One whole answer, checked.
+/// A complete, validated reply to a snapshot request.
 struct Answer {
     log_id: String,
     lsn: Lsn,
     full: bool,
     changes: Vec<Change>,
     rows: Vec<v1::SnapshotRows>,
-    /// By name only.
+    /// The ids and sizes of segments, without their descriptions.
     segments: Vec<v1::NamedSegments>,
     leased_until: Instant,
     locks: Option<v1::LockAnswers>,
 }
 
 impl StorageClient {
-    /// The state of the database at or after every commit that was acknowledged, to anyone, before this call.
+    /// Returns a read view that includes every commit acknowledged to any client before this call.
     ///
-    /// Callers share a request only if it was sent after they asked; there is at most one on its way. None is sent while the leader's promise
-    /// holds that nothing is committed.
+    /// Callers share a request only if it was sent after they called, and at most one request is in flight. No request is sent while a read
+    /// lease is valid.
     pub async fn snapshot(&self) -> Result<Arc<View>, ClientError> {
         match self.leased_view() {
             Some(view) => Ok(view),
@@ -104,7 +104,7 @@ impl StorageClient {
         }
     }
 
-    /// The last snapshot, while the leader's promise holds that nothing is committed.
+    /// Returns the last read view if its read lease is still valid, so that nothing can have been committed since.
     pub fn leased_view(&self) -> Option<Arc<View>> {
         let snapshots = &self.inner.snapshots;
         let view = snapshots.state.lock().latest().filter(|known| clock::now() < known.leased_until)?.view.clone();
@@ -112,7 +112,8 @@ impl StorageClient {
         Some(view)
     }
 
-    /// A snapshot that comes from the leader, which has by then carried out all operations on locks from before this call.
+    /// Requests a snapshot from the leader, bypassing the read lease. By then the leader has processed all lock operations queued before
+    /// this call.
     pub async fn ask_leader(&self) -> Result<Arc<View>, ClientError> {
         let receiver = {
             let mut state = self.inner.snapshots.state.lock();
@@ -132,28 +133,29 @@ impl StorageClient {
         }
     }
 
-    /// The last snapshot that was taken, if it has every definition that was committed through this client.
+    /// Returns the last snapshot taken, if it includes every catalog change committed through this client.
     pub fn latest_view(&self) -> Option<Arc<View>> {
         self.inner.snapshots.state.lock().latest().map(|known| known.view.clone())
     }
 
-    /// Definitions have changed, or storage would have nothing to do with the last snapshot: [`StorageClient::latest_view`] waits for the next.
+    /// Marks the last snapshot as outdated after a catalog change or a rejected commit. [`StorageClient::latest_view`] returns `None` until
+    /// the next snapshot.
     pub(crate) fn outdate_view(&self) {
         self.inner.snapshots.state.lock().definitions += 1;
     }
 
-    /// The last snapshot that was taken, for whoever will take a new one before it matters.
+    /// Returns the last snapshot taken, which may be stale. The caller must take a new one before correctness depends on it.
     pub fn known_view(&self) -> Option<Arc<View>> {
         self.inner.snapshots.state.lock().known.as_ref().map(|k| k.view.clone())
     }
 
-    /// Sets that have the rows of a table which were purged since a view; `None` when this client has not seen all changes since.
+    /// Returns two sets that contain the table's rows purged since `lsn`, or `None` if this client has not seen all changes since then.
     pub fn purged_since(&self, table: TableId, lsn: Lsn) -> Option<[RowSet; 2]> {
         let state = self.inner.snapshots.state.lock();
         (state.followed_since <= lsn).then(|| state.purged.get(&table).cloned().unwrap_or_default())
     }
 
-    /// Somebody here reads at this snapshot, or none that is older: what it needs is to stay. Storage nodes forget it after a minute.
+    /// Asks all storage nodes to retain the data of snapshots from `oldest` on. The hold expires after a minute unless it is renewed.
     pub async fn hold_snapshots(&self, oldest: Lsn) {
         let Some(log_id) = self.log_id() else { return };
         let reader = Bytes::copy_from_slice(&self.inner.reader.to_be_bytes());
@@ -161,7 +163,7 @@ impl StorageClient {
         let members = self.inner.nodes.members();
         let told = members.iter().map(|member| async {
             let told = async { member.node.storage()?.hold_snapshots(request.clone()).await };
-            // It is told again soon, and keeps what it has for a time in any case.
+            // Failures are harmless: the hold is renewed soon, and the node retains old data for a time in any case.
             match clock::timeout(HOLD_TIMEOUT, told).await {
                 Ok(Ok(_)) => {}
                 Ok(Err(status)) => tracing::debug!(node = member.node.address(), %status, "a storage node may not keep old snapshots"),
@@ -177,7 +179,7 @@ impl StorageClient {
     }
 }
 
-/// Has a request sent for the operations on locks that wait, without waiting for its answer.
+/// Triggers a snapshot request that carries the queued lock operations, without waiting for its answer.
 pub(crate) fn ask_soon(inner: &Arc<Inner>) {
     // A transaction may be dropped while the process ends.
     if tokio::runtime::Handle::try_current().is_ok() {
@@ -187,10 +189,10 @@ pub(crate) fn ask_soon(inner: &Arc<Inner>) {
     }
 }
 
-/// Says, should the task end before its work does, that no request is running; callers left behind get an error instead of waiting.
+/// A guard of the snapshot task. If the task ends early, the guard clears the running flag, and waiting callers get an error.
 struct Running {
     inner: Arc<Inner>,
-    /// It has said so itself. From then on `running` may speak of another task.
+    /// Whether the task has cleared the `running` flag itself. From then on the flag may belong to another task.
     ended: bool,
 }
 
@@ -204,12 +206,12 @@ impl Drop for Running {
     }
 }
 
-/// Sends one request after another while somebody waits.
+/// Sends snapshot requests, one after another, while callers are waiting.
 async fn serve(inner: Arc<Inner>) {
     let mut running = Running { inner: inner.clone(), ended: false };
     let inner = &inner;
     loop {
-        // Who is about to ask does so first, and shares the request.
+        // Let callers that are about to ask join this request.
         tokio::task::yield_now().await;
         let callers = {
             let mut state = inner.snapshots.state.lock();
@@ -231,7 +233,7 @@ async fn serve(inner: Arc<Inner>) {
     }
 }
 
-/// Asks for what changed and keeps the view that results.
+/// Requests the changes since the last view from the leader, and stores and returns the resulting view.
 async fn refresh(inner: &Arc<Inner>) -> Result<Arc<View>, ClientError> {
     // Every attempt carries the same operations. A leader that gets them twice ends their connection.
     let locks = &inner.locks.next_message();
@@ -272,7 +274,7 @@ async fn ask(node: &Node, known: Option<&Known>, locks: Option<v1::LockOperation
     joined(snapshot_calls::ask(node, request).await?, asked)
 }
 
-/// The answer that these parts are, to a request of that time.
+/// Assembles the parts of a snapshot reply. `asked` is when the request was sent, from which the read lease counts.
 fn joined(parts: Vec<v1::SnapshotReply>, asked: Instant) -> Result<Answer, Status> {
     let mut answer: Option<Answer> = None;
     for part in parts {
@@ -300,7 +302,7 @@ fn joined(parts: Vec<v1::SnapshotReply>, asked: Instant) -> Result<Answer, Statu
     answer.ok_or_else(|| Status::data_loss("a snapshot without parts"))
 }
 
-/// Takes the answer to a request that went on from `known`, unless a grant has brought as much since.
+/// Applies the reply to a snapshot request that was based on `known`, unless a lock grant has already advanced the view as far.
 fn take_answer(inner: &Inner, known: Option<Known>, answer: Answer, definitions: u64) -> Result<Arc<View>, Status> {
     let _advancing = inner.snapshots.advancing.lock();
     if let (Some(then), Some(now)) = (&known, &mut inner.snapshots.state.lock().known)
@@ -314,7 +316,7 @@ fn take_answer(inner: &Inner, known: Option<Known>, answer: Answer, definitions:
     advance(inner, known, answer, definitions)
 }
 
-/// Takes the snapshot that came with a granted lock. Gives its LSN if the client has that view now, or a later one.
+/// Applies the snapshot that came with a lock grant. Returns its LSN if the client now has that view or a later one.
 pub(crate) fn take_granted(inner: &Inner, grant: &v1::LockAnswer) -> Result<Option<Lsn>, Status> {
     if grant.snapshot.is_empty() {
         return Ok(None);
