@@ -29,7 +29,9 @@ use crate::base::builtin::TEMP_SCHEMA;
 use crate::dml::batches::new_segments::{LOG_BYTES_MAX, LOG_ROWS_MAX, SEGMENT_BYTES_MAX, encode, put, take_rows};
 use crate::dml::batches::partition_rows::Place;
 use crate::dml::constraints::key_effects::KeyEffects;
-use crate::dml::rules::row_values::{check_places, check_violated, failing_row, null_violated};
+use crate::dml::rules::row_values::{
+    CHECK_ORDER, ValueConstraint, check_places, check_violated, failing_row, null_violated, violates_check,
+};
 use crate::dml::rules::unique_key::{duplicate_after_read, sets_key};
 use crate::lower::domain_checks::DomainChecks;
 use crate::transaction::locks::key_locks::{KEY_LOCKS_MAX, KeyValues};
@@ -85,8 +87,11 @@ pub(crate) struct WriteTarget {
 impl WriteTarget {
     /// 23502 or 23514 for a row that NOT NULL, a CHECK or a domain refuses.
     pub(crate) fn check(&self, rows: &RecordBatch) -> Result<(), SqlError> {
-        check_not_null(self, rows)?;
-        check_constraints(self, rows)
+        CHECK_ORDER.into_iter().try_for_each(|kind| match kind {
+            ValueConstraint::NotNull => check_not_null(self, rows),
+            ValueConstraint::Domain => self.checks.domains.iter().try_for_each(|(position, domain)| domain.check(rows.column(*position))),
+            ValueConstraint::Check => check_constraints(self, rows),
+        })
     }
 }
 
@@ -466,9 +471,6 @@ fn check_not_null(target: &WriteTarget, rows: &RecordBatch) -> Result<(), SqlErr
 
 /// 23514.
 fn check_constraints(target: &WriteTarget, rows: &RecordBatch) -> Result<(), SqlError> {
-    for (position, domain) in &target.checks.domains {
-        domain.check(rows.column(*position))?;
-    }
     for check in &target.checks.constraints {
         let result = check.expr.evaluate(rows).and_then(|v| v.into_array(rows.num_rows())).map_err(datafusion_error)?;
         let Some(result) = result.as_boolean_opt() else {
@@ -477,7 +479,7 @@ fn check_constraints(target: &WriteTarget, rows: &RecordBatch) -> Result<(), Sql
                 format!("argument of CHECK must be type boolean: constraint \"{}\"", check.name),
             ));
         };
-        if let Some(row) = (0..result.len()).find(|&i| result.is_valid(i) && !result.value(i)) {
+        if let Some(row) = result.iter().position(violates_check) {
             let table = &target.table;
             return Err(check_violated(table, &check.name, failing_row(table, rows, row, &target.time_context)));
         }

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use quire_binder::{Clause, Type};
+use quire_binder::Type;
 use quire_table::execution::errors::scan_error;
 use quire_table::permits::Purpose;
-use quire_types::{ConstraintKind, LockMode, TableDef};
+use quire_types::{LockMode, TableDef};
 
 use crate::SqlError;
 use crate::dml::batches::partition_rows::places;
 use crate::dml::batches::table_writer::{Check, Checks, TableWriter, WriteTarget};
 use crate::dml::constraints::index_keys::unique_keys;
 use crate::dml::constraints::key_effects::KeyEffects;
+use crate::dml::rules::row_values::bound_checks;
 use crate::dml::triggers::firing::replicates;
-use crate::lower::definitions::bind_over;
 use crate::lower::domain_checks::DomainChecks;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::pending_write::PendingWrite;
@@ -66,13 +66,11 @@ pub(crate) fn compile_checks(cx: &StatementContext, table: &TableDef) -> Result<
         }
     }
     let mut are_volatile = domains.iter().any(|(_, checks): &(usize, DomainChecks)| checks.are_volatile());
-    for constraint in &table.constraints {
-        if let ConstraintKind::Check(sql) = &constraint.kind {
-            let bound = bind_over(&cx.cell, table, &[(sql, Clause::Check)])?;
-            are_volatile |= bound.exprs[0].calls_user_function() && bound.exprs[0].is_volatile();
-            let expr = bound.compile(&state.read(), &cx.cell)?.remove(0);
-            constraints.push(Check { name: constraint.name.clone(), expr });
-        }
+    for check in bound_checks(&cx.cell, table) {
+        let (ordinal, bound) = check?;
+        are_volatile |= bound.exprs[0].calls_user_function() && bound.exprs[0].is_volatile();
+        let expr = bound.compile(&state.read(), &cx.cell)?.remove(0);
+        constraints.push(Check { name: table.constraints[ordinal].name.clone(), expr });
     }
     Ok(Checks { constraints, domains, places, are_volatile })
 }

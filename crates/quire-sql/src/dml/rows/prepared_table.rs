@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use arrow::datatypes::SchemaRef;
 use arrow::record_batch::RecordBatch;
+use quire_binder::Type;
 use quire_binder::stored::{Site, sequence_of};
 use quire_binder::tree::{CastContext, Expr, ExprKind, Id};
-use quire_binder::{Clause, Type};
 use quire_table::indexes::index_settings::IndexSettings;
 use quire_table::indexes::unique_key::{UniqueKey, arrow_error};
 use quire_types::function_properties::Property;
@@ -20,10 +20,12 @@ use crate::dml::constraints::key_effects::KeyEffects;
 use crate::dml::generated_columns::stored_expression;
 use crate::dml::own_queries::unnamed_column;
 use crate::dml::row_expressions::{compile_over, value_of};
-use crate::dml::rules::row_values::{check_violated, failing_row, null_violated};
+use crate::dml::rules::row_values::{
+    CHECK_ORDER, ValueConstraint, bound_checks, check_violated, failing_row, null_violated, violates_check,
+};
 use crate::dml::table_cache::prepared_for;
 use crate::dml::write_context::WriteContext;
-use crate::lower::definitions::{BoundRow, bind_default, bind_over};
+use crate::lower::definitions::{BoundRow, bind_default};
 use crate::lower::domain_checks::DomainChecks;
 use crate::lower::environment::SessionEnvironment;
 use crate::planner::statement_context::StatementContext;
@@ -95,11 +97,9 @@ impl PreparedTable {
         for (position, column) in def.columns.iter().enumerate() {
             table.add_column(cx, position, column, &catalog)?;
         }
-        for (ordinal, constraint) in def.constraints.iter().enumerate() {
-            if let ConstraintKind::Check(sql) = &constraint.kind {
-                let bound = bind_over(&cx.cell, def, &[(sql, Clause::Check)])?;
-                table.checks.push((ordinal, compile_over(cx, &bound.exprs[0], &bound.columns)?));
-            }
+        for check in bound_checks(&cx.cell, def) {
+            let (ordinal, bound) = check?;
+            table.checks.push((ordinal, compile_over(cx, &bound.exprs[0], &bound.columns)?));
         }
         Ok(table)
     }
@@ -165,15 +165,26 @@ impl PreparedTable {
 
     /// 23502 or 23514 for a row that NOT NULL, a domain or a CHECK refuses.
     pub(crate) async fn check(&self, cx: &mut StatementContext, transaction: &mut Transaction, row: &[RowValue]) -> Result<(), SqlError> {
-        if let Some((column, _)) = self.def.columns.iter().zip(row).find(|(column, value)| value.is_null() && !column.nullable) {
-            return Err(null_violated(&self.def, column, self.shown(cx, row)?));
-        }
-        for (position, domain) in &self.domains {
-            domain.evaluate(&Frame::new(&cx.cell, &row[*position..], &[]))?;
-        }
-        for (ordinal, check) in &self.checks {
-            if let RowValue::Bool(false) = value_of(check, cx, transaction, row, &[]).await? {
-                return Err(check_violated(&self.def, &self.def.constraints[*ordinal].name, self.shown(cx, row)?));
+        for kind in CHECK_ORDER {
+            match kind {
+                ValueConstraint::NotNull => {
+                    if let Some((column, _)) = self.def.columns.iter().zip(row).find(|(column, value)| value.is_null() && !column.nullable)
+                    {
+                        return Err(null_violated(&self.def, column, self.shown(cx, row)?));
+                    }
+                }
+                ValueConstraint::Domain => {
+                    for (position, domain) in &self.domains {
+                        domain.evaluate(&Frame::new(&cx.cell, &row[*position..], &[]))?;
+                    }
+                }
+                ValueConstraint::Check => {
+                    for (ordinal, check) in &self.checks {
+                        if violates_check(value_of(check, cx, transaction, row, &[]).await?.as_bool()) {
+                            return Err(check_violated(&self.def, &self.def.constraints[*ordinal].name, self.shown(cx, row)?));
+                        }
+                    }
+                }
             }
         }
         Ok(())
