@@ -1,6 +1,6 @@
 //! PostgreSQL's hash of a byte string, which `hashtext` and hash partitions use.
 
-/// `hash_bytes_extended` of PostgreSQL, which is Bob Jenkins' lookup3. Its lower half is `hash_bytes` when the seed is 0.
+/// Computes PostgreSQL's `hash_bytes_extended`, which is Bob Jenkins' lookup3. With seed 0, the lower half is PostgreSQL's `hash_bytes`.
 pub fn hash_bytes(bytes: &[u8], seed: u64) -> u64 {
     let start = 0x9e37_79b9u32.wrapping_add(bytes.len() as u32).wrapping_add(3_923_095);
     let mut state = [start; 3];
@@ -13,7 +13,7 @@ pub fn hash_bytes(bytes: &[u8], seed: u64) -> u64 {
         add(&mut state, words(chunk));
         mix(&mut state);
     }
-    // The lowest byte of the last word is the length's.
+    // The lowest byte of the last word is reserved for the length.
     let mut rest = [0; 13];
     rest[..whole.remainder().len()].copy_from_slice(whole.remainder());
     rest.copy_within(8..12, 9);

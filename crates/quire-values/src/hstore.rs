@@ -1,30 +1,30 @@
-//! `hstore`: keys with texts or NULLs, kept as PostgreSQL prints them, in the order in which it has them.
+//! `hstore`: a map from keys to texts or NULLs. A value is stored as PostgreSQL prints it, in PostgreSQL's key order.
 
 use quire_error::sqlstate;
 
 use crate::{ValueError, json};
 
-/// A key with its value.
+/// An `hstore` key with its value, which may be NULL.
 pub type Pair = (String, Option<String>);
 
-/// Reads a value in any spelling; gives its own.
+/// Parses an `hstore` in any accepted notation, and returns its stored text.
 pub(crate) fn canonical(text: &str) -> Result<String, ValueError> {
     read(text).map(|pairs| write(ordered(pairs)))
 }
 
-/// The pairs of a value in its own spelling, in order.
+/// Returns the key-value pairs of a stored `hstore`, in order.
 pub fn pairs(value: &str) -> Vec<Pair> {
     read(value).unwrap_or_default()
 }
 
-/// Pairs in order: by the length of their keys, then by these. Of several with one key the first stays.
+/// Sorts `hstore` pairs by key length and then by key. For a duplicate key, the first pair is kept.
 pub fn ordered(mut pairs: Vec<Pair>) -> Vec<Pair> {
     pairs.sort_by(|(one, _), (other, _)| (one.len(), one).cmp(&(other.len(), other)));
     pairs.dedup_by(|(later, _), (first, _)| later == first);
     pairs
 }
 
-/// The value that has these pairs, which are in order.
+/// Formats sorted pairs as a stored `hstore`.
 pub fn write(pairs: impl IntoIterator<Item = Pair>) -> String {
     let mut out = String::new();
     for (key, value) in pairs {
@@ -97,7 +97,7 @@ impl Reader<'_> {
         }
     }
 
-    /// An error about the character that was read last.
+    /// Creates a syntax error at the character that was read last.
     fn unexpected(&self) -> ValueError {
         let (at, last) = self.text[..self.at].char_indices().next_back().unwrap_or_default();
         invalid(format_args!(", near \"{last}\" at position {at}"))
@@ -114,7 +114,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// A key or a value, and whether it was in quotes; `None` at the end. A key ends before `=`, a value before a comma.
+    /// Parses an `hstore` key or value. Also returns whether it was quoted. Returns `None` at the end of the input.
     fn word(&mut self, is_value: bool) -> Result<Option<(String, bool)>, ValueError> {
         let ends = if is_value { ',' } else { '=' };
         let mut word = String::new();
@@ -151,7 +151,7 @@ fn is_space(c: char) -> bool {
     matches!(c, ' ' | '\t'..='\r')
 }
 
-/// The binary form: how many pairs, and of each key and value their lengths and bytes; -1 is the length of NULL.
+/// Appends an `hstore` in binary format: the number of pairs, then the length and bytes of each key and value. NULL has the length -1.
 pub(crate) fn write_binary(value: &str, out: &mut Vec<u8>) {
     let pairs = pairs(value);
     out.extend_from_slice(&(pairs.len() as i32).to_be_bytes());
@@ -164,7 +164,7 @@ pub(crate) fn write_binary(value: &str, out: &mut Vec<u8>) {
     }
 }
 
-/// Reads it; gives the value as it is kept.
+/// Decodes an `hstore` from its binary format, and returns its stored text.
 pub(crate) fn read_binary(bytes: &[u8]) -> Result<String, ValueError> {
     let mut rest = bytes;
     let too_short = || ValueError::new(sqlstate::PROTOCOL_VIOLATION, "insufficient data left in message");
@@ -193,7 +193,7 @@ pub(crate) fn read_binary(bytes: &[u8]) -> Result<String, ValueError> {
     Ok(write(ordered(pairs)))
 }
 
-/// The value as JSON, in which all are strings, or what looks like something else is that.
+/// Converts an `hstore` to a JSON object of strings. If `is_loose` is set, values that look like numbers or booleans are not quoted.
 pub fn as_json(value: &str, is_loose: bool) -> String {
     let item = |value: Option<String>| match value {
         None => "null".to_string(),
@@ -206,12 +206,13 @@ pub fn as_json(value: &str, is_loose: bool) -> String {
     format!("{{{}}}", members.collect::<Vec<_>>().join(", "))
 }
 
-/// Whether a text is a number of JSON.
+/// Whether a text is a valid JSON number.
 fn is_number(text: &str) -> bool {
     text.starts_with(|c: char| c == '-' || c.is_ascii_digit()) && json::check(text).is_ok() && text.ends_with(|c: char| c.is_ascii_digit())
 }
 
-/// Bytes that sort as PostgreSQL sorts such values: all keys and values in a row, then how many they are and where each ends.
+/// Appends a key that sorts as PostgreSQL sorts `hstore` values: all keys and values concatenated, then the number of pairs and the end
+/// offsets.
 pub fn sort_key(value: &str, out: &mut Vec<u8>) {
     let pairs = pairs(value);
     let (mut ends, mut end) = (vec![], 0u32);
@@ -225,7 +226,7 @@ pub fn sort_key(value: &str, out: &mut Vec<u8>) {
         }
     }
     if !pairs.is_empty() {
-        // No text has this byte.
+        // Texts never contain a zero byte.
         out.push(0);
         out.extend_from_slice(&(pairs.len() as u32).to_be_bytes());
         out.extend_from_slice(&ends);

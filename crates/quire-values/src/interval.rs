@@ -1,4 +1,4 @@
-//! Intervals: how they are read, and their arithmetic.
+//! Intervals: parsing, comparison and scaling.
 
 use arrow::datatypes::IntervalMonthDayNano;
 
@@ -13,42 +13,43 @@ pub(crate) use read::parse_interval;
 
 const SECOND: i128 = 1_000_000;
 const DAY: i128 = 86_400 * SECOND;
-/// Comparisons and fractions take a month for 30 days, as Postgres does.
+/// The length of a month in interval comparisons and fractions, as in PostgreSQL.
 const DAYS_PER_MONTH: i128 = 30;
 
-/// Whether `intervalstyle` says what an interval is.
+/// Whether the meaning of an interval literal depends on the setting `intervalstyle`.
 pub(crate) fn depends_on_style(text: &str) -> bool {
     let read = |intervals| parse_interval(text, None, &TimeContext::unknown().styled(Style { intervals, ..Style::default() })).ok();
     super::trimmed(text).starts_with('-') && read(IntervalForm::Postgres) != read(IntervalForm::SqlStandard)
 }
 
-/// Microseconds with months of 30 days and days of 24 hours: what comparisons go by.
+/// Returns the length by which intervals are compared: microseconds, with months of 30 days and days of 24 hours.
 #[inline]
 pub fn comparison_key(value: IntervalMonthDayNano) -> i128 {
     (i128::from(value.months) * DAYS_PER_MONTH + i128::from(value.days)) * DAY + i128::from(value.nanoseconds / 1000)
 }
 
-/// Of the intervals that are equal to one, that with the most months, and then the most days.
+/// Normalizes an interval to the equal interval with the most months, and then the most days.
 #[inline]
 pub fn justified(value: IntervalMonthDayNano) -> IntervalMonthDayNano {
     let whole = |micros: i128, unit: i128| (micros / unit).clamp(i32::MIN.into(), i32::MAX.into());
     let (micros, month) = (comparison_key(value), DAYS_PER_MONTH * DAY);
     let months = whole(micros, month);
     let days = whole(micros - months * month, DAY);
-    // What is left is less than a day, or than the time that the value has.
+    // The remainder is less than a day, or less than the interval's own time part, so it fits.
     IntervalMonthDayNano::new(months as i32, days as i32, ((micros - months * month - days * DAY) * 1000) as i64)
 }
 
-/// The interval with each of its parts multiplied or divided. `None` when out of range.
+/// Applies a multiplication or division to each part of an interval. Returns `None` if the result is out of range.
 pub fn scale(value: IntervalMonthDayNano, scaled: impl Fn(f64) -> f64) -> Option<IntervalMonthDayNano> {
     of_scaled_parts(scaled(f64::from(value.months)), scaled(f64::from(value.days)), scaled((value.nanoseconds / 1000) as f64))
 }
 
-/// What is left of months becomes days, what is left of days becomes time, as in PostgreSQL's `interval_mul` and `interval_div`.
+/// Builds an interval from fractional parts. Fractions of months become days and fractions of days become time, as in PostgreSQL's
+/// `interval_mul` and `interval_div`.
 pub fn of_scaled_parts(months: f64, days: f64, micros: f64) -> Option<IntervalMonthDayNano> {
     const DAY_SECONDS: f64 = 86_400.0;
     let whole = |v: f64| (-2_147_483_648.0..2_147_483_648.0).contains(&v).then(|| v.trunc() as i32);
-    // What comes out whole but for the last bits of a float is whole.
+    // Rounding removes float errors from values that should be whole.
     let settled = |v: f64| (v * 1e6).round_ties_even() / 1e6;
     let (whole_months, whole_days) = (whole(months)?, whole(days)?);
     let month_days = settled((months - f64::from(whole_months)) * 30.0);

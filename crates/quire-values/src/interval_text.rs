@@ -1,4 +1,4 @@
-//! Intervals to text, in the forms of `intervalstyle`.
+//! Formats intervals in the styles of `intervalstyle`.
 
 use arrow::datatypes::IntervalMonthDayNano;
 
@@ -7,14 +7,14 @@ use crate::style::IntervalForm;
 
 const SECOND: i64 = 1_000_000;
 
-/// An interval taken apart: all parts of its months have one sign, and all parts of its time.
+/// An interval split into fields for output. Years and months share one sign, and so do the time fields.
 struct Parts {
     years: i64,
     months: i64,
     days: i64,
     hours: i64,
     minutes: i64,
-    /// With their fraction.
+    /// The seconds and their fraction, in microseconds.
     micros: i64,
 }
 
@@ -36,7 +36,7 @@ pub(crate) fn write_interval(value: IntervalMonthDayNano, form: IntervalForm, ou
     }
 }
 
-/// `1 year 2 mons -3 days +04:05:06`
+/// Appends an interval in the style `postgres`: `1 year 2 mons -3 days +04:05:06`.
 fn postgres(parts: &Parts, time: i64, out: &mut Vec<u8>) {
     let mut negative_before = false;
     let mut any = false;
@@ -62,7 +62,8 @@ fn postgres(parts: &Parts, time: i64, out: &mut Vec<u8>) {
     }
 }
 
-/// `@ 1 year 2 mons 3 days 4 hours 5 mins 6 secs ago`: with the sign of its first part.
+/// Appends an interval in the style `postgres_verbose`: `@ 1 year 2 mons 3 days 4 hours 5 mins 6 secs ago`. The sign of the first field
+/// decides on `ago`.
 fn verbose(parts: &Parts, out: &mut Vec<u8>) {
     out.push(b'@');
     let mut ago = None;
@@ -84,7 +85,7 @@ fn verbose(parts: &Parts, out: &mut Vec<u8>) {
     }
 }
 
-/// `1-2`, `3 4:05:06`, and with a sign for each where the standard has no form: `+1-2 -3 +4:05:06`.
+/// Appends an interval in the style `sql_standard`: `1-2` or `3 4:05:06`, or `+1-2 -3 +4:05:06` where the standard has no form.
 fn sql_standard(parts: &Parts, months: i64, time: i64, out: &mut Vec<u8>) {
     let groups = [months, parts.days, time];
     let (negative, positive) = (groups.iter().any(|g| *g < 0), groups.iter().any(|g| *g > 0));
@@ -116,7 +117,7 @@ fn sql_standard(parts: &Parts, months: i64, time: i64, out: &mut Vec<u8>) {
     clock(out);
 }
 
-/// `P1Y2M3DT4H5M6S`
+/// Appends an interval in the style `iso_8601`: `P1Y2M3DT4H5M6S`.
 fn iso_8601(parts: &Parts, time: i64, out: &mut Vec<u8>) {
     let write = |counts: &[(i64, char)], out: &mut Vec<u8>| {
         for (count, unit) in counts.iter().filter(|(count, _)| *count != 0) {
@@ -138,7 +139,7 @@ fn iso_8601(parts: &Parts, time: i64, out: &mut Vec<u8>) {
     }
 }
 
-/// Seconds without a sign, as many digits as there are.
+/// Appends the absolute value of microseconds as seconds, with a fraction if it is not zero.
 fn write_seconds(micros: i64, out: &mut Vec<u8>) {
     out.extend_from_slice((micros.abs() / SECOND).to_string().as_bytes());
     write_fraction(micros.abs() % SECOND, out);

@@ -1,4 +1,4 @@
-//! The case and the accents of letters.
+//! Case conversion and accent removal.
 
 use quire_kit::cancel::with_checkpoints;
 use unicode_normalization::UnicodeNormalization;
@@ -15,18 +15,18 @@ pub fn upper_letter(letter: char) -> char {
     if upper.len() == 1 { upper.next().unwrap_or(letter) } else { letter }
 }
 
-/// The text as `lower()` returns it. ILIKE, `citext` and trigrams compare texts in this form.
+/// Converts a text to lower case, as `lower()` does. ILIKE, `citext` and trigrams compare texts in this form.
 pub fn without_case(text: &str) -> String {
     if text.is_ascii() { text.to_ascii_lowercase() } else { text.chars().map(lower_letter).collect() }
 }
 
-/// What PostgreSQL's rules make of characters that are no letter with an accent: a character, and what stands for it.
+/// The `unaccent` rules for characters that Unicode does not decompose. Each entry is a character followed by its replacement.
 const RESPELLED: &str = "¡! ©(C) «<< ®(R) ±+/- »>> ¿? ÆAE ÐD ×* ØO ÞTH ßss æae ðd ÷/ øo þth ĐD đd ĦH ħh ıi ĸq ĿL ŀl ŁL łl ŉ'n ŊN ŋn \
     ŒOE œoe ŦT ŧt ƀb ƁB ƂB ƃb ƇC ƈc ƉD ƊD ƋD ƌd ƐE ƑF ƒf ƓG ƕhv ƖI ƗI ƘK ƙk ƚl ƝN ƞn ƢOI ƣoi ƤP ƥp ƫt ƬT ƭt ƮT ƲV \
     ƳY ƴy ƵZ ƶz ǤG ǥg ȡd ȤZ ȥz ȴl ȵn ȶt ȷj ȸdb ȹqp ȺA ȻC ȼc ȽL ȾT ȿs ɀz ɃB ɄU ɆE ɇe ɈJ ɉj ɌR ɍr ɎY ɏy ‐- ‑- ‒- –- \
     —- ―- ‖|| ‘' ’' ‚, ‛' „,, ′' ‹< ›> ⁄/ ⁅[ ⁆] ⁎*";
 
-/// As the extension `unaccent` does with its own rules: Latin and Greek letters, and few of the Cyrillic ones.
+/// Removes accents as the extension `unaccent` does with its default rules: from Latin and Greek letters, and from a few Cyrillic ones.
 pub fn without_accents(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in with_checkpoints(text.chars()) {
@@ -43,7 +43,7 @@ pub fn without_accents(text: &str) -> String {
     out
 }
 
-/// Whether an accent is taken from the character.
+/// Whether `unaccent` removes the accents of this character.
 fn has_rule(c: char) -> bool {
     matches!(c, '\u{a0}'..='\u{24f}' | '\u{300}'..='\u{362}' | '\u{370}'..='\u{3ff}' | 'Ё' | 'ё' | '\u{1e00}'..='\u{1fff}' | '\u{ff00}'..='\u{ff5e}')
 }

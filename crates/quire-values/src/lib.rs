@@ -1,10 +1,13 @@
-//! Values in and out: Postgres' text and binary forms of every type, and what an assignment to a column does to a value.
+//! The values of PostgreSQL's types: text and binary formats, casts, comparison keys and collations, and the algorithms for numerics,
+//! dates, JSON, text search, regular expressions and geometry.
 //!
-//! Values go straight between bytes and Arrow arrays; the common forms of the common types take no allocation.
-//! This crate never uses DataFusion.
+//! Values go straight between bytes and Arrow arrays, and the common formats of the common types need no allocation. [`RowValue`] holds a
+//! single value.
+//!
+//! This crate never uses DataFusion. quire-functions builds the SQL functions on top of it.
 #![forbid(unsafe_code)]
 
-/// Bytes of one value: a gigabyte, less the length that Postgres keeps with it.
+/// The maximum size of one value in bytes: a gigabyte, less the length header that PostgreSQL stores with it.
 pub const VALUE_BYTES_MAX: usize = (1 << 30) - 5;
 
 mod error;

@@ -1,4 +1,4 @@
-//! Hardware addresses: `macaddr` of six bytes and `macaddr8` of eight, kept as these.
+//! MAC addresses: `macaddr` is stored as six bytes, and `macaddr8` as eight.
 
 use std::io::Write;
 
@@ -8,7 +8,7 @@ use quire_types::SqlType;
 
 use crate::{ColumnBuilder, ValueError, trimmed};
 
-/// `08:00:2b:01:02:03` and the other ways to write it: in pairs, threes or halves, between `:`, `-` or `.`, or all digits at once.
+/// Parses a `macaddr` such as `08:00:2b:01:02:03`: six, three or two groups of digits separated by `:`, `-` or `.`, or all digits together.
 pub(crate) fn parse_macaddr(text: &str) -> Result<[u8; 6], ValueError> {
     let read = || -> Option<[u8; 6]> {
         let text = trimmed(text);
@@ -21,7 +21,7 @@ pub(crate) fn parse_macaddr(text: &str) -> Result<[u8; 6], ValueError> {
             (1, None) => 12,
             _ => return None,
         };
-        // In pairs a zero may be left out.
+        // In a pair, a leading zero may be omitted.
         let fits = |part: &&str| part.len() == width || width == 2 && part.len() == 1;
         if !parts.iter().all(fits) || !parts.iter().all(|part| part.bytes().all(|b| b.is_ascii_hexdigit())) {
             return None;
@@ -33,7 +33,7 @@ pub(crate) fn parse_macaddr(text: &str) -> Result<[u8; 6], ValueError> {
     read().ok_or_else(|| ValueError::invalid(SqlType::Macaddr, text))
 }
 
-/// Pairs of digits with the same character between them, or none; of six bytes the middle is filled.
+/// Parses a `macaddr8`: pairs of digits with one consistent separator, or none. A six-byte address is widened.
 pub(crate) fn parse_macaddr8(text: &str) -> Result<[u8; 8], ValueError> {
     let read = || -> Option<[u8; 8]> {
         let mut rest = trimmed(text);
@@ -57,12 +57,12 @@ pub(crate) fn parse_macaddr8(text: &str) -> Result<[u8; 8], ValueError> {
     read().ok_or_else(|| ValueError::invalid(SqlType::Macaddr8, text))
 }
 
-/// Eight bytes, or six of an older address.
+/// Decodes a binary `macaddr8`. A six-byte address is widened.
 pub(crate) fn read_macaddr8(bytes: &[u8]) -> Result<[u8; 8], ValueError> {
     widened(bytes).ok_or_else(|| ValueError::new(sqlstate::INVALID_BINARY_REPRESENTATION, "incorrect binary data format"))
 }
 
-/// An address of six bytes among those of eight.
+/// Converts a MAC address to eight bytes, by inserting FF FE into the middle of a six-byte address.
 fn widened(bytes: &[u8]) -> Option<[u8; 8]> {
     match *bytes {
         [a, b, c, d, e, f] => Some([a, b, c, 0xFF, 0xFE, d, e, f]),
@@ -70,7 +70,7 @@ fn widened(bytes: &[u8]) -> Option<[u8; 8]> {
     }
 }
 
-/// From one of the types to the other.
+/// Casts a column between `macaddr` and `macaddr8`.
 pub(crate) fn between(array: &ArrayRef, to: SqlType) -> Result<ArrayRef, ValueError> {
     let mut out = ColumnBuilder::for_rows(to, array.len());
     for value in array.as_fixed_size_binary() {

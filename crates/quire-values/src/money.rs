@@ -1,4 +1,4 @@
-//! `money` as `lc_monetary` C has it: cents, kept as 9 bytes that sort as they do.
+//! `money`, in the format of the `lc_monetary` locale C. An amount is stored as its cents, in 9 bytes that sort as the amounts do.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use quire_types::{MONEY_BYTES, SqlType};
 use crate::ValueError;
 use crate::binary::exactly;
 
-/// One byte that is 0 below zero and else 1, and the number.
+/// Encodes an amount of cents: a byte that is 0 for a negative amount and 1 otherwise, then the big-endian number.
 #[inline]
 pub fn to_bytes(cents: i64) -> [u8; MONEY_BYTES as usize] {
     let mut out = [u8::from(cents >= 0); MONEY_BYTES as usize];
@@ -21,12 +21,12 @@ pub fn of_bytes(bytes: &[u8]) -> i64 {
     bytes.last_chunk::<8>().map_or(0, |cents| i64::from_be_bytes(*cents))
 }
 
-/// 22003.
+/// Creates the error "money out of range" (22003).
 pub fn out_of_range() -> ValueError {
     ValueError::number_out_of_range(SqlType::Money)
 }
 
-/// `$1,234.5`, `-5`, `(5)`: signs and currency may stand on either side, and what is less than half a cent goes.
+/// Parses `money` such as `$1,234.5`, `-5` or `(5)` into cents, rounded. The sign and the currency symbol may stand on either side.
 pub(crate) fn read(text: &str) -> Result<i64, ValueError> {
     let mut rest = text.trim_start_matches(is_space);
     let mut is_negative = false;
@@ -55,7 +55,7 @@ fn is_space(c: char) -> bool {
     matches!(c, ' ' | '\t'..='\r')
 }
 
-/// The number that a text begins with, in cents, and what follows it. `None` when it has too many digits.
+/// Parses the amount at the start of a text into cents, which are `None` on overflow. Also returns the remaining text.
 fn digits(text: &str) -> (Option<i128>, &str) {
     let mut cents = Some(0i128);
     let mut decimals: Option<u32> = None;
@@ -98,7 +98,7 @@ pub(crate) fn read_binary(bytes: &[u8]) -> Result<i64, ValueError> {
     Ok(i64::from_be_bytes(exactly(bytes)?))
 }
 
-/// A column of amounts.
+/// Builds a `money` column from amounts in cents.
 pub fn amounts(cents: impl Iterator<Item = Option<i64>>) -> ArrayRef {
     let mut out = FixedSizeBinaryBuilder::new(MONEY_BYTES);
     for cents in cents {
@@ -110,7 +110,7 @@ pub fn amounts(cents: impl Iterator<Item = Option<i64>>) -> ArrayRef {
     Arc::new(out.finish())
 }
 
-/// Amounts as the text of plain numbers.
+/// Formats a `money` column as plain decimal texts, without currency symbol or separators.
 pub(crate) fn plain_texts(array: &ArrayRef) -> ArrayRef {
     let mut out = StringViewBuilder::with_capacity(array.len());
     for cents in array.as_fixed_size_binary().iter().map(|bytes| bytes.map(of_bytes)) {

@@ -108,12 +108,12 @@ impl Finite {
         if weight + 1.0 < -(scale as f64) {
             return Ok(Exact::new(0, scale as usize));
         }
-        // Each multiplication may cost some of the last digits.
+        // Each multiplication may lose some of the last digits.
         let digits = (weight as i64 + scale).max(0) + 2 * SPARE;
         Ok(shown(&big(self, digits).powi(exponent.into()), scale))
     }
 
-    /// The square root of a number that is not negative, with so many digits after the point.
+    /// Computes the square root of a non-negative number, rounded to `scale`.
     fn root(&self, scale: usize) -> Finite {
         let up = 2 * scale as i64 - self.scale as i64;
         let power = ten(up.unsigned_abs() as usize);
@@ -123,14 +123,14 @@ impl Finite {
         Finite { unscaled: IBig::from(root) + i32::from(is_nearer_above), scale }
     }
 
-    /// Digits after the point that are not zeros at its end.
+    /// Returns the number's scale without trailing zeros, as `min_scale` does.
     pub fn needed_scale(&self) -> usize {
         let digits = digits(&self.unscaled);
         let zeros = digits.iter().rev().take_while(|digit| **digit == b'0').count();
         if digits.is_empty() { 0 } else { self.scale.saturating_sub(zeros) }
     }
 
-    /// With so many digits after the point; below 0, with so many zeros before it.
+    /// Rounds the number to `scale` in the given mode. A negative scale rounds to tens, hundreds and so on.
     pub fn cut(&self, scale: i64, cut: Cut) -> Finite {
         let scale = scale.clamp(-(WHOLE_DIGITS_MAX as i64), SCALE_MAX as i64);
         let fewer = self.scale as i64 - scale;
@@ -183,12 +183,13 @@ impl Exact {
         }
         let Exact::Finite(number) = self else { return Ok(self.clone()) };
         let (weight, _) = leading(number);
-        // Half the digits before the point, as PostgreSQL counts them in groups.
+        // The root has half the digits before the point, which PostgreSQL counts in groups of four.
         let scale = scale_for((weight + 1) * 4 / 2 - 1, &[number]);
         Ok(Exact::Finite(number.root(scale as usize)))
     }
 
-    /// The variance, or its square root, of so many numbers whose sum and sum of squares are known. The degrees of freedom must be above 0.
+    /// Computes the variance of `count` numbers from their sum and sum of squares, or the standard deviation if `root` is set. `degrees`
+    /// (of freedom) must be positive.
     pub fn variance(count: i64, degrees: i64, sum: &Exact, squares: &Exact, root: bool) -> Exact {
         let deviations = Exact::whole(count).multiply(squares).subtract(&sum.multiply(sum));
         let Exact::Finite(deviations) = deviations else { return Exact::NaN };
@@ -217,7 +218,8 @@ impl Exact {
         Ok(shown(&big(number, digits + SPARE).exp(), scale))
     }
 
-    /// The number, if it has a logarithm; else that.
+    /// Checks the argument of a logarithm. Returns the finite number, or the special value (NaN or infinity) that is itself the result.
+    /// Fails for zero and negative numbers.
     fn positive(&self) -> Result<Result<&Finite, Exact>, SqlError> {
         match self {
             Exact::NaN => Ok(Err(Exact::NaN)),
@@ -240,7 +242,7 @@ impl Exact {
         Ok(shown(&big(number, scale + SPARE).ln(), scale))
     }
 
-    /// The logarithm of `self` to a base.
+    /// Computes the logarithm of the number to a base.
     pub fn logarithm(&self, base: &Exact) -> Result<Exact, SqlError> {
         if *self == Exact::NaN || *base == Exact::NaN {
             return Ok(Exact::NaN);
@@ -248,7 +250,7 @@ impl Exact {
         let (base, number) = match (base.positive()?, self.positive()?) {
             (Ok(base), Ok(number)) => (base, number),
             (Err(_), Err(_)) => return Ok(Exact::NaN),
-            // Of a number to an infinite base.
+            // The base is infinite.
             (Err(_), Ok(_)) => return Ok(Exact::ZERO),
             (Ok(_), Err(infinity)) => return Ok(infinity),
         };
@@ -281,7 +283,7 @@ impl Exact {
             return if weight > 0.0 { Err(overflow().into()) } else { Ok(Exact::new(0, SHOWN_MAX as usize)) };
         }
         let scale = scale_for(weight as i64, &[base, exponent]);
-        // Of a number below 0 the exponent is an integer, if a long one.
+        // A negative base has an integer exponent here, though one that exceeds 32 bits.
         let is_negative = base.signum() < 0 && exponent.integer().is_some_and(|whole| whole % 2 != 0);
         let size = Finite { unscaled: base.unscaled.clone().abs(), scale: base.scale };
         let power = match size.is_one() {
@@ -294,7 +296,7 @@ impl Exact {
         Ok(if is_negative { power.negated() } else { power })
     }
 
-    /// By the rules of POSIX for `pow`.
+    /// Computes a power whose base or exponent is NaN or infinite, by the POSIX rules for `pow`.
     fn infinite_power(&self, exponent: &Exact) -> Result<Exact, SqlError> {
         let one = Exact::whole(1);
         let is_one = |value: &Exact| value.compare(&one).is_eq();
@@ -333,14 +335,14 @@ impl Exact {
         })
     }
 
-    /// The greatest that divides both.
+    /// Computes the greatest common divisor of two numerics.
     pub fn common_divisor(&self, other: &Exact) -> Exact {
         let (Exact::Finite(a), Exact::Finite(b)) = (self, other) else { return Exact::NaN };
         let (a, b, scale) = a.aligned(b);
         Exact::new(gcd(&a, &b), scale)
     }
 
-    /// The least that both divide.
+    /// Computes the least common multiple of two numerics.
     pub fn common_multiple(&self, other: &Exact) -> Exact {
         let (Exact::Finite(a), Exact::Finite(b)) = (self, other) else { return Exact::NaN };
         let (a, b, scale) = a.aligned(b);
@@ -351,7 +353,8 @@ impl Exact {
         Exact::new((a / divisor * b).abs(), scale)
     }
 
-    /// In which of `count` equal parts between two bounds it is, from 0. Right below a bound it is above it, as the quotient is rounded.
+    /// Returns the index, from 0, of the bucket that holds the number, among `count` equal buckets between `low` and `high`. The quotient
+    /// is rounded, so a number just below a boundary may fall above it.
     pub fn part_of(&self, low: &Exact, high: &Exact, count: i32) -> i64 {
         let part = self.subtract(low).multiply(&Exact::whole(count)).divide(&high.subtract(low));
         match part.map(|part| part.cut(0, Cut::Floor)) {
@@ -382,7 +385,7 @@ fn gcd(a: &IBig, b: &IBig) -> IBig {
     if *a == IBig::ZERO && *b == IBig::ZERO { IBig::ZERO } else { a.gcd(b).into() }
 }
 
-/// log10 of a number's size, as near as a float is.
+/// Approximates log10 of a number's absolute value as a float.
 fn float_logarithm(number: &Finite) -> f64 {
     let digits = digits(&number.unscaled);
     let shown = digits.iter().take(16).fold(0.0, |value, digit| value * 10.0 + f64::from(digit - b'0'));

@@ -1,7 +1,7 @@
-//! Numerics with all their digits: those of columns without a precision, and of whatever has no room in 128 bits.
+//! Arbitrary-precision numerics: the values of `numeric` columns without a precision, and all values that do not fit into 128 bits.
 //!
-//! A value is kept as bytes that sort as the numbers do, with the number of digits that are shown after them ([`bytes`]). Reading and writing text
-//! moves digits only; to calculate, they become an integer and a scale: [`Short`] where the integer fits into 128 bits, and else [`Exact`].
+//! A value is stored as bytes that sort as the numbers do, followed by its scale ([`bytes`]). Parsing and formatting only move digits. For
+//! arithmetic, a value becomes an integer and a scale: [`Short`] if the integer fits into 128 bits, and otherwise [`Exact`].
 
 mod bytes;
 pub(crate) use bytes::split_key;
@@ -38,11 +38,11 @@ use quire_error::sqlstate;
 
 use crate::ValueError;
 
-/// Digits before the point, and after it.
+/// The maximum number of digits before a numeric's decimal point.
 pub(crate) const WHOLE_DIGITS_MAX: usize = 131_072;
 pub(crate) const SCALE_MAX: usize = 16_383;
 
-/// 22003, of a number that has more digits than a numeric can.
+/// Creates the error for a number with more digits than a numeric can hold (22003).
 pub(crate) fn overflow() -> ValueError {
     ValueError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "value overflows numeric format")
 }

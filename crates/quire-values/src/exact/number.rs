@@ -1,11 +1,11 @@
-//! Values to calculate with: an integer and the place of its point.
+//! Numerics in the form for arithmetic: a big integer and a scale.
 
 use dashu_int::{IBig, UBig};
 
 use super::words::{DIGITS_MAX, power_of_ten};
 use super::{Decimal, SCALE_MAX, Short, Sign, ValueError};
 
-/// A numeric.
+/// An arbitrary-precision numeric, which may be infinite or NaN.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Exact {
     NegativeInfinity,
@@ -14,14 +14,14 @@ pub enum Exact {
     NaN,
 }
 
-/// `unscaled` with so many digits after its point.
+/// A finite numeric: the big integer `unscaled`, divided by 10 to the power of `scale`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Finite {
     pub unscaled: IBig,
     pub scale: usize,
 }
 
-/// 10 to a power.
+/// Returns 10 to a power, as a big integer.
 pub(super) fn ten(power: usize) -> IBig {
     match power_of_ten(power) {
         Some(small) => IBig::from(small),
@@ -40,19 +40,19 @@ impl Exact {
         Exact::Finite(Finite { unscaled: unscaled.into(), scale })
     }
 
-    /// From the bytes that are kept.
+    /// Decodes a stored numeric.
     pub fn read(bytes: &[u8]) -> Exact {
         Short::read(bytes).map_or_else(|| Exact::from(Decimal::read(bytes)), Exact::from)
     }
 
-    /// Those bytes. 22003 if a numeric has no room for so many digits.
+    /// Encodes the numeric in its stored form. Fails with 22003 if it has too many digits.
     pub fn bytes(&self) -> Result<Vec<u8>, ValueError> {
         let mut out = vec![];
         self.write(&mut out)?;
         Ok(out)
     }
 
-    /// Appends those bytes.
+    /// Appends the numeric's stored form.
     pub(super) fn write(&self, out: &mut Vec<u8>) -> Result<(), ValueError> {
         if let Exact::Finite(number) = self
             && let Some(short) = number.short()
@@ -75,7 +75,7 @@ impl Exact {
         }
     }
 
-    /// Bytes of its digits.
+    /// Returns the bytes of memory that the numeric's digits use.
     pub fn size(&self) -> usize {
         match self {
             Exact::Finite(number) => std::mem::size_of_val(number.unscaled.as_sign_words().1),
@@ -83,7 +83,7 @@ impl Exact {
         }
     }
 
-    /// Below 0, 0 or above. NaN is none of them.
+    /// Returns the sign as -1, 0 or 1. NaN gives 0.
     pub fn signum(&self) -> i32 {
         match self {
             Exact::NegativeInfinity => -1,
@@ -108,7 +108,7 @@ impl Finite {
     }
 }
 
-/// The digits of a number without its sign; none of 0.
+/// Returns the ASCII digits of an integer's absolute value. Zero has no digits.
 pub(super) fn digits(number: &IBig) -> Vec<u8> {
     if *number == IBig::ZERO {
         return vec![];

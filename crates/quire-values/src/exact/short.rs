@@ -1,13 +1,13 @@
 //! Finite numerics whose digits fit into 128 bits, as nearly all do.
 //!
-//! Each operation gives the digits that [`Exact`](super::Exact) gives, or `None` where a value does not fit or the operation fails. The caller
-//! then asks `Exact`, which also has the errors.
+//! Each operation gives the same digits as [`Exact`](super::Exact), or `None` if a value does not fit or the operation fails. The caller
+//! then falls back to `Exact`, which also reports the errors.
 
 use super::arithmetic::quotient_scale;
 use super::words::{TENS, digit_count, multiply_divide, power_of_ten, product, root_of_product, signed};
 use super::{Cut, SCALE_MAX};
 
-/// `unscaled` with `scale` digits after its point. The scale is at most [`SCALE_MAX`].
+/// A finite numeric whose digits fit into 128 bits: `unscaled`, divided by 10 to the power of `scale`. The scale is at most [`SCALE_MAX`].
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Short {
     pub unscaled: i128,
@@ -20,7 +20,7 @@ impl Short {
         Short { unscaled: number.into(), scale: 0 }
     }
 
-    /// The unscaled value at a scale that is not less than its own.
+    /// Returns the unscaled digits at a scale that is not smaller than the number's own, or `None` on overflow.
     #[inline]
     fn lengthened(self, scale: usize) -> Option<i128> {
         if scale == self.scale { Some(self.unscaled) } else { product(self.unscaled, power_of_ten(scale - self.scale)? as i128) }
@@ -50,7 +50,7 @@ impl Short {
         Some(Short { unscaled: signed(magnitude, (self.unscaled < 0) != (divisor.unscaled < 0))?, scale })
     }
 
-    /// The scale that PostgreSQL gives a quotient.
+    /// Returns the scale that PostgreSQL gives the quotient of two numerics.
     #[inline]
     pub fn quotient_scale(self, divisor: Short) -> usize {
         quotient_scale(self.leading(), divisor.leading(), self.scale.max(divisor.scale))
@@ -61,7 +61,7 @@ impl Short {
         Some(Short { unscaled: self.lengthened(scale)?.checked_rem(divisor.lengthened(scale)?)?, scale })
     }
 
-    /// The weight and the value of the first digit to the base of 10,000, in which PostgreSQL keeps a numeric.
+    /// Returns the weight and the value of the number's first base-10000 digit, as PostgreSQL stores it.
     #[inline]
     fn leading(self) -> (i64, u32) {
         let magnitude = self.unscaled.unsigned_abs();
@@ -75,7 +75,7 @@ impl Short {
         (weight, first as u32)
     }
 
-    /// The value with so many digits after the point. A negative scale gives `None`.
+    /// Rounds the number to `scale` in the given mode. Returns `None` for a negative scale or on overflow.
     pub fn cut(self, scale: i64, cut: Cut) -> Option<Short> {
         let scale = usize::try_from(scale).ok()?.min(SCALE_MAX);
         if scale >= self.scale {
@@ -92,13 +92,13 @@ impl Short {
         Some(Short { unscaled: signed(kept + u128::from(goes_away_from_zero), is_negative)?, scale })
     }
 
-    /// The value as a column of this precision and scale keeps it.
+    /// Rounds the number for a column of this precision and scale. Returns `None` if it does not fit.
     #[inline]
     pub fn within(self, precision: usize, scale: i64) -> Option<Short> {
         self.cut(scale, Cut::Round).filter(|rounded| digit_count(rounded.unscaled.unsigned_abs()) <= precision)
     }
 
-    /// See [`Exact::variance`](super::Exact::variance).
+    /// Computes a variance or standard deviation like [`Exact::variance`](super::Exact::variance), or returns `None` on overflow.
     pub fn variance(count: i64, degrees: i64, sum: Short, squares: Short, root: bool) -> Option<Short> {
         let deviations = Short::whole(count).multiply(squares)?.subtract(sum.multiply(sum)?)?;
         if deviations.unscaled <= 0 {

@@ -2,16 +2,16 @@
 
 use super::{Exact, Short};
 
-/// The sum is that of its two parts.
+/// A running sum of numerics: a 128-bit part, plus an arbitrary-precision part for what overflows it.
 #[derive(Debug, Default)]
 pub struct Sum {
     short: Short,
-    /// The addends for which `short` had no room.
+    /// The sum of the values that did not fit into the 128-bit part.
     long: Option<Box<Exact>>,
 }
 
 impl Sum {
-    /// Adds the numeric with these bytes.
+    /// Adds a numeric, given in its stored form, to the sum.
     #[inline]
     pub fn add(&mut self, bytes: &[u8]) {
         match Short::read(bytes).and_then(|value| self.short.add(value)) {
@@ -20,7 +20,7 @@ impl Sum {
         }
     }
 
-    /// Adds the square of the numeric with these bytes.
+    /// Adds the square of a numeric, given in its stored form, to the sum.
     pub fn add_square(&mut self, bytes: &[u8]) {
         match Short::read(bytes).and_then(|value| self.short.add(value.multiply(value)?)) {
             Some(sum) => self.short = sum,
@@ -36,7 +36,7 @@ impl Sum {
         **long = long.add(value);
     }
 
-    /// The sum, if all of it is in 128 bits.
+    /// Returns the sum if all of it is in the 128-bit part.
     #[inline]
     pub fn short(&self) -> Option<Short> {
         self.long.is_none().then_some(self.short)

@@ -21,7 +21,7 @@ fn shown(bytes: &[u8]) -> String {
     String::from_utf8(out).unwrap()
 }
 
-/// In their order.
+/// Sample numerics in ascending order.
 const NUMBERS: [&str; 27] = [
     "-Infinity",
     "-1e100",
@@ -128,7 +128,7 @@ fn columns_round_and_refuse() {
     }
 }
 
-/// Numbers of every length, and numbers beside a power of ten.
+/// Generates 128-bit numerics of every length, and some next to a power of ten.
 fn shorts() -> impl Strategy<Value = Short> {
     let of_any_length = (any::<i128>(), 0..128u32).prop_map(|(bits, shift)| bits >> shift);
     let round = (-9..10i128, 0..38u32, -1..2i128).prop_map(|(first, zeros, off)| first * 10i128.pow(zeros) + off);

@@ -1,4 +1,4 @@
-//! Text in and out.
+//! Parses, formats and rounds numerics as decimal digits.
 
 use quire_error::sqlstate;
 use quire_types::{Digits, SqlType};
@@ -6,12 +6,12 @@ use quire_types::{Digits, SqlType};
 use super::{Decimal, Sign, ValueError, overflow};
 use crate::numeric::{parse_int, trimmed_bytes};
 
-/// Exponents beyond this are no numbers of any length that there is.
+/// The limit for an exponent in a numeric literal. No valid numeric needs a larger one.
 const EXPONENT_MAX: i64 = i32::MAX as i64 / 2;
-/// Zeros that an exponent may add before somebody asks whether there is room for them.
+/// The maximum number of digits to which an exponent may expand a literal. The check precedes the allocation of the zeros.
 const LENGTH_MAX: i64 = (super::WHOLE_DIGITS_MAX + super::SCALE_MAX) as i64 + 1;
 
-/// What `numeric_in` makes of text, in a column's digits if it has any.
+/// Parses a numeric like PostgreSQL's `numeric_in`, and rounds it to a column's precision and scale if `digits` is given.
 pub fn parse(text: &[u8], digits: Option<Digits>) -> Result<Decimal, ValueError> {
     let invalid = || ValueError::invalid(SqlType::NUMERIC, &String::from_utf8_lossy(text));
     let trimmed = trimmed_bytes(text);
@@ -35,7 +35,7 @@ pub fn parse(text: &[u8], digits: Option<Digits>) -> Result<Decimal, ValueError>
             if power.first().is_none_or(|b| b.is_ascii_whitespace()) {
                 return Err(invalid());
             }
-            // Of more than 64 bits it is a number, too.
+            // An exponent of more than 64 bits is valid syntax, but overflows.
             let power = match parse_int(power) {
                 Ok(power) => power.ok_or_else(invalid)?,
                 Err(()) => return Err(overflow()),
@@ -68,7 +68,7 @@ pub fn parse(text: &[u8], digits: Option<Digits>) -> Result<Decimal, ValueError>
 }
 
 impl Decimal {
-    /// Appends the digits as they are shown.
+    /// Appends the numeric in PostgreSQL's text format.
     pub fn write_text(&self, out: &mut Vec<u8>) {
         match self.sign {
             Sign::NaN => return out.extend_from_slice(b"NaN"),
@@ -89,7 +89,7 @@ impl Decimal {
         }
     }
 
-    /// With so many digits after the point, half rounded away from zero. Below 0, so many before it become zeros.
+    /// Rounds the decimal to `scale`, half away from zero. A negative scale rounds to tens, hundreds and so on.
     pub fn rounded(mut self, scale: i64) -> Decimal {
         if !matches!(self.sign, Sign::Negative | Sign::Positive) {
             return self;
@@ -123,7 +123,7 @@ impl Decimal {
         self
     }
 
-    /// As a column of so many digits has it; 22003 when it has no room.
+    /// Rounds the decimal to a column's precision and scale, if given. Fails with 22003 if it does not fit.
     pub fn within(self, digits: Option<Digits>) -> Result<Decimal, ValueError> {
         let Some(Digits { precision, scale }) = digits else { return Ok(self) };
         let refused = |detail: String| {

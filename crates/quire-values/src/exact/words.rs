@@ -1,8 +1,8 @@
 //! Integer arithmetic in machine words, for numerics: powers of ten, rounded quotients and square roots.
 //!
-//! A division instruction takes as long as thirty multiplications, so a divisor that is known ahead divides by its reciprocal.
+//! A division instruction takes as long as thirty multiplications, so a constant divisor is applied by multiplying with its reciprocal.
 
-/// A divisor with its reciprocal.
+/// A constant divisor with its precomputed reciprocal, for fast division.
 #[derive(Clone, Copy)]
 pub(crate) struct Divisor {
     pub(crate) value: u128,
@@ -10,12 +10,12 @@ pub(crate) struct Divisor {
 }
 
 impl Divisor {
-    /// The value must not be 0.
+    /// Precomputes the reciprocal of a divisor, which must not be 0.
     pub(crate) const fn new(value: u128) -> Divisor {
         Divisor { value, reciprocal: u128::MAX / value }
     }
 
-    /// The quotient and the remainder.
+    /// Divides `dividend` by this divisor. Returns the quotient and the remainder.
     #[inline]
     pub(crate) fn div_rem(&self, dividend: u128) -> (u128, u128) {
         // The reciprocal is rounded down, so this estimate is the quotient or one less.
@@ -25,10 +25,10 @@ impl Divisor {
     }
 }
 
-/// Every number of so many digits fits into 128 bits with its sign.
+/// The number of decimal digits that always fit into a signed 128-bit integer.
 pub(super) const DIGITS_MAX: usize = 38;
 
-/// The powers of ten that fit into 128 bits, by their exponents.
+/// The powers of ten that fit into 128 bits, indexed by exponent.
 pub(crate) static TENS: [Divisor; DIGITS_MAX + 1] = {
     let mut powers = [Divisor::new(1); DIGITS_MAX + 1];
     let mut exponent = 1;
@@ -39,13 +39,13 @@ pub(crate) static TENS: [Divisor; DIGITS_MAX + 1] = {
     powers
 };
 
-/// 10 to a power, if that fits.
+/// Returns 10 to a power, or `None` if that exceeds 128 bits.
 #[inline]
 pub(crate) fn power_of_ten(exponent: usize) -> Option<u128> {
     if exponent <= DIGITS_MAX { Some(TENS[exponent].value) } else { None }
 }
 
-/// The number of decimal digits. 0 has none.
+/// Counts the decimal digits of a number. Zero has none.
 #[inline]
 pub(super) fn digit_count(number: u128) -> usize {
     // 1233 / 4096 is just below log10(2).
@@ -53,14 +53,14 @@ pub(super) fn digit_count(number: u128) -> usize {
     at_least + usize::from(number >= TENS[at_least].value)
 }
 
-/// A magnitude with a sign, if that fits.
+/// Applies a sign to a magnitude. Returns `None` if the magnitude does not fit into an `i128`.
 #[inline]
 pub(crate) fn signed(magnitude: u128, is_negative: bool) -> Option<i128> {
     let value = i128::try_from(magnitude).ok()?;
     Some(if is_negative { -value } else { value })
 }
 
-/// The product, if it fits. Factors of 64 bits take one instruction.
+/// Multiplies two integers, or returns `None` on overflow. Factors that fit into 64 bits take one instruction.
 #[inline]
 pub(crate) fn product(a: i128, b: i128) -> Option<i128> {
     match (i64::try_from(a), i64::try_from(b)) {
@@ -69,7 +69,8 @@ pub(crate) fn product(a: i128, b: i128) -> Option<i128> {
     }
 }
 
-/// `a * b / divisor` with a half rounded up. The product may have 256 bits. `None` if the quotient does not fit, or the divisor is 0.
+/// Computes `a * b / divisor`, rounding half up. The product may have 256 bits. Returns `None` if the quotient overflows or the divisor is
+/// 0.
 #[inline]
 pub(crate) fn multiply_divide(a: u128, b: u128, divisor: u128) -> Option<u128> {
     let (low, high) = a.carrying_mul(b, 0);
@@ -81,7 +82,7 @@ pub(crate) fn multiply_divide(a: u128, b: u128, divisor: u128) -> Option<u128> {
     quotient.checked_add(u128::from(remainder >= divisor - remainder))
 }
 
-/// Divides 256 bits, whose high half is less than the divisor, in two digits of 64 bits (Knuth's algorithm D).
+/// Divides a 256-bit number by a divisor that is greater than its high half, in two 64-bit digits (Knuth's algorithm D).
 fn long_division(high: u128, low: u128, divisor: u128) -> u128 {
     // With the divisor's top bit set, an estimate from its first digit is at most two too large.
     let shift = divisor.leading_zeros();
@@ -102,10 +103,11 @@ fn long_division(high: u128, low: u128, divisor: u128) -> u128 {
     quotient
 }
 
-/// A root in double precision has 50 right bits. Below this bound, its square therefore misses by less than 2¹²⁷.
+/// The limit for the fast integer square root. A double's root has 50 correct bits, so below this limit its square is off by less than
+/// 2¹²⁷.
 const SQUARE_MAX: f64 = 1e50;
 
-/// The integer nearest to the square root of `a * b`. `None` if the product is 0 or too large.
+/// Returns the integer nearest to the square root of `a * b`, or `None` if the product is 0 or too large.
 pub(super) fn root_of_product(a: u128, b: u128) -> Option<i128> {
     let square = a as f64 * b as f64;
     if !(1.0..SQUARE_MAX).contains(&square) {

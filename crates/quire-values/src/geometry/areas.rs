@@ -10,37 +10,37 @@ use super::lines::{Line, Point, Segment, nearer, same_radius};
 use super::near::{at_most, diagonal, is_nearer, is_zero, less, same};
 use crate::ValueError;
 
-/// `box`
+/// A value of the geometric type `box`: an axis-aligned rectangle.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Rectangle {
     pub high: Point,
     pub low: Point,
 }
 
-/// `path`
+/// A value of the geometric type `path`: an open or closed sequence of points.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Path {
     pub is_closed: bool,
     pub points: Vec<Point>,
 }
 
-/// `polygon`
+/// A value of the geometric type `polygon`, given by its vertices.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Polygon(pub Vec<Point>);
 
-/// `circle`
+/// A value of the geometric type `circle`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Circle {
     pub center: Point,
     pub radius: f64,
 }
 
-/// What boxes, polygons and circles reach from and to, along one direction.
+/// The interval that a box, polygon or circle covers along one axis.
 #[derive(Clone, Copy)]
 pub struct Reach {
     from: f64,
     to: f64,
-    /// Whether a millionth counts, as it does for polygons.
+    /// Whether comparisons are exact, as for polygons, or have PostgreSQL's tolerance of 1e-6.
     is_exact: bool,
 }
 
@@ -61,12 +61,12 @@ impl Reach {
         self.at_most(self.to, other.from)
     }
 
-    /// It does not go beyond the other's end.
+    /// Whether this extent does not go beyond the end of `other`.
     pub fn ends_within(self, other: Reach) -> bool {
         self.at_most(self.to, other.to)
     }
 
-    /// It does not begin before the other does.
+    /// Whether this extent does not begin before `other` begins.
     pub fn begins_within(self, other: Reach) -> bool {
         self.at_most(other.from, self.from)
     }
@@ -80,7 +80,7 @@ impl Rectangle {
         Rectangle { high: Point { x: high_x, y: high_y }, low: Point { x: low_x, y: low_y } }
     }
 
-    /// The smallest that has all the points, of which there is one at least.
+    /// Returns the bounding box of a non-empty list of points.
     pub fn around(points: &[Point]) -> Rectangle {
         let first = points.first().copied().unwrap_or(Point { x: 0.0, y: 0.0 });
         points.iter().fold(Rectangle { high: first, low: first }, |all, point| all.with(Rectangle { high: *point, low: *point }))
@@ -154,7 +154,7 @@ impl Rectangle {
         [Segment(low, upper_left), Segment(high, upper_left), Segment(low, lower_right), Segment(high, lower_right)]
     }
 
-    /// Its point that is nearest to another, and how far that is.
+    /// Returns the box's point that is nearest to `point`, and the distance.
     pub fn nearest(self, point: Point) -> (Point, f64) {
         if self.has(point) {
             return (point, 0.0);
@@ -180,7 +180,7 @@ impl Rectangle {
         self.sides().iter().any(|side| side.crossing(line).is_some())
     }
 
-    /// Each corner by the same.
+    /// Returns the box whose corners are the images of this box's corners under `by`.
     pub fn moved(self, by: impl Fn(Point) -> Point) -> Rectangle {
         Rectangle::of(by(self.high), by(self.low))
     }
@@ -191,13 +191,13 @@ impl Rectangle {
     }
 }
 
-/// The ways from each point to the next; that from the last to the first comes first.
+/// Returns the segments between consecutive points. If `is_closed` is set, the segment from the last point to the first comes first.
 fn edges(points: &[Point], is_closed: bool) -> impl Iterator<Item = Segment> + Clone {
     let back = points.last().zip(points.first()).filter(|_| is_closed).map(|(last, first)| Segment(*last, *first));
     back.into_iter().chain(points.windows(2).map(|pair| Segment(pair[0], pair[1])))
 }
 
-/// The smallest distance between edges.
+/// Returns the smallest distance between any two segments of two lists.
 fn shortest(one: impl Iterator<Item = Segment>, other: impl Iterator<Item = Segment> + Clone) -> Result<Option<f64>, SqlError> {
     let mut least: Option<f64> = None;
     for edge in one {
@@ -249,7 +249,7 @@ impl Path {
         distances.reduce(|least, distance| if is_nearer(distance, least) { distance } else { least }).unwrap_or(0.0)
     }
 
-    /// Whether a point is on it, or within it if it is closed.
+    /// Whether a point lies on the path, or inside it if the path is closed.
     pub fn has(&self, point: Point) -> bool {
         if self.is_closed { place(point, &self.points) != Place::Outside } else { self.edges().any(|edge| edge.has(point)) }
     }
@@ -271,7 +271,7 @@ enum Place {
     OnEdge,
 }
 
-/// Where a point is to a polygon: how often the edges pass a ray from it to the right, upward less downward.
+/// Determines whether a point is inside, outside or on the edge of a polygon, by the winding number of a ray to the right.
 fn place(point: Point, polygon: &[Point]) -> Place {
     let mut passes = 0;
     let seen = |corner: &Point| corner.minus(point);
@@ -285,8 +285,8 @@ fn place(point: Point, polygon: &[Point]) -> Place {
     if passes == 0 { Place::Outside } else { Place::Inside }
 }
 
-/// How an edge passes the ray from the origin to the right: by 2, by 1 where it begins or ends there, or not at all. `None` if the origin is
-/// on the edge.
+/// Returns an edge's signed crossing of the ray from the origin to the right: ±2 if it crosses, ±1 if it begins or ends on the ray, and 0
+/// otherwise. Returns `None` if the origin is on the edge.
 fn passed(to: Point, from: Point) -> Option<i32> {
     let (to_right, from_right) = (less(0.0, to.x), less(0.0, from.x));
     if is_zero(to.y) {
@@ -316,7 +316,7 @@ fn passed(to: Point, from: Point) -> Option<i32> {
     if is_zero(turn) { None } else { Some(if is_on_side(turn) { 0 } else { 2 * sign }) }
 }
 
-/// Edges that a line between two corners may cross one within the other.
+/// The recursion limit of the polygon containment test, which recurses at each edge that a segment crosses.
 const CROSSINGS_MAX: usize = 1000;
 
 impl Polygon {
@@ -336,7 +336,7 @@ impl Polygon {
         edges(&self.0, true)
     }
 
-    /// The same corners one after the other, from any and in any direction.
+    /// Whether two polygons have the same sequence of vertices, from any starting vertex and in either direction.
     pub fn is(&self, other: &Polygon) -> bool {
         let (ours, theirs) = (&self.0, &other.0);
         let count = ours.len();
@@ -366,7 +366,8 @@ impl Polygon {
         Ok(true)
     }
 
-    /// Whether the way between two points stays within, as far as the edges from `first` on say. Where one crosses it, both parts must.
+    /// Whether the segment between two points stays inside the polygon, judging by the edges from index `first` on. At a crossing edge,
+    /// both halves are tested.
     fn has_way(&self, from: Point, to: Point, first: usize, depth: usize) -> Result<bool, SqlError> {
         cancel::check().map_err(|_| SqlError::cancelled())?;
         if depth > CROSSINGS_MAX {
@@ -394,7 +395,7 @@ impl Polygon {
         Ok(is_crossed || self.has(way.middle()))
     }
 
-    /// Likewise of a way that begins on an edge: from where it leaves that.
+    /// Whether a segment that begins on `edge` stays inside the polygon, from the point where it leaves that edge.
     fn has_touching_way(&self, from: Point, to: Point, edge: Segment, first: usize, depth: usize) -> Result<bool, SqlError> {
         let way = Segment(from, to);
         let ends = match (from.is(edge.0), from.is(edge.1)) {
@@ -420,7 +421,7 @@ impl Polygon {
         distances.reduce(|least, distance| if is_nearer(distance, least) { distance } else { least }).unwrap_or(0.0)
     }
 
-    /// Around the middle of its corners, as far from it as these are on average.
+    /// Converts the polygon to a circle around the mean of its vertices, with their mean distance as the radius.
     pub fn circle(&self) -> Circle {
         let count = self.0.len() as f64;
         let sum = self.0.iter().fold(Point { x: 0.0, y: 0.0 }, |sum, corner| sum.plus(*corner));
@@ -478,14 +479,14 @@ impl Circle {
         Circle { center: self.center.over(by), radius: self.radius / diagonal(by.x, by.y) }
     }
 
-    /// The square within it.
+    /// Returns the square that is inscribed in the circle.
     pub fn square(self) -> Rectangle {
         let Circle { center: Point { x, y }, radius } = self;
         let half = radius / SQRT_2;
         Rectangle { high: Point { x: x + half, y: y + half }, low: Point { x: x - half, y: y - half } }
     }
 
-    /// With so many corners on it.
+    /// Converts the circle to an inscribed regular polygon with `corners` vertices.
     pub fn polygon(self, corners: i32) -> Result<Polygon, ValueError> {
         if is_zero(self.radius) {
             return Err(ValueError::new(sqlstate::FEATURE_NOT_SUPPORTED, "cannot convert circle with radius zero to polygon"));
@@ -505,12 +506,12 @@ impl Circle {
     }
 }
 
-/// NaN stays.
+/// Clamps a negative distance to zero. NaN is preserved.
 fn at_least_zero(distance: f64) -> f64 {
     if distance < 0.0 { 0.0 } else { distance }
 }
 
-/// Sizes by which figures are compared.
+/// Whether `a` is less than `b` by more than the tolerance of geometric comparisons.
 pub fn is_smaller(a: f64, b: f64) -> bool {
     less(a, b)
 }

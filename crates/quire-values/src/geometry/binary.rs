@@ -1,4 +1,4 @@
-//! The binary forms: floats one after the other, and how many points there are where it may be any number.
+//! The binary formats of the geometric types: a sequence of floats, with a point count for paths and polygons.
 
 use quire_error::sqlstate;
 use quire_types::Figure;
@@ -11,7 +11,7 @@ pub(super) fn cut_off() -> ValueError {
     ValueError::new(sqlstate::PROTOCOL_VIOLATION, "insufficient data left in message")
 }
 
-/// So many floats, and nothing behind them.
+/// Decodes exactly `N` floats from a binary value.
 pub(super) fn receive<const N: usize>(bytes: &[u8]) -> Result<[f64; N], ValueError> {
     let (floats, rest) = bytes.as_chunks::<8>();
     if floats.len() < N {
@@ -20,7 +20,7 @@ pub(super) fn receive<const N: usize>(bytes: &[u8]) -> Result<[f64; N], ValueErr
     if floats.len() > N || !rest.is_empty() {
         return Err(ValueError::new(sqlstate::INVALID_BINARY_REPRESENTATION, "incorrect binary data format"));
     }
-    // Of NaNs there is one.
+    // All NaNs are normalized to one.
     let float = |at: usize| Some(f64::from_be_bytes(floats[at])).filter(|v| !v.is_nan()).unwrap_or(f64::NAN);
     Ok(std::array::from_fn(float))
 }

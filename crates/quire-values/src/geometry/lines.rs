@@ -2,18 +2,18 @@
 
 use super::near::{diagonal, is_nearer, is_zero, less, same, same_or_nan};
 
-/// `point`
+/// A value of the geometric type `point`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Point {
     pub x: f64,
     pub y: f64,
 }
 
-/// `lseg`
+/// A value of the geometric type `lseg`: a line segment between two points.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Segment(pub Point, pub Point);
 
-/// `line`: all points with `a x + b y + c = 0`.
+/// A value of the geometric type `line`: all points with `a x + b y + c = 0`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Line {
     pub a: f64,
@@ -60,7 +60,7 @@ impl Point {
         }
     }
 
-    /// The slope of what stands upright on the way to the other.
+    /// Returns the slope of a line that is perpendicular to the line through two points.
     fn upright(self, other: Point) -> f64 {
         if same(self.x, other.x) {
             0.0
@@ -79,7 +79,7 @@ impl Point {
         Point { x: self.x - by.x, y: self.y - by.y }
     }
 
-    /// As complex numbers: turned and stretched.
+    /// Multiplies two points as complex numbers, which rotates and scales the first.
     pub fn times(self, by: Point) -> Point {
         Point { x: self.x * by.x - self.y * by.y, y: self.x * by.y + self.y * by.x }
     }
@@ -101,12 +101,12 @@ impl Line {
         } else if slope == 0.0 {
             Line { a: 0.0, b: -1.0, c: point.y }
         } else {
-            // Zero is added, so that there is no negative one.
+            // Adding zero turns -0 into 0.
             Line { a: slope, b: -1.0, c: point.y - slope * point.x + 0.0 }
         }
     }
 
-    /// The line on which two different points are.
+    /// Returns the line through two points, or `None` if the points are equal.
     pub fn of(a: Point, b: Point) -> Option<Line> {
         (!a.is(b)).then(|| Line::through(a, a.slope(b)))
     }
@@ -139,7 +139,7 @@ impl Line {
         }
     }
 
-    /// Where two lines meet, if they are not parallel.
+    /// Returns the intersection of two lines, or `None` if they are parallel.
     pub fn meets(self, other: Line) -> Option<Point> {
         let (one, two) = if !self.is_upright() {
             (self, other)
@@ -192,18 +192,18 @@ impl Line {
         is_zero(self.a * point.x + self.b * point.y + self.c)
     }
 
-    /// The nearest point on the line, if there is one.
+    /// Returns the point on the line that is nearest to `point`, if it can be computed.
     pub fn nearest(self, point: Point) -> Option<Point> {
         Line::through(point, self.upright()).meets(self)
     }
 
-    /// NaN where there is none.
+    /// Returns the distance from the line to a point, or NaN if no nearest point can be computed.
     pub fn distance_to(self, point: Point) -> f64 {
         self.nearest(point).map_or(f64::NAN, |nearest| nearest.distance(point))
     }
 }
 
-/// Of two candidates the first, unless the second is nearer.
+/// Returns the nearer of two (point, distance) candidates, and the first on a tie.
 pub(super) fn nearer(one: (Point, f64), other: (Point, f64)) -> (Point, f64) {
     if is_nearer(other.1, one.1) { other } else { one }
 }
@@ -241,10 +241,10 @@ impl Segment {
         same(point.distance(self.0) + point.distance(self.1), self.length())
     }
 
-    /// Where a line crosses it.
+    /// Returns the point where a line crosses the segment, if any.
     pub fn crossing(self, line: Line) -> Option<Point> {
         let point = self.line().meets(line).filter(|point| self.has(*point))?;
-        // The ends as they are.
+        // Snap to an end point, to avoid rounding errors.
         Some([self.0, self.1].into_iter().find(|end| end.is(point)).unwrap_or(point))
     }
 
@@ -252,7 +252,7 @@ impl Segment {
         self.crossing(other.line()).filter(|point| other.has(*point))
     }
 
-    /// Its point that is nearest to a line, and how far that is.
+    /// Returns the segment's point that is nearest to a line, and the distance.
     pub fn nearest_to_line(self, line: Line) -> (Point, f64) {
         if let Some(point) = self.crossing(line) {
             return (point, 0.0);
@@ -266,7 +266,7 @@ impl Segment {
         (nearest, nearest.distance(point))
     }
 
-    /// Its point that is nearest to another segment, and how far that is.
+    /// Returns the segment's point that is nearest to another segment, and the distance.
     pub fn nearest_to(self, other: Segment) -> (Point, f64) {
         if let Some(point) = self.meets(other) {
             return (point, 0.0);

@@ -1,5 +1,5 @@
-//! Geometric types: what a value says, how it is written, and how figures lie to each other. As in PostgreSQL, what is nearer than a
-//! millionth is in one place.
+//! The geometric types: their text and binary formats, casts, and spatial relations. As in PostgreSQL, coordinates that differ by at most
+//! 1e-6 are equal.
 
 use quire_types::Figure;
 
@@ -17,16 +17,16 @@ pub use lines::{Line, Point, Segment};
 mod areas;
 pub use areas::{Circle, Path, Polygon, Rectangle, is_as_large, is_no_larger, is_smaller};
 
-/// Points of one value. PostgreSQL's bound is its memory; so many take a second to look through.
+/// The maximum number of points in a path or polygon. Processing that many takes about a second. PostgreSQL is limited only by memory.
 pub(crate) const POINTS_MAX: usize = 1 << 20;
 
-/// What each of the types can do.
+/// The text and binary input and output of a geometric type.
 pub trait Shape: Sized {
     const FIGURE: Figure;
 
     fn read(text: &str) -> Result<Self, ValueError>;
 
-    /// As PostgreSQL prints it, which is how it is kept.
+    /// Appends the shape in PostgreSQL's text format, which is also its stored form.
     fn write(&self, out: &mut Vec<u8>);
 
     fn receive(bytes: &[u8]) -> Result<Self, ValueError>;
@@ -40,7 +40,7 @@ pub trait Shape: Sized {
     }
 }
 
-/// Does the same for each type, whose shape is called so within.
+/// Evaluates an expression with `$shape` bound to the Rust type of a geometric type.
 macro_rules! of_figure {
     ($figure:expr, $shape:ident => $of:expr) => {
         of_figure!($figure, $shape => $of, Point: Point, Lseg: Segment, Line: Line, Box: Rectangle, Path: Path, Polygon: Polygon, Circle: Circle)
@@ -55,25 +55,25 @@ macro_rules! of_figure {
     };
 }
 
-/// A value as it is kept, of any spelling.
+/// Parses a geometric value in any accepted notation, and returns its stored text.
 pub(crate) fn canonical(text: &str, figure: Figure) -> Result<String, ValueError> {
     of_figure!(figure, S => S::read(text).map(|shape| shape.text()))
 }
 
-/// What is kept of a value's binary form.
+/// Decodes a geometric value from its binary format, and returns its stored text.
 pub(crate) fn read_binary(bytes: &[u8], figure: Figure) -> Result<String, ValueError> {
     of_figure!(figure, S => S::receive(bytes).map(|shape| shape.text()))
 }
 
-/// The binary form of a value as it is kept.
+/// Appends a stored geometric value in PostgreSQL's binary format.
 pub(crate) fn write_binary(value: &str, figure: Figure, out: &mut Vec<u8>) {
     of_figure!(figure, S => if let Ok(shape) = S::read(value) { shape.send(out) })
 }
 
-/// Corners of the polygon that a circle becomes where nothing is said.
+/// The default number of vertices when a circle is converted to a polygon.
 pub const CORNERS: i32 = 12;
 
-/// Whether PostgreSQL has a cast from one to the other.
+/// Whether PostgreSQL has a cast from one geometric type to the other.
 pub(crate) fn becomes(from: Figure, to: Figure) -> bool {
     use Figure::{Box, Circle, Lseg, Path, Point, Polygon};
     from == to
@@ -87,7 +87,7 @@ pub(crate) fn becomes(from: Figure, to: Figure) -> bool {
         )
 }
 
-/// A value as it is kept, cast to another type, to which there is a cast.
+/// Casts a stored geometric value to another geometric type. The cast must exist.
 pub(crate) fn converted(value: &str, from: Figure, to: Figure) -> Result<String, ValueError> {
     let area = |area: Rectangle| match to {
         Figure::Point => area.center().text(),

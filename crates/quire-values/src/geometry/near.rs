@@ -18,17 +18,17 @@ pub(super) fn at_most(a: f64, b: f64) -> bool {
     a <= b + NEAR
 }
 
-/// Without that millionth, and with NaN as the greatest number.
+/// Whether `a` is less than `b`, without tolerance and with NaN as the greatest number.
 pub(super) fn is_nearer(a: f64, b: f64) -> bool {
     !a.is_nan() && (b.is_nan() || a < b)
 }
 
-/// `same`, where NaNs are equal.
+/// Whether two coordinates are equal within the tolerance, or are both NaN.
 pub(super) fn same_or_nan(a: f64, b: f64) -> bool {
     if a.is_nan() || b.is_nan() { a.is_nan() && b.is_nan() } else { same(a, b) }
 }
 
-/// The length of a diagonal. The steps are PostgreSQL's, whose last digit they give.
+/// Computes the hypotenuse of `x` and `y` by PostgreSQL's steps, so that the last digit agrees.
 pub(super) fn diagonal(x: f64, y: f64) -> f64 {
     if x.is_infinite() || y.is_infinite() {
         return f64::INFINITY;

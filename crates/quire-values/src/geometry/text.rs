@@ -1,4 +1,4 @@
-//! The text forms. PostgreSQL takes many: with and without brackets around points, and around all of them.
+//! The text formats of the geometric types. PostgreSQL accepts them with or without brackets around each point and around the whole value.
 
 use quire_error::sqlstate;
 use quire_types::{Figure, SqlType};
@@ -8,7 +8,7 @@ use super::{Circle, Line, POINTS_MAX, Path, Point, Polygon, Rectangle, Segment, 
 use crate::numeric::write_float;
 use crate::{ValueError, is_blank, trimmed};
 
-/// What is left of a value's text.
+/// A parser for the text of a geometric value.
 struct Reader<'a> {
     figure: Figure,
     text: &'a str,
@@ -38,7 +38,7 @@ impl<'a> Reader<'a> {
         if self.rest.is_empty() { Ok(()) } else { Err(self.invalid()) }
     }
 
-    /// As far as it is one.
+    /// Parses the float at the current position.
     fn number(&mut self) -> Result<f64, ValueError> {
         let number = &self.rest[..float_length(self.rest)];
         let value: f64 = number.parse().map_err(|_| self.invalid())?;
@@ -54,7 +54,7 @@ impl<'a> Reader<'a> {
         Ok(if value.is_nan() { f64::NAN } else { value })
     }
 
-    /// `(x,y)` or `x,y`
+    /// Parses a point: `(x,y)` or `x,y`.
     fn point(&mut self) -> Result<Point, ValueError> {
         let is_bracketed = self.take('(');
         let x = self.number()?;
@@ -66,13 +66,13 @@ impl<'a> Reader<'a> {
         Ok(Point { x, y })
     }
 
-    /// Points with brackets around them or not, and whether these are those of an open path.
+    /// Parses `count` points with optional enclosing brackets. Also returns whether the brackets are the `[]` of an open path.
     fn points(&mut self, count: usize, may_be_open: bool) -> Result<(Vec<Point>, bool), ValueError> {
         let is_open = self.rest.starts_with('[');
         if is_open && !may_be_open {
             return Err(self.invalid());
         }
-        // Of two brackets the first is around all points, and so is one alone.
+        // A parenthesis encloses all points if another one follows at once, or if it is the only one.
         let is_around =
             self.rest.strip_prefix('(').is_some_and(|rest| rest.trim_start_matches(is_blank).starts_with('(') || !rest.contains('('));
         if is_open || is_around {
@@ -89,7 +89,7 @@ impl<'a> Reader<'a> {
         Ok((points, is_open))
     }
 
-    /// Half as many as there are numbers.
+    /// Counts the points in a path or polygon from the commas in its text.
     fn count(&self) -> Result<usize, ValueError> {
         let commas = self.text.bytes().filter(|byte| *byte == b',').count();
         if commas % 2 == 0 {
@@ -106,7 +106,7 @@ pub(super) fn too_many_points() -> ValueError {
     ValueError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, "too many points requested")
 }
 
-/// How much of a text is a number.
+/// Returns the length of the float literal at the start of a text.
 fn float_length(text: &str) -> usize {
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
     let sign = text.len() - unsigned.len();
@@ -271,7 +271,7 @@ impl Shape for Path {
     fn read(text: &str) -> Result<Path, ValueError> {
         let mut reader = Reader::new(Figure::Path, text);
         let count = reader.count()?;
-        // One bracket alone is around all points.
+        // A single parenthesis encloses all points.
         let is_around = reader.rest.starts_with('(') && reader.rest.rfind('(') == Some(0);
         if is_around {
             reader.take('(');

@@ -1,11 +1,11 @@
-//! Which parts an interval has: those that its type names, as in `DAY TO MINUTE`, and those that a text has counted already.
+//! The fields of an interval: those that a type names, as in `DAY TO MINUTE`, and those that the parser has already seen.
 
 use super::read::{HOUR, MINUTE, SECOND, Unit, parse_interval};
 use crate::interval_text::write_interval;
 use crate::style::IntervalForm;
 use crate::{TimeContext, ValueError};
 
-/// The fields that a type can name, the largest first.
+/// A field that an interval type can name, from the largest to the smallest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Field {
     Year,
@@ -16,7 +16,7 @@ pub enum Field {
     Second,
 }
 
-/// `DAY TO MINUTE`; of a single field both are that.
+/// The range of fields of an interval type, such as `DAY TO MINUTE`. For a single field, `first` equals `last`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fields {
     pub first: Field,
@@ -24,7 +24,7 @@ pub struct Fields {
 }
 
 impl Fields {
-    /// What a number without a unit counts.
+    /// Returns the unit of a number without one in an interval literal: the type's smallest field.
     pub(super) fn smallest_unit(self) -> Unit {
         match self.last {
             Field::Year => Unit::Years(1),
@@ -41,7 +41,8 @@ impl Fields {
     }
 }
 
-/// A text read as an interval of these fields, written back without what they have no room for. `digits` are those of a second's fraction.
+/// Parses an interval literal for a type with these fields, drops the smaller fields, and formats the result. `digits` is the precision of
+/// the seconds.
 pub fn interval_within(text: &str, fields: Option<Fields>, digits: Option<u32>) -> Result<String, ValueError> {
     let mut value = parse_interval(text, fields, &TimeContext::unknown())?;
     let micros = value.nanoseconds / 1000;
@@ -59,20 +60,20 @@ pub fn interval_within(text: &str, fields: Option<Fields>, digits: Option<u32>) 
     Ok(String::from_utf8_lossy(&out).into_owned())
 }
 
-/// Half a unit goes away from zero.
+/// Rounds microseconds to `digits` fractional digits of a second, half away from zero.
 fn rounded(micros: i64, digits: Option<u32>) -> i64 {
     let unit = digits.map_or(1, |digits| 10_i64.pow(6 - digits.min(6)));
     (micros + unit / 2 * micros.signum()) / unit * unit
 }
 
-/// What a text has counted: no part may come twice.
+/// The set of units that an interval literal has used so far. No unit may occur twice.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) struct Counted(u16);
 
 impl Counted {
     pub(super) const NONE: Counted = Counted(0);
     const SECONDS: Counted = Counted(0b111);
-    /// Hours, minutes, and seconds with their fractions.
+    /// The units of a time such as `04:05:06.7`: hours, minutes, seconds and their fractions.
     pub(super) const TIME: Counted = Counted(0b11111);
 
     pub(super) fn by(unit: Unit, has_fraction: bool) -> Counted {

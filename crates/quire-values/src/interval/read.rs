@@ -1,6 +1,6 @@
-//! Intervals as people write them: `1 year 2 mons 3 days 04:05:06.789`, `3 hours ago`, `1-2`, and the forms of ISO 8601, which begin with P.
+//! Parses intervals: `1 year 2 mons 3 days 04:05:06.789`, `3 hours ago`, `1-2`, and the ISO 8601 forms, which begin with P.
 //!
-//! Counts are added up field by field, each within the range that Postgres keeps it in, so that what is too large is refused alike.
+//! Each field is accumulated within the range that PostgreSQL uses for it, so the same inputs overflow.
 
 use arrow::datatypes::IntervalMonthDayNano;
 use quire_error::sqlstate;
@@ -17,10 +17,10 @@ pub(super) const MINUTE: i64 = 60 * SECOND;
 pub(super) const HOUR: i64 = 60 * MINUTE;
 const DAY: i64 = 24 * HOUR;
 const DAYS_PER_MONTH: f64 = 30.0;
-/// Of a word, no more counts: `millenniums` is `millennium`.
+/// The number of significant characters of a unit's name, so that `millenniums` matches `millennium`.
 const WORD_CHARACTERS_MAX: usize = 10;
 
-/// Why a text is no interval.
+/// The reason why a text is not a valid interval.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Refused {
     Syntax,
@@ -29,12 +29,12 @@ enum Refused {
 
 type Read<T> = Result<T, Refused>;
 
-/// What a number counts.
+/// The unit of a number in an interval literal.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Unit {
     Micros(i64),
     Days(i32),
-    /// Whole years and more.
+    /// A unit of this many years: year, decade, century or millennium.
     Years(i32),
     Months,
 }
@@ -58,7 +58,7 @@ fn unit(word: &str) -> Option<Unit> {
     })
 }
 
-/// What has been counted so far.
+/// The years, months, days and microseconds that the interval parser has accumulated.
 #[derive(Clone, Copy, Default)]
 struct Parts {
     years: i32,
@@ -68,7 +68,8 @@ struct Parts {
 }
 
 impl Parts {
-    /// What is left of a month goes to days, of a day to time; fractions of years are rounded to months.
+    /// Adds a quantity of a unit. Fractions of months become days, fractions of days become time, and fractions of years are rounded to
+    /// months.
     fn add(&mut self, whole: i64, fraction: f64, unit: Unit) -> Read<()> {
         match unit {
             Unit::Micros(size) => {
@@ -108,7 +109,7 @@ impl Parts {
         Some(Parts { years: small(self.years)?, months: small(self.months)?, days: small(self.days)?, micros: change(self.micros)? })
     }
 
-    /// `None` beyond what an interval holds.
+    /// Converts the accumulated parts to an interval. Returns `None` on overflow.
     fn finish(self) -> Option<IntervalMonthDayNano> {
         let months = self.years.checked_mul(12)?.checked_add(self.months)?;
         Some(IntervalMonthDayNano::new(months, self.days, self.micros.checked_mul(1000)?))
@@ -121,7 +122,8 @@ fn add(part: &mut i32, count: i64, size: i32) -> Read<()> {
     Ok(())
 }
 
-/// A text as an interval. `fields` are those that the type names, as in `INTERVAL '1:30' MINUTE TO SECOND`: they say what a bare number counts.
+/// Parses an interval literal. `fields` are those that the type names, as in `INTERVAL '1:30' MINUTE TO SECOND`, and give the unit of a
+/// bare number.
 pub(crate) fn parse_interval(
     text: &str,
     fields: Option<Fields>,
@@ -143,16 +145,16 @@ pub(crate) fn parse_interval(
 
 #[derive(Clone, Copy, PartialEq)]
 enum Kind {
-    /// Digits, perhaps with a fraction, or two numbers with a hyphen between them.
+    /// A number with an optional fraction, or years and months with a hyphen between them.
     Number,
-    /// With colons.
+    /// A time with colons, such as `04:05:06`.
     Time,
-    /// A number or a time behind its sign.
+    /// A number or a time that begins with a sign.
     Signed,
     Letters,
 }
 
-/// Cuts a text where the kind of its characters changes. Other marks, as the `@` in front, only separate.
+/// Splits an interval literal into tokens. Other punctuation, such as a leading `@`, only separates tokens.
 fn words(text: &str) -> Read<Vec<(Kind, String)>> {
     let text = text.to_ascii_lowercase();
     let mut words = vec![];
@@ -187,7 +189,7 @@ fn words(text: &str) -> Read<Vec<(Kind, String)>> {
     Ok(words)
 }
 
-/// Reads from the right, since units stand behind their numbers.
+/// Sums the tokens of an interval literal. It reads from the right, since a unit follows its number.
 fn counted(words: &[(Kind, String)], fields: Option<Fields>, by_standard: bool) -> Read<Parts> {
     let mut parts = Parts::default();
     let mut unit_behind = None;
@@ -218,7 +220,7 @@ fn counted(words: &[(Kind, String)], fields: Option<Fields>, by_standard: bool) 
                 let unit = unit_behind.unwrap_or_else(|| fields.map_or(Unit::Micros(SECOND), |fields| fields.smallest_unit()));
                 let (whole, fraction, unit) = number(word, unit)?;
                 parts.add(whole, fraction, unit)?;
-                // `1 2 hours`: a day and two hours.
+                // `1 2 hours` means a day and two hours.
                 unit_behind = Some(if unit == Unit::Micros(HOUR) { Unit::Days(1) } else { unit });
                 Counted::by(unit, fraction != 0.0)
             }
@@ -231,7 +233,7 @@ fn counted(words: &[(Kind, String)], fields: Option<Fields>, by_standard: bool) 
     if given == Counted::NONE {
         return Err(Refused::Syntax);
     }
-    // By the standard, a sign in front is for all parts when it is the only one.
+    // In the SQL standard style, a leading sign applies to all parts if it is the only sign.
     let signs = words.iter().filter(|(kind, _)| *kind == Kind::Signed).count();
     if by_standard && signs == 1 && words.first().is_some_and(|(kind, word)| *kind == Kind::Signed && word.starts_with('-')) {
         parts = parts.each(|part| Some(-part.checked_abs()?)).ok_or(Refused::TooLarge)?;
@@ -239,7 +241,7 @@ fn counted(words: &[(Kind, String)], fields: Option<Fields>, by_standard: bool) 
     if is_ago { parts.each(i64::checked_neg).ok_or(Refused::TooLarge) } else { Ok(parts) }
 }
 
-/// A count and its fraction; `2-6` are years and months.
+/// Parses a number of an interval literal into its whole part, its fraction and its unit. `2-6` means years and months.
 fn number(word: &str, unit: Unit) -> Read<(i64, f64, Unit)> {
     let (is_negative, digits) = match word.as_bytes()[0] {
         b'-' => (true, &word[1..]),
@@ -267,7 +269,7 @@ fn number(word: &str, unit: Unit) -> Read<(i64, f64, Unit)> {
     Ok((whole(digits)?, if is_negative { -fraction } else { fraction }, unit))
 }
 
-/// `hh:mm`, `hh:mm:ss.ffffff`, and `mm:ss.ffffff`: microseconds.
+/// Parses `hh:mm`, `hh:mm:ss.ffffff` or `mm:ss.ffffff` into microseconds.
 fn clock(text: &str, fields: Option<Fields>) -> Read<i64> {
     let whole = |digits: &str| match digits.bytes().all(|b| b.is_ascii_digit()) {
         true if digits.is_empty() => Ok(0),

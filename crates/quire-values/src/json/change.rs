@@ -1,4 +1,4 @@
-//! Values made of others: `||`, `-`, `#-`, `jsonb_set` and their kind.
+//! Operations that modify `jsonb` values: `||`, `-`, `#-`, `jsonb_set` and the like.
 
 use quire_error::{SqlError, sqlstate};
 use quire_types::json::{Kind, items, kind, members, nesting, nth, plain, quoted};
@@ -13,12 +13,12 @@ fn refused(message: impl Into<String>) -> SqlError {
     SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message)
 }
 
-/// What is put into a value may not make it deeper than a value can be.
+/// Fails if inserting `value` at the depth `levels` would exceed the nesting limit of JSON.
 fn within_depth(value: &str, levels: usize) -> Result<(), SqlError> {
     if levels + nesting(value) > DEPTH_MAX { Err(stack_depth()) } else { Ok(()) }
 }
 
-/// `one || other`
+/// Concatenates two `jsonb` values, as `one || other` does.
 pub fn concatenated(one: &str, other: &str) -> Changed {
     let values = |value| if kind(value) == Kind::Array { items(value).collect() } else { vec![value] };
     match (kind(one), kind(other)) {
@@ -31,7 +31,7 @@ pub fn concatenated(one: &str, other: &str) -> Changed {
     }
 }
 
-/// The members of two objects, both in order; under a key that both have that of the second.
+/// Merges the members of two `jsonb` objects. For a key that both have, the second object wins.
 fn merged(one: &str, other: &str) -> String {
     let (mut left, mut right) = (members(one).peekable(), members(other).peekable());
     let next = std::iter::from_fn(|| match (left.peek(), right.peek()) {
@@ -49,7 +49,7 @@ fn merged(one: &str, other: &str) -> String {
     object(next)
 }
 
-/// `value - keys`: an object without these members, or an array without these strings.
+/// Computes `value - keys`: removes these members from a `jsonb` object, or these strings from an array.
 pub fn delete_keys<'k>(value: &str, keys: impl IntoIterator<Item = &'k str>) -> Changed {
     let deleted: std::collections::HashSet<&str> = keys.into_iter().collect();
     match kind(value) {
@@ -59,7 +59,7 @@ pub fn delete_keys<'k>(value: &str, keys: impl IntoIterator<Item = &'k str>) -> 
     }
 }
 
-/// `value - place`, counted from the end when that is negative.
+/// Computes `value - place`: removes an element from a `jsonb` array. A negative index counts from the end.
 pub fn delete_at(value: &str, place: i32) -> Changed {
     match kind(value) {
         Kind::Object => Err(refused("cannot delete from object using integer index")),
@@ -72,7 +72,7 @@ pub fn delete_at(value: &str, place: i32) -> Changed {
     }
 }
 
-/// `value #- path`
+/// Computes `value #- path`: removes the member or element at a path from a `jsonb` value.
 pub fn delete_path(value: &str, path: &[Option<String>]) -> Changed {
     if !matches!(kind(value), Kind::Object | Kind::Array) {
         return Err(refused("cannot delete path in scalar"));
@@ -80,17 +80,17 @@ pub fn delete_path(value: &str, path: &[Option<String>]) -> Changed {
     if path.is_empty() { Ok(value.to_string()) } else { Setting { path, new: "", change: Change::Delete }.at(value, 0) }
 }
 
-/// What is done at the end of a path.
+/// The modification to make at the end of a path into a `jsonb` value.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Change {
     Delete,
-    /// Only if there is something.
+    /// Replaces the value at the path only if one exists.
     Replace,
-    /// Or puts it there.
+    /// Replaces the value at the path, or adds it if only the last step is missing.
     Create,
     InsertBefore,
     InsertAfter,
-    /// `value[…] = new`: with all that is missing on the way.
+    /// Assigns by subscript, `value[…] = new`, and creates all missing containers along the path.
     Assign,
 }
 
@@ -104,7 +104,7 @@ impl Change {
     }
 }
 
-/// The value with `new` at the end of the path.
+/// Returns a `jsonb` value with `new` replaced or inserted at a path, as `change` specifies.
 pub fn set(value: &str, path: &[Option<String>], new: &str, change: Change) -> Changed {
     let is_scalar = !matches!(kind(value), Kind::Object | Kind::Array);
     if is_scalar && change != Change::Assign {
@@ -213,7 +213,8 @@ impl Setting<'_> {
         Ok(array(held))
     }
 
-    /// What was not there from a level on: arrays for numbers, objects for other steps. A step that is NULL ends it.
+    /// Builds the missing containers around the new value from `level` on: arrays for integer steps, and objects for others. A NULL step
+    /// ends the path.
     fn missing(&self, level: usize) -> Changed {
         let steps: Vec<&str> = self.path[level..].iter().map_while(Option::as_deref).collect();
         steps.into_iter().rev().try_fold(self.new.to_string(), |inner, step| match whole(step) {
@@ -228,10 +229,10 @@ impl Setting<'_> {
     }
 }
 
-/// Items that an assignment may add.
+/// The maximum length to which a subscript assignment may pad a `jsonb` array.
 const PADDING_MAX: i64 = 1 << 20;
 
-/// Fills an array with null up to a place.
+/// Pads the elements of a JSON array with `null` up to the index `place`.
 fn pad(held: &mut Vec<&str>, place: i64) -> Result<(), SqlError> {
     if place > PADDING_MAX {
         return Err(SqlError::new(
@@ -245,12 +246,12 @@ fn pad(held: &mut Vec<&str>, place: i64) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// A step as a place, as C's `strtol` reads it.
+/// Parses a path step as an array index. Like C's `strtol`, it skips leading white space.
 fn whole(step: &str) -> Option<i32> {
     step.trim_start_matches(crate::is_blank).parse().ok()
 }
 
-/// The value without members that are null, at any depth.
+/// Removes the object members that are null, at any depth, as `jsonb_strip_nulls` does.
 pub fn without_nulls(value: &str) -> String {
     quire_kit::cancel::checkpoint();
     match kind(value) {
@@ -266,7 +267,7 @@ pub fn without_nulls(value: &str) -> String {
     }
 }
 
-/// The part of a value at the end of a path.
+/// Returns the part of a JSON value at a path. `ordered` is true for `jsonb`, whose keys are sorted.
 pub fn at_path<'a>(value: &'a str, path: &[Option<String>], ordered: bool) -> Option<&'a str> {
     path.iter().try_fold(value, |value, step| {
         let step = step.as_deref()?;

@@ -1,22 +1,23 @@
-//! A member of an object by its key. Most of a long object is passed over: its text is searched for the key.
+//! Finds a member of a JSON object by its key. A long object is not parsed, but searched for the key's text.
 //!
-//! In the form in which a `jsonb` is kept, `"key": ` after a blank is a key and no part of a string, where a quote has a backslash before it.
-//! It is one of the object itself unless it lies in an array or object within, and those begin after a key, too.
+//! In the stored form of `jsonb`, `"key": ` after a blank is always a key, since a quote inside a string has a backslash before it. The key
+//! belongs to the object itself unless it lies in a nested array or object, and those also begin after a key.
 
 use memchr::memchr2;
 use memchr::memmem::Finder;
 
 use quire_types::json::{after_value, members, plain, quoted};
 
-/// Members that are looked at one by one: to search for a key takes as long as to read several.
+/// The number of leading members that are compared one by one before a text search starts. A search costs as much as reading several
+/// members.
 const FIRST_MEMBERS: usize = 4;
 
-/// A key that is looked for.
+/// An object key that is prepared for repeated lookup in JSON texts.
 pub struct Key {
     text: String,
-    /// Whether it has escapes in quotes.
+    /// Whether the key needs escapes when it is quoted.
     is_escaped: bool,
-    /// In quotes, and with what stands between a key and its value.
+    /// A searcher for the quoted key followed by `: `.
     finder: Finder<'static>,
 }
 
@@ -27,7 +28,7 @@ impl Key {
         Key { text: text.to_string(), is_escaped, finder: Finder::new(&format!("{quoted}: ")).into_owned() }
     }
 
-    /// `last`, if that is of this text, or a new one in its place.
+    /// Returns the cached key `last` if it has this text, and otherwise replaces it with a new one.
     pub fn again<'k>(last: &'k mut Option<Key>, text: &str) -> &'k Key {
         if last.as_ref().is_some_and(|key| key.text != text) {
             *last = None;
@@ -35,7 +36,7 @@ impl Key {
         last.get_or_insert_with(|| Key::of(text))
     }
 
-    /// Whether a key in quotes is this one.
+    /// Whether a quoted JSON key equals this key.
     fn is(&self, key: &str) -> bool {
         if key.contains('\\') {
             return plain(key) == self.text;
@@ -43,13 +44,14 @@ impl Key {
         !self.is_escaped && key.len() == self.text.len() + 2 && key[1..key.len() - 1] == self.text
     }
 
-    /// Whether a key in quotes is one that comes after this one, in the order that a `jsonb` has.
+    /// Whether this key certainly sorts before a quoted key in the member order of `jsonb`.
     fn is_before(&self, key: &str) -> bool {
         !self.is_escaped && key.len() > self.text.len() + 2 && !key.contains('\\')
     }
 }
 
-/// The value under a key. In an `ordered` object, which is a `jsonb`, there is one; in any other the last counts.
+/// Returns the value of a key in a JSON object. `ordered` is true for `jsonb`, whose keys are sorted and unique. In `json`, the last
+/// duplicate wins.
 pub fn member<'a>(object: &'a str, key: &Key, ordered: bool) -> Option<&'a str> {
     if !ordered {
         return members(object).filter(|(name, _)| key.is(name)).last().map(|(_, value)| value);
@@ -71,13 +73,13 @@ pub fn member<'a>(object: &'a str, key: &Key, ordered: bool) -> Option<&'a str> 
     search(object, key, end).unwrap_or_else(|Unclear| members(object).find(|(name, _)| key.is(name)).map(|(_, value)| value))
 }
 
-/// A backslash is where it may mean two things.
+/// The text search for a key met an ambiguous backslash, so the object must be parsed.
 struct Unclear;
 
-/// Looks for a key from the end of a member on.
+/// Searches an object's text for a top-level key, from the offset `end` just after a member.
 fn search<'a>(object: &'a str, key: &Key, end: usize) -> Result<Option<&'a str>, Unclear> {
     let bytes = object.as_bytes();
-    // What is between the two is of the object itself, or in its strings.
+    // The text between `outside` and `from` is at the object's top level, or in its strings.
     let (mut outside, mut from) = (end, end);
     while let Some(found) = bytes.get(from..).and_then(|rest| key.finder.find(rest)) {
         let begins = from + found;
@@ -98,7 +100,8 @@ fn search<'a>(object: &'a str, key: &Key, end: usize) -> Result<Option<&'a str>,
     Ok(None)
 }
 
-/// Whether a bracket begins a member's value: it follows a key. In a string it may follow a quote with a backslash.
+/// Whether the bracket at `opens` begins a member's value, that is, follows a key. Fails if the preceding quote may be an escaped one
+/// inside a string.
 fn is_value(bytes: &[u8], opens: usize) -> Result<bool, Unclear> {
     match bytes[..opens].strip_suffix(b"\": ") {
         Some(before) if before.ends_with(b"\\") => Err(Unclear),

@@ -1,7 +1,7 @@
-//! JSON as text: what `json` and `jsonb` values are made, read and changed by.
+//! Parses, reads and modifies `json` and `jsonb` values, both of which are stored as text.
 //!
-//! A `jsonb` is kept in the one form in which Postgres prints it: members in order of their keys, each key once, one blank after `:` and `,`, and
-//! numbers as a numeric has them. So a part of a value is a part of its text, and nothing is built to find one.
+//! A `jsonb` is stored as PostgreSQL prints it: members sorted by key, each key once, one blank after `:` and `,`, and numbers in the
+//! format of `numeric`. So any part of a value is a slice of its text, and a lookup builds no tree.
 
 mod number;
 

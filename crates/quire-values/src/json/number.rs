@@ -1,12 +1,12 @@
-//! Numbers as `numeric` prints them, whose digits are not bounded as those of Quire's own numerics are.
+//! Formats JSON numbers as PostgreSQL's `numeric` prints them.
 
 use quire_error::{SqlError, sqlstate};
 
-/// Digits before and after the point that a numeric may have.
+/// The maximum number of digits before the decimal point of a number in `jsonb`.
 const WHOLE_DIGITS_MAX: i64 = 131_072;
 const FRACTION_DIGITS_MAX: i64 = 16_383;
 
-/// Appends a number of JSON's grammar without its exponent.
+/// Appends a JSON number in plain decimal notation, with its exponent expanded.
 pub(super) fn write(number: &str, out: &mut String) -> Result<(), SqlError> {
     let (negative, digits) = number.strip_prefix('-').map_or((false, number), |digits| (true, digits));
     let is_zero = digits.split(['e', 'E']).next().is_some_and(|mantissa| mantissa.bytes().all(|b| matches!(b, b'0' | b'.')));
@@ -22,7 +22,7 @@ pub(super) fn write(number: &str, out: &mut String) -> Result<(), SqlError> {
         return Ok(());
     };
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-    // An exponent of more digits than fit is one of a number that does not.
+    // An exponent that overflows 32 bits is out of range anyway.
     let exponent: i32 = exponent.parse().unwrap_or(if exponent.starts_with('-') { i32::MIN } else { i32::MAX });
     let after = fraction.len() as i64 - i64::from(exponent);
     if after > FRACTION_DIGITS_MAX {

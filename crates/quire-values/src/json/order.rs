@@ -1,18 +1,18 @@
-//! How `jsonb` values compare.
+//! Order, equality and containment of `jsonb` values.
 
 use super::write::key_order;
 use crate::collation::Collator;
 use quire_types::json::{Kind, items, kind, members, plain};
 
-/// Bytes that compare as the values do in Postgres: equal for equal values, `1` and `1.0` among them.
+/// Appends a key that sorts as PostgreSQL sorts `jsonb` values. Equal values, such as `1` and `1.0`, have equal keys.
 ///
-/// Objects are greater than arrays, and both than truths, numbers, strings and null, in this order. What has more items or members is greater.
-/// A value by itself is to Postgres an array of one that is less than all others of one: so an empty array is less than it.
+/// The order is objects > arrays > booleans > numbers > strings > null, and a container with more elements is greater. PostgreSQL treats a
+/// top-level scalar as the least array of one element, so an empty array sorts before it.
 pub fn sort_key(value: &str, out: &mut Vec<u8>) {
     collated_sort_key(value, None, out);
 }
 
-/// [`sort_key`] in a database whose collation orders the strings and the names of members.
+/// Appends the [`sort_key`] of a `jsonb` value, with strings and member names ordered by a collation.
 pub fn collated_sort_key(value: &str, collator: Option<&Collator>, out: &mut Vec<u8>) {
     match kind(value) {
         Kind::Object => write(value, collator, out),
@@ -25,7 +25,7 @@ pub fn collated_sort_key(value: &str, collator: Option<&Collator>, out: &mut Vec
     }
 }
 
-/// What comes before the keys of all values of a kind that are neither arrays nor objects, and after those of lesser kinds.
+/// Returns the lower bound of the sort keys of all top-level `jsonb` scalars of a kind. It sorts after the keys of all lesser kinds.
 pub fn first_key_of(kind: u8) -> Vec<u8> {
     vec![Kind::Array as u8, 0, 0, 0, 1, 0, kind]
 }
@@ -69,7 +69,7 @@ fn write_items(array: &str, mark: Option<u8>, collator: Option<&Collator>, out: 
     out[length..length + 4].copy_from_slice(&u32::to_be_bytes(count));
 }
 
-/// No text has a zero byte, which so ends it.
+/// Appends the sort key of a JSON string. A zero byte terminates it, since no text contains one.
 fn write_text(string: &str, collator: Option<&Collator>, out: &mut Vec<u8>) {
     match collator {
         Some(collator) => collator.write_key(&plain(string), out),
@@ -78,7 +78,7 @@ fn write_text(string: &str, collator: Option<&Collator>, out: &mut Vec<u8>) {
     out.push(0);
 }
 
-/// Sign, how many digits are before the point, and the digits that count: of negative numbers all is turned around.
+/// Appends the sort key of a JSON number: sign, decimal magnitude and significant digits. The bits of a negative number are inverted.
 fn write_number(number: &str, out: &mut Vec<u8>) {
     let (negative, digits) = number.strip_prefix('-').map_or((false, number), |digits| (true, digits));
     let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
@@ -105,7 +105,7 @@ fn write_number(number: &str, out: &mut Vec<u8>) {
     }
 }
 
-/// The value without the zeros that end the fractions of its numbers: equal values have the same text then.
+/// Removes trailing zeros from the fractions of all numbers in a `jsonb`, so that equal values have the same text.
 pub fn with_fewest_digits(value: &str) -> String {
     quire_kit::cancel::checkpoint();
     let joined = |parts: Vec<String>| parts.join(", ");
@@ -120,7 +120,7 @@ pub fn with_fewest_digits(value: &str) -> String {
     }
 }
 
-/// Whether two scalars are equal.
+/// Whether two `jsonb` scalars are equal. Numbers are compared by value.
 fn are_equal(one: &str, other: &str) -> bool {
     if one == other {
         return true;
@@ -136,10 +136,10 @@ fn are_equal(one: &str, other: &str) -> bool {
     digits(one) == digits(other)
 }
 
-/// `value @> part`: all that the part has is in the value, in the same places but for those in arrays.
+/// Evaluates `value @> part` for `jsonb`: whether `value` contains everything in `part`, ignoring the order of array elements.
 pub fn contains(value: &str, part: &str) -> bool {
     match (kind(value), kind(part)) {
-        // An array has what it contains, too.
+        // At the top level, an array also contains its scalar elements.
         (Kind::Array, Kind::Array | Kind::Object) | (Kind::Object, _) | (_, Kind::Array | Kind::Object) => nested(value, part),
         (Kind::Array, _) => items(value).any(|item| are_equal(item, part)),
         _ => are_equal(value, part),
@@ -150,7 +150,7 @@ fn nested(value: &str, part: &str) -> bool {
     quire_kit::cancel::checkpoint();
     match (kind(value), kind(part)) {
         (Kind::Object, Kind::Object) => {
-            // Both are in the order of their keys.
+            // Both objects are sorted by key.
             let mut held = members(value);
             members(part).all(|(key, wanted)| {
                 let found = held.by_ref().find(|(name, _)| key_order(name, key).is_ge());

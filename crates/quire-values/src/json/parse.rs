@@ -1,4 +1,4 @@
-//! Text as JSON: checked as `json` is, or brought to the form in which `jsonb` is kept.
+//! Parses JSON text: validates it for `json`, or converts it to the stored form of `jsonb`.
 
 use std::borrow::Cow;
 
@@ -8,21 +8,21 @@ use quire_types::json::{plain, write_quoted};
 use super::number;
 use super::write::ordered_members;
 
-/// Only a longer document takes long enough to ask whether its statement is cancelled.
+/// The offset in a JSON text up to which the parser does not check for cancellation, since short documents parse quickly.
 const UNCHECKED_BYTES_MAX: usize = 1 << 16;
 
-/// How deep a value may be nested. Postgres takes what its stack has room for, which is several thousand levels.
+/// The maximum nesting depth of a JSON value. PostgreSQL is limited by its stack, to several thousand levels.
 pub(crate) const DEPTH_MAX: usize = 1000;
-/// Bytes of a string in a `jsonb`: what is left of 32 bits for its length.
+/// The maximum length of a string in a `jsonb`, in bytes. PostgreSQL stores the length in 28 bits.
 const STRING_BYTES_MAX: usize = 0x0FFF_FFFF;
 
-/// Whether a text is JSON.
+/// Checks that a text is valid JSON.
 pub(crate) fn check(text: &str) -> Result<(), SqlError> {
     let mut parser = Parser::new(text, false);
     parser.whole()
 }
 
-/// The text as `jsonb` is kept.
+/// Parses a JSON text, and returns it in the stored form of `jsonb`.
 pub fn canonical(text: &str) -> Result<String, SqlError> {
     let mut parser = Parser::new(text, true);
     parser.out.reserve(text.len());
@@ -30,7 +30,7 @@ pub fn canonical(text: &str) -> Result<String, SqlError> {
     Ok(parser.out)
 }
 
-/// 54001.
+/// Creates the error for a JSON value that is nested too deeply (54001).
 pub(crate) fn stack_depth() -> SqlError {
     SqlError::new(sqlstate::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
         .with_hint(format!("A JSON value may be nested {DEPTH_MAX} levels deep."))
@@ -50,26 +50,26 @@ enum Token {
     End,
 }
 
-/// An array or object that has begun.
+/// An array or object that the JSON parser has opened and not yet closed.
 enum Open {
     Array,
     Object {
-        /// Where its members begin in what is written.
+        /// The offset in the output at which the object's members begin.
         begins: usize,
-        /// Where each begins, its key ends, and it ends.
+        /// The output offsets of each finished member: its start, the end of its key, and its end.
         members: Vec<(usize, usize, usize)>,
-        /// The last one: where it begins, and its key ends.
+        /// The output offsets of the current member: its start, and the end of its key.
         member: (usize, usize),
     },
 }
 
 struct Parser<'a> {
     text: &'a str,
-    /// The token under way, and what it is.
+    /// The byte offset at which the current token starts.
     start: usize,
     end: usize,
     token: Token,
-    /// Whether the value is written, and what of it there is.
+    /// Whether the parser writes the `jsonb` form to `out`, or only validates.
     writes: bool,
     out: String,
 }
@@ -81,7 +81,7 @@ impl<'a> Parser<'a> {
         Parser { text, start: 0, end: 0, token: Token::Comma, writes, out: String::new() }
     }
 
-    /// Goes through the text in one loop: what is open is kept here and not on the stack, which has an end.
+    /// Parses the whole JSON text in one loop. Open containers are kept in a vector, so that deep nesting cannot overflow the stack.
     fn whole(&mut self) -> Parsed {
         let mut open: Vec<Open> = vec![];
         self.advance()?;
@@ -98,7 +98,7 @@ impl<'a> Parser<'a> {
                     false
                 }
             };
-            // After a value comes the next one of what it is in, or that ends, which is a value itself.
+            // After a value, its container either continues with another value, or ends and is itself a finished value.
             if is_open {
                 continue;
             }
@@ -146,7 +146,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Whether an array or object has another value; otherwise it ends here.
+    /// Continues a container after one of its values. Returns true if another value follows, and otherwise closes the container.
     fn goes_on(&mut self, parent: Open, open: &mut Vec<Open>) -> Result<bool, SqlError> {
         let has_more = self.token == Token::Comma;
         match parent {
@@ -183,7 +183,7 @@ impl<'a> Parser<'a> {
         Ok(has_more)
     }
 
-    /// A key and its colon: where the key begins and ends.
+    /// Parses an object key and its colon. Returns the start and end of the key in the output.
     fn key(&mut self) -> Result<(usize, usize), SqlError> {
         let begins = self.out.len();
         self.string()?;
@@ -214,7 +214,7 @@ impl<'a> Parser<'a> {
                 );
             }
             match plain(string) {
-                // Without a backslash it is what it says.
+                // A string without a backslash needs no normalization.
                 Cow::Borrowed(_) => self.out.push_str(string),
                 Cow::Owned(text) => write_quoted(&text, &mut self.out),
             }
@@ -247,7 +247,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Goes on to the next token.
+    /// Scans the next JSON token.
     fn advance(&mut self) -> Parsed {
         let bytes = self.text.as_bytes();
         let mut at = self.end;
@@ -313,7 +313,7 @@ impl<'a> Parser<'a> {
     fn string_end(&mut self, start: usize) -> Result<usize, SqlError> {
         let bytes = self.text.as_bytes();
         let mut at = start + 1;
-        // The first of two surrogates, which the second must follow.
+        // Whether the last escape was a high surrogate, which a low surrogate must follow.
         let mut is_half = false;
         loop {
             let Some(&byte) = bytes.get(at) else {
@@ -334,7 +334,7 @@ impl<'a> Parser<'a> {
                 b'\\' if escaped_unit => {
                     let unit = self.unit(at + 2)?;
                     at += 6;
-                    // The text of `json` is not looked into.
+                    // Only `jsonb` validates surrogates and `\u0000`.
                     if self.writes {
                         let before = std::mem::replace(&mut self.end, at);
                         is_half = self.is_first_half(unit, is_half)?;
@@ -357,7 +357,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Four hexadecimal digits.
+    /// Parses the four hexadecimal digits of a `\u` escape.
     fn unit(&mut self, start: usize) -> Result<u32, SqlError> {
         let mut unit = 0;
         for at in start..start + 4 {
@@ -406,7 +406,7 @@ impl<'a> Parser<'a> {
             .with_context(self.context())
     }
 
-    /// The line up to where the parser is, or its end if that is far.
+    /// Builds the CONTEXT of a JSON syntax error: the current line up to the parser's position, shortened if it is long.
     fn context(&self) -> String {
         const SHOWN_BYTES: usize = 50;
         let before = &self.text[..self.end];

@@ -1,8 +1,8 @@
-//! `jsonb_pretty`.
+//! Formats JSON with indentation, for `jsonb_pretty`.
 
 use quire_types::json::{Kind, items, kind, members};
 
-/// The value with each item and member on a line of its own.
+/// Formats a `jsonb` with indentation, with each element and member on its own line.
 pub fn pretty(value: &str) -> String {
     let mut out = String::with_capacity(value.len() * 2);
     write(value, 0, &mut out);

@@ -1,7 +1,7 @@
-//! The terms of a `jsonb` in a GIN index, and the terms that a document must have for a condition to be true.
+//! The terms of a `jsonb` in a GIN index, and the terms that a document must have to satisfy a condition.
 //!
-//! A document has a term for each key, at any depth, and one for each scalar together with the nearest key above it. Arrays add nothing: a lax
-//! path goes through them as if they were not there.
+//! A document has a term for each key at any depth, and a term for each scalar together with the nearest key above it. Arrays add no terms,
+//! since a lax path unwraps them.
 
 use quire_types::json::{Kind, items, kind, members, plain, quoted};
 use quire_types::{Comparison, page_checksum};
@@ -10,7 +10,7 @@ use super::order::sort_key;
 use super::path::{Head, Node, Step};
 use crate::terms::Wanted;
 
-/// The hash of something that a document holds.
+/// A GIN index term of a `jsonb`: the hash of a key, or of a scalar with its key.
 #[derive(Clone, Copy)]
 pub struct Term(pub [u8; 4]);
 
@@ -24,12 +24,12 @@ impl Term {
     }
 }
 
-/// What a value is stored under.
+/// The nearest object key above a value in a document.
 #[derive(Clone, Copy)]
 enum Under {
-    /// No key: it is the document, or in arrays at its top.
+    /// No key: the value is the document itself, or lies in its top-level arrays.
     Top,
-    /// The key with this term.
+    /// The value lies under the key that has this index term.
     Key(Term),
 }
 
@@ -37,10 +37,10 @@ fn key_term(key: &str) -> Term {
     Term::of(page_checksum(key.as_bytes()))
 }
 
-/// By the bytes that scalars compare by, so that `1` and `1.0` are one term.
+/// Computes the index term of a scalar under a key. It hashes the scalar's sort key, so `1` and `1.0` have the same term.
 fn scalar_term(under: Under, scalar: &str, bytes: &mut Vec<u8>) -> Term {
     bytes.clear();
-    // No key has a zero byte, so no key's term is made of these bytes.
+    // No key contains a zero byte, so these bytes differ from those of any key's term.
     bytes.push(0);
     if let Under::Key(key) = under {
         bytes.extend_from_slice(&key.0);
@@ -49,7 +49,7 @@ fn scalar_term(under: Under, scalar: &str, bytes: &mut Vec<u8>) -> Term {
     Term::of(page_checksum(bytes))
 }
 
-/// Adds a document's terms, some of them more than once. `bytes` is room to work in.
+/// Appends the GIN terms of a `jsonb` document, possibly with duplicates. `bytes` is a scratch buffer.
 pub fn add_terms(document: &str, terms: &mut Vec<Term>, bytes: &mut Vec<u8>) {
     add_under(Under::Top, document, terms, bytes);
 }
@@ -66,29 +66,30 @@ fn add_under(under: Under, value: &str, terms: &mut Vec<Term>, bytes: &mut Vec<u
     }
 }
 
-/// For `document @> part`.
+/// Returns the index terms that a document needs for `document @> part`.
 pub fn containing(part: &str) -> Wanted {
     let mut terms = vec![];
     add_terms(part, &mut terms, &mut vec![]);
     Wanted::All(terms.into_iter().map(Term::wanted).collect())
 }
 
-/// For `document ? key`, which is true of a string in an array at the top, too.
+/// Returns the index terms that a document needs for `document ? key`, which also matches a string in a top-level array.
 pub fn having(key: &str) -> Wanted {
     Wanted::Any(vec![Term::wanted(key_term(key)), Term::wanted(scalar_term(Under::Top, &quoted(key), &mut vec![]))])
 }
 
-/// For `document @? path`.
+/// Returns the index terms that a document needs for `document @? path`.
 pub fn finding(path: &Node) -> Wanted {
     reached(path, None).0
 }
 
-/// For `document @@ path`.
+/// Returns the index terms that a document needs for `document @@ path`.
 pub fn matching(path: &Node) -> Wanted {
     holding(path, None)
 }
 
-/// What it takes for a path to find something, and what that is stored under, if the path tells. `current` is the same of a filter's `@`.
+/// Returns the index terms that a document needs for a path to match, and the key above the matches if the path determines it. `current` is
+/// the key above a filter's `@`.
 fn reached(node: &Node, current: Option<Under>) -> (Wanted, Option<Under>) {
     let mut under = match node.head {
         Head::Root => Some(Under::Top),
@@ -105,14 +106,14 @@ fn reached(node: &Node, current: Option<Under>) -> (Wanted, Option<Under>) {
             Step::AnyItem | Step::Items(_) => {}
             Step::AnyKey | Step::Depths(..) => under = None,
             Step::Filter(filter) => wanted.push(holding(filter, under)),
-            // What follows is about values that are computed, and may be in no document.
+            // Later steps apply to computed values, which need not occur in the document.
             Step::Method(_) | Step::Datetime(_) => return (Wanted::All(wanted), None),
         }
     }
     (Wanted::All(wanted), under)
 }
 
-/// What it takes for a condition to be true.
+/// Returns the index terms that a document needs for a `jsonpath` predicate to be true.
 fn holding(node: &Node, current: Option<Under>) -> Wanted {
     let found = |node: &Node| reached(node, current).0;
     if !node.steps.is_empty() {
@@ -128,7 +129,7 @@ fn holding(node: &Node, current: Option<Under>) -> Wanted {
     }
 }
 
-/// What it takes for a path to find what another one does.
+/// Returns the index terms that a document needs for `path == other`, including the term of `other` if it is a literal.
 fn equal(path: &Node, other: &Node, current: Option<Under>) -> Wanted {
     match (reached(path, current), &other.head) {
         ((wanted, Some(under)), Head::Constant(scalar)) if other.steps.is_empty() => {

@@ -1,10 +1,10 @@
-//! Arrays and objects written as `jsonb` is kept.
+//! Writes arrays and objects in the stored form of `jsonb`.
 
 use std::cmp::Ordering;
 
 use quire_types::json::plain;
 
-/// The order of members: by the length of their keys, then by their bytes. Keys are in quotes.
+/// Compares two quoted keys in the member order of `jsonb`: by length, then by bytes.
 pub(crate) fn key_order(one: &str, other: &str) -> Ordering {
     if one.contains('\\') || other.contains('\\') {
         let (one, other) = (plain(one), plain(other));
@@ -13,7 +13,7 @@ pub(crate) fn key_order(one: &str, other: &str) -> Ordering {
     one.len().cmp(&other.len()).then_with(|| one.cmp(other))
 }
 
-/// Brings the members at the end of `out` into order, of several with one key the last. For each there is where it begins, its key ends, and it ends.
+/// Sorts the object members at the end of `out`, and keeps the last of duplicate keys. `members` has each one's start, key end and end.
 pub(super) fn ordered_members(out: &mut String, begins: usize, members: &[(usize, usize, usize)]) {
     let key = |member: &(usize, usize, usize)| &out[member.0..member.1];
     if members.is_sorted_by(|one, other| key_order(key(one), key(other)).is_lt()) {
@@ -35,7 +35,7 @@ pub(super) fn ordered_members(out: &mut String, begins: usize, members: &[(usize
     out.push_str(&written);
 }
 
-/// An array of values.
+/// Builds a `jsonb` array from the texts of its elements.
 pub fn array<'a>(items: impl IntoIterator<Item = &'a str>) -> String {
     let mut out = String::from("[");
     for item in items {
@@ -48,7 +48,7 @@ pub fn array<'a>(items: impl IntoIterator<Item = &'a str>) -> String {
     out
 }
 
-/// An object of keys in quotes and values, which are in the order of the keys.
+/// Builds a `jsonb` object from quoted keys and their values, which must already be sorted by key.
 pub fn object<'a>(members: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
     let mut out = String::from("{");
     for (key, value) in members {

@@ -1,11 +1,11 @@
 //! Canonical forms of floats and numerics, for code that compares values by their bits.
 //!
-//! To Postgres NaN equals NaN and is greater than all else, and -0 equals 0. Arrow orders floats by their bits: -NaN, -Infinity, …, -0, 0, …, NaN;
-//! and the processor's own NaN, which `'Infinity' - 'Infinity'` gives, is negative. What comes in (text, parameters, COPY, casts, what is
-//! assigned to a column) has the positive NaN already, but may be -0, which prints as such. What is computed may be both.
+//! In PostgreSQL, NaN equals NaN and is greater than all other values, and -0 equals 0. Arrow orders floats by their bits: -NaN, -Infinity,
+//! …, -0, 0, …, NaN. The processor's own NaN, which `'Infinity' - 'Infinity'` gives, is negative. Input values (text, parameters, COPY,
+//! casts, assignments) already have the positive NaN, but may be -0, which is printed as such. Computed values may be -NaN or -0.
 //!
-//! Numerics with all their digits are equal with different digits shown (1.5 and 1.50), which their bytes end in. Of those it is the one with the
-//! fewest. So it is with ranges and arrays of them.
+//! Equal numerics may differ in scale (1.5 and 1.50), and the scale is part of their bytes. The canonical form has the smallest scale. The
+//! same holds for ranges and arrays of numerics.
 
 use std::sync::Arc;
 
@@ -16,22 +16,22 @@ use quire_types::{SqlType, is_range, range_bytes, range_column};
 use crate::exact::{self, is_exact};
 use crate::ranges;
 
-/// Whether values of a type may be equal and have different bits.
+/// Whether equal values of an Arrow type may have different bits, as floats and numerics do.
 pub fn has_twins(ty: &DataType) -> bool {
     matches!(ty, DataType::Float16 | DataType::Float32 | DataType::Float64) || shows_digits(ty)
 }
 
-/// Whether a part of a row is of such a type.
+/// Whether a type is a row with a field whose equal values may have different bits.
 fn has_twin_parts(ty: &DataType) -> bool {
     matches!(ty, DataType::Struct(parts) if !is_range(ty) && parts.iter().any(|part| has_twins(part.data_type())))
 }
 
-/// Whether the items of an array are.
+/// Whether a type is an array whose equal elements may have different bits.
 pub fn has_twin_items(ty: &DataType) -> bool {
     matches!(ty, DataType::List(item) if has_twins(item.data_type()))
 }
 
-/// Whether equal values of a type may be shown with different digits.
+/// Whether equal values of a type may differ in scale: numerics, and ranges and arrays of numerics.
 fn shows_digits(ty: &DataType) -> bool {
     is_exact(ty) || range_of_numbers(ty).is_some() || matches!(ty, DataType::List(item) if is_exact(item.data_type()))
 }
@@ -40,7 +40,8 @@ fn range_of_numbers(ty: &DataType) -> Option<SqlType> {
     SqlType::of_arrow(ty).filter(|ty| ty.range_over().is_some_and(ranges::of_numbers))
 }
 
-/// Floats with one NaN and one zero, numerics with the fewest digits; any other array as it is.
+/// Canonicalizes a column so that equal values have equal bits: floats get one NaN and one zero, and numerics their smallest scale. Other
+/// columns are returned unchanged.
 pub fn canonical_array(array: &ArrayRef) -> ArrayRef {
     match array.data_type() {
         DataType::Float64 => {
@@ -81,7 +82,7 @@ pub fn canonical_array(array: &ArrayRef) -> ArrayRef {
     }
 }
 
-/// The array with `one` in the place of each value, unless none `differs` from it.
+/// Maps each value of a column with `one`. Returns the column without copying if `differs` is false for all values.
 fn with_one<T: ArrowPrimitiveType>(
     array: &ArrayRef,
     one: impl Fn(T::Native) -> T::Native,

@@ -1,4 +1,4 @@
-//! What values are compared, grouped and ordered by where the bytes in which they are kept would not do.
+//! Derived keys, by which values are compared, grouped and sorted when their stored bytes would give the wrong result.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::json::{self, with_fewest_digits};
 use crate::text_search::{Query, Vector};
 use crate::{Arrays, hstore, without_case};
 
-/// Those of a column. Keys of intervals and arrays tell which values are equal, not their order; so do those of [some](is_spelled_once) composite types.
+/// Computes the comparison keys of a column. The keys of intervals, arrays and composite values give equality only, not order.
 pub fn compared_keys(column: &ArrayRef, ty: SqlType) -> ArrayRef {
     if ty == SqlType::Interval {
         return Arc::new(column.as_primitive::<IntervalMonthDayNanoType>().unary::<_, IntervalMonthDayNanoType>(justified));
@@ -31,17 +31,17 @@ pub fn compared_keys(column: &ArrayRef, ty: SqlType) -> ArrayRef {
     }
 }
 
-/// Whether [`compared_keys`] is for a type.
+/// Whether a type needs [`compared_keys`] to compare its values for equality.
 pub fn has_equal_keys(ty: SqlType) -> bool {
     ty.has_keys() || matches!(ty, SqlType::Composite(_) | SqlType::Interval) || respelled_item(ty).is_some()
 }
 
-/// The type of an array's items, if equal ones may be kept as other texts or fields.
+/// Returns an array type's element type, if equal elements may have different stored forms.
 fn respelled_item(ty: SqlType) -> Option<SqlType> {
     ty.element().filter(|item| matches!(item, SqlType::Citext | SqlType::Interval | SqlType::Jsonb))
 }
 
-/// The Arrow type of a type's keys.
+/// Returns the Arrow type of the comparison keys of an SQL type.
 pub fn key_type(ty: SqlType) -> DataType {
     match ty {
         SqlType::Citext | SqlType::Composite(_) => DataType::Utf8View,
@@ -50,7 +50,8 @@ pub fn key_type(ty: SqlType) -> DataType {
     }
 }
 
-/// A column with one of each set of equal values in the place of the others. Unlike keys, these are values of the type and can be shown.
+/// Replaces each value in a column with one representative of all values that equal it. Unlike keys, the results are values of the type and
+/// can be displayed.
 pub fn one_spelling(column: &ArrayRef, ty: SqlType) -> ArrayRef {
     match ty {
         SqlType::Citext | SqlType::Composite(_) | SqlType::Interval => compared_keys(column, ty),
@@ -64,7 +65,7 @@ pub fn one_spelling(column: &ArrayRef, ty: SqlType) -> ArrayRef {
     }
 }
 
-/// Whether equal values of a type have the same text.
+/// Whether equal values of a type always have the same text.
 pub fn is_spelled_once(ty: SqlType) -> bool {
     let ty = ty.element().unwrap_or(ty);
     let has_digits = matches!(ty, SqlType::Exact(Some(_)));
@@ -75,19 +76,20 @@ fn respelled(column: &StringViewArray, spelling: fn(&str) -> String) -> ArrayRef
     Arc::new(column.iter().map(|value| value.map(spelling)).collect::<StringViewArray>())
 }
 
-/// A row that was stored before attributes were added to its type has fewer parts than an equal one of today.
+/// Removes trailing NULL fields from a stored row. A row that was stored before attributes were added to its type has fewer fields than an
+/// equal new row.
 fn without_last_nulls(row: &str) -> String {
     format!("{})", row.strip_suffix(')').unwrap_or(row).trim_end_matches(','))
 }
 
-/// The keys by which a column's values compare.
+/// Computes the comparison keys of a `citext` column: its texts in lower case.
 pub fn citext_keys(column: &StringViewArray) -> ArrayRef {
     let mut keys = StringViewBuilder::with_capacity(column.len());
     column.iter().for_each(|value| keys.append_option(value.map(without_case)));
     Arc::new(keys.finish())
 }
 
-/// Those of queries: fewer words and operators come first.
+/// Computes the comparison keys of a `tsquery` column. Queries with fewer nodes sort first.
 fn tsquery_keys(column: &StringViewArray) -> ArrayRef {
     binary_keys(column, |query, key| {
         let nodes = Query::read(query).unwrap_or_default().0.map_or(0, |node| node.count());

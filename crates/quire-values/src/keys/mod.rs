@@ -9,10 +9,10 @@ pub use canonical::{canonical_array, has_twin_items, has_twins};
 mod derived;
 pub use derived::{citext_keys, compared_keys, has_equal_keys, is_spelled_once, key_type, one_spelling};
 
-/// The catalog type of a field of `bpchar` without a length, or of its arrays.
+/// The catalog type name that marks a field as `bpchar` without a length, or as an array of it.
 pub const BPCHAR: &str = "bpchar";
 
-/// Whether a field holds trailing blanks that comparisons ignore.
+/// Whether a field holds `bpchar` values, whose trailing blanks comparisons ignore.
 pub fn has_blanks(field: &Field) -> bool {
     field.metadata().get(FIELD_CATALOG_TYPE).is_some_and(|ty| ty == BPCHAR)
 }

@@ -6,11 +6,11 @@ use quire_error::{SqlError, sqlstate};
 
 use super::labels::{CHARACTERS_MAX, Reader, Word, is_of_label, labels};
 
-/// Operators in a condition, and as many parentheses: they bound the depth of recursion. A printed condition has fewer parentheses than
-/// operators, so it can be read again.
+/// The maximum number of operators, and of parentheses, in an `ltxtquery`, which bounds recursion. A printed condition has fewer
+/// parentheses than operators, so it can be parsed again.
 const OPERATORS_MAX: usize = 500;
 
-/// A condition, or a part of one.
+/// A parsed `ltxtquery`, or a subexpression of one.
 pub enum Condition<'a> {
     Has(Word<'a>),
     Not(Box<Condition<'a>>),
@@ -39,7 +39,7 @@ impl<'a> Condition<'a> {
     }
 }
 
-/// The error is only a code and a message, which keeps the frames of the recursion small.
+/// The result of parsing an `ltxtquery`. The error is only a code and a message, which keeps the recursion's stack frames small.
 type Read<'a> = Result<Condition<'a>, (&'static str, &'static str)>;
 
 fn take(reader: &mut Reader<'_>, wanted: char) -> bool {

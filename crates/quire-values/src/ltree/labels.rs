@@ -1,4 +1,4 @@
-//! Labels: how they are read, and which of them a word of a query matches.
+//! Parses `ltree` labels, and matches them against the words of a query.
 
 use std::fmt;
 
@@ -6,16 +6,16 @@ use quire_error::{SqlError, sqlstate};
 
 use crate::without_case;
 
-/// PostgreSQL's limits: labels in a path, and characters in a label.
+/// PostgreSQL's limit for the number of labels in an `ltree` path.
 pub const LABELS_MAX: usize = 65_535;
 pub(super) const CHARACTERS_MAX: usize = 255;
 
-/// The labels of a path. The empty path has none.
+/// Returns the labels of an `ltree` path. The empty path has none.
 pub fn labels(path: &str) -> impl DoubleEndedIterator<Item = &str> {
     path.split_terminator('.')
 }
 
-/// Refuses a text that is no `ltree`.
+/// Checks that a text is a valid `ltree`.
 pub(crate) fn check_path(text: &str) -> Result<(), SqlError> {
     if text.is_empty() {
         return Ok(());
@@ -30,7 +30,7 @@ pub(crate) fn check_path(text: &str) -> Result<(), SqlError> {
     }
 }
 
-/// 54000 for a text with too many parts between dots.
+/// Fails with 54000 if an `ltree` or `lquery` has too many dot-separated parts.
 pub(super) fn check_count(text: &str, what: &str) -> Result<(), SqlError> {
     match text.split('.').count() {
         ..=LABELS_MAX => Ok(()),
@@ -45,7 +45,7 @@ pub(super) fn is_of_label(character: char) -> bool {
     character.is_alphanumeric() || character == '_'
 }
 
-/// A place in the text of a value.
+/// A parser position in the text of an `ltree`, `lquery` or `ltxtquery`.
 #[derive(Clone, Copy)]
 pub(super) struct Reader<'a> {
     type_name: &'static str,
@@ -58,12 +58,12 @@ impl<'a> Reader<'a> {
         Reader { type_name, text, rest: text }
     }
 
-    /// The number of the next character, from 1.
+    /// Returns the position of the next character, counted from 1.
     pub(super) fn position(&self) -> usize {
         self.text[..self.text.len() - self.rest.len()].chars().count() + 1
     }
 
-    /// Goes past the next character if it is this one.
+    /// Consumes the next character if it is `wanted`, and returns whether it was.
     pub(super) fn take(&mut self, wanted: char) -> bool {
         self.rest.strip_prefix(wanted).map(|rest| self.rest = rest).is_some()
     }
@@ -84,7 +84,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The word of a label that has just been read, and of the modifiers that follow.
+    /// Parses the modifiers `%`, `@` and `*` that follow a label, and returns the query word.
     pub(super) fn word(&mut self, label: &'a str) -> Word<'a> {
         let modifiers = self.take_while(|character| "%@*".contains(character));
         Word { label, by_parts: modifiers.contains('%'), ignores_case: modifiers.contains('@'), is_prefix: modifiers.contains('*') }
@@ -106,14 +106,14 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// A label in a query, with its modifiers.
+/// A label in an `lquery` or `ltxtquery`, with its modifiers.
 pub struct Word<'a> {
     label: &'a str,
-    /// `%`: each of its parts between underscores must be among a label's.
+    /// The modifier `%`: each underscore-separated part of the word must match some part of the label.
     by_parts: bool,
-    /// `@`
+    /// The modifier `@`: the word matches regardless of case.
     ignores_case: bool,
-    /// `*`
+    /// The modifier `*`: the word matches any label that begins with it.
     is_prefix: bool,
 }
 

@@ -7,14 +7,14 @@ use quire_kit::cancel;
 
 use super::labels::{LABELS_MAX, Reader, Word, check_count, labels};
 
-/// Items, each of which matches the next labels of a path.
+/// A parsed `lquery`: a sequence of items, each of which matches the next labels of a path.
 pub struct Pattern<'a>(Vec<Item<'a>>);
 
 struct Item<'a> {
-    /// None for `*`, which matches any label.
+    /// The alternative words that a label may match. Empty for `*`, which matches any label.
     words: Vec<Word<'a>>,
     is_negated: bool,
-    /// The least and the greatest number of labels; one label without it.
+    /// The minimum and maximum number of labels that the item matches. `None` means exactly one.
     counts: Option<(usize, usize)>,
 }
 
@@ -29,7 +29,7 @@ impl<'a> Pattern<'a> {
         reader.end().map(|()| Pattern(items))
     }
 
-    /// Takes a step for each item and label, however many ways there are to match.
+    /// Whether an `ltree` path matches the pattern. It takes one step per item and label, however many ways there are to match.
     pub fn matches(&self, path: &str) -> Result<bool, SqlError> {
         let labels: Vec<&str> = labels(path).collect();
         // The numbers of labels that the items so far can have matched, ascending.
@@ -75,7 +75,7 @@ impl<'a> Item<'a> {
     }
 }
 
-/// `{n}`, `{n,}`, `{,m}`, `{n,m}` or `{,}`, if one follows.
+/// Parses an optional `lquery` quantifier: `{n}`, `{n,}`, `{,m}`, `{n,m}` or `{,}`.
 fn read_counts(reader: &mut Reader<'_>) -> Result<Option<(usize, usize)>, SqlError> {
     if !reader.take('{') {
         return Ok(None);

@@ -1,8 +1,8 @@
-//! `P1Y2M3DT4H5M6S`, and the forms without letters: `P0001-02-03T04:05:06`, `P00010203T040506`.
+//! Parses ISO 8601 intervals: `P1Y2M3DT4H5M6S`, and the forms without unit letters, `P0001-02-03T04:05:06` and `P00010203T040506`.
 
 use super::{HOUR, MINUTE, Parts, Read, Refused, SECOND, Unit};
 
-/// Beyond it a double does not have every whole number.
+/// The largest number accepted in an ISO 8601 interval. A double represents all integers up to it exactly.
 const COUNT_MAX: f64 = 1e15;
 
 pub(super) fn parts(text: &str) -> Read<Parts> {
@@ -18,13 +18,13 @@ pub(super) fn parts(text: &str) -> Read<Parts> {
     Ok(parts)
 }
 
-/// How one half is written.
+/// The syntax of the date half or the time half of an ISO 8601 interval.
 struct Half {
     letters: &'static [(u8, Unit)],
-    /// Between numbers without letters, which count these in order.
+    /// The separator in the form without unit letters, whose numbers have the units `places`.
     separator: u8,
     places: [Unit; 3],
-    /// Digits of all three in one number.
+    /// The number of digits of the form without separators, such as `00010203`.
     width: usize,
 }
 
@@ -72,7 +72,7 @@ fn read(text: &str, parts: &mut Parts, half: &Half) -> Read<()> {
     }
 }
 
-/// `00010203`: two digits for the second and the third each.
+/// Adds an ISO 8601 date or time without separators, such as `00010203`. The second and third fields have two digits each.
 fn packed((whole, fraction): (i64, f64), parts: &mut Parts, half: &Half) -> Read<()> {
     let [first, second, third] = half.places;
     parts.add(whole / 10_000, 0.0, first)?;
@@ -80,7 +80,7 @@ fn packed((whole, fraction): (i64, f64), parts: &mut Parts, half: &Half) -> Read
     parts.add(whole % 100, fraction, third)
 }
 
-/// A number with its sign, perhaps with an exponent: its whole part and the rest, and the text behind it.
+/// Parses a signed number with an optional exponent. Returns its whole part and fraction, and the remaining text.
 fn number(text: &str) -> Read<((i64, f64), &str)> {
     let bytes = text.as_bytes();
     let digits_from = |at: usize| at + bytes[at..].iter().take_while(|b| b.is_ascii_digit()).count();

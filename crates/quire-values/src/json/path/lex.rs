@@ -1,22 +1,22 @@
-//! The words of a path.
+//! The lexer of `jsonpath`.
 
 use quire_error::{SqlError, sqlstate};
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Token {
-    /// A name without quotes, or a keyword.
+    /// An unquoted name or a keyword.
     Word(String),
-    /// What is in quotes.
+    /// A quoted string, with its escapes resolved.
     String(String),
-    /// `$name`
+    /// A variable such as `$name`.
     Variable(String),
-    /// A number as it is written, and whether it is a whole one.
+    /// A number as written, and whether it is an integer literal.
     Number(String, bool),
     Symbol(&'static str),
     End,
 }
 
-/// Longer ones first.
+/// The punctuation tokens of `jsonpath`, with longer ones first so that they match first.
 const SYMBOLS: [&str; 30] = [
     "**", "&&", "||", "==", "!=", "<>", "<=", ">=", "$", "@", ".", "*", "[", "]", "(", ")", "{", "}", "?", "!", "<", ">", "=", "+", "-",
     "/", "%", ",", ":", "#",
@@ -25,7 +25,7 @@ const SYMBOLS: [&str; 30] = [
 pub(super) struct Lexer<'a> {
     text: &'a str,
     at: usize,
-    /// Where the last token began.
+    /// The byte offset at which the last token started.
     pub(super) start: usize,
 }
 
@@ -39,7 +39,7 @@ impl<'a> Lexer<'a> {
         Lexer { text, at: 0, start: 0 }
     }
 
-    /// 42601, where the last token is.
+    /// Creates a `jsonpath` syntax error (42601) at the last token.
     pub(super) fn error(&self, message: &str) -> SqlError {
         let near = &self.text[self.start..self.at.max(self.start)];
         match near.is_empty() {
@@ -102,7 +102,7 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    /// What comes next without blanks before it, when it is `.` or `(`: after a key it says what that is.
+    /// Whether the next character after any white space is `c`. A `(` after a name makes it a method call.
     pub(super) fn is_before(&self, c: char) -> bool {
         self.rest().trim_start_matches([' ', '\t', '\n', '\r', '\u{c}']).starts_with(c)
     }
@@ -132,7 +132,7 @@ impl<'a> Lexer<'a> {
         Ok(Token::Number(self.text[start..at].to_string(), whole == at))
     }
 
-    /// A name up to the next character that is none of it, with its escapes.
+    /// Scans an unquoted name, and resolves its escapes.
     fn word(&mut self) -> Result<String, SqlError> {
         let mut word = String::new();
         while let Some(c) = self.rest().chars().next().filter(|c| !ends_word(*c)) {
@@ -188,7 +188,7 @@ impl<'a> Lexer<'a> {
         Ok(())
     }
 
-    /// `0041`, or `{41}`.
+    /// Parses the digits of a `\u` escape: `0041` or `{41}`.
     fn unicode(&mut self) -> Result<u32, SqlError> {
         if !self.rest().starts_with('{') {
             return self.hexadecimal(4);

@@ -1,4 +1,4 @@
-//! `jsonpath`: text to a tree, and the tree in the form in which Postgres prints it. What a path finds is for the functions to say.
+//! `jsonpath`: the syntax tree, its parser, and its text form as PostgreSQL prints it. quire-functions evaluates paths.
 
 mod lex;
 mod parse;
@@ -7,10 +7,10 @@ mod show;
 use quire_error::SqlError;
 use quire_types::{Arithmetic, Comparison};
 
-/// A path, or a condition on what paths find.
+/// A parsed `jsonpath`: a path expression or a predicate.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Path {
-    /// In the other mode parts that are not there are no error, and arrays are wrapped and unwrapped as need be.
+    /// Whether the path is in strict mode. In lax mode, missing parts are not errors, and arrays are wrapped and unwrapped as needed.
     pub is_strict: bool,
     pub root: Node,
 }
@@ -21,7 +21,7 @@ impl Path {
     }
 }
 
-/// Something with a value, and the steps that are taken from there.
+/// A `jsonpath` expression: a starting value, and the accessor steps that are applied to it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Node {
     pub head: Head,
@@ -30,18 +30,18 @@ pub struct Node {
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Head {
-    /// `$`
+    /// `$`, the whole document.
     Root,
-    /// `@`
+    /// `@`, the item that a filter is testing.
     Current,
-    /// `last`
+    /// `last`, the last index of the array that is being subscripted.
     Last,
-    /// A constant, as `jsonb` has it.
+    /// A literal, in the text form of `jsonb`.
     Constant(String),
-    /// `$name`
+    /// A variable such as `$name`.
     Variable(String),
     Arithmetic(Arithmetic, Box<Node>, Box<Node>),
-    /// `-` and `+` before something.
+    /// A unary `-` or `+` and its operand.
     Sign(char, Box<Node>),
     Comparison(Comparison, Box<Node>, Box<Node>),
     And(Box<Node>, Box<Node>),
@@ -50,26 +50,26 @@ pub enum Head {
     IsUnknown(Box<Node>),
     Exists(Box<Node>),
     StartsWith(Box<Node>, Box<Node>),
-    /// A value, a pattern, and the letters of its flags.
+    /// A `like_regex` predicate: the value, the pattern and the flag letters.
     LikeRegex(Box<Node>, String, String),
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
-    /// `.key`
+    /// `.key`, which selects one member of an object.
     Key(String),
-    /// `.*`
+    /// `.*`, which selects all member values of an object.
     AnyKey,
-    /// `[*]`
+    /// `[*]`, which selects all elements of an array.
     AnyItem,
-    /// `[1, 2 to 3]`
+    /// Array subscripts and ranges, such as `[1, 2 to 3]`.
     Items(Vec<(Node, Option<Node>)>),
-    /// `.**{2 to last}`; the greatest number is `last`.
+    /// `.**{2 to last}`, which selects the descendants within a range of depths. `u32::MAX` stands for `last`.
     Depths(u32, u32),
-    /// `? (…)`
+    /// `? (…)`, which keeps the items for which a predicate is true.
     Filter(Box<Node>),
     Method(Method),
-    /// `.datetime("pattern")`
+    /// The method `.datetime()`, with its optional format pattern.
     Datetime(Option<String>),
 }
 
@@ -101,7 +101,7 @@ impl Method {
 }
 
 impl Head {
-    /// Whether it is true or false and no value. With steps after it, it is a value, too.
+    /// Whether the expression is a predicate and not a value. A predicate that is followed by steps is used as a value.
     fn is_condition(&self) -> bool {
         matches!(
             self,
@@ -123,7 +123,7 @@ impl Node {
     }
 }
 
-/// A path as it is kept.
+/// Parses a `jsonpath`, and returns its stored, normalized text.
 pub(crate) fn path_text(text: &str) -> Result<String, SqlError> {
     Ok(Path::parse(text)?.to_string())
 }

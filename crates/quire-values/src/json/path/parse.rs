@@ -1,4 +1,4 @@
-//! Text to a path, by the rules of SQL/JSON. What binds tighter is parsed further below.
+//! A recursive-descent parser for SQL/JSON paths. Operators that bind tighter are parsed further down.
 
 use quire_error::{SqlError, sqlstate};
 use quire_types::{Arithmetic, Comparison};
@@ -7,7 +7,7 @@ use super::lex::{Lexer, Token};
 use super::{Head, Method, Node, Path, Step};
 use crate::json::{canonical, quoted};
 
-/// How deep a path may be nested: each level takes a dozen calls.
+/// The maximum nesting depth of a `jsonpath`. Each level takes about a dozen stack frames.
 const DEPTH_MAX: usize = 100;
 
 type Parsed = Result<Node, SqlError>;
@@ -30,7 +30,7 @@ struct Parser<'a> {
     lexer: Lexer<'a>,
     token: Token,
     depth: usize,
-    /// How many filters and subscripts are open: `@` and `last` are something there only.
+    /// The number of enclosing filters. `@` is valid only inside a filter.
     in_filter: usize,
     in_subscript: usize,
 }
@@ -57,7 +57,7 @@ impl Parser<'_> {
         if self.takes(symbol)? { Ok(()) } else { Err(self.unexpected()) }
     }
 
-    /// Keywords are taken in any case.
+    /// Whether the current token is the keyword `wanted`, ignoring case.
     fn is_word(&self, wanted: &str) -> bool {
         matches!(&self.token, Token::Word(word) if word.eq_ignore_ascii_case(wanted))
     }
@@ -70,7 +70,7 @@ impl Parser<'_> {
         Ok(is_there)
     }
 
-    /// A value or a condition.
+    /// Parses a `jsonpath` expression, which may be a value or a predicate.
     fn any(&mut self) -> Parsed {
         if self.depth == DEPTH_MAX {
             return Err(self.lexer.error("memory exhausted"));
@@ -182,7 +182,7 @@ impl Parser<'_> {
 
     fn operations(&mut self, ops: &[(&str, Arithmetic)], operand: fn(&mut Self) -> Parsed) -> Parsed {
         let mut left = operand(self)?;
-        // It is written back with each operation in parentheses, and must be read again.
+        // The stored text has parentheses around each operation, and must parse again within the depth limit.
         for depth in self.depth.. {
             if left.is_condition() {
                 break;
@@ -217,7 +217,7 @@ impl Parser<'_> {
         self.depth -= 1;
         match &operand.head {
             _ if operand.is_condition() => Err(self.unexpected()),
-            // A number with a sign is one.
+            // A sign is folded into a number literal.
             Head::Constant(number) if operand.steps.is_empty() && is_number(number) => {
                 Ok(plain(Head::Constant(match number.strip_prefix('-') {
                     _ if sign == '+' => number.clone(),
@@ -232,7 +232,7 @@ impl Parser<'_> {
     fn accessed(&mut self) -> Parsed {
         let is_nested = matches!(self.token, Token::Symbol("("));
         let mut node = if is_nested { self.nested()? } else { self.primary()? };
-        // Steps follow a condition only when that is in parentheses.
+        // Steps may follow a predicate only if it is in parentheses.
         if node.is_condition() && !is_nested {
             return Ok(node);
         }
@@ -384,7 +384,7 @@ fn is_number(constant: &str) -> bool {
     constant.starts_with(|c: char| c == '-' || c.is_ascii_digit())
 }
 
-/// A number of a path, which may begin or end with its point.
+/// Normalizes a `jsonpath` number literal, which may begin or end with its decimal point, to `jsonb` form.
 fn constant(number: &str) -> Result<String, SqlError> {
     let (mantissa, exponent) = number.split_at(number.find(['e', 'E']).unwrap_or(number.len()));
     let whole = if mantissa.starts_with('.') { "0" } else { "" };

@@ -1,4 +1,4 @@
-//! A path as Postgres prints it.
+//! Formats a `jsonpath` as PostgreSQL prints it.
 
 use std::fmt::{Display, Formatter, Result};
 
@@ -16,7 +16,7 @@ impl Display for Path {
     }
 }
 
-/// How tight an operator binds; what binds as tight as the one around it, or less, is in parentheses.
+/// Returns the precedence of a node's operator. An operand needs parentheses unless it binds tighter than its parent.
 fn priority(node: &Node) -> u8 {
     use Arithmetic as Op;
     match &node.head {
