@@ -34,5 +34,5 @@ pub use quire_error::SqlError;
 pub use scope::{RowVersion, Visibility};
 pub use types::{IntervalField, Type};
 
-/// What binding yields, or PostgreSQL's error.
+/// The result of a binding step, with a PostgreSQL error on failure.
 pub type Result<T> = std::result::Result<T, SqlError>;

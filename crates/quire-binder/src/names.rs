@@ -8,21 +8,21 @@ use sqlparser::ast::ObjectName;
 
 use crate::tree::Position;
 
-/// The schema of the session's temporary objects, in its own view of the catalog: the last id below those of users' objects.
+/// The id of the session's temporary schema in its own view of the catalog. It is the last id below those of user objects.
 pub const TEMP_SCHEMA: SchemaId = SchemaId(16_383);
-/// What every session may call its temporary schema.
+/// The name by which every session can refer to its own temporary schema.
 pub const TEMP_ALIAS: &str = "pg_temp";
 
 pub fn position(name: &ObjectName) -> Position {
     idents(name).next().map(|ident| ident.span.into()).unwrap_or_default()
 }
 
-/// The users' schemas in which a name is looked up. Temporary objects come before the search path.
+/// Returns the user schemas in which a name is looked up, in order. The temporary schema comes before the search path.
 pub fn schemas(catalog: &Catalog, path: &[String], schema: Option<&str>) -> Vec<SchemaId> {
     searched(path, schema).filter_map(|name| schema_named(catalog, name)).collect()
 }
 
-/// The names of the schemas in which a name is looked up, the system's included.
+/// Returns the names of the schemas in which a name is looked up, in order, including the system schemas.
 pub(crate) fn searched<'n>(path: &'n [String], schema: Option<&'n str>) -> impl Iterator<Item = &'n str> {
     let system = (!path.iter().any(|name| name == "pg_catalog")).then_some("pg_catalog");
     let distinct = path.iter().enumerate().filter(|(place, name)| !path[..*place].contains(name)).map(|(_, name)| name.as_str());
@@ -35,7 +35,7 @@ pub fn schema_named(catalog: &Catalog, name: &str) -> Option<SchemaId> {
     schema.map(|schema| schema.id)
 }
 
-/// A relation of the catalog that has rows. A materialized view is the table with its rows.
+/// The catalog definition of a table, view or sequence. A materialized view is represented by the table that holds its rows.
 #[derive(Clone, Copy)]
 pub enum RelationDef<'c> {
     Table(&'c Arc<TableDef>),
@@ -49,7 +49,7 @@ pub fn find_relation<'c>(catalog: &'c Catalog, schema: SchemaId, name: &str) -> 
     catalog.table_by_name(schema, name).map(RelationDef::Table).or_else(view).or_else(sequence)
 }
 
-/// The role whose privileges and policies count for the relations that a view reads.
+/// Returns the role whose privileges and policies apply to the relations that a view reads.
 pub fn role_within(view: &ViewDef, current: RoleId, catalog: &Catalog) -> RoleId {
     if view.options.security_invoker { current } else { catalog.owner_of(RightsTarget::Relation(view.rows_in().unwrap_or(view.id))) }
 }

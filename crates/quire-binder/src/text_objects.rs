@@ -9,11 +9,11 @@ use sqlparser::ast::ObjectName;
 use crate::names::{schema_named, searched};
 use crate::{Result, SqlError, Type};
 
-/// Stands before the oid of a user's collation in stored text.
+/// The prefix before the oid of a user-defined collation in stored text.
 const COLLATION: &str = "collation:";
 const SYSTEM: &str = "pg_catalog";
 
-/// Looks up and prints names under a search path.
+/// Resolves and prints the names of collations and text search objects under a search path.
 #[derive(Clone, Copy)]
 pub struct TextNames<'a> {
     pub catalog: &'a Catalog,
@@ -21,17 +21,17 @@ pub struct TextNames<'a> {
 }
 
 impl TextNames<'_> {
-    /// The oid of the object with a name.
+    /// Looks up the oid of a collation or text search object by name.
     pub fn find(self, kind: TextObjectKind, schema: Option<&str>, name: &str) -> Option<u32> {
         let found = searched(self.path, schema).find_map(|schema| match schema {
             SYSTEM => builtin(kind, name),
             _ => Some(self.catalog.text_object_named(kind, schema_named(self.catalog, schema)?, name)?.oid),
         });
-        // Like the extension's functions, its dictionary is always there.
+        // Like the functions of the extension `unaccent`, its dictionary is always available.
         found.or((kind == TextObjectKind::Dictionary && name == "unaccent").then_some(UNACCENT))
     }
 
-    /// The oid of the object with a name; 42704 if there is none.
+    /// Looks up the oid of a collation or text search object by its parsed name. Fails with 42704 if there is none.
     pub fn oid(self, kind: TextObjectKind, written: &ObjectName) -> Result<u32> {
         let (schema, name) = split(written)?;
         self.find(kind, schema.as_deref(), &name).ok_or_else(|| {
@@ -48,7 +48,7 @@ impl TextNames<'_> {
         })
     }
 
-    /// The collation with a name, or with the name that [`stored_collation`] gives it.
+    /// Looks up a collation by its name, or by the name that [`stored_collation`] gives it in stored text.
     pub fn collation(self, written: &ObjectName) -> Result<Collation> {
         let stored = split(written)?.1.strip_prefix(COLLATION).and_then(|oid| oid.parse().ok());
         let oid = stored.map_or_else(|| self.oid(TextObjectKind::Collation, written), Ok)?;
@@ -59,7 +59,7 @@ impl TextNames<'_> {
         found.cloned().ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("collation with OID {oid} does not exist")))
     }
 
-    /// The schema and the name of an object.
+    /// Returns the schema and the name of the collation or text search object with this oid.
     pub fn parts(self, kind: TextObjectKind, oid: u32) -> Option<(String, String)> {
         let schema_name = |id| self.catalog.schemas.get(&id).map(|schema| schema.name.clone());
         if let Some(object) = self.catalog.text_object(oid).filter(|object| object.kind() == kind) {
@@ -69,13 +69,14 @@ impl TextNames<'_> {
         Some((schema.unwrap_or_else(|| SYSTEM.into()), builtin_name(kind, oid)?))
     }
 
-    /// Whether an object's bare name means it.
+    /// Whether the search path finds this collation or text search object by its unqualified name. Returns `None` if the object does not
+    /// exist.
     pub fn is_visible(self, kind: TextObjectKind, oid: u32) -> Option<bool> {
         let (schema, name) = self.parts(kind, oid)?;
         Some(searched(self.path, None).any(|searched| searched == schema) && self.find(kind, None, &name) == Some(oid))
     }
 
-    /// An object's name as SQL has it, with the schema if that is needed; the oid of an object that is gone.
+    /// Prints the name of a collation or text search object, qualified if needed. A dropped object prints as its oid.
     pub fn shown(self, kind: TextObjectKind, oid: u32) -> String {
         match self.parts(kind, oid) {
             Some((_, name)) if self.is_visible(kind, oid) == Some(true) => quoted(&name),
@@ -93,7 +94,7 @@ fn builtin(kind: TextObjectKind, name: &str) -> Option<u32> {
     }
 }
 
-/// The name of an object that no user has defined.
+/// Returns the name of a built-in collation or text search object.
 pub fn builtin_name(kind: TextObjectKind, oid: u32) -> Option<String> {
     match kind {
         TextObjectKind::Collation => Collation::builtins().iter().find(|(_, known)| known.oid == oid).map(|(name, _)| name.clone()),
@@ -103,7 +104,7 @@ pub fn builtin_name(kind: TextObjectKind, oid: u32) -> Option<String> {
     }
 }
 
-/// The kind of objects whose oids are the values of a type.
+/// Returns the kind of text search object that the values of `regconfig` or `regdictionary` identify, or `None` for other types.
 pub fn kind_of(ty: Type) -> Option<TextObjectKind> {
     match ty {
         Type::REGCONFIG => Some(TextObjectKind::Configuration),
@@ -112,12 +113,12 @@ pub fn kind_of(ty: Type) -> Option<TextObjectKind> {
     }
 }
 
-/// The name of a collation in stored text, which no renaming changes.
+/// Returns the name of a collation in stored text, which does not change when the collation is renamed.
 pub fn stored_collation(collation: &Collation) -> String {
     collation.builtin_name().map_or_else(|| format!("{COLLATION}{}", collation.oid), String::from)
 }
 
-/// Whether a stored text names the user's object with an oid.
+/// Whether a stored text refers to the user-defined collation or text search object with this oid.
 pub fn is_named_in(sql: &str, oid: u32) -> bool {
     sql.match_indices(&oid.to_string()).any(|(at, digits)| {
         let (before, after) = (&sql[..at], &sql[at + digits.len()..]);

@@ -1,8 +1,8 @@
-//! The closed table of what the binder accepts although PostgreSQL refuses it, because a released version answered it.
+//! The closed list of SQL that the binder accepts although PostgreSQL rejects it, because a released version of Quire accepted it.
 //!
-//! A row applies only at the point where PostgreSQL's rules have ended in an error, so no valid statement changes its meaning. Most rows
-//! add the cast or the subquery that PostgreSQL asks for, and a definition is then printed with it. `quire.strict_sql` turns all rows off.
-//! `tests/slt/lenient_sql.slt` holds each row.
+//! A lenient rule applies only where PostgreSQL's rules have ended in an error, so no valid statement changes its meaning. Most rules add
+//! the cast or the subquery that PostgreSQL requires, and a definition is then printed with it. `quire.strict_sql` turns all rules off.
+//! `tests/slt/lenient_sql.slt` tests each rule.
 
 mod arguments;
 mod values;
@@ -11,44 +11,47 @@ pub(crate) use arguments::{Overload, Usage};
 
 use crate::Binder;
 
-/// How often a statement may have a recursive term or a HAVING bound again. Nested ones would double the work at each level.
+/// The maximum number of times that a statement may have a recursive term or a HAVING bound again. Nested ones would double the work at
+/// each level.
 const REBINDINGS_MAX: usize = 64;
 
-/// A row of the table.
+/// A rule by which the binder accepts SQL that PostgreSQL rejects.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Leniency {
-    /// A parameter that the client has declared as a string is read like a quoted literal: `a_date = $1`, `LIMIT $1`.
+    /// Accepts a parameter that the client declared as a string where a quoted literal would fit: `a_date = $1`, `LIMIT $1`.
     TextParameter,
-    /// A `bigint` is given for an `integer`: `lpad(s, a_bigint)`, `a_date + a_bigint`.
+    /// Accepts a `bigint` where an `integer` is required: `lpad(s, a_bigint)`, `a_date + a_bigint`.
     NarrowedInteger,
-    /// A float is given for a `numeric`, and the result is a float again: `round(a_float, 2)`, `a_float % 2`.
+    /// Accepts a float where a `numeric` is required, and casts the result back to a float: `round(a_float, 2)`, `a_float % 2`.
     FloatAsNumeric,
-    /// A value stands for its text: `a_uuid = a_text`, `an_enum LIKE 'o%'`, `string_agg(id, ',')`, `coalesce(an_enum, a_text)`.
+    /// Accepts a value where a string is required, by casting it to text: `a_uuid = a_text`, `an_enum LIKE 'o%'`, `string_agg(id, ',')`,
+    /// `coalesce(an_enum, a_text)`.
     ValueAsText,
-    /// A string is read as the date, time or enum that it is compared with, or as the `uuid` that a user's function takes.
+    /// Parses a string as the date, time or enum that it is compared with, or as the `uuid` that a user-defined function takes.
     ParsedText,
-    /// A string is assigned to a column of another type.
+    /// Accepts the assignment of a string to a column of another type.
     AssignedText,
-    /// `json` values are grouped and sorted by their text.
+    /// Accepts grouping and sorting of `json` values, by their text.
     JsonAsText,
-    /// HAVING, or an expression in GROUP BY, DISTINCT ON or ORDER BY, names a result column.
+    /// Accepts the name of a result column in HAVING, or inside an expression in GROUP BY, DISTINCT ON or ORDER BY.
     ResultName,
-    /// The result of DISTINCT or of a set operation is sorted by an expression over its columns.
+    /// Accepts sorting the result of DISTINCT or of a set operation by an expression over its columns.
     SortedResult,
-    /// A clause stands within and behind parentheses: `(SELECT … LIMIT 3) LIMIT 2`.
+    /// Accepts a clause both inside and after a query's parentheses: `(SELECT … LIMIT 3) LIMIT 2`.
     RepeatedClause,
-    /// The first term of a recursive query gets the wider type that the recursive term computes.
+    /// Widens the column types of a recursive query's first term to those that the recursive term computes.
     WidenedRecursion,
-    /// ON CONFLICT on a partitioned table means unique indexes that only the partitions have.
+    /// Lets ON CONFLICT on a partitioned table use unique indexes that only the partitions have.
     PartitionArbiter,
-    /// The query engine's form of one of PostgreSQL's functions: `date_bin` without an origin, `first_value(a ORDER BY b)`.
+    /// Accepts DataFusion's form of a PostgreSQL function: `date_bin` without an origin, `first_value(a ORDER BY b)`.
     EngineCall,
-    /// The collation of a function's argument or variable yields: to another column's collation, and to bytes in LIKE and its kind.
+    /// Lets the collation of a function's argument or variable give way to another column's collation, and to bytewise matching in LIKE and
+    /// similar operators.
     VariableCollation,
 }
 
 impl Binder<'_> {
-    /// Whether a row of the table applies to the text that is being bound. A stored definition means the same in every session.
+    /// Whether a lenient rule applies to the text that is being bound. For a stored definition the answer does not depend on the session.
     pub(crate) fn allows(&self, row: Leniency) -> bool {
         match self.options.is_stored {
             _ if self.exprs.is_trying_reading => false,
@@ -58,7 +61,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Counts a clause that is to be bound again because a name in it gets another type; false if the statement has had too many.
+    /// Counts one more rebinding of a clause in which a name gets another type. Returns false once the statement has reached its limit.
     pub(crate) fn may_rebind(&mut self) -> bool {
         self.exprs.rebindings += 1;
         self.exprs.rebindings <= REBINDINGS_MAX

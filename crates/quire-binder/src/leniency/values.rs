@@ -1,20 +1,21 @@
-//! The rows of the table that convert values outside of calls: in assignments, and among the values of which one is chosen.
+//! The lenient conversions outside of calls: in assignments, and when choosing a common type.
 
 use super::Leniency;
 use crate::scope::ValueKind;
 use crate::tree::{Case, CastContext, Expr, ExprKind};
 use crate::{Binder, Clause, Result, Type};
 
-/// The texts that a `uuid` can have.
+/// A regular expression that matches the canonical text of a `uuid`.
 const UUID_TEXT: &str = "^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$";
 
 impl Binder<'_> {
-    /// Whether [`Self::coerce_assigned`] converts between two types.
+    /// Whether a value of type `from` can be assigned to type `to`, including by the lenient rule for strings.
     pub fn can_assign(&self, from: Type, to: Type) -> bool {
         self.can_coerce(from, to, CastContext::Assignment) || self.assigns_text(from, to)
     }
 
-    /// Converts as an assignment does, a string also to a type that needs an explicit cast; `None` if there is no such conversion.
+    /// Coerces a value as an assignment does, leniently also a string to a type that needs an explicit cast. Returns `None` if there is no
+    /// such conversion.
     pub fn coerce_assigned(&mut self, value: Expr, to: Type) -> Result<Option<Expr>> {
         // The modifier is left to the assignment, since an explicit cast would cut a value that is too long.
         let value = if self.assigns_text(value.ty, to) { self.cast(value, to.base(self.catalog).plain())? } else { value };
@@ -29,7 +30,7 @@ impl Binder<'_> {
             && self.can_coerce(from, to, CastContext::Explicit)
     }
 
-    /// The common type of values for which PostgreSQL finds none.
+    /// Chooses by the lenient rules a common type for values that have none in PostgreSQL.
     pub(crate) fn lenient_choice(&self, values: &[&Expr]) -> Option<Type> {
         let types: Vec<Type> = values.iter().map(|value| if self.is_text_parameter(value) { Type::UNKNOWN } else { value.ty }).collect();
         let is_string = |value: &&Expr| value.ty.category(self.catalog) == b'S';
@@ -38,17 +39,19 @@ impl Binder<'_> {
         self.find_common_type(&types).or(are_texts.then_some(Type::TEXT))
     }
 
-    /// Whether a value gets an explicit cast to the result of [`Self::lenient_choice`].
+    /// Whether a lenient rule casts a value explicitly to the common type that [`Self::lenient_choice`] chose.
     pub(crate) fn is_chosen_as(&self, value: &Expr, common: Type) -> bool {
         self.is_text_parameter(value) || common == Type::TEXT && self.is_label(value.ty) && self.allows(Leniency::ValueAsText)
     }
 
-    /// Whether [`Leniency::TextParameter`] applies to a value. The variables of functions are no parameters of a client.
+    /// Whether a value is a client's string parameter that [`Leniency::TextParameter`] treats like a literal. The variables of functions do
+    /// not count.
     pub(crate) fn is_text_parameter(&self, value: &Expr) -> bool {
         is_string_parameter(value) && self.options.variables.is_none() && self.allows(Leniency::TextParameter)
     }
 
-    /// For `a_uuid = a_variable`, which compares texts: a further condition that is true for the same rows, and that an index can serve.
+    /// Builds an extra condition for `a_uuid = a_variable`, which compares texts. The condition is true for the same rows, and can use an
+    /// index on the column.
     pub(crate) fn uuid_lookup(&mut self, symbol: &str, operands: &[Expr]) -> Result<Option<Expr>> {
         let ("=", [left, right]) = (symbol, operands) else { return Ok(None) };
         let (column, text) = if left.ty == Type::UUID { (left, right) } else { (right, left) };
@@ -65,7 +68,7 @@ impl Binder<'_> {
         self.operator("=", vec![column.clone(), Expr::new(ExprKind::Case(Box::new(case)), Type::UUID)], text.at).map(Some)
     }
 
-    /// Whether a type is `uuid` or an enum. Released versions took the values of both for texts.
+    /// Whether a type is `uuid` or an enum. Released versions treated the values of both as text.
     pub(super) fn is_label(&self, ty: Type) -> bool {
         let base = ty.base(self.catalog);
         base == Type::UUID || base.is_enum(self.catalog)
@@ -75,7 +78,7 @@ impl Binder<'_> {
         matches!(value.ty.base(self.catalog), Type::FLOAT4 | Type::FLOAT8)
     }
 
-    /// The base type of a value or of an array's elements, without its modifier.
+    /// Returns the base type of a value, or of an array's elements, without its modifier.
     pub(super) fn scalar_type(&self, ty: Type) -> Type {
         ty.element(self.catalog).unwrap_or(ty).base(self.catalog).plain()
     }

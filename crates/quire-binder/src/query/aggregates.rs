@@ -1,4 +1,4 @@
-//! Which query an aggregate belongs to, and what a grouped query may read.
+//! Assigns each aggregate to its query level, and checks which columns a grouped query may read.
 
 use quire_error::sqlstate;
 
@@ -8,11 +8,11 @@ use crate::tree::walk::NodeMut;
 use crate::tree::{Aggregate, Expr, ExprKind, Grouping, HiddenColumn, Id, Position, Select, Step, SubqueryKind};
 use crate::{Binder, Result, SqlError, Type};
 
-/// `grouping` returns one bit for each argument in an `integer`.
+/// The maximum number of arguments of `grouping`, which returns one bit for each in an `integer`.
 const GROUPING_ARGUMENTS_MAX: usize = 31;
 
 impl Binder<'_> {
-    /// Hands an aggregate to the query that computes it, and returns a reference to its result.
+    /// Registers an aggregate with the query level that computes it, and returns a column reference to its result.
     pub fn add_aggregate(&mut self, aggregate: Aggregate, at: Position) -> Result<Expr> {
         let inputs: Vec<&Expr> = aggregate.inputs().collect();
         let (direct, aggregated) = inputs.split_at(if aggregate.has_direct_arguments() { aggregate.call.args.len() } else { 0 });
@@ -36,7 +36,7 @@ impl Binder<'_> {
         Ok(Expr::column(id, ty).at(at))
     }
 
-    /// `grouping(arguments)`
+    /// Binds a call of `grouping(arguments)`.
     pub fn grouping(&mut self, arguments: Vec<Expr>, at: Position) -> Result<Expr> {
         if arguments.len() > GROUPING_ARGUMENTS_MAX {
             return Err(at.error(sqlstate::TOO_MANY_ARGUMENTS, "GROUPING must have fewer than 32 arguments"));
@@ -58,7 +58,7 @@ impl Binder<'_> {
         Ok(Expr::new(ExprKind::Grouping(ids.collect()), Type::INT4).at(at))
     }
 
-    /// The innermost level that the expressions refer to, without the levels of their own subqueries.
+    /// Returns the innermost query level whose columns the expressions refer to, ignoring the levels of their own subqueries.
     fn innermost_level(&self, exprs: &[&Expr]) -> Option<usize> {
         let mut innermost = None;
         for expr in exprs {
@@ -82,7 +82,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Whether [`Self::check_grouping`] would accept an expression.
+    /// Whether an expression reads only grouping keys and aggregates, so that [`Self::check_grouping`] would accept it.
     pub(super) fn is_grouped(&mut self, expr: &Expr, grouping: Option<&Grouping>) -> bool {
         let (mut copy, mut grouping) = (expr.clone(), grouping.cloned().unwrap_or_default());
         let mut check = GroupCheck { binder: self, grouping: &mut grouping, argument_keys: vec![], subqueries: 0, error: None };
@@ -90,7 +90,7 @@ impl Binder<'_> {
         check.error.is_none()
     }
 
-    /// Makes the clauses behind GROUP BY read the group keys. 42803 for any other column of FROM.
+    /// Rewrites the clauses that follow grouping to read the grouping keys. Fails with 42803 for any other column of FROM.
     pub(super) fn check_grouping(&mut self, select: &mut Select) -> Result<()> {
         let level = self.scope.level_mut();
         let (mut aggregates, arguments) = (std::mem::take(&mut level.aggregates), std::mem::take(&mut level.grouping_arguments));
@@ -129,7 +129,7 @@ pub(super) fn key_of(keys: &[(Id, Expr)], expr: &Expr) -> Option<Id> {
 struct GroupCheck<'c, 'a> {
     binder: &'c mut Binder<'a>,
     grouping: &'c mut Grouping,
-    /// The key that each argument of `grouping(…)` stands for.
+    /// For each argument of `grouping(…)`, its placeholder id and the id of the grouping key that it stands for.
     argument_keys: Vec<(Id, Id)>,
     /// The number of subqueries around the visited node.
     subqueries: usize,
@@ -173,7 +173,8 @@ impl GroupCheck<'_, '_> {
         false
     }
 
-    /// The id of a column of FROM that is no key. It is an error unless the keys determine the column.
+    /// Returns a key id for an ungrouped column of FROM that is functionally dependent on the grouping keys. Records an error for any other
+    /// ungrouped column.
     fn determined(&mut self, column: &Expr) -> Option<Id> {
         let (scope, id) = (&self.binder.scope, column.as_column()?);
         let relation = scope.info(id).relation?;
@@ -192,7 +193,7 @@ impl GroupCheck<'_, '_> {
         Some(key)
     }
 
-    /// Whether every grouping set has all columns of a table's primary key, or of a unique key that is NOT NULL.
+    /// Whether every grouping set contains all columns of a table's primary key, or of a unique key that is NOT NULL.
     fn has_grouped_key(&self, item: &Item) -> bool {
         let Some(table) = &item.table else { return false };
         let common = self.grouping.keys.iter().filter(|(id, _)| self.grouping.sets.iter().all(|set| set.contains(id)));

@@ -9,7 +9,7 @@ use crate::tree::{Body, Column, Expr, ExprKind, FromItem, Join, JoinKind, Query,
 use crate::{Binder, Clause, Result, Type};
 
 impl Binder<'_> {
-    /// The condition of QUALIFY is one more target of a subquery.
+    /// Binds QUALIFY by making its condition one more target of a subquery, on which an outer SELECT filters.
     pub(super) fn qualified_select(&mut self, mut select: Select, condition: &ast::Expr) -> Result<Body> {
         select.targets.push(self.condition(condition, Clause::Select, "QUALIFY")?);
         let distinct = select.distinct.take();
@@ -22,7 +22,7 @@ impl Binder<'_> {
         Ok(Body::Select(Box::new(Select { from, filter, targets, distinct, ..Select::default() })))
     }
 
-    /// Gives both queries the columns of either, with NULL for those that one lacks.
+    /// Aligns the operands of UNION BY NAME: both queries get the columns of either, with NULL for those that one lacks.
     pub(super) fn align_by_name(&mut self, [left, right]: [Query; 2]) -> Result<[Query; 2]> {
         let only_right = right.columns.iter().filter(|column| left.columns.iter().all(|other| other.name != column.name));
         let names: Vec<String> = left.columns.iter().chain(only_right).map(|column| column.name.clone()).collect();
@@ -37,7 +37,7 @@ impl Binder<'_> {
         Ok([aligned(left)?, aligned(right)?])
     }
 
-    /// `a LEFT SEMI JOIN b ON c` is `a JOIN (SELECT) ON EXISTS (SELECT FROM b WHERE c)`.
+    /// Binds a semi or anti join. `a LEFT SEMI JOIN b ON c` becomes `a JOIN (SELECT) ON EXISTS (SELECT FROM b WHERE c)`.
     pub(super) fn semi_join(
         &mut self,
         mut join: Join,

@@ -1,4 +1,4 @@
-//! The items of FROM: their aliases, and what each of them may see.
+//! Binds the items of FROM, with their aliases and the names that each may see.
 
 use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, syntax_error};
@@ -12,7 +12,7 @@ use crate::tree::{Column, FromItem, HiddenColumn, Position, Relation, Sample, So
 use crate::{Binder, Clause, Result, SqlError, Type};
 
 impl Binder<'_> {
-    /// Binds a FROM list, and brings its items into sight.
+    /// Binds a FROM list, and adds its items to the scope.
     pub fn sources(&mut self, from: &[ast::TableWithJoins]) -> Result<Vec<FromItem>> {
         let mut items = Vec::with_capacity(from.len());
         for tables in from {
@@ -23,7 +23,7 @@ impl Binder<'_> {
         Ok(items)
     }
 
-    /// Binds one item of FROM, and brings it into sight.
+    /// Binds one item of FROM, and adds it to the scope.
     #[recursive::recursive]
     pub fn source(&mut self, factor: &TableFactor) -> Result<FromItem> {
         if let TableFactor::NestedJoin { table_with_joins, alias } = factor {
@@ -76,7 +76,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The relation of a subquery or a WITH query.
+    /// Builds the relation and the scope item for a subquery or WITH query, applying its alias.
     pub(super) fn aliased_result(
         &mut self,
         name: &str,
@@ -107,13 +107,14 @@ impl Binder<'_> {
             written.seed.as_ref().map(|seed| argument(&ast::Expr::Value(seed.value.clone()), Type::FLOAT8, "REPEATABLE")).transpose()?;
         table.sample = Some(Box::new(Sample { method, percent, seed }));
         if written.seed.is_some() {
-            // The rows of a repeatable sample are chosen by all their values, so the sample tells of each column.
+            // A repeatable sample chooses rows by all their values, so it reveals something about each column.
             self.note_reads(&relation.hidden(HiddenColumn::WholeRow));
         }
         Ok(())
     }
 
-    /// 42712 if an item from `right` on has the name of one between `left` and `right`. Tables of two schemas may share a name.
+    /// Fails with 42712 if a FROM item from index `right` on has the name of an item between `left` and `right`. Tables of different
+    /// schemas may share a name.
     pub(super) fn check_item_names(&self, left: usize, right: usize) -> Result<()> {
         let (earlier, later) = self.scope.level().items[left..].split_at(right - left);
         for item in later.iter().filter(|item| item.visibility != Visibility::Hidden) {
@@ -127,12 +128,12 @@ impl Binder<'_> {
     }
 }
 
-/// Gives the first columns the names that an alias lists.
+/// Renames a relation's first columns to the names that its alias lists.
 pub(crate) fn rename_columns(names: Vec<&mut String>, alias: Option<&TableAlias>) -> Result<()> {
     alias.map_or(Ok(()), |alias| rename_columns_of("table", names, alias))
 }
 
-/// Like [`rename_columns`], for the `kind` of relation that an error names.
+/// Renames a relation's first columns to the names that its alias lists. `kind` names the sort of relation in the error for too many names.
 pub(super) fn rename_columns_of(kind: &str, names: Vec<&mut String>, alias: &TableAlias) -> Result<()> {
     let (available, specified) = (names.len(), alias.columns.len());
     if specified > available {

@@ -17,7 +17,7 @@ use crate::{Binder, Result, SqlError, Type};
 pub(super) struct TableCall {
     name: String,
     expr: Expr,
-    /// The column definition list.
+    /// The column definition list of a function in FROM, or empty if it has none.
     defined: Vec<(String, Type)>,
 }
 
@@ -45,7 +45,7 @@ impl Binder<'_> {
         Ok(calls)
     }
 
-    /// `FROM current_date`
+    /// Binds a value keyword that is used as a FROM item, as in `FROM current_date`. Returns `None` for any other name.
     pub(super) fn keyword_table_call(&mut self, name: &ast::ObjectName) -> Result<Option<TableCall>> {
         const KEYWORDS: [&str; 6] =
             ["current_date", "current_timestamp", "current_user", "session_user", "current_schema", "current_catalog"];
@@ -96,7 +96,7 @@ impl Binder<'_> {
         Ok((relation, item))
     }
 
-    /// Gives the only function the column definition list of the relation's alias.
+    /// Moves the column definition list from a FROM item's alias to the item's only function call.
     fn define_by_alias(&mut self, calls: &mut [TableCall], alias: &TableAlias, with_ordinality: bool) -> Result<()> {
         let [call] = calls else {
             return Err(SqlError::syntax("ROWS FROM() with multiple functions cannot have a column definition list")
@@ -116,7 +116,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Adds the columns that a call yields.
+    /// Builds the bound form of a function in FROM, and appends its result columns to `columns`.
     fn table_function(
         &mut self,
         TableCall { name, mut expr, defined }: TableCall,
@@ -133,7 +133,7 @@ impl Binder<'_> {
         Ok(function)
     }
 
-    /// Tells a call that returns `record` the columns of its definition list, and returns them.
+    /// Applies a column definition list to a call that returns `record`, and returns the resulting columns.
     fn define_columns(&mut self, expr: &mut Expr, defined: Vec<(String, Type)>) -> Result<Vec<(String, Type)>> {
         check_width(defined.len())?;
         if let Some(place) = (0..defined.len()).find(|place| defined[..*place].iter().any(|(name, _)| *name == defined[*place].0)) {

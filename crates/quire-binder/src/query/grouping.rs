@@ -15,11 +15,11 @@ use crate::scope::ValueKind;
 use crate::tree::{Expr, Grouping, GroupingSet, Id};
 use crate::{Binder, Clause, Result, SqlError};
 
-/// The elements of a CUBE, and the sets of a query, as in PostgreSQL.
+/// The maximum number of elements in a CUBE, as in PostgreSQL. The limit on a query's grouping sets below is also PostgreSQL's.
 const CUBE_ELEMENTS_MAX: usize = 12;
 const SETS_MAX: usize = 4096;
 
-/// The keys of a GROUP BY that is being bound.
+/// The state for collecting the keys of a GROUP BY clause while it is bound.
 struct Keys<'c, 'a> {
     binder: &'c mut Binder<'a>,
     targets: &'c mut TargetList,
@@ -28,7 +28,7 @@ struct Keys<'c, 'a> {
 }
 
 impl Binder<'_> {
-    /// Also returns the places of the targets that are keys, with these keys.
+    /// Binds a GROUP BY clause. Also returns the index of each select-list target that is a key, with the key's id.
     pub(super) fn group_by(
         &mut self,
         written: &ast::GroupByExpr,
@@ -65,7 +65,7 @@ impl Keys<'_, '_> {
         })
     }
 
-    /// Within GROUPING SETS, sqlparser takes ROLLUP and CUBE for calls.
+    /// Binds one element of GROUPING SETS, where sqlparser parses ROLLUP and CUBE as function calls.
     fn listed_set(&mut self, set: &[ast::Expr]) -> Result<GroupingSet> {
         for (name, kind) in [("rollup", GroupingSet::Rollup as fn(_) -> _), ("cube", GroupingSet::Cube)] {
             if let [call] = set
@@ -78,7 +78,7 @@ impl Keys<'_, '_> {
         self.list(set).map(GroupingSet::Keys)
     }
 
-    /// Parentheses around several keys make no row here.
+    /// Binds a list of grouping keys, and returns their ids. Parentheses around several keys form a sublist, not a row.
     #[recursive::recursive]
     fn list(&mut self, keys: &[ast::Expr]) -> Result<Vec<Id>> {
         let mut ids = vec![];
@@ -112,14 +112,14 @@ impl Keys<'_, '_> {
         Ok(id)
     }
 
-    /// Refuses a target that is computed after the grouping.
+    /// Rejects a select-list target as a grouping key if it contains an aggregate or a window function.
     fn check_target(&self, place: usize) -> Result<()> {
         let find = |kind| self.binder.find_value(&self.targets.values[place], kind, self.binder.scope.depth());
         find(ValueKind::Aggregate).map_or(Ok(()), |at| Clause::GroupBy.check_aggregate("aggregate functions", at))?;
         find(ValueKind::WindowCall).map_or(Ok(()), |at| Clause::GroupBy.check_window(at))
     }
 
-    /// GROUP BY ALL, which PostgreSQL 15 does not have.
+    /// Makes each target without an aggregate or window function a grouping key, for GROUP BY ALL, which PostgreSQL 15 lacks.
     fn add_plain_targets(&mut self) -> Result<()> {
         for place in 0..self.targets.columns.len() {
             if self.check_target(place).is_ok() {
@@ -140,7 +140,7 @@ impl Keys<'_, '_> {
     }
 }
 
-/// Combines each set of each item with those of the other items.
+/// Returns the grouping sets that a GROUP BY list stands for: the cross product of the sets of its items.
 fn product(items: &[GroupingSet]) -> Result<Vec<Vec<Id>>> {
     let mut sets = vec![vec![]];
     for item in items {

@@ -1,4 +1,4 @@
-//! Joins. A join becomes an item of the scope only if it has an alias or merges columns; otherwise its two sides stay in sight.
+//! Binds joins. A join becomes an item of the scope only if it has an alias or merges columns; otherwise its two sides stay visible.
 
 use std::ops::Range;
 
@@ -12,10 +12,10 @@ use crate::scope::{Item, Sight, Visibility};
 use crate::tree::{CastContext, Choice, Expr, ExprKind, FromItem, Join, JoinKind, Position};
 use crate::{Binder, Clause, Result, SqlError};
 
-/// The columns that a join may have, as in PostgreSQL.
+/// The maximum number of columns of a join, as in PostgreSQL.
 const JOIN_COLUMNS_MAX: usize = 32_767;
 
-/// The places of the items on the left and on the right of a join.
+/// The index ranges of the scope items on the left and on the right of a join.
 pub(super) type Sides = [Range<usize>; 2];
 
 impl Binder<'_> {
@@ -38,7 +38,7 @@ impl Binder<'_> {
         Ok(join)
     }
 
-    /// The items of the left side begin at `first`.
+    /// Binds one join onto the already bound left side, whose scope items begin at index `first`.
     fn join_with(&mut self, left: FromItem, first: usize, written: &ast::Join) -> Result<FromItem> {
         use JoinOperator as Op;
         quire_kit::cancel::check()?;
@@ -100,7 +100,8 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// The columns of these items, which from now on need their items' names.
+    /// Collects the columns of the scope items in a range for a join. Afterwards those items' columns are reachable only by qualified
+    /// names.
     fn take_over_columns(&mut self, items: Range<usize>) -> Result<Vec<(String, Expr)>> {
         let mut columns = vec![];
         for item in self.scope.level_mut().items[items].iter_mut().filter(|item| item.visibility == Visibility::Full) {
@@ -113,7 +114,7 @@ impl Binder<'_> {
         Ok(columns)
     }
 
-    /// USING these names, or NATURAL.
+    /// Builds the condition and the merged columns of a join with USING `names`, or of a NATURAL join if `names` is `None`.
     fn merge_columns(&mut self, join: &mut Join, names: Option<Vec<String>>, [left, right]: Sides) -> Result<()> {
         let (mut left, mut right) = (self.take_over_columns(left)?, self.take_over_columns(right)?);
         let common = || left.iter().map(|(name, _)| name).filter(|name| right.iter().any(|(other, _)| other == *name)).cloned().collect();

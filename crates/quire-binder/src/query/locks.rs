@@ -11,15 +11,15 @@ use crate::names::role_within;
 use crate::tree::{Body, FromItem, Id, JoinKind, LockWait, Position, Query, Relation, RowLock, Source};
 use crate::{Binder, LockedRelation, Result, SqlError};
 
-/// A locking clause on its way to the tables.
+/// A locking clause such as FOR UPDATE, while it is pushed down to the tables that it applies to.
 #[derive(Clone, Copy)]
 struct Locking {
     lock: RowLock,
-    /// The one relation that OF names.
+    /// The relation that the locking clause names after OF, if any.
     of: Option<Id>,
-    /// The role of the view that the clause has entered.
+    /// The role of the view that the locking clause has been pushed into.
     role: Option<RoleId>,
-    /// The clause has entered the nullable side of an outer join.
+    /// Whether the locking clause has been pushed into the nullable side of an outer join.
     is_nullable: bool,
 }
 
@@ -119,7 +119,7 @@ impl Binder<'_> {
     }
 }
 
-/// The lock that a clause asks for, and the name behind its OF.
+/// Returns the row lock that a locking clause requests, and the parts of the name after its OF.
 fn read_clause(clause: &ast::LockClause) -> (RowLock, Vec<&ast::Ident>) {
     let (mode, name) = marks::row_lock(clause);
     let wait = match clause.nonblock {

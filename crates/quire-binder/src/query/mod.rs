@@ -1,4 +1,4 @@
-//! Queries. This file binds what stands around a body: WITH, ORDER BY, limits and locking clauses.
+//! Binds queries. This file binds the clauses around a query's body: WITH, ORDER BY, limits and locking clauses.
 
 mod aggregates;
 mod extensions;
@@ -27,10 +27,10 @@ use crate::scope::{Item, ValueKind};
 use crate::tree::{Body, Column, Constant, Expr, FromItem, Position, Query, Relation, Select, Source, Statement};
 use crate::{Binder, Clause, Result, SqlError, Type};
 
-/// The name of a subquery that has no alias.
+/// The relation name given to a subquery that has no alias.
 const UNNAMED: &str = "unnamed_subquery";
 
-/// A query's body with the clauses that stand within and behind its parentheses.
+/// A query's body with its WITH, ORDER BY, limit and locking clauses, collected from inside and after its parentheses.
 struct Clauses<'q> {
     with: Option<&'q ast::With>,
     body: &'q SetExpr,
@@ -42,7 +42,7 @@ struct Clauses<'q> {
 
 #[derive(Clone, Copy)]
 struct Limit<'q> {
-    /// FETCH FIRST ROW has none.
+    /// The row count of a limit. `FETCH FIRST ROW` has none.
     count: Option<&'q ast::Expr>,
     with_ties: bool,
 }
@@ -68,7 +68,8 @@ impl<'q> Clauses<'q> {
         Ok(Clauses { with: query.with.as_ref(), body: &query.body, order, offset, limit, locks: query.locks.iter().collect() })
     }
 
-    /// Takes in the clauses of a body in parentheses. Where a clause may stand twice, the body then stays a query of its own.
+    /// Merges the clauses of a parenthesized body with the outer ones. If a clause appears twice, that is an error, or with `may_repeat`
+    /// the body stays a separate query.
     fn merged(mut self, may_repeat: bool) -> Result<Clauses<'q>> {
         while let SetExpr::Query(query) = self.body {
             let inner = Clauses::of(query)?;
@@ -95,7 +96,7 @@ impl<'q> Clauses<'q> {
 }
 
 impl Binder<'_> {
-    /// Binds a query, or a statement that changes rows.
+    /// Binds a query or a data-modifying statement.
     pub fn statement(&mut self, statement: &ast::Statement) -> Result<Statement> {
         let mut bound = self.in_level(|binder| {
             binder.scope.level_mut().is_top = true;
@@ -112,18 +113,18 @@ impl Binder<'_> {
         Ok(bound)
     }
 
-    /// Binds a query or a subquery that changes no rows.
+    /// Binds a query or subquery that modifies no rows.
     pub fn query(&mut self, query: &ast::Query) -> Result<Query> {
         let query = self.query_with_unknowns(query)?;
         self.resolve_columns(query)
     }
 
-    /// Like [`Binder::query`], but a selected literal or parameter stays `unknown`, for [`Binder::resolve_column`].
+    /// Binds a query, but leaves selected literals and parameters of type `unknown` for [`Binder::resolve_column`] to type.
     pub fn query_with_unknowns(&mut self, query: &ast::Query) -> Result<Query> {
         self.nested_query(Clauses::of(query)?)
     }
 
-    /// Gives a result column a type, if it is still `unknown`.
+    /// Gives a query's result column the type `ty`, if its type is still `unknown`.
     pub fn resolve_column(&mut self, query: &mut Query, place: usize, ty: Type) -> Result<()> {
         if let (Body::Select(select), Some(column @ Column { ty: Type::UNKNOWN, .. })) = (&mut query.body, query.columns.get_mut(place)) {
             select.targets[place] = self.assign(select.targets[place].take(), ty, &column.name)?;
@@ -141,7 +142,7 @@ impl Binder<'_> {
         self.in_level(|binder| binder.query_in_level(clauses))
     }
 
-    /// sqlparser has a change with WITH, and one in WITH, as the body of a query.
+    /// Binds a parsed query that may wrap a data-modifying statement, as sqlparser represents one that has a WITH or is inside a WITH.
     fn query_or_change(&mut self, query: &ast::Query) -> Result<Statement> {
         if let Some(change) = change_in(query) {
             return Ok(Statement::Change(Box::new(self.change(change, query.with.as_ref())?)));
@@ -177,7 +178,7 @@ impl Binder<'_> {
         Ok(query)
     }
 
-    /// A body that is no SELECT. Its ORDER BY sees the result's columns.
+    /// Binds a query body other than SELECT, with an ORDER BY that sees only the result columns.
     fn other_body(&mut self, body: &SetExpr, order: &[ast::OrderByExpr]) -> Result<Query> {
         let query = match body {
             SetExpr::Values(values) => self.values_body(values)?,
@@ -209,13 +210,13 @@ impl Binder<'_> {
         Ok(Query { order, ..Query::new(select, targets.columns) })
     }
 
-    /// The `bigint` of LIMIT, OFFSET or a window's frame.
+    /// Binds the `bigint` row count of LIMIT, OFFSET or a window frame.
     fn row_count(&mut self, count: &ast::Expr, clause: Clause, what: &str) -> Result<Expr> {
         let count = self.expr_in(count, clause)?;
         self.row_independent(count, Type::INT8, what)
     }
 
-    /// An argument of a clause that is computed once, and so reads no column of its own query.
+    /// Coerces the argument of a clause that is evaluated only once, and checks that it reads no column of its own query.
     fn row_independent(&mut self, value: Expr, ty: Type, what: &str) -> Result<Expr> {
         let value = self.argument_of(value, ty, what)?;
         match self.find_value(&value, ValueKind::Column, self.scope.depth()) {
@@ -224,7 +225,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Where an expression first refers to such a value of a level.
+    /// Returns the position at which an expression first refers to a column, aggregate or window call, as `kind` says, of the given query
+    /// level.
     fn find_value(&self, expr: &Expr, kind: ValueKind, level: usize) -> Option<Position> {
         let mut at = expr.at;
         let is_found = expr.any(&mut |part| {
@@ -244,17 +246,17 @@ impl Binder<'_> {
         }
     }
 
-    /// A query as a relation that no name means.
+    /// Wraps a query in a relation that is not added to the scope.
     pub(crate) fn subquery_relation(&mut self, query: Query) -> Relation {
         self.relation_of_result(UNNAMED, query.columns.clone(), Source::Subquery(Box::new(query)))
     }
 
-    /// `SELECT * FROM rows`
+    /// Builds the query `SELECT * FROM rows`.
     pub(crate) fn select_all(&mut self, rows: Relation) -> Query {
         self.select_from(named_values(&rows.columns), rows, None)
     }
 
-    /// `SELECT values FROM rows WHERE filter`
+    /// Builds the query `SELECT values FROM rows WHERE filter`.
     fn select_from(&mut self, values: Vec<(String, Expr)>, rows: Relation, filter: Option<Expr>) -> Query {
         let select::TargetList { values: targets, columns } = self.target_list(values);
         let from = vec![FromItem::Relation(Box::new(rows))];
@@ -273,7 +275,7 @@ fn change_in(query: &ast::Query) -> Option<&ast::Statement> {
     }
 }
 
-/// The name of the first clause that is present.
+/// Returns the name of the first clause in the list that is present.
 fn first_present(clauses: &[(bool, &'static str)]) -> Option<&'static str> {
     clauses.iter().find_map(|(is_present, name)| is_present.then_some(*name))
 }

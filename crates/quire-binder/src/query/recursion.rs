@@ -13,23 +13,24 @@ use crate::tree::{
 };
 use crate::{Binder, Result, SqlError, Type, builtins};
 
-/// A SEARCH or CYCLE clause.
+/// A bound SEARCH or CYCLE clause of a recursive query.
 pub(super) struct Traversal {
     kind: TraversalKind,
-    /// The places of the columns that identify a row.
+    /// The indexes of the query's columns that identify a row.
     keys: Vec<usize>,
-    /// The names of the columns that the clause adds.
+    /// The names of the columns that the SEARCH or CYCLE clause adds.
     names: Vec<String>,
 }
 
 enum TraversalKind {
     DepthFirst,
     BreadthFirst,
-    /// The marks of a row that closes a cycle, and of any other row.
+    /// CYCLE, with the mark values for a row that closes a cycle and for any other row.
     Cycle(Vec<Expr>),
 }
 
-/// A query may read itself only where each row of the previous step decides alone what comes of it.
+/// Checks that a recursive query refers to itself only where PostgreSQL allows: not within a subquery, the nullable side of an outer join,
+/// or an aggregating term, among others.
 pub(super) fn check_recursion(query: &Query, cte: Id, name: &str) -> Result<()> {
     let mut fault = None;
     query.walk(&mut |node| {
@@ -63,7 +64,7 @@ pub(super) fn check_recursion(query: &Query, cte: Id, name: &str) -> Result<()> 
     Ok(())
 }
 
-/// What PostgreSQL calls a node, if the node has the recursive reference in a place where it may not stand.
+/// Returns PostgreSQL's name for the construct if a node contains the recursive reference in a place that forbids it.
 fn misplaced_reference(node: &Node<'_>, cte: Id) -> Option<&'static str> {
     match node {
         Node::Expr(expr) => reads(cte, &|visit| expr.walk(visit)).then_some("a subquery"),
@@ -82,7 +83,7 @@ fn misplaced_reference(node: &Node<'_>, cte: Id) -> Option<&'static str> {
     }
 }
 
-/// Whether a walk meets a reference to a WITH query.
+/// Whether the nodes that `walk` visits include a reference to the WITH query `cte`.
 pub(super) fn reads(cte: Id, walk: &dyn Fn(&mut Visit<'_>)) -> bool {
     let mut found = false;
     walk(&mut |node| {
@@ -113,7 +114,7 @@ fn reference_in(item: &FromItem, cte: Id) -> Option<&Relation> {
 }
 
 impl Binder<'_> {
-    /// The recursive term has read the types of the first term, so the whole query must have them.
+    /// Checks that a recursive query's overall column types are those of its first term, which the recursive term has already assumed.
     pub(super) fn check_recursive_types(&self, query: &mut Query, expected: &[Column], name: &str) -> Result<()> {
         for (place, (column, first)) in
             query.columns.iter_mut().zip(expected).enumerate().filter(|(_, (column, first))| column.ty != first.ty)
@@ -174,7 +175,8 @@ impl Binder<'_> {
         Ok(Traversal { kind, keys, names: clause.added })
     }
 
-    /// The added columns of a row. `previous` has those of the row that led to it, and is empty in the first term.
+    /// Builds the values of the columns that SEARCH and CYCLE add to a row. `previous` holds those columns of the parent row, and is empty
+    /// in the first term.
     pub(super) fn traversal_values(
         &mut self,
         traversals: &[Traversal],
@@ -212,7 +214,7 @@ impl Binder<'_> {
         Ok(Expr { ty, ..self.call("array_cat", vec![path, step], Position::default())? })
     }
 
-    /// Puts a SELECT around each term that computes the added columns, and stops behind a cycle.
+    /// Wraps each term of a recursive query in a SELECT that computes the SEARCH and CYCLE columns, and stops recursion after a cycle.
     pub(super) fn add_traversals(&mut self, query: &mut Query, cte: Id, name: &str, traversals: &[Traversal]) -> Result<()> {
         let (Body::SetOperation(union), Some(last)) = (&mut query.body, traversals.last()) else { return Ok(()) };
         let width = query.columns.len();
@@ -236,7 +238,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Makes the recursive term select the added columns of the rows that it reads.
+    /// Makes the recursive term also select the SEARCH and CYCLE columns of the rows that it reads.
     fn select_previous(&mut self, term: &mut Query, cte: Id, name: &str) -> Result<()> {
         let Body::Select(select) = &mut term.body else {
             return Err(SqlError::syntax("with a SEARCH or CYCLE clause, the right side of the UNION must be a SELECT"));
@@ -260,7 +262,7 @@ impl Binder<'_> {
     }
 }
 
-/// The first mark if the path already has the key, and otherwise the second.
+/// Builds the CYCLE mark column: the first mark value if the path already contains the key, and otherwise the second.
 fn cycle_mark(marks: &[Expr], key: &Expr, path: Option<Expr>) -> Expr {
     let Some(path) = path else { return marks[1].clone() };
     let equals = builtins::operator("=", &[Type::RECORD, Type::RECORD]).expect("records have an equality");

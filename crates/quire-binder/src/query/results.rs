@@ -11,17 +11,17 @@ use crate::tree::walk::replacing;
 use crate::tree::{Body, Expr, ExprKind, Function, Grouping, Position, Query, Volatility};
 use crate::{Binder, Clause, Result, SqlError, Type};
 
-/// A result column that a name in HAVING or in a key may mean.
+/// A result column that a name in HAVING, or in a sort or grouping key, may refer to.
 #[derive(Clone)]
 pub(crate) struct NamedResult {
     name: String,
     value: Expr,
-    /// The text of a value with a subquery. Each copy of a subquery needs ids of its own, so the text is bound for each use.
+    /// The parsed expression, if the value has a subquery. Each copy of a subquery needs its own ids, so it is bound again for each use.
     written: Option<ast::Expr>,
 }
 
 impl Binder<'_> {
-    /// Lets the clauses behind WHERE name the results, if one of these clauses has an expression.
+    /// Makes result column names visible in HAVING, GROUP BY, DISTINCT ON and ORDER BY, if one of these clauses has more than plain keys.
     pub(super) fn name_results(&mut self, select: &ast::Select, order: &[ast::OrderByExpr], targets: &TargetList) {
         let grouped = if let ast::GroupByExpr::Expressions(keys, _) = &select.group_by { keys.as_slice() } else { &[] };
         let distinct = if let Some(ast::Distinct::On(keys)) = &select.distinct { keys.as_slice() } else { &[] };
@@ -43,7 +43,7 @@ impl Binder<'_> {
         self.scope.level_mut().named_results = named.collect();
     }
 
-    /// A copy of the result's expression, for a name that means no column and no variable.
+    /// Returns a copy of the expression of the result column with this name, for a name that is neither a column nor a variable.
     pub(crate) fn result_named(&mut self, name: &str, at: Position) -> Result<Option<Expr>> {
         let mut found = self.scope.level().named_results.iter().filter(|result| result.name == name);
         let Some(NamedResult { value, written, .. }) = found.next().cloned() else { return Ok(None) };
@@ -75,8 +75,8 @@ impl Binder<'_> {
         Ok(Some(value))
     }
 
-    /// In `SELECT sum(v) AS v … HAVING v > 0` PostgreSQL means the column of FROM, and refuses it unless it is grouped. Such a HAVING is
-    /// bound with the results in front.
+    /// Binds HAVING again with result names taking precedence, if it would otherwise read an ungrouped column. In `SELECT sum(v) AS v …
+    /// HAVING v > 0`, PostgreSQL means the column of FROM and rejects it.
     pub(super) fn grouped_having(&mut self, written: &ast::Expr, bound: Expr, grouping: Option<&Grouping>) -> Result<Expr> {
         let level = self.scope.level();
         let is_hidden = |result: &NamedResult| level.items_with(&result.name).next().is_some();
@@ -89,7 +89,7 @@ impl Binder<'_> {
         condition
     }
 
-    /// Puts a SELECT around a SELECT DISTINCT. Its further targets are the sort keys, which may read only the `results`.
+    /// Wraps a SELECT DISTINCT in an outer SELECT that computes sort keys as extra targets. The keys may read only the selected `results`.
     pub(super) fn with_sort_keys(&mut self, distinct: Query, results: &[Expr], mut keys: Vec<Expr>) -> Result<Query> {
         let rows = self.subquery_relation(distinct);
         for key in &mut keys {
@@ -113,7 +113,7 @@ impl Binder<'_> {
         Ok(outer)
     }
 
-    /// Casts a result column. The query's columns keep their ids.
+    /// Casts one result column of a query to a type. The query's columns keep their ids.
     pub(crate) fn cast_column(&mut self, query: &mut Query, place: usize, ty: Type) -> Result<()> {
         let is_plain = matches!(&query.body, Body::Select(select) if select.distinct.is_none());
         if !is_plain || query.order.iter().any(|key| key.key == place) {

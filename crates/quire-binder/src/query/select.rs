@@ -10,17 +10,18 @@ use crate::leniency::Leniency;
 use crate::tree::{Body, Column, Distinct, Expr, ExprKind, Position, Query, Select, SortKey};
 use crate::{Binder, Clause, Result, SqlError};
 
-/// The columns that a result may have, as in PostgreSQL.
+/// The maximum number of columns in a query's result, as in PostgreSQL.
 const TARGETS_MAX: usize = 1664;
 
 pub(super) struct TargetList {
-    /// One for each column, then those that only ORDER BY or DISTINCT ON needs.
+    /// The target expressions: one for each result column, followed by those that only ORDER BY or DISTINCT ON needs.
     pub(super) values: Vec<Expr>,
     pub(super) columns: Vec<Column>,
 }
 
 impl Binder<'_> {
-    /// The clauses are bound in PostgreSQL's order, which decides the first error and the types of parameters.
+    /// Binds a SELECT with its ORDER BY. The clauses are bound in PostgreSQL's order, which decides the first error and the types of
+    /// parameters.
     pub(super) fn select_body(&mut self, written: &ast::Select, order: &[ast::OrderByExpr]) -> Result<Query> {
         let from = self.sources(&written.from)?;
         self.window_clause(&written.named_window)?;
@@ -63,14 +64,14 @@ impl Binder<'_> {
         Ok(Query { order: sort_keys, ..query })
     }
 
-    /// Gives a SELECT the windows and the aggregates that its expressions have left in the level.
+    /// Completes a SELECT with the windows and aggregates that its expressions registered in the query level, and checks its grouping.
     pub(super) fn finish_select(&mut self, mut select: Select) -> Result<Body> {
         select.windows = std::mem::take(&mut self.scope.level_mut().windows);
         self.check_grouping(&mut select)?;
         Ok(Body::Select(Box::new(select)))
     }
 
-    /// The values and the columns of a list such as RETURNING.
+    /// Binds a target list such as RETURNING, and returns its values and result columns.
     pub fn targets(&mut self, items: &[SelectItem], clause: Clause) -> Result<(Vec<Expr>, Vec<Column>)> {
         let mut targets = self.select_list(items, clause)?;
         (0..targets.values.len()).try_for_each(|place| self.resolve_target(&mut targets, place))?;
@@ -120,7 +121,7 @@ impl Binder<'_> {
         TargetList { values, columns }
     }
 
-    /// Makes a text of a target that is `unknown`.
+    /// Gives the type `text` to a select-list target whose type is still `unknown`.
     pub(super) fn resolve_target(&mut self, targets: &mut TargetList, place: usize) -> Result<()> {
         targets.values[place] = self.resolve_unknown(targets.values[place].take())?;
         if let Some(column) = targets.columns.get_mut(place) {
@@ -129,7 +130,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// The result column that a key of the clause `what` means by its name or its number.
+    /// Returns the index of the result column that a sort or grouping key refers to by name or position. `what` names the clause in errors.
     pub(super) fn named_target(&self, key: &ast::Expr, targets: &TargetList, what: &str) -> Result<Option<usize>> {
         let (mut signs, mut bare) = (0, without_parentheses(key));
         while let ast::Expr::UnaryOp { op: ast::UnaryOperator::Minus, expr } = bare {
@@ -162,7 +163,8 @@ impl Binder<'_> {
         Ok(Some(first))
     }
 
-    /// The place of a key among the targets, to which it is added if need be, and a reference to the key for errors.
+    /// Returns the index of a sort key in the target list, adding it if needed, and a placeholder with the key's type and position for
+    /// errors.
     fn sorted_target(&mut self, key: &ast::Expr, targets: &mut TargetList, what: &str) -> Result<(usize, Expr)> {
         let place = match self.named_target(key, targets, what)? {
             Some(place) => place,
@@ -191,7 +193,7 @@ impl Binder<'_> {
         Ok(keys)
     }
 
-    /// A key of an aggregate's or a window's ORDER BY, in the current clause.
+    /// Binds an ORDER BY key of an aggregate or window, in the current clause.
     pub fn sort_key(&mut self, written: &ast::OrderByExpr) -> Result<SortKey<Expr>> {
         let key = self.expr(&written.expr).and_then(|key| self.resolve_unknown(key))?;
         self.require_order(&key)?;

@@ -8,7 +8,7 @@ use crate::tree::{Body, CastContext, Column, Expr, Query, SetOperation, SetOpera
 use crate::{Binder, Result, SqlError, Type};
 
 impl Binder<'_> {
-    /// A long chain leans to the left, so only the right sides recurse.
+    /// Binds a UNION, INTERSECT or EXCEPT. A long chain is left-deep, so only the right operands are bound recursively.
     pub(super) fn set_operation(&mut self, mut body: &SetExpr) -> Result<Query> {
         let mut steps = vec![];
         while let SetExpr::SetOperation { left, op, set_quantifier, right } = body {
@@ -79,7 +79,7 @@ impl Binder<'_> {
     }
 }
 
-/// A reference to a result column, at the position of its target.
+/// Returns a reference to a query's result column, positioned at its select-list entry.
 pub(super) fn result_value(query: &Query, place: usize) -> Expr {
     let column = &query.columns[place];
     let value = if column.ty == Type::UNKNOWN { Expr::null(column.ty) } else { column.expr() };

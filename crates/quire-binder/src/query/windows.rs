@@ -26,7 +26,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Hands a call to its window, and returns a reference to its result.
+    /// Registers a window function call with its window, and returns a column reference to its result.
     pub fn add_window_call(&mut self, call: Aggregate, over: &ast::WindowType, at: Position) -> Result<Expr> {
         let (depth, ty) = (self.scope.depth(), call.ty);
         if let Some(nested) = call.inputs().find_map(|input| self.find_value(input, ValueKind::WindowCall, depth)) {
@@ -111,7 +111,7 @@ impl Binder<'_> {
         Ok(Frame { units, start: bound(Some(&written.start_bound))?, end: bound(written.end_bound.as_ref())? })
     }
 
-    /// The type in which `in_range` takes the distance of a RANGE from a key.
+    /// Returns the type of the offset in a RANGE frame, as `in_range` takes it for the sort key's type.
     fn distance_type(&self, distance: &Expr, key: Type) -> Result<Type> {
         let key = key.base(self.catalog).plain();
         let overloads = builtins::functions_named("in_range").iter().filter(|function| function.arguments[0] == key);
@@ -129,7 +129,7 @@ impl Binder<'_> {
     }
 }
 
-/// A window may add only what the window that it names leaves open.
+/// Checks that a window definition adds only the clauses that the named window it builds on leaves open.
 fn check_refinement(spec: &ast::WindowSpec, base: &Window, name: &str) -> Result<()> {
     let message = if !spec.partition_by.is_empty() {
         format!("cannot override PARTITION BY clause of window \"{name}\"")
@@ -143,7 +143,7 @@ fn check_refinement(spec: &ast::WindowSpec, base: &Window, name: &str) -> Result
     Err(SqlError::new(sqlstate::WINDOWING_ERROR, message))
 }
 
-/// What is wrong with a frame over so many sort keys, whatever its distances are.
+/// Returns the error message if a window frame is invalid for this number of sort keys, regardless of its offsets.
 fn frame_fault(frame: &ast::WindowFrame, keys: usize) -> Option<&'static str> {
     use WindowFrameBound::{CurrentRow, Following, Preceding};
     let mut bounds = std::iter::once(&frame.start_bound).chain(&frame.end_bound);

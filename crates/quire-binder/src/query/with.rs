@@ -17,13 +17,13 @@ use crate::scope::Item;
 use crate::tree::{CastContext, Column, Cte, Id, Position, Query, Relation, Source, Statement};
 use crate::{Binder, Result, SqlError, Type};
 
-/// The WITH clause of one query level.
+/// The binder's state for the WITH clause of one query level.
 #[derive(Default)]
 pub(crate) struct WithQueries {
     entries: Vec<Entry>,
-    /// The place of the entry that is being bound.
+    /// The index of the WITH query that is being bound.
     current: Option<usize>,
-    /// Each query stands behind those that it reads.
+    /// The bound WITH queries, each after those that it reads.
     bound: Vec<Cte>,
 }
 
@@ -39,17 +39,17 @@ struct Entry {
     state: State,
 }
 
-/// A WITH query, followed by its SEARCH and CYCLE clauses.
+/// A parsed WITH query, followed by its SEARCH and CYCLE clauses.
 type Written = Rc<[ast::Cte]>;
 
 enum State {
-    /// Without RECURSIVE, a query is out of sight until it is bound.
+    /// A non-recursive WITH query that is not visible because it is not bound yet.
     Hidden,
     Waiting(Written),
-    /// The query is being bound, and may not read itself here.
+    /// A WITH query that is being bound, at a point where it may not refer to itself.
     Begun(Written),
     RecursiveTerm(RecursiveTerm),
-    /// A change without RETURNING has no columns.
+    /// A bound WITH query with its columns. A data-modifying statement without RETURNING has none.
     Bound(Option<Vec<Column>>),
 }
 
@@ -57,15 +57,15 @@ struct RecursiveTerm {
     written: Written,
     /// The columns of the non-recursive term.
     columns: Vec<Column>,
-    /// The columns that SEARCH and CYCLE add.
+    /// The columns that SEARCH and CYCLE add to the recursive query.
     added: Vec<Column>,
     traversals: Vec<Traversal>,
-    /// Where the query reads itself.
+    /// The position of the recursive query's reference to itself.
     reference: Option<Position>,
 }
 
 impl Binder<'_> {
-    /// Binds a WITH clause, and brings its queries into sight in the current level.
+    /// Binds a WITH clause, and makes its queries visible in the current query level.
     pub fn with_clause(&mut self, with: Option<&ast::With>) -> Result<Vec<Cte>> {
         let Some(with) = with else { return Ok(vec![]) };
         let queries: Vec<&[ast::Cte]> = with.cte_tables.chunk_by(|_, next| is_traversal(next)).collect();
@@ -120,7 +120,8 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// If the current level is a query of WITH RECURSIVE, lets the query read itself from here on, with the columns of its first term.
+    /// Lets a query of WITH RECURSIVE refer to itself from here on, with the columns of its first term. Returns false if the current level
+    /// is not such a query.
     pub(super) fn begin_recursive_term(&mut self, first_term: &Query) -> Result<bool> {
         let depth = self.scope.depth() - 1;
         let with = &self.scope.levels[depth].with;
@@ -139,8 +140,8 @@ impl Binder<'_> {
         Ok(true)
     }
 
-    /// Casts the columns of a first term for which the recursive term computes wider types. Returns whether there are any: the recursive
-    /// term has then read the wrong types, and must be bound with the new ones.
+    /// Casts the columns of a recursive query's first term to the wider types that the recursive term computes. Returns whether it cast
+    /// any, in which case the recursive term must be bound again.
     pub(super) fn widen_first_term(&mut self, first: &mut Query, recursive: &Query) -> Result<bool> {
         let depth = self.scope.depth() - 1;
         let with = &self.scope.levels[depth].with;
@@ -167,7 +168,7 @@ impl Binder<'_> {
         self.begin_recursive_term(first)
     }
 
-    /// The relation of the WITH query that a name means.
+    /// Resolves a name to a WITH query, and returns its relation and scope item. Returns `None` if no WITH query has the name.
     pub(crate) fn cte_reference(&mut self, ident: &ast::Ident, alias: Option<&ast::TableAlias>) -> Result<Option<(Relation, Item)>> {
         let (name, at) = (fold(ident), Position::from(ident.span));
         let is_meant = |entry: &Entry| entry.name == name && !matches!(entry.state, State::Hidden);
@@ -211,7 +212,7 @@ fn renamed(columns: &[Column], alias: &ast::TableAlias) -> Result<Vec<Column>> {
     Ok(columns)
 }
 
-/// 42P19 for a query that reads itself outside of a recursive term.
+/// Returns the error 42P19 for a WITH query that refers to itself outside a recursive term.
 fn early_reference(cte: &ast::Cte, name: &str, at: Position) -> SqlError {
     let fault = match Clauses::of(&cte.query).and_then(|clauses| clauses.merged(false)).map(|clauses| clauses.body) {
         Ok(SetExpr::SetOperation { op: ast::SetOperator::Union, .. }) => {

@@ -1,4 +1,4 @@
-//! What a name means where a value stands: a column, a whole row or a variable.
+//! Resolves a name in an expression to a column, a whole row or a variable.
 
 use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, refuse_reserved};
@@ -9,10 +9,10 @@ use crate::names::schema_named;
 use crate::tree::{Expr, HiddenColumn, Position};
 use crate::{Binder, Result, SqlError, Type, VariableConflict};
 
-/// A column is suggested for a name from which it differs by at most this many letters, as in PostgreSQL.
+/// The maximum edit distance at which an error suggests a column for a misspelled name, as in PostgreSQL.
 const TYPO_DISTANCE_MAX: usize = 3;
 
-/// The place of an item's level, and the item's place there.
+/// The location of a FROM item in the scope: the index of its query level, and its index in that level.
 type ItemPlace = (usize, usize);
 
 impl Level {
@@ -20,7 +20,7 @@ impl Level {
         self.items.iter().enumerate().skip(if let Sight::From(first) = self.sight { first } else { 0 })
     }
 
-    /// The places of the items whose column a name without a qualifier may mean.
+    /// Returns the indexes of the FROM items that have a column which this unqualified name can refer to.
     pub(crate) fn items_with(&self, column: &str) -> impl Iterator<Item = usize> {
         let has = move |item: &Item| item.columns.iter().any(|(name, _)| name == column) || item.system_column(column).is_some();
         self.items_in_sight().filter(move |(_, item)| item.visibility == Visibility::Full && has(item)).map(|(place, _)| place)
@@ -36,7 +36,7 @@ impl Item {
 }
 
 impl Binder<'_> {
-    /// The value of `a`, `t.a` or `s.t.a`.
+    /// Binds a column reference: `a`, `t.a` or `s.t.a`.
     pub fn column(&mut self, idents: &[Ident]) -> Result<Expr> {
         let (name, at) = folded(idents)?;
         if let ([word], true) = (name.as_slice(), self.scope.level().prefers_results)
@@ -51,14 +51,14 @@ impl Binder<'_> {
         found.map(|value| value.at(at)).ok_or_else(|| self.missing_column(&name, at))
     }
 
-    /// The value of `t.*`.
+    /// Binds `t.*` as one whole-row value.
     pub fn whole_row(&mut self, idents: &[Ident]) -> Result<Expr> {
         let (name, at) = folded(idents)?;
         let row = self.or_variable(&name, at, &mut |binder| binder.find_row(&name, at))?;
         row.map(|row| row.at(at)).ok_or_else(|| self.missing_item(&name, at))
     }
 
-    /// The columns of `t.*` in a list.
+    /// Expands `t.*` in a list into the names and values of its columns.
     pub fn relation_columns(&mut self, idents: &[Ident]) -> Result<Vec<(String, Expr)>> {
         let (name, at) = folded(idents)?;
         if let Some(place) = self.find_item(&name, at)? {
@@ -68,7 +68,7 @@ impl Binder<'_> {
         self.expand_row(variable)
     }
 
-    /// The columns of `*`.
+    /// Expands `*` in a select list into the names and values of all visible columns.
     pub(crate) fn all_columns(&mut self, at: Position) -> Result<Vec<(String, Expr)>> {
         let (level, mut columns) = (self.scope.depth(), vec![]);
         if self.scope.level().items.is_empty() {
@@ -82,7 +82,7 @@ impl Binder<'_> {
         Ok(columns)
     }
 
-    /// Decides between what `find` finds in the query and a variable of the same name.
+    /// Resolves a name with `find` in the query or as a variable, following the rule for conflicts between the two.
     fn or_variable(
         &mut self,
         name: &[String],
@@ -136,7 +136,7 @@ impl Binder<'_> {
         Ok(Some(row))
     }
 
-    /// The one item of the innermost level that has a column.
+    /// Finds the FROM item that has a column with this name, in the innermost query level that has one. Fails if several items there do.
     fn item_with(&self, column: &str, at: Position) -> Result<Option<ItemPlace>> {
         for (depth, level) in self.scope.visible_levels() {
             let mut places: Vec<usize> = level.items_with(column).collect();
@@ -154,7 +154,7 @@ impl Binder<'_> {
         Ok(None)
     }
 
-    /// The item that `t` or `s.t` names.
+    /// Finds the FROM item that the name `t` or `s.t` refers to.
     fn find_item(&self, name: &[String], at: Position) -> Result<Option<ItemPlace>> {
         let (schema, name) = match name {
             [name] => (None, name),
@@ -183,7 +183,7 @@ impl Binder<'_> {
         &self.scope.levels[level].items[place]
     }
 
-    /// Notes a lateral reference, or refuses it.
+    /// Records that a reference to a FROM item is lateral, or fails if the item forbids lateral references.
     fn use_item(&mut self, (level, place): ItemPlace, at: Position) -> Result<()> {
         let level = &mut self.scope.levels[level];
         if level.sight != Sight::Lateral {
@@ -234,7 +234,7 @@ impl Binder<'_> {
         Ok(columns)
     }
 
-    /// The items of all levels, also those that are out of sight.
+    /// Returns the named FROM items of all enclosing query levels, including those that cannot be referenced here, for error hints.
     fn known_items(&self) -> impl Iterator<Item = (&str, &Item)> {
         self.scope.visible_levels().flat_map(|(_, level)| &level.items).filter_map(|item| Some((item.name.as_deref()?, item)))
     }
@@ -289,7 +289,7 @@ impl Binder<'_> {
     }
 }
 
-/// The parts of a dotted name, of which there is at least one, and its position.
+/// Returns the case-folded parts of a dotted name, of which there is at least one, and its position.
 fn folded(idents: &[Ident]) -> Result<(Vec<String>, Position)> {
     let first = idents.first().ok_or_else(|| SqlError::syntax("a name is missing"))?;
     let name: Vec<String> = idents.iter().map(fold).collect();
@@ -303,7 +303,7 @@ fn ambiguous(name: &str, at: Position) -> SqlError {
     at.error(sqlstate::AMBIGUOUS_COLUMN, format!("column reference \"{name}\" is ambiguous"))
 }
 
-/// Levenshtein's distance.
+/// Returns the Levenshtein distance between two strings.
 fn edit_distance(left: &str, right: &str) -> usize {
     let mut row: Vec<usize> = (0..=right.chars().count()).collect();
     for (i, letter) in left.chars().enumerate() {

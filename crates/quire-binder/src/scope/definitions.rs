@@ -14,23 +14,24 @@ use crate::tree::walk::replacing;
 use crate::tree::{Body, Expr, HiddenColumn, Id, Query, Relation, Source, Statement};
 use crate::{Binder, Clause, Options, Result, SqlError, Type};
 
-/// How much a statement may have bound when it expands a definition within another: bytes of stored texts, and [`ID_BYTES`] for each
-/// column. That takes about 60 MB. A chain of views that each read the one before twice doubles it at each link.
+/// The budget for expanding views and policies within each other, in bytes of stored text plus [`ID_BYTES`] for each column. It corresponds
+/// to about 60 MB. A chain of views that each read the previous one twice doubles the size at each link.
 const EXPANDED_BYTES_MAX: usize = 2 << 20;
-/// A column takes as much memory as this many bytes of text do when they are bound.
+/// The cost of one column in the budget for expanding views: a bound column takes as much memory as this many bytes of bound text.
 const ID_BYTES: usize = 8;
 
-/// Which rows a policy judges.
+/// Whether a row security policy is applied to existing rows or to newly written rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RowVersion {
-    /// USING
+    /// Existing rows, which the policy's USING condition tests.
     Existing,
-    /// WITH CHECK, or else USING.
+    /// New rows, which the policy's WITH CHECK condition tests, or else its USING condition.
     New,
 }
 
 impl Binder<'_> {
-    /// Binds a stored text. It sees no name of the statement, and `reads` says which relations it means.
+    /// Runs `bind` in a separate scope for a stored definition, which sees no name of the statement. `reads` identifies the relations that
+    /// the definition names.
     pub fn within_definition<T>(
         &mut self,
         reads: &[ViewRead],
@@ -45,7 +46,7 @@ impl Binder<'_> {
         bound.map_err(SqlError::without_place)
     }
 
-    /// Binds a statement of a function's stored body. It sees the function's arguments, and needs the privileges of the current role.
+    /// Binds a statement of a function's stored body. It sees the function's arguments, and requires the privileges of the current role.
     pub(crate) fn stored_statement(&mut self, statement: &ast::Statement, reads: &[ViewRead]) -> Result<Statement> {
         let outer = (std::mem::replace(&mut self.scope.text.reads, reads.to_vec()), std::mem::replace(&mut self.options.is_stored, true));
         let bound = self.statement(statement);
@@ -53,12 +54,13 @@ impl Binder<'_> {
         bound.map_err(SqlError::without_place)
     }
 
-    /// A view's query, with the names and the types of the view's columns.
+    /// Binds a view's query, with the names and types of the view's columns.
     pub fn view_query(&mut self, view: &Arc<ViewDef>) -> Result<Query> {
         self.bind_view(view, false)
     }
 
-    /// The query of a view through which rows are changed. The relations of its own FROM get no privilege, policy or expansion.
+    /// Binds the query of a view that is the target of a data-modifying statement. The relations in its own FROM get no privilege checks,
+    /// policies or expansion.
     pub fn changed_view_query(&mut self, view: &Arc<ViewDef>) -> Result<Query> {
         self.bind_view(view, true)
     }
@@ -88,7 +90,8 @@ impl Binder<'_> {
         query
     }
 
-    /// Is called before the text of a view or a policy is bound.
+    /// Charges the text of a view or policy to the statement's expansion budget before it is bound. Fails with 54001 if a nested expansion
+    /// exceeds the budget.
     fn allow_expansion(&mut self, sql: &str, is_nested: bool) -> Result<()> {
         self.scope.expanded_bytes += sql.len();
         if is_nested && self.scope.expanded_bytes + ID_BYTES * self.scope.ids.len() > EXPANDED_BYTES_MAX {
@@ -97,7 +100,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Casts the columns for which an earlier release has stored another type.
+    /// Gives a view's query the view's column names, and casts the columns for which an earlier release stored another type.
     fn fit_to_view(&mut self, mut query: Query, view: &ViewDef) -> Result<Query> {
         for (place, (name, stored)) in view.columns.iter().enumerate() {
             query.columns[place].name.clone_from(name);
@@ -117,7 +120,7 @@ impl Binder<'_> {
         Ok(query)
     }
 
-    /// Leaves a table only the rows that a role may find for a command.
+    /// Adds the row security condition to a table reference, so that it yields only the rows that a role may see for a command.
     pub(crate) fn apply_policies(&mut self, relation: &mut Relation, command: PolicyCommand, role: Option<RoleId>) -> Result<()> {
         let checks = self.policy_checks(relation, command, RowVersion::Existing, role)?;
         if let (Source::Table(table), false) = (&mut relation.source, checks.is_empty()) {
@@ -128,8 +131,8 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// What the rows of a table must satisfy: one of the permissive policies, then each restrictive one, with its name. There is no
-    /// condition if row security does not apply to the role.
+    /// Returns the row security conditions for a table: first the OR of the permissive policies, then each restrictive policy with its
+    /// name. The list is empty if row security does not apply to the role.
     pub fn policy_checks(
         &mut self,
         relation: &Relation,
@@ -179,7 +182,7 @@ impl Binder<'_> {
         Ok(checks)
     }
 
-    /// A policy's condition over the columns of its table, which it reads without a privilege.
+    /// Binds a policy's condition over the columns of its table. Reading those columns requires no privilege.
     pub fn policy_condition(&mut self, relation: &Relation, text: &PolicyExpr, role: Option<RoleId>) -> Result<Expr> {
         let (Source::Table(table), Some(read)) = (&relation.source, text.reads.first()) else {
             return Err(SqlError::internal("a policy has no table"));

@@ -1,4 +1,4 @@
-//! The names that are in sight: a stack of query levels, each with its FROM items and its WITH queries.
+//! The binder's scope: a stack of query levels, each with its FROM items and its WITH queries.
 
 mod columns;
 mod definitions;
@@ -16,34 +16,35 @@ use crate::query::{NamedResult, WithQueries};
 use crate::tree::{Aggregate, Column, Expr, ExprKind, HiddenColumn, Id, Relation, Source, Window};
 use crate::{Binder, Clause, Dependency, Result, SqlError, Type};
 
-/// Views that each read the next one twice double a statement with each step. This many columns take some hundred megabytes.
+/// The maximum number of column ids in a statement, which take some hundred megabytes. Views that each read the next one twice double the
+/// number at each step.
 const IDS_MAX: usize = 4_000_000;
 
 pub(crate) struct Scope {
-    /// The innermost query comes last. There is always one level.
+    /// The stack of query levels, innermost last. It is never empty.
     pub(crate) levels: Vec<Level>,
     pub(crate) text: Text,
-    /// What each id stands for.
+    /// Information about each allocated id, indexed by the id.
     pub(crate) ids: Vec<IdInfo>,
-    /// The relations whose columns need SELECT, each with the place of that privilege among the findings once it is needed.
+    /// The relations whose columns require SELECT, each with the index of its entry in the required privileges once a column is read.
     selected: HashMap<Id, Option<usize>>,
     dependencies: HashSet<Dependency>,
-    /// The views, and the tables of the policies, that are being expanded.
+    /// The views, and the tables whose policies, are currently being expanded.
     expanding: Vec<TableId>,
-    /// The length of the views' and policies' texts that have been bound.
+    /// The total length of the texts of views and policies that have been bound.
     expanded_bytes: usize,
 }
 
-/// The text that is being bound: the statement's own, or a stored definition.
+/// The context of the text that is being bound, which is either the statement itself or a stored definition.
 #[derive(Default)]
 pub(crate) struct Text {
-    /// The text sees no level before this one.
+    /// The index of the outermost query level that the text can see.
     pub(crate) first_level: usize,
-    /// The role that needs the privileges; `None` for the current role.
+    /// The role that needs the privileges for this text, or `None` for the current role.
     pub(crate) role: Option<RoleId>,
     reads: Vec<ViewRead>,
     is_policy: bool,
-    /// The text is a view through which a statement changes rows.
+    /// Whether the text is a view through which a statement modifies rows.
     is_changed_view: bool,
 }
 
@@ -51,61 +52,61 @@ pub(crate) struct Text {
 pub(crate) struct Level {
     pub(crate) items: Vec<Item>,
     pub(crate) sight: Sight,
-    /// The FROM item that is being bound has read a column of an earlier one.
+    /// Whether the FROM item that is being bound has referred to a column of an earlier item.
     pub(crate) has_lateral_reference: bool,
     pub(crate) clause: Clause,
-    /// The level is the statement's own, whose WITH queries may change rows.
+    /// Whether this is the statement's top query level, whose WITH queries may modify rows.
     pub(crate) is_top: bool,
     pub(crate) with: WithQueries,
     pub(crate) aggregates: Vec<(Id, Aggregate)>,
-    /// The arguments of `grouping(…)`, under ids that stand for group keys until GROUP BY is bound.
+    /// The arguments of `grouping(…)` calls, under placeholder ids that stand for grouping keys until GROUP BY is bound.
     pub(crate) grouping_arguments: Vec<(Id, Expr)>,
     pub(crate) windows: Vec<Window>,
-    /// The result's columns, where a name that is no column of FROM may mean one: in QUALIFY and in stored text.
+    /// The result columns that a name may refer to if it is no column of FROM. Set only for QUALIFY and for stored text.
     pub(crate) results: Vec<(String, Expr)>,
-    /// The result's columns, where a name that means nothing else may mean one: in HAVING and in keys.
+    /// The result columns that a name in HAVING, or in a sort or grouping key, may refer to if it means nothing else.
     pub(crate) named_results: Vec<NamedResult>,
-    /// These results come before the columns of FROM: in a HAVING that would else read a column that is not grouped.
+    /// Whether result column names take precedence over the columns of FROM, as in a HAVING that would otherwise read an ungrouped column.
     pub(crate) prefers_results: bool,
 }
 
-/// Which items of a level are in sight.
+/// Which FROM items of a query level are visible to the expression that is being bound.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Sight {
     #[default]
     All,
-    /// A LATERAL item sees those before it.
+    /// All earlier FROM items are visible, as lateral references.
     Lateral,
-    /// A join's condition sees the items from this place on. A subquery in FROM sees none.
+    /// Only the FROM items from this index on are visible, as in a join condition. A subquery in FROM sees none.
     From(usize),
 }
 
-/// How a FROM item can be named.
+/// Whether a FROM item's columns can be referenced by unqualified names, only by qualified names, or not at all.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Visibility {
-    /// Only error messages know the item.
+    /// The FROM item cannot be referenced, and only appears in error hints.
     Hidden,
-    /// Its columns need the item's name.
+    /// The FROM item's columns can be referenced only when qualified by the item's name.
     Qualified,
     #[default]
     Full,
 }
 
-/// A relation, or a join that has an alias or merges columns.
+/// A FROM item in the scope: a relation, or a join that has an alias or merges columns.
 #[derive(Default)]
 pub(crate) struct Item {
     pub(crate) name: Option<String>,
-    /// The schema of a relation that has no alias.
+    /// The relation's schema, if the relation has no alias.
     pub(crate) schema: Option<String>,
-    /// The name that the alias hides.
+    /// The relation's own name, if an alias hides it.
     pub(crate) hidden_name: Option<String>,
     pub(crate) columns: Vec<(String, Expr)>,
-    /// How many of the last columns `*` leaves out.
+    /// The number of trailing columns that `*` does not expand to.
     pub(crate) unexpanded: usize,
     pub(crate) visibility: Visibility,
-    /// A lateral reference is an error: the item is a change's target, or on the left of a RIGHT or FULL JOIN.
+    /// Whether a lateral reference to this item is an error, because it is a statement's target or on the left of a RIGHT or FULL JOIN.
     pub(crate) refuses_lateral: bool,
-    /// The relation's id and its whole row.
+    /// The relation's id and the expression for its whole row, or `None` for a join.
     pub(crate) relation: Option<(Id, Expr)>,
     pub(crate) table: Option<Arc<TableDef>>,
     pub(crate) catalog_oid: Option<u32>,
@@ -113,13 +114,13 @@ pub(crate) struct Item {
 
 #[derive(Clone, Copy, Default)]
 pub(crate) struct IdInfo {
-    /// What a query level computes under the id, and that level's place.
+    /// Whether the id stands for a column, an aggregate or a window call, and the index of the query level that computes it.
     pub(crate) value: Option<(ValueKind, usize)>,
-    /// The relation that has the column.
+    /// The id of the relation that the column belongs to.
     pub(crate) relation: Option<Id>,
-    /// See [`Column::origin`].
+    /// The oid of the table or view that the column comes from, and the column's number there.
     pub(crate) origin: Option<(u32, i16)>,
-    /// The part of a table or a view that the id reads.
+    /// The table or view that the id reads, and whether it reads a column, a system column or the whole row.
     stored: Option<(TableId, StoredPart)>,
     is_read: bool,
 }
@@ -154,7 +155,7 @@ impl Default for Scope {
 }
 
 impl Scope {
-    /// The place of the innermost level.
+    /// Returns the index of the innermost query level.
     pub(crate) fn depth(&self) -> usize {
         self.levels.len() - 1
     }
@@ -167,7 +168,7 @@ impl Scope {
         self.levels.last_mut().expect("there is always one level")
     }
 
-    /// The levels that the text sees, innermost first, with their places.
+    /// Returns the query levels that the current text can see, innermost first, with their indexes.
     pub(crate) fn visible_levels(&self) -> impl Iterator<Item = (usize, &Level)> {
         self.levels.iter().enumerate().skip(self.text.first_level).rev()
     }
@@ -185,14 +186,14 @@ impl Scope {
         self.add_id(IdInfo { value: Some((kind, level)), ..IdInfo::default() })
     }
 
-    /// The column that is a field of a relation's whole row.
+    /// Returns the id of the column at index `place`, if `row` is a relation's whole-row reference.
     pub(crate) fn column_of_row(&self, row: &Expr, place: usize) -> Option<Id> {
         let relation = self.info(row.as_column()?).relation?;
         (row.as_column() == Some(HiddenColumn::WholeRow.id(relation)))
             .then(|| Id(relation.0 + (1 + HiddenColumn::ALL.len() + place) as u32))
     }
 
-    /// What this very node refers to, and at which level.
+    /// Returns whether this node itself, not a child, refers to a column, aggregate or window call, and at which query level.
     pub(crate) fn value_of(&self, expr: &Expr) -> Option<(ValueKind, usize)> {
         match &expr.kind {
             ExprKind::Column(id) => self.info(*id).value,
@@ -223,7 +224,7 @@ impl Item {
         self.relation.as_ref().map(|(id, _)| *id)
     }
 
-    /// The columns that `*` stands for.
+    /// Returns the columns of this FROM item that `*` expands to.
     pub(crate) fn expanded(&self) -> &[(String, Expr)] {
         &self.columns[..self.columns.len() - self.unexpanded]
     }
@@ -234,7 +235,7 @@ impl Item {
 }
 
 impl Binder<'_> {
-    /// Binds a query, or a part of a change, that has FROM items of its own.
+    /// Runs `bind` in a new query level, for a query or a part of a statement that has its own FROM items.
     pub fn in_level<T>(&mut self, bind: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         quire_kit::cancel::check()?;
         if self.scope.ids.len() > IDS_MAX {
@@ -253,18 +254,18 @@ impl Binder<'_> {
         self.scope.level().clause
     }
 
-    /// Returns the previous clause.
+    /// Sets the clause that is being bound, and returns the previous clause.
     pub fn set_clause(&mut self, clause: Clause) -> Clause {
         std::mem::replace(&mut self.scope.level_mut().clause, clause)
     }
 
-    /// Changes how a relation of the current level can be named.
+    /// Sets whether a relation of the current query level can be referenced, and whether its name is required for that.
     pub fn set_visibility(&mut self, relation: Id, visibility: Visibility) {
         let items = self.scope.level_mut().items.iter_mut();
         items.filter(|item| item.id() == Some(relation)).for_each(|item| item.visibility = visibility);
     }
 
-    /// A relation with new ids, which no name means yet.
+    /// Creates a relation with fresh ids, without adding it to the scope.
     pub fn new_relation(&mut self, name: &str, columns: Vec<(String, Type)>, source: Source) -> Relation {
         let row_type = match &source {
             Source::Table(table) => relations::row_type(table.def.id),
@@ -279,7 +280,7 @@ impl Binder<'_> {
         Relation { id, name: name.to_string(), columns, row_type, is_lateral: false, source }
     }
 
-    /// A relation that has the columns of a result.
+    /// Creates a relation with the result columns of a query, keeping their origins.
     pub(crate) fn relation_of_result(&mut self, name: &str, result: Vec<Column>, source: Source) -> Relation {
         let (columns, origins): (Vec<_>, Vec<_>) = result.into_iter().map(|column| ((column.name, column.ty), column.origin)).unzip();
         let mut relation = self.new_relation(name, columns, source);
@@ -292,12 +293,12 @@ impl Binder<'_> {
         self.scope.ids[column.id.0 as usize].origin = origin;
     }
 
-    /// Brings a relation into sight in the current level.
+    /// Adds a relation to the scope of the current query level.
     pub fn add_relation(&mut self, relation: &Relation) {
         self.scope.level_mut().items.push(Item::of(relation));
     }
 
-    /// Brings columns into sight that belong to no table.
+    /// Creates a relation from columns that belong to no table, and adds it to the scope.
     pub fn add_columns(&mut self, name: &str, columns: Vec<(String, Type)>) -> Relation {
         columns.iter().for_each(|(_, ty)| self.note_collation_of(*ty));
         let relation = self.new_relation(name, columns, Source::Ephemeral(0));

@@ -1,4 +1,4 @@
-//! Notes the privileges that a text needs and the objects that it depends on, while its names are resolved.
+//! Records the privileges that a text requires and the objects that it depends on, while its names are resolved.
 
 use quire_error::sqlstate;
 use quire_types::{ColumnId, FIRST_ROLE, Need, Rights, RightsTarget, SchemaId, TableId};
@@ -9,20 +9,20 @@ use crate::tree::{Expr, Id, Relation};
 use crate::{Binder, Columns, Dependency, Privilege, Result, SqlError};
 
 impl Binder<'_> {
-    /// Notes a privilege. Within a view or a policy, a privilege without a role is needed by that definition's role.
+    /// Records a required privilege. Within a view or policy, a privilege without a role is required of that definition's role.
     pub fn require(&mut self, privilege: Privilege) {
         let role = privilege.role.or(self.scope.text.role);
         if let (Some(_), RightsTarget::Relation(id), false) = (role, privilege.on, self.scope.text.is_policy)
             && let Some(schema) = self.catalog.schema_of(id).filter(|schema| *schema != TEMP_SCHEMA)
         {
-            // A view reaches only into the schemas that its role may use.
+            // A view can read only from the schemas that its role may use.
             let usage = Privilege::whole(RightsTarget::Schema(schema), Rights::USAGE | Rights::CREATE);
             self.findings.privileges.push(Privilege { role, ..usage });
         }
         self.findings.privileges.push(Privilege { role, ..privilege });
     }
 
-    /// 42501 unless the current role may use the schema of an object that a text names. A stored text was checked when it was written.
+    /// Fails with 42501 unless the current role may use a schema. A stored text is not checked, since it was checked when it was written.
     pub fn check_usage(&self, schema: SchemaId) -> Result<()> {
         if self.options.is_stored || schema == TEMP_SCHEMA || !self.catalog.schemas.contains_key(&schema) {
             return Ok(());
@@ -42,12 +42,13 @@ impl Binder<'_> {
         }
     }
 
-    /// Whether the text has named a column of a table or a view, or its whole row.
+    /// Whether the statement has referred to a column of this table or view, or to its whole row.
     pub fn is_read(&self, relation: &Relation) -> bool {
         matches!(self.scope.selected.get(&relation.id), Some(Some(_)))
     }
 
-    /// Requires SELECT on some column of a relation, if the relation needs privileges. Returns the columns that are required so far.
+    /// Records that SELECT on some column of a relation is required, unless the relation needs no privileges. Returns the columns required
+    /// so far.
     pub(super) fn require_select(&mut self, relation: Id, table: TableId) -> Option<&mut Columns> {
         let place = (*self.scope.selected.get(&relation)?).unwrap_or_else(|| {
             self.require(Privilege { columns: Columns::Any, ..Privilege::whole(RightsTarget::Relation(table), Rights::SELECT) });
@@ -57,7 +58,7 @@ impl Binder<'_> {
         Some(&mut self.findings.privileges[place].columns)
     }
 
-    /// Notes that the text reads the columns in an expression.
+    /// Records the SELECT privileges and dependencies for the columns that an expression reads.
     pub fn note_reads(&mut self, expr: &Expr) {
         expr.any(&mut |part| {
             part.as_column().into_iter().for_each(|id| self.note_read(id));

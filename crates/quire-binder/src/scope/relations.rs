@@ -1,4 +1,4 @@
-//! What a name means where a relation stands: a table, a view, a sequence or a system catalog.
+//! Resolves a relation name to a table, a view, a sequence or a system catalog.
 
 use std::sync::Arc;
 
@@ -15,18 +15,18 @@ use crate::{Binder, Dependency, ExternalRelation, Result, Type};
 const SEQUENCE_COLUMNS: [(&str, Type); 3] = [("last_value", Type::INT8), ("log_cnt", Type::INT8), ("is_called", Type::BOOL)];
 
 enum Found<'c> {
-    /// The relation, and how a stored text knows it.
+    /// A relation of the catalog, with the names that a stored text recorded for it.
     Defined(RelationDef<'c>, Option<ViewRead>),
     External(Box<ExternalRelation>),
 }
 
-/// What a statement does with a relation.
+/// How a statement accesses a relation, which decides the privileges and policies that the binder applies.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Access {
     Read,
-    /// The statement changes it, and needs SELECT only on the columns that it names.
+    /// The statement modifies the relation, and requires SELECT only on the columns that it reads.
     Change,
-    /// The caller requires the privileges, and applies the policies.
+    /// The binder checks nothing: the caller requires the privileges and applies the policies.
     Unchecked,
 }
 
@@ -35,12 +35,12 @@ pub(super) fn row_type(relation: TableId) -> Type {
 }
 
 impl<'a> Binder<'a> {
-    /// The users' schemas in which a name is looked up.
+    /// Returns the user schemas in which a name is looked up, under the session's search path.
     pub fn schemas(&self, schema: Option<&str>) -> Vec<SchemaId> {
         names::schemas(self.catalog, self.env.search_path(), schema)
     }
 
-    /// Brings a table into sight for the expressions of its definition. They need no privilege.
+    /// Adds a table to the scope, for binding the expressions of its own definition. They require no privileges.
     pub fn add_table(&mut self, table: &Arc<TableDef>, alias: Option<&str>) -> Relation {
         let relation = self.defined_relation(RelationDef::Table(table), alias.unwrap_or(&table.name)).0;
         let schema = self.catalog.schemas.get(&table.schema).filter(|_| alias.is_none()).map(|schema| schema.name.clone());
@@ -48,7 +48,7 @@ impl<'a> Binder<'a> {
         relation
     }
 
-    /// Brings the relation that a statement changes into sight. A view is not expanded, and a table gets no policy.
+    /// Adds the target relation of a data-modifying statement to the scope. A view is not expanded, and a table gets no policy.
     pub fn add_target(&mut self, name: &ObjectName, alias: Option<&Ident>, only: bool) -> Result<Relation> {
         let alias = alias.map(|name| TableAlias { explicit: true, name: name.clone(), columns: vec![], at: None });
         let (relation, item) = self.open_relation(name, alias.as_ref(), only, Access::Change)?;
@@ -56,7 +56,7 @@ impl<'a> Binder<'a> {
         Ok(relation)
     }
 
-    /// A relation that FROM names.
+    /// Resolves a name in FROM to a WITH query or a relation, and returns the relation with its scope item.
     pub(crate) fn named_relation(&mut self, name: &ObjectName, alias: Option<&TableAlias>, only: bool) -> Result<(Relation, Item)> {
         if let (1, Some(ident)) = (name.0.len(), idents(name).next())
             && let Some(found) = self.cte_reference(ident, alias)?
@@ -74,7 +74,7 @@ impl<'a> Binder<'a> {
             Found::External(external) => self.open_external(*external, &called, alias)?,
             Found::Defined(def, read) => {
                 let (mut relation, id) = self.defined_relation(def, &called);
-                // The schemas of a statement that runs are checked with its privileges, by the rights of the present.
+                // For a statement that runs, schemas are checked later with its other privileges, against the current grants.
                 if let Some(schema) = self.catalog.schema_of(id).filter(|_| !self.options.expands) {
                     self.check_usage(schema)?;
                 }
@@ -96,7 +96,7 @@ impl<'a> Binder<'a> {
         Ok((relation, Item { schema: schema.filter(|_| alias.is_none()), hidden_name: alias.map(|_| own_name), ..item }))
     }
 
-    /// The schema and the name of a relation, and the relation.
+    /// Looks up a relation by name, and returns its schema, its unqualified name and its definition.
     fn look_up_relation(&self, written: &ObjectName) -> Result<(Option<String>, String, Found<'a>)> {
         let ((schema, name), catalog) = (split(written)?, self.catalog);
         match (written.0.len(), idents(written).next()) {
@@ -144,7 +144,7 @@ impl<'a> Binder<'a> {
         Ok((relation, item))
     }
 
-    /// A relation of the catalog with today's columns, and its id there.
+    /// Creates a bound relation with the current columns of a table, view or sequence. Also returns its catalog id.
     pub(super) fn defined_relation(&mut self, def: RelationDef<'_>, name: &str) -> (Relation, TableId) {
         let (id, columns, source) = match def {
             RelationDef::Table(def) => {
@@ -179,7 +179,7 @@ impl<'a> Binder<'a> {
         (relation, id)
     }
 
-    /// Gives a view that is read its query, and a table its purpose and its policies.
+    /// Expands a view that is read into its query, or sets a table's access purpose and applies its policies.
     fn expand_relation(&mut self, relation: &mut Relation) -> Result<()> {
         let role = self.scope.text.role;
         match &mut relation.source {
@@ -195,12 +195,13 @@ impl<'a> Binder<'a> {
     }
 }
 
-/// A table's columns have ids, and those of other relations numbers.
+/// Returns the catalog id of a relation's column: the stored id for a table, and the position from 1 for other relations.
 fn column_id(source: &Source, place: usize) -> ColumnId {
     if let Source::Table(table) = source { table.def.columns[place].id } else { ColumnId(place as u32 + 1) }
 }
 
-/// The item of a relation under an alias. A stored text sees the columns that there were when it was written, under their names of then.
+/// Builds the scope item of a relation under an alias. A stored text sees only the columns that existed when it was written, under the
+/// names that they had then.
 pub(super) fn item_as_read(relation: &mut Relation, read: Option<&ViewRead>, alias: Option<&TableAlias>) -> Result<Item> {
     let Some(mut known) = read.filter(|read| !read.columns.is_empty()).map(|read| read.columns.clone()) else {
         rename_columns(relation.columns.iter_mut().map(|column| &mut column.name).collect(), alias)?;

@@ -1,5 +1,5 @@
-//! Reads the spellings of releases without a binder. They stored a syntax tree that was already rewritten for DataFusion; this pass
-//! turns it back into plain SQL.
+//! Reads text stored by releases without a binder. They stored a syntax tree that was already rewritten for DataFusion; this pass turns it
+//! back into plain SQL.
 
 use std::ops::ControlFlow;
 
@@ -15,7 +15,8 @@ use sqlparser::parser::Parser;
 use super::FUNCTION;
 use super::legacy_rows::{TYPED_ROW, is_outdated, string, values};
 
-/// Internal functions, without their prefix `quire_`, and what a call means. A call with fewer arguments has 1 for the others.
+/// The internal functions in legacy stored text, without their prefix `quire_`, each with the plain SQL that replaces a call. A missing
+/// argument counts as 1.
 const CALLS: [(&str, &str); 32] = [
     ("current_user", "CURRENT_USER"),
     ("session_user", "SESSION_USER"),
@@ -34,7 +35,7 @@ const CALLS: [(&str, &str); 32] = [
     ("class_name", "$1::regclass::text"),
     ("namespace_name", "$1::regnamespace::text"),
     ("function_name", "$1::regproc"),
-    // The others stand only in BEGIN ATOMIC bodies that read system catalogs.
+    // The remaining functions appear only in BEGIN ATOMIC bodies that read system catalogs.
     ("ordinals", "ARRAY(SELECT generate_series(1::bigint, cardinality($1)))"),
     ("rows_of_generate_series", "ARRAY(SELECT generate_series($1, $2, $3))"),
     ("role_names", "ARRAY(SELECT rolname FROM pg_catalog.pg_roles WHERE oid = ANY ($1) ORDER BY 1)"),
@@ -52,7 +53,7 @@ const CALLS: [(&str, &str); 32] = [
     ("partition_levels", "ARRAY(SELECT level FROM pg_partition_tree($1))"),
 ];
 
-/// Whether a text may have one of the spellings.
+/// Whether a stored text may contain one of the legacy forms.
 pub(super) fn may_have(sql: &str) -> bool {
     sql.contains("quire") || sql.contains(FUNCTION)
 }
@@ -63,7 +64,7 @@ pub(super) fn respell(tree: &mut impl VisitMut, catalog: &Catalog) {
 
 struct Respelling<'a> {
     catalog: &'a Catalog,
-    /// The walk fills a template with these.
+    /// The expressions that replace `$1`, `$2` and so on while a template is filled in.
     arguments: Option<&'a [&'a Expr]>,
 }
 
@@ -120,7 +121,8 @@ impl Respelling<'_> {
         }
     }
 
-    /// Takes the type from the outdated rows that become documents or texts, which then have just the fields of the stored text.
+    /// Removes the type from outdated whole rows that are converted to JSON or text, so that the result has only the fields that the stored
+    /// text lists.
     fn keep_member_names(&self, expr: &mut Expr) {
         let makes_document = |name: &ObjectName| {
             first_name(name).map(str::to_lowercase).is_some_and(|name| name.contains("json") && !name.contains("populate"))
@@ -153,14 +155,14 @@ impl Respelling<'_> {
         Some(expr)
     }
 
-    /// Whether an expression calls a user's function that returns a set. Such a call stood for an array of its rows.
+    /// Whether an expression calls a user-defined set-returning function. In legacy text such a call stood for an array of its rows.
     fn is_user_set(&self, expr: &Expr) -> bool {
         let Expr::Function(call) = expr else { return false };
         let id = first_name(&call.name).and_then(|name| name.strip_prefix(FUNCTION)?.parse().ok());
         id.and_then(|id| self.catalog.functions.get(FunctionId(id))).is_some_and(|function| function.returns_set)
     }
 
-    /// `quire_typed_row(type, is_there, 'a', t.a, …)` is `t.*`. The cast keeps a select list from expanding it.
+    /// Rewrites the legacy `quire_typed_row(type, is_there, 'a', t.a, …)` as `t.*`, with a cast that keeps a select list from expanding it.
     fn whole_row(&self, ty: &str, first: &Expr) -> Option<Expr> {
         match first {
             Expr::CompoundIdentifier(parts) => {
@@ -173,7 +175,7 @@ impl Respelling<'_> {
         }
     }
 
-    /// `(SELECT … FROM (SELECT unnest(f(x)) …) AS "quire:rows") AS a` is `f(x) AS a`.
+    /// Rewrites the legacy `(SELECT … FROM (SELECT unnest(f(x)) …) AS "quire:rows") AS a` as `f(x) AS a`.
     fn function_in_from(&self, factor: &TableFactor) -> Option<TableFactor> {
         let TableFactor::Derived { subquery, alias, .. } = factor else { return None };
         let outer = subquery.body.as_select()?;
@@ -188,7 +190,7 @@ impl Respelling<'_> {
     }
 }
 
-/// The query whose rows `SELECT array_agg(x ORDER BY …) FROM …` collects.
+/// Returns the query whose rows a legacy `SELECT array_agg(x ORDER BY …) FROM …` collects.
 fn collected(query: &Query) -> Option<Box<Query>> {
     let select = query.body.as_select()?;
     if let Some(rows) = only_source(select, "quire:items") {
@@ -205,7 +207,7 @@ fn collected(query: &Query) -> Option<Box<Query>> {
     Some(Box::new(Query { body, order_by, ..query.clone() }))
 }
 
-/// `quire_values(type, '{…}', …)` is a long VALUES, by columns.
+/// Rewrites the legacy `quire_values(type, '{…}', …)`, which stores a long VALUES list column by column, as a subquery.
 fn long_values(factor: &TableFactor) -> Option<TableFactor> {
     let TableFactor::Table { name, args: Some(args), .. } = factor else { return None };
     let given = values(&args.args).filter(|_| first_name(name) == Some("quire_values"))?;
@@ -216,7 +218,7 @@ fn long_values(factor: &TableFactor) -> Option<TableFactor> {
     Parser::new(&PostgreSqlDialect {}).try_with_sql(&format!("(SELECT {}) AS given", columns.join(", "))).ok()?.parse_table_factor().ok()
 }
 
-/// The subquery with this alias, if it is all that a SELECT reads.
+/// Returns the subquery that is a SELECT's first FROM item, if it has the alias `name`.
 fn only_source<'s>(select: &'s Select, name: &str) -> Option<&'s Query> {
     match &select.from.first()?.relation {
         TableFactor::Derived { subquery, alias: Some(alias), .. } if alias.name.value == name => Some(subquery),

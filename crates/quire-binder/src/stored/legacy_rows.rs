@@ -1,6 +1,7 @@
-//! Whole rows in the text of releases without a binder: `quire_typed_row(type, is_there, 'a', t.a, …)`.
+//! Whole rows in text stored by releases without a binder: `quire_typed_row(type, is_there, 'a', t.a, …)`.
 //!
-//! Such a row has the columns that its relation had then. A later column must not show in a definition whose readers never saw it.
+//! Such a row has the columns that its relation had at the time. A column added later must not appear in a definition whose readers never
+//! saw it.
 
 use quire_types::{Catalog, SqlType, TypeId, ViewRead};
 use sqlparser::ast;
@@ -10,13 +11,13 @@ use crate::{Binder, Dependency, Result, SqlError, Type};
 
 pub(super) const TYPED_ROW: &str = "quire_typed_row";
 
-/// The columns that the whole rows of a text in these spellings list.
+/// Returns the columns that the whole rows in a legacy stored text list, as dependencies.
 pub(super) fn listed_columns(sql: &str, reads: &[ViewRead]) -> Vec<Dependency> {
     let has_row = |read: &&ViewRead| sql.contains(&format!("{TYPED_ROW}('{}'", SqlType::Composite(TypeId::of_rows(read.id)).name()));
     reads.iter().filter(has_row).flat_map(|read| read.columns.iter().map(move |(column, _)| Dependency::Column(read.id, *column))).collect()
 }
 
-/// Whether the relation of a row with these arguments has other columns by now.
+/// Whether the columns that a legacy whole row lists in these arguments differ from its relation's current columns.
 pub(super) fn is_outdated(args: &[&ast::Expr], catalog: &Catalog) -> bool {
     let Some(attributes) = row_type(args).and_then(|ty| ty.attributes(catalog)) else { return false };
     !args.iter().skip(2).step_by(2).map(|name| string(name)).eq(attributes.iter().map(|(name, _)| Some(name.as_str())))
@@ -26,7 +27,7 @@ fn row_type(args: &[&ast::Expr]) -> Option<Type> {
     SqlType::parse_name(string(args.first()?)?).map(Type::of).filter(|ty| !ty.is(Type::RECORD))
 }
 
-/// The arguments of a call, if each is a plain value.
+/// Returns the arguments of a parsed call if all are positional expressions.
 pub(super) fn values(args: &[ast::FunctionArg]) -> Option<Vec<&ast::Expr>> {
     args.iter().map(|arg| if let ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(value)) = arg { Some(value) } else { None }).collect()
 }
@@ -41,7 +42,8 @@ impl Binder<'_> {
         self.options.is_stored && call.name.0.first().and_then(|part| part.as_ident()).is_some_and(|name| name.value == TYPED_ROW)
     }
 
-    /// Binds an outdated row. Its fields are the first ones of its type; without a type's name it is a `record`.
+    /// Binds a legacy whole row whose relation has changed since. Its fields are the first ones of its type; without a type name it is a
+    /// `record`.
     pub(crate) fn legacy_row(&mut self, call: &ast::Function) -> Result<Expr> {
         let args = if let ast::FunctionArguments::List(list) = &call.args { values(&list.args).unwrap_or_default() } else { vec![] };
         let [_, is_there, pairs @ ..] = args.as_slice() else { return Err(SqlError::internal("a stored row has no type")) };

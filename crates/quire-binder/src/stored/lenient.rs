@@ -1,37 +1,37 @@
-//! Operands and arguments that releases without a binder accepted and PostgreSQL refuses. In a stored text they get the explicit casts
-//! that give them their former meaning, even one that [`crate::leniency`] refuses in a statement.
+//! Operands and arguments that releases without a binder accepted and PostgreSQL rejects. In a stored text they get the explicit casts that
+//! preserve their former meaning, even where [`crate::leniency`] rejects the same in a statement.
 
 use quire_types::SqlType;
 
 use crate::tree::{CastContext, Expr, ExprKind, Position};
 use crate::{Binder, Clause, Result, Type, builtins};
 
-/// A way in which those releases took a value for one of another type.
+/// An implicit conversion that releases without a binder applied, and that stored text may still rely on.
 #[derive(Clone, Copy)]
 enum Reading {
-    /// A number as another kind of number: `a_date + a_bigint`, `round(a_float, 2)`.
+    /// Converts a number to another numeric type: `a_date + a_bigint`, `round(a_float, 2)`.
     Number(Type),
-    /// A date as its days since 1970.
+    /// Converts a date to its number of days since 1970.
     Days,
-    /// Any value as its text: `a_uuid = a_text`, `an_enum LIKE 'a%'`.
+    /// Converts any value to its text: `a_uuid = a_text`, `an_enum LIKE 'a%'`.
     Text,
-    /// A string as an integer.
+    /// Parses a string as an integer.
     Parsed,
 }
 
-/// The readings in the order in which they are tried.
+/// The legacy conversions for stored text, in the order in which they are tried.
 const READINGS: [Reading; 6] = {
     use Reading::*;
     [Number(Type::NUMERIC), Number(Type::INT8), Number(Type::INT4), Days, Text, Parsed]
 };
 
 impl Binder<'_> {
-    /// The operator that a stored text means, for operands that no operator takes.
+    /// Binds an operator in stored text whose operands no operator accepts, by trying the legacy conversions.
     pub(crate) fn lenient_operator(&mut self, name: &str, operands: &[Expr], at: Position) -> Option<Expr> {
         self.first_reading(operands, &mut |binder, operands| binder.operator(name, operands, at).ok())
     }
 
-    /// The arguments that a stored text means, for a built-in function of which no overload takes the given ones.
+    /// Converts the arguments of a built-in function in stored text by the legacy conversions, if no overload accepts them as they are.
     pub(crate) fn lenient_arguments(&mut self, name: &str, args: &[Expr]) -> Option<Vec<Expr>> {
         self.first_reading(args, &mut |binder, args| {
             let takes = |wanted: &[Type]| {
@@ -41,20 +41,20 @@ impl Binder<'_> {
         })
     }
 
-    /// The type that a stored text gives to values which have no common type: a number's beside strings, otherwise `text`.
+    /// Returns the type that stored text gives to values without a common type: the numeric type if one is a number, and otherwise `text`.
     pub(crate) fn lenient_common_type(&self, types: &[Type]) -> Option<Type> {
         let number = types.iter().map(|ty| ty.base(self.catalog).plain()).find(|ty| ty.is_number());
         self.options.is_stored.then(|| number.unwrap_or(Type::TEXT))
     }
 
-    /// Binds a key of an index or of a partitioned table, as a value of the type that is stored with it.
+    /// Binds the stored expression of an index or partition key, cast to the type that the catalog stores with it.
     pub fn stored_key(&mut self, sql: &str, held: SqlType) -> Result<Expr> {
         let value = self.stored_expression(sql, Clause::IndexExpression)?;
         let mut value = self.resolve_unknown(value)?;
         if value.ty.sql_type(self.catalog) == Some(held) {
             return Ok(value);
         }
-        // Those releases gave a quotient the scale of its key's type, which can be more than PostgreSQL's.
+        // Releases without a binder gave a quotient the scale of its key's type, which can be more than PostgreSQL's.
         if let (SqlType::Numeric { scale, .. }, ExprKind::Operator(operator, operands)) = (held, &mut value.kind)
             && (operator.name, operator.result) == ("/", Type::NUMERIC)
         {
@@ -63,7 +63,8 @@ impl Binder<'_> {
         self.cast(value, Type::of(held))
     }
 
-    /// Applies each reading to one value at a time, the last first, and then to all, until `accept` takes the values.
+    /// Tries each legacy conversion on one value at a time, last value first, and then on all values, until `accept` returns a result.
+    /// Applies only to stored text.
     fn first_reading<T>(&mut self, values: &[Expr], accept: &mut dyn FnMut(&mut Self, Vec<Expr>) -> Option<T>) -> Option<T> {
         if !std::mem::take(&mut self.options.is_stored) {
             return None;

@@ -1,8 +1,8 @@
 //! Definitions as the catalog stores them: as text that is printed from a bound tree, and bound again for each use.
 //!
-//! The text names users' types, functions and sequences by their ids. [`ViewRead`]s say which relations and columns
-//! its other names mean. Where releases without a binder need other spellings, the text has two lines: the definition as a comment, and
-//! the same in their spellings. Such releases stored the second line alone, which `legacy` and `lenient` read.
+//! The text names user-defined types, functions and sequences by their ids. [`ViewRead`]s say which relations and columns its other names
+//! mean. Where releases without a binder need other forms, the text has two lines: the definition as a comment, and the definition in their
+//! legacy forms. Such releases stored the second line alone, which `legacy` and `lenient` read.
 
 mod legacy;
 mod legacy_rows;
@@ -18,11 +18,12 @@ use sqlparser::ast;
 use crate::tree::{Constant, Expr, ExprKind, Function, Position, Query};
 use crate::{Binder, Clause, Dependency, Environment, Findings, Options, Result, SqlError, Type};
 
-/// Stands before the id of a user's function.
+/// The prefix before the id of a user-defined function in stored text.
 pub(crate) const FUNCTION: &str = "function:";
 const COMMENT: &str = "-- ";
 
-/// The stored text of a definition with these two spellings.
+/// Combines the current and the legacy form of a definition into its stored text. If they differ, the current form becomes a leading
+/// comment.
 pub(crate) fn joined(current: String, legacy: &str) -> String {
     if current == legacy {
         return current;
@@ -30,23 +31,23 @@ pub(crate) fn joined(current: String, legacy: &str) -> String {
     format!("{COMMENT}{}\n{legacy}", current.replace('%', "%p").replace('\n', "%n").replace('\r', "%r"))
 }
 
-/// The first of two spellings.
+/// Extracts the current form of a definition from the leading comment of its stored text, if the text has two forms.
 pub(crate) fn current(sql: &str) -> Option<String> {
     let (line, _) = sql.strip_prefix(COMMENT)?.split_once('\n')?;
     Some(line.replace("%n", "\n").replace("%r", "\r").replace("%p", "%"))
 }
 
-/// The columns on which the whole rows of an earlier release's text depend.
+/// Returns the columns that the whole rows in an earlier release's stored text depend on.
 fn row_columns(sql: &str, reads: &[ViewRead]) -> Vec<Dependency> {
     if sql.starts_with(COMMENT) { vec![] } else { legacy_rows::listed_columns(sql, reads) }
 }
 
-/// Brings a statement of a function's stored body to plain SQL.
+/// Rewrites the legacy forms in a statement of a function's stored body as plain SQL.
 pub fn respell(statement: &mut ast::Statement, catalog: &Catalog) {
     legacy::respell(statement, catalog);
 }
 
-/// The sequence whose next value an expression is.
+/// Returns the sequence if an expression is a call of `nextval` with a constant sequence.
 pub fn sequence_of(expr: &Expr) -> Option<TableId> {
     let ExprKind::Call(call) = &expr.without_implicit_casts().kind else { return None };
     match (&call.function, call.args.first()?.without_implicit_casts().as_constant()?) {
@@ -55,7 +56,7 @@ pub fn sequence_of(expr: &Expr) -> Option<TableId> {
     }
 }
 
-/// A view's query as it was written: other views are not expanded, and the columns have their own names and types.
+/// Binds a view's query as it was written: other views are not expanded, and the columns keep their own names and types.
 pub fn view(env: &dyn Environment, view: &ViewDef) -> Result<(Query, Findings)> {
     let mut binder = Binder::new(env, Options::default(), vec![]);
     let text = binder.view_text(view)?;
@@ -65,7 +66,7 @@ pub fn view(env: &dyn Environment, view: &ViewDef) -> Result<(Query, Findings)> 
     Ok((query, findings))
 }
 
-/// The syntax tree of a stored expression, in plain SQL.
+/// Parses a stored expression, rewriting legacy forms as plain SQL.
 pub fn expression_text(env: &dyn Environment, sql: &str) -> Result<ast::Expr> {
     let current = current(sql);
     let mut expr = parse_sql_expression(current.as_deref().unwrap_or(sql))?;
@@ -76,7 +77,8 @@ pub fn expression_text(env: &dyn Environment, sql: &str) -> Result<ast::Expr> {
 }
 
 impl Binder<'_> {
-    /// The syntax tree of a view's query, in plain SQL. The query is stored within `SELECT * FROM (…) AS _view (names)`.
+    /// Parses a view's stored query, rewriting legacy forms as plain SQL. The catalog stores it wrapped in `SELECT * FROM (…) AS _view
+    /// (names)`.
     pub(crate) fn view_text(&self, view: &ViewDef) -> Result<ast::Query> {
         let current = current(&view.sql);
         let Some(ast::Statement::Query(mut outer)) = parse::parse(current.as_deref().unwrap_or(&view.sql))?.pop() else {
@@ -93,18 +95,18 @@ impl Binder<'_> {
         Err(SqlError::internal(format!("view \"{}\" has no list of columns", view.name)))
     }
 
-    /// Binds a stored expression in the current scope.
+    /// Parses and binds a stored expression in the current scope, with its collations applied.
     pub fn stored_expression(&mut self, sql: &str, clause: Clause) -> Result<Expr> {
         self.with_stored(sql, |binder, expr| binder.expr_in(expr, clause)).and_then(|value| self.ready_to_run(value))
     }
 
-    /// Binds a stored condition in the current scope.
+    /// Parses and binds a stored Boolean condition in the current scope, with its collations applied.
     pub fn stored_condition(&mut self, sql: &str, clause: Clause) -> Result<Expr> {
         self.with_stored(sql, |binder, expr| binder.condition(expr, clause, sites::keyword(clause)))
             .and_then(|value| self.ready_to_run(value))
     }
 
-    /// Binds a stored expression in the current scope, as a value for a column.
+    /// Parses and binds a stored expression in the current scope, and coerces it to a column's type.
     pub fn stored_value(&mut self, sql: &str, clause: Clause, ty: Type, column: &str) -> Result<Expr> {
         self.with_stored(sql, |binder, expr| {
             let value = binder.expr_in(expr, clause)?;
@@ -116,7 +118,7 @@ impl Binder<'_> {
         self.apply_collations(&mut value).map(|_| value)
     }
 
-    /// A column's DEFAULT or the next value of its identity, in the column's type.
+    /// Binds a column's DEFAULT, or the next value of its identity sequence, coerced to the column's type.
     pub fn column_default(&mut self, column: &ColumnDef) -> Result<Option<Expr>> {
         let ty = Type::of_column(column, self.catalog);
         match (&column.generated, &column.default) {

@@ -1,4 +1,4 @@
-//! The places where a definition has an expression, and what the expression can name there.
+//! The places in a definition that can hold an expression, and the names that the expression can refer to there.
 
 use std::sync::Arc;
 
@@ -11,39 +11,39 @@ use crate::tree::walk::{Node, replacing};
 use crate::tree::{Expr, ExprKind, HiddenColumn, Id, Relation, Source};
 use crate::{Binder, Clause, Dependency, Environment, Options, Result, Type};
 
-/// Where an expression stands.
+/// The place in a catalog definition where an expression appears, such as a default, a check or a policy.
 #[derive(Clone, Copy)]
 pub enum Site<'a> {
-    /// The default of a column or a domain with this name and type. That of an argument has no name.
+    /// The default of a column or domain with this name and type. The default of a function argument has an empty name.
     Default(&'a str, Type),
-    /// The generated column with this name and type.
+    /// The expression of a table's generated column with this name and type.
     Generated(&'a TableDef, &'a str, Type),
-    /// A CHECK, a key or the predicate of an index, or a partition key.
+    /// A table's CHECK constraint, index key, index predicate or partition key, as the clause says.
     Table(&'a TableDef, Clause),
-    /// A policy's condition, with the relations that its stored text names.
+    /// The condition of a table's policy, with the relations that its stored text names.
     Policy(&'a TableDef, &'a [ViewRead]),
-    /// A trigger's WHEN.
+    /// The WHEN condition of a trigger on this table.
     Trigger(&'a TableDef),
-    /// A CHECK of a domain over this type.
+    /// A CHECK constraint of a domain over this base type.
     Domain(Type),
 }
 
-/// A bound expression of a definition.
+/// A bound expression of a catalog definition, with its relations and dependencies.
 pub struct Definition<'a> {
     site: Site<'a>,
-    /// The expression is a key whose stored type is `numeric` without digits.
+    /// Whether the expression is an index or partition key whose stored type is unconstrained `numeric`.
     is_numeric_key: bool,
     pub expr: Expr,
-    /// The expression's collation, unless that is the default one.
+    /// The expression's collation, unless that is the default.
     pub collation: Option<quire_types::Collation>,
-    /// The expression with its collations applied, if it has met any.
+    /// A copy of the expression with its collations applied, if it involves any.
     collated: Option<Expr>,
-    /// The table, OLD and NEW, or a relation whose one column is VALUE.
+    /// The relations that the expression can read: the table, OLD and NEW, or a relation whose only column is a domain's VALUE.
     pub relations: Vec<Relation>,
     pub dependencies: Vec<Dependency>,
 }
 
-/// The type that is stored with a key of a table's partitioning or of one of its indexes.
+/// Returns the type that the catalog stores with the partition or index key of a table whose expression has this text.
 pub fn key_type(table: &TableDef, text: &str) -> Option<SqlType> {
     let indexed = table.constraints.iter().filter_map(|constraint| constraint.kind.index_form()).flat_map(|form| &form.keys);
     table.inheritance.key.iter().flat_map(|key| &key.parts).chain(indexed).find_map(|key| match &key.part {
@@ -52,7 +52,7 @@ pub fn key_type(table: &TableDef, text: &str) -> Option<SqlType> {
     })
 }
 
-/// The word by which an error names a condition.
+/// Returns the keyword by which errors name a condition in this clause, such as `CHECK`.
 pub(super) fn keyword(clause: Clause) -> &'static str {
     match clause {
         Clause::Check => "CHECK",
@@ -63,14 +63,14 @@ pub(super) fn keyword(clause: Clause) -> &'static str {
 }
 
 impl<'a> Site<'a> {
-    /// Binds what a user has written.
+    /// Binds an expression that a user has written for this place in a definition.
     pub fn bind(self, env: &dyn Environment, written: &ast::Expr) -> Result<Definition<'a>> {
         let bound = self.definition(env, &|binder, _| self.typed(binder, written))?;
         let is_key = matches!(self, Site::Table(_, Clause::IndexExpression | Clause::PartitionKey));
         Ok(Definition { is_numeric_key: is_key && bound.expr.ty == Type::NUMERIC, ..bound })
     }
 
-    /// Binds a stored text.
+    /// Parses and binds the text that the catalog stores for this place in a definition.
     pub fn read(self, env: &dyn Environment, sql: &str) -> Result<Definition<'a>> {
         let mut bound = self.definition(env, &|binder, relations| match self {
             Site::Policy(_, reads) => binder.policy_condition(&relations[0], &PolicyExpr { sql: sql.into(), reads: reads.to_vec() }, None),
@@ -136,7 +136,7 @@ impl<'a> Site<'a> {
 type Bind<'b> = dyn Fn(&mut Binder<'_>, &[Relation]) -> Result<Expr> + 'b;
 
 impl Definition<'_> {
-    /// The text for the catalog, and the relations that it names.
+    /// Prints the expression in the form that the catalog stores. Also returns the relations that it names.
     pub fn stored_with_reads(&self, env: &dyn Environment) -> Result<(String, Vec<ViewRead>)> {
         deparse::stored(env, &|printer| {
             printer.at(self.site, &self.relations);
@@ -144,19 +144,19 @@ impl Definition<'_> {
         })
     }
 
-    /// The text for the catalog.
+    /// Prints the expression in the form that the catalog stores.
     pub fn stored(&self, env: &dyn Environment) -> Result<String> {
         Ok(self.stored_with_reads(env)?.0)
     }
 
-    /// The text as `pg_get_expr` shows it.
+    /// Prints the expression as `pg_get_expr` shows it.
     pub fn shown(&self, env: &dyn Environment, pretty: bool) -> Result<String> {
         let mut printer = Printer::shown(env).pretty(pretty);
         printer.at(self.site, &self.relations);
         printer.expression(&self.expr)
     }
 
-    /// The ids of all columns that the expression reads, each once, in the order of their first use.
+    /// Returns the ids of the columns that the expression reads, without duplicates, in the order of first use.
     pub fn ids(&self) -> Vec<Id> {
         let mut ids = vec![];
         self.expr.walk(&mut |node| {
@@ -170,7 +170,7 @@ impl Definition<'_> {
         ids
     }
 
-    /// The columns of its own table that the expression names.
+    /// Returns the columns of its own table that the expression reads.
     pub fn columns(&self) -> Vec<ColumnId> {
         let find = |id: Id| {
             self.relations.iter().find_map(|relation| {
@@ -181,8 +181,8 @@ impl Definition<'_> {
         self.ids().into_iter().filter_map(find).collect()
     }
 
-    /// Replaces whole rows and `tableoid`, so that a batch of the relations' columns has all that the expression reads.
-    /// The expression also gets its collations applied, and is then ready to run.
+    /// Prepares the expression for evaluation over a batch of its relations' columns: applies its collations, and expands whole rows and
+    /// `tableoid`.
     pub fn expand_hidden_columns(&mut self) {
         self.expr = self.collated.take().unwrap_or_else(|| self.expr.take());
         for relation in &self.relations {

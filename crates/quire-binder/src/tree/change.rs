@@ -11,26 +11,27 @@ use quire_types::{ColumnDef, ColumnId, TableDef, TableId, ViewDef};
 use super::walk::{Visit, VisitMut, each};
 use super::{Column, Cte, Defined, Expr, FromItem, Id, Query, Relation, Source};
 
-/// The column that stands for the word DEFAULT in VALUES and SET, unless the binder expands definitions.
+/// The pseudo-column id that stands for the keyword DEFAULT in VALUES and SET, until the binder expands defaults.
 pub const DEFAULT: Id = Id(0);
 
-/// A statement that changes rows.
+/// A bound INSERT, UPDATE, DELETE or MERGE statement.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Change {
     pub with: Vec<Cte>,
-    /// A table or a view. A view that is left after expansion has an INSTEAD OF trigger.
+    /// The table or view that the statement modifies. A view that remains after expansion has an INSTEAD OF trigger.
     pub target: Relation,
-    /// The expanded views above the target, the lowest first, each with its WHERE.
+    /// The updatable views that were expanded to reach the target, innermost first, each with its WHERE condition.
     pub views: Vec<(Defined<ViewDef>, Option<Expr>)>,
-    /// UPDATE's FROM, DELETE's USING, or the one source of a MERGE.
+    /// The FROM list of an UPDATE, the USING list of a DELETE, or the source of a MERGE.
     pub from: Vec<FromItem>,
-    /// WHERE, or MERGE's ON. CURRENT OF is a call of `quire_current_of` with the cursor's name, the table's oid and the row id.
+    /// The WHERE condition, or the ON condition of a MERGE. CURRENT OF is a call of `quire_current_of` with the cursor's name, the table's
+    /// oid and the row id.
     pub filter: Option<Expr>,
     pub action: Action,
-    /// In the order in which they are tested.
+    /// The view check options and row security conditions that rows must pass, in the order in which they are tested.
     pub checks: Vec<RowCheck>,
     pub returning: Option<Returning>,
-    /// Greater than every id in the change and in the WITH queries that it reads.
+    /// An id greater than every id in the statement and in the WITH queries that it reads.
     pub next_id: Id,
 }
 
@@ -42,42 +43,43 @@ pub enum Action {
     Merge(Vec<MergeClause>),
 }
 
-/// New rows. The columns that are not listed get their defaults.
+/// The columns and rows that an INSERT adds. Columns that are not listed get their defaults.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Insert {
-    /// Positions among the target's columns, each once.
+    /// The indexes of the inserted columns among the target's columns, without duplicates.
     pub columns: Vec<usize>,
-    /// The rows of VALUES, with one value of each column's type. DEFAULT VALUES is one empty row. Values for parts of a column are
-    /// nested [`WithPart`](super::ExprKind::WithPart) around a NULL.
+    /// The rows of VALUES, with one value of each column's type. DEFAULT VALUES is one empty row. Values for parts of a column are nested
+    /// [`WithPart`](super::ExprKind::WithPart) expressions around a NULL.
     pub rows: Vec<Vec<Expr>>,
-    /// With a query, `rows` has one row, which reads the query's result columns.
+    /// The query of INSERT … SELECT. With a query, `rows` has one row, which reads the query's result columns.
     pub query: Option<Box<Query>>,
-    /// Expansion has applied the clause to the other fields.
+    /// The OVERRIDING clause as written. Expansion has already applied it to the columns and rows.
     pub overriding: Option<Overriding>,
 }
 
 /// The name of the built-in function that WHERE CURRENT OF is bound to.
 pub const CURRENT_OF: &str = "quire_current_of";
 
-/// SET
+/// The bound SET list of an UPDATE, MERGE or ON CONFLICT DO UPDATE.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Assignments {
-    /// Positions among the target's columns, each once.
+    /// The indexes of the assigned columns among the target's columns, without duplicates.
     pub columns: Vec<usize>,
-    /// One value of each column's type.
+    /// The new value of each assigned column, coerced to the column's type.
     pub values: Vec<Expr>,
-    /// The subqueries of `(a, b) = (SELECT …)`. The values read the fields of such a row from the column with this id.
+    /// The subqueries of `(a, b) = (SELECT …)`, each with the column id through which the values read its row's fields.
     pub subqueries: Vec<(Id, Expr)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct OnConflict {
     pub target: ConflictTarget,
-    /// The place among the table's constraints of the one that `target` means; `None` for all of them. Expansion finds it.
+    /// The index, among the table's constraints, of the arbiter that the conflict target names; `None` means all unique constraints.
+    /// Expansion sets it.
     pub arbiter: Option<usize>,
-    /// The arbiter of each partition that has one, if the partitioned table has no index that `target` means.
+    /// The arbiter constraint of each partition that has one, if the partitioned table itself has no matching index.
     pub partition_arbiters: Vec<(TableId, usize)>,
-    /// `None` for DO NOTHING.
+    /// The DO UPDATE action of ON CONFLICT, or `None` for DO NOTHING.
     pub update: Option<ConflictUpdate>,
 }
 
@@ -88,10 +90,11 @@ pub enum ConflictTarget {
     Index { keys: Vec<Expr>, predicate: Option<Expr> },
 }
 
-/// DO UPDATE
+/// The DO UPDATE action of ON CONFLICT.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ConflictUpdate {
-    /// The new row, with one column for each of the target's. Walks do not visit this relation, whose source has no meaning.
+    /// The `excluded` relation: the row proposed for insertion, with one column for each of the target's. Walks skip it, and its source has
+    /// no meaning.
     pub excluded: Relation,
     pub set: Assignments,
     pub filter: Option<Expr>,
@@ -106,41 +109,41 @@ pub struct MergeClause {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum MergeAction {
-    /// One row, and no query.
+    /// MERGE's INSERT action, which has one row and no query.
     Insert(Insert),
     Update(Assignments),
     Delete,
     Nothing,
 }
 
-/// A condition over the target's columns that has to be true of certain rows.
+/// A row security or view check condition over the target's columns, which certain rows of a statement must satisfy.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct RowCheck {
     pub kind: CheckKind,
-    /// The name of the view, or of the table that has the policies. The rows may be those of a partition.
+    /// The name of the view, or of the table that has the policies. The checked rows may belong to a partition.
     pub relation: String,
-    /// The restrictive policy; `None` for the permissive policies together, and for a view.
+    /// The name of the restrictive policy, or `None` for the combined permissive policies and for a view.
     pub name: Option<String>,
     pub condition: Expr,
 }
 
-/// Which rows a check tests. All but the first kind are policies.
+/// The rows that a check applies to. All kinds but `View` come from row security policies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum CheckKind {
-    /// A view's CHECK OPTION tests all written rows.
+    /// A view's CHECK OPTION, which tests all written rows.
     View,
     Inserted,
-    /// The new versions of updated rows.
+    /// A policy check on the new versions of updated rows.
     Updated,
-    /// The existing rows that DO UPDATE meets.
+    /// A policy check on the existing rows that ON CONFLICT DO UPDATE finds.
     Conflicting,
-    /// The existing rows that a MERGE updates.
+    /// A policy check on the existing rows that a MERGE updates.
     MergeUpdate,
-    /// The existing rows that a MERGE deletes.
+    /// A policy check on the existing rows that a MERGE deletes.
     MergeDelete,
 }
 
-/// RETURNING. The target's columns are those of the row as it was written or deleted.
+/// A bound RETURNING list. The target's columns refer to the row as it was written or deleted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Returning {
     pub columns: Vec<Column>,
@@ -148,12 +151,12 @@ pub struct Returning {
 }
 
 impl Change {
-    /// The result's columns; `None` without RETURNING.
+    /// Returns the columns of the RETURNING list, or `None` if there is none.
     pub fn columns(&self) -> Option<&[Column]> {
         self.returning.as_ref().map(|returning| returning.columns.as_slice())
     }
 
-    /// The first word of the command tag.
+    /// Returns the first word of the statement's command tag, such as `INSERT`.
     pub fn command(&self) -> &'static str {
         match self.action {
             Action::Insert(..) => "INSERT",
@@ -163,12 +166,12 @@ impl Change {
         }
     }
 
-    /// The DO UPDATE of an INSERT.
+    /// Returns the ON CONFLICT DO UPDATE action, if the statement is an INSERT that has one.
     pub fn conflict_update(&mut self) -> Option<&mut ConflictUpdate> {
         if let Action::Insert(_, Some(conflict)) = &mut self.action { conflict.update.as_mut() } else { None }
     }
 
-    /// Each list of columns that get values, and whether it belongs to new rows.
+    /// Returns each list of columns that the statement assigns, and whether the list is for inserted rows as opposed to updated ones.
     pub fn assigned_columns(&mut self) -> Vec<(&mut Vec<usize>, bool)> {
         let mut lists = vec![];
         match &mut self.action {
@@ -189,7 +192,7 @@ impl Change {
     }
 }
 
-/// Defines a walk once for shared and for mutable references.
+/// Defines the traversal of a data-modifying statement, once for shared and once for mutable references.
 macro_rules! define_change_walk {
     ($visit:ident, $walk:ident $(, $mut:tt)?) => {
         impl Change {
@@ -257,7 +260,7 @@ macro_rules! define_change_walk {
 define_change_walk!(Visit, walk);
 define_change_walk!(VisitMut, walk_mut, mut);
 
-/// A view as a table with just its columns.
+/// Builds a table definition that has only a view's name and columns.
 pub fn as_table(view: &ViewDef) -> TableDef {
     let columns: Vec<_> = view.columns.iter().zip(1..).map(|((name, ty), number)| ColumnDef::new(ColumnId(number), name, *ty)).collect();
     TableDef {
@@ -277,19 +280,19 @@ pub fn as_table(view: &ViewDef) -> TableDef {
 }
 
 impl Change {
-    /// A change without further clauses. The caller sets `next_id`.
+    /// Creates a data-modifying statement with only a target and an action. The caller must set `next_id`.
     pub fn new(target: Relation, action: Action) -> Change {
         let (with, views, from, checks) = Default::default();
         Change { with, target, views, from, filter: None, action, checks, returning: None, next_id: Id(0) }
     }
 
-    /// The target's definition. A view counts as a table with just its columns.
+    /// Returns the definition of the statement's target. A view is presented as a table with only its columns.
     pub fn table(&self) -> Arc<TableDef> {
         definition(&self.target)
     }
 }
 
-/// The definition of the target of a change. A view counts as a table with just its columns.
+/// Returns the table definition of a statement's target relation. A view is presented as a table with only its columns.
 pub(crate) fn definition(target: &Relation) -> Arc<TableDef> {
     match &target.source {
         Source::Table(table) => table.def.0.clone(),

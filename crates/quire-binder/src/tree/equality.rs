@@ -1,4 +1,4 @@
-//! Whether two expressions are the same but for the ids that they define themselves, in subqueries and in CASE.
+//! Compares expressions for equality, ignoring the ids that they define themselves in subqueries and in CASE.
 
 use std::collections::HashMap;
 use std::mem::discriminant;
@@ -6,11 +6,11 @@ use std::mem::discriminant;
 use super::walk::{Node, NodeMut};
 use super::{Aggregate, Body, CastContext, Constant, Expr, ExprKind, HiddenColumn, Id, Query, Source};
 
-/// Defines `is_same` for a node that can be walked. Nodes whose `$head`s differ are not compared further.
+/// Defines `is_same` for a node type that can be walked. Nodes whose `$head` values differ are not compared further.
 macro_rules! define_is_same {
     ($node:ty, |$one:ident| $head:expr) => {
         impl $node {
-            /// Whether both nodes compute the same from the same columns.
+            /// Whether two nodes compute the same value from the same columns, ignoring the ids that they define internally.
             pub fn is_same(&self, other: &$node) -> bool {
                 let [own_head, other_head] = [self, other].map(|$one| $head);
                 let fingerprint = |node: &$node| {
@@ -33,7 +33,7 @@ macro_rules! define_is_same {
 define_is_same!(Expr, |expr| (expr.ty, discriminant(&expr.kind), expr.as_column()));
 define_is_same!(Aggregate, |aggregate| (aggregate.ty, &aggregate.call.function));
 
-/// Hashes the leaves that renumbering leaves alone, which spares most unequal nodes their copies.
+/// Adds a node to a hash that does not depend on internally defined ids, so that most unequal nodes are told apart without copying them.
 fn add_to_fingerprint(hash: &mut u64, node: &Node<'_>) -> bool {
     let Node::Expr(expr) = node else { return true };
     let mut add = |number: u64| *hash = hash.wrapping_mul(31).wrapping_add(number);
@@ -48,7 +48,8 @@ fn add_to_fingerprint(hash: &mut u64, node: &Node<'_>) -> bool {
     true
 }
 
-/// Numbers ids in the order of their definitions, downwards from the greatest number. A walk meets a definition before its uses.
+/// Renumbers the ids that an expression defines, in order of definition and downwards from the greatest number. A walk meets a definition
+/// before its uses.
 #[derive(Default)]
 struct Renumbering(HashMap<Id, Id>);
 

@@ -9,8 +9,8 @@ use super::{Defined, Id, Position, Query};
 use crate::Type;
 use crate::builtins::{Operator, Signature};
 
-/// An expression with its type. Only an argument of type `"any"`, a field of a row constructor and a NULL for a foreign function can
-/// still be of type `unknown`.
+/// A bound expression with its type and position. Only an argument of type `"any"`, a field of a row constructor and a NULL for a foreign
+/// function can still be of type `unknown`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Expr {
     pub kind: ExprKind,
@@ -18,59 +18,62 @@ pub struct Expr {
     pub at: Position,
 }
 
-/// Values among which one is chosen have the oid of the result, but each has its own modifier.
+/// The operation of a bound expression. The alternatives of CASE and similar choices have the result's type oid, but each keeps its own
+/// modifier.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum ExprKind {
     Constant(Constant),
-    /// `$1` is `Parameter(0)`. Variables of functions are parameters too. Constants replace parameters before a statement runs.
+    /// A parameter by its index: `$1` is `Parameter(0)`. The variables of functions are parameters too. Constants replace parameters before
+    /// a statement runs.
     Parameter(usize),
-    /// A column of this query or of one around it; also a group key, an aggregate or a window function.
+    /// A reference to a column of this or an enclosing query, or to a grouping key, an aggregate or a window function.
     Column(Id),
     Call(Box<Call>),
     Operator(&'static Operator, Vec<Expr>),
-    /// Converts to the expression's type, applies its modifier and checks its domain.
+    /// A cast to the expression's type, which also applies the type modifier and checks a domain.
     Cast(Box<Expr>, CastContext),
     And(Vec<Expr>),
     Or(Vec<Expr>),
     Not(Box<Expr>),
     Is(Box<Expr>, Test),
-    /// IS DISTINCT FROM, by this `=`.
+    /// IS DISTINCT FROM, with the `=` operator that compares the operands.
     Distinct(&'static Operator, Box<[Expr; 2]>),
-    /// `nullif`, by this `=`.
+    /// NULLIF, with the `=` operator that compares the operands.
     NullIf(&'static Operator, Box<[Expr; 2]>),
-    /// `x op ANY (array)` and `x op ALL (array)`. An IN list is the former with an [`ExprKind::Array`].
+    /// The comparison `x op ANY (array)` or `x op ALL (array)`. An IN list is the former with an [`ExprKind::Array`].
     Quantified(&'static Operator, Quantifier, Box<[Expr; 2]>),
-    /// `(a, b) < (c, d)`: `<`, `<=`, `>` or `>=` for each pair. Rows under `=` and `<>` are AND and OR of their pairs.
+    /// An ordering comparison of rows, such as `(a, b) < (c, d)`, with an operator for each pair of fields. `=` and `<>` of rows become AND
+    /// and OR instead.
     RowComparison(Vec<(&'static Operator, [Expr; 2])>),
     Case(Box<Case>),
     Choice(Choice, Vec<Expr>),
-    /// `ARRAY[…]`. Elements of the expression's own type add a dimension.
+    /// An `ARRAY[…]` constructor. Elements of the expression's own type add a dimension.
     Array(Vec<Expr>),
-    /// A `record` or a composite value of these fields. Dropped attributes are left out.
+    /// A constructor of a `record` or composite value from named fields. Dropped attributes are omitted.
     Row(Vec<(String, Expr)>),
-    /// A field, or what subscripts select.
+    /// A field of a row, or the element or slice that subscripts select.
     Part(Box<Expr>, Step),
-    /// The first value, with the part that the steps lead to replaced by the second: `SET a[1].x = 5`.
+    /// The first value, with the part that the steps select replaced by the second value, as in `SET a[1].x = 5`.
     WithPart(Box<[Expr; 2]>, Vec<Step>),
     Subquery(Box<Query>, SubqueryKind),
-    /// `grouping(…)` of these group keys.
+    /// A call of `grouping(…)` on these grouping keys.
     Grouping(Vec<Id>),
-    /// COLLATE. It leaves the value as it is: [`crate::collations`] has changed the operations above it.
+    /// A COLLATE clause. It does not change the value: [`crate::collations`] has rewritten the operations above it.
     Collate(Box<Expr>, quire_types::Collation),
 }
 
-/// A value of a type that is no domain. It already fits the type's modifier.
+/// A constant of a type that is not a domain. It already fits the type's modifier.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Constant {
     Null,
     Boolean(bool),
-    /// A value of an integer type, an `oid`, or a `regclass` and its kind.
+    /// A value of an integer type, of `oid`, or of an oid alias such as `regclass`.
     Integer(i64),
-    /// A value of any other type, as a valid text that means the same in every session and at any time.
+    /// A constant of any other type, as valid input text that means the same in every session and at any time.
     Text(Arc<str>),
 }
 
-/// Where a cast is applied. Only an explicit cast truncates a string.
+/// The context in which a cast is applied: implicit, assignment or explicit. Only an explicit cast truncates a string.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum CastContext {
     Implicit,
@@ -85,7 +88,7 @@ pub enum Volatility {
     Volatile,
 }
 
-/// What follows IS. Of a row, `Null` and `NotNull` test every field.
+/// The test of an IS expression, such as NULL or NOT TRUE. For a row, `Null` and `NotNull` test every field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Test {
     Null,
@@ -113,21 +116,21 @@ pub enum Choice {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Case {
-    /// The `x` of `CASE x WHEN …`. Each condition is then an `=` that reads `x` as the column with this id.
+    /// The operand `x` of `CASE x WHEN …`, with the column id through which each branch's `=` condition reads it.
     pub operand: Option<(Id, Expr)>,
-    /// Conditions and results.
+    /// The condition and the result of each WHEN branch.
     pub branches: Vec<[Expr; 2]>,
     pub otherwise: Expr,
 }
 
-/// One step into a value.
+/// One step that selects a part of a value: a field, subscripts or slices.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Step {
-    /// A field's place among those that are not dropped, and its name.
+    /// A field selection: the field's index among the attributes that are not dropped, and its name.
     Field(usize, String),
-    /// `[i][j]` of an array, a `jsonb`, an `hstore` or a geometric value.
+    /// Subscripts such as `[i][j]` of an array, a `jsonb`, an `hstore` or a geometric value.
     Subscripts(Vec<Expr>),
-    /// `[a:b][:d]` of an array.
+    /// Slices such as `[a:b][:d]` of an array, each with optional bounds.
     Slices(Vec<[Option<Expr>; 2]>),
 }
 
@@ -136,39 +139,40 @@ pub enum SubqueryKind {
     Exists,
     Scalar,
     Array,
-    /// The one row as a `record`, or NULL: `SET (a, b) = (SELECT …)`.
+    /// A subquery whose single row is returned as a `record`, or NULL, as in `SET (a, b) = (SELECT …)`.
     Row,
-    /// A comparison whose right side reads the subquery's result columns. With a quantifier it is IN, ANY or ALL; without one
-    /// the subquery has at most one row: `(a, b) < (SELECT …)`.
+    /// A comparison whose right side reads the subquery's result columns. With a quantifier it is IN, ANY or ALL; without one the subquery
+    /// has at most one row, as in `(a, b) < (SELECT …)`.
     Compared(Option<Quantifier>, Box<Expr>),
 }
 
-/// A call with its arguments in the declared order, defaults included.
+/// A bound function call, with its arguments in declared order and defaults filled in.
 ///
-/// The arguments of a VARIADIC array are one [`ExprKind::Array`]. Those of VARIADIC `"any"` stay apart, unless the call says VARIADIC.
+/// The arguments of a VARIADIC array parameter are one [`ExprKind::Array`]. Those of VARIADIC `"any"` stay separate, unless the call says
+/// VARIADIC.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Call {
     pub function: Function,
     pub args: Vec<Expr>,
-    /// The fields of the `record` that the call returns, by OUT arguments or by a column definition list.
+    /// The fields of the `record` that the call returns, from OUT arguments or from a column definition list.
     pub columns: Vec<(String, Type)>,
     pub form: CallForm,
-    /// The collation that a user's function gives its arguments and variables, unless that is the database's.
+    /// The collation that a user-defined function gives its arguments and variables, unless that is the database's default.
     pub collation: Option<quire_types::Collation>,
-    /// The body of a SQL function over texts, until [`crate::collations`] inlines it. Walks do not enter it.
+    /// The body of a SQL function over strings, held until [`crate::collations`] inlines it. Walks do not enter it.
     pub body: Option<Box<Expr>>,
 }
 
-/// How a call was written.
+/// How a function call was written, so that it can be printed the same way.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct CallForm {
-    /// The call uses SQL's own syntax: `EXTRACT(… FROM …)`, `AT TIME ZONE`, `CURRENT_DATE`.
+    /// Whether the call uses SQL's keyword syntax, such as `EXTRACT(… FROM …)`, `AT TIME ZONE` or `CURRENT_DATE`.
     pub has_keywords: bool,
-    /// The last argument is an array that holds the variadic arguments.
+    /// Whether the call passes its variadic arguments as one array, with the keyword VARIADIC.
     pub is_variadic: bool,
-    /// The places of the arguments that were given by name.
+    /// The indexes of the arguments that were passed by name.
     pub named: Vec<usize>,
-    /// The places of the arguments that are defaults.
+    /// The indexes of the arguments that were filled in from defaults.
     pub defaulted: Vec<usize>,
 }
 
@@ -176,7 +180,7 @@ pub struct CallForm {
 pub enum Function {
     Builtin(&'static Signature),
     User(Defined<FunctionDef>),
-    /// A function of the query engine that PostgreSQL does not have.
+    /// A DataFusion function that PostgreSQL does not have, with its name and volatility.
     Foreign(String, Volatility),
 }
 
@@ -209,7 +213,7 @@ impl Function {
         }
     }
 
-    /// The name of the only OUT parameter, which names the function's column in FROM.
+    /// Returns the name of the function's only OUT parameter, which names its column in FROM.
     pub fn result_name(&self) -> Option<&str> {
         match self {
             Function::Builtin(signature) if signature.columns.len() == 1 => Some(signature.columns[0].0),
@@ -218,7 +222,7 @@ impl Function {
         }
     }
 
-    /// The properties of a built-in or foreign function. A user's function has none, whatever its name.
+    /// Returns the properties of a built-in or DataFusion function. A user-defined function has none, whatever its name.
     pub fn properties(&self) -> Properties {
         match self {
             Function::Builtin(signature) => signature.properties,
@@ -252,7 +256,7 @@ impl Expr {
         matches!(&self.kind, ExprKind::Call(call) if call.function.properties().has(property))
     }
 
-    /// An expression without a position.
+    /// Creates an expression without a position.
     pub fn new(kind: ExprKind, ty: Type) -> Expr {
         Expr { kind, ty, at: Position::default() }
     }
@@ -281,12 +285,12 @@ impl Expr {
         Expr::new(ExprKind::Constant(Constant::Text(value.into())), ty)
     }
 
-    /// The conjunction of any number of conditions.
+    /// Combines any number of conditions with AND. No conditions give TRUE.
     pub fn and(conditions: Vec<Expr>) -> Expr {
         Expr::connected(conditions, ExprKind::And, true)
     }
 
-    /// The disjunction of any number of conditions.
+    /// Combines any number of conditions with OR. No conditions give FALSE.
     pub fn or(conditions: Vec<Expr>) -> Expr {
         Expr::connected(conditions, ExprKind::Or, false)
     }
@@ -298,7 +302,7 @@ impl Expr {
         }
     }
 
-    /// Moves the expression out, and leaves a NULL.
+    /// Moves the expression out, and leaves a NULL of the same type in its place.
     pub fn take(&mut self) -> Expr {
         std::mem::replace(self, Expr::null(self.ty))
     }
@@ -311,7 +315,7 @@ impl Expr {
         if let ExprKind::Column(id) = self.kind { Some(id) } else { None }
     }
 
-    /// The expression below the casts that the binder has added.
+    /// Returns the expression below its outermost implicit and assignment casts.
     pub fn without_implicit_casts(&self) -> &Expr {
         match &self.kind {
             ExprKind::Cast(value, CastContext::Implicit | CastContext::Assignment) => value.without_implicit_casts(),

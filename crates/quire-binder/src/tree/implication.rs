@@ -7,18 +7,19 @@ use crate::tree::walk::NodeMut;
 use crate::tree::{CallForm, CastContext, Constant, Expr, ExprKind, Quantifier, Test};
 
 impl Expr {
-    /// Whether this expression of a statement computes what a key of an index does.
+    /// Whether this expression of a statement computes the same value as an index's key expression.
     pub fn matches_key(&self, key: &Expr) -> bool {
         self.ty.is(key.ty) && is_same(self, key)
     }
 
-    /// Whether `wanted` is certainly true wherever this condition is.
+    /// Whether `wanted` is provably true for every row for which this condition is true.
     pub fn implies(&self, wanted: &Expr) -> bool {
         implies(self, wanted)
     }
 }
 
-/// Whether two expressions are the same, whoever wrote their casts. A stored text spells out casts that a statement leaves to the binder.
+/// Whether two expressions are the same, ignoring whether their casts are explicit. Stored text spells out casts that a statement leaves to
+/// the binder.
 pub(crate) fn is_same(one: &Expr, other: &Expr) -> bool {
     normalized(one).is_same(&normalized(other))
 }
@@ -45,7 +46,7 @@ fn is_relabeled(from: Type, to: Type) -> bool {
     from.is_integer() && to.is_integer() || [from, to].iter().all(|ty| matches!(*ty, Type::TEXT | Type::VARCHAR))
 }
 
-/// Whether `wanted` is certainly true wherever `given` is.
+/// Whether `wanted` is provably true for every row for which `given` is true.
 #[recursive::recursive]
 pub(crate) fn implies(given: &Expr, wanted: &Expr) -> bool {
     match (&given.kind, &wanted.kind) {
@@ -80,7 +81,8 @@ fn term_implies(given: &Expr, wanted: &Expr) -> bool {
     follows && is_same(compared, wanted_compared)
 }
 
-/// The boolean that a condition tests, and the value that passes: `active = true` and `active IS TRUE` pass where `active` does.
+/// Returns the Boolean expression that a condition tests, and the value for which it passes. `active = true` and `active IS TRUE` both test
+/// `active` for true.
 fn as_test(condition: &Expr) -> (&Expr, bool) {
     match &condition.kind {
         ExprKind::Is(value, Test::True) => (value, true),
@@ -93,7 +95,7 @@ fn as_test(condition: &Expr) -> (&Expr, bool) {
     }
 }
 
-/// A comparison with an integer: the compared value, the orders that pass, and the integer.
+/// Splits a comparison with an integer constant into the compared expression, the orderings for which it is true, and the integer.
 fn comparison(condition: &Expr) -> Option<(&Expr, &'static [Ordering], i64)> {
     use Ordering::{Equal, Greater, Less};
     let ExprKind::Operator(operator, operands) = &condition.kind else { return None };

@@ -23,7 +23,7 @@ use sqlparser::tokenizer::Span;
 
 use crate::{SqlError, Type};
 
-/// A query, or a statement that changes rows.
+/// A bound query or data-modifying statement.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Statement {
     Query(Box<Query>),
@@ -31,7 +31,7 @@ pub enum Statement {
 }
 
 impl Statement {
-    /// The result's columns; `None` for a change without RETURNING.
+    /// Returns the statement's result columns, or `None` for a data-modifying statement without RETURNING.
     pub fn columns(&self) -> Option<&[Column]> {
         match self {
             Statement::Query(query) => Some(&query.columns),
@@ -44,26 +44,27 @@ impl Statement {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Id(pub u32);
 
-/// A column of a relation or of a result.
+/// A column of a bound relation or of a query's result.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Column {
     pub id: Id,
     pub name: String,
     pub ty: Type,
-    /// The oid of the table or view that has the column, and the column's number there, from 1. Clients are told both.
+    /// The oid of the table or view that the column comes from, and its column number there, from 1. Both are sent to clients.
     pub origin: Option<(u32, i16)>,
-    /// Of a statement's result, once collations are applied: the column's collation, unless that is the database's.
+    /// The collation of a statement's result column once collations are applied, unless that is the database's default.
     pub collation: Option<quire_types::Collation>,
 }
 
 impl Column {
-    /// A reference to the column.
+    /// Returns an expression that refers to this column.
     pub fn expr(&self) -> Expr {
         Expr::column(self.id, self.ty)
     }
 }
 
-/// A place in the statement's text, from 1. Line 0 is nowhere. All positions are equal.
+/// A line and column in the statement's text, from 1; line 0 means unknown. All positions compare as equal, so that they do not affect the
+/// equality of trees.
 #[derive(Clone, Copy, Debug, Default, Eq)]
 pub struct Position {
     pub line: u32,
@@ -71,12 +72,12 @@ pub struct Position {
 }
 
 impl Position {
-    /// Gives an error this position, unless the error has one.
+    /// Sets this position on an error, unless the error already has one.
     pub fn locate(self, error: SqlError) -> SqlError {
         error.or_at_place(self.line.into(), self.column.into())
     }
 
-    /// An error at this position.
+    /// Creates an error with this position.
     pub fn error(self, code: &'static str, message: impl Into<String>) -> SqlError {
         self.locate(SqlError::new(code, message))
     }
@@ -98,7 +99,7 @@ impl Hash for Position {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
-/// One version of a definition in the catalog.
+/// A shared reference to one version of a catalog definition, compared and hashed by identity.
 #[derive(Clone, Debug)]
 pub struct Defined<T>(pub Arc<T>);
 
@@ -125,7 +126,7 @@ impl<T> Hash for Defined<T> {
 }
 
 impl Position {
-    /// The position so many characters to the left, within the line.
+    /// Returns the position this many characters to the left, without leaving the line.
     pub(crate) fn back(self, characters: usize) -> Position {
         Position { column: self.column.saturating_sub(characters as u32).max(1), ..self }
     }

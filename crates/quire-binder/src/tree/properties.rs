@@ -6,7 +6,7 @@ use crate::tree::walk::Node;
 use crate::tree::{Aggregate, Body, Expr, ExprKind, Function, Id, Select, SortKey, Statement, Window};
 
 impl Expr {
-    /// The first call outside of subqueries that returns a set.
+    /// Returns the first call of a set-returning function in the expression, outside of subqueries.
     pub fn set_call(&self) -> Option<Expr> {
         let mut found = None;
         self.walk(&mut |node| match node {
@@ -21,7 +21,7 @@ impl Expr {
 }
 
 impl Statement {
-    /// The expression of a `SELECT expression` that has no other clause, no subquery and no call that returns a set.
+    /// Returns the expression if the statement is `SELECT expression` without other clauses, subqueries or set-returning calls.
     pub fn simple_expression(&self) -> Option<&Expr> {
         let Statement::Query(query) = self else { return None };
         let Body::Select(select) = &query.body else { return None };
@@ -41,7 +41,7 @@ impl Aggregate {
         self.call.args.iter().chain(self.order.iter().map(|order| &order.key)).chain(&self.filter)
     }
 
-    /// The id of an earlier call that computes the same. Volatile calls stay apart, unless ORDER BY repeats one.
+    /// Returns the id of an identical earlier aggregate or window call. Volatile calls are not shared, unless ORDER BY repeats one.
     pub(crate) fn find_among(&self, earlier: &[(Id, Aggregate)], clause: Clause) -> Option<Id> {
         let (id, _) = earlier.iter().find(|(_, other)| self.is_same(other))?;
         (clause == Clause::OrderBy || !self.inputs().any(Expr::is_volatile)).then_some(*id)

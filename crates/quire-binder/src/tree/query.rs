@@ -9,21 +9,21 @@ use crate::Type;
 pub struct Query {
     pub with: Vec<Cte>,
     pub body: Body,
-    /// The result. Its ids are new, also where a target is a plain column.
+    /// The query's result columns. They have fresh ids, even where a target is a plain column.
     pub columns: Vec<Column>,
-    /// Keys are places among a SELECT's targets, or among the columns of another body.
+    /// The ORDER BY keys, as indexes into a SELECT's targets, or into the result columns of another body.
     pub order: Vec<SortKey<usize>>,
-    /// A `bigint`.
+    /// The OFFSET expression, of type `bigint`.
     pub offset: Option<Expr>,
-    /// A `bigint`.
+    /// The LIMIT expression, of type `bigint`.
     pub limit: Option<Expr>,
     pub with_ties: bool,
-    /// The locking clauses as written, each with the relations behind OF. [`Table::lock`] has their effect.
+    /// The locking clauses as written, each with the relations after OF. Their effect is in [`Table::lock`].
     pub locks: Vec<(RowLock, Vec<Id>)>,
 }
 
 impl Query {
-    /// A query without WITH, ORDER BY, limits and locks.
+    /// Creates a query without WITH, ORDER BY, limits or locking clauses.
     pub fn new(body: Body, columns: Vec<Column>) -> Query {
         Query { with: vec![], body, columns, order: vec![], offset: None, limit: None, with_ties: false, locks: vec![] }
     }
@@ -32,12 +32,13 @@ impl Query {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Body {
     Select(Box<Select>),
-    /// Each value has the oid of its column.
+    /// The rows of a VALUES list. Each value has the type oid of its column.
     Values(Vec<Vec<Expr>>),
     SetOperation(SetOperation),
 }
 
-/// Combines two or more queries from left to right. A column of a query may have a type that casts implicitly to the result's.
+/// A UNION, INTERSECT or EXCEPT of two or more queries, from left to right. An operand's column may have a type that casts implicitly to
+/// the result's.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SetOperation {
     pub operator: SetOperator,
@@ -52,17 +53,18 @@ pub enum SetOperator {
     Except,
 }
 
-/// The fields stand in the order of evaluation.
+/// A bound SELECT. Its fields are in the order of evaluation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Select {
     pub from: Vec<FromItem>,
     pub filter: Option<Expr>,
-    /// Later clauses, and the subqueries in them, read only the ids that the grouping defines, and no column of FROM.
+    /// The GROUP BY keys and aggregates, if the SELECT is grouped. Later clauses and their subqueries then read only the ids that the
+    /// grouping defines, and no column of FROM.
     pub grouping: Option<Grouping>,
     pub having: Option<Expr>,
     pub windows: Vec<Window>,
-    /// One for each column of the result, then those that only ORDER BY or DISTINCT ON needs. Targets and group keys may call functions
-    /// that return sets.
+    /// The target expressions: one for each result column, followed by those that only ORDER BY or DISTINCT ON needs. Targets and grouping
+    /// keys may call set-returning functions.
     pub targets: Vec<Expr>,
     pub distinct: Option<Distinct>,
 }
@@ -70,7 +72,7 @@ pub struct Select {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Distinct {
     Rows,
-    /// Places among the targets.
+    /// DISTINCT ON, with the indexes of its keys among the targets.
     On(Vec<usize>),
 }
 
@@ -83,17 +85,18 @@ pub struct SortKey<T> {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Grouping {
-    /// No two are equal.
+    /// The distinct grouping keys, each with the id by which later clauses read it.
     pub keys: Vec<(Id, Expr)>,
-    /// Columns that the query reads and that a grouped primary key determines. They count as keys of every set.
+    /// The ungrouped columns that the query reads and that depend functionally on a grouped primary key. They count as keys of every
+    /// grouping set.
     pub determined: Vec<(Id, Expr)>,
-    /// The items of GROUP BY as written, if ROLLUP, CUBE or GROUPING SETS is among them.
+    /// The items of GROUP BY as written, if they include ROLLUP, CUBE or GROUPING SETS.
     pub written_sets: Vec<GroupingSet>,
-    /// GROUP BY DISTINCT
+    /// Whether the clause is GROUP BY DISTINCT, which removes duplicate grouping sets.
     pub is_distinct: bool,
-    /// The sets of keys that `written_sets` stands for; none for a plain GROUP BY.
+    /// The expanded grouping sets, as lists of key ids. Empty for a plain GROUP BY.
     pub sets: Vec<Vec<Id>>,
-    /// Also those that stand in subqueries and belong to this query. Only volatile ones are there twice.
+    /// The aggregates that this query computes, including those written inside its subqueries. Only volatile ones appear twice.
     pub aggregates: Vec<(Id, Aggregate)>,
 }
 
@@ -105,23 +108,23 @@ pub enum GroupingSet {
     Sets(Vec<GroupingSet>),
 }
 
-/// A call of an aggregate or of a window function. `count(*)` has no arguments.
+/// A bound call of an aggregate or window function. `count(*)` has no arguments.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Aggregate {
-    /// With WITHIN GROUP, the arguments are the direct ones, which read group keys.
+    /// The aggregate function and its arguments. With WITHIN GROUP these are the direct arguments, which read grouping keys.
     pub call: Call,
     pub ty: Type,
     pub distinct: bool,
-    /// ORDER BY, or WITHIN GROUP.
+    /// The sort keys of the aggregate's ORDER BY or WITHIN GROUP.
     pub order: Vec<SortKey<Expr>>,
     pub filter: Option<Expr>,
     pub ignores_nulls: bool,
 }
 
-/// A window, complete with what it takes from a named one, and the calls over it.
+/// A bound window definition, including the clauses that it inherits from a named window, with the calls that are computed over it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Window {
-    /// The name in the WINDOW clause.
+    /// The window's name in the WINDOW clause, if it has one.
     pub name: Option<String>,
     pub partition: Vec<Expr>,
     pub order: Vec<SortKey<Expr>>,
@@ -143,7 +146,7 @@ pub enum FrameUnits {
     Groups,
 }
 
-/// A distance is a `bigint`, or for RANGE of the type that `in_range` takes for the key. `None` is UNBOUNDED.
+/// One end of a window frame. An offset is a `bigint`, or for RANGE of the type that `in_range` takes for the key. `None` means UNBOUNDED.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum FrameBound {
     Preceding(Option<Expr>),
@@ -151,15 +154,15 @@ pub enum FrameBound {
     Following(Option<Expr>),
 }
 
-/// A WITH query. It reads only those that stand before it in the list, and itself.
+/// A bound WITH query. It reads only itself and the WITH queries before it in the list.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Cte {
     pub id: Id,
     pub name: String,
-    /// The names behind the query's name, as written.
+    /// The column names listed after the WITH query's name, as written.
     pub column_aliases: Vec<String>,
     pub materialized: Option<bool>,
-    /// The statement is a UNION of two queries, of which the second reads this WITH query.
+    /// Whether the WITH query is recursive: a UNION of two queries, of which the second reads the WITH query itself.
     pub is_recursive: bool,
     pub statement: Statement,
 }
@@ -170,15 +173,15 @@ pub enum FromItem {
     Join(Box<Join>),
 }
 
-/// A join has no columns of its own: a column that USING merges is bound as an expression over the two sides.
+/// A bound join of two FROM items. It has no columns of its own: a column that USING merges is an expression over the two sides.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Join {
     pub kind: JoinKind,
     pub left: FromItem,
     pub right: FromItem,
-    /// Also of USING and NATURAL; `None` for a cross join.
+    /// The join condition, also when it comes from USING or NATURAL. `None` for a cross join.
     pub condition: Option<Expr>,
-    /// The columns that USING or NATURAL merges, with their values.
+    /// The names and values of the columns that USING or NATURAL merges.
     pub using: Vec<(String, Expr)>,
 }
 
@@ -192,25 +195,25 @@ pub enum JoinKind {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Relation {
-    /// The ids behind this one are those of the [`HiddenColumn`]s.
+    /// The relation's id. The ids that follow it belong to its [`HiddenColumn`]s.
     pub id: Id,
-    /// The alias, or else the source's name.
+    /// The relation's alias, or else the name of its source.
     pub name: String,
-    /// One for each column that the source has today, in the source's order, under its alias if it has one.
+    /// The current columns of the relation's source, in the source's order, renamed by the alias if it lists names.
     pub columns: Vec<Column>,
-    /// The type of [`HiddenColumn::WholeRow`].
+    /// The type of the relation's whole-row value, [`HiddenColumn::WholeRow`].
     pub row_type: Type,
-    /// The source reads columns of relations to its left.
+    /// Whether the relation is lateral: its source reads columns of relations to its left.
     pub is_lateral: bool,
     pub source: Source,
 }
 
-/// Columns that `*` does not show. All but the first belong to tables only.
+/// A column of a relation that `*` does not show: the whole row, or a system column of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum HiddenColumn {
-    /// All columns as one value, which is NULL where an outer join has no row.
+    /// All columns of a relation as one value, which is NULL where an outer join has no matching row.
     WholeRow,
-    /// The `bigint` by which a change names a row. No user can name it.
+    /// The `bigint` row id by which UPDATE and DELETE identify a row. Users cannot refer to it.
     RowId,
     TableOid,
     Ctid,
@@ -226,12 +229,12 @@ impl HiddenColumn {
         [WholeRow, RowId, TableOid, Ctid, Xmin, Xmax, Cmin, Cmax]
     };
 
-    /// The name of a system column.
+    /// Returns the SQL name of a system column, or `None` for the whole row and the row id.
     pub fn name(self) -> Option<&'static str> {
         (self as usize).checked_sub(2).map(|at| ["tableoid", "ctid", "xmin", "xmax", "cmin", "cmax"][at])
     }
 
-    /// The column's id in the relation with this id.
+    /// Returns the id of this hidden column in the relation with the given id.
     pub fn id(self, relation: Id) -> Id {
         Id(relation.0 + 1 + self as u32)
     }
@@ -255,16 +258,16 @@ impl Relation {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Source {
     Table(Table),
-    /// The query is there if the binder expands definitions. Its columns have the types of the view's.
+    /// A view, with its query if the binder expands definitions. The query's columns have the types of the view's.
     View(Defined<ViewDef>, Option<Box<Query>>),
     Sequence(Defined<SequenceDef>),
-    /// A system catalog: its schema and name.
+    /// A system catalog, by its schema and name.
     System(&'static str, &'static str),
-    /// Rows that the session holds under this number: a transition table, or what a change has returned.
+    /// Rows that the session holds under this number: a transition table, or the rows that a data-modifying statement returned.
     Ephemeral(u64),
     Subquery(Box<Query>),
     Cte(Id),
-    /// Functions whose rows stand side by side, as in ROWS FROM. With ordinality the relation's last column counts the rows.
+    /// Function calls whose rows are placed side by side, as in ROWS FROM. With ordinality, the relation's last column numbers the rows.
     Functions {
         functions: Vec<TableFunction>,
         with_ordinality: bool,
@@ -274,55 +277,56 @@ pub enum Source {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Table {
     pub def: Defined<TableDef>,
-    /// ONLY: without the rows of partitions and children.
+    /// Whether the table is named with ONLY, which excludes the rows of partitions and child tables.
     pub only: bool,
     pub purpose: Purpose,
-    /// What row security asks of the relation's columns. No other condition may see a row that fails it.
+    /// The row security condition over the table's columns. No other condition may see a row that fails it.
     pub policy: Option<Expr>,
-    /// By a locking clause of this query, or of a query that has this one in its FROM.
+    /// The row lock from a locking clause of this query, or of a query that has this query in its FROM.
     pub lock: Option<RowLock>,
     pub sample: Option<Box<Sample>>,
 }
 
-/// Why a statement reads a table, and so which permit it needs.
+/// The reason why a statement reads a table, which decides the permission that the read needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Purpose {
-    /// The statement names the table in a query.
+    /// The table is read because a query names it.
     Select,
-    /// The statement finds rows to change, or reads through a view or a policy.
+    /// The table is read to find the rows to modify, or through a view or a policy.
     Find,
-    /// Quire checks a constraint or rewrites the table. No row reaches the client.
+    /// The table is read to check a constraint or to rewrite it. No row reaches the client.
     Constraint,
 }
 
-/// TABLESAMPLE
+/// A bound TABLESAMPLE clause.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Sample {
     pub method: &'static str,
-    /// A `real`.
+    /// The percentage of rows to sample, of type `real`.
     pub percent: Expr,
-    /// A `double precision`.
+    /// The seed of REPEATABLE, of type `double precision`.
     pub seed: Option<Expr>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TableFunction {
-    /// Yields one row, unless it calls a function that returns a set.
+    /// The function call in FROM. It yields one row, unless the function returns a set.
     pub expr: Expr,
-    /// The number of fields if the value is a row whose fields are the columns; `None` if the value is the one column.
+    /// The number of fields if the function returns a row whose fields become the columns, or `None` if its value is the only column.
     pub fields: Option<usize>,
     pub has_definition_list: bool,
 }
 
-/// How a locking clause locks rows.
+/// The lock mode and the wait policy of a locking clause such as FOR UPDATE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RowLock {
-    /// One of the four from `ForKeyShare` to `ForUpdate`.
+    /// The row lock mode: one of the four from `ForKeyShare` to `ForUpdate`.
     pub mode: LockMode,
     pub wait: LockWait,
 }
 
-/// What a locking clause does about a row that another transaction has locked. Of several clauses for one table the greatest counts.
+/// How a locking clause treats a row that another transaction has locked: wait, skip or fail. Among several clauses for one table, the
+/// greatest applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum LockWait {
     Wait,
@@ -331,12 +335,12 @@ pub enum LockWait {
 }
 
 impl RowLock {
-    /// What two clauses for one table come to.
+    /// Combines two locking clauses for one table into the stronger mode and the stricter wait policy.
     pub fn and(self, other: RowLock) -> RowLock {
         RowLock { mode: self.mode.max(other.mode), wait: self.wait.max(other.wait) }
     }
 
-    /// The words behind FOR.
+    /// Returns the keywords after FOR that name the lock mode, such as `NO KEY UPDATE`.
     pub fn strength(self) -> &'static str {
         match self.mode {
             LockMode::ForKeyShare => "KEY SHARE",

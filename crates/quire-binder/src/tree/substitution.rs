@@ -6,7 +6,7 @@ use crate::tree::walk::{NodeMut, replacing};
 use crate::tree::{CastContext, Expr, ExprKind, Function, HiddenColumn, Id, Position, Relation};
 
 impl Relation {
-    /// What the relation's columns and its whole row are, by id, if the columns have these values.
+    /// Maps the id of each of the relation's columns to its replacement in `values`, and its whole-row id to a row of these values.
     pub fn replaced_by(&self, values: Vec<Expr>) -> HashMap<Id, Expr> {
         let fields = self.columns.iter().zip(&values).map(|(column, value)| (column.name.clone(), value.clone())).collect();
         let whole = (HiddenColumn::WholeRow.id(self.id), Expr::new(ExprKind::Row(fields), self.row_type));
@@ -15,7 +15,7 @@ impl Relation {
 }
 
 impl Expr {
-    /// The expression with these values in the place of columns.
+    /// Returns a copy of the expression in which the columns in `values` are replaced by their expressions.
     pub fn with_columns(&self, values: &HashMap<Id, Expr>) -> Expr {
         let mut new = self.clone();
         new.walk_mut(&mut replacing(|expr| values.get(&expr.as_column()?).cloned()));
@@ -29,7 +29,7 @@ impl Expr {
         self.any(&mut |expr| matches!(&expr.kind, ExprKind::Call(call) if matches!(call.function, Function::User(_))))
     }
 
-    /// A function's body with the arguments of a call in the places of its parameters.
+    /// Substitutes the arguments of a call for the parameters in a function's body.
     pub(crate) fn with_arguments(mut self, args: &[Expr]) -> Expr {
         self.walk_mut(&mut |node| {
             let NodeMut::Expr(expr) = node else { return true };

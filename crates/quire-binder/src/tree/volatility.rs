@@ -1,4 +1,4 @@
-//! What the value of an expression depends on beside its columns.
+//! Computes the volatility of expressions.
 
 use quire_types::Catalog;
 use quire_types::function_properties::Property;
@@ -9,7 +9,7 @@ use crate::tree::walk::Node;
 use crate::tree::{Expr, ExprKind, Function, Volatility};
 
 impl Expr {
-    /// The greatest volatility among the functions, operators and casts in the expression.
+    /// Returns the greatest volatility among the functions, operators and casts in the expression.
     pub fn volatility(&self, catalog: &Catalog) -> Volatility {
         let mut greatest = Volatility::Immutable;
         self.walk(&mut |node| {
@@ -57,7 +57,8 @@ fn of_cast(from: Type, to: Type, catalog: &Catalog) -> Volatility {
     }
 }
 
-/// The volatility of a type's input or output function. Those without the type's name, of arrays, enums, ranges, rows and `money`, are stable.
+/// Returns the volatility of a type's input or output function. Those not named after their type, as for arrays, enums, ranges, rows and
+/// `money`, count as stable.
 fn of_text_function(ty: Type, direction: &str) -> Volatility {
     let name = if ty == Type::POLYGON { "poly" } else { type_info(ty.oid).map_or("record", |info| info.name) };
     let function = ["", "_"].into_iter().find_map(|joint| builtins::functions_named(&format!("{name}{joint}{direction}")).first());

@@ -1,11 +1,11 @@
-//! Walks through bound trees, subqueries, views and policies included.
+//! Traversals of bound trees, including their subqueries, views and policies.
 
 use super::{Aggregate, Body, Cte, Expr, ExprKind, FrameBound, FromItem, Query, Relation, Select, Source, Statement, Step, SubqueryKind};
 
-/// Defines a walk once for shared and for mutable references.
+/// Defines the traversal of bound trees, once for shared and once for mutable references.
 macro_rules! define_walk {
     ($node:ident, $visit:ident, $walk:ident $(, $mut:tt)?) => {
-        /// A node that a walk meets.
+        /// A reference to the node that a traversal of a bound tree visits.
         pub enum $node<'a> {
             Expr(&'a $($mut)? Expr),
             Aggregate(&'a $($mut)? Aggregate),
@@ -13,7 +13,7 @@ macro_rules! define_walk {
             Relation(&'a $($mut)? Relation),
         }
 
-        /// Is called for each node before its children, and says whether the walk enters the node.
+        /// A visitor that is called for each node before its children, and returns whether to descend into the node.
         pub type $visit<'v> = dyn FnMut($node<'_>) -> bool + 'v;
 
         impl Statement {
@@ -172,7 +172,7 @@ macro_rules! define_walk {
     };
 }
 
-/// Walks, or does something with, each item of a list or an option.
+/// Runs a traversal method, or an expression, for each item of a list or an option.
 macro_rules! each {
     ($item:tt in $items:expr => $step:expr) => {
         IntoIterator::into_iter($items).for_each(|$item| $step)
@@ -187,7 +187,7 @@ define_walk!(Node, Visit, walk);
 define_walk!(NodeMut, VisitMut, walk_mut, mut);
 
 impl Expr {
-    /// The number of the expression's nodes, with those of its subqueries.
+    /// Returns the number of nodes in the expression, including those of its subqueries.
     pub fn size(&self) -> usize {
         let mut nodes = 0;
         self.walk(&mut |_| {
@@ -197,7 +197,7 @@ impl Expr {
         nodes
     }
 
-    /// Whether this expression, or one within it, passes the test.
+    /// Whether this expression, or any expression within it, passes `test`.
     pub fn any(&self, test: &mut dyn FnMut(&Expr) -> bool) -> bool {
         let mut found = false;
         self.walk(&mut |node| {
@@ -208,7 +208,7 @@ impl Expr {
     }
 }
 
-/// A visitor that replaces each expression for which `with` has another. It does not enter the new one.
+/// Returns a visitor that replaces each expression for which `with` returns another. It does not descend into the replacement.
 pub fn replacing(mut with: impl FnMut(&Expr) -> Option<Expr>) -> impl FnMut(NodeMut<'_>) -> bool {
     move |node| {
         let NodeMut::Expr(expr) = node else { return true };

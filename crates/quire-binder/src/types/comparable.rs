@@ -8,7 +8,7 @@ use crate::tree::Expr;
 use crate::{Binder, Result, Type};
 
 impl Binder<'_> {
-    /// Refuses a key of GROUP BY, DISTINCT or a set operation whose type has no equality.
+    /// Fails if the type of a GROUP BY, DISTINCT or set operation key has no equality operator.
     pub fn require_equality(&self, key: &Expr) -> Result<()> {
         match self.type_without("=", key.ty) {
             None => Ok(()),
@@ -18,7 +18,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Refuses a sort key whose type has no order.
+    /// Fails if the type of a sort key has no ordering operator.
     pub fn require_order(&self, key: &Expr) -> Result<()> {
         if self.type_without("<", key.ty).is_none() {
             return Ok(());
@@ -28,14 +28,14 @@ impl Binder<'_> {
         Err(error.with_hint("Use an explicit ordering operator or modify the query."))
     }
 
-    /// Refuses a type whose values, elements or fields a function would compare by `=` or `<` and cannot.
+    /// Fails if a type, its elements or its fields cannot be compared with `comparison`, which is `=` or `<`.
     pub(crate) fn require_comparison(&self, comparison: &str, ty: Type) -> Result<()> {
         let Some(ty) = self.type_without(comparison, ty) else { return Ok(()) };
         let what = if comparison == "=" { "an equality operator" } else { "a comparison function" };
         Err(crate::SqlError::new(sqlstate::UNDEFINED_FUNCTION, format!("could not identify {what} for type {}", self.shown(ty))))
     }
 
-    /// The type, or a type within it, that has no default operator class with `=` or `<`.
+    /// Returns the type, or a type nested in it, that has no default operator class for `comparison`, which is `=` or `<`.
     #[recursive::recursive]
     fn type_without(&self, comparison: &str, ty: Type) -> Option<Type> {
         let ty = ty.base(self.catalog);

@@ -1,4 +1,4 @@
-//! The type that a name in a statement means.
+//! Resolves the type names in a statement.
 
 use std::sync::LazyLock;
 
@@ -12,7 +12,7 @@ use crate::calls::QualifiedName;
 use crate::names::schemas;
 use crate::{Binder, Dependency, Result, SqlError, Type};
 
-/// A type as it is written, with the name of `pg_type` in the place of SQL's keywords.
+/// A parsed type name with its modifiers, in which SQL's keywords are replaced by the name in `pg_type`.
 pub(crate) struct TypeName {
     pub(crate) name: QualifiedName,
     numbers: Vec<i64>,
@@ -77,18 +77,18 @@ impl TypeName {
         })
     }
 
-    /// The user's type that a stored definition names by its id, and the domain if it is one.
+    /// Resolves a name by which stored text refers to a user-defined type by its id. Returns the storage type, and the domain if it is one.
     fn by_id(&self) -> Option<(SqlType, Option<TypeId>)> {
         let name = Some(&self.name.name).filter(|name| self.name.schema.is_none() && name.contains(':'))?;
         domain_named(name).map(|(domain, held)| (held, Some(domain))).or_else(|| Some((SqlType::parse_name(name)?, None)))
     }
 
-    /// The built-in type or the type of an extension, whether or not a database has that extension.
+    /// Looks up the name among the built-in types and those of extensions, whether or not the database has the extension.
     fn builtin(&self) -> Option<Type> {
         type_named(&self.name.name).filter(|_| self.name.may_be_builtin()).map(|info| info.ty)
     }
 
-    /// The type without modifier and array bounds.
+    /// Resolves the name to a type, without applying modifiers or array brackets.
     pub(crate) fn find(&self, catalog: &Catalog, path: &[String]) -> Option<Type> {
         match self.by_id() {
             Some((held, domain)) => Some(Type::of_declared(held, domain)).filter(|ty| ty.sql_type(catalog).is_some()),
@@ -96,7 +96,7 @@ impl TypeName {
         }
     }
 
-    /// Applies modifier and array bounds to the type that was found.
+    /// Applies the written modifiers and array brackets to the resolved type. Fails if no type was found.
     fn complete(&self, found: Option<Type>, catalog: &Catalog) -> Result<Type> {
         let ty = found.ok_or_else(|| self.missing())?;
         if ty == Type::XML {
@@ -115,14 +115,14 @@ impl TypeName {
 }
 
 impl Type {
-    /// The type that a name means under a search path.
+    /// Resolves a parsed type name, with its modifiers, under a search path.
     pub fn named(written: &DataType, catalog: &Catalog, path: &[String]) -> Result<Type> {
         let name = TypeName::of(written)?;
         name.name.check_schema(catalog)?;
         name.complete(name.find(catalog, path), catalog)
     }
 
-    /// How a column holds a type that is built in or named by its id.
+    /// Returns the storage type for a parsed type name that is built in or refers to a type by its id. Needs no catalog.
     pub fn held_as(written: &DataType) -> Result<SqlType> {
         static EMPTY: LazyLock<Catalog> = LazyLock::new(Catalog::default);
         let name = TypeName::of(written)?;
@@ -134,7 +134,7 @@ impl Type {
         ty.sql_type(&EMPTY).filter(is_kept).ok_or_else(|| name.missing())
     }
 
-    /// The type with a name of `pg_type`.
+    /// Looks up a type by its `pg_type` name, in the given schema or else under the search path.
     pub fn find(catalog: &Catalog, path: &[String], schema: Option<&str>, name: &str) -> Option<Type> {
         let builtin = type_named(name).map(|info| info.ty);
         let extension = builtin.and_then(Type::extension);
@@ -164,7 +164,7 @@ impl Binder<'_> {
         Ok(ty)
     }
 
-    /// Naming a type needs USAGE on its schema.
+    /// Records the dependency on a type that a statement names, and checks USAGE on its schema.
     pub(crate) fn note_named_type(&mut self, ty: Type) -> Result<()> {
         if let Some((schema, _)) = ty.schema_and_name(self.catalog).or_else(|| ty.element(self.catalog)?.schema_and_name(self.catalog)) {
             self.check_usage(schema)?;

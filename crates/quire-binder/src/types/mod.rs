@@ -1,4 +1,4 @@
-//! Types as PostgreSQL has them, and how Quire holds their values.
+//! PostgreSQL's types, and their mapping to the types in which Quire stores values.
 
 mod collations;
 mod comparable;
@@ -15,11 +15,12 @@ use quire_types::{Catalog, ColumnDef, Figure, FunctionType, RangeOver, Reg, SqlT
 
 use crate::builtins::{type_info, type_named};
 
-/// A type with its modifier, such as `numeric(15, 2)`. The modifier of an array applies to its elements.
+/// A PostgreSQL type with its modifier, such as `numeric(15, 2)`. The modifier of an array applies to its elements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Type {
     pub oid: u32,
-    /// PostgreSQL's `typmod`; -1 for none. That of a `record` is known only to the [`crate::Binder`] that made it.
+    /// The type modifier, PostgreSQL's `typmod`, or -1 for none. For a `record` it is meaningful only to the [`crate::Binder`] that made
+    /// it.
     pub modifier: i32,
 }
 
@@ -47,7 +48,7 @@ constants! {
     NUMERIC_ARRAY 1231 RECORD_ARRAY 2287
 }
 
-/// The built-in types that are no arrays and have a representation of their own, without modifiers.
+/// The storage type of each built-in non-array type that has its own representation, without modifiers.
 static HELD: LazyLock<Vec<(Type, SqlType)>> = LazyLock::new(|| {
     use SqlType::*;
     let by_name = |name: &str| type_named(name).expect("PostgreSQL has each built-in type").ty;
@@ -82,7 +83,7 @@ impl Type {
         Type { oid, modifier: -1 }
     }
 
-    /// The type without its modifier.
+    /// Returns the type without its modifier.
     pub const fn plain(self) -> Type {
         Type::new(self.oid)
     }
@@ -91,7 +92,7 @@ impl Type {
         Type { oid: self.oid, modifier }
     }
 
-    /// Whether two types differ at most in their modifiers.
+    /// Whether two types have the same oid, ignoring their modifiers.
     pub const fn is(self, other: Type) -> bool {
         self.oid == other.oid
     }
@@ -112,12 +113,13 @@ impl Type {
         }
     }
 
-    /// The domain if there is one, otherwise the type.
+    /// Returns the declared type of a value: the domain if there is one, and otherwise the type for the storage type.
     pub fn of_declared(held: SqlType, domain: Option<TypeId>) -> Type {
         domain.map_or_else(|| Type::of(held), |domain| Type::new(domain.0))
     }
 
-    /// The domain of a column's elements. The catalog stores it as the domain of an array column whose domain is no array itself.
+    /// Returns the domain of an array column's elements. The catalog stores it as the domain of an array column, where that domain is not
+    /// itself an array.
     pub fn element_domain(column: &ColumnDef, catalog: &Catalog) -> Option<TypeId> {
         column
             .domain
@@ -135,7 +137,7 @@ impl Type {
             .map_or(ty, |digits| ty.with_modifier(column.ty.element().map_or(ty, Type::of).with_column_digits(digits).modifier))
     }
 
-    /// The type of a function's argument or result.
+    /// Converts the declared type of a function's argument or result to a type without modifier.
     pub fn of_function(declared: FunctionType) -> Type {
         match declared {
             FunctionType::Value(held, domain) => Type::of_declared(held, domain).plain(),
@@ -143,7 +145,7 @@ impl Type {
         }
     }
 
-    /// How values are held; `None` for a type of which Quire has no values.
+    /// Returns the type in which Quire stores values of this type, or `None` if Quire has no such values.
     pub fn sql_type(self, catalog: &Catalog) -> Option<SqlType> {
         Some(match self.plain() {
             Type::NUMERIC => self.digits().map_or(SqlType::NUMERIC, |(precision, scale)| SqlType::numeric(precision, scale)),
@@ -165,14 +167,14 @@ impl Type {
         })
     }
 
-    /// The definition of a type that CREATE TYPE or CREATE DOMAIN made.
+    /// Returns the catalog definition of a type that CREATE TYPE or CREATE DOMAIN made.
     pub fn definition(self, catalog: &Catalog) -> Option<&Arc<TypeDef>> {
         if self.is_builtin() { None } else { catalog.types.get(TypeId(self.oid)) }
     }
 
     /// Whether PostgreSQL or one of its extensions defines the type.
     pub fn is_builtin(self) -> bool {
-        /// The least oid of an object that a user has made.
+        /// The lowest oid of a user-defined object.
         const USER_OID_MIN: u32 = 16_384;
         self.oid < USER_OID_MIN
     }
@@ -181,12 +183,12 @@ impl Type {
         self.definition(catalog).is_some_and(|def| def.domain().is_some())
     }
 
-    /// The type below all domains, with its modifier.
+    /// Returns the base type of a domain with its modifier, or else the type itself.
     pub fn base(self, catalog: &Catalog) -> Type {
         self.definition(catalog).and_then(|def| def.domain()).map_or(self, |domain| Type::of(domain.ty))
     }
 
-    /// The type of the elements of an array, of a vector of the system catalogs, or of a domain over an array.
+    /// Returns the element type of an array, of a vector type of the system catalogs, or of a domain over an array.
     pub fn element(self, catalog: &Catalog) -> Option<Type> {
         let ty = self.base(catalog);
         if ty.is_builtin() {
@@ -198,7 +200,7 @@ impl Type {
         Some(Type::new(element)).filter(|element| exists(element) && !exists(&ty))
     }
 
-    /// The type of arrays of this type; `None` for an array.
+    /// Returns the array type whose elements have this type, or `None` if this type is already an array.
     pub fn array(self, catalog: &Catalog) -> Option<Type> {
         let is_users_array = !self.is_builtin() && !self.is_domain(catalog) && self.element(catalog).is_some();
         if is_users_array { None } else { self.array_of_scalar() }
@@ -211,7 +213,7 @@ impl Type {
         }
     }
 
-    /// Of a range or a multirange: the types of the bounds, of the range and of the multirange.
+    /// Returns, for a range or multirange type, the types of the bounds, of the range and of the multirange.
     pub fn range(self, catalog: &Catalog) -> Option<[Type; 3]> {
         let ty = self.base(catalog);
         let Some(def) = ty.definition(catalog) else { return type_info(ty.oid)?.range };
@@ -219,7 +221,7 @@ impl Type {
         Some([over.element(), SqlType::Range(over), SqlType::Multirange(over)].map(|held| Type::of(held).plain()))
     }
 
-    /// The fields of a composite type, of a relation's rows, or of a domain over either. Dropped attributes are left out.
+    /// Returns the fields of a composite type, of a relation's row type, or of a domain over either. Dropped attributes are omitted.
     pub fn attributes(self, catalog: &Catalog) -> Option<Vec<(String, Type)>> {
         let id = TypeId(self.base(catalog).oid);
         if let Some(table) = id.relation().and_then(|id| catalog.tables.get(&id)) {
@@ -230,12 +232,12 @@ impl Type {
         Some(kept.map(|attribute| (attribute.name.clone(), Type::of_declared(attribute.ty, attribute.domain))).collect())
     }
 
-    /// Whether values have fields: the type is `record`, a composite type, or a domain over one.
+    /// Whether the type is a row type: `record`, a composite type, or a domain over one.
     pub fn is_row(self, catalog: &Catalog) -> bool {
         self.is(Type::RECORD) || !self.is_builtin() && self.category(catalog) == b'C'
     }
 
-    /// Whether the type itself is an enum; a domain over an enum is none.
+    /// Whether the type itself is an enum. A domain over an enum does not count.
     pub fn is_enum(self, catalog: &Catalog) -> bool {
         self.definition(catalog).is_some_and(|def| matches!(def.kind, TypeKind::Enum(_)))
     }
@@ -249,7 +251,8 @@ impl Type {
         self.is_integer() || matches!(self.plain(), Type::NUMERIC | Type::FLOAT4 | Type::FLOAT8)
     }
 
-    /// `typcategory`: `S` for strings, `N` for numbers, `A` for arrays and so on. A domain has the category of its base type.
+    /// Returns the type's `typcategory`: `S` for strings, `N` for numbers, `A` for arrays and so on. A domain has the category of its base
+    /// type.
     pub fn category(self, catalog: &Catalog) -> u8 {
         let ty = self.base(catalog);
         match (type_info(ty.oid), ty.definition(catalog).map(|def| &def.kind)) {
@@ -261,12 +264,12 @@ impl Type {
         }
     }
 
-    /// Whether the type wins over the others of its category.
+    /// Whether the type is the preferred type of its category in overload resolution.
     pub(crate) fn is_preferred(self) -> bool {
         type_info(self.oid).is_some_and(|info| info.is_preferred)
     }
 
-    /// The extension that brings the type or its elements.
+    /// Returns the name of the extension that defines the type or its element type.
     pub fn extension(self) -> Option<&'static str> {
         let name = type_info(self.oid).filter(|_| self.oid >= Type::CITEXT.oid)?.name;
         Some(match name.trim_start_matches('_') {

@@ -4,20 +4,20 @@ use quire_error::sqlstate;
 
 use crate::{Result, SqlError, Type};
 
-/// PostgreSQL adds the size of a value's header to the modifiers of strings and numerics.
+/// The size of a value's header, which PostgreSQL adds to the modifiers of string and numeric types.
 const HEADER: i32 = 4;
-/// PostgreSQL's limit for `varchar(n)` and `char(n)`.
+/// The maximum length of `varchar(n)` and `char(n)`, as in PostgreSQL.
 const CHARACTERS_MAX: i64 = 10_485_760;
-/// PostgreSQL's limit for the precision and the scale of `numeric(p, s)`.
+/// The maximum precision and scale of `numeric(p, s)`, as in PostgreSQL.
 const DIGITS_MAX: i64 = 1000;
-/// Times have microseconds.
+/// The maximum fractional digits of a second, since times have microsecond resolution.
 const SECOND_DIGITS_MAX: u8 = 6;
-/// The upper half of the modifier of an interval that has all fields.
+/// The upper 16 bits of the modifier of an interval type that is not restricted to some fields.
 const ALL_FIELDS: i32 = 0x7FFF;
-/// The lower half of the modifier of an interval that has all digits.
+/// The lower 16 bits of the modifier of an interval type whose seconds have full precision.
 const ALL_DIGITS: i32 = 0xFFFF;
 
-/// A field of `interval day to second` and its kind.
+/// A field that can bound an interval type, as `day` and `second` do in `interval day to second`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum IntervalField {
     Year,
@@ -28,7 +28,7 @@ pub enum IntervalField {
     Second,
 }
 
-/// The first and last fields that an interval type can have. Columns store a place in this list.
+/// The valid pairs of first and last field of an interval type. A column definition stores an index into this list.
 const FIELD_RANGES: [(IntervalField, IntervalField); 13] = {
     use IntervalField::{Day as D, Hour as H, Minute as M, Month as O, Second as S, Year as Y};
     [(Y, Y), (O, O), (D, D), (H, H), (M, M), (S, S), (Y, O), (D, H), (D, M), (D, S), (H, M), (H, S), (M, S)]
@@ -37,7 +37,7 @@ const FIELD_RANGES: [(IntervalField, IntervalField); 13] = {
 impl IntervalField {
     const ALL: [IntervalField; 6] = [Self::Year, Self::Month, Self::Day, Self::Hour, Self::Minute, Self::Second];
 
-    /// The name in lower case, as `date_trunc` takes it.
+    /// Returns the field's name in lower case, as `date_trunc` takes it.
     pub fn name(self) -> &'static str {
         ["year", "month", "day", "hour", "minute", "second"][self as usize]
     }
@@ -56,7 +56,7 @@ impl Type {
         Type::NUMERIC.with_modifier((i32::from(precision) << 16 | i32::from(scale) & 0x7FF) + HEADER)
     }
 
-    /// The precision and the scale of `numeric(p, s)`.
+    /// Returns the precision and the scale of a `numeric(p, s)` type.
     pub fn digits(self) -> Option<(u16, i16)> {
         let packed = self.modifier - HEADER;
         (self.is(Type::NUMERIC) && packed >= 0).then_some(((packed >> 16) as u16, (((packed & 0x7FF) ^ 1024) - 1024) as i16))
@@ -66,7 +66,7 @@ impl Type {
         self.with_modifier(length as i32 + if matches!(self, Type::BIT | Type::VARBIT) { 0 } else { HEADER })
     }
 
-    /// The `n` of `varchar(n)`, `char(n)`, `bit(n)` and `bit varying(n)`.
+    /// Returns the length `n` of a `varchar(n)`, `char(n)`, `bit(n)` or `bit varying(n)` type.
     pub fn length(self) -> Option<u32> {
         match self.plain() {
             Type::VARCHAR | Type::BPCHAR => u32::try_from(self.modifier - HEADER).ok(),
@@ -75,13 +75,13 @@ impl Type {
         }
     }
 
-    /// The time, timestamp or interval with so many digits of a second.
+    /// Returns this time, timestamp or interval type with the given number of fractional digits of a second.
     pub fn with_second_digits(self, digits: u8) -> Type {
         let fields = if self.is(Type::INTERVAL) { self.modifier & ALL_FIELDS << 16 } else { 0 };
         self.with_modifier(fields | i32::from(digits.min(SECOND_DIGITS_MAX)))
     }
 
-    /// The `p` of `timestamp(p)`, `time(p)` and `interval(p)`.
+    /// Returns the precision `p` of a `timestamp(p)`, `time(p)` or `interval(p)` type.
     pub fn second_digits(self) -> Option<u8> {
         u8::try_from(self.modifier & ALL_DIGITS).ok().filter(|_| self.has_seconds())
     }
@@ -90,13 +90,13 @@ impl Type {
         matches!(self.plain(), Type::TIME | Type::TIMETZ | Type::TIMESTAMP | Type::TIMESTAMPTZ | Type::INTERVAL)
     }
 
-    /// `interval first to last`
+    /// Returns the interval type that is restricted to the fields from `first` to `last`.
     pub fn interval(first: IntervalField, last: IntervalField) -> Type {
         let fields: i32 = IntervalField::ALL.into_iter().filter(|field| (first..=last).contains(field)).map(IntervalField::bit).sum();
         Type::INTERVAL.with_modifier(fields << 16 | ALL_DIGITS)
     }
 
-    /// The first and the last field of an interval that is restricted to some.
+    /// Returns the first and last field of an interval type that is restricted to some fields.
     pub fn interval_fields(self) -> Option<(IntervalField, IntervalField)> {
         let bits = Some(self.modifier >> 16 & ALL_FIELDS).filter(|bits| self.is(Type::INTERVAL) && *bits != ALL_FIELDS)?;
         let mut fields = IntervalField::ALL.into_iter().filter(|field| bits & field.bit() != 0);
@@ -104,8 +104,8 @@ impl Type {
         Some((first, fields.next_back().unwrap_or(first)))
     }
 
-    /// The modifier of a time or an interval in the byte that a column has for it. The low three bits are the digits of a second, or
-    /// all set; the others are 0, or one more than the place of an interval's fields in [`FIELD_RANGES`].
+    /// Encodes the modifier of a time or interval type in the byte that a column definition has for it. The low three bits are the
+    /// fractional digits of a second, or all set; the others are 0, or one more than the index of an interval's fields in [`FIELD_RANGES`].
     pub fn column_digits(self) -> Option<u8> {
         match FIELD_RANGES.iter().position(|fields| Some(*fields) == self.interval_fields()) {
             Some(place) => Some((place as u8 + 1) << 3 | self.second_digits().unwrap_or(7)),
