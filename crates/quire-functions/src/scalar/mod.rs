@@ -10,7 +10,9 @@ mod arrays;
 mod casts;
 mod datetime;
 mod numbers;
+
 mod strings;
+pub use strings::joined_texts;
 
 mod documents;
 pub use documents::JsonTemplate;

@@ -21,11 +21,9 @@ use crate::functions::text::patterns::matches_like;
 /// A longer result is left to the kernel, which counts its memory.
 pub(super) const RESULT_BYTES_MAX: usize = 1 << 20;
 
-impl RowValue {
-    /// Texts one after the other. 54000 if a value cannot be that long.
-    pub fn joined(parts: &[&str]) -> Result<RowValue, SqlError> {
-        Ok(RowValue::text(&joined(parts.iter().copied(), "")?))
-    }
+/// Concatenates texts. The error is 54000 if a value cannot be that long.
+pub fn joined_texts(parts: &[&str]) -> Result<RowValue, SqlError> {
+    Ok(RowValue::text(&joined(parts.iter().copied(), "")?))
 }
 
 fn text(text: &str) -> Option<RowValue> {

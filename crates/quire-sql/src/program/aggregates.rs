@@ -6,6 +6,7 @@ use quire_binder::builtins::{self, FunctionKind};
 use quire_binder::collations::{collated_key, is_distinct_by_order};
 use quire_binder::tree::{Aggregate, CastContext, Expr, ExprKind, Function, SortKey};
 use quire_binder::{Result, Type};
+use quire_functions::scalar::joined_texts;
 use quire_types::{KeyKind, SqlType};
 use smallvec::SmallVec;
 
@@ -210,11 +211,11 @@ impl Fold {
             Fold::Array => Ok(RowValue::list(gathered)),
             Fold::Joined => {
                 let parts = gathered.chunks(2).flat_map(|row| [&row[1], &row[0]]).skip(1);
-                RowValue::joined(&parts.filter_map(RowValue::as_str).collect::<Vec<_>>())
+                joined_texts(&parts.filter_map(RowValue::as_str).collect::<Vec<_>>())
             }
             Fold::Json(separator) => {
                 let parts = gathered.iter().flat_map(|item| item.as_str().map_or([", ", "null"], |text| [*separator, text])).skip(1);
-                RowValue::joined(&["["].into_iter().chain(parts).chain(["]"]).collect::<Vec<_>>())
+                joined_texts(&["["].into_iter().chain(parts).chain(["]"]).collect::<Vec<_>>())
             }
         }
     }

@@ -66,7 +66,7 @@ impl Text {
     }
 
     #[inline]
-    pub(super) fn heap_bytes(&self) -> usize {
+    pub fn heap_bytes(&self) -> usize {
         if matches!(self.0, Storage::Inline(..)) { 0 } else { self.as_str().len() }
     }
 
