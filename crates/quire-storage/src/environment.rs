@@ -19,7 +19,7 @@ use crate::{StorageError, StorageOptions};
 /// A storage node's port, peer connections, object store and disk space monitor.
 pub(crate) struct NodeEnvironment {
     pub(crate) port: Port,
-    pub(crate) reach: Connector,
+    pub(crate) connector: Connector,
     pub(crate) objects: Objects,
     pub(crate) space: Arc<DiskMonitor>,
 }
@@ -30,7 +30,7 @@ impl NodeEnvironment {
         let port = Port::open(options.listen, options.trust.clone()).await;
         Ok(NodeEnvironment {
             port: port.map_err(|error| StorageError::Listen { address: options.listen.to_string(), error })?,
-            reach: Connector::over_network(options.trust.clone()),
+            connector: Connector::over_network(options.trust.clone()),
             objects: objects(options).map_err(|error| StorageError::ObjectStore(error.to_string()))?,
             space: Arc::new(DiskMonitor::of_disk(options.data_dir.clone())),
         })

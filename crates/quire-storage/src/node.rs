@@ -98,18 +98,18 @@ impl StorageNode {
         // Boxed here, so that this crate compiles all that it calls, and not the caller's once more.
         Box::pin(async move {
             check(&options)?;
-            let surroundings = NodeEnvironment::of(&options).await?;
-            Box::pin(StorageNode::open(options, surroundings, shutdown)).await
+            let environment = NodeEnvironment::of(&options).await?;
+            Box::pin(StorageNode::open(options, environment, shutdown)).await
         })
     }
 
     pub(crate) async fn open(
         options: StorageOptions,
-        surroundings: NodeEnvironment,
+        environment: NodeEnvironment,
         shutdown: Shutdown,
     ) -> Result<StorageNode, StorageError> {
         let shutdown = shutdown.child();
-        let NodeEnvironment { port, reach, objects, space } = surroundings;
+        let NodeEnvironment { port, connector, objects, space } = environment;
         let address = port.address;
         let dir_error = |reason: String| StorageError::DataDir { dir: options.data_dir.display().to_string(), reason };
         std::fs::create_dir_all(&options.data_dir).map_err(|e| dir_error(e.to_string()))?;
@@ -140,7 +140,7 @@ impl StorageNode {
         let log = LogStore::new(store.clone(), published.agreed().clone()).map_err(|e| dir_error(e.to_string()))?;
         let entry_sizes = log.sizes();
         let config = raft_config(cluster.started_with()).map_err(StorageError::Raft)?;
-        let network = Network::new(cluster.clone(), reach.clone(), published.clone());
+        let network = Network::new(cluster.clone(), connector.clone(), published.clone());
         let ahead = network.ahead();
         let raft = Raft::new(options.node_id.0, config, network, log, machine);
         let raft = raft.await.map_err(|e| StorageError::Raft(e.to_string()))?;
@@ -193,7 +193,7 @@ impl StorageNode {
         let tables = TablesService::new(replica.clone(), objects.clone(), publisher.publications.clone());
         let compactor = Arc::new(Compactor::new(replica.clone(), objects.clone(), options.compact.clone()));
         let indexes = IndexService { replica: replica.clone(), picker: Picker::new(pages.clone()), compactor: compactor.clone() };
-        let changes = MembershipChanger::new(replica.clone(), reach.clone());
+        let changes = MembershipChanger::new(replica.clone(), connector.clone());
         let services = Routes::new(sized_storage(StorageService::new(replica.clone(), guards, locks.clone(), shutdown.clone())))
             .add_service(
                 v1::pages_server::PagesServer::new(page_service)
@@ -229,7 +229,7 @@ impl StorageNode {
                 holds: holds.clone(),
             }));
         task::spawn("raft watch", stop_when_raft_fails(raft.clone(), published.clone(), shutdown.clone()));
-        let leaving = leadership_transfer::leave(replica.clone(), reach.clone(), shutdown.clone());
+        let leaving = leadership_transfer::leave(replica.clone(), connector.clone(), shutdown.clone());
         let mut serving = (port.serve)(services, leaving.boxed());
         let sealer = Arc::new(Sealer::new(replica.clone(), objects.clone(), options.seal.clone()));
         let uploader = Uploader {
@@ -256,7 +256,7 @@ impl StorageNode {
             replica: replica.clone(),
             cluster: cluster.clone(),
             heard: heard.clone(),
-            reach: reach.clone(),
+            connector: connector.clone(),
             changes,
         };
         let background = [
@@ -270,15 +270,15 @@ impl StorageNode {
             task::spawn("archive", run_uploader(uploader, shutdown.clone())),
             task::spawn("checkpoints", run_checkpointer(checkpointer, shutdown.clone())),
             task::spawn("report", run_reporter(replica.clone(), retired, space.clone(), archived, holds, shutdown.clone())),
-            task::spawn("raise the level", level_change::run(replica.clone(), reach.clone(), shutdown.clone())),
+            task::spawn("raise the level", level_change::run(replica.clone(), connector.clone(), shutdown.clone())),
             task::spawn("locks", locks.run(shutdown.clone())),
             task::spawn(
                 "watch the disk",
-                leadership_transfer::run_room_watch(replica.clone(), reach.clone(), space.clone(), shutdown.clone()),
+                leadership_transfer::run_room_watch(replica.clone(), connector.clone(), space.clone(), shutdown.clone()),
             ),
         ];
         let membership = Arc::new(gate.membership());
-        let joining = Joining { node: options.node_id, peers: options.peers, reach, cluster, had_log: replaces.is_some(), store_check };
+        let joining = Joining { node: options.node_id, peers: options.peers, connector, cluster, had_log: replaces.is_some(), store_check };
         task::spawn("set up the group", set_up(replica.clone(), gate, joining, replaces, shutdown.clone()));
         let stopping = shutdown.clone();
         let server = task::spawn("storage server", async move {
@@ -457,7 +457,7 @@ async fn set_up(replica: Arc<Replica>, gate: RejoinGate, joining: Joining, damag
     }
     let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
     let forms = may_form && joining.is_founder();
-    let Joining { peers, reach, store_check, .. } = &joining;
+    let Joining { peers, connector, store_check, .. } = &joining;
     if forms && !replica.raft().is_initialized().await.unwrap_or(true) {
         joining.await_members().await;
         let members: BTreeMap<u64, BasicNode> = peers.iter().map(|(id, address)| (id.0, BasicNode::new(address))).collect();
@@ -468,7 +468,7 @@ async fn set_up(replica: Arc<Replica>, gate: RejoinGate, joining: Joining, damag
     while replica.published().log_name().is_none() && !shutdown.is_triggered() {
         if replica.is_leader() {
             // A new log is at the newest level before anybody uses it.
-            level_change::once(&replica, reach).await;
+            level_change::once(&replica, connector).await;
             // An earlier leader's name may be in the log and not applied yet.
             let is_unnamed = replica.linearize().await.is_ok() && replica.published().log_name().is_none();
             if is_unnamed

@@ -89,7 +89,7 @@ pub(crate) struct ViewUpdate {
     /// The changes of each log entry, in order.
     pub(crate) told: Vec<Arc<AppliedEntry>>,
     /// The view from which to list segments by id only, if the changes omit the segments.
-    pub(crate) unsaid: Option<Arc<View>>,
+    pub(crate) ids_only: Option<Arc<View>>,
 }
 
 impl Published {
@@ -179,13 +179,13 @@ impl Published {
             // Most callers are only a few entries behind, so use a binary search instead of a walk under the lock.
             let from = shown.recent.partition_point(|told| told.lsn <= known);
             let told = shown.recent.range(from..).cloned().collect();
-            return Some(ViewUpdate { log_name: name, lsn, full: false, told, unsaid: None });
+            return Some(ViewUpdate { log_name: name, lsn, full: false, told, ids_only: None });
         }
         let view = shown.view.clone();
         drop(shown);
-        let unsaid = (names_only && self.agreed.level() >= Level::FIFTH).then(|| view.clone());
-        let changes = if unsaid.is_some() { view.outline() } else { view.dump() };
-        Some(ViewUpdate { log_name: name, lsn, full: true, told: vec![Arc::new(AppliedEntry { lsn, changes, rows: vec![] })], unsaid })
+        let ids_only = (names_only && self.agreed.level() >= Level::FIFTH).then(|| view.clone());
+        let changes = if ids_only.is_some() { view.outline() } else { view.dump() };
+        Some(ViewUpdate { log_name: name, lsn, full: true, told: vec![Arc::new(AppliedEntry { lsn, changes, rows: vec![] })], ids_only })
     }
 
     /// Returns the current LSN and the notifications committed after `lsn`, which are `None` if some may have been evicted.

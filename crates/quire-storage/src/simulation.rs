@@ -39,7 +39,7 @@ pub struct Machine {
     /// The port on which the node serves requests.
     pub port: Port,
     /// The factory for the node's connections to other nodes.
-    pub reach: Connector,
+    pub connector: Connector,
     pub objects: Objects,
     /// Returns the simulated disk's free and total bytes.
     pub disk_bytes: Box<dyn Fn() -> Option<(u64, u64)> + Send + Sync>,
@@ -47,9 +47,9 @@ pub struct Machine {
 
 /// Starts a storage node on a simulated machine. The future is boxed here, so that the caller does not compile it again.
 pub fn start(options: StorageOptions, machine: Machine, shutdown: Shutdown) -> BoxFuture<'static, Result<StorageNode, StorageError>> {
-    let Machine { port, reach, objects, disk_bytes } = machine;
+    let Machine { port, connector, objects, disk_bytes } = machine;
     let space = Arc::new(DiskMonitor::by(options.data_dir.clone(), disk_bytes));
-    Box::pin(StorageNode::open(options, NodeEnvironment { port, reach, objects, space }, shutdown))
+    Box::pin(StorageNode::open(options, NodeEnvironment { port, connector, objects, space }, shutdown))
 }
 
 /// Restores a database like [`crate::restore`], from an already opened object store.

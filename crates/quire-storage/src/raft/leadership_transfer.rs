@@ -32,7 +32,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Transfers leadership to a caught-up node that `is_fit` accepts. Returns whether another node took over.
 ///
 /// Once a successor is named this node takes no commits, and that cannot be undone. So it names no node that would have to catch up first.
-async fn hand_over(replica: &Replica, reach: &Connector, is_fit: fn(&v1::StatusReply) -> bool) -> bool {
+async fn hand_over(replica: &Replica, connector: &Connector, is_fit: fn(&v1::StatusReply) -> bool) -> bool {
     let raft = replica.raft();
     if !raft.is_leader() {
         return false;
@@ -41,7 +41,7 @@ async fn hand_over(replica: &Replica, reach: &Connector, is_fit: fn(&v1::StatusR
     let members = &metrics.membership_config;
     let others = members.voter_ids().filter(|id| *id != metrics.id).filter_map(|id| Some((id, &members.get_node(&id)?.addr)));
     let ready = |(node, address)| async move {
-        let is_ready = clock::timeout(CATCH_UP_MAX, becomes_ready(raft, reach, (node, address), is_fit)).await;
+        let is_ready = clock::timeout(CATCH_UP_MAX, becomes_ready(raft, connector, (node, address), is_fit)).await;
         is_ready.unwrap_or(false).then_some(node)
     };
     let mut successors: FuturesUnordered<_> = others.map(|(node, address)| ready((node, address.as_str()))).collect();
@@ -65,10 +65,10 @@ async fn hand_over(replica: &Replica, reach: &Connector, is_fit: fn(&v1::StatusR
 
 /// Waits until a node has all committed entries. Returns false at once if the node does not answer or is unfit, or if this node stops
 /// leading.
-async fn becomes_ready(raft: &Raft, reach: &Connector, (node, address): (u64, &str), is_fit: fn(&v1::StatusReply) -> bool) -> bool {
+async fn becomes_ready(raft: &Raft, connector: &Connector, (node, address): (u64, &str), is_fit: fn(&v1::StatusReply) -> bool) -> bool {
     while raft.is_leader() {
         let committed = raft.metrics().borrow_watched().last_applied.map(|id| id.index);
-        let status = clock::timeout(ASK_TIMEOUT, reach.status(address)).await.ok().flatten();
+        let status = clock::timeout(ASK_TIMEOUT, connector.status(address)).await.ok().flatten();
         let Some(status) = status.filter(is_fit) else { return false };
         let matched = raft.metrics().borrow_watched().replication.as_ref().and_then(|all| all.get(&node).copied()?).map(|id| id.index);
         // Both must agree: the node may have lost entries since it acknowledged them, or have entries of another leader.
@@ -92,13 +92,13 @@ async fn is_succeeded_within(raft: &Raft, patience: Duration) -> bool {
 }
 
 /// Waits for shutdown and then tries to transfer leadership. When this returns, the node may stop serving.
-pub(crate) async fn leave(replica: Arc<Replica>, reach: Connector, shutdown: Shutdown) {
+pub(crate) async fn leave(replica: Arc<Replica>, connector: Connector, shutdown: Shutdown) {
     shutdown.triggered().await;
-    hand_over(&replica, &reach, |_| true).await;
+    hand_over(&replica, &connector, |_| true).await;
 }
 
 /// Transfers leadership to a node with free space whenever this leader's disk is full. Runs until `shutdown`.
-pub(crate) async fn run_room_watch(replica: Arc<Replica>, reach: Connector, space: Arc<DiskMonitor>, shutdown: Shutdown) {
+pub(crate) async fn run_room_watch(replica: Arc<Replica>, connector: Connector, space: Arc<DiskMonitor>, shutdown: Shutdown) {
     let mut interval = LOOK_INTERVAL;
     loop {
         tokio::select! {
@@ -111,7 +111,7 @@ pub(crate) async fn run_room_watch(replica: Arc<Replica>, reach: Connector, spac
             continue;
         }
         let Err(reason) = space.check() else { continue };
-        if hand_over(&replica, &reach, |status| status.has_room == Some(true)).await {
+        if hand_over(&replica, &connector, |status| status.has_room == Some(true)).await {
             tracing::warn!(reason, "this node has no room for new commits: another one leads now");
         } else {
             interval = RETRY_INTERVAL;

@@ -17,7 +17,7 @@ const ASK_INTERVAL: Duration = Duration::from_secs(2);
 const ALONE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Raises the level while this node leads, until it is the newest that this version knows.
-pub(crate) async fn run(replica: Arc<Replica>, reach: Connector, shutdown: Shutdown) {
+pub(crate) async fn run(replica: Arc<Replica>, connector: Connector, shutdown: Shutdown) {
     while replica.published().agreed().level() < Level::NEWEST {
         let interval = if is_alone(&replica) { ALONE_INTERVAL } else { ASK_INTERVAL };
         tokio::select! {
@@ -28,7 +28,7 @@ pub(crate) async fn run(replica: Arc<Replica>, reach: Connector, shutdown: Shutd
         tokio::select! {
             biased;
             () = shutdown.triggered() => return,
-            () = Box::pin(once(&replica, &reach)) => {}
+            () = Box::pin(once(&replica, &connector)) => {}
         }
     }
 }
@@ -39,13 +39,13 @@ pub(crate) fn is_alone(replica: &Replica) -> bool {
 }
 
 /// Makes one attempt to raise the feature level, if this node leads and every node supports a higher level.
-pub(crate) async fn once(replica: &Replica, reach: &Connector) {
+pub(crate) async fn once(replica: &Replica, connector: &Connector) {
     if !replica.is_leader() {
         return;
     }
     let metrics = replica.raft().metrics().borrow_watched().clone();
     let others = metrics.membership_config.nodes().filter(|(id, _)| **id != metrics.id);
-    let asked = others.map(|(_, node)| reach.status(&node.addr));
+    let asked = others.map(|(_, node)| connector.status(&node.addr));
     let known: Vec<Option<Level>> = join_all(asked).await.into_iter().map(|status| Some(known_by(status?.newest_level))).collect();
     let in_force = replica.published().agreed().level();
     let Some(level) = common(&known).filter(|level| *level > in_force) else { return };

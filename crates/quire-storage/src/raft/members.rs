@@ -32,7 +32,7 @@ pub(crate) struct MembershipTask {
     pub(crate) replica: Arc<Replica>,
     pub(crate) cluster: Cluster,
     pub(crate) heard: Arc<FollowerLag>,
-    pub(crate) reach: Connector,
+    pub(crate) connector: Connector,
     pub(crate) changes: MembershipChanger,
 }
 
@@ -88,7 +88,7 @@ impl MembershipTask {
         let mut known = self.replica.published().members().addresses;
         known.extend(self.peers.iter().map(|(id, address)| (id.0, address.clone())));
         let others = known.iter().filter(|(id, _)| **id != self.node.0);
-        let asked = others.map(|(_, address)| clock::timeout(ASK_TIMEOUT, members::list(&self.reach, address)));
+        let asked = others.map(|(_, address)| clock::timeout(ASK_TIMEOUT, members::list(&self.connector, address)));
         let answers: Vec<v1::ListMembersReply> = join_all(asked).await.into_iter().flatten().flatten().collect();
         was_removed(self.node, self.cluster.log().as_deref(), &answers)
     }

@@ -165,13 +165,13 @@ fn check_voters(group: &Group, voters: &BTreeSet<u64>, invited: &BTreeMap<u64, S
 #[derive(Clone)]
 pub(crate) struct MembershipChanger {
     replica: Arc<Replica>,
-    reach: Connector,
+    connector: Connector,
     turn: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl MembershipChanger {
-    pub(crate) fn new(replica: Arc<Replica>, reach: Connector) -> MembershipChanger {
-        MembershipChanger { replica, reach, turn: Arc::default() }
+    pub(crate) fn new(replica: Arc<Replica>, connector: Connector) -> MembershipChanger {
+        MembershipChanger { replica, connector, turn: Arc::default() }
     }
 
     /// Advances a membership change as far as possible without waiting. Returns the new nodes that are not ready yet; empty when the change
@@ -236,7 +236,7 @@ impl MembershipChanger {
         let metrics = self.replica.raft().metrics().borrow_watched().clone();
         let addresses: BTreeMap<u64, String> = members.nodes().map(|(id, node)| (*id, node.addr.clone())).collect();
         let others = addresses.iter().filter(|(id, _)| **id != metrics.id && !wish.remove.contains(id));
-        let answers = join_all(others.map(|(id, address)| async move { (*id, self.reach.status(address).await) })).await;
+        let answers = join_all(others.map(|(id, address)| async move { (*id, self.connector.status(address).await) })).await;
         let is_up = |id: u64, status: &v1::StatusReply| status.node_id == id && !status.is_joining;
         let up = answers.into_iter().filter(|(id, status)| status.as_ref().is_some_and(|status| is_up(*id, status))).map(|(id, _)| id);
         let last = metrics.last_log_index.unwrap_or(0);
@@ -257,7 +257,7 @@ impl MembershipChanger {
         let level = self.replica.published().agreed().level().0;
         for (id, address) in &nodes {
             let invitation = v1::InviteRequest { node_id: *id, log: log.clone(), level };
-            let answer = clock::timeout(INVITATION_TIMEOUT, members::invite(&self.reach, address, invitation)).await;
+            let answer = clock::timeout(INVITATION_TIMEOUT, members::invite(&self.connector, address, invitation)).await;
             answer.unwrap_or_else(|late| Err(Status::deadline_exceeded(late.to_string()))).map_err(|status| match status.code() {
                 Code::Unimplemented => {
                     ChangeError::Refused(format!("the node at {address} runs an earlier version of Quire: start it with this one"))

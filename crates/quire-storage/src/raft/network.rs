@@ -55,15 +55,15 @@ const KEPT_CALL_BYTES_MAX: usize = 1 << 20;
 #[derive(Clone)]
 pub(crate) struct Network {
     cluster: Cluster,
-    reach: Connector,
+    connector: Connector,
     published: Arc<Published>,
     ahead: Arc<LargeEntrySender>,
     followers: Arc<Followers>,
 }
 
 impl Network {
-    pub(crate) fn new(cluster: Cluster, reach: Connector, published: Arc<Published>) -> Network {
-        Network { ahead: LargeEntrySender::new(cluster.clone()), cluster, reach, published, followers: Arc::default() }
+    pub(crate) fn new(cluster: Cluster, connector: Connector, published: Arc<Published>) -> Network {
+        Network { ahead: LargeEntrySender::new(cluster.clone()), cluster, connector, published, followers: Arc::default() }
     }
 
     /// Returns the sender of large entries that go ahead of their appends.
@@ -72,8 +72,8 @@ impl Network {
     }
 }
 
-fn connect(reach: &Connector, address: &str) -> Option<RaftClient<PeerChannel>> {
-    let client = RaftClient::new(reach.connect(address)?);
+fn connect(connector: &Connector, address: &str) -> Option<RaftClient<PeerChannel>> {
+    let client = RaftClient::new(connector.connect(address)?);
     Some(client.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX))
 }
 
@@ -81,12 +81,12 @@ impl RaftNetworkFactory<Group> for Network {
     type Network = Peer;
 
     async fn new_client(&mut self, target: u64, node: &BasicNode) -> Peer {
-        self.ahead.register_node(target, || connect(&self.reach, &node.addr));
+        self.ahead.register_node(target, || connect(&self.connector, &node.addr));
         Peer {
             cluster: self.cluster.clone(),
             node: target,
             address: node.addr.clone(),
-            client: connect(&self.reach, &node.addr),
+            client: connect(&self.connector, &node.addr),
             reachable: AtomicBool::new(true),
             published: self.published.clone(),
             ahead: self.ahead.clone(),

@@ -199,7 +199,7 @@ pub(crate) struct Joining {
     pub(crate) node: NodeId,
     /// The addresses of the group's nodes from the node's options.
     pub(crate) peers: BTreeMap<NodeId, String>,
-    pub(crate) reach: Connector,
+    pub(crate) connector: Connector,
     pub(crate) cluster: Cluster,
     /// Whether the node was a member and has since lost its log.
     pub(crate) had_log: bool,
@@ -244,7 +244,7 @@ impl Joining {
     async fn ask(&self, known: &mut BTreeMap<u64, String>) -> (Vec<v1::StatusReply>, usize) {
         let others: Vec<String> = known.iter().filter(|(id, _)| **id != self.node.0).map(|(_, address)| address.clone()).collect();
         let answers: Vec<v1::StatusReply> =
-            join_all(others.iter().map(|address| self.reach.status(address))).await.into_iter().flatten().collect();
+            join_all(others.iter().map(|address| self.connector.status(address))).await.into_iter().flatten().collect();
         if let Some(leader) = leader_since(&answers, 0) {
             known.extend(leader.members.iter().map(|member| (member.node_id, member.address.clone())));
         }
@@ -258,7 +258,7 @@ impl Joining {
         if !leader.log_id.is_empty() {
             self.cluster.await_log(leader.log_id.clone());
         }
-        let told = clock::timeout(TELL_TIMEOUT, members::tell(&self.reach, address, &self.cluster, self.node)).await;
+        let told = clock::timeout(TELL_TIMEOUT, members::tell(&self.connector, address, &self.cluster, self.node)).await;
         match told {
             Ok(Ok(())) => Some(leader.term),
             Ok(Err(status)) => {

@@ -81,9 +81,9 @@ impl v1::members_server::Members for MembersService {
 }
 
 /// Tells the leader at `address` that the log of `node` restarts from empty.
-pub(crate) async fn tell(reach: &Connector, address: &str, cluster: &Cluster, node: NodeId) -> Result<(), Status> {
+pub(crate) async fn tell(connector: &Connector, address: &str, cluster: &Cluster, node: NodeId) -> Result<(), Status> {
     let GroupIdentity { cluster, log } = cluster.said();
-    match client(reach, address)?.begin_anew(v1::BeginAnewRequest { cluster, log, node_id: node.0 }).await {
+    match client(connector, address)?.begin_anew(v1::BeginAnewRequest { cluster, log, node_id: node.0 }).await {
         // A leader of an earlier version does not need the announcement.
         Err(status) if status.code() != Code::Unimplemented => Err(status),
         _ => Ok(()),
@@ -91,18 +91,18 @@ pub(crate) async fn tell(reach: &Connector, address: &str, cluster: &Cluster, no
 }
 
 /// Invites the node at `address` to join the group.
-pub(crate) async fn invite(reach: &Connector, address: &str, invitation: v1::InviteRequest) -> Result<(), Status> {
-    client(reach, address)?.invite(invitation).await.map(|_| ())
+pub(crate) async fn invite(connector: &Connector, address: &str, invitation: v1::InviteRequest) -> Result<(), Status> {
+    client(connector, address)?.invite(invitation).await.map(|_| ())
 }
 
 /// Requests the member list from the node at `address`.
-pub(crate) async fn list(reach: &Connector, address: &str) -> Result<v1::ListMembersReply, Status> {
-    Ok(client(reach, address)?.list(v1::ListMembersRequest {}).await?.into_inner())
+pub(crate) async fn list(connector: &Connector, address: &str) -> Result<v1::ListMembersReply, Status> {
+    Ok(client(connector, address)?.list(v1::ListMembersRequest {}).await?.into_inner())
 }
 
 type Client = v1::members_client::MembersClient<PeerChannel>;
 
-fn client(reach: &Connector, address: &str) -> Result<Client, Status> {
-    let channel = reach.connect(address).ok_or_else(|| Status::invalid_argument(format!("{address} is no address")))?;
+fn client(connector: &Connector, address: &str) -> Result<Client, Status> {
+    let channel = connector.connect(address).ok_or_else(|| Status::invalid_argument(format!("{address} is no address")))?;
     Ok(Client::new(channel))
 }

@@ -18,7 +18,7 @@ const SNAPSHOT_ROWS_BYTES_MAX: usize = 128 << 10;
 
 /// Builds one or more messages for a snapshot update. `rows` go with the last message.
 pub(crate) fn of(since: ViewUpdate, rows: Vec<v1::SnapshotRows>) -> impl Iterator<Item = v1::SnapshotReply> + Send {
-    let ViewUpdate { log_name, lsn, full, told, unsaid } = since;
+    let ViewUpdate { log_name, lsn, full, told, ids_only } = since;
     let part = || v1::SnapshotReply { log_id: log_name.clone(), lsn: lsn.0, full, ..Default::default() };
     let (mut parts, mut last, mut bytes) = (vec![], part(), 0);
     for change in told.iter().flat_map(|told| &told.changes).flat_map(messages) {
@@ -30,7 +30,7 @@ pub(crate) fn of(since: ViewUpdate, rows: Vec<v1::SnapshotRows>) -> impl Iterato
         bytes += length;
         last.changes.push(change);
     }
-    for segments in unsaid.iter().flat_map(|view| names(view)) {
+    for segments in ids_only.iter().flat_map(|view| names(view)) {
         let length = segments.encoded_len();
         if bytes > 0 && bytes + length > PART_BYTES {
             parts.push(std::mem::replace(&mut last, part()));
@@ -101,7 +101,8 @@ mod tests {
 
     fn cut(changes: Vec<Change>) -> Vec<v1::SnapshotReply> {
         let told = vec![Arc::new(AppliedEntry { lsn: Lsn(7), changes, rows: vec![] })];
-        of(ViewUpdate { log_name: "log".into(), lsn: Lsn(7), full: true, told, unsaid: None }, vec![v1::SnapshotRows::default()]).collect()
+        of(ViewUpdate { log_name: "log".into(), lsn: Lsn(7), full: true, told, ids_only: None }, vec![v1::SnapshotRows::default()])
+            .collect()
     }
 
     fn comment(bytes: usize) -> Change {

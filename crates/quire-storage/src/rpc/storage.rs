@@ -130,7 +130,7 @@ impl StorageService {
         self.guards.retired.readers.hold_also(reader(&request.reader)?, lsn);
         let full = !request.known_lsns.contains(&lsn.0);
         let changes = if full { point.view.dump() } else { vec![] };
-        Ok(Ok(ViewUpdate { log_name, lsn, full, told: vec![Arc::new(AppliedEntry { lsn, changes, rows: vec![] })], unsaid: None }))
+        Ok(Ok(ViewUpdate { log_name, lsn, full, told: vec![Arc::new(AppliedEntry { lsn, changes, rows: vec![] })], ids_only: None }))
     }
 
     async fn look_up(&self, request: v1::TransactionOutcomeRequest) -> Result<Option<Outcome>, Status> {

@@ -151,7 +151,7 @@ impl Group {
         let room = move || Some((if is_full.load(Ordering::Relaxed) { 0 } else { FREE }, ALL));
         let machine = Machine {
             port: self.network.port(name, process.clone()),
-            reach: self.network.reach(name),
+            connector: self.network.connector(name),
             objects: self.bucket.objects(),
             disk_bytes: Box::new(room),
         };

@@ -148,7 +148,7 @@ impl Network {
     }
 
     /// Returns the connector by which a process reaches the others.
-    pub(super) fn reach(&self, from: Name) -> Connector {
+    pub(super) fn connector(&self, from: Name) -> Connector {
         let network = self.clone();
         Connector::by(move |address| match address.parse::<SocketAddr>().ok()? {
             SocketAddr::V4(address) => Some(network.line(from, address.ip().octets()[3])),
