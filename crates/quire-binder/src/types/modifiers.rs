@@ -113,14 +113,14 @@ impl Type {
         }
     }
 
-    /// The inverse of [`Type::column_digits`].
+    /// Returns this time or interval type with the modifier that [`Type::column_digits`] encoded as `packed`.
     pub fn with_column_digits(self, packed: u8) -> Type {
         let fields = usize::from(packed >> 3).checked_sub(1).and_then(|place| FIELD_RANGES.get(place));
         let ty = fields.map_or(self, |(first, last)| Type::interval(*first, *last));
         if packed & 7 == 7 { ty } else { ty.with_second_digits(packed & 7) }
     }
 
-    /// Applies the numbers that stand in parentheses behind the type's name.
+    /// Checks the numbers in parentheses after a type's name, and returns the type with the modifier that they give.
     pub(crate) fn modified(self, name: &str, numbers: &[i64]) -> Result<Type> {
         let invalid = |message: String| Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message));
         let with_length = |name: &str, length: i64, max: i64| match length {

@@ -1,4 +1,4 @@
-//! The names by which types are shown.
+//! Formats the names of types.
 
 use quire_error::quoted;
 use quire_types::{Catalog, SchemaId, TypeId};
@@ -7,29 +7,29 @@ use crate::builtins::type_info;
 use crate::{Binder, Type};
 
 impl Type {
-    /// The name without schema and modifier: `character varying[]`.
+    /// Returns the type's name without schema and modifier, such as `character varying[]`.
     pub fn name(self, catalog: &Catalog) -> String {
         self.plain().spelled(catalog, None, false)
     }
 
-    /// The name without modifier, with the schema if the search path does not find the type: `format_type(oid, NULL)`.
+    /// Returns the type's name without modifier, qualified if the search path does not find it, as `format_type(oid, NULL)` does.
     pub fn visible_name(self, catalog: &Catalog, path: &[String]) -> String {
         self.plain().spelled(catalog, Some(path), false)
     }
 
-    /// The name that reads back as this type and modifier under a search path: `format_type(oid, modifier)`.
+    /// Returns the name that parses back to this type and modifier under a search path, as `format_type(oid, modifier)` does.
     pub fn full_name(self, catalog: &Catalog, path: &[String]) -> String {
         self.spelled(catalog, Some(path), true)
     }
 
-    /// The schema and the name of the relation whose rows are of this type.
+    /// Returns the schema and the name of the relation whose row type this is.
     pub(super) fn relation(self, catalog: &Catalog) -> Option<(SchemaId, &str)> {
         let id = TypeId(self.oid).relation()?;
         let table = catalog.tables.get(&id).map(|table| (table.schema, table.name.as_str()));
         table.or_else(|| catalog.views.get(&id).map(|view| (view.schema, view.name.as_str())))
     }
 
-    /// The schema and the name of a type of a user or an extension that is no array.
+    /// Returns the schema and the name of a non-array type that a user or an extension defines.
     pub(crate) fn schema_and_name(self, catalog: &Catalog) -> Option<(SchemaId, &str)> {
         match self.extension() {
             Some(extension) => Some((catalog.extension(extension)?, type_info(self.oid)?.name.trim_start_matches('_'))),
@@ -79,7 +79,7 @@ impl Type {
 }
 
 impl Binder<'_> {
-    /// A type's name for a message.
+    /// Formats a type's name for an error message.
     pub fn shown(&self, ty: Type) -> String {
         ty.visible_name(self.catalog, self.env.search_path())
     }

@@ -2,7 +2,7 @@
 
 use crate::Type;
 
-/// How a polymorphic type is made of its family's element type.
+/// How a polymorphic type relates to its family's element type: the element itself, an array of it, a range over it, and so on.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Shape {
     Element,
@@ -13,10 +13,10 @@ pub(crate) enum Shape {
     Multirange,
 }
 
-/// The family of `anyelement`, whose arguments must agree exactly.
+/// The index of the `anyelement` family of polymorphic types, whose arguments must agree exactly.
 pub(crate) const SIMPLE: usize = 0;
 
-/// The family of `anycompatible`, whose arguments are converted to a common type.
+/// The index of the `anycompatible` family of polymorphic types, whose arguments are coerced to a common type.
 pub(crate) const COMPATIBLE: usize = 1;
 
 impl Type {
