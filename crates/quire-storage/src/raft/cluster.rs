@@ -60,19 +60,19 @@ impl Cluster {
     }
 
     /// Returns the group identity to put in outgoing messages.
-    pub(crate) fn said(&self) -> GroupIdentity {
+    pub(crate) fn group_identity(&self) -> GroupIdentity {
         GroupIdentity { cluster: self.0.started_with.clone(), log: self.log().unwrap_or_default() }
     }
 
     /// Wraps a Raft payload in a message for node `to`, which is 0 for a reply.
     pub(crate) fn message(&self, to: u64, payload: Bytes) -> v1::RaftMessage {
-        let GroupIdentity { cluster, log } = self.said();
+        let GroupIdentity { cluster, log } = self.group_identity();
         v1::RaftMessage { cluster, log, to, payload, ahead: vec![] }
     }
 
     /// Rejects a message from another group. Two separately restored nodes have different histories, which Raft would take for the same.
     pub(crate) fn check(&self, theirs: GroupIdentity) -> Result<(), Status> {
-        check(&self.said(), &theirs).map_err(Status::invalid_argument)
+        check(&self.group_identity(), &theirs).map_err(Status::invalid_argument)
     }
 }
 
@@ -108,7 +108,7 @@ fn check(ours: &GroupIdentity, theirs: &GroupIdentity) -> Result<(), String> {
 mod tests {
     use super::*;
 
-    fn said(peers: &[(u64, &str)], restored: Option<&str>, log: &str) -> GroupIdentity {
+    fn group_identity(peers: &[(u64, &str)], restored: Option<&str>, log: &str) -> GroupIdentity {
         let peers = peers.iter().map(|(id, address)| (NodeId(*id), (*address).to_string())).collect();
         GroupIdentity { cluster: started_with(&peers, restored), log: log.to_string() }
     }
@@ -116,7 +116,8 @@ mod tests {
     #[test]
     fn only_nodes_of_one_past_hear_each_other() {
         let two = [(1, "a:1"), (2, "b:1")];
-        let (empty, first, second) = (said(&two, None, ""), said(&two, Some("f1"), "f1"), said(&two, Some("f2"), "f2"));
+        let (empty, first, second) =
+            (group_identity(&two, None, ""), group_identity(&two, Some("f1"), "f1"), group_identity(&two, Some("f2"), "f2"));
         assert_eq!(empty.cluster, "1=a:1,2=b:1");
         assert!(check(&empty, &empty).is_ok() && check(&first, &first).is_ok());
         assert!(check(&empty, &first).is_ok() && check(&first, &empty).is_ok(), "who comes with an empty directory has no past");
@@ -127,7 +128,7 @@ mod tests {
 
     #[test]
     fn a_group_keeps_its_name_when_its_members_change() {
-        let (one, three) = (said(&[(1, "a:1")], None, "f1"), said(&[(1, "a:1"), (2, "b:1"), (3, "c:1")], None, "f1"));
+        let (one, three) = (group_identity(&[(1, "a:1")], None, "f1"), group_identity(&[(1, "a:1"), (2, "b:1"), (3, "c:1")], None, "f1"));
         assert!(check(&one, &three).is_ok() && check(&three, &one).is_ok());
         assert!(check(&one, &GroupIdentity { log: "f2".into(), ..three.clone() }).is_err());
         assert!(check(&one, &GroupIdentity { log: String::new(), ..three }).is_err(), "who knows no log must know the members");

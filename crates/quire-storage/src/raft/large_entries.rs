@@ -123,7 +123,7 @@ impl LargeEntrySender {
         let parts = async {
             for offset in (0..length).step_by(PART_BYTES) {
                 let data = sent.bytes.slice(offset..(offset + PART_BYTES).min(length));
-                let (GroupIdentity { cluster, log }, name) = (self.cluster.said(), name.clone());
+                let (GroupIdentity { cluster, log }, name) = (self.cluster.group_identity(), name.clone());
                 client.send_ahead(v1::AheadPart { cluster, log, name, length: length as u64, offset: offset as u64, data }).await?;
             }
             Ok::<(), Status>(())

@@ -82,7 +82,7 @@ impl v1::members_server::Members for MembersService {
 
 /// Tells the leader at `address` that the log of `node` restarts from empty.
 pub(crate) async fn tell(connector: &Connector, address: &str, cluster: &Cluster, node: NodeId) -> Result<(), Status> {
-    let GroupIdentity { cluster, log } = cluster.said();
+    let GroupIdentity { cluster, log } = cluster.group_identity();
     match client(connector, address)?.begin_anew(v1::BeginAnewRequest { cluster, log, node_id: node.0 }).await {
         // A leader of an earlier version does not need the announcement.
         Err(status) if status.code() != Code::Unimplemented => Err(status),
