@@ -91,40 +91,40 @@ pub(crate) enum ChangeError {
 }
 
 /// Computes the next step from the current membership towards the requested one, or the reason to reject the request.
-fn next(group: &Group, wish: &MembershipRequest) -> Result<Step, String> {
-    if wish.add.is_empty() && wish.remove.is_empty() {
+fn next(group: &Group, requested: &MembershipRequest) -> Result<Step, String> {
+    if requested.add.is_empty() && requested.remove.is_empty() {
         return Err("say which nodes to add or to remove".into());
     }
-    for (id, address) in &wish.add {
+    for (id, address) in &requested.add {
         check_new(group, *id, address)?;
-        if wish.remove.contains(id) {
+        if requested.remove.contains(id) {
             return Err(format!("node {id} cannot be added and removed at once"));
         }
-        if wish.readers && group.voters.contains(id) {
+        if requested.readers && group.voters.contains(id) {
             return Err(format!("node {id} votes: remove it, and add a reader under another number"));
         }
     }
-    if let Some(id) = wish.remove.iter().find(|id| !group.addresses.contains_key(id) && !group.removed.contains(id)) {
+    if let Some(id) = requested.remove.iter().find(|id| !group.addresses.contains_key(id) && !group.removed.contains(id)) {
         return Err(format!("the group has no node {id}"));
     }
-    let unknown = wish.add.iter().filter(|(id, _)| !group.addresses.contains_key(id)).map(|(id, address)| (*id, address.clone()));
+    let unknown = requested.add.iter().filter(|(id, _)| !group.addresses.contains_key(id)).map(|(id, address)| (*id, address.clone()));
     let unknown: BTreeMap<u64, String> = unknown.collect();
-    let new_voters = wish.add.keys().copied().filter(|_| !wish.readers);
-    let voters: BTreeSet<u64> = group.voters.difference(&wish.remove).copied().chain(new_voters).collect();
+    let new_voters = requested.add.keys().copied().filter(|_| !requested.readers);
+    let voters: BTreeSet<u64> = group.voters.difference(&requested.remove).copied().chain(new_voters).collect();
     // Check before inviting, so that a rejected request changes nothing.
     check_voters(group, &voters, &unknown)?;
     if !unknown.is_empty() {
         return Ok(Step::Invite(unknown));
     }
     let lacks = |id: &u64| LearnerLag { entries: group.behind.get(id).copied(), is_up: group.up.contains(id) };
-    let new = wish.add.keys().filter(|id| !group.voters.contains(id)).map(|id| (*id, lacks(id)));
+    let new = requested.add.keys().filter(|id| !group.voters.contains(id)).map(|id| (*id, lacks(id)));
     let waited_for: BTreeMap<u64, LearnerLag> =
         new.filter(|(_, lacks)| !lacks.is_up || lacks.entries.is_none_or(|n| n > BEHIND_MAX)).collect();
     if !waited_for.is_empty() {
         return Ok(Step::Wait(waited_for));
     }
     let forget: BTreeSet<u64> =
-        wish.remove.iter().filter(|id| group.addresses.contains_key(id) && !group.voters.contains(id)).copied().collect();
+        requested.remove.iter().filter(|id| group.addresses.contains_key(id) && !group.voters.contains(id)).copied().collect();
     match voters == group.voters && forget.is_empty() && !group.is_changing {
         true => Ok(Step::Done),
         false => Ok(Step::Change { voters, forget }),
@@ -176,7 +176,7 @@ impl MembershipChanger {
 
     /// Advances a membership change as far as possible without waiting. Returns the new nodes that are not ready yet; empty when the change
     /// is complete.
-    pub(crate) async fn advance(&self, wish: &MembershipRequest) -> Result<BTreeMap<u64, LearnerLag>, ChangeError> {
+    pub(crate) async fn advance(&self, requested: &MembershipRequest) -> Result<BTreeMap<u64, LearnerLag>, ChangeError> {
         let Ok(_turn) = self.turn.try_lock() else { return Err(ChangeError::Busy("the members are being changed".into())) };
         self.replica.check_leads()?;
         let in_force = self.replica.published().agreed().level();
@@ -186,12 +186,12 @@ impl MembershipChanger {
         // A deposed leader would invite nodes in vain.
         self.replica.linearize().await?;
         for _ in 0..STEPS_MAX {
-            match next(&self.group(wish).await?, wish).map_err(ChangeError::Refused)? {
+            match next(&self.group(requested).await?, requested).map_err(ChangeError::Refused)? {
                 Step::Done => return Ok(BTreeMap::new()),
                 Step::Wait(lacks) => return Ok(lacks),
                 Step::Invite(nodes) => self.invite(nodes).await?,
                 Step::Change { voters, forget } => {
-                    tracing::info!(?voters, removed = ?wish.remove, "the voters of the storage group change");
+                    tracing::info!(?voters, removed = ?requested.remove, "the voters of the storage group change");
                     let changes = [ChangeMembers::ReplaceAllVoters(voters), ChangeMembers::RemoveNodes(forget)];
                     self.change(ChangeMembers::Batch(changes.into())).await?;
                 }
@@ -231,11 +231,11 @@ impl MembershipChanger {
         Ok(effective.map_err(|fatal| ProposeError::Stopped(fatal.to_string()))?)
     }
 
-    async fn group(&self, wish: &MembershipRequest) -> Result<Group, ChangeError> {
+    async fn group(&self, requested: &MembershipRequest) -> Result<Group, ChangeError> {
         let members = self.effective().await?;
         let metrics = self.replica.raft().metrics().borrow_watched().clone();
         let addresses: BTreeMap<u64, String> = members.nodes().map(|(id, node)| (*id, node.addr.clone())).collect();
-        let others = addresses.iter().filter(|(id, _)| **id != metrics.id && !wish.remove.contains(id));
+        let others = addresses.iter().filter(|(id, _)| **id != metrics.id && !requested.remove.contains(id));
         let answers = join_all(others.map(|(id, address)| async move { (*id, self.connector.status(address).await) })).await;
         let is_up = |id: u64, status: &v1::StatusReply| status.node_id == id && !status.is_joining;
         let up = answers.into_iter().filter(|(id, status)| status.as_ref().is_some_and(|status| is_up(*id, status))).map(|(id, _)| id);

@@ -93,10 +93,10 @@ impl v1::admin_server::Admin for AdminService {
     }
 
     async fn change_members(&self, request: Request<v1::ChangeMembersRequest>) -> Result<Response<v1::ChangeMembersReply>, Status> {
-        let wish = MembershipRequest::try_from(request.into_inner())?;
+        let requested = MembershipRequest::try_from(request.into_inner())?;
         let changes = self.changes.clone();
         // Run in a task, so that a disconnecting caller does not interrupt the change.
-        let changed = task::spawn("change the members", async move { changes.advance(&wish).await }).await;
+        let changed = task::spawn("change the members", async move { changes.advance(&requested).await }).await;
         match changed.map_err(|error| Status::internal(error.to_string()))? {
             Ok(waits_for) => {
                 let done = waits_for.is_empty();
