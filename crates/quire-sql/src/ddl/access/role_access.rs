@@ -1,6 +1,7 @@
 //! What all statements about roles and privileges share: looking up a role, and recording a change of access.
 
 use quire_error::sqlstate;
+use quire_syntax::errors::AtSpan;
 use quire_syntax::identifiers::fold;
 use quire_syntax::statements::access::RoleName;
 use quire_types::{AccessChange, Catalog, CatalogChange, PUBLIC, RoleId};

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use arrow::array::AsArray;
 use arrow::datatypes::TimestampMicrosecondType;
 use quire_error::sqlstate;
-use quire_syntax::errors::AtSpan;
 use quire_syntax::identifiers::fold;
 use quire_syntax::statements::access::{AccessStatement, MembershipStatement, RoleName, RoleOption, RoleSetting, Secret};
 use quire_types::{AccessChange, Catalog, FIRST_ROLE, Membership, RightsTarget, RoleDef, RoleId, SqlType, StoredPassword};
