@@ -1,8 +1,8 @@
-//! Postgres' numbers and names for types (pg_type).
+//! PostgreSQL's OIDs, names, lengths and modifiers of types, as in `pg_type`.
 
 use quire_types::{Digits, Figure, RangeOver, Reg, SqlType};
 
-/// The type's oid.
+/// Returns PostgreSQL's OID for a type.
 pub fn oid_of(ty: SqlType) -> u32 {
     match ty {
         SqlType::Bool => 16,
@@ -65,7 +65,7 @@ pub fn oid_of(ty: SqlType) -> u32 {
     }
 }
 
-/// Types of elements with those of their arrays, and the names of these.
+/// The built-in array types as (element OID, array OID, array type name).
 const ARRAYS: [(u32, u32, &str); 66] = [
     (16, 1000, "_bool"),
     (17, 1001, "_bytea"),
@@ -135,7 +135,7 @@ const ARRAYS: [(u32, u32, &str); 66] = [
     (14_004, 14_005, "_ltxtquery"),
 ];
 
-/// What ranges are over, with the ranges and the multiranges.
+/// The built-in range types as (subtype, range OID, multirange OID).
 const RANGES: [(RangeOver, u32, u32); 6] = [
     (RangeOver::Int4, 3904, 4451),
     (RangeOver::Numeric, 3906, 4532),
@@ -145,7 +145,7 @@ const RANGES: [(RangeOver, u32, u32); 6] = [
     (RangeOver::Int8, 3926, 4536),
 ];
 
-/// `regclass` and its kind.
+/// The OIDs of `regclass` and the other object identifier types.
 const REGS: [(Reg, u32); 8] = [
     (Reg::Proc, 24),
     (Reg::Procedure, 2202),
@@ -157,7 +157,7 @@ const REGS: [(Reg, u32); 8] = [
     (Reg::Dictionary, 3769),
 ];
 
-/// Geometric types, with the bytes of their values; -1 for any number.
+/// The geometric types as (type, OID, value size in bytes). The size is -1 for a variable length.
 const FIGURES: [(Figure, u32, i16); 7] = [
     (Figure::Point, 600, 16),
     (Figure::Lseg, 601, 32),
@@ -168,7 +168,7 @@ const FIGURES: [(Figure, u32, i16); 7] = [
     (Figure::Circle, 718, 24),
 ];
 
-/// The type with this oid, without modifier.
+/// Returns the built-in type with this OID, without a modifier.
 pub fn sql_type_of_oid(oid: u32) -> Option<SqlType> {
     Some(match oid {
         16 => SqlType::Bool,
@@ -223,7 +223,7 @@ pub fn sql_type_of_oid(oid: u32) -> Option<SqlType> {
     })
 }
 
-/// `pg_type.typname`.
+/// Returns a type's internal name, as in `pg_type.typname`.
 pub fn type_name(ty: SqlType) -> &'static str {
     match ty {
         SqlType::Bool => "bool",
@@ -244,7 +244,7 @@ pub fn type_name(ty: SqlType) -> &'static str {
         SqlType::Interval => "interval",
         SqlType::Numeric { .. } | SqlType::Exact(_) => "numeric",
         SqlType::Uuid => "uuid",
-        // Its name is the catalog's.
+        // The enum's real name is in the catalog.
         SqlType::Enum(_) => "anyenum",
         SqlType::Composite(_) => "record",
         SqlType::Jsonb => "jsonb",
@@ -280,7 +280,7 @@ pub fn type_name(ty: SqlType) -> &'static str {
     }
 }
 
-/// Bytes of a value, -1 for variable.
+/// Returns `pg_type.typlen`: the size of a value in bytes, or -1 for a variable length.
 pub fn typlen(ty: SqlType) -> i16 {
     match ty {
         SqlType::Bool => 1,
@@ -308,10 +308,10 @@ pub fn typlen(ty: SqlType) -> i16 {
     }
 }
 
-/// The type modifier (`atttypmod`), -1 for none.
+/// Returns a type's modifier as in `atttypmod`, or -1 if it has none.
 pub fn typmod(ty: SqlType) -> i32 {
     match ty {
-        // The greatest precision is what is computed has, and what a numeric without one was kept with.
+        // The greatest precision stands for computed values, and for stored numerics that were declared without a precision.
         SqlType::Numeric { precision: 38, .. } => -1,
         SqlType::Numeric { precision, scale } => ((i32::from(precision) << 16) | i32::from(scale)) + 4,
         // The scale may be negative and has 11 bits.

@@ -1,4 +1,4 @@
-//! Arrays and rows as a session shows them: `{1,2,NULL}`, `(1,,"a b")`.
+//! Formats arrays and rows with a session's settings: `{1,2,NULL}`, `(1,,"a b")`.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::array_shape::Shape;
 use crate::records::{parts, structs, write_part};
 use crate::{Arrays, Style, TimeContext, ValueError, in_zone, write_styled};
 
-/// Arrays and rows as text.
+/// Formats a column of arrays or rows as a text column.
 pub fn nested_text(array: &ArrayRef, field: &Field, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let array = named(array, field, time_context)?;
     let field = with_type(field, &array);
@@ -32,7 +32,7 @@ pub fn nested_text(array: &ArrayRef, field: &Field, time_context: &TimeContext<'
     Ok(Arc::new(out.finish()))
 }
 
-/// A value (not NULL) of a column as the session prints it, for the detail of an error or the text of a definition.
+/// Formats one non-NULL value of a column with the session's settings, for an error's detail or a definition's text.
 pub fn shown_text(array: &ArrayRef, row: usize, ty: SqlType, time_context: &TimeContext<'_>) -> String {
     let (value, field) = (array.slice(row, 1), ty.field("", true));
     let mut text = vec![];
@@ -44,17 +44,17 @@ pub fn shown_text(array: &ArrayRef, row: usize, ty: SqlType, time_context: &Time
     String::from_utf8_lossy(&text).into_owned()
 }
 
-/// The field of an array that is of another Arrow type now.
+/// Returns a field with the name and metadata of `field`, and the Arrow type of `array`.
 fn with_type(field: &Field, array: &ArrayRef) -> Field {
     Field::new(field.name(), array.data_type().clone(), true).with_metadata(field.metadata().clone())
 }
 
-/// Values of any type as a result has them: rows are structs, those of composite types, too, and moments are in the session's zone.
+/// Converts a column to its form in a result: composite values become structs, and `timestamptz` values get the session's zone.
 pub fn shown(array: &ArrayRef, field: &Field, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     as_shown(array, field, time_context, false)
 }
 
-/// Likewise for one who wants text: values of `regclass` and its kind are their names.
+/// Converts a column to its form in a text result: like [`shown`], but `regclass` and similar values become names.
 pub fn named(array: &ArrayRef, field: &Field, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     as_shown(array, field, time_context, true)
 }
@@ -66,10 +66,10 @@ fn as_shown(array: &ArrayRef, field: &Field, time_context: &TimeContext<'_>, has
         DataType::List(item) => {
             let arrays = Arrays::of(array.as_list());
             let lists = &arrays.lists;
-            // The array's own field may say more of its items than theirs.
+            // The array's field may give the element type more precisely than the element field does.
             let noted = SqlType::of_field(field).and_then(SqlType::element).map(|ty| Arc::new(ty.field("item", true)));
             let item = noted.as_ref().unwrap_or(item);
-            // A slice keeps all that is behind it.
+            // A sliced list keeps elements outside the slice.
             let (first, last) = (lists.value_offsets()[0] as usize, lists.value_offsets()[lists.len()] as usize);
             let items = shown(&lists.values().slice(first, last - first), item, time_context)?;
             let offsets = OffsetBuffer::from_lengths((0..lists.len()).map(|row| lists.value_length(row) as usize));
@@ -88,7 +88,7 @@ fn as_shown(array: &ArrayRef, field: &Field, time_context: &TimeContext<'_>, has
             structs(fields, columns, rows.nulls().cloned(), rows.len())
         }
         _ => match SqlType::of_field(field) {
-            // A record whose fields are not known beforehand is held as the text that it shows.
+            // A record whose fields are not known in advance is held as its output text.
             Some(SqlType::Composite(TypeId::RECORD)) => Ok(array.clone()),
             Some(SqlType::Composite(id)) => shown(&parts(array, id, time_context)?, field, time_context),
             Some(SqlType::Reg(of)) if has_names => Ok(time_context.object_names(of, array)),
@@ -97,7 +97,7 @@ fn as_shown(array: &ArrayRef, field: &Field, time_context: &TimeContext<'_>, has
     }
 }
 
-/// Timestamps with time zone as they are shown in the session's.
+/// Tags `timestamptz` and `tstzrange` columns with the session's zone for output.
 fn in_session_zone(array: ArrayRef, time_context: &TimeContext<'_>) -> ArrayRef {
     match array.data_type() {
         DataType::Timestamp(TimeUnit::Microsecond, Some(_)) => {
@@ -107,7 +107,7 @@ fn in_session_zone(array: ArrayRef, time_context: &TimeContext<'_>) -> ArrayRef 
     }
 }
 
-/// Appends what [`shown`] gave of a value, which is not NULL.
+/// Appends the text of a non-NULL value from a column that [`shown`] returned.
 fn write_shown(array: &ArrayRef, row: usize, field: &Field, style: Style, out: &mut Vec<u8>) {
     match array.data_type() {
         DataType::List(item) => {
@@ -127,7 +127,7 @@ fn write_shown(array: &ArrayRef, row: usize, field: &Field, style: Style, out: &
     }
 }
 
-/// Appends `(1,,"a b")`: NULL is nothing, and an empty text is in quotes.
+/// Appends a row as text, such as `(1,,"a b")`. A NULL field is empty, and an empty text is quoted.
 pub(crate) fn write_row(rows: &StructArray, row: usize, style: Style, out: &mut Vec<u8>) {
     out.push(b'(');
     for (i, (column, field)) in rows.columns().iter().zip(rows.fields()).enumerate() {

@@ -1,7 +1,7 @@
-//! Addresses of networks: `inet` and `cidr` as text and in PostgreSQL's binary form.
+//! Network addresses: the text and binary formats of `inet` and `cidr`.
 //!
-//! They are kept as bytes that sort as PostgreSQL sorts the addresses: the family, the network with zeros behind it, how long its prefix is, and for
-//! `inet` the address itself.
+//! An address is stored as bytes that sort as PostgreSQL sorts addresses: the family, the network with its host bits zeroed, the prefix
+//! length, and for `inet` the address itself.
 
 use std::io::Write;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -13,11 +13,12 @@ use quire_types::{CIDR_BYTES, INET_BYTES, MACADDR_BYTES, SqlType};
 use crate::binary::exactly;
 use crate::{ColumnBuilder, ValueError, macaddr};
 
-/// Families as they are numbered on the wire.
+/// The address family code for IPv4 in PostgreSQL's binary format.
 const FAMILY_4: u8 = 2;
 const FAMILY_6: u8 = 3;
 
-/// An address with the length of its network's prefix. Those of four bytes lie in the first of 16, so that bits count from the left in both.
+/// An IPv4 or IPv6 address with a network prefix length. An IPv4 address occupies the highest 32 bits, so that bits count from the left in
+/// both families.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Address {
     pub is_6: bool,
@@ -26,27 +27,27 @@ pub struct Address {
 }
 
 impl Address {
-    /// Bits of an address of its family.
+    /// Returns the number of bits in an address of this family: 32 or 128.
     pub fn width(self) -> u8 {
         if self.is_6 { 128 } else { 32 }
     }
 
-    /// Ones where the network's prefix is.
+    /// Returns the address's netmask, with ones for the network prefix.
     pub fn mask(self) -> u128 {
         mask(self.prefix)
     }
 
-    /// The address of the network.
+    /// Returns the network address, with the host bits zeroed.
     pub fn network(self) -> Address {
         Address { bits: self.bits & self.mask(), ..self }
     }
 
-    /// Whether a network has all addresses of another, or is that.
+    /// Whether this network contains or equals another.
     pub fn holds(self, other: Address) -> bool {
         self.is_6 == other.is_6 && self.prefix <= other.prefix && self.bits & self.mask() == other.bits & self.mask()
     }
 
-    /// What is kept of an `inet` or a `cidr`.
+    /// Decodes a stored `inet` or `cidr`.
     pub fn of_bytes(bytes: &[u8]) -> Address {
         let number = |at: usize| bytes.get(at..at + 16).and_then(|part| part.try_into().ok()).map_or(0, u128::from_be_bytes);
         let (is_6, prefix) = (bytes.first() == Some(&6), bytes.get(17).copied().unwrap_or(0));
@@ -69,12 +70,12 @@ impl Address {
     }
 }
 
-/// So many ones from the left.
+/// Returns a 128-bit mask whose highest `prefix` bits are ones.
 pub(crate) fn mask(prefix: u8) -> u128 {
     if prefix == 0 { 0 } else { u128::MAX << (128 - u32::from(prefix)) }
 }
 
-/// A value as it is kept, from text.
+/// Parses a network or MAC address from text into its stored bytes.
 pub(crate) fn stored_text(ty: SqlType, text: &str) -> Result<Vec<u8>, ValueError> {
     Ok(match ty {
         SqlType::Macaddr => macaddr::parse_macaddr(text)?.to_vec(),
@@ -84,7 +85,7 @@ pub(crate) fn stored_text(ty: SqlType, text: &str) -> Result<Vec<u8>, ValueError
     })
 }
 
-/// Likewise, from its binary form.
+/// Decodes a network or MAC address from its binary format into its stored bytes.
 pub(crate) fn stored_binary(ty: SqlType, bytes: &[u8]) -> Result<Vec<u8>, ValueError> {
     Ok(match ty {
         SqlType::Macaddr => exactly::<{ MACADDR_BYTES as usize }>(bytes)?.to_vec(),
@@ -94,7 +95,7 @@ pub(crate) fn stored_binary(ty: SqlType, bytes: &[u8]) -> Result<Vec<u8>, ValueE
     })
 }
 
-/// Appends what is kept, as text.
+/// Appends a stored network or MAC address as text.
 pub(crate) fn write_network(bytes: &[u8], ty: SqlType, out: &mut Vec<u8>) {
     match ty {
         SqlType::Macaddr | SqlType::Macaddr8 => macaddr::write_macaddr(bytes, out),
@@ -102,12 +103,12 @@ pub(crate) fn write_network(bytes: &[u8], ty: SqlType, out: &mut Vec<u8>) {
     }
 }
 
-/// What a cast to text makes of an `inet`: always with its prefix.
+/// Appends an `inet` as a cast to text writes it: always with its prefix length.
 pub(crate) fn write_whole(bytes: &[u8], out: &mut Vec<u8>) {
     write_address(Address::of_bytes(bytes), true, out);
 }
 
-/// Likewise, in PostgreSQL's binary form.
+/// Appends a stored network or MAC address in PostgreSQL's binary format.
 pub(crate) fn write_network_binary(bytes: &[u8], ty: SqlType, out: &mut Vec<u8>) {
     if matches!(ty, SqlType::Macaddr | SqlType::Macaddr8) {
         return out.extend_from_slice(bytes);
@@ -118,7 +119,7 @@ pub(crate) fn write_network_binary(bytes: &[u8], ty: SqlType, out: &mut Vec<u8>)
     out.extend_from_slice(&address.bits.to_be_bytes()[..usize::from(length)]);
 }
 
-/// An `inet` as the `cidr` of its network, or a `cidr` as the `inet` that it is.
+/// Casts a column between `inet` and `cidr`. A cast to `cidr` zeroes the host bits.
 pub(crate) fn between(array: &ArrayRef, to: SqlType) -> ArrayRef {
     let mut out = ColumnBuilder::for_rows(to, array.len());
     for value in array.as_fixed_size_binary() {
@@ -131,12 +132,13 @@ pub(crate) fn between(array: &ArrayRef, to: SqlType) -> ArrayRef {
     out.finish()
 }
 
-/// `10.1.2.3/16`; without a prefix the address alone. What is left out of the end is zero where the prefix does not reach it.
+/// Parses an `inet` such as `10.1.2.3/16`. Without a prefix length it is a single host. Omitted trailing octets are zero, if the prefix
+/// does not cover them.
 fn parse_inet(text: &str) -> Result<Address, ValueError> {
     parse(text, false).ok_or_else(|| invalid("inet", text))
 }
 
-/// A network: `10.1`, `10.1.0.0/16`. Nothing may be set behind its prefix.
+/// Parses a `cidr` such as `10.1` or `10.1.0.0/16`. Fails if a host bit is set.
 fn parse_cidr(text: &str) -> Result<Address, ValueError> {
     let address = parse(text, true).ok_or_else(|| invalid("cidr", text))?;
     as_cidr(address, text)
@@ -185,7 +187,7 @@ fn parse(text: &str, is_network: bool) -> Option<Address> {
     Some(Address { is_6: false, bits, prefix })
 }
 
-/// How long a network's prefix was before it was written with it.
+/// Returns the prefix length that classful addressing implies for an IPv4 address with this first octet.
 fn of_class(first: u8) -> u8 {
     match first {
         240.. => 32,
@@ -201,21 +203,21 @@ fn number(digits: &str, most: u8) -> Option<u8> {
     digits.parse().ok().filter(|number: &u8| is_number && *number <= most)
 }
 
-/// The address as it is written, without its prefix.
+/// Appends an address as text, without its prefix length.
 pub fn write_host(address: Address, out: &mut Vec<u8>) {
     const WRITTEN: &str = "writing to a vector does not fail";
     if !address.is_6 {
         return write!(out, "{}", Ipv4Addr::from_bits((address.bits >> 96) as u32)).expect(WRITTEN);
     }
     let ip = Ipv6Addr::from_bits(address.bits);
-    // What looks like one of four bytes is written as one, as by C libraries.
+    // An IPv4-compatible address is written in dotted form, as C libraries do.
     match address.bits >> 16 {
         1..=0xffff => write!(out, "::{}", Ipv4Addr::from_bits(address.bits as u32)).expect(WRITTEN),
         _ => write!(out, "{ip}").expect(WRITTEN),
     }
 }
 
-/// An address alone has no prefix; a network always has.
+/// Appends an address as text. The prefix length is omitted for an `inet` that is a single host.
 pub fn write_address(address: Address, is_cidr: bool, out: &mut Vec<u8>) {
     write_host(address, out);
     if is_cidr || address.prefix < address.width() {

@@ -1,4 +1,4 @@
-//! Numbers from and to text.
+//! Parses and formats integers, floats and 128-bit decimals.
 
 use std::num::ParseFloatError;
 use std::str::FromStr;
@@ -12,7 +12,7 @@ use quire_types::SqlType;
 
 use crate::{ValueError, is_blank, trimmed};
 
-/// Without blanks around it.
+/// Removes leading and trailing ASCII white space from bytes.
 pub(crate) fn trimmed_bytes(mut text: &[u8]) -> &[u8] {
     let blank = |b: &u8| is_blank(char::from(*b));
     while let [first, rest @ ..] = text
@@ -28,7 +28,8 @@ pub(crate) fn trimmed_bytes(mut text: &[u8]) -> &[u8] {
     text
 }
 
-/// An integer in decimal, with a sign and surrounding blanks allowed. `None` for anything else; `Err` when it does not fit in 64 bits.
+/// Parses a decimal integer with an optional sign and surrounding blanks. Returns `Ok(None)` for invalid syntax, and `Err` if it overflows
+/// 64 bits.
 pub fn parse_int(text: &[u8]) -> Result<Option<i64>, ()> {
     let text = trimmed_bytes(text);
     let (negative, digits) = match text {
@@ -47,7 +48,7 @@ pub fn parse_int(text: &[u8]) -> Result<Option<i64>, ()> {
     if negative { Ok(Some(value)) } else { value.checked_neg().map(Some).ok_or(()) }
 }
 
-/// A float, rounded once. Of all NaNs only the given one is used, so that they are equal by their bits.
+/// Parses a float with a single rounding. Every NaN becomes `nan`, so that NaNs have equal bits. Fails on overflow and underflow.
 pub(crate) fn parse_float<T: FromStr + Copy + Into<f64>>(text: &str, ty: SqlType, nan: T) -> Result<T, ValueError> {
     let number = trimmed(text);
     let value: T = number.parse().map_err(|_| ValueError::invalid(ty, text))?;
@@ -63,7 +64,8 @@ pub(crate) fn parse_float<T: FromStr + Copy + Into<f64>>(text: &str, ty: SqlType
     Ok(value)
 }
 
-/// Floats in which all NaNs have the same bits; any other array as it is. The processor's own is negative, and a client's may be any.
+/// Gives all NaNs in a float column the same bits, and returns other columns unchanged. The processor's own NaN is negative, and a client
+/// may send any NaN.
 pub fn with_one_nan(array: ArrayRef) -> ArrayRef {
     let is_other = |bits: u64, is_nan: bool, one: u64| is_nan && bits != one;
     match array.data_type() {
@@ -85,7 +87,7 @@ pub fn with_one_nan(array: ArrayRef) -> ArrayRef {
     }
 }
 
-/// For each numeric the float that is nearest to it. Arrow would round its digits to a float first, and their quotient by a power of ten again.
+/// Converts decimals to the nearest floats. Arrow's cast would round twice: first the digits, then their quotient by a power of ten.
 pub(crate) fn nearest_floats(numbers: &Decimal128Array) -> Result<Float64Array, ArrowError> {
     let scale = i32::from(numbers.scale());
     numbers.try_unary(|digits| match digits.unsigned_abs() >> f64::MANTISSA_DIGITS == 0 && (0..=EXACT_POWER_MAX).contains(&scale) {
@@ -94,10 +96,11 @@ pub(crate) fn nearest_floats(numbers: &Decimal128Array) -> Result<Float64Array, 
     })
 }
 
-/// The largest power of ten that a float holds as it is.
+/// The exponent of the largest power of ten that a double represents exactly.
 const EXACT_POWER_MAX: i32 = 22;
 
-/// A number rounded half away from zero to `scale` digits, unscaled. Exponents allowed, NaN and infinities not.
+/// Parses a number into an unscaled decimal, rounded half away from zero to `scale`. An exponent is allowed, but NaN and infinities are
+/// not.
 pub fn parse_decimal(text: &[u8], precision: u8, scale: i8) -> Result<i128, ValueError> {
     let ty = SqlType::Numeric { precision, scale };
     let shown = || String::from_utf8_lossy(text).into_owned();
@@ -109,7 +112,7 @@ pub fn parse_decimal(text: &[u8], precision: u8, scale: i8) -> Result<i128, Valu
         rest => (false, rest),
     };
     let is_infinite = unsigned.eq_ignore_ascii_case(b"infinity") || unsigned.eq_ignore_ascii_case(b"inf");
-    // The widest also stands for numerics without digits, which have infinities in PostgreSQL.
+    // The greatest precision also stands for numerics without a precision, which have infinities in PostgreSQL.
     if is_infinite && precision < DECIMAL128_MAX_PRECISION {
         let detail = format!("A field with precision {precision}, scale {scale} cannot hold an infinite value.");
         return Err(ValueError { detail: Some(detail), ..ValueError::numeric_overflow(precision, scale) });
@@ -132,7 +135,7 @@ pub fn parse_decimal(text: &[u8], precision: u8, scale: i8) -> Result<i128, Valu
         return Err(invalid());
     }
     let overflow = || ValueError::numeric_overflow(precision, scale);
-    // Digits that end up before the point of the unscaled value, and then one more that rounds.
+    // The number of digits that form the unscaled value. The next digit decides the rounding.
     let kept = whole.len() as i64 + exponent + i64::from(scale);
     let mut value = 0i128;
     let mut position = 0i64;
@@ -159,7 +162,7 @@ pub fn parse_decimal(text: &[u8], precision: u8, scale: i8) -> Result<i128, Valu
     Ok(if negative { -value } else { value })
 }
 
-/// An unscaled value with its point put in.
+/// Appends an unscaled decimal as text, with `scale` digits after the point.
 pub fn write_decimal(value: i128, scale: i8, out: &mut Vec<u8>) {
     let (mut buffer, scale) = (itoa::Buffer::new(), scale.max(0) as usize);
     let digits = buffer.format(value.unsigned_abs()).as_bytes();
@@ -175,7 +178,8 @@ pub fn write_decimal(value: i128, scale: i8, out: &mut Vec<u8>) {
     }
 }
 
-/// Postgres' float output, with an exponent outside `1e-4 .. 10^digits`. `scientific` has the digits to show, as in `-1.25e-5`.
+/// Appends a float as PostgreSQL prints it, with an exponent only outside `1e-4 .. 10^digits`. `scientific` gives the digits to show, as in
+/// `-1.25e-5`.
 pub(crate) fn write_float(value: f64, scientific: std::fmt::Arguments<'_>, digits: i32, out: &mut Vec<u8>) {
     if value.is_nan() {
         return out.extend_from_slice(b"NaN");

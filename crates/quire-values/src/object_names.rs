@@ -1,4 +1,4 @@
-//! Values of `regclass` and its kind, which are kept as oids. Only a session knows their names.
+//! Values of `regclass` and the other object identifier types. They are stored as OIDs, and only a session knows their names.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,17 +11,17 @@ use quire_types::Reg;
 use crate::builder::oid;
 use crate::{TimeContext, ValueError};
 
-/// What things are called under a session's search path. The catalogs, which are above this crate, tell it.
+/// Translates between OIDs and object names under a session's search path. The system catalogs, in a higher crate, implement it.
 pub trait ObjectNames: fmt::Debug + Send + Sync {
-    /// The oid of what has that name.
+    /// Returns the OID of the object of the kind `of` that has this name.
     fn oid(&self, of: Reg, name: &str) -> Result<i64, ValueError>;
 
-    /// The name for each oid; its number where nothing has it.
+    /// Returns the object name for each OID, or the OID as a number if no object has it.
     fn names(&self, of: Reg, oids: &Int64Array) -> StringViewArray;
 }
 
 impl TimeContext<'_> {
-    /// The input function: of a name, a number, or `-` for none.
+    /// The input function of `regclass` and similar types. Accepts a name, a number, or `-` for no object.
     pub(crate) fn object_oid(&self, of: Reg, text: &str) -> Result<i64, ValueError> {
         if text == "-" {
             return Ok(0);
@@ -29,7 +29,7 @@ impl TimeContext<'_> {
         if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
             return oid(text);
         }
-        // An index may compute this cast where no session is.
+        // An index expression may evaluate this cast without a session.
         if of == Reg::Config
             && let Some(oid) = crate::text_search::Config::builtin_oid(text)
         {
@@ -40,7 +40,7 @@ impl TimeContext<'_> {
         self.objects().ok_or_else(unknown)?.oid(of, text)
     }
 
-    /// The output function. What is kept within other values has numbers: names may change.
+    /// The output function of `regclass` and similar types. The stored form of a nested value has numbers, since names may change.
     pub(crate) fn object_names(&self, of: Reg, oids: &ArrayRef) -> ArrayRef {
         let oids = oids.as_primitive::<Int64Type>();
         Arc::new(match self.objects().filter(|_| !self.is_at_rest()) {

@@ -1,19 +1,19 @@
-//! Reads the forms in which programs write integers, numerics and dates. Any other form gives `None`, and is left to the type's input
-//! function, which also words all errors.
+//! Fast paths for the usual formats of integers, numerics and dates. Any other format gives `None`, and is left to the type's input
+//! function, which also reports all errors.
 
 use crate::datetime::{days_from_civil, days_in_month};
 
-/// Any number of this many digits fits 63 bits.
+/// The number of decimal digits that always fit into a signed 64-bit integer.
 const DIGITS_MAX: usize = 18;
 
-/// `-123`.
+/// Parses a plain integer such as `-123`, or returns `None` for any other format.
 #[inline]
 pub(crate) fn integer(text: &[u8]) -> Option<i64> {
     let (sign, text) = signed(text)?;
     Some(sign * digits(0, text)?)
 }
 
-/// `-123.45` as an unscaled value, unless it has to be rounded.
+/// Parses a plain decimal such as `-123.45` into an unscaled value. Returns `None` for any other format, or if rounding is needed.
 #[inline]
 pub(crate) fn decimal(text: &[u8], precision: u8, scale: i8) -> Option<i64> {
     let (sign, text) = signed(text)?;
@@ -34,7 +34,7 @@ pub(crate) fn decimal(text: &[u8], precision: u8, scale: i8) -> Option<i64> {
     Some(sign * digits(value, fraction)? * 10i64.pow((scale - fraction.len()) as u32))
 }
 
-/// `2024-02-29` as days since 1970-01-01.
+/// Parses an ISO date such as `2024-02-29` into days since 1970-01-01, or returns `None` for any other format.
 #[inline]
 pub(crate) fn date(text: &[u8]) -> Option<i32> {
     let [_, _, _, _, b'-', _, _, b'-', _, _] = text else { return None };
@@ -51,7 +51,7 @@ fn signed(text: &[u8]) -> Option<(i64, &[u8])> {
     if rest.is_empty() || rest.len() > DIGITS_MAX { None } else { Some((sign, rest)) }
 }
 
-/// Appends digits to those of `value`.
+/// Parses ASCII digits as the continuation of the number `value`. Returns `None` at any other character.
 #[inline]
 fn digits(mut value: i64, text: &[u8]) -> Option<i64> {
     for byte in text {

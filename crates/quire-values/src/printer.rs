@@ -18,10 +18,10 @@ mod numerals;
 mod output;
 pub use output::Output;
 
-/// Arrow keeps a text of up to so many bytes within its view.
+/// The maximum length of a text that Arrow stores inline in its view.
 const INLINE_BYTES_MAX: usize = 12;
 
-/// One column of a batch.
+/// Writes the values of one column of a batch to a client's output buffer.
 pub struct Printer<'a> {
     array: &'a ArrayRef,
     nulls: Option<&'a NullBuffer>,
@@ -36,7 +36,7 @@ enum Values<'a> {
     Int4(&'a [i32]),
     Int8(&'a [i64]),
     Float8(&'a [f64]),
-    /// With their scale.
+    /// The unscaled values of a decimal column, and their scale.
     Numeric(&'a [i128], usize),
     Date(&'a [i32]),
     Timestamp(&'a [i64]),
@@ -49,18 +49,18 @@ impl<'a> Printer<'a> {
     /// The characters of a *numeral*: the usual text of a number, a date, a timestamp or a boolean.
     pub const NUMERAL_CHARACTERS: &'static [u8] = b"0123456789+-.: tf";
 
-    /// The array has the type's Arrow type, as for [`write_styled`].
+    /// Creates a printer for a column. The array must have the Arrow type of `ty`, as for [`write_styled`].
     pub fn new(array: &'a ArrayRef, ty: SqlType, style: Style) -> Printer<'a> {
         Printer { array, nulls: array.nulls(), values: Values::of(array, ty, style).unwrap_or(Values::Other), ty, style }
     }
 
-    /// Whether a row has no value.
+    /// Whether the column's value in a row is NULL.
     #[inline]
     pub fn is_null(&self, row: usize) -> bool {
         matches!(self.nulls, Some(nulls) if nulls.is_null(row))
     }
 
-    /// Appends a value (not NULL) as text. Returns true only if the text is a [numeral](Printer::NUMERAL_CHARACTERS), which is never empty.
+    /// Appends a non-NULL value as text. Returns true only if the text is a [numeral](Printer::NUMERAL_CHARACTERS), which is never empty.
     #[inline]
     pub fn write_text(&self, row: usize, out: &mut Output) -> bool {
         let room = out.room();
@@ -92,7 +92,7 @@ impl<'a> Printer<'a> {
         length.is_some()
     }
 
-    /// Appends a value (not NULL) in binary format.
+    /// Appends a non-NULL value in PostgreSQL's binary format.
     #[inline]
     pub fn write_binary(&self, row: usize, out: &mut Output) {
         match &self.values {
@@ -144,11 +144,11 @@ fn natives<T: ArrowPrimitiveType>(array: &ArrayRef) -> Option<&[T::Native]> {
     Some(&array.as_primitive_opt::<T>()?.values()[..])
 }
 
-/// Texts that are the same in both formats.
+/// The buffers of a text column, whose values are the same in the text and binary formats.
 struct Texts<'a> {
     views: &'a [u128],
     buffers: &'a [Buffer],
-    /// Shorter texts are padded to so many characters.
+    /// The number of characters to which shorter texts are padded, for `char(n)`.
     width: usize,
 }
 

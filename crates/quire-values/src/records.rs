@@ -1,8 +1,8 @@
 //! Values of composite types, and other rows.
 //!
-//! A value of a composite type is kept as the text `(12 b,,)`, written in the default style and in UTC, whatever the session's are. Its parts stand
-//! in the order in which they were added to the type, also those that were dropped since. There may be fewer than the type has now: the last are
-//! NULL then. Where it leaves as a result it is a struct, as rows are that were made of their parts.
+//! A composite value is stored as text such as `(12 b,,)`, in the default style and in UTC, whatever the session's settings are. Its fields
+//! are in the order in which they were added to the type, including those that were dropped since. It may have fewer fields than the type
+//! has now, and the missing ones are NULL. In a result, a composite value is a struct, like a row that is built from its fields.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -20,11 +20,11 @@ use crate::{
     ColumnBuilder, TimeContext, ValueError, binary, coerce, oid_of, parse_binary, parse_text, sql_type_of_oid, write_binary, write_text,
 };
 
-/// On a part's field: the domain that it is of.
+/// The metadata key under which a struct's field records its domain.
 const OF_DOMAIN: &str = "quire.domain";
 
 impl TimeContext<'_> {
-    /// The parts of a composite type's values, those that were dropped among them.
+    /// Returns the attributes of a composite type, including dropped ones.
     pub fn attributes(&self, id: TypeId) -> Result<Cow<'_, [AttributeDef]>, ValueError> {
         if id == TypeId::RECORD {
             return Err(ValueError::new(sqlstate::FEATURE_NOT_SUPPORTED, "input of anonymous composite types is not implemented"));
@@ -34,12 +34,12 @@ impl TimeContext<'_> {
     }
 }
 
-/// What a type has now, with the places in its values.
+/// Returns the attributes that have not been dropped, each with its position in stored values.
 fn present(attributes: &[AttributeDef]) -> impl Iterator<Item = (usize, &AttributeDef)> {
     attributes.iter().enumerate().filter(|(_, attribute)| !attribute.is_dropped)
 }
 
-/// What follows the blank before a record's parenthesis, and that.
+/// Skips white space and the opening parenthesis of a record literal.
 fn opened(text: &str) -> Result<&str, ValueError> {
     text.trim_start_matches(is_blank).strip_prefix('(').ok_or_else(|| malformed(text, "Missing left parenthesis."))
 }
@@ -50,7 +50,7 @@ fn malformed(text: &str, detail: &str) -> ValueError {
     error
 }
 
-/// The next part of a record, and what follows it: `None` where the text ends within it.
+/// Parses the next field of a record literal, and returns it with the remaining text. Returns `None` if the text ends within the field.
 fn next_part(text: &str) -> Option<(Option<String>, &str)> {
     if text.starts_with([',', ')']) {
         return Some((None, text));
@@ -69,7 +69,7 @@ fn next_part(text: &str) -> Option<(Option<String>, &str)> {
     None
 }
 
-/// The parts of a record in text, of which there must be so many.
+/// Parses a record literal into the texts of exactly `count` fields.
 fn parts_of_literal(text: &str, count: usize) -> Result<Vec<Option<String>>, ValueError> {
     let mut rest = opened(text)?;
     let mut parts = Vec::with_capacity(count);
@@ -85,7 +85,7 @@ fn parts_of_literal(text: &str, count: usize) -> Result<Vec<Option<String>>, Val
     if trimmed(after).is_empty() { Ok(parts) } else { Err(malformed(text, "Junk after right parenthesis.")) }
 }
 
-/// The parts of a value as it is kept.
+/// Splits a stored composite value into the texts of its fields.
 pub fn parts_of_kept(text: &str) -> Result<Vec<Option<String>>, ValueError> {
     let mut rest = opened(text)?;
     let mut parts = vec![];
@@ -99,7 +99,7 @@ pub fn parts_of_kept(text: &str) -> Result<Vec<Option<String>>, ValueError> {
     }
 }
 
-/// Appends a part of a record, in quotes where it would read as something else. NULL is nothing.
+/// Appends one field of a record literal, in quotes if it is empty or contains special characters.
 pub fn write_part(value: &[u8], out: &mut Vec<u8>) {
     let special = |b: &u8| matches!(b, b'"' | b'\\' | b'(' | b')' | b',') || is_blank(char::from(*b));
     if !value.is_empty() && !value.iter().any(special) {
@@ -115,10 +115,10 @@ pub fn write_part(value: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
 }
 
-/// A column of parts, and their type.
+/// The values of one attribute of a composite type, and the attribute's type.
 type Column = (ArrayRef, SqlType);
 
-/// A row as it is kept, of columns by their places in it. There is none for what was dropped.
+/// Formats one row as a stored composite value. `columns` is indexed by attribute position, with `None` for dropped attributes.
 fn kept_row(columns: &[Option<Column>], row: usize) -> String {
     let (mut out, mut value) = (vec![b'('], vec![]);
     for (at, column) in columns.iter().enumerate() {
@@ -135,7 +135,7 @@ fn kept_row(columns: &[Option<Column>], row: usize) -> String {
     String::from_utf8_lossy(&out).into_owned()
 }
 
-/// What is kept of a value that was given as text.
+/// Parses a record literal of a composite type, and returns its stored text.
 pub(crate) fn kept_of_text(id: TypeId, text: &str, time_context: &TimeContext<'_>) -> Result<String, ValueError> {
     if time_context.is_at_rest() {
         return Ok(text.to_string());
@@ -150,7 +150,7 @@ pub(crate) fn kept_of_text(id: TypeId, text: &str, time_context: &TimeContext<'_
     Ok(kept_row(&columns, 0))
 }
 
-/// What is kept of a value in its binary form: the number of its parts, and of each the type, the length and the value.
+/// Decodes a binary composite value, which has a field count and each field's OID, length and bytes. Returns its stored text.
 pub(crate) fn kept_of_binary(id: TypeId, bytes: &[u8], time_context: &TimeContext<'_>) -> Result<String, ValueError> {
     let attributes = time_context.attributes(id)?;
     let mut rest = bytes;
@@ -189,7 +189,7 @@ fn check_oid(given: u32, attribute: &AttributeDef, column: usize) -> Result<(), 
     Err(ValueError::new(sqlstate::DATATYPE_MISMATCH, message))
 }
 
-/// A column of structs, which may have no fields.
+/// Builds a struct column, which may have no fields.
 pub(crate) fn structs(fields: Vec<Field>, columns: Vec<ArrayRef>, nulls: Option<NullBuffer>, rows: usize) -> Result<ArrayRef, ValueError> {
     if fields.is_empty() {
         return Ok(Arc::new(StructArray::new_empty_fields(rows, nulls)));
@@ -198,7 +198,7 @@ pub(crate) fn structs(fields: Vec<Field>, columns: Vec<ArrayRef>, nulls: Option<
     Ok(Arc::new(made.map_err(|error| ValueError::new(sqlstate::CANNOT_COERCE, error.to_string()))?))
 }
 
-/// The values of a composite type, as structs of what the type has now.
+/// Converts stored composite values to structs with the type's current attributes.
 pub fn parts(values: &ArrayRef, id: TypeId, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let attributes = time_context.attributes(id)?;
     let texts = texts_of(values)?;
@@ -233,13 +233,13 @@ fn texts_of(values: &ArrayRef) -> Result<ArrayRef, ValueError> {
     cast(values, &DataType::Utf8View).map_err(|error| ValueError::new(sqlstate::CANNOT_COERCE, error.to_string()))
 }
 
-/// A part of a composite type by its name, with its place. 42703.
+/// Looks up an attribute of a composite type by name, and returns it with its position. Fails with 42703 if there is none.
 fn attribute_named<'a>(attributes: &'a [AttributeDef], name: &str, id: TypeId) -> Result<(usize, &'a AttributeDef), ValueError> {
     let missing = || format!("column \"{name}\" not found in data type {}", SqlType::Composite(id).name());
     present(attributes).find(|(_, attribute)| attribute.name == name).ok_or_else(|| ValueError::new(sqlstate::UNDEFINED_COLUMN, missing()))
 }
 
-/// One part of the values of a composite type.
+/// Extracts one attribute, by name, from a column of stored composite values.
 pub fn part(values: &ArrayRef, id: TypeId, name: &str, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let attributes = time_context.attributes(id)?;
     let (place, attribute) = attribute_named(&attributes, name, id)?;
@@ -255,16 +255,16 @@ pub fn part(values: &ArrayRef, id: TypeId, name: &str, time_context: &TimeContex
     Ok(column.finish())
 }
 
-/// How strict a row's parts are brought to their types.
+/// The kind of cast that converts a row's fields to the attribute types of a composite type.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Way {
-    /// By a cast that is written out.
+    /// The fields are converted by an explicit cast.
     Cast,
-    /// By an assignment to a column.
+    /// The fields are converted by an assignment cast.
     Assignment,
 }
 
-/// Structs as values of a composite type: by their order, whatever their fields are called.
+/// Converts structs to stored values of a composite type. Fields are matched by position, not by name.
 pub fn composed(rows: &ArrayRef, from: &Field, id: TypeId, way: Way, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let attributes = time_context.attributes(id)?;
     let rows = rows.as_struct();
@@ -275,7 +275,7 @@ pub fn composed(rows: &ArrayRef, from: &Field, id: TypeId, way: Way, time_contex
         error
     };
     let expected = present(&attributes).count();
-    // A whole row in a view of an earlier release lacks the columns that its table got later.
+    // A whole row in a view from an earlier release lacks the columns that were later added to its table.
     let is_earlier_row = rows.num_columns() < expected && SqlType::of_rows(from) == Some(SqlType::Composite(id));
     if rows.num_columns() != expected && !is_earlier_row {
         let how = if rows.num_columns() < expected { "few" } else { "many" };
@@ -302,7 +302,7 @@ pub fn composed(rows: &ArrayRef, from: &Field, id: TypeId, way: Way, time_contex
     Ok(Arc::new(out.finish()))
 }
 
-/// Replaces one attribute by values of its type. A NULL counts as a row of NULLs.
+/// Replaces one attribute in a column of composite values with `new`. A NULL composite counts as a row of NULLs.
 pub fn with_part(
     values: &ArrayRef,
     id: TypeId,
@@ -330,7 +330,8 @@ fn kept_part(values: &ArrayRef, row: usize, ty: SqlType) -> String {
     String::from_utf8_lossy(&value).into_owned()
 }
 
-/// A value of a composite type, as it is kept: the parts that `given` knows by their names, as texts or NULL, and those of `base` for the others.
+/// Builds a stored composite value. Each attribute is parsed from the text that `given` returns for it, or copied from `base` if `given`
+/// has none.
 pub fn filled(
     id: TypeId,
     base: Option<&str>,
@@ -349,7 +350,7 @@ pub fn filled(
     Ok(joined(&parts))
 }
 
-/// A row in text, of the texts of its parts.
+/// Formats the texts of a row's fields as a record literal.
 pub fn joined(parts: &[Option<String>]) -> String {
     let mut out = vec![b'('];
     for (at, part) in parts.iter().enumerate() {
@@ -362,7 +363,7 @@ pub fn joined(parts: &[Option<String>]) -> String {
     String::from_utf8_lossy(&out).into_owned()
 }
 
-/// Appends the binary form of a struct's row; `write` appends that of a value.
+/// Appends one row of a struct column in PostgreSQL's binary record format. `write` encodes each field's value.
 pub fn write_binary_row<E>(
     rows: &StructArray,
     row: usize,
@@ -387,7 +388,7 @@ pub fn write_binary_row<E>(
     Ok(())
 }
 
-/// Appends a struct's row in binary form.
+/// Appends one row of a struct column in PostgreSQL's binary record format.
 pub(crate) fn write_binary_record(rows: &StructArray, row: usize, out: &mut Vec<u8>) {
     let Ok(()) = write_binary_row(rows, row, out, &mut |column, ty, out| {
         write_binary(column, row, ty, out);

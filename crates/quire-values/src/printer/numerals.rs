@@ -1,21 +1,21 @@
-//! The texts of common numbers, dates and timestamps, computed eight digits at a time.
+//! Formats common numbers, dates and timestamps, eight digits at a time.
 //!
 //! Each function writes at the start of a [`Room`] and returns the text's length, or `None` for a value that it does not cover. It may
-//! overwrite the rest of the room.
+//! overwrite the rest of that space.
 
 use std::ops::Range;
 
 use crate::datetime::{DAY_MICROS, MICROS, civil_from_days};
 
-/// The longest text is a timestamp with a fraction and an offset in minutes.
+/// The size of the scratch space for one formatted value. The longest text is a timestamp with a fraction and an offset in minutes.
 pub(super) const ROOM_BYTES: usize = 32;
 pub(super) type Room = [u8; ROOM_BYTES];
 
-/// The years 1 to 9999 in days since 1970. They have four digits and no era.
+/// The dates of the years 1 to 9999, in days since 1970. They have four-digit years and no era.
 const COMMON_DAYS: Range<i64> = -719_162..2_932_897;
-/// A word holds the digits of a number below this.
+/// The exclusive limit for a number whose ASCII digits fit into one 64-bit word.
 const WORD_END: u64 = 100_000_000;
-/// The fraction and one digit before it must fit in a word.
+/// The largest scale that the fast decimal formatter supports. The fraction and one digit before it must fit into a word.
 pub(super) const SCALE_MAX: i8 = 7;
 const ZEROS: u64 = u64::from_le_bytes([b'0'; 8]);
 
@@ -24,8 +24,8 @@ pub(super) fn store<const N: usize>(target: &mut [u8], at: usize, bytes: [u8; N]
     *target[at..].first_chunk_mut().expect("the caller has made room") = bytes;
 }
 
-/// The eight digits of a number below [`WORD_END`] in ASCII, the first in the lowest byte. All lanes of the word are divided at once, by a
-/// multiplication and a shift.
+/// Converts a number below [`WORD_END`] to eight ASCII digits, the first in the lowest byte. All lanes of the word are divided at once, by
+/// a multiplication and a shift.
 #[inline]
 fn eight_digits(number: u64) -> u64 {
     let halves = (number / 10_000) | ((number % 10_000) << 32);
@@ -33,14 +33,14 @@ fn eight_digits(number: u64) -> u64 {
     digits_of_pairs(hundreds | ((halves - hundreds * 100) << 16))
 }
 
-/// Two digits for each 16-bit lane, which is below 100.
+/// Converts each 16-bit lane of a word, which must be below 100, to two ASCII digits.
 #[inline]
 fn digits_of_pairs(pairs: u64) -> u64 {
     let tens = ((pairs * 103) >> 10) & 0x000F_000F_000F_000F;
     tens | ((pairs - tens * 10) << 8) | ZEROS
 }
 
-/// Stores eight digits without their leading zeros, but at least `digits_min` of them. Returns their end.
+/// Stores eight digits without their leading zeros, but at least `digits_min` of them. Returns the offset after them.
 #[inline]
 fn leading_digits(digits: u64, digits_min: usize, at: usize, room: &mut Room) -> usize {
     let zeros = ((digits ^ ZEROS).trailing_zeros() as usize / 8).min(8 - digits_min);
@@ -48,7 +48,7 @@ fn leading_digits(digits: u64, digits_min: usize, at: usize, room: &mut Room) ->
     at + 8 - zeros
 }
 
-/// An integer with a point before its last `scale` digits, at most [`SCALE_MAX`].
+/// Formats an integer with a decimal point before its last `scale` digits, and returns the length. `scale` is at most [`SCALE_MAX`].
 #[inline]
 pub(super) fn decimal(value: i64, scale: usize, room: &mut Room) -> usize {
     room[0] = b'-';
@@ -78,8 +78,8 @@ pub(super) fn decimal(value: i64, scale: usize, room: &mut Room) -> usize {
     end + 1
 }
 
-/// The shortest text of a float that has up to nine digits before the point and six after it. No two numbers of 15 digits round to the same
-/// float, so such digits are the shortest if they read back.
+/// Formats a float that has up to nine digits before the point and six after it, and returns the length. No two numbers of 15 digits round
+/// to the same float, so digits that parse back to the value are the shortest.
 #[inline]
 pub(super) fn float(value: f64, room: &mut Room) -> Option<usize> {
     let millionths = (value * 1e6 + 0.5f64.copysign(value)) as i64;
@@ -92,7 +92,7 @@ pub(super) fn float(value: f64, room: &mut Room) -> Option<usize> {
     Some(trimmed_fraction(end, room))
 }
 
-/// The end of a text with a fraction, without trailing zeros or a trailing point.
+/// Returns the length of a formatted fraction without its trailing zeros or trailing point.
 #[inline]
 fn trimmed_fraction(mut end: usize, room: &Room) -> usize {
     while room[end - 1] == b'0' {
@@ -101,7 +101,7 @@ fn trimmed_fraction(mut end: usize, room: &Room) -> usize {
     end - usize::from(room[end - 1] == b'.')
 }
 
-/// `2024-07-01`
+/// Formats a date like `2024-07-01`, and returns the length. Returns `None` outside the years 1 to 9999.
 #[inline]
 pub(super) fn date(days: i64, room: &mut Room) -> Option<usize> {
     if !COMMON_DAYS.contains(&days) {
@@ -114,7 +114,7 @@ pub(super) fn date(days: i64, room: &mut Room) -> Option<usize> {
     Some(10)
 }
 
-/// `2024-07-01 05:06:07.25`
+/// Formats a timestamp like `2024-07-01 05:06:07.25`, and returns the length. Returns `None` outside the years 1 to 9999.
 #[inline]
 pub(super) fn timestamp(micros: i64, room: &mut Room) -> Option<usize> {
     date(micros.div_euclid(DAY_MICROS), room)?;
@@ -129,7 +129,7 @@ pub(super) fn timestamp(micros: i64, room: &mut Room) -> Option<usize> {
     Some(trimmed_fraction(26, room))
 }
 
-/// `2024-07-01 05:06:07+05:30`, for a zone that is `offset` seconds east of UTC.
+/// Formats a timestamp like `2024-07-01 05:06:07+05:30` for a zone that is `offset` seconds east of UTC, and returns the length.
 #[inline]
 pub(super) fn zoned_timestamp(micros: i64, offset: i64, room: &mut Room) -> Option<usize> {
     if offset % 60 != 0 || offset.abs() >= 100 * 3600 {
@@ -141,7 +141,7 @@ pub(super) fn zoned_timestamp(micros: i64, offset: i64, room: &mut Room) -> Opti
     Some(end + if offset % 3600 == 0 { 3 } else { 6 })
 }
 
-/// Two digits each for hours, minutes and seconds.
+/// Converts seconds to two ASCII digits each for hours, minutes and seconds.
 #[inline]
 fn clock_digits(seconds: u64) -> [u8; 8] {
     digits_of_pairs((seconds / 3600) | ((seconds / 60 % 60) << 16) | ((seconds % 60) << 32)).to_le_bytes()

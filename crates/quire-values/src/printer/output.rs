@@ -1,48 +1,49 @@
 //! A buffer for the protocol messages that carry rows.
 //!
-//! The buffer keeps initialized room behind its end. A short value is stored there in whole words, and the end then advances by the value's
-//! length. That costs much less than a call of `memcpy`.
+//! The buffer keeps initialized spare space after its end. A short value is stored there in whole words, and the end then advances by the
+//! value's length. That costs much less than a call of `memcpy`.
 
 use quire_error::sqlstate;
 
 use super::numerals::{ROOM_BYTES, Room, store};
 use crate::ValueError;
 
-/// A buffer of this size is sent: it fits the processor's cache, and the hand-over to the sending thread costs little beside filling it.
+/// The size at which an output buffer is sent. It fits the processor's cache, and handing it to the sending thread costs little compared
+/// with filling it.
 const FULL_BYTES: usize = 256 << 10;
-/// The last row passes [`FULL_BYTES`]. Few rows pass it by more than this, and have the buffer reallocated.
+/// Extra capacity for the last row, which passes [`FULL_BYTES`]. Few rows pass it by more, and so cause a reallocation.
 const OVERRUN_BYTES: usize = 16 << 10;
-/// A generous guess at the size of a value, for the allocation.
+/// A generous estimate of the size of one output value, used for the initial allocation.
 const VALUE_BYTES: usize = 32;
-/// Room is initialized in steps of this size, which is small because [`Output::append`] discards the room.
+/// The step in which an output buffer's spare space is initialized. It is small because [`Output::append`] discards that space.
 const STEP_BYTES: usize = 512;
 
 const LOW_BITS: u64 = 0x0101_0101_0101_0101;
 const HIGH_BITS: u64 = LOW_BITS << 7;
 
-/// Messages under construction.
+/// A buffer in which protocol messages with rows are built.
 #[derive(Default)]
 pub struct Output {
     bytes: Vec<u8>,
-    /// The bytes from here on are room.
+    /// The length of the written data. The bytes after it are spare space.
     end: usize,
 }
 
 impl Output {
-    /// A message begins with its type and its length.
+    /// The size of a protocol message's header: its type byte and its length.
     pub const HEADER_BYTES: usize = 5;
 
-    /// A buffer for so many values, or for as many of them as fill it.
+    /// Creates a buffer for `count` values, but no larger than a full buffer.
     pub fn for_values(count: usize) -> Output {
         Output::with_capacity((count * VALUE_BYTES).min(FULL_BYTES + OVERRUN_BYTES))
     }
 
-    /// A buffer that takes so many bytes without a reallocation.
+    /// Creates a buffer that holds `bytes` bytes without reallocating.
     pub fn with_capacity(bytes: usize) -> Output {
         Output { bytes: Vec::with_capacity(bytes + STEP_BYTES), end: 0 }
     }
 
-    /// The position of the next byte.
+    /// Returns the offset at which the next byte will be written.
     #[inline]
     pub fn end(&self) -> usize {
         self.end
@@ -54,13 +55,13 @@ impl Output {
         self.end >= FULL_BYTES
     }
 
-    /// The bytes that were written.
+    /// Returns the written bytes as a vector.
     pub fn into_bytes(mut self) -> Vec<u8> {
         self.bytes.truncate(self.end);
         self.bytes
     }
 
-    /// Lets a function work on the written bytes as a plain vector.
+    /// Calls `write` with the written bytes as a plain vector, to which it may append.
     #[inline]
     pub fn append<T>(&mut self, write: impl FnOnce(&mut Vec<u8>) -> T) -> T {
         self.bytes.truncate(self.end);
@@ -82,20 +83,20 @@ impl Output {
         self.bytes.resize(self.end + STEP_BYTES, 0);
     }
 
-    /// Counts the first bytes of the room as written.
+    /// Marks the first `length` bytes of the spare space as written.
     #[inline]
     pub(super) fn advance(&mut self, length: usize) {
         self.end += length;
     }
 
-    /// Appends a few bytes.
+    /// Appends a short, fixed number of bytes to the buffer.
     #[inline]
     pub fn put<const N: usize>(&mut self, bytes: [u8; N]) {
         store(self.room(), 0, bytes);
         self.end += N;
     }
 
-    /// Appends any number of bytes.
+    /// Appends a byte slice of any length to the buffer.
     #[inline]
     pub fn put_slice(&mut self, bytes: &[u8]) {
         match self.bytes.get_mut(self.end..self.end + bytes.len()) {
@@ -109,14 +110,14 @@ impl Output {
         self.end += bytes.len();
     }
 
-    /// Begins a message of a type, and returns the position of its body.
+    /// Begins a protocol message of the type `kind`, and returns the offset of its body.
     #[inline]
     pub fn begin_message(&mut self, kind: u8) -> usize {
         self.put([kind, 0, 0, 0, 0]);
         self.end
     }
 
-    /// Fills in the length of the message whose body begins at `start`. 54000 if the protocol cannot express it.
+    /// Fills in the length of the message whose body begins at `start`. Fails with 54000 if the message is too long for the protocol.
     #[inline]
     pub fn end_message(&mut self, start: usize) -> Result<(), ValueError> {
         let Ok(length) = i32::try_from(self.end - start + 4) else {
@@ -126,20 +127,20 @@ impl Output {
         Ok(())
     }
 
-    /// Begins a value that has its length before it, and returns the value's position. The value is NULL unless [`Output::end_value`] follows.
+    /// Begins a length-prefixed value, and returns the value's offset. The value is NULL unless [`Output::end_value`] follows.
     #[inline]
     pub fn begin_value(&mut self) -> usize {
         self.put((-1i32).to_be_bytes());
         self.end
     }
 
-    /// Fills in the length of the value that begins at `start`. A value that is too long fails with its message.
+    /// Fills in the length of the value that begins at `start`. If the value is too long, ending its message fails.
     #[inline]
     pub fn end_value(&mut self, start: usize) {
         store(&mut self.bytes, start - 4, ((self.end - start) as i32).to_be_bytes());
     }
 
-    /// Whether the bytes from `start` on contain a control character or one of two others.
+    /// Whether the bytes from `start` on contain a control character or one of the two bytes `others`.
     #[inline]
     pub fn has_control_or(&mut self, start: usize, others: [u8; 2]) -> bool {
         let (first, second) = (LOW_BITS * u64::from(others[0]), LOW_BITS * u64::from(others[1]));
@@ -160,7 +161,7 @@ impl Output {
         self.room();
         while at < self.end {
             let (word, written) = self.word(at);
-            // Continuation bytes, `10xxxxxx`, take no width. The product adds their marks in its highest byte.
+            // Continuation bytes, `10xxxxxx`, have no width. The product sums their flags in its highest byte.
             padded_end += (((word & !(word << 1) & written) >> 7).wrapping_mul(LOW_BITS) >> 56) as usize;
             at += 8;
         }
@@ -170,7 +171,8 @@ impl Output {
         }
     }
 
-    /// The eight bytes at a position before the end, and a mask with the high bit of each that is written. The others are room.
+    /// Reads eight bytes at an offset before the end. Also returns a mask with the high bit of each byte that is written data and not spare
+    /// space.
     #[inline]
     fn word(&self, at: usize) -> (u64, u64) {
         let word = u64::from_le_bytes(*self.bytes[at..].first_chunk().expect("the caller has made room"));
@@ -178,7 +180,7 @@ impl Output {
     }
 }
 
-/// Sets the high bit of the first byte that is below `limit`, and of no byte before it. Other bits mean nothing.
+/// Sets the high bit of the word's first byte that is below `limit`, and of no earlier byte. The other bits of the result are meaningless.
 #[inline]
 fn below(word: u64, limit: u8) -> u64 {
     word.wrapping_sub(LOW_BITS * u64::from(limit)) & !word

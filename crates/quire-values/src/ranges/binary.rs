@@ -1,4 +1,4 @@
-//! PostgreSQL's binary form: what bounds there are in one byte, then each with its length.
+//! PostgreSQL's binary format of ranges: a byte of flags, then each bound with its length.
 
 use quire_error::sqlstate;
 use quire_types::{RangeOver, SqlType};
@@ -13,7 +13,7 @@ const UPPER_INCLUSIVE: u8 = 0x04;
 const NO_LOWER: u8 = 0x08;
 const NO_UPPER: u8 = 0x10;
 
-/// Appends a value.
+/// Appends a stored range or multirange in PostgreSQL's binary format.
 pub(crate) fn send(ty: SqlType, over: RangeOver, bytes: &[u8], out: &mut Vec<u8>) {
     let spans = super::read(over, bytes);
     if let SqlType::Multirange(_) = ty {
@@ -58,7 +58,7 @@ fn send_span(over: RangeOver, span: &Span, out: &mut Vec<u8>) {
     }
 }
 
-/// The spans of a value in this form.
+/// Decodes a binary range or multirange into its spans.
 pub(crate) fn receive(ty: SqlType, over: RangeOver, mut bytes: &[u8]) -> Result<Vec<Span>, ValueError> {
     let spans = match ty {
         SqlType::Multirange(_) => {
@@ -84,7 +84,7 @@ fn next<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], ValueError> {
     Ok(*head)
 }
 
-/// What comes with its length before it.
+/// Consumes a length-prefixed item from the front of `bytes`.
 fn part<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], ValueError> {
     let length = usize::try_from(i32::from_be_bytes(next(bytes)?)).map_err(|_| short())?;
     let (part, rest) = bytes.split_at_checked(length).ok_or_else(short)?;

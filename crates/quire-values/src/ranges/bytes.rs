@@ -1,17 +1,19 @@
-//! The bytes that ranges and multiranges are kept as. They sort as PostgreSQL sorts the values.
+//! The stored form of ranges and multiranges: bytes that sort as PostgreSQL sorts the values.
 //!
-//! Each span is its lower bound, then its upper one; an empty range has no bytes.
+//! Each span is its lower bound, then its upper bound. An empty range has no bytes.
 //!
 //! | Bound | Lower | Upper |
 //! |---|---|---|
 //! | none | `01` | `02` |
-//! | a point | `02`, the point, `00` with it or `01` without | `01`, the point, `00` without it or `01` with |
+//! | a point | `02`, the point, `00` if inclusive or `01` if not | `01`, the point, `00` if exclusive or `01` if not |
 //!
-//! A point is an integer, days or microseconds since 1970, in four or eight bytes with the first bit turned; or a numeric's key. How many digits each
-//! numeric shows follows behind all spans, after a `00`: two bytes for each bound, so that equal ranges differ in their last bytes only.
+//! A point is an integer, or days or microseconds since 1970, in four or eight bytes with the sign bit inverted; or the sort key of a
+//! numeric. The scales of numerics follow all spans, after a `00`, in two bytes for each bound. So equal ranges differ only in their last
+//! bytes.
 //!
-//! In ranges that users define a point is a number of eight bytes (floats as such, too), a numeric's key, or bytes that sort as the values do: `00`
-//! in them is `00 FF`, and `00 00` ends them. Where these are not the value's binary form, that follows likewise, of each bound after its length.
+//! In a user-defined range type, a point is a number of eight bytes (floats too), the sort key of a numeric, or bytes that sort as the
+//! values do. In those bytes, `00` is escaped as `00 FF`, and `00 00` ends them. If they differ from a value's binary format, the binary
+//! forms follow all spans after a `00`, each with its length.
 
 use quire_types::{RangeOver, SqlType};
 
@@ -19,18 +21,18 @@ use super::points::{is_whole, read_escaped, write_escaped};
 use super::{Bound, Point, Span};
 use crate::exact;
 
-/// Before a bound: whether it is less or more than the other kind is decided by these alone.
+/// The lower of the two tag bytes before a stored bound. The tag alone orders infinite bounds against finite ones.
 const FIRST: u8 = 1;
 const SECOND: u8 = 2;
-/// Between the bounds of numerics and the digits that they show.
+/// The byte that separates the spans of a stored range from the scales or binary forms that follow.
 const END: u8 = 0;
 
-/// Whether the points are numerics, which may be equal and show other digits.
+/// Whether a range type is over numerics, whose equal bounds may differ in scale.
 pub fn of_numbers(over: RangeOver) -> bool {
     over.element() == SqlType::NUMERIC
 }
 
-/// The bytes of a value.
+/// Encodes the spans of a range or multirange in its stored form.
 pub(crate) fn write(over: RangeOver, spans: &[Span]) -> Vec<u8> {
     let mut out = vec![];
     for span in spans {
@@ -79,7 +81,7 @@ fn write_bound(over: RangeOver, bound: &Bound, [none, some]: [u8; 2], is_later: 
     out.push(is_later.into());
 }
 
-/// The inverse. What is behind bytes that no value has is left out: what is stored was checked when it was written.
+/// Decodes a stored range or multirange into its spans. Decoding stops at invalid bytes, since values are validated when they are written.
 pub fn read(over: RangeOver, mut bytes: &[u8]) -> Vec<Span> {
     let mut spans = vec![];
     while let Some((span, rest)) = read_span(over, bytes) {
@@ -142,7 +144,8 @@ fn read_bound(over: RangeOver, bytes: &[u8], [none, some]: [u8; 2]) -> Option<(O
     Some((Some(point), *is_later == 1, rest))
 }
 
-/// What equal values have in common, however many digits their bounds show.
+/// Returns the sort key of a stored range: its bytes without the scales and binary forms of its bounds, which are the same for equal
+/// ranges.
 pub fn key(over: RangeOver, bytes: &[u8]) -> &[u8] {
     let mut rest = bytes;
     let has_more = of_numbers(over) || matches!(over, RangeOver::User { .. });
@@ -152,7 +155,7 @@ pub fn key(over: RangeOver, bytes: &[u8]) -> &[u8] {
     if has_more { &bytes[..bytes.len() - rest.len()] } else { bytes }
 }
 
-/// The bytes of ranges of numerics with as few digits as these need: the same for all that are equal.
+/// Re-encodes a range of numerics with the smallest scale for each bound, so that equal ranges have equal bytes.
 pub fn canonical(over: RangeOver, bytes: &[u8]) -> Vec<u8> {
     let mut spans = read(over, bytes);
     for bound in spans.iter_mut().flat_map(|span| [&mut span.lower, &mut span.upper]) {

@@ -1,7 +1,7 @@
-//! Ranges and multiranges: all values between two bounds, and sets of such.
+//! Ranges and multiranges.
 //!
-//! A multirange is its spans, of which each has a value, in order and with something between them. A range is one of them, or none where it is
-//! empty. So whatever is asked of ranges is asked of spans, in [`sets`], and both are kept, read and written alike.
+//! Both are represented as a sorted list of non-empty spans with gaps between them. A range has one span, or none if it is empty. So the
+//! set operations in [`sets`] work on spans, and both kinds of type share their stored form, input and output.
 
 use std::cmp::Ordering;
 
@@ -27,18 +27,18 @@ pub(crate) use binary::{receive, send};
 mod sets;
 pub use sets::{are_adjacent, common, contains, difference, ends_no_later, hull, is_left_of, meet, merged, starts_no_earlier};
 
-/// A value that a range may begin or end with.
+/// The value of a finite range bound.
 #[derive(Clone, Debug)]
 pub enum Point {
-    /// An integer, days or microseconds.
+    /// A bound that is held as an integer: a number, days or microseconds.
     Whole(i64),
-    /// A numeric, in the bytes that it is kept as.
+    /// A numeric bound, in its stored form.
     Number(Vec<u8>),
-    /// Anything else: bytes that sort as the values do, and its binary form.
+    /// A bound of any other type: a sort key, and the value's binary format.
     Value {
-        /// Equal for equal values.
+        /// Bytes that sort as the bound values do, and are equal for equal values.
         key: Vec<u8>,
-        /// What a client is sent.
+        /// The bound's value in PostgreSQL's binary format.
         form: Vec<u8>,
     },
 }
@@ -50,7 +50,7 @@ impl Ord for Point {
             // 1.5 and 1.50 are equal.
             (Point::Number(a), Point::Number(b)) => exact::key(a).cmp(exact::key(b)),
             (Point::Value { key: a, .. }, Point::Value { key: b, .. }) => a.cmp(b),
-            // Of one range all are of one kind.
+            // The bounds of one range type are always of the same variant.
             (Point::Whole(_), _) | (Point::Number(_), Point::Value { .. }) => Ordering::Less,
             (Point::Number(_) | Point::Value { .. }, _) => Ordering::Greater,
         }
@@ -71,12 +71,12 @@ impl PartialEq for Point {
 
 impl Eq for Point {}
 
-/// Where a range begins or ends.
+/// The lower or upper bound of a range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bound {
-    /// `None` where it goes on for ever.
+    /// The bound's value. `None` for an infinite bound.
     pub point: Option<Point>,
-    /// Whether the point is in the range.
+    /// Whether the bound's value belongs to the range.
     pub inclusive: bool,
 }
 
@@ -85,16 +85,17 @@ impl Bound {
         Bound { inclusive: inclusive && point.is_some(), point }
     }
 
-    /// Where what is on its other side ends or begins.
+    /// Returns the complementary bound: the same value with the opposite inclusiveness.
     fn turned(&self) -> Bound {
         Bound::new(self.point.clone(), !self.inclusive)
     }
 }
 
-/// A place among all bounds: before or after all points, or at one, and then before it, at it or after it.
+/// A sortable position of a range bound: -1, 0 or 1 for minus infinity, a value or infinity; the value; and -1, 0 or 1 for just before, at
+/// or just after it.
 type Place<'a> = (i8, Option<&'a Point>, i8);
 
-/// All values between two bounds, of which there is at least one.
+/// A non-empty range: all values between a lower and an upper bound.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Span {
     pub lower: Bound,
@@ -102,9 +103,9 @@ pub struct Span {
 }
 
 impl Span {
-    /// The span between two bounds; `None` if there is nothing. 22000 if they are in the wrong order.
+    /// Creates the span between two bounds, or `None` if it is empty. Fails with 22000 if the bounds are in the wrong order.
     ///
-    /// Between integers and days there is nothing: such a span begins with a value that it has, and ends before one that it has not.
+    /// Ranges of integers and dates are canonicalized to an inclusive lower and an exclusive upper bound.
     pub fn new(over: RangeOver, lower: Bound, upper: Bound) -> Result<Option<Span>, ValueError> {
         if let (Some(first), Some(last)) = (&lower.point, &upper.point)
             && first > last
@@ -119,7 +120,7 @@ impl Span {
         Ok((!span.is_empty()).then_some(span))
     }
 
-    /// A value by itself, to be looked for.
+    /// Returns the span that contains exactly one value, for containment tests.
     pub fn of(point: Point) -> Span {
         let bound = Bound::new(Some(point), true);
         Span { lower: bound.clone(), upper: bound }
@@ -144,13 +145,13 @@ impl Span {
     }
 }
 
-/// A bound of integers or days, moved to the next of them where it is not as they are kept.
+/// Canonicalizes a bound of an integer or date range: a lower bound becomes inclusive, and an upper bound exclusive.
 fn in_steps(over: RangeOver, bound: Bound, is_lower: bool) -> Result<Bound, ValueError> {
     let Some(Point::Whole(value)) = bound.point else { return Ok(bound) };
     let next = match over {
         _ if bound.inclusive == is_lower => return Ok(bound),
         RangeOver::Timestamp | RangeOver::Timestamptz | RangeOver::Numeric | RangeOver::User { .. } => return Ok(bound),
-        // Of no other day it is next to.
+        // An infinite date has no next day.
         RangeOver::Date if [i64::from(i32::MIN), i64::from(i32::MAX)].contains(&value) => return Ok(bound),
         RangeOver::Date => {
             Some(value + 1).filter(|day| super::datetime::is_day(*day)).ok_or((sqlstate::DATETIME_FIELD_OVERFLOW, "date out of range"))

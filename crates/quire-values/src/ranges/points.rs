@@ -1,4 +1,4 @@
-//! What ranges begin and end with, as values of its type: from a column and into one.
+//! Converts between range bounds and Arrow columns of the range's subtype.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use quire_types::SqlType;
 use super::Point;
 use crate::{ColumnBuilder, TimeContext, exact, without_case, write_binary};
 
-/// Whether a user may define ranges over a type.
+/// Whether a type may be the subtype of a user-defined range.
 pub fn may_bound_ranges(ty: SqlType) -> bool {
     let ty = ty.element().unwrap_or(ty);
     let is_long = matches!(ty, SqlType::Text | SqlType::Varchar(None) | SqlType::Citext | SqlType::Name | SqlType::QuotedChar);
@@ -23,14 +23,14 @@ pub fn may_bound_ranges(ty: SqlType) -> bool {
     is_long || is_fixed || is_other || is_whole(ty)
 }
 
-/// Whether values are kept as numbers of 64 bits.
+/// Whether range bounds of this type are held as 64-bit integers.
 pub(super) fn is_whole(ty: SqlType) -> bool {
     let is_number = matches!(ty, SqlType::Bool | SqlType::Int2 | SqlType::Int4 | SqlType::Int8 | SqlType::Oid);
     let is_time = matches!(ty, SqlType::Date | SqlType::Time | SqlType::Timestamp | SqlType::Timestamptz);
     is_number || is_time || matches!(ty, SqlType::Float4 | SqlType::Float8)
 }
 
-/// A number that is greater where the float is. NaN is the greatest.
+/// Maps a float to an integer with the same order. NaN is the greatest.
 fn of_float(value: f64) -> i64 {
     let value = if value.is_nan() { f64::NAN } else { value + 0.0 };
     let bits = value.to_bits() as i64;
@@ -42,7 +42,7 @@ fn to_float(value: i64) -> f64 {
 }
 
 impl Point {
-    /// A value of a column of the type; `None` for NULL.
+    /// Reads a range bound from a row of a column. Returns `None` for NULL.
     pub fn of(column: &ArrayRef, row: usize, ty: SqlType) -> Option<Point> {
         if column.is_null(row) {
             return None;
@@ -66,7 +66,7 @@ impl Point {
         })
     }
 
-    /// Bytes that sort as the points do.
+    /// Appends a key that sorts as the bound values do.
     fn write_key(&self, out: &mut Vec<u8>) {
         match self {
             Point::Whole(value) => out.extend_from_slice(&(value ^ i64::MIN).to_be_bytes()),
@@ -76,7 +76,7 @@ impl Point {
     }
 }
 
-/// Bytes that sort as the values do, which are kept neither as a number nor as a numeric.
+/// Computes the sort key of a range bound that is neither a 64-bit number nor a numeric.
 fn key(column: &ArrayRef, row: usize, ty: SqlType, form: &[u8]) -> Vec<u8> {
     const END: u8 = 1;
     const ITEM: u8 = 2;
@@ -100,14 +100,14 @@ fn key(column: &ArrayRef, row: usize, ty: SqlType, form: &[u8]) -> Vec<u8> {
             out.push(END);
             out
         }
-        // Text, bytes and UUIDs sort as what is sent of them.
+        // Text, bytes and UUIDs sort as their binary format does.
         _ => form.to_vec(),
     }
 }
 
 const ESCAPED: u8 = 0xFF;
 
-/// Appends bytes so that they end: before what is longer.
+/// Appends bytes with zeros escaped and with a terminator, so that a prefix sorts before longer values.
 pub(super) fn write_escaped(bytes: &[u8], out: &mut Vec<u8>) {
     for byte in bytes {
         out.push(*byte);
@@ -118,7 +118,7 @@ pub(super) fn write_escaped(bytes: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(&[0, 0]);
 }
 
-/// The inverse, and what is behind it.
+/// Decodes bytes that `write_escaped` wrote. Also returns the remaining input.
 pub(super) fn read_escaped(bytes: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     let (mut out, mut rest) = (vec![], bytes);
     loop {
@@ -137,7 +137,7 @@ pub(super) fn read_escaped(bytes: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     }
 }
 
-/// A column of the type of points.
+/// Builds a column of the type `ty` from range bounds.
 pub fn column_of(ty: SqlType, points: impl Iterator<Item = Option<Point>>) -> ArrayRef {
     if ty == SqlType::NUMERIC {
         let number = |point: Option<Point>| if let Some(Point::Number(number)) = point { Some(number) } else { None };
@@ -147,7 +147,7 @@ pub fn column_of(ty: SqlType, points: impl Iterator<Item = Option<Point>>) -> Ar
         let mut column = ColumnBuilder::new(ty);
         for point in points {
             let form = if let Some(Point::Value { form, .. }) = point { Some(form) } else { None };
-            // It was a value when it was written.
+            // The binary form was valid when it was written.
             if form.is_none_or(|form| column.append_binary(&form, &TimeContext::unknown()).is_err()) {
                 column.append_null();
             }

@@ -1,20 +1,20 @@
-//! What is asked of ranges and multiranges, and what is made of two of them. Both are their spans, in order.
+//! Predicates and set operations on ranges and multiranges, both given as sorted lists of spans.
 
 use quire_types::RangeOver;
 
 use super::{Bound, Span};
 use crate::ValueError;
 
-/// Whether all of `b` is in `a`.
+/// Whether the ranges `a` contain all values of the ranges `b`.
 pub fn contains(a: &[Span], b: &[Span]) -> bool {
     b.iter().all(|inner| {
-        // Of those that begin no later only the last may reach its end.
+        // Only the last span that starts no later can contain `inner`.
         let begun = a.partition_point(|outer| outer.start() <= inner.start());
         a[..begun].last().is_some_and(|outer| inner.end() <= outer.end())
     })
 }
 
-/// Whether they have a value in common.
+/// Whether two ranges or multiranges overlap.
 pub fn meet(a: &[Span], b: &[Span]) -> bool {
     let (mut a, mut b) = (a.iter().peekable(), b.iter().peekable());
     while let (Some(one), Some(other)) = (a.peek(), b.peek()) {
@@ -30,22 +30,22 @@ pub fn meet(a: &[Span], b: &[Span]) -> bool {
     false
 }
 
-/// Whether all of `a` comes before all of `b`. Nothing does before or after what is empty, here and below.
+/// Whether all values of the ranges `a` lie before all values of `b`. False if either is empty.
 pub fn is_left_of(a: &[Span], b: &[Span]) -> bool {
     a.last().zip(b.first()).is_some_and(|(a, b)| a.end() < b.start())
 }
 
-/// Whether `a` does not go on after `b`.
+/// Whether the ranges `a` do not extend to the right of `b`. False if either is empty.
 pub fn ends_no_later(a: &[Span], b: &[Span]) -> bool {
     a.last().zip(b.last()).is_some_and(|(a, b)| a.end() <= b.end())
 }
 
-/// Whether `a` does not begin before `b`.
+/// Whether the ranges `a` do not extend to the left of `b`. False if either is empty.
 pub fn starts_no_earlier(a: &[Span], b: &[Span]) -> bool {
     a.first().zip(b.first()).is_some_and(|(a, b)| a.start() >= b.start())
 }
 
-/// Whether one begins where the other ends.
+/// Whether one of two ranges or multiranges begins exactly where the other ends.
 pub fn are_adjacent(a: &[Span], b: &[Span]) -> bool {
     let touch = |a: &[Span], b: &[Span]| a.last().zip(b.first()).is_some_and(|(a, b)| touch(&a.upper, &b.lower));
     touch(a, b) || touch(b, a)
@@ -55,7 +55,7 @@ fn touch(upper: &Bound, lower: &Bound) -> bool {
     upper.point.is_some() && upper.point == lower.point && upper.inclusive != lower.inclusive
 }
 
-/// Spans in any order as those of a multirange: what overlaps or touches is one.
+/// Sorts spans, and merges those that overlap or touch, to form a multirange.
 pub fn merged(mut spans: Vec<Span>) -> Vec<Span> {
     spans.sort_by(|a, b| a.start().cmp(&b.start()));
     let mut out: Vec<Span> = Vec::with_capacity(spans.len());
@@ -72,7 +72,7 @@ pub fn merged(mut spans: Vec<Span>) -> Vec<Span> {
     out
 }
 
-/// What is in both.
+/// Computes the intersection of two ranges or multiranges.
 pub fn common(a: &[Span], b: &[Span]) -> Vec<Span> {
     let (mut a, mut b) = (a.iter().peekable(), b.iter().peekable());
     let mut out = vec![];
@@ -91,7 +91,7 @@ pub fn common(a: &[Span], b: &[Span]) -> Vec<Span> {
     out
 }
 
-/// What is in `a` and not in `b`.
+/// Computes the values that are in the ranges `a` and not in `b`.
 pub fn difference(over: RangeOver, a: &[Span], b: &[Span]) -> Result<Vec<Span>, ValueError> {
     let mut out = vec![];
     for span in a {
@@ -115,7 +115,7 @@ pub fn difference(over: RangeOver, a: &[Span], b: &[Span]) -> Result<Vec<Span>, 
     Ok(out)
 }
 
-/// The smallest span that has all of them.
+/// Returns the smallest range that contains all of the sorted spans.
 pub fn hull(spans: &[Span]) -> Option<Span> {
     let (first, last) = (spans.first()?, spans.last()?);
     Some(Span { lower: first.lower.clone(), upper: last.upper.clone() })

@@ -4,7 +4,7 @@ use quire_types::{RangeOver, SqlType};
 use super::{canonical, key, merged, read, write};
 use crate::{TimeContext, parse_binary, parse_text, write_binary, write_text};
 
-/// A value in text as it is shown again, or why it is none.
+/// Parses a value and formats it again, or returns the error's text.
 fn shown(ty: SqlType, text: &str) -> String {
     let value: ArrayRef = match parse_text(ty, text, &TimeContext::unknown()) {
         Ok(value) => value,
@@ -84,7 +84,7 @@ fn bytes_sort_as_the_ranges_do() {
     assert_eq!(key(RangeOver::Numeric, &one), key(RangeOver::Numeric, &other));
 }
 
-/// A range that a user defined.
+/// Returns a user-defined range type over the named subtype.
 fn over(element: &str) -> RangeOver {
     SqlType::parse_name(&format!("range:20000<{element}>")).and_then(SqlType::range_over).expect("a range")
 }

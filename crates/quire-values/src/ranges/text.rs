@@ -1,4 +1,4 @@
-//! `[1,5)`, `empty` and `{[1,5),[7,9)}`.
+//! The text format of ranges and multiranges: `[1,5)`, `empty` and `{[1,5),[7,9)}`.
 
 use std::collections::HashMap;
 use std::io::Write;
@@ -17,7 +17,7 @@ use crate::{Style, TimeContext, ValueError, exact, is_blank, parse_text, write_s
 /// Metadata key on the column of a `tstzrange`: the zone in which its bounds are shown.
 const ZONE: &str = "quire.zone";
 
-/// The column with the zone that ranges of moments are shown in; of all others as it is.
+/// Tags a column of `timestamptz` ranges with the zone in which they are shown. Returns other columns unchanged.
 pub fn in_zone(column: &ArrayRef, zone: &str) -> ArrayRef {
     let over = SqlType::of_arrow(column.data_type()).and_then(SqlType::range_over);
     let has_moments = over.is_some_and(|over| over.element() == SqlType::Timestamptz);
@@ -32,7 +32,7 @@ fn zone_of(data_type: &DataType) -> &str {
     fields.first().and_then(|field| field.metadata().get(ZONE)).map_or("UTC", String::as_str)
 }
 
-/// Appends a value of a column as text.
+/// Appends the range or multirange in a row of a column as text.
 pub(crate) fn write_text(column: &ArrayRef, row: usize, ty: SqlType, style: Style, out: &mut Vec<u8>) {
     let Some(over) = ty.range_over() else { return };
     let spans = super::read(over, column.as_struct().column(0).as_binary::<i64>().value(row));
@@ -59,7 +59,7 @@ pub(crate) fn write_text(column: &ArrayRef, row: usize, ty: SqlType, style: Styl
     }
 }
 
-/// In quotes where it would read as something else.
+/// Appends a range bound as text, in quotes if it is empty or contains special characters.
 fn write_point(over: RangeOver, point: Option<&Point>, style: Style, zone: &str, out: &mut Vec<u8>) {
     let mut text = vec![];
     match (point, over) {
@@ -91,7 +91,7 @@ fn write_point(over: RangeOver, point: Option<&Point>, style: Style, zone: &str,
     out.push(b'"');
 }
 
-/// The spans of a value in text.
+/// Parses a range or multirange literal into its spans.
 pub(crate) fn parse(ty: SqlType, over: RangeOver, text: &str, time_context: &TimeContext<'_>) -> Result<Vec<Span>, ValueError> {
     match ty {
         SqlType::Multirange(_) => {
@@ -130,8 +130,8 @@ fn parse_range(over: RangeOver, text: &str, time_context: &TimeContext<'_>) -> R
     Span::new(over, bound(lower, trimmed.starts_with('['))?, bound(upper, rest.starts_with(']'))?)
 }
 
-/// What stands before the character that ends a bound, without quotes and backslashes, and the rest from there on; no text is no bound. `None` if
-/// nothing ends it.
+/// Parses one bound of a range literal, and resolves quotes and escapes. Returns its text, or `None` for an omitted bound, and the
+/// remaining input. Fails with `None` if the bound is unterminated.
 fn bound_text(text: &str) -> Option<(Option<String>, &str)> {
     let ends = |c: char| matches!(c, ',' | ')' | ']');
     if text.starts_with(ends) {
@@ -173,7 +173,7 @@ fn parse_point(over: RangeOver, text: &str, time_context: &TimeContext<'_>) -> R
     })
 }
 
-/// The ranges in the text of a multirange.
+/// Splits a multirange literal into the texts of its ranges.
 fn ranges_of(text: &str) -> Result<Vec<&str>, ValueError> {
     let malformed = |detail: &str| malformed("multirange", text, detail);
     let ended = || malformed("Unexpected end of input.");
@@ -204,7 +204,7 @@ fn ranges_of(text: &str) -> Result<Vec<&str>, ValueError> {
     }
 }
 
-/// How far the range goes that text begins with.
+/// Returns the length of the range literal at the start of a text.
 fn range_length(text: &str) -> Option<usize> {
     let (mut is_quoted, mut is_escaped) = (false, false);
     for (at, c) in text.char_indices() {

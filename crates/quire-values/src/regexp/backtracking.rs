@@ -1,7 +1,7 @@
-//! Patterns with look-around and back references, which no automaton knows: a small machine tries one way through them after the other.
+//! A backtracking matcher for patterns with look-around and back references, which no automaton supports.
 //!
-//! A pattern becomes steps. Where two ways lead on, the second is put on a stack, with what has to be undone before it is taken; so nothing here
-//! goes deeper with the length of a text. Of several matches at a place it gives the one that it comes to first.
+//! A pattern is compiled to instructions. At a branch, the second alternative is pushed on an explicit stack with the state to restore, so
+//! recursion does not grow with the text. Among several matches at one position, the matcher returns the first that it finds.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -13,28 +13,29 @@ use super::syntax::Translated;
 use super::{invalid, too_complex};
 use crate::lower_letter;
 
-/// Steps of one search: a tenth of a second. A pattern may have more ways through a text than there is time for.
+/// The maximum number of instructions that one backtracking search executes, about a tenth of a second. A pattern may have exponentially
+/// many ways to match.
 const STEPS_MAX: usize = 10_000_000;
-/// Steps that a pattern may become: `(a{100}){100}` repeats them.
+/// The maximum number of instructions of a compiled pattern. Counted repetitions such as `(a{100}){100}` multiply them.
 const PROGRAM_MAX: usize = 20_000;
-/// Groups within each other.
+/// The maximum nesting depth of groups in a backtracking pattern.
 const DEPTH_MAX: usize = 100;
 
 #[derive(Clone)]
 enum Step {
-    /// A character out of these.
+    /// Matches one character within these ranges.
     One(Arc<[(char, char)]>),
-    /// Goes on at the first, or at the second if that leads nowhere.
+    /// Continues at the first instruction, and backtracks to the second if that fails.
     Fork(usize, usize),
     Jump(usize),
-    /// Notes the place: where a group begins or ends, or a repetition.
+    /// Saves the current position in a slot: the start or end of a group, or the start of a repetition.
     Note(usize),
-    /// Leads on if the place is another than the one that was noted: nothing is repeated for ever.
+    /// Succeeds only if the position differs from the one in this slot, which prevents endless empty repetitions.
     Moved(usize),
     Holds(Assertion),
-    /// What the group has matched, once more.
+    /// A back reference: matches the text that this group captured.
     Again(usize),
-    /// Leads on at `next` if what stands behind this step matches here, or before here; or if it does not.
+    /// A look-ahead or look-behind, whose pattern follows this instruction. Matching continues at `next` if the assertion holds.
     Look {
         is_ahead: bool,
         is_negated: bool,
@@ -57,19 +58,19 @@ enum Assertion {
 
 pub(super) struct Program {
     steps: Vec<Step>,
-    /// The whole match, and groups that may be asked for.
+    /// The number of capture groups, including the whole match.
     groups: usize,
     notes: usize,
     insensitive: bool,
 }
 
-/// What is left to try: a way, or a note as it was before.
+/// An entry of the backtracking stack: an alternative to try, or a slot's old value to restore.
 enum Left {
     Way { step: usize, at: usize },
     Note { note: usize, was: usize },
 }
 
-/// A note that was not made.
+/// The value of a position slot that has not been set.
 const NOWHERE: usize = usize::MAX;
 
 struct Reader<'p> {
@@ -89,7 +90,8 @@ impl Program {
         Ok(Program { steps: reader.steps, groups: reader.groups, notes: reader.notes, insensitive: translated.is_insensitive })
     }
 
-    /// The groups of the first match from a byte on, the whole of it first. 54001 when it is not found in time.
+    /// Finds the first match at or after the offset `from`, and returns its groups, with the whole match first. Fails with 54001 if the
+    /// search takes too many steps.
     pub(super) fn find(&self, text: &str, from: usize) -> Result<Option<Vec<Option<Range<usize>>>>, SqlError> {
         let mut taken = 0;
         for at in (from..=text.len()).filter(|at| text.is_char_boundary(*at)) {
@@ -103,7 +105,8 @@ impl Program {
         Ok(None)
     }
 
-    /// Where what begins with a step ends, if it matches there; of what is looked for behind a place, only what ends at it.
+    /// Runs the program from an instruction and an offset, and returns the end of the match. For a look-behind, only a match that ends at
+    /// `must_end` counts.
     fn run(
         &self,
         text: &str,
@@ -174,7 +177,7 @@ impl Program {
         }
     }
 
-    /// Where a group's text ends that stands here again. A group that has matched nothing yet does not.
+    /// Matches a back reference at the offset `at`, and returns its end. A group that has captured nothing yet does not match.
     fn again(&self, text: &str, at: usize, group: Range<usize>) -> Option<usize> {
         let wanted = text.get(group)?;
         if !self.insensitive {
@@ -216,7 +219,7 @@ impl Reader<'_> {
         rest.is_some()
     }
 
-    /// `a|b|c`, up to the end or a closing parenthesis.
+    /// Compiles alternatives such as `a|b|c`, up to the end or a closing parenthesis.
     fn alternatives(&mut self) -> Result<(), SqlError> {
         let mut ends = vec![];
         loop {
@@ -235,7 +238,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// An atom with what says how often it comes.
+    /// Compiles an atom with its optional quantifier.
     fn repeated(&mut self) -> Result<(), SqlError> {
         let first = self.steps.len();
         self.atom()?;
@@ -270,7 +273,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Appends steps that were made to stand at another place.
+    /// Appends a copy of instructions that were compiled at the address `first`, and relocates their jumps.
     fn copy(&mut self, steps: &[Step], first: usize) -> Result<(), SqlError> {
         let here = self.steps.len();
         let moved = |to: usize| to - first + here;
@@ -287,7 +290,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// The least and the largest count of a repetition.
+    /// Parses a quantifier into its minimum and optional maximum count.
     fn quantifier(&mut self) -> Option<(u32, Option<u32>)> {
         for (mark, times) in [("*", (0, None)), ("+", (1, None)), ("?", (0, Some(1)))] {
             if self.take(mark) {
@@ -357,7 +360,7 @@ impl Reader<'_> {
     }
 }
 
-/// The length of the character or set that a translated pattern begins with: `a`, `\x{2E}` or `[^[0-9]a]`.
+/// Returns the length of the character or set at the start of a translated pattern: `a`, `\x{2E}` or `[^[0-9]a]`.
 fn set_length(pattern: &str) -> usize {
     if pattern.starts_with('\\') {
         return pattern.find('}').map_or(pattern.len(), |at| at + 1);

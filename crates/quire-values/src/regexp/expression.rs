@@ -1,12 +1,12 @@
-//! A compiled expression, and which of its matches is meant.
+//! A compiled regular expression, with PostgreSQL's choice among its matches.
 //!
-//! Of the matches that begin first Postgres takes the longest, or the shortest where the first quantifier is one like `*?`. The regex crate takes
-//! the one that it comes to first, by the order of alternatives and what each quantifier prefers. So where these may differ, the end is looked for
-//! by an automaton that knows no such order, and only if it is another one the groups are found anew.
+//! Among the leftmost matches, PostgreSQL takes the longest, or the shortest if the first quantifier is lazy like `*?`. The regex crate
+//! takes the first that it finds, by the order of alternatives and the greediness of each quantifier. Where the two may differ, an
+//! automaton without that order finds the end of the match. The groups are searched again only if that end differs.
 //!
-//! A final `.*` or `.*$` matches any rest of a text. It is cut from the pattern, so that no search walks through that rest.
+//! A final `.*` or `.*$` matches any rest of a text. It is removed from the pattern, so that no search scans that rest.
 //!
-//! Patterns with look-around or back references, and those whose automaton would be too large, are for [`super::backtracking`].
+//! Patterns with look-around or back references, and those whose automaton would be too large, go to [`super::backtracking`].
 
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
@@ -26,15 +26,16 @@ use super::long_search::{LongSearch, Undecided};
 use super::syntax::{ANY, Translated};
 use super::too_complex;
 
-/// Bytes that a compiled expression may take: a hostile one must not take the process.
+/// The memory limit for a compiled regular expression, so that a hostile pattern cannot exhaust the process.
 const COMPILED_BYTES_MAX: usize = 8 << 20;
-/// The product of a text's bytes and a pattern's atoms up to which a search is not interrupted: at worst about half a second.
+/// The limit for text length times pattern atoms up to which a search runs without cancellation checks. At worst that takes about half a
+/// second.
 const UNINTERRUPTED_STEPS_MAX: usize = 1 << 25;
 
 #[derive(Clone)]
 pub struct Expression {
     engine: Engine,
-    /// The groups of the last match. Each search uses the allocation again.
+    /// The capture groups of the last match. Each search reuses the allocation.
     groups: Vec<Option<Range<usize>>>,
 }
 
@@ -44,39 +45,40 @@ enum Engine {
     Backtracking(Arc<Program>),
 }
 
-/// Copies share an automaton: one of its own would find all its states anew.
+/// A pattern compiled by the regex crate. Clones share the automaton, since a new one would have to compute its states again.
 #[derive(Clone)]
 struct Automaton {
     regex: Arc<Regex>,
     slots: CaptureLocations,
     end: End,
-    /// The length of the longest text that is searched without interruption.
+    /// The length of the longest text that is searched without cancellation checks.
     short_bytes_max: usize,
-    /// Is built for the first text that is longer.
+    /// The cancellable search for long texts, which is built on first use.
     long: Arc<OnceLock<Option<LongSearch>>>,
 }
 
-/// Where PostgreSQL's match ends.
+/// How to find the end of PostgreSQL's match from the regex crate's match.
 #[derive(Clone)]
 enum End {
-    /// It ends where the regex crate's match does.
+    /// The match ends where the regex crate's match does.
     AsFound,
-    /// It ends with the text, because a final `.*` was cut from the pattern. The last group ends there too if it captured that `.*`.
+    /// The match ends with the text, because a final `.*` was removed from the pattern. The last group ends there too if it captured that
+    /// `.*`.
     OfText {
         is_captured: bool,
     },
     Searched(Arc<Ends>),
 }
 
-/// Finds where matches end.
+/// The automata that find the end of the longest or shortest match at a position.
 struct Ends {
     prefers: Prefers,
-    /// `None` for patterns that it cannot read.
+    /// A lazy DFA with its cache. `None` for a pattern that the DFA does not support.
     dfa: Option<(DFA, Mutex<dfa::Cache>)>,
     groups: (PikeVM, Mutex<pikevm::Cache>),
 }
 
-/// A match: where its groups are, the whole of it first.
+/// A match of a regular expression: the byte ranges of its groups, with the whole match first.
 pub struct Found<'e, 't> {
     text: &'t str,
     groups: &'e [Option<Range<usize>>],
@@ -95,7 +97,7 @@ impl<'t> Found<'_, 't> {
         self.place(group).map(|place| &self.text[place])
     }
 
-    /// The whole included.
+    /// Returns the number of groups in the match, including the whole match.
     pub fn count(&self) -> usize {
         self.groups.len()
     }
@@ -111,7 +113,8 @@ impl Expression {
         Ok(Expression { engine, groups: vec![] })
     }
 
-    /// An expression that shares the compiled automata with its copies, and none of the caches that a search locks.
+    /// Returns an expression that shares the compiled automata with its clones, but has its own search caches, so that searches do not
+    /// contend for locks.
     pub fn with_own_caches(mut self) -> Expression {
         if let Engine::Automaton(automaton) = &mut self.engine {
             automaton.regex = Arc::new(Regex::clone(&automaton.regex));
@@ -133,7 +136,7 @@ impl Expression {
         }
     }
 
-    /// The first match from a byte on; what is before it counts as its surroundings.
+    /// Finds the first match at or after the offset `at`. The text before it still counts for anchors and look-behind.
     pub fn find_at(&self, text: &str, at: usize) -> Result<Option<Range<usize>>, SqlError> {
         quire_kit::cancel::checkpoint();
         match &self.engine {
@@ -142,7 +145,7 @@ impl Expression {
         }
     }
 
-    /// Likewise, with its groups.
+    /// Finds the first match at or after the offset `at`, with its capture groups.
     pub fn captures_at<'t>(&mut self, text: &'t str, at: usize) -> Result<Option<Found<'_, 't>>, SqlError> {
         quire_kit::cancel::checkpoint();
         match &mut self.engine {
@@ -154,9 +157,9 @@ impl Expression {
 }
 
 impl Automaton {
-    /// `None` if the automaton would be too large.
+    /// Compiles a translated pattern with the regex crate. Returns `None` if the automaton would be too large.
     fn new(pattern: &str) -> Result<Option<Automaton>, SqlError> {
-        // A translation has no error of syntax, but its groups may be nested too deeply.
+        // A translated pattern has no syntax errors, but its groups may be nested too deeply.
         let ast = Parser::new().parse(pattern).map_err(|_| too_complex())?;
         let cut = without_rest(pattern, &ast);
         let searched = cut.as_ref().map_or(pattern, |(head, _)| head.as_str());
@@ -175,7 +178,7 @@ impl Automaton {
         Ok(Some(Automaton { slots: regex.capture_locations(), regex: Arc::new(regex), end, short_bytes_max, long: Arc::default() }))
     }
 
-    /// The search that can be cancelled, if so many bytes need it.
+    /// Returns the cancellable search if a text of this many bytes needs it.
     #[inline]
     fn long_search(&self, bytes: usize) -> Option<&LongSearch> {
         if bytes <= self.short_bytes_max {
@@ -193,7 +196,7 @@ impl Automaton {
         }
     }
 
-    /// A place from `at` on that is not behind the start of the first match; `None` if there is known to be no match.
+    /// Returns an offset from `at` on that is not past the start of the first match, or `None` if there is certainly no match.
     fn before_match(&self, text: &str, at: usize) -> Option<usize> {
         match self.long_search(text.len().saturating_sub(at)).map(|search| search.start(text, at)) {
             Some(Ok(start)) => start,
@@ -211,7 +214,7 @@ impl Automaton {
         Some(first.start..end)
     }
 
-    /// Replaces `groups` by those of the first match. None are left if nothing matches.
+    /// Sets `groups` to the capture groups of the first match, or clears it if nothing matches.
     fn captures_at(&mut self, text: &str, at: usize, groups: &mut Vec<Option<Range<usize>>>) {
         groups.clear();
         let Some(at) = self.before_match(text, at) else { return };
@@ -238,9 +241,9 @@ impl Automaton {
     }
 }
 
-/// The pattern without a final `.*` or `(.*)` that always reaches the end of the text. The group stays, empty, and keeps its number.
+/// Removes a final `.*` or `(.*)` that always reaches the end of the text from a pattern. The group remains, empty, and keeps its number.
 ///
-/// Such a `.*` matches wherever it starts, so it has no influence on how the parts before it match.
+/// Such a `.*` matches wherever it starts, so it does not affect how the earlier parts match.
 fn without_rest(pattern: &str, ast: &Ast) -> Option<(String, End)> {
     if matches!(ast, Ast::Alternation(_)) {
         return None;
@@ -274,13 +277,13 @@ impl Ends {
         Input::new(text).range(start..).anchored(Anchored::Yes).earliest(self.prefers == Prefers::Shortest)
     }
 
-    /// Where the match ends that begins with the regex crate's; `None` if only its groups can tell.
+    /// Returns the end of PostgreSQL's match that starts where the regex crate's match does, or `None` if the DFA cannot decide.
     fn end(&self, text: &str, first: &Range<usize>) -> Option<usize> {
         if self.prefers == Prefers::Longest && first.end == text.len() {
             return Some(first.end);
         }
         let (dfa, cache) = self.dfa.as_ref()?;
-        // Words of other letters than English ones are more than it knows.
+        // The DFA gives up on word boundaries next to non-ASCII letters.
         dfa.try_search_fwd(&mut cache.lock(), &self.input(text, first.start)).ok()?.map(|end| end.offset())
     }
 
@@ -292,14 +295,15 @@ impl Ends {
     }
 }
 
-/// Which of the matches that begin at one place a pattern is for.
+/// Whether a pattern prefers the longest or the shortest of the matches that start at one position.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Prefers {
     Longest,
     Shortest,
 }
 
-/// That of the first part that has one, as Postgres' manual says in 9.7.3.5.
+/// Returns a pattern's preference for longest or shortest matches: that of its first part that has one, as in section 9.7.3.5 of
+/// PostgreSQL's manual.
 fn preference(ast: &Ast) -> Option<Prefers> {
     match ast {
         Ast::Alternation(_) => Some(Prefers::Longest),
@@ -313,7 +317,7 @@ fn preference(ast: &Ast) -> Option<Prefers> {
     }
 }
 
-/// The characters and classes of a pattern, with its counted repetitions written out.
+/// Counts the characters and classes of a pattern, with counted repetitions expanded.
 fn atoms(ast: &Ast) -> usize {
     match ast {
         Ast::Alternation(branches) => branches.asts.iter().map(atoms).fold(0, usize::saturating_add),
@@ -329,7 +333,7 @@ fn atoms(ast: &Ast) -> usize {
     }
 }
 
-/// In how many places a match may be longer or shorter, or go one way or another. With a single one the crate's match is the one that is meant.
+/// Counts the choice points of a pattern: alternations and variable repetitions. With at most one, the regex crate's match is PostgreSQL's.
 fn varies(ast: &Ast) -> usize {
     match ast {
         Ast::Alternation(branches) => 2 + branches.asts.iter().map(varies).sum::<usize>(),
@@ -348,7 +352,7 @@ mod tests {
     use super::super::{Options, compile};
     use super::{Automaton, End, Engine, Expression};
 
-    /// What it finds in a text, group by group.
+    /// Returns the groups that a pattern captures in a text, joined by `|`.
     fn found(pattern: &str, text: &str) -> String {
         found_by(&mut compiled(pattern), text)
     }

@@ -1,7 +1,7 @@
-//! A search that can be cancelled, for a long text or a large pattern.
+//! A cancellable search, for a long text or a large pattern.
 //!
-//! The regex crate's time grows with the product of both, and its search cannot be interrupted. So its lazy automata are stepped here, byte
-//! by byte, to where the first match starts. The crate then reads only that match.
+//! The regex crate's time grows with the product of both sizes, and its search cannot be interrupted. So this module steps its lazy
+//! automata byte by byte to the start of the first match. The crate then scans only that match.
 
 use parking_lot::Mutex;
 use quire_kit::cancel::with_checkpoints;
@@ -10,19 +10,19 @@ use regex_automata::hybrid::dfa::{Cache, DFA};
 use regex_automata::nfa::thompson;
 use regex_automata::{Anchored, Input, MatchKind};
 
-/// The automata of a pattern: one finds where the first match ends, and one reads back to where it starts.
+/// The automata of a cancellable search: a forward DFA finds the end of the first match, and a reverse DFA finds its start.
 pub(super) struct LongSearch {
     forward: DFA,
     backward: DFA,
-    /// Caches that no search uses at the moment.
+    /// A pool of DFA caches that no search is using.
     spare: Mutex<Vec<[Cache; 2]>>,
 }
 
-/// The automata cannot tell: they know word boundaries only between ASCII characters.
+/// The DFA gave up, as it does at a word boundary next to a non-ASCII character, so the regex crate must search.
 pub(super) struct Undecided;
 
 impl LongSearch {
-    /// `None` if an automaton would take more than so many bytes.
+    /// Builds the automata of a cancellable search. Returns `None` if one would need more than `bytes_max` bytes.
     pub(super) fn new(pattern: &str, bytes_max: usize) -> Option<LongSearch> {
         let automaton = |is_backward: bool| {
             let kind = if is_backward { MatchKind::All } else { MatchKind::LeftmostFirst };
@@ -33,18 +33,18 @@ impl LongSearch {
         Some(LongSearch { forward: automaton(false)?, backward: automaton(true)?, spare: Mutex::default() })
     }
 
-    /// Whether the text has a match.
+    /// Whether the pattern matches anywhere in the text.
     pub(super) fn is_match(&self, text: &str) -> Result<bool, Undecided> {
         self.with_caches(|[forward, _]| Ok(self.end(forward, &Input::new(text).earliest(true))?.is_some()))
     }
 
-    /// Where the first match from a byte on starts.
+    /// Returns the start of the first match at or after the offset `from`.
     pub(super) fn start(&self, text: &str, from: usize) -> Result<Option<usize>, Undecided> {
         self.with_caches(|[forward, backward]| {
             let Some(end) = self.end(forward, &Input::new(text).range(from..))? else { return Ok(None) };
             let input = Input::new(text).range(from..end).anchored(Anchored::Yes);
             let first = self.backward.start_state_reverse(backward, &input).map_err(|_| Undecided)?;
-            // The byte before `from` is read too: it is what the match sees before itself.
+            // The byte before `from` is read too, as the match's left context.
             let steps = (from..=end).rev().map(|place| (place, place.checked_sub(1).map(|before| text.as_bytes()[before])));
             let start = last_match(&self.backward, backward, first, steps, false)?;
             start.filter(|start| text.is_char_boundary(*start)).map(Some).ok_or(Undecided)
@@ -55,7 +55,7 @@ impl LongSearch {
         let first = self.forward.start_state_forward(cache, input).map_err(|_| Undecided)?;
         let steps = (input.start()..=input.end()).map(|place| (place, input.haystack().get(place).copied()));
         match last_match(&self.forward, cache, first, steps, input.get_earliest())? {
-            // An empty match within a character is none.
+            // An empty match inside a character does not count.
             Some(end) if !input.is_char_boundary(end) => Err(Undecided),
             end => Ok(end),
         }
@@ -70,7 +70,8 @@ impl LongSearch {
     }
 }
 
-/// The last place at which an automaton has a match. Each step is a place and the byte beyond it, which is `None` at the text's border.
+/// Runs a DFA, and returns the last offset at which it matches. Each step is an offset and the next byte, which is `None` at the text's
+/// edge.
 fn last_match(
     automaton: &DFA,
     cache: &mut Cache,

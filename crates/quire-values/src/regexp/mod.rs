@@ -10,37 +10,37 @@ mod released_syntax;
 mod sets;
 mod syntax;
 
-/// The syntax that a pattern is written in.
+/// The syntax in which a regular expression is written.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub(crate) enum Dialect {
-    /// PostgreSQL's own.
+    /// PostgreSQL's advanced regular expressions, the default.
     #[default]
     Advanced,
-    /// POSIX's extended syntax.
+    /// POSIX extended regular expressions.
     Extended,
-    /// POSIX's basic syntax.
+    /// POSIX basic regular expressions.
     Basic,
-    /// Every character stands for itself.
+    /// A literal string, in which no character is special.
     Literal,
 }
 
-/// Options of one call.
+/// The flags of a regular expression.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Options {
     pub global: bool,
     pub insensitive: bool,
-    /// The dot and `[^…]` stop at the end of a line.
+    /// Whether `.` and `[^…]` do not match a line break.
     pub(crate) dot_stops: bool,
-    /// `^` and `$` hold at lines.
+    /// Whether `^` and `$` also match at line breaks.
     pub lines: bool,
     pub(crate) expanded: bool,
     pub(crate) dialect: Dialect,
-    /// A pattern that PostgreSQL refuses may be in the syntax of earlier releases (`released_syntax`).
+    /// Whether a pattern that PostgreSQL rejects is retried in the regex crate's syntax, which earlier releases accepted.
     pub is_lenient: bool,
 }
 
 impl Options {
-    /// Reads the flags argument of a function.
+    /// Parses the flags argument of a regular expression function.
     pub fn parse(flags: &str) -> Result<Options, SqlError> {
         let mut options = Options::default();
         for flag in flags.chars() {
@@ -55,7 +55,7 @@ impl Options {
         Ok(options)
     }
 
-    /// Applies one option letter. `None` if the letter is no option.
+    /// Applies one flag letter. Returns `None` if the letter is not a valid flag.
     fn set(&mut self, letter: char) -> Option<()> {
         match letter {
             'i' => self.insensitive = true,
@@ -88,13 +88,13 @@ pub fn compile(pattern: &str, options: Options) -> Result<Expression, SqlError> 
     Expression::new(&translated?)
 }
 
-/// The parts of a pattern; `None` if it is invalid, or has look-around or back references.
+/// Parses a pattern into its syntax tree. Returns `None` if it is invalid, or has look-around or back references.
 pub fn structure(pattern: &str) -> Option<regex_syntax::hir::Hir> {
     let translated = syntax::translate(pattern, Options::default()).ok().filter(|translated| !translated.needs_backtracking)?;
     regex_syntax::parse(&translated.pattern).ok()
 }
 
-/// The pattern of a path's `like_regex`, whose flags are those of XQuery.
+/// Compiles the pattern of a `jsonpath` `like_regex`, whose flags are those of XQuery.
 pub fn path_pattern(pattern: &str, flags: &str, is_lenient: bool) -> Result<Expression, SqlError> {
     let has = |flag| flags.contains(flag);
     if has('x') && !has('q') {
@@ -105,7 +105,7 @@ pub fn path_pattern(pattern: &str, flags: &str, is_lenient: bool) -> Result<Expr
     compile(pattern, options)
 }
 
-/// 2201B.
+/// Creates the error "invalid regular expression" (2201B).
 fn invalid(reason: &str) -> SqlError {
     SqlError::new(sqlstate::INVALID_REGULAR_EXPRESSION, format!("invalid regular expression: {reason}"))
 }

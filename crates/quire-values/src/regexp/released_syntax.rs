@@ -1,7 +1,7 @@
-//! Patterns in the syntax of the regex crate, such as `\p{L}`, `\z` and `(?i:…)`. Released versions read all patterns so.
+//! Patterns in the syntax of the regex crate, such as `\p{L}`, `\z` and `(?i:…)`. Earlier releases read all patterns in that syntax.
 //!
-//! Only a pattern that PostgreSQL refuses comes here, and only while `quire.strict_sql` is off. All of it then has the crate's meaning: `\b`
-//! is a word boundary. The crate parses the pattern, and the result is written in the form that [`super::syntax`] describes.
+//! Only a pattern that PostgreSQL rejects comes here, and only while `quire.strict_sql` is off. The whole pattern then has the crate's
+//! meaning: `\b` is a word boundary. The crate parses the pattern, and the result is written in the form that [`super::syntax`] describes.
 
 use regex_syntax::ParserBuilder;
 use regex_syntax::hir::{Class, ClassUnicode, Hir, HirKind, Look};
@@ -10,12 +10,13 @@ use super::Options;
 use super::sets::{NOTHING, escaped};
 use super::syntax::{TRANSLATED_BYTES_MAX, Translated};
 
-/// Escapes and brackets in a pattern. The crate expands each class to some kilobytes before any limit is checked.
+/// The maximum number of escapes and brackets in a pattern. The regex crate expands each class to some kilobytes before it checks any
+/// limit.
 const CLASSES_MAX: usize = 1_000;
-/// Begins the names of the groups that stand for look-around and back references, which the crate cannot parse.
+/// The name prefix of the placeholder groups for look-around and back references, which the regex crate cannot parse.
 const MARK: &str = "quire_mark_";
 
-/// `None` if the crate refuses the pattern too.
+/// Translates a pattern that is written in the regex crate's syntax. Returns `None` if the crate rejects it.
 pub(super) fn translate(pattern: &str, options: Options) -> Option<Translated> {
     if pattern.matches(['\\', '[']).count() > CLASSES_MAX || pattern.contains(MARK) {
         return None;
@@ -29,7 +30,8 @@ pub(super) fn translate(pattern: &str, options: Options) -> Option<Translated> {
     Some(Translated { pattern: out, is_insensitive: options.insensitive, needs_backtracking: !marks.is_empty() })
 }
 
-/// The pattern with PostgreSQL's own escapes in the crate's spelling, and the translation of each group that has a [`MARK`].
+/// Rewrites PostgreSQL's own escapes in the regex crate's syntax. Also returns the translation of each placeholder group, whose name begins
+/// with [`MARK`].
 fn spelled(pattern: &str) -> Option<(String, Vec<String>)> {
     let pattern = pattern.replace("[[:<:]]", r"\m").replace("[[:>:]]", r"\M");
     let (mut out, mut marks, mut brackets) = (String::new(), vec![], 0_usize);
@@ -66,7 +68,7 @@ fn spelled(pattern: &str) -> Option<(String, Vec<String>)> {
     Some((out, marks))
 }
 
-/// The crate's limit on nested groups bounds the recursion.
+/// Appends a parsed pattern in the translated syntax. The regex crate's limit on nested groups bounds the recursion.
 fn write(part: &Hir, marks: &[String], out: &mut String) -> Option<()> {
     let enclose = |opening: &str, parts: &[Hir], out: &mut String| -> Option<()> {
         for (place, inner) in parts.iter().enumerate() {

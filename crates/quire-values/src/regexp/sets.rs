@@ -12,10 +12,10 @@ use super::syntax::{Lexer, TRANSLATED_BYTES_MAX, Token, bad_escape};
 use super::{Dialect, invalid, too_complex};
 
 const DIGIT: &str = "[0-9]";
-/// glibc counts the digits of other scripts as letters.
+/// The character class `[[:alpha:]]`. glibc counts the digits of other scripts as letters.
 const ALPHA: &str = r"[\p{Alphabetic}\p{Nd}--0-9]";
 const WORD: &str = r"[\p{Alphabetic}\p{Nd}_]";
-/// Spaces that forbid a line break are no white space.
+/// The character class `[[:space:]]`, which excludes no-break spaces.
 const SPACE: &str = r"[\p{White_Space}--[\x{85}\x{A0}\x{2007}\x{202F}]]";
 pub(super) const NOTHING: &str = r"[^\x{0}-\x{10FFFF}]";
 
@@ -62,7 +62,7 @@ fn class(name: &str, is_insensitive: bool) -> Option<&'static str> {
     })
 }
 
-/// `\d`, `\s`, `\w` and their complements.
+/// Translates the class escapes `\d`, `\s`, `\w` and their complements.
 pub(super) fn shorthand(letter: char) -> Option<Item> {
     let class = match letter.to_ascii_lowercase() {
         'd' => DIGIT,
@@ -90,7 +90,7 @@ pub(super) fn contains(ranges: &[(char, char)], c: char) -> bool {
     ranges.get(at).is_some_and(|(first, _)| *first <= c)
 }
 
-/// The ascending ranges of a translated character or set.
+/// Returns the ascending character ranges of a translated character or set.
 pub(super) fn ranges_of(translated: &str) -> Vec<(char, char)> {
     match regex_syntax::parse(translated).expect("a translated set is valid").kind() {
         HirKind::Class(Class::Unicode(class)) => class.iter().map(|range| (range.start(), range.end())).collect(),
@@ -100,10 +100,10 @@ pub(super) fn ranges_of(translated: &str) -> Vec<(char, char)> {
     }
 }
 
-/// A character or a class, inside or outside of brackets.
+/// A single character or a character class in a pattern, inside or outside brackets.
 #[derive(Clone, Copy)]
 pub(super) enum Item {
-    /// A code point. PostgreSQL also accepts numbers that are no character, and never matches them.
+    /// A code point. PostgreSQL also accepts numbers that are not characters, and never matches them.
     Char(u32),
     Class {
         class: &'static str,
@@ -129,16 +129,16 @@ pub(super) fn escaped(c: char) -> String {
     if c.is_ascii_alphanumeric() { c.to_string() } else { format!(r"\x{{{:X}}}", u32::from(c)) }
 }
 
-/// The lower and the upper case of a character. The regex crate's case folding finds more: it takes the Kelvin sign for a `k`.
+/// Returns the lower and upper case of a character. The regex crate's case folding would find more: it treats the Kelvin sign as a `k`.
 fn cases(c: char) -> [char; 2] {
     let mut upper = c.to_uppercase();
     [c.to_lowercase().next().unwrap_or(c), if upper.len() == 1 { upper.next().unwrap_or(c) } else { c }]
 }
 
-/// A bracket expression.
+/// A bracket expression of a pattern, such as `[a-z]`.
 pub(super) struct Set {
     is_negated: bool,
-    /// The members, translated.
+    /// The members of the bracket expression, in the regex crate's syntax.
     members: String,
 }
 
@@ -163,9 +163,9 @@ impl Set {
 /// A part of a bracket expression.
 enum Member {
     Item(Item),
-    /// `[=a=]`: the character itself, which cannot be the end of a range.
+    /// An equivalence class such as `[=a=]`. It matches only the character itself, and cannot be the end of a range.
     Equivalent(u32),
-    /// A hyphen that is neither first nor last.
+    /// A hyphen that is neither first nor last in the brackets, and so forms a range.
     Hyphen,
     End,
 }
@@ -231,7 +231,7 @@ fn unbalanced() -> SqlError {
     invalid("brackets [] not balanced")
 }
 
-/// Reads a name and the text that closes it.
+/// Consumes a name and its closing delimiter, as in `[:alpha:]`, and returns the name.
 fn name<'p>(lexer: &mut Lexer<'p>, closing: &str) -> Result<&'p str, SqlError> {
     let (name, rest) = lexer.rest.split_once(closing).ok_or_else(unbalanced)?;
     lexer.rest = rest;

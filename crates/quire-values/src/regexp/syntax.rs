@@ -11,11 +11,12 @@ use super::{Dialect, Options, invalid, too_complex};
 
 /// The largest count of a repetition, as in PostgreSQL.
 const COUNT_MAX: u32 = 255;
-/// Groups within each other: the limit of the regex crate.
+/// The maximum nesting depth of groups in a pattern, which is the regex crate's limit.
 const DEPTH_MAX: usize = 250;
-/// A longer translation would pass the limit on compiled expressions anyway.
+/// The maximum length of a translated pattern. A longer one would exceed the limit on compiled expressions anyway.
 pub(super) const TRANSLATED_BYTES_MAX: usize = 8 << 20;
-/// The regex crate expands each Unicode property to some kilobytes before it checks any limit.
+/// The maximum number of Unicode properties in a translated pattern. The regex crate expands each to some kilobytes before it checks any
+/// limit.
 const PROPERTIES_MAX: usize = 5_000;
 
 /// The translation of a dot that also matches a line break.
@@ -30,7 +31,7 @@ pub(super) struct Translated {
     pub(super) needs_backtracking: bool,
 }
 
-/// Translates a pattern. 2201B if PostgreSQL refuses it.
+/// Translates a PostgreSQL pattern to the regex crate's syntax. Fails with 2201B if PostgreSQL would reject it.
 pub(super) fn translate(pattern: &str, options: Options) -> Result<Translated, SqlError> {
     let mut lexer = Lexer { rest: pattern, options, groups: 0, open: vec![] };
     lexer.prefixes()?;
@@ -66,19 +67,19 @@ pub(super) enum Token {
     Any,
     Caret,
     Dollar,
-    /// Another zero-width assertion, translated.
+    /// A zero-width assertion other than `^` and `$`, in the regex crate's syntax.
     Assertion(&'static str),
     Open(Group),
     Close(Group),
     Or,
-    /// A quantifier, translated.
+    /// A quantifier, in the regex crate's syntax.
     Repeat(String),
     BackReference(usize),
 }
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Group {
-    /// With its number, from 1.
+    /// A capturing group with its number, from 1.
     Capturing(usize),
     Plain,
     /// Look-ahead or look-behind, with its opening text.
@@ -88,10 +89,10 @@ pub(super) enum Group {
 /// The previous token, as far as the meaning of the next token depends on it.
 #[derive(Clone, Copy, PartialEq)]
 enum Last {
-    /// The start of the pattern or of a group.
+    /// The lexer is at the start of the pattern or of a group.
     Start,
     Caret,
-    /// A part that a quantifier may follow.
+    /// The previous token is an atom, which a quantifier may follow.
     Atom,
     Other,
 }
@@ -100,7 +101,7 @@ enum Last {
 pub(super) struct Lexer<'p> {
     pub(super) rest: &'p str,
     pub(super) options: Options,
-    /// The capturing groups that have been opened so far.
+    /// The number of capturing groups that have been opened so far.
     groups: usize,
     /// The groups that are not closed yet, from the outermost.
     open: Vec<Group>,
@@ -185,7 +186,7 @@ impl Lexer<'_> {
         }))
     }
 
-    /// A token of POSIX's basic syntax, in which the position decides what `*`, `^` and `$` mean.
+    /// Scans a token of POSIX's basic syntax, in which the position decides what `*`, `^` and `$` mean.
     fn basic_token(&mut self, first: char, last: Last) -> Result<Token, SqlError> {
         Ok(match first {
             '*' if !matches!(last, Last::Start | Last::Caret) => Token::Repeat("*".into()),
@@ -231,7 +232,7 @@ impl Lexer<'_> {
         Ok(Token::BackReference(number))
     }
 
-    /// Reads what follows an opening parenthesis.
+    /// Parses the text after an opening parenthesis to determine the kind of group.
     fn group(&mut self) -> Result<Group, SqlError> {
         if self.options.dialect != Dialect::Advanced || !self.rest.starts_with('?') {
             if self.is_in_look_around() {
@@ -256,7 +257,7 @@ impl Lexer<'_> {
         Token::Repeat(text)
     }
 
-    /// Reads `2}`, `2,}` or `2,5}`.
+    /// Parses the rest of a counted repetition: `2}`, `2,}` or `2,5}`.
     fn bound(&mut self, closing: &str) -> Result<Token, SqlError> {
         let least = self.count().unwrap_or(0);
         let most = self.take(",").then(|| self.count());
@@ -281,7 +282,7 @@ impl Lexer<'_> {
         count
     }
 
-    /// Reads a number of at least and at most so many digits. A number that overflows is `u32::MAX`.
+    /// Parses a number with `digits_min` to `digits_max` digits. A number that overflows is `u32::MAX`.
     fn number(&mut self, radix: u32, digits_min: usize, digits_max: usize) -> Option<u32> {
         let length = self.rest.chars().take(digits_max).take_while(|c| c.is_digit(radix)).count();
         let (digits, rest) = self.rest.split_at(length);
@@ -289,7 +290,7 @@ impl Lexer<'_> {
         (length >= digits_min).then(|| u32::from_str_radix(digits, radix).unwrap_or(u32::MAX))
     }
 
-    /// Reads what follows a backslash in the advanced syntax, inside or outside of brackets.
+    /// Parses the escape after a backslash in the advanced syntax, inside or outside brackets.
     pub(super) fn escape(&mut self) -> Result<Token, SqlError> {
         if self.rest.starts_with(|c: char| c.is_ascii_digit()) {
             return self.numeric_escape();
@@ -321,7 +322,7 @@ impl Lexer<'_> {
         })
     }
 
-    /// A back reference if the number has one digit or names a group; otherwise the octal code of a character.
+    /// Parses a numeric escape: a back reference if it has one digit or names a group, and otherwise an octal character code.
     fn numeric_escape(&mut self) -> Result<Token, SqlError> {
         let digits = self.rest;
         if !digits.starts_with('0') {

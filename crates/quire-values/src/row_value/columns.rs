@@ -1,4 +1,4 @@
-//! Values out of Arrow arrays, and into them.
+//! Converts between single values and Arrow arrays.
 
 use std::sync::Arc;
 
@@ -21,11 +21,11 @@ use super::{RowValue, Text};
 use crate::exact::Short;
 use crate::{Arrays, ITEMS_MAX, Shape};
 
-/// The texts of an array share buffers of at most this size, which is Arrow's own limit.
+/// The maximum size of a data buffer in a text array, which is Arrow's own limit.
 const BUFFER_BYTES_MAX: usize = 2 << 20;
 
 impl RowValue {
-    /// A row of an array, which may be a packed page. Only a packed numeric needs `ty`.
+    /// Reads one row of an Arrow array, which may be a packed page. `ty` is needed only for a packed numeric.
     pub fn from_array(array: &ArrayRef, row: usize, ty: SqlType) -> RowValue {
         let whole = |number: i64| match ty {
             SqlType::Numeric { scale, .. } => RowValue::Decimal(number.into(), scale),
@@ -54,7 +54,7 @@ impl RowValue {
         value.unwrap_or_default()
     }
 
-    /// The elements of an array, in all its dimensions. NULL has none.
+    /// Returns the elements of an SQL array value, flattened over all dimensions. NULL has none.
     pub fn elements(&self, element: SqlType) -> Arc<Vec<RowValue>> {
         match self {
             RowValue::List(elements) => elements.clone(),
@@ -62,12 +62,12 @@ impl RowValue {
         }
     }
 
-    /// All rows of an array.
+    /// Reads all rows of an Arrow array as single values.
     pub fn all_of(array: &ArrayRef, ty: SqlType) -> Vec<RowValue> {
         (0..array.len()).map(|row| RowValue::from_array(array, row, ty)).collect()
     }
 
-    /// The dimensions of an array. NULL has none.
+    /// Returns the dimensions of an SQL array value. NULL has none.
     pub fn shape(&self) -> Shape {
         match self {
             RowValue::List(elements) => Shape::list(elements.len()),
@@ -80,7 +80,7 @@ impl RowValue {
         Some(Shape::split(&array.as_list_opt::<i32>()?.value(*row)))
     }
 
-    /// The same value, which keeps no other row of its array in memory.
+    /// Copies the value if needed, so that it does not keep other rows of its source array in memory.
     #[inline]
     pub fn into_owned(self) -> RowValue {
         match &self {
@@ -90,17 +90,18 @@ impl RowValue {
         }
     }
 
-    /// An array of this one value, in the Arrow type in which `ty` is stored.
+    /// Converts the value to a one-row array of the Arrow type in which `ty` is stored.
     pub fn to_array(&self, ty: SqlType) -> Result<ArrayRef, SqlError> {
         column(&[self], ty)
     }
 
-    /// An array of values, in the Arrow type in which `ty` is stored. Anonymous records keep their Arrow type, which must be one.
+    /// Converts values to an array of the Arrow type in which `ty` is stored. Anonymous records keep their Arrow type, which must be the
+    /// same for all.
     pub fn array_of<'a>(values: impl IntoIterator<Item = &'a RowValue>, ty: SqlType) -> Result<ArrayRef, SqlError> {
         column(&values.into_iter().collect::<Vec<_>>(), ty)
     }
 
-    /// Appends the bytes in which a numeric without a precision is stored.
+    /// Appends the value as a stored arbitrary-precision numeric. Returns `None` if it is not a number.
     pub(super) fn write_exact(&self, out: &mut Vec<u8>) -> Option<()> {
         match self {
             RowValue::Other(array, row) => out.extend_from_slice(array.as_binary_opt::<i64>()?.value(*row)),
@@ -109,8 +110,8 @@ impl RowValue {
         Some(())
     }
 
-    /// Replaces the element with a subscript, or appends one, without copying the others. Returns the old element; `None`, with no
-    /// change of the value, unless the array is a plain list before and after.
+    /// Replaces the array element at a subscript, or appends one, without copying the others. Returns the old element. Returns `None`, and
+    /// changes nothing, unless the array is one-dimensional and 1-based before and after.
     pub fn set_element(&mut self, subscript: Option<i64>, value: &RowValue, element: SqlType) -> Option<RowValue> {
         let length = Some(self.shape()).filter(|shape| shape.is_plain())?.items();
         let place = subscript.map_or(Some(length), |subscript| usize::try_from(subscript.checked_sub(1)?).ok())?;
@@ -137,7 +138,7 @@ fn entry<K: ArrowDictionaryKeyType>(dictionary: &DictionaryArray<K>, row: usize,
     Some(RowValue::from_array(dictionary.values(), dictionary.key(row)?, ty))
 }
 
-/// A value that is not NULL.
+/// Reads a non-NULL value of a less common Arrow type.
 fn rare(array: &ArrayRef, row: usize) -> RowValue {
     match array.data_type() {
         DataType::Boolean => RowValue::Bool(array.as_boolean().value(row)),
@@ -179,7 +180,7 @@ pub(super) fn column(values: &[&RowValue], ty: SqlType) -> Result<ArrayRef, SqlE
         DataType::Int64 => numbers::<Int64Type>(values, arrow, RowValue::as_int),
         DataType::Time64(_) => numbers::<Time64MicrosecondType>(values, arrow, RowValue::as_int),
         DataType::Timestamp(..) => numbers::<TimestampMicrosecondType>(values, arrow, RowValue::as_int),
-        // A stored float has one NaN.
+        // Stored floats have only one NaN.
         DataType::Float32 => {
             numbers::<Float32Type>(values, arrow, |value| value.as_float().map(|x| if x.is_nan() { f32::NAN } else { x as f32 }))
         }
@@ -244,7 +245,7 @@ fn lists(values: &[&RowValue], element: SqlType) -> Result<ArrayRef, SqlError> {
     Ok(Arc::new(Arrays::new(lists, None).kept()))
 }
 
-/// Concatenates the rows that the values are of other arrays.
+/// Builds an array by concatenating the rows of other arrays that the values refer to.
 fn gathered(values: &[&RowValue], ty: SqlType) -> Result<ArrayRef, SqlError> {
     let own_type = values.iter().find_map(|value| if let RowValue::Other(array, _) = value { Some(array.data_type()) } else { None });
     let is_anonymous = ty.element().unwrap_or(ty) == SqlType::Composite(TypeId::RECORD);

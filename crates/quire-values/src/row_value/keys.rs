@@ -17,14 +17,15 @@ use crate::keys::{canonical_array, compared_keys, has_blanks};
 use crate::none_of;
 
 impl RowValue {
-    /// Whether values of a type can be compared without [`RowValue::key`]. The order of `RowValue` itself compares numbers and intervals
-    /// by magnitude. In that order NULL equals NULL and comes last.
+    /// Whether values of a type can be compared directly, without [`RowValue::key`]. The order of `RowValue` compares numbers and intervals
+    /// by magnitude, and NULL equals NULL and sorts last.
     #[inline]
     pub fn is_own_key(ty: SqlType, kind: KeyKind) -> bool {
         matches!(ty.key_rule(kind), KeyRule::Value | KeyRule::Number | KeyRule::Interval)
     }
 
-    /// A value that compares with other keys as this one does with the values of its type. `trims` is for `bpchar` and its arrays.
+    /// Returns the value's sort key, which compares with other keys as PostgreSQL compares values of the type. `trims` ignores trailing
+    /// blanks, for `bpchar` and its arrays.
     pub fn key(&self, ty: SqlType, trims: bool, catalog: &Arc<Catalog>) -> Result<RowValue, SqlError> {
         Ok(match ty.key_rule(KeyKind::Order) {
             _ if self.is_null() => RowValue::Null,
@@ -53,7 +54,7 @@ impl RowValue {
         })
     }
 
-    /// A text without its trailing blanks.
+    /// Removes trailing blanks from a text value. Returns other values unchanged.
     pub fn without_blanks(&self) -> RowValue {
         match self {
             RowValue::Text(text) if text.as_bytes().ends_with(b" ") => RowValue::text(text.as_str().trim_end_matches(' ')),
@@ -61,7 +62,7 @@ impl RowValue {
         }
     }
 
-    /// Arrays are ordered by their elements, their number of dimensions, the lengths, and the lower bounds.
+    /// Returns the sort key of an array: its elements, then the number of dimensions, their lengths, and their lower bounds.
     fn array_key(&self, element: SqlType, trims: bool, catalog: &Arc<Catalog>) -> Result<RowValue, SqlError> {
         let (shape, mut elements) = (self.shape(), self.elements(element));
         if trims || !RowValue::is_own_key(element, KeyKind::Order) {
@@ -86,7 +87,7 @@ impl RowValue {
         keys.collect::<Result<_, _>>().map(RowValue::list)
     }
 
-    /// The stored bytes of a number, with the fewest digits.
+    /// Returns a number as a stored numeric with the smallest scale, or `None` if the value is not a number.
     fn canonical_number(&self) -> Option<Vec<u8>> {
         let (mut bytes, mut canonical) = (vec![], vec![]);
         self.write_exact(&mut bytes)?;
@@ -141,7 +142,7 @@ impl RowValue {
     }
 }
 
-/// A number's digits without the zeros that end its fraction.
+/// Returns a decimal's unscaled digits without trailing fractional zeros, if they fit into 64 bits.
 fn fewest_digits(number: Short) -> Option<i64> {
     let (mut digits, mut scale) = (i64::try_from(number.unscaled).ok()?, number.scale);
     while scale > 0 && digits != 0 && digits % 10 == 0 {
