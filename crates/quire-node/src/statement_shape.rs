@@ -3,7 +3,7 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
-use quire_syntax::source_text::{Remembered, SourceText};
+use quire_syntax::source_text::{SourceText, WeakSourceText};
 use xxhash_rust::xxh3::Xxh3;
 
 /// Bytes of the text that are kept; the rest still tells shapes apart.
@@ -41,7 +41,7 @@ impl Shape {
 #[derive(Default)]
 pub struct LastShapes {
     /// The latest first.
-    known: Vec<(Remembered, Shape)>,
+    known: Vec<(WeakSourceText, Shape)>,
 }
 
 impl LastShapes {
@@ -50,7 +50,7 @@ impl LastShapes {
             Some(place) => self.known[..=place].rotate_right(1),
             None => {
                 self.known.truncate(SHAPES_MAX - 1);
-                self.known.insert(0, (text.remembered(), Shape::of(text)));
+                self.known.insert(0, (text.downgrade(), Shape::of(text)));
             }
         }
     }

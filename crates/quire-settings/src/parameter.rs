@@ -1,7 +1,7 @@
 //! A run-time parameter: what values it takes, when it may be set, and how its values are shown.
 
 use quire_error::{SqlError, sqlstate};
-use quire_syntax::option_values::truth;
+use quire_syntax::option_values::parse_boolean;
 use quire_types::text_search::builtin_configurations;
 use quire_values::encodings::Encoding;
 
@@ -201,7 +201,7 @@ impl Parameter {
 
     /// `on` or `off`, for any of their spellings.
     fn switch(&self, value: &str) -> Result<&'static str, SqlError> {
-        match truth(value.trim()) {
+        match parse_boolean(value.trim()) {
             Some(true) => Ok("on"),
             Some(false) => Ok("off"),
             None => Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("parameter \"{}\" requires a Boolean value", self.name))),

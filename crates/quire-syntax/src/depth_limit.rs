@@ -44,11 +44,12 @@ pub(crate) const PARSER_LEVELS: usize = 4 * WITHIN_MAX;
 /// Fails with 54001 if a statement is nested too deeply. Where the tokens are ambiguous, the deeper reading is counted.
 pub(crate) fn check(tokens: &[TokenWithSpan]) -> Result<(), SqlError> {
     let mut around = vec![];
-    let mut here = Row::default();
+    let mut here = NestingLevel::default();
     let mut last = &Token::SemiColon;
     for TokenWithSpan { token, .. } in tokens.iter().filter(|t| !matches!(t.token, Token::Whitespace(_))) {
         if opens(token) {
-            let within = Row { is_expression: here.is_expression_after(last), subqueries: here.subqueries, ..Row::default() };
+            let within =
+                NestingLevel { is_expression: here.is_expression_after(last), subqueries: here.subqueries, ..NestingLevel::default() };
             here.add(token);
             around.push(std::mem::replace(&mut here, within));
         } else if closes(token) {
@@ -77,8 +78,8 @@ pub(crate) fn check(tokens: &[TokenWithSpan]) -> Result<(), SqlError> {
         }
         let kind = match here {
             _ if around.len() > WITHIN_MAX => format!("{WITHIN_MAX} parentheses within each other"),
-            Row { subqueries, .. } if subqueries > SUBQUERIES_MAX => format!("{SUBQUERIES_MAX} sub-queries within each other"),
-            Row { operators, .. } if operators > OPERATORS_MAX => format!("{OPERATORS_MAX} operators in a row"),
+            NestingLevel { subqueries, .. } if subqueries > SUBQUERIES_MAX => format!("{SUBQUERIES_MAX} sub-queries within each other"),
+            NestingLevel { operators, .. } if operators > OPERATORS_MAX => format!("{OPERATORS_MAX} operators in a row"),
             _ if here.needed() > NEEDED_MAX => "some thousand conditions, tables or parts of a set operation in a row".into(),
             _ => continue,
         };
@@ -104,7 +105,7 @@ fn closes(token: &Token) -> bool {
 
 /// The counters for the tokens inside one pair of parentheses, with the stack bytes that they are estimated to need.
 #[derive(Default)]
-struct Row {
+struct NestingLevel {
     /// Whether a query inside these parentheses would be a subquery in an expression.
     is_expression: bool,
     /// The number of enclosing subqueries.
@@ -124,7 +125,7 @@ struct Row {
     relations: usize,
 }
 
-impl Row {
+impl NestingLevel {
     fn needed(&self) -> usize {
         self.relations + self.expressions.max(self.conditions).max(self.operand)
     }
@@ -172,7 +173,9 @@ impl Row {
     fn add(&mut self, token: &Token) {
         use Keyword as K;
         match token {
-            Token::SemiColon => *self = Row { is_expression: self.is_expression, subqueries: self.subqueries, ..Row::default() },
+            Token::SemiColon => {
+                *self = NestingLevel { is_expression: self.is_expression, subqueries: self.subqueries, ..NestingLevel::default() }
+            }
             Token::Comma => {
                 self.end_expression();
                 self.relations += if self.lists_relations { RELATION } else { 0 };

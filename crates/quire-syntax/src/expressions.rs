@@ -8,12 +8,12 @@ use sqlparser::tokenizer::{Token, Tokenizer};
 use crate::depth_limit::PARSER_LEVELS;
 use crate::dialect::PgDialect;
 use crate::errors::parser_error;
-use crate::rewrite::respelled_part;
+use crate::rewrite::rewrite_fragment;
 
 /// Parses the stored text of one expression, such as a DEFAULT or a CHECK.
 pub fn parse_sql_expression(sql: &str) -> Result<Expr, SqlError> {
     let mut tokens = Tokenizer::new(&PgDialect, sql).tokenize_with_location().map_err(|e| parser_error(&e.into(), sql))?;
     tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
-    let mut parser = Parser::new(&PgDialect).with_recursion_limit(PARSER_LEVELS).with_tokens_with_locations(respelled_part(tokens));
+    let mut parser = Parser::new(&PgDialect).with_recursion_limit(PARSER_LEVELS).with_tokens_with_locations(rewrite_fragment(tokens));
     parser.parse_expr().map_err(|e| parser_error(&e, sql))
 }

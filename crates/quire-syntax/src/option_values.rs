@@ -1,7 +1,7 @@
 //! Parses the values of options and parameters.
 
 /// Parses a Boolean option value such as `true`, `no`, `on` or `0`, or an unambiguous prefix of such a word.
-pub fn truth(word: &str) -> Option<bool> {
+pub fn parse_boolean(word: &str) -> Option<bool> {
     let word = word.to_lowercase();
     let begins = |whole: &str, least: usize| word.len() >= least && whole.starts_with(&word);
     if begins("true", 1) || begins("yes", 1) || word == "on" || word == "1" {

@@ -24,7 +24,7 @@ pub enum StatementKind {
         chains: bool,
     },
     /// A statement that reads no table and writes nothing, as drivers and health checks send: SET, SHOW, DISCARD or a SELECT of constants.
-    Chatter,
+    Lightweight,
     /// A statement that may read or write data.
     Work,
 }
@@ -47,9 +47,9 @@ impl Parsed {
             Statement::StartTransaction { .. } => StatementKind::Begin,
             Statement::Commit { chain, .. } => StatementKind::Commit { chains: *chain },
             Statement::Rollback { chain, savepoint: None } => StatementKind::Rollback { chains: *chain },
-            Statement::Set(_) | Statement::Reset(_) | Statement::ShowVariable { .. } => StatementKind::Chatter,
-            Statement::Discard { .. } | Statement::Deallocate { .. } => StatementKind::Chatter,
-            Statement::Query(query) if selects_constants(query) => StatementKind::Chatter,
+            Statement::Set(_) | Statement::Reset(_) | Statement::ShowVariable { .. } => StatementKind::Lightweight,
+            Statement::Discard { .. } | Statement::Deallocate { .. } => StatementKind::Lightweight,
+            Statement::Query(query) if selects_constants(query) => StatementKind::Lightweight,
             _ => StatementKind::Work,
         }
     }
@@ -76,13 +76,13 @@ fn selects_constants(query: &Query) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::StatementKind::{Begin, Chatter, Commit, Work};
+    use super::StatementKind::{Begin, Commit, Lightweight, Work};
     use super::statement_kinds;
 
     #[test]
     fn only_what_reads_no_table_is_chatter() {
         assert_eq!(statement_kinds("-- ping"), Some(vec![]));
-        assert_eq!(statement_kinds("SET a.b = 1; select 1 AS one, version(); SHOW ALL"), Some(vec![Chatter; 3]));
+        assert_eq!(statement_kinds("SET a.b = 1; select 1 AS one, version(); SHOW ALL"), Some(vec![Lightweight; 3]));
         assert_eq!(statement_kinds("SELECT 1 FROM t; SELECT f(); SELECT (SELECT 1); SELECT 1 WHERE f()"), Some(vec![Work; 4]));
         assert_eq!(statement_kinds("BEGIN; ROLLBACK TO s; END"), Some(vec![Begin, Work, Commit { chains: false }]));
     }

@@ -12,8 +12,8 @@ use sqlparser::tokenizer::{Span, TokenWithSpan};
 use crate::dialect::{NestedJoins, PgDialect};
 use crate::errors::parser_error;
 use crate::source_text::SourceText;
-use crate::statements::{Command, FilledSchema, PgStatement};
-use crate::tokens::Piece;
+use crate::statements::{Command, CreateSchemaWithElements, PgStatement};
+use crate::tokens::StatementGroup;
 use crate::tokens::own_database::OwnDatabase;
 use crate::words::keyword;
 use crate::{clauses, depth_limit, tokens};
@@ -98,15 +98,15 @@ fn split_text(source: &SourceText, own: Option<&OwnDatabase>, from: TextSource) 
     Ok(parsed)
 }
 
-fn commands(sql: &str, piece: Piece, from: TextSource) -> Result<Vec<Command>, SqlError> {
+fn commands(sql: &str, piece: StatementGroup, from: TextSource) -> Result<Vec<Command>, SqlError> {
     let command = |statement| Command::Sql(Box::new(statement));
     Ok(match piece {
-        Piece::Sql(tokens) => sql_statements(sql, tokens, from)?.into_iter().map(command).collect(),
-        Piece::Pg(statement) => vec![Command::Pg(Arc::new(statement))],
-        Piece::Schema(parts) => {
+        StatementGroup::Sql(tokens) => sql_statements(sql, tokens, from)?.into_iter().map(command).collect(),
+        StatementGroup::Pg(statement) => vec![Command::Pg(Arc::new(statement))],
+        StatementGroup::Schema(parts) => {
             let mut parts = parts.into_iter().map(|part| commands(sql, part, from)).collect::<Result<Vec<_>, _>>()?.into_iter().flatten();
             let Some(create) = parts.next() else { return Ok(vec![]) };
-            let filled = FilledSchema { create, elements: parts.collect() };
+            let filled = CreateSchemaWithElements { create, elements: parts.collect() };
             vec![Command::Pg(Arc::new(PgStatement::CreateSchema(Box::new(filled))))]
         }
     })

@@ -18,10 +18,10 @@ const TOKEN_BYTES: usize = 200;
 
 /// The text of a query string. It is cheap to clone, and its memory reservation lasts until the last clone is dropped.
 #[derive(Clone, Default)]
-pub struct SourceText(Arc<Held>);
+pub struct SourceText(Arc<ReservedText>);
 
 #[derive(Default)]
-struct Held {
+struct ReservedText {
     text: Arc<str>,
     _reserved: Option<Box<dyn Send + Sync>>,
 }
@@ -37,15 +37,15 @@ impl SourceText {
             return Ok(SourceText::from(text));
         }
         let guard = reserve(COPIES * text.len() + TOKEN_BYTES * tokens(&text))?;
-        Ok(SourceText(Arc::new(Held { text, _reserved: Some(Box::new(guard)) })))
+        Ok(SourceText(Arc::new(ReservedText { text, _reserved: Some(Box::new(guard)) })))
     }
 }
 
 /// A weak reference that identifies a query string's text without keeping the text alive.
 #[derive(Default)]
-pub struct Remembered(Weak<Held>);
+pub struct WeakSourceText(Weak<ReservedText>);
 
-impl Remembered {
+impl WeakSourceText {
     /// Whether this reference points to the same allocation as `text`. Equal contents are not enough.
     pub fn is(&self, text: &SourceText) -> bool {
         std::ptr::eq(self.0.as_ptr(), Arc::as_ptr(&text.0))
@@ -53,14 +53,14 @@ impl Remembered {
 }
 
 impl SourceText {
-    pub fn remembered(&self) -> Remembered {
-        Remembered(Arc::downgrade(&self.0))
+    pub fn downgrade(&self) -> WeakSourceText {
+        WeakSourceText(Arc::downgrade(&self.0))
     }
 }
 
 impl From<Arc<str>> for SourceText {
     fn from(text: Arc<str>) -> SourceText {
-        SourceText(Arc::new(Held { text, _reserved: None }))
+        SourceText(Arc::new(ReservedText { text, _reserved: None }))
     }
 }
 

@@ -3,7 +3,7 @@
 use quire_error::{SqlError, sqlstate};
 use quire_types::IndexMethod;
 
-use crate::option_values::truth;
+use crate::option_values::parse_boolean;
 
 /// The kind of object that storage parameters are set on.
 #[derive(Clone, Copy, Debug)]
@@ -38,7 +38,7 @@ pub fn check(owner: Owner, given: &[(String, String)]) -> Result<(), SqlError> {
             (Owner::Index(method), None) => (qualified.as_str(), of_index(method, qualified)),
         };
         check_value(name, value, values.ok_or_else(|| invalid(format!("unrecognized parameter \"{name}\"")))?)?;
-        if name == "oids" && truth(value) == Some(true) {
+        if name == "oids" && parse_boolean(value) == Some(true) {
             return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "tables declared WITH OIDS are not supported"));
         }
         // The list is short: every name before this one is known, and differs from the others.
@@ -111,8 +111,8 @@ fn check_value(name: &str, value: &str, values: Values) -> Result<(), SqlError> 
     };
     let number = value.trim().parse::<f64>().ok().filter(|number| number.is_finite());
     match values {
-        Values::Bool => truth(value).map(drop).ok_or_else(|| wrong("boolean")),
-        Values::Switch if value.eq_ignore_ascii_case("auto") || truth(value).is_some() => Ok(()),
+        Values::Bool => parse_boolean(value).map(drop).ok_or_else(|| wrong("boolean")),
+        Values::Switch if value.eq_ignore_ascii_case("auto") || parse_boolean(value).is_some() => Ok(()),
         Values::Switch => Err(wrong("enum").with_detail("Valid values are \"on\", \"off\", and \"auto\".")),
         // PostgreSQL rounds a fraction.
         Values::Integer(min, max) => match number.ok_or_else(|| wrong("integer"))?.round_ties_even() {

@@ -32,7 +32,7 @@ pub(crate) fn words(span: Span, text: &str) -> Vec<TokenWithSpan> {
 }
 
 /// Returns the index of the parenthesis that closes the one at `open`.
-pub(crate) fn closing(tokens: &[TokenWithSpan], open: usize) -> Option<usize> {
+pub(crate) fn closing_parenthesis(tokens: &[TokenWithSpan], open: usize) -> Option<usize> {
     let mut depth = 0usize;
     for (i, token) in tokens.iter().enumerate().skip(open) {
         match token.token {
@@ -50,7 +50,7 @@ pub(crate) fn closing(tokens: &[TokenWithSpan], open: usize) -> Option<usize> {
 }
 
 /// Splits tokens at the commas that are outside all parentheses and brackets.
-pub(crate) fn listed(tokens: &[TokenWithSpan]) -> Vec<&[TokenWithSpan]> {
+pub(crate) fn split_at_commas(tokens: &[TokenWithSpan]) -> Vec<&[TokenWithSpan]> {
     let mut depth = 0;
     let is_between = |token: &TokenWithSpan| {
         match token.token {

@@ -80,12 +80,12 @@ impl Requests {
         let (mut reader, mut may_commit) = (Reader::new(state, |text| text.len() <= 2 * HEAD_BYTES), false);
         for (place, head) in self.kept.iter().enumerate() {
             for kind in reader.runs(head)? {
-                loss.is_harmless &= matches!(kind, StatementKind::Begin | StatementKind::Chatter);
+                loss.is_harmless &= matches!(kind, StatementKind::Begin | StatementKind::Lightweight);
                 match kind {
                     StatementKind::Begin => is_in_block = true,
                     StatementKind::Commit { chains } => (may_commit, is_in_block) = (true, chains),
                     StatementKind::Rollback { chains } => is_in_block = chains,
-                    StatementKind::Chatter => {}
+                    StatementKind::Lightweight => {}
                     StatementKind::Work => may_commit |= !is_in_block,
                 }
             }
@@ -121,7 +121,7 @@ pub(super) enum Next {
     /// The request has not fully arrived yet.
     Incomplete,
     /// The request, of this many bytes, needs no compute node.
-    Chatter(usize),
+    Lightweight(usize),
     Work,
 }
 
@@ -141,11 +141,11 @@ pub(super) fn next_request(input: &[u8], state: &State) -> Next {
             }
             _ => reader.runs(message),
         };
-        if !kinds.is_some_and(|kinds| kinds.iter().all(|kind| *kind == StatementKind::Chatter)) {
+        if !kinds.is_some_and(|kinds| kinds.iter().all(|kind| *kind == StatementKind::Lightweight)) {
             return Next::Work;
         }
         match kind {
-            b'Q' | b'S' | b'X' => return Next::Chatter(end),
+            b'Q' | b'S' | b'X' => return Next::Lightweight(end),
             b'P' | b'B' | b'D' | b'E' | b'C' => {}
             _ => return Next::Work,
         }
@@ -248,7 +248,7 @@ mod tests {
     fn a_health_check_needs_no_compute_node() {
         let next = |messages: &[Vec<u8>]| next_request(&messages.concat(), &State::default());
         for form in [query, extended] {
-            assert_eq!(next(&[form("SELECT 1"), form("SELECT * FROM t")].concat()), Next::Chatter(form("SELECT 1").concat().len()));
+            assert_eq!(next(&[form("SELECT 1"), form("SELECT * FROM t")].concat()), Next::Lightweight(form("SELECT 1").concat().len()));
             assert_eq!(next(&form("SELECT * FROM t")), Next::Work);
         }
         assert_eq!(next(&extended("SELECT 1")[..3]), Next::Incomplete);
@@ -260,7 +260,7 @@ mod tests {
             let messages: Vec<Vec<u8>> = messages.iter().map(|(kind, body)| message(kind.as_bytes()[0], body)).collect();
             let bytes = messages.concat();
             let bytes = &bytes[..bytes.len().saturating_sub(cut)];
-            if let Next::Chatter(end) = next_request(bytes, &State::default()) {
+            if let Next::Lightweight(end) = next_request(bytes, &State::default()) {
                 prop_assert!(end <= bytes.len());
             }
             prop_assert!(lost(false, messages.clone()).is_none_or(|(errors, _)| errors.len() <= messages.len()));

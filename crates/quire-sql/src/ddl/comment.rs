@@ -2,7 +2,7 @@
 
 use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, not_a, split};
-use quire_syntax::statements::Commented;
+use quire_syntax::statements::CommentObject;
 use quire_syntax::statements::access::RoleName;
 use quire_types::{CatalogChange, ColumnId, CommentTarget, DEFAULT_SCHEMA, Rights, RightsTarget, RoleId, TypeKind};
 use sqlparser::ast::{Ident, ObjectName};
@@ -22,14 +22,14 @@ use crate::transaction::state::Transaction;
 
 pub(crate) fn comment_on(
     cx: &mut StatementContext,
-    on: &Commented,
+    on: &CommentObject,
     text: Option<&str>,
     transaction: &mut Transaction,
 ) -> Result<Response, SqlError> {
     let done = Response::Complete("COMMENT".into());
     let target = match on {
-        Commented::Extension(name) => return comment_on_extension(name, text, transaction.catalog()),
-        Commented::Database(name) => match databases::named(name, transaction.catalog()) {
+        CommentObject::Extension(name) => return comment_on_extension(name, text, transaction.catalog()),
+        CommentObject::Database(name) => match databases::named(name, transaction.catalog()) {
             Ok(database) => CommentTarget::Database(database.id),
             // A dump may be of a database with another name.
             Err(error) => {
@@ -37,7 +37,7 @@ pub(crate) fn comment_on(
                 return Ok(done);
             }
         },
-        Commented::Role(name) => CommentTarget::Role(commented_role(cx, name, transaction)?),
+        CommentObject::Role(name) => CommentTarget::Role(commented_role(cx, name, transaction)?),
         other => {
             let path = cx.search_path();
             target(other, &cx.resolver(transaction, &path))?
@@ -88,42 +88,42 @@ fn owned(target: &CommentTarget) -> Option<RightsTarget> {
 }
 
 /// What is meant, and is there.
-fn target(on: &Commented, resolver: &Resolver<'_>) -> Result<CommentTarget, SqlError> {
+fn target(on: &CommentObject, resolver: &Resolver<'_>) -> Result<CommentTarget, SqlError> {
     let relation =
         |name: &ObjectName| -> Result<Relation, SqlError> { resolver.find_relation(name)?.ok_or_else(|| resolver.missing(name)) };
     Ok(match on {
-        Commented::Table(name) => match relation(name)? {
+        CommentObject::Table(name) => match relation(name)? {
             Relation::Table(table) => CommentTarget::Relation(table.id),
             _ => return Err(not_a("a table", name)),
         },
-        Commented::MaterializedView(name) => match relation(name)? {
+        CommentObject::MaterializedView(name) => match relation(name)? {
             Relation::MaterializedView(table) => CommentTarget::Relation(table.id),
             _ => return Err(not_a("a materialized view", name)),
         },
-        Commented::View(name) => match relation(name)? {
+        CommentObject::View(name) => match relation(name)? {
             Relation::View(view) => CommentTarget::Relation(view.id),
             _ => return Err(not_a("a view", name)),
         },
-        Commented::Sequence(name) => match relation(name)? {
+        CommentObject::Sequence(name) => match relation(name)? {
             Relation::Sequence(sequence) => CommentTarget::Relation(sequence.id),
             _ => return Err(not_a("a sequence", name)),
         },
-        Commented::Index(name) => match relation(name)? {
+        CommentObject::Index(name) => match relation(name)? {
             Relation::Index(table, ordinal) => CommentTarget::Index(table.id, table.constraints[ordinal as usize].name.clone()),
             _ => return Err(not_a("an index", name)),
         },
-        Commented::Schema(name) => CommentTarget::Schema(resolver.target_schema(Some(&fold(name)))?.id),
-        Commented::Type(name) => return commented_type(name, resolver),
-        Commented::Column { relation, column } => return column_of(relation, &fold(column), resolver),
-        Commented::Constraint { name, table } => return constraint_of(table, &fold(name), resolver),
-        Commented::DomainConstraint { name, domain } => return check_of(domain, &fold(name), resolver),
-        Commented::Routine(routine) => {
+        CommentObject::Schema(name) => CommentTarget::Schema(resolver.target_schema(Some(&fold(name)))?.id),
+        CommentObject::Type(name) => return commented_type(name, resolver),
+        CommentObject::Column { relation, column } => return column_of(relation, &fold(column), resolver),
+        CommentObject::Constraint { name, table } => return constraint_of(table, &fold(name), resolver),
+        CommentObject::DomainConstraint { name, domain } => return check_of(domain, &fold(name), resolver),
+        CommentObject::Routine(routine) => {
             let found = resolver.find_routine(routine)?.ok_or_else(|| missing_routine(resolver, routine))?;
             CommentTarget::Function(found.id)
         }
-        Commented::Trigger { name, table } => return trigger_of(table, &fold(name), resolver),
-        Commented::Policy { name, table } => return policy_of(table, &fold(name), resolver),
-        Commented::Database(_) | Commented::Role(_) | Commented::Extension(_) => {
+        CommentObject::Trigger { name, table } => return trigger_of(table, &fold(name), resolver),
+        CommentObject::Policy { name, table } => return policy_of(table, &fold(name), resolver),
+        CommentObject::Database(_) | CommentObject::Role(_) | CommentObject::Extension(_) => {
             return Err(SqlError::internal("it is in no schema"));
         }
     })

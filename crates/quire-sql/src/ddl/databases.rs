@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quire_error::sqlstate;
 use quire_settings::locale::{self, Category};
 use quire_syntax::identifiers::fold;
-use quire_syntax::option_values::truth;
+use quire_syntax::option_values::parse_boolean;
 use quire_syntax::statements::access::{RoleName, RoleSetting};
 use quire_syntax::statements::{CreateDatabase, DatabaseAction, DropDatabase, OptionValue};
 use quire_types::{
@@ -57,7 +57,8 @@ fn connection_limit(value: &OptionValue) -> Result<Option<u32>, SqlError> {
 }
 
 fn boolean(name: &str, value: &str) -> Result<bool, SqlError> {
-    truth(value).ok_or_else(|| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("parameter \"{name}\" requires a Boolean value")))
+    parse_boolean(value)
+        .ok_or_else(|| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("parameter \"{name}\" requires a Boolean value")))
 }
 
 /// Gives a new database the locale that its options name, or else the locale of its template.

@@ -230,7 +230,7 @@ fn set_option(cx: &StatementContext, function: &mut FunctionDef, option: &Routin
         RoutineOption::Setting(setting) => {
             change_stored_settings(cx, &mut function.settings, setting, Applied::AtCall, &cx.cell.catalog().access)?
         }
-        RoutineOption::SettingOfNow(parameter) => {
+        RoutineOption::SetFromCurrent(parameter) => {
             let now = RoleSetting::Set(parameter.clone(), cx.settings.lock().get(parameter)?);
             change_stored_settings(cx, &mut function.settings, &now, Applied::AtCall, &cx.cell.catalog().access)?;
         }

@@ -6,7 +6,7 @@ use quire_binder::Privilege;
 use quire_client::IfLocked;
 use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, missing_relation, split};
-use quire_syntax::statements::maintenance::{Cluster, Reindex, Reindexed, Vacuum};
+use quire_syntax::statements::maintenance::{Cluster, Reindex, ReindexKind, Vacuum};
 use quire_types::{Catalog, LockMode, Rights, RightsTarget, TableDef};
 
 use crate::SqlError;
@@ -46,18 +46,18 @@ fn reindexed(cx: &StatementContext, reindex: &Reindex, transaction: &Transaction
     let path = cx.search_path();
     let resolver = cx.resolver(transaction, &path);
     let shown = split(&reindex.name)?.1;
-    let found = |what: Reindexed| match (what, resolver.find_relation(&reindex.name)?) {
-        (Reindexed::Index, Some(Relation::Index(table, _))) => Ok(RightsTarget::Relation(table.id)),
-        (Reindexed::Table, Some(Relation::Table(table) | Relation::MaterializedView(table))) => Ok(RightsTarget::Relation(table.id)),
-        (Reindexed::Index, Some(_)) => Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("\"{shown}\" is not an index"))),
+    let found = |what: ReindexKind| match (what, resolver.find_relation(&reindex.name)?) {
+        (ReindexKind::Index, Some(Relation::Index(table, _))) => Ok(RightsTarget::Relation(table.id)),
+        (ReindexKind::Table, Some(Relation::Table(table) | Relation::MaterializedView(table))) => Ok(RightsTarget::Relation(table.id)),
+        (ReindexKind::Index, Some(_)) => Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("\"{shown}\" is not an index"))),
         (_, Some(_)) => Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("\"{shown}\" is not a table or materialized view"))),
         (_, None) => Err(missing_relation(&reindex.name)),
     };
     match reindex.what {
-        Reindexed::Index | Reindexed::Table => found(reindex.what),
-        Reindexed::Schema => resolver.target_schema(Some(&shown)).map(|schema| RightsTarget::Schema(schema.id)),
-        Reindexed::Database if transaction.catalog().own_name() == shown => Ok(RightsTarget::Database(transaction.catalog().database)),
-        Reindexed::Database => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "can only reindex the currently open database")),
+        ReindexKind::Index | ReindexKind::Table => found(reindex.what),
+        ReindexKind::Schema => resolver.target_schema(Some(&shown)).map(|schema| RightsTarget::Schema(schema.id)),
+        ReindexKind::Database if transaction.catalog().own_name() == shown => Ok(RightsTarget::Database(transaction.catalog().database)),
+        ReindexKind::Database => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "can only reindex the currently open database")),
     }
 }
 

@@ -4,7 +4,7 @@ use quire_binder::text_objects::TextNames;
 use quire_error::sqlstate;
 use quire_settings::locale;
 use quire_syntax::identifiers::{fold, split};
-use quire_syntax::option_values::truth;
+use quire_syntax::option_values::parse_boolean;
 use quire_syntax::statements::text_objects::{MappingChange, Options};
 use quire_types::text_search::{DictionaryDef, Mappings, Template, TokenType};
 use quire_types::{Collation, TextObjectDef, TextObjectKind};
@@ -64,7 +64,7 @@ fn new_collation(oid: u32, options: &Options) -> Result<TextObjectDef, SqlError>
     };
     let deterministic = options.iter().find(|(name, _)| name == "deterministic").and_then(|(_, value)| value.as_ref());
     let is_deterministic = deterministic
-        .map_or(Some(true), |value| truth(&text(value)))
+        .map_or(Some(true), |value| parse_boolean(&text(value)))
         .ok_or_else(|| SqlError::syntax("deterministic requires a Boolean value"))?;
     let missing = |name: &str| SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, format!("parameter \"{name}\" must be specified"));
     let (collate, ctype) = match (given("locale")?, given("lc_collate")?, given("lc_ctype")?) {

@@ -6,7 +6,7 @@ use quire_binder::updatable::base_relation;
 use quire_binder::{deparse, stored};
 use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, not_a, split};
-use quire_syntax::statements::alter_table::FurtherAction;
+use quire_syntax::statements::alter_table::ExtendedAlterAction;
 use quire_syntax::statements::{AlterView, ViewAction};
 use quire_types::{CatalogChange, Rights, RightsTarget, TriggerChange, ViewCheck, ViewDef, ViewOptions};
 use sqlparser::ast::helpers::attached_token::AttachedToken;
@@ -195,7 +195,7 @@ pub(super) fn note_columns(view: &ViewDef, transaction: &mut Transaction) -> Res
 }
 
 /// A materialized view is altered as the table that has its rows: by actions that the parser knows, and others.
-fn as_table(alter: &AlterView) -> (AlterTable, Vec<FurtherAction>) {
+fn as_table(alter: &AlterView) -> (AlterTable, Vec<ExtendedAlterAction>) {
     let (mut operations, mut further) = (vec![], vec![]);
     match &alter.action {
         ViewAction::RenameTo(name) => {
@@ -205,8 +205,8 @@ fn as_table(alter: &AlterView) -> (AlterTable, Vec<FurtherAction>) {
         ViewAction::RenameColumn { column, to } => {
             operations.push(AlterTableOperation::RenameColumn { old_column_name: column.clone(), new_column_name: to.clone() });
         }
-        ViewAction::SetSchema(schema) => further.push(FurtherAction::SetSchema(schema.clone())),
-        ViewAction::Set(given) => further.push(FurtherAction::Parameters(named_values(given))),
+        ViewAction::SetSchema(schema) => further.push(ExtendedAlterAction::SetSchema(schema.clone())),
+        ViewAction::Set(given) => further.push(ExtendedAlterAction::Parameters(named_values(given))),
         // No storage parameter is kept.
         ViewAction::Reset(_) => {}
     }

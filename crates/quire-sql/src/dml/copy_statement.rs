@@ -15,7 +15,7 @@ use quire_error::sqlstate;
 use quire_node::progress::{Done, Progress, Work};
 use quire_syntax::identifiers::{fold, split};
 use quire_syntax::parse::parse;
-use quire_syntax::statements::copy::{Copied, CopyOption, CopyStatement, CopyValue};
+use quire_syntax::statements::copy::{CopyOption, CopyStatement, CopySubject, CopyValue};
 use quire_types::{PolicyCommand, TableDef};
 use quire_values::TimeContext;
 use sqlparser::ast::{Expr, Ident, Statement};
@@ -34,12 +34,12 @@ use crate::transaction::state::Transaction;
 
 /// What a COPY says of its data.
 pub(crate) fn copy_options(cx: &StatementContext, copy: &CopyStatement) -> Result<CopyOptions, SqlError> {
-    if !copy.is_clients {
+    if !copy.uses_client_stream {
         let error = SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY from or to a file or program of the server is not supported");
         return Err(error.with_hint("Use COPY FROM STDIN or TO STDOUT; psql's \\copy command does so for a file of the client."));
     }
     let mut options = options(&copy.options)?;
-    options.skips_other_columns = matches!(&copy.what, Copied::Table { columns, .. } if !columns.is_empty());
+    options.skips_other_columns = matches!(&copy.what, CopySubject::Table { columns, .. } if !columns.is_empty());
     if options.format == CopyFormat::Parquet && options.encoding.is_some() {
         return Err(SqlError::syntax("cannot specify ENCODING in PARQUET mode"));
     }
@@ -60,7 +60,7 @@ pub(crate) async fn copy_from(
     transaction: &mut Transaction,
 ) -> Result<Response, SqlError> {
     let options = copy_options(cx, copy)?;
-    let Copied::Table { name, columns } = &copy.what else { return Err(SqlError::syntax("COPY FROM needs a table")) };
+    let CopySubject::Table { name, columns } = &copy.what else { return Err(SqlError::syntax("COPY FROM needs a table")) };
     let path = cx.search_path();
     let resolver = cx.resolver(transaction, &path);
     let table = match resolver.find_view(name)? {
@@ -101,18 +101,18 @@ fn condition_on(cx: &StatementContext, table: &Arc<TableDef>, condition: &Expr) 
 }
 
 /// Shows others how far a COPY TO has come.
-pub(crate) fn copy_progress(cx: &StatementContext, what: &Copied, transaction: &Transaction) -> Result<Arc<Progress>, SqlError> {
+pub(crate) fn copy_progress(cx: &StatementContext, what: &CopySubject, transaction: &Transaction) -> Result<Arc<Progress>, SqlError> {
     let table = match what {
-        Copied::Query(_) => None,
-        Copied::Table { name, .. } => Some(cx.resolver(transaction, &cx.search_path()).table(name)?.id),
+        CopySubject::Query(_) => None,
+        CopySubject::Table { name, .. } => Some(cx.resolver(transaction, &cx.search_path()).table(name)?.id),
     };
     Ok(cx.cell.showing(Progress::new(Work::CopyTo, table, 0)))
 }
 
 /// The statement whose rows a COPY TO gives.
-pub(crate) fn copied(cx: &StatementContext, what: &Copied, transaction: &Transaction) -> Result<Statement, SqlError> {
+pub(crate) fn copied(cx: &StatementContext, what: &CopySubject, transaction: &Transaction) -> Result<Statement, SqlError> {
     let (name, columns) = match what {
-        Copied::Query(statement) => {
+        CopySubject::Query(statement) => {
             return match statement.as_ref() {
                 Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => Ok(statement.as_ref().clone()),
                 Statement::Merge(_) => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "MERGE not supported in COPY")),
@@ -120,7 +120,7 @@ pub(crate) fn copied(cx: &StatementContext, what: &Copied, transaction: &Transac
                 _ => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY query must not be a utility command")),
             };
         }
-        Copied::Table { name, columns } => (name, columns),
+        CopySubject::Table { name, columns } => (name, columns),
     };
     let path = cx.search_path();
     let resolver = cx.resolver(transaction, &path);

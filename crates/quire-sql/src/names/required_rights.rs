@@ -5,7 +5,7 @@ use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, split};
 use quire_syntax::marks::referenced_and_set;
 use quire_syntax::statements::PgStatement;
-use quire_syntax::statements::copy::Copied;
+use quire_syntax::statements::copy::CopySubject;
 use quire_types::{ConstraintKind, Rights, RightsTarget, SqlType, TableDef, TableId};
 use sqlparser::ast::{
     AlterTableOperation, ColumnDef, ColumnOption, CreateTable, CreateTableLikeKind, ForeignKeyConstraint, ObjectName, ObjectType,
@@ -84,14 +84,14 @@ pub(crate) fn of_pg(statement: &PgStatement, resolver: &Resolver<'_>) -> Result<
     match statement {
         PgStatement::Copy(copy) => {
             // What it gives asks for itself.
-            if let (true, Copied::Table { name, columns }) = (copy.is_in(), &copy.what)
+            if let (true, CopySubject::Table { name, columns }) = (copy.is_in(), &copy.what)
                 && let Some(table) = resolver.find_table(name)?
             {
                 let columns = columns.iter().map(fold).collect::<Vec<_>>();
                 privileges.push(listed(&table, &columns, Rights::INSERT));
                 privileges.extend(default_sequences(&table, &columns));
             }
-            if let (true, Copied::Table { name, .. }) = (copy.is_in(), &copy.what)
+            if let (true, CopySubject::Table { name, .. }) = (copy.is_in(), &copy.what)
                 && let Some(view) = resolver.find_view(name)?
             {
                 privileges.push(Privilege::whole(RightsTarget::Relation(view.id), Rights::INSERT));

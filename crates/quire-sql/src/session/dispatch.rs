@@ -149,13 +149,13 @@ impl Session {
                 return self.run_call(call.clone(), parameters).await;
             }
         }
-        match statement.alone() {
+        match statement.non_transactional_name() {
             Some(what) => self.check_outside(what)?,
             None => self.begin_shared().await?,
         }
         match statement {
             PgStatement::Move { cursor, direction } => return self.move_cursor(cursor, direction).await,
-            PgStatement::Access(AccessStatement::Become { what, local, role, resets }) => {
+            PgStatement::Access(AccessStatement::SetIdentity { what, local, role, resets }) => {
                 self.become_role(*what, *local, role.as_ref()).await?;
                 return Ok(Response::Complete(if *resets { "RESET" } else { "SET" }.into()));
             }

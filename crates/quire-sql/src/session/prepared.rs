@@ -40,7 +40,7 @@ impl KeptStatement {
     pub(crate) fn new(parsed: Arc<Parsed>, parameters: Parameters) -> KeptStatement {
         KeptStatement {
             is_of_rows: parsed.command.sql().is_some_and(is_of_rows),
-            is_chatter: parsed.kind() == StatementKind::Chatter,
+            is_chatter: parsed.kind() == StatementKind::Lightweight,
             is_template: false,
             parsed,
             parameters,

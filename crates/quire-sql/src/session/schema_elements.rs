@@ -3,7 +3,7 @@
 use quire_error::{quoted, sqlstate};
 use quire_syntax::identifiers::split;
 use quire_syntax::parse::Parsed;
-use quire_syntax::statements::{Command, FilledSchema, PgStatement};
+use quire_syntax::statements::{Command, CreateSchemaWithElements, PgStatement};
 use quire_types::{RightsTarget, SchemaId};
 use sqlparser::ast::{ObjectName, SchemaName, Statement};
 
@@ -15,7 +15,11 @@ use crate::transaction::access::identity::ActingAs;
 use crate::transaction::state::Transaction;
 
 impl Session {
-    pub(super) async fn create_filled_schema(&mut self, made: &FilledSchema, transaction: &mut Transaction) -> Result<Response, SqlError> {
+    pub(super) async fn create_filled_schema(
+        &mut self,
+        made: &CreateSchemaWithElements,
+        transaction: &mut Transaction,
+    ) -> Result<Response, SqlError> {
         let Some(create @ Statement::CreateSchema { schema_name, if_not_exists, .. }) = made.create.sql() else {
             return Err(SqlError::syntax("only a schema can be made with what it holds"));
         };
@@ -62,7 +66,7 @@ impl Session {
 /// 42P15 for one that names another schema.
 fn check_schema(element: &Command, schema: &str) -> Result<(), SqlError> {
     if let Command::Pg(statement) = element
-        && let Some(what) = statement.alone()
+        && let Some(what) = statement.non_transactional_name()
     {
         return Err(SqlError::syntax(format!("{what} cannot be an element of a schema")));
     }

@@ -56,10 +56,10 @@ pub(crate) const CYCLE: &str = "quire:cycle";
 // Marks in INSERT, UPDATE, DELETE and MERGE.
 
 /// The function name that stands for an assignment to an element: `SET a[1][2] = v` is `SET a = mark(1, 2, v)`. Written by
-/// `rewrite::subscripts::respell`, read by [`assigned_subscripts`].
+/// `rewrite::subscripts::rewrite_assignment`, read by [`assigned_subscripts`].
 pub(crate) const PART: &str = "quire_part";
 /// The function name that stands for an assignment to a slice: `SET a[1:][:2] = v` is `SET a = mark('l--u', 1, 2, v)`. The string has a
-/// letter for each given bound. Written by `rewrite::subscripts::respell`, read by [`assigned_subscripts`].
+/// letter for each given bound. Written by `rewrite::subscripts::rewrite_assignment`, read by [`assigned_subscripts`].
 pub(crate) const SLICE: &str = "quire_slice";
 /// The name prefix that carries subscripts in a column list: `a[1]` is `a."<mark>quire_part(1"`, the call of [`PART`] or [`SLICE`] up to
 /// its value. Written by `rewrite::subscripts::inserted`, read by [`inserted_subscripts`].
@@ -89,7 +89,7 @@ pub(crate) const CURRENT_OF: &str = "quire_current_of";
 // Marks in definitions.
 
 /// The column name that carries the collation of ALTER COLUMN: `TYPE t COLLATE c USING e` is `TYPE t USING (mark COLLATE c, e)`. Written by
-/// `rewrite::collations::respell_retyped`, read by [`collation_and_using`].
+/// `rewrite::collations::rewrite_type_collation`, read by [`collation_and_using`].
 pub(crate) const RETYPED: &str = "quire:retyped";
 /// The alias that stands for WITH NO DATA: `AS query WITH NO DATA` is `AS SELECT * FROM (query) AS mark LIMIT 0`. Written by
 /// `rewrite::create_table_as::with_data`, read by [`whole_query`].

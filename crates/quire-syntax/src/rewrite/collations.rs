@@ -4,11 +4,11 @@ use quire_error::SqlError;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::marks::RETYPED;
-use crate::statements::reader::Reader;
+use crate::statements::reader::TokenReader;
 use crate::words::{at, word};
 
 /// Rewrites `COLLATE c [USING e]` at the end of ALTER COLUMN … TYPE as a USING clause with a mark. The reader must be at COLLATE.
-pub(crate) fn respell_retyped(reader: &mut Reader<'_>) -> Result<Vec<TokenWithSpan>, SqlError> {
+pub(crate) fn rewrite_type_collation(reader: &mut TokenReader<'_>) -> Result<Vec<TokenWithSpan>, SqlError> {
     let (begin, span) = (reader.at, reader.tokens[reader.at].span);
     reader.expect(&["COLLATE"])?;
     reader.name()?;

@@ -5,19 +5,19 @@ use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::marks::{CONFLICT_KEY, CONFLICT_WHERE};
-use crate::tokens::string_constants::spelled;
-use crate::words::{at, closing, is, keyword, listed};
+use crate::tokens::string_constants::token_text;
+use crate::words::{at, closing_parenthesis, is, keyword, split_at_commas};
 
 /// Rewrites the expressions and the WHERE in the target of ON CONFLICT as marked column names. `conflict` is the index of the word
 /// CONFLICT.
 pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>, conflict: usize) {
     let open = conflict + 1;
-    let Some(close) = is(tokens.get(open), &Token::LParen).then(|| closing(tokens, open)).flatten() else { return };
+    let Some(close) = is(tokens.get(open), &Token::LParen).then(|| closing_parenthesis(tokens, open)).flatten() else { return };
     let condition = (keyword(tokens.get(close + 1)) == Keyword::WHERE).then(|| {
         let end = (close + 2..tokens.len()).find(|i| keyword(tokens.get(*i)) == Keyword::DO).unwrap_or(tokens.len());
         (end, text(&tokens[close + 2..end]))
     });
-    let elements: Vec<&[TokenWithSpan]> = listed(&tokens[open + 1..close]);
+    let elements: Vec<&[TokenWithSpan]> = split_at_commas(&tokens[open + 1..close]);
     let is_name = |element: &[TokenWithSpan]| matches!(element, [TokenWithSpan { token: Token::Word(_), .. }]);
     if condition.is_none() && elements.iter().all(|element| is_name(element)) {
         return;
@@ -49,7 +49,7 @@ pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>, conflict: usize) {
 }
 
 fn text(tokens: &[TokenWithSpan]) -> String {
-    tokens.iter().map(|token| spelled(&token.token)).collect::<Vec<_>>().join(" ")
+    tokens.iter().map(|token| token_text(&token.token)).collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]

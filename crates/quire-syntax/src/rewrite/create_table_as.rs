@@ -6,7 +6,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::marks::{NO_DATA, UNTYPED};
 use crate::rewrite::like;
-use crate::words::{at, closing, is, is_word, keyword, word, words};
+use crate::words::{at, closing_parenthesis, is, is_word, keyword, word, words};
 
 /// Rewrites the parts of CREATE TABLE and CREATE MATERIALIZED VIEW that sqlparser lacks: UNLOGGED, LIKE, columns without types and WITH
 /// [NO] DATA.
@@ -42,7 +42,7 @@ pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>) -> Result<(), SqlError> {
         like::rewrite(tokens, i);
     }
     if is(tokens.get(i), &Token::LParen)
-        && let Some(end) = closing(tokens, i)
+        && let Some(end) = closing_parenthesis(tokens, i)
         && tokens[i + 1..end].iter().enumerate().all(|(n, t)| match t.token {
             Token::Word(_) => n % 2 == 0,
             Token::Comma => n % 2 == 1,

@@ -6,7 +6,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::errors::AtSpan;
 use crate::marks::SET_COLUMNS;
-use crate::words::{at, closing, is, keyword};
+use crate::words::{at, closing_parenthesis, is, keyword};
 
 pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError> {
     if !matches!(keyword(tokens.first()), Keyword::CREATE | Keyword::ALTER) {
@@ -42,8 +42,8 @@ fn move_list(tokens: &mut Vec<TokenWithSpan>, references: usize, open: usize) {
         after_name += 2;
     }
     let has_list = is(tokens.get(after_name), &Token::LParen);
-    let place = if has_list { closing(tokens, after_name) } else { Some(after_name) };
-    let Some((place, close)) = place.filter(|place| *place < open).zip(closing(tokens, open)) else { return };
+    let place = if has_list { closing_parenthesis(tokens, after_name) } else { Some(after_name) };
+    let Some((place, close)) = place.filter(|place| *place < open).zip(closing_parenthesis(tokens, open)) else { return };
     let span = tokens[open].span;
     let head = [if has_list { Token::Comma } else { Token::LParen }, Token::make_word(SET_COLUMNS, Some('"')), Token::Comma];
     let list: Vec<_> = head.into_iter().map(|token| at(span, token)).chain(tokens.drain(open..=close).skip(1)).collect();

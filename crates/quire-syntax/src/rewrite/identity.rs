@@ -5,7 +5,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::identifiers::fold;
 use crate::marks::SEQUENCE_NAME;
-use crate::words::{at, closing, is, is_word, keyword, word};
+use crate::words::{at, closing_parenthesis, is, is_word, keyword, word};
 
 /// Rewrites the options of identity columns in a CREATE or ALTER statement into the form that sqlparser accepts.
 pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
@@ -22,7 +22,7 @@ fn mark_sequence_names(tokens: &mut Vec<TokenWithSpan>) {
         if !is_word(tokens.get(identity), "IDENTITY") || !is(tokens.get(identity + 1), &Token::LParen) {
             continue;
         }
-        let Some(close) = closing(tokens, identity + 1) else { continue };
+        let Some(close) = closing_parenthesis(tokens, identity + 1) else { continue };
         let is_option = |at: &usize| is_word(tokens.get(*at), "SEQUENCE") && is_word(tokens.get(at + 1), "NAME");
         let Some(option) = (identity..close).find(is_option) else { continue };
         let mut last = option + 2;
@@ -50,7 +50,7 @@ fn sort_identity_options(tokens: &mut [TokenWithSpan]) {
         if !is_word(tokens.get(i - 1), "IDENTITY") || !is(tokens.get(i), &Token::LParen) {
             continue;
         }
-        let Some(end) = closing(tokens, i) else { return };
+        let Some(end) = closing_parenthesis(tokens, i) else { return };
         let mut options: Vec<(usize, Vec<TokenWithSpan>)> = vec![];
         for token in &tokens[i + 1..end] {
             let negated = options.last().is_some_and(|(_, option)| option.len() == 1 && is_word(option.first(), "NO"));

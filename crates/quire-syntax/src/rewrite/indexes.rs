@@ -5,7 +5,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::marks::{COLLATED, COLLATED_IN, INDEX_ON_ONLY, UNTYPED};
 use crate::rewrite::views;
-use crate::words::{at, closing, is, is_word, keyword, listed, word};
+use crate::words::{at, closing_parenthesis, is, is_word, keyword, split_at_commas, word};
 
 /// Rewrites a CREATE statement for an index, table or view into the form that sqlparser accepts. Other statements are returned unchanged.
 pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
@@ -49,9 +49,9 @@ fn inherited_columns(tokens: &mut Vec<TokenWithSpan>) {
     if !is(tokens.get(open), &Token::LParen) {
         return;
     }
-    let Some(close) = closing(tokens, open) else { return };
+    let Some(close) = closing_parenthesis(tokens, open) else { return };
     let mut elements = vec![];
-    for element in listed(&tokens[open + 1..close]) {
+    for element in split_at_commas(&tokens[open + 1..close]) {
         let mut element = element.to_vec();
         if !CONSTRAINTS.iter().any(|word| is_word(element.first(), word)) && !element.is_empty() {
             if is_word(element.get(1), "WITH") && is_word(element.get(2), "OPTIONS") {
@@ -73,9 +73,9 @@ fn unique_columns(tokens: &mut Vec<TokenWithSpan>) {
         return;
     }
     let open = tokens.iter().position(|t| t.token == Token::LParen);
-    let Some((open, close)) = open.and_then(|open| Some((open, closing(tokens, open)?))) else { return };
+    let Some((open, close)) = open.and_then(|open| Some((open, closing_parenthesis(tokens, open)?))) else { return };
     let (mut elements, mut added) = (vec![], vec![]);
-    for element in listed(&tokens[open + 1..close]) {
+    for element in split_at_commas(&tokens[open + 1..close]) {
         let mut element = element.to_vec();
         let unique = (2..element.len()).find(|i| is_unique(*i, &element));
         let begin = unique.map(|i| if is_word(element.get(i - 2), "CONSTRAINT") { i - 2 } else { i });

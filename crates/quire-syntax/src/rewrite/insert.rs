@@ -4,7 +4,7 @@
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use crate::words::{closing, is, keyword};
+use crate::words::{closing_parenthesis, is, keyword};
 
 pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let is_insert = |pair: &[TokenWithSpan]| keyword(pair.first()) == Keyword::INSERT && keyword(pair.last()) == Keyword::INTO;
@@ -20,7 +20,7 @@ pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     };
     if is_query
         && is(tokens.get(open), &Token::LParen)
-        && let Some(end) = closing(&tokens, open)
+        && let Some(end) = closing_parenthesis(&tokens, open)
         && (end + 1 == tokens.len() || matches!(keyword(tokens.get(end + 1)), Keyword::ON | Keyword::RETURNING))
     {
         tokens.remove(end);

@@ -4,7 +4,7 @@
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::marks::LIKE;
-use crate::words::{at, closing, is, is_word, word};
+use crate::words::{at, closing_parenthesis, is, is_word, word};
 
 /// The keywords other than ALL that may follow INCLUDING in CREATE TABLE … LIKE. STORAGE, COMPRESSION and STATISTICS have no effect in
 /// Quire.
@@ -14,13 +14,13 @@ pub(crate) const PARTS: [&str; 9] =
 /// Rewrites each LIKE element of the column list that opens at index `open`.
 pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>, open: usize) {
     let mut element = open + 1;
-    while let Some(end) = closing(tokens, open)
+    while let Some(end) = closing_parenthesis(tokens, open)
         && element < end
     {
         if is_word(tokens.get(element), "LIKE")
-            && let Some((after, respelled)) = respelled(tokens, element)
+            && let Some((after, column)) = like_as_column(tokens, element)
         {
-            tokens.splice(element..after, respelled);
+            tokens.splice(element..after, column);
         }
         let Some(comma) = next_comma(tokens, element) else { return };
         element = comma + 1;
@@ -28,7 +28,7 @@ pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>, open: usize) {
 }
 
 /// Parses the LIKE element at index `like`. Returns the index after the element and the column definition that replaces it.
-pub(crate) fn respelled(tokens: &[TokenWithSpan], like: usize) -> Option<(usize, Vec<TokenWithSpan>)> {
+pub(crate) fn like_as_column(tokens: &[TokenWithSpan], like: usize) -> Option<(usize, Vec<TokenWithSpan>)> {
     let mut i = like + 1;
     let is_name = |i: usize| matches!(tokens.get(i).map(|t| &t.token), Some(Token::Word(_)));
     while is_name(i) && is(tokens.get(i + 1), &Token::Period) {

@@ -32,21 +32,21 @@ use crate::dialect::PgDialect;
 use crate::errors::syntax_error;
 use crate::statements::storage_clauses;
 use crate::tokens::string_constants::printable;
-use crate::words::{at, closing, is, is_word, keyword, listed, word, words};
+use crate::words::{at, closing_parenthesis, is, is_word, keyword, split_at_commas, word, words};
 use crate::{clauses, marks};
 
 /// Rewrites the tokens of one statement into the form that sqlparser accepts.
-pub(crate) fn respelled(statement: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError> {
+pub(crate) fn rewrite_statement(statement: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError> {
     let statement = insert::rewrite(foreign_keys::rewrite(storage_clauses::leave_out(statement)?)?);
     let statement = queries_and_expressions(statement);
     // A type stores no expression, and sqlparser accepts only plain string constants as the labels of an enum.
     let defines = matches!(keyword(statement.first()), Keyword::CREATE | Keyword::ALTER) && keyword(statement.get(1)) != Keyword::TYPE;
-    let statement = whole_statement(indexes::rewrite(identity::rewrite(statement)))?;
+    let statement = rewrite_by_statement_kind(indexes::rewrite(identity::rewrite(statement)))?;
     Ok(if defines { printable(statement) } else { statement })
 }
 
 /// Rewrites the types, expressions and queries in a fragment of a statement into the form that sqlparser accepts.
-pub(crate) fn respelled_part(part: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+pub(crate) fn rewrite_fragment(part: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     printable(queries_and_expressions(part))
 }
 
@@ -57,7 +57,7 @@ fn queries_and_expressions(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
 
 /// Rewrites and parses a statement that is embedded in a statement that sqlparser lacks, and checks its clauses.
 pub(crate) fn parsed(statement: Vec<TokenWithSpan>) -> Result<Statement, SqlError> {
-    let mut parser = Parser::new(&PgDialect).with_tokens_with_locations(respelled(statement)?);
+    let mut parser = Parser::new(&PgDialect).with_tokens_with_locations(rewrite_statement(statement)?);
     let statement = parser.parse_statement().map_err(|error| syntax_error(&error))?;
     parser.expect_token(&Token::EOF).map_err(|error| syntax_error(&error))?;
     clauses::check(&statement)?;
@@ -67,11 +67,11 @@ pub(crate) fn parsed(statement: Vec<TokenWithSpan>) -> Result<Statement, SqlErro
 /// Adds parentheses around grouping keys such as the one in `ROLLUP ((a + b) * 2)`. sqlparser reads a key that begins with a parenthesis as
 /// a list of keys.
 fn keys_as_lists(tokens: &mut Vec<TokenWithSpan>, open: usize) {
-    let Some(end) = closing(tokens, open).filter(|end| *end > open + 1) else { return };
+    let Some(end) = closing_parenthesis(tokens, open).filter(|end| *end > open + 1) else { return };
     let mut keys = vec![];
-    for key in listed(&tokens[open + 1..end]) {
+    for key in split_at_commas(&tokens[open + 1..end]) {
         let span = key.first().unwrap_or(&tokens[open]).span;
-        let is_misread = is(key.first(), &Token::LParen) && closing(key, 0) != Some(key.len() - 1);
+        let is_misread = is(key.first(), &Token::LParen) && closing_parenthesis(key, 0) != Some(key.len() - 1);
         keys.extend(is_misread.then(|| at(span, Token::LParen)));
         keys.extend_from_slice(key);
         keys.extend(is_misread.then(|| at(span, Token::RParen)));
@@ -102,7 +102,7 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
             Keyword::TRIM
                 if let side @ (Keyword::LEADING | Keyword::TRAILING) = keyword(tokens.get(i + 2))
                     && is(tokens.get(i + 1), &Token::LParen)
-                    && closing(&tokens, i + 1).is_some_and(|end| listed(&tokens[i + 2..end]).len() > 1) =>
+                    && closing_parenthesis(&tokens, i + 1).is_some_and(|end| split_at_commas(&tokens[i + 2..end]).len() > 1) =>
             {
                 tokens[i] = word(span, if side == Keyword::LEADING { "ltrim" } else { "rtrim" });
                 let has_from = keyword(tokens.get(i + 3)) == Keyword::FROM;
@@ -117,7 +117,7 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
                 if keyword(tokens.first()) == Keyword::EXPLAIN
                     && (is(tokens.get(i + 1), &Token::Comma) || is(tokens.get(i + 1), &Token::RParen))
                     && is(tokens.get(1), &Token::LParen)
-                    && closing(&tokens, 1).is_some_and(|end| i < end) =>
+                    && closing_parenthesis(&tokens, 1).is_some_and(|end| i < end) =>
             {
                 tokens[i] = word(span, "TRUE");
             }
@@ -138,7 +138,7 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
             Keyword::AS if let Some(function) = function_before_columns(&tokens, i) => tokens.insert(i + 1, tokens[function].clone()),
             // GROUPING SETS (a, GROUPING SETS (b, c)): the inner sets are flattened into the outer list.
             Keyword::SETS if keyword(tokens.get(i.wrapping_sub(1))) == Keyword::GROUPING && is_among_sets(&tokens[..i - 1]) => {
-                if let Some(end) = closing(&tokens, i + 1) {
+                if let Some(end) = closing_parenthesis(&tokens, i + 1) {
                     tokens.remove(end);
                     tokens.drain(i - 1..i + 2);
                     i -= 2;
@@ -151,7 +151,7 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
             }
             // x OPERATOR(pg_catalog.=) ANY (…): the parser takes only a plain operator before ANY.
             Keyword::OPERATOR if is(tokens.get(i + 1), &Token::LParen) => {
-                let end = closing(&tokens, i + 1).unwrap_or_default();
+                let end = closing_parenthesis(&tokens, i + 1).unwrap_or_default();
                 if end > i + 2 && matches!(keyword(tokens.get(end + 1)), Keyword::ANY | Keyword::SOME | Keyword::ALL) {
                     tokens.remove(end);
                     tokens.drain(i..end - 1);
@@ -163,7 +163,7 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
             Keyword::FETCH
                 if matches!(keyword(tokens.get(i + 1)), Keyword::FIRST | Keyword::NEXT) && is(tokens.get(i + 2), &Token::LParen) =>
             {
-                let end = closing(&tokens, i + 2).unwrap_or_default();
+                let end = closing_parenthesis(&tokens, i + 2).unwrap_or_default();
                 let has_rows = end > i && matches!(keyword(tokens.get(end + 1)), Keyword::ROW | Keyword::ROWS);
                 if has_rows && is_word(tokens.get(end + 2), "WITH") && is_word(tokens.get(end + 3), "TIES") {
                     tokens.splice(end + 1..end + 4, [at(span, Token::RParen)]);
@@ -383,7 +383,7 @@ fn ends_value(before: &[TokenWithSpan]) -> bool {
 }
 
 /// Applies the rewrites that depend on the kind of statement, such as SELECT INTO, ABORT, SET SCHEMA, MERGE and FETCH.
-fn whole_statement(mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError> {
+fn rewrite_by_statement_kind(mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError> {
     let Some(first) = tokens.first() else { return Ok(tokens) };
     let span = first.span;
     select_into::rewrite(&mut tokens);

@@ -3,7 +3,7 @@
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use crate::words::{closing, is, is_word, keyword, word};
+use crate::words::{closing_parenthesis, is, is_word, keyword, word};
 
 /// The functions whose argument syntax uses the keyword FROM. After that FROM, as after IS DISTINCT FROM, `a * b` is a product and not a
 /// table.
@@ -45,7 +45,7 @@ pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
 fn only(tokens: &mut Vec<TokenWithSpan>, at: usize) {
     let span = tokens[at].span;
     if is(tokens.get(at + 1), &Token::LParen)
-        && let Some(close) = closing(tokens, at + 1)
+        && let Some(close) = closing_parenthesis(tokens, at + 1)
     {
         tokens.remove(close);
         tokens.remove(at + 1);

@@ -4,7 +4,7 @@ use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
 use crate::marks;
-use crate::words::{at, closing, is, is_word, keyword, listed, word, words};
+use crate::words::{at, closing_parenthesis, is, is_word, keyword, split_at_commas, word, words};
 
 type Tokens = Vec<TokenWithSpan>;
 
@@ -53,7 +53,7 @@ fn names_end(tokens: &[TokenWithSpan], mut first: usize) -> Option<usize> {
 
 /// Returns the index after the parentheses that open at `open`.
 fn parentheses_end(tokens: &[TokenWithSpan], open: usize) -> Option<usize> {
-    if is(tokens.get(open), &Token::LParen) { Some(closing(tokens, open)? + 1) } else { None }
+    if is(tokens.get(open), &Token::LParen) { Some(closing_parenthesis(tokens, open)? + 1) } else { None }
 }
 
 /// Replaces the DISTINCT of GROUP BY DISTINCT with a mark, and removes the ALL of GROUP BY ALL before a key. Returns the number of tokens
@@ -82,7 +82,7 @@ fn rows_from(before: &[TokenWithSpan], rest: &[TokenWithSpan]) -> Option<(usize,
     }
     let end = parentheses_end(rest, 2)?;
     let functions: Vec<Tokens> =
-        listed(&rest[3..end - 1]).into_iter().map(|item| definition_list(item).unwrap_or_else(|| item.to_vec())).collect();
+        split_at_commas(&rest[3..end - 1]).into_iter().map(|item| definition_list(item).unwrap_or_else(|| item.to_vec())).collect();
     Some((end, call(mark(rest[0].span, marks::ROWS_FROM), &functions.iter().map(Vec::as_slice).collect::<Vec<_>>())))
 }
 
@@ -109,7 +109,7 @@ fn definition_list(item: &[TokenWithSpan]) -> Option<Tokens> {
         return None;
     }
     let (span, mut arguments) = (item[end].span, item[..end].to_vec());
-    for column in listed(&item[end + 2..item.len() - 1]) {
+    for column in split_at_commas(&item[end + 2..item.len() - 1]) {
         let (name, ty) = column.split_first()?;
         arguments.extend([at(span, Token::Comma), name.clone(), at(span, Token::RArrow), word(span, "NULL"), at(span, Token::DoubleColon)]);
         arguments.extend_from_slice(ty);

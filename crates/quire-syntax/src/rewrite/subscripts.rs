@@ -5,7 +5,7 @@ use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
 use crate::marks::{INSERTED_PART, PART, SLICE};
-use crate::tokens::string_constants::spelled;
+use crate::tokens::string_constants::token_text;
 use crate::words::{at, is, keyword, word};
 
 pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
@@ -20,7 +20,7 @@ pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
                 if is(tokens.get(target), &Token::LParen) {
                     inserted(&mut tokens, target);
                 }
-                respell(&mut tokens, target);
+                rewrite_assignment(&mut tokens, target);
                 let end = value_end(&tokens, target);
                 if !is(tokens.get(end), &Token::Comma) {
                     break;
@@ -43,7 +43,7 @@ fn inserted(tokens: &mut Vec<TokenWithSpan>, table: usize) {
     if tokens[table..open].iter().any(is_source) {
         return;
     }
-    let Some(mut end) = depth_0(&tokens[open + 1..], &Token::RParen).map(|at| open + 1 + at) else { return };
+    let Some(mut end) = find_outside_brackets(&tokens[open + 1..], &Token::RParen).map(|at| open + 1 + at) else { return };
     // In a column list, one of these tokens follows the first word. In a query it does not.
     let is_listed = matches!(tokens.get(open + 2).map(|t| &t.token), Some(Token::Comma | Token::RParen | Token::LBracket | Token::Period));
     if !is(tokens.get(open), &Token::LParen) || !is_listed {
@@ -58,7 +58,7 @@ fn inserted(tokens: &mut Vec<TokenWithSpan>, table: usize) {
         }
         let span = tokens[next].span;
         let (function, arguments) = called(span, subscripts);
-        let written = |argument: &Vec<TokenWithSpan>| argument.iter().map(|token| spelled(&token.token)).collect::<Vec<_>>().join(" ");
+        let written = |argument: &Vec<TokenWithSpan>| argument.iter().map(|token| token_text(&token.token)).collect::<Vec<_>>().join(" ");
         let text = format!("{INSERTED_PART}{function}({}", arguments.iter().map(written).collect::<Vec<_>>().join(", "));
         tokens.splice(next..close, [at(span, Token::Period), at(span, Token::make_word(&text, Some('"')))]);
         end = end + 2 - (close - next);
@@ -79,7 +79,7 @@ fn subscripts(tokens: &[TokenWithSpan], open: usize) -> (Option<Vec<Vec<TokenWit
 
 /// Returns the name of the marked function that stands for an assignment to these subscripts, and its arguments before the assigned value.
 fn called(span: Span, subscripts: Vec<Vec<TokenWithSpan>>) -> (&'static str, Vec<Vec<TokenWithSpan>>) {
-    let is_slice = |subscript: &Vec<TokenWithSpan>| depth_0(subscript, &Token::Colon).is_some();
+    let is_slice = |subscript: &Vec<TokenWithSpan>| find_outside_brackets(subscript, &Token::Colon).is_some();
     match subscripts.iter().any(is_slice) {
         true => (SLICE, bounds(span, subscripts)),
         false => (PART, subscripts),
@@ -87,7 +87,7 @@ fn called(span: Span, subscripts: Vec<Vec<TokenWithSpan>>) -> (&'static str, Vec
 }
 
 /// Rewrites the assignment that begins at `target` as a marked call, if it assigns to subscripts of a column.
-fn respell(tokens: &mut Vec<TokenWithSpan>, target: usize) {
+fn rewrite_assignment(tokens: &mut Vec<TokenWithSpan>, target: usize) {
     let mut open = target + 1;
     while is(tokens.get(open), &Token::Period) {
         open += 2;
@@ -118,7 +118,7 @@ fn respell(tokens: &mut Vec<TokenWithSpan>, target: usize) {
 fn bounds(span: Span, subscripts: Vec<Vec<TokenWithSpan>>) -> Vec<Vec<TokenWithSpan>> {
     let (mut given, mut bounds) = (String::new(), vec![]);
     for subscript in subscripts {
-        let (lower, upper) = match depth_0(&subscript, &Token::Colon) {
+        let (lower, upper) = match find_outside_brackets(&subscript, &Token::Colon) {
             Some(colon) => (subscript[..colon].to_vec(), subscript[colon + 1..].to_vec()),
             None => (vec![at(span, Token::Number("1".into(), false))], subscript),
         };
@@ -132,11 +132,11 @@ fn bounds(span: Span, subscripts: Vec<Vec<TokenWithSpan>>) -> Vec<Vec<TokenWithS
 }
 
 fn matching_bracket(tokens: &[TokenWithSpan], open: usize) -> Option<usize> {
-    depth_0(&tokens[open + 1..], &Token::RBracket).map(|at| open + 1 + at)
+    find_outside_brackets(&tokens[open + 1..], &Token::RBracket).map(|at| open + 1 + at)
 }
 
 /// Returns the index of the first `wanted` token outside all parentheses and brackets.
-fn depth_0(tokens: &[TokenWithSpan], wanted: &Token) -> Option<usize> {
+fn find_outside_brackets(tokens: &[TokenWithSpan], wanted: &Token) -> Option<usize> {
     let mut depth = 0usize;
     for (i, token) in tokens.iter().enumerate() {
         match &token.token {

@@ -3,7 +3,7 @@
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use crate::words::{at, closing, is, is_word, keyword, word, words};
+use crate::words::{at, closing_parenthesis, is, is_word, keyword, word, words};
 
 /// Rewrites the clauses of CREATE VIEW that sqlparser lacks. For example, `AS query WITH LOCAL CHECK OPTION` becomes `WITH (check_option =
 /// 'local') AS query`.
@@ -13,7 +13,7 @@ pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>) {
     if !is_word(tokens.get(1 + before), "VIEW") {
         return;
     }
-    say_true(tokens);
+    default_options_to_true(tokens);
     if is_word(tokens.get(before), "RECURSIVE") {
         recursive(tokens, before);
     }
@@ -46,7 +46,7 @@ pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>) {
 fn recursive(tokens: &mut Vec<TokenWithSpan>, at_recursive: usize) {
     let Some(query) = tokens.iter().position(|token| keyword(Some(token)) == Keyword::AS) else { return };
     let Some(open) = (at_recursive..query).find(|i| is(tokens.get(*i), &Token::LParen)) else { return };
-    let Some(close) = closing(tokens, open).filter(|close| *close < query) else { return };
+    let Some(close) = closing_parenthesis(tokens, open).filter(|close| *close < query) else { return };
     let (span, named) = (tokens[query].span, tokens[open - 1..=close].to_vec());
     let columns = named[2..named.len() - 1].iter().cloned();
     tokens.extend([at(span, Token::RParen), word(span, "SELECT")].into_iter().chain(columns).chain([word(span, "FROM"), named[0].clone()]));
@@ -56,7 +56,7 @@ fn recursive(tokens: &mut Vec<TokenWithSpan>, at_recursive: usize) {
 }
 
 /// Adds `= TRUE` to each view option that has no value, as in `WITH (security_invoker)`.
-fn say_true(tokens: &mut Vec<TokenWithSpan>) {
+fn default_options_to_true(tokens: &mut Vec<TokenWithSpan>) {
     let query = tokens.iter().position(|token| keyword(Some(token)) == Keyword::AS).unwrap_or(tokens.len());
     let Some(with) = (0..query).find(|i| is_word(tokens.get(*i), "WITH") && is(tokens.get(i + 1), &Token::LParen)) else { return };
     let mut i = with + 2;

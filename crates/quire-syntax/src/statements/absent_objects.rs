@@ -3,7 +3,7 @@
 use quire_error::SqlError;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use crate::statements::reader::Reader;
+use crate::statements::reader::TokenReader;
 use crate::words::is_word;
 
 /// A kind of PostgreSQL object that users cannot create in Quire, such as a rule or a tablespace.
@@ -88,13 +88,13 @@ pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<DropAbsent>, SqlE
             return Err(SqlError::unsupported(format!("{command} {}", kind.words.join(" "))));
         }
     }
-    if let Some(words) = OTHERS.iter().find(|words| Reader { tokens, at: 0 }.words(words)) {
+    if let Some(words) = OTHERS.iter().find(|words| TokenReader { tokens, at: 0 }.words(words)) {
         return Err(SqlError::unsupported(words.join(" ")));
     }
     let Some(kind) = named(rest).filter(|_| is_word(tokens.first(), "DROP")) else { return Ok(None) };
-    let mut reader = Reader { tokens, at: kind.words.len() + 1 };
+    let mut reader = TokenReader { tokens, at: kind.words.len() + 1 };
     let if_exists = reader.words(&["IF", "EXISTS"]);
-    let names = reader.list(Reader::name)?;
+    let names = reader.list(TokenReader::name)?;
     let names = names.iter().filter_map(|name| name.0.last()?.as_ident()).map(crate::identifiers::fold).collect();
     let relation = if reader.word("ON") { Some(reader.name()?) } else { None };
     if reader.word("USING") {

@@ -23,15 +23,15 @@ pub enum AccessStatement {
     /// GRANT or REVOKE of privileges on objects.
     Grant(GrantStatement),
     /// ALTER DEFAULT PRIVILEGES.
-    Defaults { owners: Vec<RoleName>, schemas: Vec<Ident>, kind: ObjectKind, grant: Granted },
+    Defaults { owners: Vec<RoleName>, schemas: Vec<Ident>, kind: ObjectKind, grant: GrantClause },
     /// REASSIGN OWNED.
     Reassign { from: Vec<RoleName>, to: RoleName },
     /// DROP OWNED.
     DropOwned { roles: Vec<RoleName>, cascade: bool },
     /// ALTER … OWNER TO.
-    Owner { kind: Owned, name: ObjectName, if_exists: bool, owner: RoleName },
+    Owner { kind: OwnedObjectKind, name: ObjectName, if_exists: bool, owner: RoleName },
     /// SET ROLE or SET SESSION AUTHORIZATION, or the RESET of either.
-    Become { what: Identity, local: bool, role: Option<Ident>, resets: bool },
+    SetIdentity { what: Identity, local: bool, role: Option<Ident>, resets: bool },
 }
 
 /// A reference to a role in a statement: a name, or a keyword such as CURRENT_USER.
@@ -97,13 +97,13 @@ pub struct MembershipStatement {
 
 #[derive(Clone, Debug)]
 pub struct GrantStatement {
-    pub on: GrantedOn,
-    pub grant: Granted,
+    pub on: GrantObjects,
+    pub grant: GrantClause,
 }
 
 /// The privileges, grantees and options of a GRANT or REVOKE.
 #[derive(Clone, Debug)]
-pub struct Granted {
+pub struct GrantClause {
     /// The listed privileges, each with its column list. `None` means ALL PRIVILEGES.
     pub rights: Option<Vec<(Rights, Vec<Ident>)>>,
     /// The column list of `ALL (columns)`.
@@ -118,7 +118,7 @@ pub struct Granted {
 
 /// The objects that a GRANT or REVOKE applies to.
 #[derive(Clone, Debug)]
-pub enum GrantedOn {
+pub enum GrantObjects {
     /// Tables, views or sequences, named with or without the keyword TABLE.
     Relations(Vec<ObjectName>),
     Sequences(Vec<ObjectName>),
@@ -136,7 +136,7 @@ pub enum GrantedOn {
 
 /// The kind of object in ALTER … OWNER TO.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Owned {
+pub enum OwnedObjectKind {
     Table,
     View,
     MaterializedView,

@@ -8,16 +8,17 @@ use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 use crate::errors::AtSpan;
 use crate::identifiers::fold;
 use crate::statements::access::{
-    AccessStatement, GrantStatement, Granted, GrantedOn, Identity, MembershipStatement, Owned, RoleName, RoleOption, RoleSetting, Secret,
+    AccessStatement, GrantClause, GrantObjects, GrantStatement, Identity, MembershipStatement, OwnedObjectKind, RoleName, RoleOption,
+    RoleSetting, Secret,
 };
-use crate::statements::reader::{Reader, text};
+use crate::statements::reader::{TokenReader, text};
 use crate::statements::routines::RoutineKind;
 use crate::words::is_word;
 
 /// Parses a statement about roles, privileges or ownership. Returns `None` for other statements.
 pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<AccessStatement>, SqlError> {
     let is = |position: usize, words: &[&str]| words.iter().any(|word| is_word(tokens.get(position), word));
-    let mut reader = Reader { tokens, at: 1 };
+    let mut reader = TokenReader { tokens, at: 1 };
     let is_role = is(1, &["ROLE", "USER", "GROUP"]);
     let statement = if is(0, &["GRANT"]) {
         reader.grant(false)?
@@ -33,20 +34,20 @@ pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<AccessStatement>,
     } else if is(0, &["DROP"]) && is_role && !is(2, &["MAPPING"]) {
         reader.at = 2;
         let if_exists = reader.words(&["IF", "EXISTS"]);
-        AccessStatement::DropRoles { roles: reader.list(Reader::role)?, if_exists }
+        AccessStatement::DropRoles { roles: reader.list(TokenReader::role)?, if_exists }
     } else if is(0, &["ALTER"]) && is(1, &["DEFAULT"]) && is(2, &["PRIVILEGES"]) {
         reader.at = 3;
         reader.defaults()?
     } else if is(0, &["REASSIGN"]) {
         reader.expect(&["OWNED"])?;
         reader.expect(&["BY"])?;
-        let from = reader.list(Reader::role)?;
+        let from = reader.list(TokenReader::role)?;
         reader.expect(&["TO"])?;
         AccessStatement::Reassign { from, to: reader.role()? }
     } else if is(0, &["DROP"]) && is(1, &["OWNED"]) {
         reader.at = 2;
         reader.expect(&["BY"])?;
-        let roles = reader.list(Reader::role)?;
+        let roles = reader.list(TokenReader::role)?;
         AccessStatement::DropOwned { roles, cascade: reader.behavior() }
     } else if is(0, &["ALTER"]) && is(tokens.len().saturating_sub(3), &["OWNER"]) && is(tokens.len().saturating_sub(2), &["TO"]) {
         match reader.owner()? {
@@ -73,7 +74,7 @@ pub(crate) fn passwords(tokens: &[TokenWithSpan]) -> impl Iterator<Item = Span> 
     pairs.filter(|pair| is_word(pair.first(), "PASSWORD") && text(&pair[1].token).is_some()).map(|pair| pair[1].span)
 }
 
-impl Reader<'_> {
+impl TokenReader<'_> {
     pub(crate) fn role(&mut self) -> Result<RoleName, SqlError> {
         // Old versions of PostgreSQL required GROUP before the name of a group.
         self.word("GROUP");
@@ -196,7 +197,7 @@ impl Reader<'_> {
         let adds = self.words(&["ADD", "USER"]);
         if adds || self.words(&["DROP", "USER"]) {
             let RoleName::Named(group) = role else { return self.unexpected() };
-            let members = self.list(Reader::role)?;
+            let members = self.list(TokenReader::role)?;
             let statement = MembershipStatement { groups: vec![group], members, revokes: !adds, admin: false, by: None };
             return Ok(AccessStatement::Membership(statement));
         }
@@ -272,10 +273,10 @@ impl Reader<'_> {
             return Ok(None);
         };
         if resets {
-            return Ok(Some(AccessStatement::Become { what, local, role: None, resets }));
+            return Ok(Some(AccessStatement::SetIdentity { what, local, role: None, resets }));
         }
         if self.word("DEFAULT") || what == Identity::Role && self.word("NONE") {
-            return Ok(Some(AccessStatement::Become { what, local, role: None, resets }));
+            return Ok(Some(AccessStatement::SetIdentity { what, local, role: None, resets }));
         }
         let role = match self.next().and_then(|token| Some((text(&token.token)?.to_string(), token.span))) {
             Some((name, span)) => {
@@ -287,7 +288,7 @@ impl Reader<'_> {
             None => self.ident()?,
         };
         let role = Some(role).filter(|role| !(what == Identity::Role && fold(role) == "none"));
-        Ok(Some(AccessStatement::Become { what, local, role, resets }))
+        Ok(Some(AccessStatement::SetIdentity { what, local, role, resets }))
     }
 
     // --- privileges ---------------------------------------------------------------------------
@@ -297,9 +298,9 @@ impl Reader<'_> {
         let option = revokes && names_objects && self.words(&["GRANT", "OPTION", "FOR"]);
         let admin = revokes && !names_objects && self.words(&["ADMIN", "OPTION", "FOR"]);
         if !names_objects {
-            let groups = self.list(Reader::ident)?;
+            let groups = self.list(TokenReader::ident)?;
             self.expect(&[if revokes { "FROM" } else { "TO" }])?;
-            let members = self.list(Reader::role)?;
+            let members = self.list(TokenReader::role)?;
             let admin = admin || !revokes && self.words(&["WITH", "ADMIN", "OPTION"]);
             let by = self.granted_by()?;
             // No membership depends on another, so CASCADE and RESTRICT do the same.
@@ -338,7 +339,7 @@ impl Reader<'_> {
         if !self.sign(&Token::LParen) {
             return Ok(vec![]);
         }
-        let columns = self.list(Reader::ident)?;
+        let columns = self.list(TokenReader::ident)?;
         if self.sign(&Token::RParen) { Ok(columns) } else { self.unexpected() }
     }
 
@@ -348,30 +349,30 @@ impl Reader<'_> {
         columns_of_all: Vec<Ident>,
         revokes: bool,
         option: bool,
-    ) -> Result<Granted, SqlError> {
+    ) -> Result<GrantClause, SqlError> {
         self.expect(&[if revokes { "FROM" } else { "TO" }])?;
-        let roles = self.list(Reader::role)?;
+        let roles = self.list(TokenReader::role)?;
         let option = option || !revokes && self.words(&["WITH", "GRANT", "OPTION"]);
         let by = self.granted_by()?;
         let cascade = revokes && self.behavior();
-        Ok(Granted { rights, columns_of_all, roles, revokes, option, by, cascade })
+        Ok(GrantClause { rights, columns_of_all, roles, revokes, option, by, cascade })
     }
 
-    fn objects(&mut self) -> Result<GrantedOn, SqlError> {
+    fn objects(&mut self) -> Result<GrantObjects, SqlError> {
         if self.word("ALL") {
-            const KINDS: [(&str, fn(Vec<Ident>) -> GrantedOn); 5] = [
-                ("TABLES", |schemas| GrantedOn::All(ObjectKind::Table, schemas)),
-                ("SEQUENCES", |schemas| GrantedOn::All(ObjectKind::Sequence, schemas)),
-                ("FUNCTIONS", |schemas| GrantedOn::AllRoutines(RoutineKind::Function, schemas)),
-                ("PROCEDURES", |schemas| GrantedOn::AllRoutines(RoutineKind::Procedure, schemas)),
-                ("ROUTINES", |schemas| GrantedOn::AllRoutines(RoutineKind::Routine, schemas)),
+            const KINDS: [(&str, fn(Vec<Ident>) -> GrantObjects); 5] = [
+                ("TABLES", |schemas| GrantObjects::All(ObjectKind::Table, schemas)),
+                ("SEQUENCES", |schemas| GrantObjects::All(ObjectKind::Sequence, schemas)),
+                ("FUNCTIONS", |schemas| GrantObjects::AllRoutines(RoutineKind::Function, schemas)),
+                ("PROCEDURES", |schemas| GrantObjects::AllRoutines(RoutineKind::Procedure, schemas)),
+                ("ROUTINES", |schemas| GrantObjects::AllRoutines(RoutineKind::Routine, schemas)),
             ];
             let Some((_, all_in)) = KINDS.into_iter().find(|(word, _)| self.word(word)) else { return self.unexpected() };
             self.expect(&["IN", "SCHEMA"])?;
-            return self.list(Reader::ident).map(all_in);
+            return self.list(TokenReader::ident).map(all_in);
         }
         if let Some(kind) = self.kind() {
-            return Ok(GrantedOn::Routines(self.list(|reader| reader.routine(kind))?));
+            return Ok(GrantObjects::Routines(self.list(|reader| reader.routine(kind))?));
         }
         const OTHERS: [(&[&str], &str); 6] = [
             (&["LANGUAGE"], "language"),
@@ -382,16 +383,16 @@ impl Reader<'_> {
             (&["PARAMETER"], "parameter"),
         ];
         if self.word("SEQUENCE") {
-            return Ok(GrantedOn::Sequences(self.list(Reader::name)?));
+            return Ok(GrantObjects::Sequences(self.list(TokenReader::name)?));
         }
         if self.word("SCHEMA") {
-            return Ok(GrantedOn::Schemas(self.list(Reader::ident)?));
+            return Ok(GrantObjects::Schemas(self.list(TokenReader::ident)?));
         }
         if self.word("DATABASE") {
-            return Ok(GrantedOn::Databases(self.list(Reader::ident)?));
+            return Ok(GrantObjects::Databases(self.list(TokenReader::ident)?));
         }
         if self.word("TYPE") || self.word("DOMAIN") {
-            return Ok(GrantedOn::Types(self.list(Reader::name)?));
+            return Ok(GrantObjects::Types(self.list(TokenReader::name)?));
         }
         if let Some((_, kind)) = OTHERS.into_iter().find(|(words, _)| self.words(words)) {
             // No such object exists, so the names and argument lists are only kept as text.
@@ -400,10 +401,10 @@ impl Reader<'_> {
                 self.at += 1;
             }
             let name: String = self.tokens[begin..self.at].iter().map(|token| token.token.to_string()).collect();
-            return Ok(GrantedOn::Others(kind, name));
+            return Ok(GrantObjects::Others(kind, name));
         }
         self.word("TABLE");
-        Ok(GrantedOn::Relations(self.list(Reader::name)?))
+        Ok(GrantObjects::Relations(self.list(TokenReader::name)?))
     }
 
     fn defaults(&mut self) -> Result<AccessStatement, SqlError> {
@@ -411,9 +412,9 @@ impl Reader<'_> {
         let mut schemas = vec![];
         loop {
             if self.words(&["FOR", "ROLE"]) || self.words(&["FOR", "USER"]) {
-                owners = self.list(Reader::role)?;
+                owners = self.list(TokenReader::role)?;
             } else if self.words(&["IN", "SCHEMA"]) {
-                schemas = self.list(Reader::ident)?;
+                schemas = self.list(TokenReader::ident)?;
             } else {
                 break;
             }
@@ -452,22 +453,22 @@ impl Reader<'_> {
             (&["EVENT", "TRIGGER"], "event trigger"),
         ];
         let kind = match () {
-            () if self.word("TABLE") => Owned::Table,
-            () if self.word("VIEW") => Owned::View,
-            () if self.words(&["MATERIALIZED", "VIEW"]) => Owned::MaterializedView,
-            () if self.word("SEQUENCE") => Owned::Sequence,
-            () if self.word("SCHEMA") => Owned::Schema,
-            () if self.word("DATABASE") => Owned::Database,
-            () if self.word("TYPE") || self.word("DOMAIN") => Owned::Type,
+            () if self.word("TABLE") => OwnedObjectKind::Table,
+            () if self.word("VIEW") => OwnedObjectKind::View,
+            () if self.words(&["MATERIALIZED", "VIEW"]) => OwnedObjectKind::MaterializedView,
+            () if self.word("SEQUENCE") => OwnedObjectKind::Sequence,
+            () if self.word("SCHEMA") => OwnedObjectKind::Schema,
+            () if self.word("DATABASE") => OwnedObjectKind::Database,
+            () if self.word("TYPE") || self.word("DOMAIN") => OwnedObjectKind::Type,
             () => match OTHERS.into_iter().find(|(words, _)| self.words(words)) {
-                Some((_, kind)) => Owned::Other(kind),
+                Some((_, kind)) => OwnedObjectKind::Other(kind),
                 None => return Ok(None),
             },
         };
         let if_exists = self.words(&["IF", "EXISTS"]);
         self.word("ONLY");
         let name = match kind {
-            Owned::Other(_) => {
+            OwnedObjectKind::Other(_) => {
                 let name = self.name()?;
                 self.at = self.tokens.len().saturating_sub(3);
                 name

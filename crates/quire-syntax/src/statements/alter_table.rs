@@ -10,23 +10,23 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 use crate::dialect::PgDialect;
 use crate::errors::syntax_error;
 use crate::statements::exclusions::Exclusion;
-use crate::statements::reader::Reader;
+use crate::statements::reader::TokenReader;
 use crate::statements::sequence_options::SequenceOptions;
 use crate::statements::{exclusions, storage_clauses};
 use crate::storage_parameters::Owner;
-use crate::words::{is, is_word, listed};
+use crate::words::{is, is_word, split_at_commas};
 use crate::{clauses, rewrite, storage_parameters};
 
 /// An ALTER TABLE statement with at least one action that sqlparser lacks.
 #[derive(Clone, Debug)]
-pub struct FurtherAlteration {
+pub struct ExtendedAlterTable {
     /// The table, and the actions that sqlparser parsed.
     pub known: AlterTable,
-    pub further: Vec<FurtherAction>,
+    pub further: Vec<ExtendedAlterAction>,
 }
 
 #[derive(Clone, Debug)]
-pub enum FurtherAction {
+pub enum ExtendedAlterAction {
     /// An action on PostgreSQL's physical storage or statistics of a table or column, which has no effect in Quire.
     Storage {
         column: Option<Ident>,
@@ -62,11 +62,11 @@ pub enum FurtherAction {
         if_exists: bool,
     },
     /// A change of partitioning or inheritance, which alters a table's parent.
-    Place(Box<PlaceChange>),
+    Place(Box<InheritanceChange>),
 }
 
 #[derive(Clone, Debug)]
-pub enum PlaceChange {
+pub enum InheritanceChange {
     /// ATTACH PARTITION, with the partition's bound.
     Attach { partition: ObjectName, bound: ForValues },
     /// DETACH PARTITION
@@ -78,7 +78,7 @@ pub enum PlaceChange {
 }
 
 /// Parses the rest of ALTER TABLE after these two keywords. Returns `None` if sqlparser can parse all its actions.
-pub(crate) fn parse(reader: &mut Reader<'_>) -> Result<Option<FurtherAlteration>, SqlError> {
+pub(crate) fn parse(reader: &mut TokenReader<'_>) -> Result<Option<ExtendedAlterTable>, SqlError> {
     let tokens = reader.tokens;
     let if_exists = reader.words(&["IF", "EXISTS"]);
     let only = reader.word("ONLY");
@@ -86,7 +86,7 @@ pub(crate) fn parse(reader: &mut Reader<'_>) -> Result<Option<FurtherAlteration>
     let Ok(name) = reader.name() else { return Ok(None) };
     let begin = reader.at;
     let (mut known, mut further) = (vec![], vec![]);
-    for action in listed(&tokens[begin..]) {
+    for action in split_at_commas(&tokens[begin..]) {
         match parse_action(action)? {
             Some(action) => further.push(action),
             None => {
@@ -105,63 +105,63 @@ pub(crate) fn parse(reader: &mut Reader<'_>) -> Result<Option<FurtherAlteration>
             let (operations, end_token) = (vec![], AttachedToken::empty());
             AlterTable { name, if_exists, only, operations, location: None, on_cluster: None, table_type: None, end_token }
         }
-        false => known_to_parser([&tokens[..begin], &known.join(&comma)].concat())?,
+        false => parse_known_actions([&tokens[..begin], &known.join(&comma)].concat())?,
     };
-    Ok(Some(FurtherAlteration { known, further }))
+    Ok(Some(ExtendedAlterTable { known, further }))
 }
 
-fn named_identity(tokens: &[TokenWithSpan]) -> Option<FurtherAction> {
-    let mut reader = Reader { tokens, at: 0 };
+fn named_identity(tokens: &[TokenWithSpan]) -> Option<ExtendedAlterAction> {
+    let mut reader = TokenReader { tokens, at: 0 };
     reader.word("ALTER").then(|| reader.word("COLUMN"))?;
     let column = reader.ident().ok()?;
     reader.at = tokens.windows(2).position(|pair| is_word(pair.first(), "SEQUENCE") && is_word(pair.last(), "NAME"))? + 2;
-    Some(FurtherAction::NameIdentity { column, name: reader.name().ok()?.0.last()?.as_ident()?.clone() })
+    Some(ExtendedAlterAction::NameIdentity { column, name: reader.name().ok()?.0.last()?.as_ident()?.clone() })
 }
 
-fn known_to_parser(tokens: Vec<TokenWithSpan>) -> Result<AlterTable, SqlError> {
+fn parse_known_actions(tokens: Vec<TokenWithSpan>) -> Result<AlterTable, SqlError> {
     match rewrite::parsed(tokens)? {
         Statement::AlterTable(alter) => Ok(alter),
         _ => Err(SqlError::internal("an ALTER TABLE was read as something else")),
     }
 }
 
-fn parse_action(tokens: &[TokenWithSpan]) -> Result<Option<FurtherAction>, SqlError> {
+fn parse_action(tokens: &[TokenWithSpan]) -> Result<Option<ExtendedAlterAction>, SqlError> {
     const OF_TABLE: [&[&str]; 4] = [&["SET", "LOGGED"], &["SET", "UNLOGGED"], &["SET", "WITHOUT", "CLUSTER"], &["SET", "WITHOUT", "OIDS"]];
-    let mut reader = Reader { tokens, at: 0 };
+    let mut reader = TokenReader { tokens, at: 0 };
     let action = if OF_TABLE.iter().any(|words| reader.words(words)) {
-        FurtherAction::Storage { column: None }
+        ExtendedAlterAction::Storage { column: None }
     } else if reader.words(&["SET", "TABLESPACE"]) {
         storage_clauses::tablespace(&mut reader)?;
-        FurtherAction::Storage { column: None }
+        ExtendedAlterAction::Storage { column: None }
     } else if reader.words(&["SET", "ACCESS", "METHOD"]) {
         storage_clauses::access_method(&mut reader)?;
-        FurtherAction::Storage { column: None }
+        ExtendedAlterAction::Storage { column: None }
     } else if is(tokens.get(1), &Token::LParen) && reader.word("SET") {
-        FurtherAction::Parameters(storage_clauses::parameters(&mut reader)?)
+        ExtendedAlterAction::Parameters(storage_clauses::parameters(&mut reader)?)
     } else if reader.word("RESET") {
-        reader.in_parentheses(Reader::name)?;
-        FurtherAction::Storage { column: None }
+        reader.in_parentheses(TokenReader::name)?;
+        ExtendedAlterAction::Storage { column: None }
     } else if let Some(exclusion) = exclusions::added(&mut reader)? {
-        FurtherAction::Exclude(Box::new(exclusion))
+        ExtendedAlterAction::Exclude(Box::new(exclusion))
     } else if reader.words(&["CLUSTER", "ON"]) {
-        FurtherAction::ClusterOn(reader.ident()?)
+        ExtendedAlterAction::ClusterOn(reader.ident()?)
     } else if reader.words(&["SET", "SCHEMA"]) {
-        FurtherAction::SetSchema(reader.ident()?)
+        ExtendedAlterAction::SetSchema(reader.ident()?)
     } else if reader.words(&["ALTER", "CONSTRAINT"]) {
-        FurtherAction::AlterConstraint { name: reader.ident()?, deferrable: deferrable(&mut reader)? }
+        ExtendedAlterAction::AlterConstraint { name: reader.ident()?, deferrable: deferrable(&mut reader)? }
     } else if reader.words(&["ATTACH", "PARTITION"]) {
         let partition = reader.name()?;
         let bound = for_values(&tokens[reader.at..])?;
         reader.at = tokens.len();
-        FurtherAction::Place(Box::new(PlaceChange::Attach { partition, bound }))
+        ExtendedAlterAction::Place(Box::new(InheritanceChange::Attach { partition, bound }))
     } else if reader.words(&["DETACH", "PARTITION"]) {
         let partition = reader.name()?;
         let concurrently = reader.word("CONCURRENTLY") || reader.word("FINALIZE");
-        FurtherAction::Place(Box::new(PlaceChange::Detach { partition, concurrently }))
+        ExtendedAlterAction::Place(Box::new(InheritanceChange::Detach { partition, concurrently }))
     } else if reader.word("INHERIT") {
-        FurtherAction::Place(Box::new(PlaceChange::Inherit(reader.name()?)))
+        ExtendedAlterAction::Place(Box::new(InheritanceChange::Inherit(reader.name()?)))
     } else if reader.words(&["NO", "INHERIT"]) {
-        FurtherAction::Place(Box::new(PlaceChange::NoInherit(reader.name()?)))
+        ExtendedAlterAction::Place(Box::new(InheritanceChange::NoInherit(reader.name()?)))
     } else if reader.word("ALTER") {
         reader.word("COLUMN");
         let column = reader.ident()?;
@@ -192,42 +192,42 @@ fn for_values(said: &[TokenWithSpan]) -> Result<ForValues, SqlError> {
     }
 }
 
-fn of_column(reader: &mut Reader<'_>, column: Ident) -> Result<Option<FurtherAction>, SqlError> {
-    let is_list = |reader: &Reader<'_>| reader.tokens.get(reader.at + 1).is_some_and(|token| token.token == Token::LParen);
+fn of_column(reader: &mut TokenReader<'_>, column: Ident) -> Result<Option<ExtendedAlterAction>, SqlError> {
+    let is_list = |reader: &TokenReader<'_>| reader.tokens.get(reader.at + 1).is_some_and(|token| token.token == Token::LParen);
     Ok(Some(if reader.words(&["SET", "STATISTICS"]) {
         storage_clauses::statistics_target(reader)?;
-        FurtherAction::Storage { column: Some(column) }
+        ExtendedAlterAction::Storage { column: Some(column) }
     } else if reader.words(&["SET", "STORAGE"]) {
         storage_clauses::choice(reader, storage_clauses::STORAGE_TYPES, "storage type")?;
-        FurtherAction::Storage { column: Some(column) }
+        ExtendedAlterAction::Storage { column: Some(column) }
     } else if reader.words(&["SET", "COMPRESSION"]) {
         storage_clauses::choice(reader, storage_clauses::COMPRESSION_METHODS, "compression method")?;
-        FurtherAction::Storage { column: Some(column) }
+        ExtendedAlterAction::Storage { column: Some(column) }
     } else if is_list(reader) && reader.word("SET") {
         storage_parameters::check(Owner::Column, &storage_clauses::parameters(reader)?)?;
-        FurtherAction::Storage { column: Some(column) }
+        ExtendedAlterAction::Storage { column: Some(column) }
     } else if is_list(reader) && reader.word("RESET") {
-        reader.in_parentheses(Reader::name)?;
-        FurtherAction::Storage { column: Some(column) }
+        reader.in_parentheses(TokenReader::name)?;
+        ExtendedAlterAction::Storage { column: Some(column) }
     } else if reader.words(&["DROP", "IDENTITY"]) {
-        FurtherAction::DropIdentity { column, if_exists: reader.words(&["IF", "EXISTS"]) }
+        ExtendedAlterAction::DropIdentity { column, if_exists: reader.words(&["IF", "EXISTS"]) }
     } else if reader.words(&["DROP", "EXPRESSION"]) {
-        FurtherAction::DropExpression { column, if_exists: reader.words(&["IF", "EXISTS"]) }
+        ExtendedAlterAction::DropExpression { column, if_exists: reader.words(&["IF", "EXISTS"]) }
     } else if reader.is("RESTART") || reader.is("SET") && !["DEFAULT", "NOT", "DATA"].iter().any(|word| follows(reader, word)) {
         let (always, options) = identity(reader)?;
-        FurtherAction::AlterIdentity { column, always, options: Box::new(options) }
+        ExtendedAlterAction::AlterIdentity { column, always, options: Box::new(options) }
     } else {
         return Ok(None);
     }))
 }
 
-fn follows(reader: &Reader<'_>, word: &str) -> bool {
+fn follows(reader: &TokenReader<'_>, word: &str) -> bool {
     is_word(reader.tokens.get(reader.at + 1), word)
 }
 
 /// Parses changes of an identity column, such as `SET GENERATED ALWAYS SET INCREMENT BY 2 RESTART`. Returns whether ALWAYS or BY DEFAULT
 /// was set, and the sequence options.
-fn identity(reader: &mut Reader<'_>) -> Result<(Option<bool>, SequenceOptions), SqlError> {
+fn identity(reader: &mut TokenReader<'_>) -> Result<(Option<bool>, SequenceOptions), SqlError> {
     let (mut always, mut options) = (None, vec![]);
     while let Some(token) = reader.next().cloned() {
         if reader.words(&["SET", "GENERATED"]) {
@@ -247,7 +247,7 @@ fn identity(reader: &mut Reader<'_>) -> Result<(Option<bool>, SequenceOptions), 
 }
 
 /// Parses a constraint's attributes, such as `DEFERRABLE INITIALLY DEFERRED`, to the end of the tokens. The default is NOT DEFERRABLE.
-pub(crate) fn deferrable(reader: &mut Reader<'_>) -> Result<Deferrable, SqlError> {
+pub(crate) fn deferrable(reader: &mut TokenReader<'_>) -> Result<Deferrable, SqlError> {
     let (mut deferrable, mut deferred) = (None, None);
     while reader.next().is_some() {
         if reader.words(&["NOT", "DEFERRABLE"]) {

@@ -7,23 +7,23 @@ use sqlparser::tokenizer::{Location, Token};
 use crate::errors::AtSpan;
 use crate::identifiers::fold;
 use crate::rewrite;
-use crate::statements::reader::{Reader, text};
-use crate::words::closing;
+use crate::statements::reader::{TokenReader, text};
+use crate::words::closing_parenthesis;
 
 #[derive(Clone, Debug)]
 pub struct CopyStatement {
-    pub what: Copied,
+    pub what: CopySubject,
     /// Whether the statement is COPY FROM, as opposed to COPY TO.
     pub is_from: bool,
     /// Whether the data goes through STDIN or STDOUT, as opposed to a file or program on the server.
-    pub is_clients: bool,
+    pub uses_client_stream: bool,
     pub options: Vec<CopyOption>,
     /// The WHERE condition of COPY FROM.
     pub condition: Option<Expr>,
 }
 
 #[derive(Clone, Debug)]
-pub enum Copied {
+pub enum CopySubject {
     /// A table and its listed columns. An empty list means all columns.
     Table { name: ObjectName, columns: Vec<Ident> },
     /// A statement whose result rows are copied.
@@ -95,37 +95,38 @@ pub enum CopyValue {
 impl CopyStatement {
     /// Whether the statement is COPY FROM STDIN, whose rows come from the client.
     pub fn is_in(&self) -> bool {
-        self.is_from && self.is_clients
+        self.is_from && self.uses_client_stream
     }
 }
 
 /// Parses the rest of a COPY statement after its keyword.
-pub(crate) fn parse(reader: &mut Reader<'_>) -> Result<CopyStatement, SqlError> {
+pub(crate) fn parse(reader: &mut TokenReader<'_>) -> Result<CopyStatement, SqlError> {
     let mut options = vec![];
     older_option(reader, &["BINARY"], "format", |_| Ok(CopyValue::Text("binary".into())), &mut options)?;
-    let what = match closing(reader.tokens, reader.at).filter(|_| reader.next().is_some_and(|token| token.token == Token::LParen)) {
-        Some(end) => {
-            let query = rewrite::parsed(reader.tokens[reader.at + 1..end].to_vec())?;
-            reader.at = end + 1;
-            Copied::Query(Box::new(query))
-        }
-        None => {
-            let name = reader.name()?;
-            let has_columns = reader.next().is_some_and(|token| token.token == Token::LParen);
-            Copied::Table { name, columns: if has_columns { reader.in_parentheses(Reader::ident)? } else { vec![] } }
-        }
-    };
+    let what =
+        match closing_parenthesis(reader.tokens, reader.at).filter(|_| reader.next().is_some_and(|token| token.token == Token::LParen)) {
+            Some(end) => {
+                let query = rewrite::parsed(reader.tokens[reader.at + 1..end].to_vec())?;
+                reader.at = end + 1;
+                CopySubject::Query(Box::new(query))
+            }
+            None => {
+                let name = reader.name()?;
+                let has_columns = reader.next().is_some_and(|token| token.token == Token::LParen);
+                CopySubject::Table { name, columns: if has_columns { reader.in_parentheses(TokenReader::ident)? } else { vec![] } }
+            }
+        };
     let is_from = reader.word("FROM");
     if !is_from {
         reader.expect(&["TO"])?;
     }
-    if is_from && matches!(what, Copied::Query(_)) {
+    if is_from && matches!(what, CopySubject::Query(_)) {
         reader.at -= 1;
         return reader.unexpected();
     }
     let is_program = reader.word("PROGRAM");
-    let is_clients = !is_program && (reader.word("STDIN") || reader.word("STDOUT"));
-    if !is_clients {
+    let uses_client_stream = !is_program && (reader.word("STDIN") || reader.word("STDOUT"));
+    if !uses_client_stream {
         reader.string()?;
     }
     reader.word("USING");
@@ -144,11 +145,11 @@ pub(crate) fn parse(reader: &mut Reader<'_>) -> Result<CopyStatement, SqlError> 
         }
         _ => None,
     };
-    Ok(CopyStatement { what, is_from, is_clients, options, condition })
+    Ok(CopyStatement { what, is_from, uses_client_stream, options, condition })
 }
 
 /// Parses one entry of a COPY option list such as `(FORMAT csv, HEADER)`.
-fn option(reader: &mut Reader<'_>) -> Result<CopyOption, SqlError> {
+fn option(reader: &mut TokenReader<'_>) -> Result<CopyOption, SqlError> {
     let place = reader.next().map_or(Location::empty(), |token| token.span.start);
     let name = fold(&reader.ident()?).to_lowercase();
     let value = match reader.next().map(|token| &token.token) {
@@ -157,7 +158,7 @@ fn option(reader: &mut Reader<'_>) -> Result<CopyOption, SqlError> {
             reader.at += 1;
             CopyValue::All
         }
-        Some(Token::LParen) => CopyValue::List(reader.in_parentheses(Reader::ident)?.iter().map(fold).collect()),
+        Some(Token::LParen) => CopyValue::List(reader.in_parentheses(TokenReader::ident)?.iter().map(fold).collect()),
         Some(Token::Number(digits, _)) => {
             let digits = digits.clone();
             reader.at += 1;
@@ -169,10 +170,10 @@ fn option(reader: &mut Reader<'_>) -> Result<CopyOption, SqlError> {
     Ok(CopyOption { name, value, place })
 }
 
-type Value = fn(&mut Reader<'_>) -> Result<CopyValue, SqlError>;
+type Value = fn(&mut TokenReader<'_>) -> Result<CopyValue, SqlError>;
 
 /// Parses COPY options in the old syntax without parentheses, such as `DELIMITER AS ';' CSV HEADER FORCE QUOTE a, b`.
-fn older_options(reader: &mut Reader<'_>, options: &mut Vec<CopyOption>) -> Result<(), SqlError> {
+fn older_options(reader: &mut TokenReader<'_>, options: &mut Vec<CopyOption>) -> Result<(), SqlError> {
     const KNOWN: [(&[&str], &str, Value); 12] = [
         (&["BINARY"], "format", |_| Ok(CopyValue::Text("binary".into()))),
         (&["CSV"], "format", |_| Ok(CopyValue::Text("csv".into()))),
@@ -199,10 +200,10 @@ fn older_options(reader: &mut Reader<'_>, options: &mut Vec<CopyOption>) -> Resu
 }
 
 fn older_option(
-    reader: &mut Reader<'_>,
+    reader: &mut TokenReader<'_>,
     words: &[&str],
     name: &str,
-    value: impl Fn(&mut Reader<'_>) -> Result<CopyValue, SqlError>,
+    value: impl Fn(&mut TokenReader<'_>) -> Result<CopyValue, SqlError>,
     options: &mut Vec<CopyOption>,
 ) -> Result<(), SqlError> {
     let place = reader.next().map_or(Location::empty(), |token| token.span.start);
@@ -212,27 +213,27 @@ fn older_option(
     Ok(())
 }
 
-fn older_text(reader: &mut Reader<'_>) -> Result<CopyValue, SqlError> {
+fn older_text(reader: &mut TokenReader<'_>) -> Result<CopyValue, SqlError> {
     reader.word("AS");
     reader.string().map(CopyValue::Text)
 }
 
-fn older_columns(reader: &mut Reader<'_>) -> Result<CopyValue, SqlError> {
+fn older_columns(reader: &mut TokenReader<'_>) -> Result<CopyValue, SqlError> {
     match reader.sign(&Token::Mul) {
         true => Ok(CopyValue::All),
-        false => Ok(CopyValue::List(reader.list(Reader::ident)?.iter().map(fold).collect())),
+        false => Ok(CopyValue::List(reader.list(TokenReader::ident)?.iter().map(fold).collect())),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::{CopyStatement, CopyValue, parse};
-    use crate::statements::reader::Reader;
+    use crate::statements::reader::TokenReader;
     use crate::words::tokens;
 
     fn read(sql: &str) -> Result<CopyStatement, String> {
         let tokens = tokens(sql);
-        let mut reader = Reader { tokens: &tokens, at: 1 };
+        let mut reader = TokenReader { tokens: &tokens, at: 1 };
         parse(&mut reader).and_then(|copy| reader.end().map(|()| copy)).map_err(|error| error.into_fields().message)
     }
 

@@ -7,8 +7,8 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::rewrite;
 use crate::statements::alter_table::deferrable;
-use crate::statements::reader::Reader;
-use crate::words::{closing, is_word, listed, word};
+use crate::statements::reader::TokenReader;
+use crate::words::{closing_parenthesis, is_word, split_at_commas, word};
 
 /// A parsed EXCLUDE constraint.
 #[derive(Clone, Debug)]
@@ -23,20 +23,20 @@ pub struct Exclusion {
 
 /// A CREATE TABLE statement that has EXCLUDE constraints.
 #[derive(Clone, Debug)]
-pub struct ExcludingTable {
+pub struct CreateTableWithExclusions {
     /// The CREATE TABLE statement without its EXCLUDE constraints.
     pub create: CreateTable,
     pub exclusions: Vec<Exclusion>,
 }
 
 /// Parses a CREATE TABLE that has EXCLUDE constraints. Returns `None` for other statements.
-pub(crate) fn create_table(tokens: &[TokenWithSpan]) -> Result<Option<ExcludingTable>, SqlError> {
+pub(crate) fn create_table(tokens: &[TokenWithSpan]) -> Result<Option<CreateTableWithExclusions>, SqlError> {
     let Some(table) = tokens.iter().take(5).position(|token| is_word(Some(token), "TABLE")) else { return Ok(None) };
     let open = tokens[table..].iter().position(|token| token.token == Token::LParen).map(|at| table + at);
-    let Some((open, close)) = open.and_then(|open| Some((open, closing(tokens, open)?))) else { return Ok(None) };
+    let Some((open, close)) = open.and_then(|open| Some((open, closing_parenthesis(tokens, open)?))) else { return Ok(None) };
     let (mut exclusions, mut others) = (vec![], vec![]);
-    for element in listed(&tokens[open + 1..close]) {
-        match constraint(&mut Reader { tokens: element, at: 0 })? {
+    for element in split_at_commas(&tokens[open + 1..close]) {
+        match constraint(&mut TokenReader { tokens: element, at: 0 })? {
             Some(exclusion) => exclusions.push(exclusion),
             None => others.push(element),
         }
@@ -46,13 +46,13 @@ pub(crate) fn create_table(tokens: &[TokenWithSpan]) -> Result<Option<ExcludingT
     }
     let rest = others.join(&TokenWithSpan::wrap(Token::Comma));
     match rewrite::parsed([&tokens[..=open], &rest, &tokens[close..]].concat())? {
-        Statement::CreateTable(create) => Ok(Some(ExcludingTable { create, exclusions })),
+        Statement::CreateTable(create) => Ok(Some(CreateTableWithExclusions { create, exclusions })),
         _ => Err(SqlError::internal("a CREATE TABLE was read as something else")),
     }
 }
 
 /// Parses `ADD [CONSTRAINT name] EXCLUDE …` if it comes next. Otherwise consumes nothing.
-pub(crate) fn added(reader: &mut Reader<'_>) -> Result<Option<Exclusion>, SqlError> {
+pub(crate) fn added(reader: &mut TokenReader<'_>) -> Result<Option<Exclusion>, SqlError> {
     let before = reader.at;
     let found = if reader.word("ADD") { constraint(reader)? } else { None };
     if found.is_none() {
@@ -62,7 +62,7 @@ pub(crate) fn added(reader: &mut Reader<'_>) -> Result<Option<Exclusion>, SqlErr
 }
 
 /// Parses the remaining tokens as an EXCLUDE constraint. Returns `None` if they are another kind of table element.
-fn constraint(reader: &mut Reader<'_>) -> Result<Option<Exclusion>, SqlError> {
+fn constraint(reader: &mut TokenReader<'_>) -> Result<Option<Exclusion>, SqlError> {
     let name = if reader.word("CONSTRAINT") { Some(reader.ident()?) } else { None };
     let is_one = is_word(reader.tokens.get(reader.at + 1), "USING") || is_sign(reader.tokens.get(reader.at + 1), &Token::LParen);
     if !is_one || !reader.word("EXCLUDE") {
@@ -72,12 +72,12 @@ fn constraint(reader: &mut Reader<'_>) -> Result<Option<Exclusion>, SqlError> {
     if reader.word("USING") {
         reader.ident()?;
     }
-    let (open, close) = match closing(tokens, reader.at) {
+    let (open, close) = match closing_parenthesis(tokens, reader.at) {
         Some(close) if is_sign(reader.next(), &Token::LParen) => (reader.at, close),
         _ => return reader.unexpected(),
     };
     let (mut keys, mut operators) = (vec![], vec![]);
-    for element in listed(&tokens[open + 1..close]) {
+    for element in split_at_commas(&tokens[open + 1..close]) {
         let Some(with) = element.iter().rposition(|token| is_word(Some(token), "WITH")) else {
             reader.at = close;
             return reader.unexpected();
@@ -101,7 +101,7 @@ fn constraint(reader: &mut Reader<'_>) -> Result<Option<Exclusion>, SqlError> {
 
 /// Parses an operator of an EXCLUDE constraint, `&&` or `OPERATOR(pg_catalog.&&)`, and returns its symbol.
 fn operator(tokens: &[TokenWithSpan]) -> Result<String, SqlError> {
-    let mut reader = Reader { tokens, at: 0 };
+    let mut reader = TokenReader { tokens, at: 0 };
     let is_wrapped = reader.word("OPERATOR") && reader.sign(&Token::LParen);
     while matches!(reader.next().map(|token| &token.token), Some(Token::Word(_))) {
         reader.at += 1;

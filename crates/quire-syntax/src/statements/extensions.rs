@@ -4,7 +4,7 @@ use quire_error::SqlError;
 use sqlparser::ast::Ident;
 
 use crate::identifiers::fold;
-use crate::statements::reader::{Reader, text};
+use crate::statements::reader::{TokenReader, text};
 
 #[derive(Clone, Debug)]
 pub struct ExtensionStatement {
@@ -20,7 +20,7 @@ pub enum ExtensionAction {
 }
 
 /// Parses the rest of CREATE EXTENSION after these two keywords.
-pub(crate) fn create(reader: &mut Reader<'_>) -> Result<ExtensionStatement, SqlError> {
+pub(crate) fn create(reader: &mut TokenReader<'_>) -> Result<ExtensionStatement, SqlError> {
     let if_not_exists = reader.words(&["IF", "NOT", "EXISTS"]);
     let name = fold(&reader.ident()?);
     reader.word("WITH");
@@ -43,7 +43,7 @@ pub(crate) fn create(reader: &mut Reader<'_>) -> Result<ExtensionStatement, SqlE
 }
 
 /// Parses the rest of ALTER EXTENSION after these two keywords.
-pub(crate) fn alter(reader: &mut Reader<'_>) -> Result<ExtensionStatement, SqlError> {
+pub(crate) fn alter(reader: &mut TokenReader<'_>) -> Result<ExtensionStatement, SqlError> {
     let name = fold(&reader.ident()?);
     let action = if reader.word("UPDATE") {
         ExtensionAction::Update { version: reader.word("TO").then(|| version(reader)).transpose()? }
@@ -56,6 +56,6 @@ pub(crate) fn alter(reader: &mut Reader<'_>) -> Result<ExtensionStatement, SqlEr
     Ok(ExtensionStatement { name, action })
 }
 
-fn version(reader: &mut Reader<'_>) -> Result<String, SqlError> {
+fn version(reader: &mut TokenReader<'_>) -> Result<String, SqlError> {
     if reader.next().is_some_and(|token| text(&token.token).is_some()) { reader.string() } else { reader.ident().map(|word| fold(&word)) }
 }

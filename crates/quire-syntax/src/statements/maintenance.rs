@@ -6,8 +6,8 @@ use sqlparser::tokenizer::Token;
 
 use crate::errors::AtSpan;
 use crate::identifiers::fold;
-use crate::option_values::truth;
-use crate::statements::reader::Reader;
+use crate::option_values::parse_boolean;
+use crate::statements::reader::TokenReader;
 use crate::statements::storage_clauses::{option_value, tablespace};
 use crate::words::is;
 
@@ -55,13 +55,13 @@ pub struct Cluster {
 /// A parsed REINDEX statement.
 #[derive(Clone, Debug)]
 pub struct Reindex {
-    pub what: Reindexed,
+    pub what: ReindexKind,
     pub is_concurrent: bool,
     pub name: ObjectName,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reindexed {
+pub enum ReindexKind {
     Index,
     Table,
     Schema,
@@ -70,18 +70,18 @@ pub enum Reindexed {
 
 impl Reindex {
     /// Returns the statement's name if this form of REINDEX cannot run inside a transaction block.
-    pub fn alone(&self) -> Option<&'static str> {
+    pub fn non_transactional_name(&self) -> Option<&'static str> {
         match self.what {
             _ if self.is_concurrent => Some("REINDEX CONCURRENTLY"),
-            Reindexed::Schema => Some("REINDEX SCHEMA"),
-            Reindexed::Database => Some("REINDEX DATABASE"),
-            Reindexed::Index | Reindexed::Table => None,
+            ReindexKind::Schema => Some("REINDEX SCHEMA"),
+            ReindexKind::Database => Some("REINDEX DATABASE"),
+            ReindexKind::Index | ReindexKind::Table => None,
         }
     }
 }
 
 /// Parses VACUUM or ANALYZE from its first keyword, as in `VACUUM (VERBOSE) ANALYZE t (a, b), u`.
-pub(crate) fn vacuum(reader: &mut Reader<'_>) -> Result<Vacuum, SqlError> {
+pub(crate) fn vacuum(reader: &mut TokenReader<'_>) -> Result<Vacuum, SqlError> {
     let tag = if reader.is(VACUUM) { VACUUM } else { "ANALYZE" };
     reader.at += 1;
     let mut enabled = options(reader, tag, if tag == VACUUM { OF_VACUUM } else { OF_ANALYZE })?;
@@ -92,21 +92,21 @@ pub(crate) fn vacuum(reader: &mut Reader<'_>) -> Result<Vacuum, SqlError> {
     }
     let (is_full, skips_locked) = (tag == VACUUM && enabled.contains(&"full"), enabled.contains(&"skip_locked"));
     let analyzes = tag != VACUUM || enabled.contains(&"analyze") || enabled.contains(&"analyse");
-    let table = |reader: &mut Reader<'_>| {
+    let table = |reader: &mut TokenReader<'_>| {
         let name = reader.name()?;
-        Ok((name, if is(reader.next(), &Token::LParen) { reader.in_parentheses(Reader::ident)? } else { vec![] }))
+        Ok((name, if is(reader.next(), &Token::LParen) { reader.in_parentheses(TokenReader::ident)? } else { vec![] }))
     };
     Ok(Vacuum { tag, is_full, analyzes, skips_locked, tables: if reader.next().is_some() { reader.list(table)? } else { vec![] } })
 }
 
 /// Parses the rest of a statement such as `REINDEX (VERBOSE) TABLE CONCURRENTLY t`.
-pub(crate) fn reindex(reader: &mut Reader<'_>) -> Result<Reindex, SqlError> {
-    const KINDS: [(&str, Reindexed); 5] = [
-        ("INDEX", Reindexed::Index),
-        ("TABLE", Reindexed::Table),
-        ("SCHEMA", Reindexed::Schema),
-        ("DATABASE", Reindexed::Database),
-        ("SYSTEM", Reindexed::Database),
+pub(crate) fn reindex(reader: &mut TokenReader<'_>) -> Result<Reindex, SqlError> {
+    const KINDS: [(&str, ReindexKind); 5] = [
+        ("INDEX", ReindexKind::Index),
+        ("TABLE", ReindexKind::Table),
+        ("SCHEMA", ReindexKind::Schema),
+        ("DATABASE", ReindexKind::Database),
+        ("SYSTEM", ReindexKind::Database),
     ];
     let enabled = options(reader, "REINDEX", &["verbose", "concurrently", "tablespace"])?;
     let Some((word, what)) = KINDS.iter().find(|(word, _)| reader.is(word)) else { return reader.unexpected() };
@@ -116,7 +116,7 @@ pub(crate) fn reindex(reader: &mut Reader<'_>) -> Result<Reindex, SqlError> {
 }
 
 /// Parses the rest of `CLUSTER VERBOSE t USING i`, or of the older form `CLUSTER i ON t`.
-pub(crate) fn cluster(reader: &mut Reader<'_>) -> Result<Cluster, SqlError> {
+pub(crate) fn cluster(reader: &mut TokenReader<'_>) -> Result<Cluster, SqlError> {
     options(reader, "CLUSTER", &["verbose"])?;
     reader.word("VERBOSE");
     if reader.next().is_none() {
@@ -132,7 +132,7 @@ pub(crate) fn cluster(reader: &mut Reader<'_>) -> Result<Cluster, SqlError> {
 }
 
 /// Reads and checks `(VERBOSE, PARALLEL 2)`, if it comes next. Returns the options that are switched on.
-fn options(reader: &mut Reader<'_>, statement: &str, known: &[&'static str]) -> Result<Vec<&'static str>, SqlError> {
+fn options(reader: &mut TokenReader<'_>, statement: &str, known: &[&'static str]) -> Result<Vec<&'static str>, SqlError> {
     if !is(reader.next(), &Token::LParen) {
         return Ok(vec![]);
     }
@@ -153,7 +153,9 @@ fn options(reader: &mut Reader<'_>, statement: &str, known: &[&'static str]) -> 
             "buffer_usage_limit" if value.starts_with(|c: char| c.is_ascii_digit()) => Ok(None),
             "buffer_usage_limit" => Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "BUFFER_USAGE_LIMIT option must be a size")),
             "index_cleanup" if value.eq_ignore_ascii_case("auto") => Ok(None),
-            _ => truth(&value).map(|is_on| is_on.then_some(name)).ok_or_else(|| refused(format!("{name} requires a Boolean value"))),
+            _ => {
+                parse_boolean(&value).map(|is_on| is_on.then_some(name)).ok_or_else(|| refused(format!("{name} requires a Boolean value")))
+            }
         }
     })?;
     Ok(enabled.into_iter().flatten().collect())

@@ -30,12 +30,12 @@ use crate::identifiers::fold;
 use crate::rewrite;
 use crate::statements::absent_objects::DropAbsent;
 use crate::statements::access::{AccessStatement, RoleSetting};
-use crate::statements::alter_table::FurtherAlteration;
+use crate::statements::alter_table::ExtendedAlterTable;
 use crate::statements::copy::CopyStatement;
-use crate::statements::exclusions::ExcludingTable;
+use crate::statements::exclusions::CreateTableWithExclusions;
 use crate::statements::extensions::ExtensionStatement;
 use crate::statements::maintenance::{Cluster, Reindex, VACUUM, Vacuum};
-use crate::statements::reader::{Reader, text};
+use crate::statements::reader::{TokenReader, text};
 use crate::statements::routines::{RoutineName, RoutineStatement};
 use crate::statements::sequence_options::SequenceStatement;
 use crate::statements::text_objects::TextStatement;
@@ -72,7 +72,7 @@ pub enum PgStatement {
     Trigger(TriggerStatement),
     /// COMMENT ON an object. Without a text, the comment is removed.
     Comment {
-        on: Commented,
+        on: CommentObject,
         text: Option<String>,
     },
     CreateDatabase(CreateDatabase),
@@ -83,7 +83,7 @@ pub enum PgStatement {
     Clone(CloneTable),
     Undrop(ObjectName),
     /// CREATE SCHEMA with nested statements that create its objects.
-    CreateSchema(Box<FilledSchema>),
+    CreateSchema(Box<CreateSchemaWithElements>),
     /// ALTER SCHEMA … RENAME TO
     RenameSchema {
         name: Ident,
@@ -101,9 +101,9 @@ pub enum PgStatement {
     Refresh(Refresh),
     AlterView(AlterView),
     /// CREATE TABLE with EXCLUDE constraints, which sqlparser lacks.
-    CreateTable(Box<ExcludingTable>),
+    CreateTable(Box<CreateTableWithExclusions>),
     /// ALTER TABLE with actions that sqlparser lacks.
-    AlterTable(Box<FurtherAlteration>),
+    AlterTable(Box<ExtendedAlterTable>),
     CreateDomain(Box<CreateDomain>),
     AlterDomain {
         name: ObjectName,
@@ -150,7 +150,7 @@ pub enum PgStatement {
 
 impl PgStatement {
     /// Returns the statement's name if it cannot run inside a transaction block.
-    pub fn alone(&self) -> Option<&'static str> {
+    pub fn non_transactional_name(&self) -> Option<&'static str> {
         match self {
             PgStatement::CreateDatabase(_) => Some("CREATE DATABASE"),
             PgStatement::DropDatabase(_) => Some("DROP DATABASE"),
@@ -159,7 +159,7 @@ impl PgStatement {
             PgStatement::Undrop(_) => Some("UNDROP TABLE"),
             PgStatement::Cluster(Cluster { table: None, .. }) => Some("CLUSTER"),
             PgStatement::Vacuum(Vacuum { tag: VACUUM, .. }) => Some(VACUUM),
-            PgStatement::Reindex(reindex) => reindex.alone(),
+            PgStatement::Reindex(reindex) => reindex.non_transactional_name(),
             _ => None,
         }
     }
@@ -177,7 +177,7 @@ pub struct DoBlock {
 
 /// A CREATE SCHEMA statement with nested statements, as in `CREATE SCHEMA s CREATE TABLE … GRANT …`.
 #[derive(Clone, Debug)]
-pub struct FilledSchema {
+pub struct CreateSchemaWithElements {
     /// The CREATE SCHEMA statement without its nested statements.
     pub create: Command,
     pub elements: Vec<Command>,
@@ -299,7 +299,7 @@ pub enum ViewAction {
 
 /// The object that a COMMENT ON statement applies to.
 #[derive(Clone, Debug)]
-pub enum Commented {
+pub enum CommentObject {
     Table(ObjectName),
     View(ObjectName),
     MaterializedView(ObjectName),
@@ -362,7 +362,7 @@ pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<PgStatement>, Sql
     if begins(["CREATE", "RULE"]) || begins(["CREATE", "OR"]) && is_word(tokens.get(3), "RULE") {
         return Err(SqlError::unsupported("CREATE RULE").with_hint("Use a trigger: INSTEAD OF triggers do for views what rules do."));
     }
-    let mut reader = Reader { tokens, at: 2 };
+    let mut reader = TokenReader { tokens, at: 2 };
     let statement = if begins(["COMMENT", "ON"]) {
         comment(&mut reader)?
     } else if begins(["CREATE", "DATABASE"]) {
@@ -429,7 +429,7 @@ pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<PgStatement>, Sql
         }
     } else if begins(["DROP", "INDEX"]) {
         let (is_concurrent, if_exists) = (reader.word("CONCURRENTLY"), reader.words(&["IF", "EXISTS"]));
-        let names = reader.list(Reader::name)?;
+        let names = reader.list(TokenReader::name)?;
         PgStatement::DropIndexes(DropIndexes { names, is_concurrent, if_exists, cascade: reader.is_cascade() })
     } else if begins(["ALTER", "INDEX"]) {
         let if_exists = reader.words(&["IF", "EXISTS"]);
@@ -442,7 +442,7 @@ pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<PgStatement>, Sql
         reader.at = 1;
         PgStatement::AlterView(alter_view(&mut reader)?)
     } else if begins(["SET", "CONSTRAINTS"]) && ["DEFERRED", "IMMEDIATE"].iter().any(|mode| is_word(tokens.last(), mode)) {
-        let names = if reader.word("ALL") { None } else { Some(reader.list(Reader::name)?) };
+        let names = if reader.word("ALL") { None } else { Some(reader.list(TokenReader::name)?) };
         let deferred = reader.word("DEFERRED");
         if !deferred {
             reader.expect(&["IMMEDIATE"])?;
@@ -480,7 +480,7 @@ pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<PgStatement>, Sql
 }
 
 /// Parses `[IF NOT EXISTS] a CLONE b [AS OF '…']` after CREATE TABLE. Returns `None` for any other CREATE TABLE.
-fn clone_table(reader: &mut Reader<'_>) -> Result<Option<CloneTable>, SqlError> {
+fn clone_table(reader: &mut TokenReader<'_>) -> Result<Option<CloneTable>, SqlError> {
     let if_not_exists = reader.words(&["IF", "NOT", "EXISTS"]);
     let Some(name) = reader.name().ok().filter(|_| reader.word("CLONE")) else { return Ok(None) };
     let source = reader.name()?;
@@ -488,7 +488,7 @@ fn clone_table(reader: &mut Reader<'_>) -> Result<Option<CloneTable>, SqlError> 
 }
 
 /// Parses the rest of a DO statement: its LANGUAGE clause and its body, in either order.
-fn do_block(reader: &mut Reader<'_>) -> Result<DoBlock, SqlError> {
+fn do_block(reader: &mut TokenReader<'_>) -> Result<DoBlock, SqlError> {
     let (mut language, mut body) = (None, None);
     while let Some(token) = reader.next() {
         let start = token.span.start;
@@ -535,7 +535,7 @@ fn move_cursor(tokens: &[TokenWithSpan]) -> Result<PgStatement, SqlError> {
 }
 
 /// Parses the rest of REFRESH MATERIALIZED VIEW from the keyword VIEW on.
-fn refresh(reader: &mut Reader<'_>) -> Result<PgStatement, SqlError> {
+fn refresh(reader: &mut TokenReader<'_>) -> Result<PgStatement, SqlError> {
     reader.expect(&["VIEW"])?;
     let is_concurrent = reader.word("CONCURRENTLY");
     let view = reader.name()?;
@@ -543,7 +543,7 @@ fn refresh(reader: &mut Reader<'_>) -> Result<PgStatement, SqlError> {
     Ok(PgStatement::Refresh(Refresh { view, is_concurrent, has_data }))
 }
 
-fn alter_index(reader: &mut Reader<'_>) -> Result<IndexAction, SqlError> {
+fn alter_index(reader: &mut TokenReader<'_>) -> Result<IndexAction, SqlError> {
     Ok(if reader.words(&["RENAME", "TO"]) {
         IndexAction::RenameTo(reader.ident()?)
     } else if reader.words(&["SET", "TABLESPACE"]) {
@@ -552,7 +552,7 @@ fn alter_index(reader: &mut Reader<'_>) -> Result<IndexAction, SqlError> {
     } else if reader.word("SET") {
         IndexAction::Set(reader.in_parentheses(option)?)
     } else if reader.word("RESET") {
-        IndexAction::Reset(reader.in_parentheses(Reader::ident)?)
+        IndexAction::Reset(reader.in_parentheses(TokenReader::ident)?)
     } else {
         reader.expect(&["ALTER"])?;
         reader.word("COLUMN");
@@ -563,7 +563,7 @@ fn alter_index(reader: &mut Reader<'_>) -> Result<IndexAction, SqlError> {
     })
 }
 
-fn alter_view(reader: &mut Reader<'_>) -> Result<AlterView, SqlError> {
+fn alter_view(reader: &mut TokenReader<'_>) -> Result<AlterView, SqlError> {
     let is_materialized = reader.word("MATERIALIZED");
     reader.expect(&["VIEW"])?;
     let if_exists = reader.words(&["IF", "EXISTS"]);
@@ -580,7 +580,7 @@ fn alter_view(reader: &mut Reader<'_>) -> Result<AlterView, SqlError> {
     } else if reader.word("SET") {
         ViewAction::Set(reader.in_parentheses(option)?)
     } else if reader.word("RESET") {
-        ViewAction::Reset(reader.in_parentheses(Reader::ident)?)
+        ViewAction::Reset(reader.in_parentheses(TokenReader::ident)?)
     } else if let Some(token) = reader.next() {
         return Err(SqlError::unsupported(format!("ALTER VIEW … {}", token.token)).at_span(token.span));
     } else {
@@ -590,7 +590,7 @@ fn alter_view(reader: &mut Reader<'_>) -> Result<AlterView, SqlError> {
 }
 
 /// Parses `name = value`, or a name without a value.
-fn option(reader: &mut Reader<'_>) -> Result<(Ident, Option<String>), SqlError> {
+fn option(reader: &mut TokenReader<'_>) -> Result<(Ident, Option<String>), SqlError> {
     let name = reader.ident()?;
     match reader.sign(&Token::Eq) {
         true => Ok((name, Some(value(reader)?.text()))),
@@ -598,7 +598,7 @@ fn option(reader: &mut Reader<'_>) -> Result<(Ident, Option<String>), SqlError> 
     }
 }
 
-fn value(reader: &mut Reader<'_>) -> Result<OptionValue, SqlError> {
+fn value(reader: &mut TokenReader<'_>) -> Result<OptionValue, SqlError> {
     let sign = if reader.sign(&Token::Minus) { "-" } else { "" };
     if let Some(Token::Number(digits, _)) = reader.next().map(|token| &token.token) {
         let text = format!("{sign}{digits}");
@@ -612,7 +612,7 @@ fn value(reader: &mut Reader<'_>) -> Result<OptionValue, SqlError> {
 }
 
 /// Parses options such as `OWNER = a ENCODING 'UTF8' CONNECTION LIMIT 5` into lower-case names and their values.
-fn database_options(reader: &mut Reader<'_>) -> Result<Vec<(String, OptionValue)>, SqlError> {
+fn database_options(reader: &mut TokenReader<'_>) -> Result<Vec<(String, OptionValue)>, SqlError> {
     let mut options: Vec<(String, OptionValue)> = vec![];
     while reader.next().is_some() {
         let name = match reader.words(&["CONNECTION", "LIMIT"]) {
@@ -629,7 +629,7 @@ fn database_options(reader: &mut Reader<'_>) -> Result<Vec<(String, OptionValue)
     Ok(options)
 }
 
-fn alter_database(reader: &mut Reader<'_>) -> Result<DatabaseAction, SqlError> {
+fn alter_database(reader: &mut TokenReader<'_>) -> Result<DatabaseAction, SqlError> {
     if reader.words(&["RENAME", "TO"]) {
         return Ok(DatabaseAction::RenameTo(reader.ident()?));
     }
@@ -640,25 +640,29 @@ fn alter_database(reader: &mut Reader<'_>) -> Result<DatabaseAction, SqlError> {
     database_options(reader).map(DatabaseAction::Options)
 }
 
-fn comment(reader: &mut Reader<'_>) -> Result<PgStatement, SqlError> {
+fn comment(reader: &mut TokenReader<'_>) -> Result<PgStatement, SqlError> {
     let on = commented(reader)?;
     reader.expect(&["IS"])?;
     let text = if reader.word("NULL") { None } else { Some(reader.string()?) };
     Ok(PgStatement::Comment { on, text })
 }
 
-fn commented(reader: &mut Reader<'_>) -> Result<Commented, SqlError> {
-    const NAMED: [(&[&str], fn(ObjectName) -> Commented); 7] = [
-        (&["TABLE"], Commented::Table),
-        (&["VIEW"], Commented::View),
-        (&["MATERIALIZED", "VIEW"], Commented::MaterializedView),
-        (&["SEQUENCE"], Commented::Sequence),
-        (&["INDEX"], Commented::Index),
-        (&["TYPE"], Commented::Type),
-        (&["DOMAIN"], Commented::Type),
+fn commented(reader: &mut TokenReader<'_>) -> Result<CommentObject, SqlError> {
+    const NAMED: [(&[&str], fn(ObjectName) -> CommentObject); 7] = [
+        (&["TABLE"], CommentObject::Table),
+        (&["VIEW"], CommentObject::View),
+        (&["MATERIALIZED", "VIEW"], CommentObject::MaterializedView),
+        (&["SEQUENCE"], CommentObject::Sequence),
+        (&["INDEX"], CommentObject::Index),
+        (&["TYPE"], CommentObject::Type),
+        (&["DOMAIN"], CommentObject::Type),
     ];
-    const WITHOUT_SCHEMA: [(&str, fn(Ident) -> Commented); 4] =
-        [("SCHEMA", Commented::Schema), ("DATABASE", Commented::Database), ("ROLE", Commented::Role), ("EXTENSION", Commented::Extension)];
+    const WITHOUT_SCHEMA: [(&str, fn(Ident) -> CommentObject); 4] = [
+        ("SCHEMA", CommentObject::Schema),
+        ("DATABASE", CommentObject::Database),
+        ("ROLE", CommentObject::Role),
+        ("EXTENSION", CommentObject::Extension),
+    ];
     for (words, commented) in NAMED {
         if reader.words(words) {
             return reader.name().map(commented);
@@ -673,22 +677,22 @@ fn commented(reader: &mut Reader<'_>) -> Result<Commented, SqlError> {
         let mut relation = reader.name()?;
         let column = relation.0.pop().and_then(|part| part.as_ident().cloned()).filter(|_| !relation.0.is_empty());
         return match column {
-            Some(column) => Ok(Commented::Column { relation, column }),
+            Some(column) => Ok(CommentObject::Column { relation, column }),
             None => Err(SqlError::syntax("column name must be qualified")),
         };
     }
     if let Some(kind) = reader.kind() {
-        return reader.routine(kind).map(Commented::Routine);
+        return reader.routine(kind).map(CommentObject::Routine);
     }
     if reader.word("TRIGGER") {
         let name = reader.ident()?;
         reader.expect(&["ON"])?;
-        return Ok(Commented::Trigger { name, table: reader.name()? });
+        return Ok(CommentObject::Trigger { name, table: reader.name()? });
     }
     if reader.word("POLICY") {
         let name = reader.ident()?;
         reader.expect(&["ON"])?;
-        return Ok(Commented::Policy { name, table: reader.name()? });
+        return Ok(CommentObject::Policy { name, table: reader.name()? });
     }
     if reader.word("CONSTRAINT") {
         let name = reader.ident()?;
@@ -696,15 +700,15 @@ fn commented(reader: &mut Reader<'_>) -> Result<Commented, SqlError> {
         // A table may be named `domain`.
         let is_domain = reader.is("DOMAIN") && !is_word(reader.tokens.get(reader.at + 1), "IS");
         if is_domain && reader.word("DOMAIN") {
-            return Ok(Commented::DomainConstraint { name, domain: reader.name()? });
+            return Ok(CommentObject::DomainConstraint { name, domain: reader.name()? });
         }
-        return Ok(Commented::Constraint { name, table: reader.name()? });
+        return Ok(CommentObject::Constraint { name, table: reader.name()? });
     }
-    not_commented(reader)
+    unsupported_comment(reader)
 }
 
 /// The first keywords of the object kinds that PostgreSQL's COMMENT ON accepts and Quire's does not.
-const NOT_COMMENTED: [&str; 18] = [
+const UNSUPPORTED_COMMENT_KINDS: [&str; 18] = [
     "ACCESS",
     "CAST",
     "CONVERSION",
@@ -725,8 +729,8 @@ const NOT_COMMENTED: [&str; 18] = [
     "TRUSTED",
 ];
 
-fn not_commented(reader: &Reader<'_>) -> Result<Commented, SqlError> {
-    match (reader.next(), NOT_COMMENTED.iter().find(|what| reader.is(what))) {
+fn unsupported_comment(reader: &TokenReader<'_>) -> Result<CommentObject, SqlError> {
+    match (reader.next(), UNSUPPORTED_COMMENT_KINDS.iter().find(|what| reader.is(what))) {
         (Some(token), Some(what)) => Err(SqlError::unsupported(format!("COMMENT ON {what}")).at_span(token.span)),
         _ => reader.unexpected(),
     }

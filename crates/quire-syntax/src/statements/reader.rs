@@ -7,7 +7,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::dialect::PgDialect;
 use crate::errors::{AtSpan, syntax_error};
-use crate::rewrite::respelled_part;
+use crate::rewrite::rewrite_fragment;
 use crate::words::is_word;
 use crate::{clauses, depth_limit};
 
@@ -21,12 +21,12 @@ pub(crate) fn text(token: &Token) -> Option<&str> {
 }
 
 /// A cursor over the tokens of a statement, for recursive-descent parsing.
-pub(crate) struct Reader<'a> {
+pub(crate) struct TokenReader<'a> {
     pub(crate) tokens: &'a [TokenWithSpan],
     pub(crate) at: usize,
 }
 
-impl Reader<'_> {
+impl TokenReader<'_> {
     pub(crate) fn next(&self) -> Option<&TokenWithSpan> {
         self.tokens.get(self.at)
     }
@@ -129,7 +129,7 @@ impl Reader<'_> {
         tokens.extend_from_slice(&self.tokens[self.at..]);
         depth_limit::check(&tokens)?;
         let parser = Parser::new(&PgDialect).with_recursion_limit(depth_limit::PARSER_LEVELS);
-        let mut parser = parser.with_tokens_with_locations(respelled_part(tokens));
+        let mut parser = parser.with_tokens_with_locations(rewrite_fragment(tokens));
         let parsed = part(&mut parser).map_err(|error| syntax_error(&error))?;
         let next = parser.next_token();
         if next.token != Token::EOF {

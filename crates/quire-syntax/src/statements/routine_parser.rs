@@ -10,19 +10,19 @@ use crate::clauses;
 use crate::dialect::PgDialect;
 use crate::errors::{AtSpan, parser_error};
 use crate::identifiers::fold;
-use crate::rewrite::respelled;
+use crate::rewrite::rewrite_statement;
 use crate::statements::access::RoleSetting;
-use crate::statements::reader::{Reader, text};
+use crate::statements::reader::{TokenReader, text};
 use crate::statements::routines::{
     ArgumentSyntax, BodySyntax, CreateAggregate, CreateRoutine, NamedType, RoutineAction, RoutineKind, RoutineName, RoutineOption,
     RoutineStatement, TypeSyntax,
 };
-use crate::tokens::string_constants::{printable, spelled};
+use crate::tokens::string_constants::{printable, token_text};
 use crate::words::is_word;
 
 /// Parses CREATE, ALTER, DROP or CALL of a function, procedure or aggregate. Returns `None` for other statements.
 pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<RoutineStatement>, SqlError> {
-    let mut reader = Reader { tokens, at: 0 };
+    let mut reader = TokenReader { tokens, at: 0 };
     let statement = if reader.word("CREATE") {
         let or_replace = reader.words(&["OR", "REPLACE"]);
         match reader.kind() {
@@ -60,7 +60,7 @@ pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<RoutineStatement>
 /// Returns the number of tokens up to the END of `CREATE FUNCTION … BEGIN ATOMIC …; END`, whose body contains semicolons. Returns `None`
 /// for other statements.
 pub(crate) fn atomic_body(tokens: &[TokenWithSpan]) -> Option<usize> {
-    let mut reader = Reader { tokens, at: 0 };
+    let mut reader = TokenReader { tokens, at: 0 };
     if !reader.word("CREATE") {
         return None;
     }
@@ -92,13 +92,13 @@ pub(crate) fn as_text(tokens: &[TokenWithSpan]) -> String {
         if at > 0 && !is_dot(at) && !is_dot(at - 1) {
             out.push(' ');
         }
-        out.push_str(&spelled(&token.token));
+        out.push_str(&token_text(&token.token));
     }
     out
 }
 
 pub(crate) fn expression(tokens: &[TokenWithSpan]) -> Result<Expr, SqlError> {
-    let tokens = printable(respelled(tokens.to_vec())?);
+    let tokens = printable(rewrite_statement(tokens.to_vec())?);
     let mut parser = Parser::new(&PgDialect).with_tokens_with_locations(tokens);
     let expr = parser.parse_expr().map_err(|error| parser_error(&error, ""))?;
     match parser.peek_token() {
@@ -112,7 +112,7 @@ pub fn routine_named(text: &str) -> Result<RoutineName, SqlError> {
     let tokens = Tokenizer::new(&PgDialect, text).tokenize_with_location();
     let mut tokens = tokens.map_err(|error| SqlError::syntax(error.to_string()))?;
     tokens.retain(|token| !matches!(token.token, Token::Whitespace(_) | Token::EOF));
-    let mut reader = Reader { tokens: &tokens, at: 0 };
+    let mut reader = TokenReader { tokens: &tokens, at: 0 };
     let routine = reader.routine(RoutineKind::Routine)?;
     if reader.next().is_some() { reader.unexpected() } else { Ok(routine) }
 }
@@ -124,7 +124,7 @@ fn type_of(tokens: &[TokenWithSpan]) -> Option<TypeSyntax> {
     if let [name @ .., TokenWithSpan { token: Token::Mod, .. }, last] = tokens
         && is_word(Some(last), "TYPE")
     {
-        let mut reader = Reader { tokens: name, at: 0 };
+        let mut reader = TokenReader { tokens: name, at: 0 };
         let name = reader.name().ok().filter(|_| reader.next().is_none())?;
         return Some(TypeSyntax { is_set, ty: NamedType::OfColumn(name) });
     }
@@ -133,7 +133,7 @@ fn type_of(tokens: &[TokenWithSpan]) -> Option<TypeSyntax> {
     matches!(parser.peek_token().token, Token::EOF).then_some(TypeSyntax { is_set, ty: NamedType::Type(ty) })
 }
 
-impl Reader<'_> {
+impl TokenReader<'_> {
     pub(crate) fn kind(&mut self) -> Option<RoutineKind> {
         let kinds = [RoutineKind::Function, RoutineKind::Procedure, RoutineKind::Aggregate, RoutineKind::Routine];
         kinds.into_iter().find(|kind| self.word(kind.name()))
@@ -339,7 +339,7 @@ impl Reader<'_> {
             false => {
                 let parameter = self.parameter()?;
                 if self.words(&["FROM", "CURRENT"]) {
-                    return Ok(Some(RoutineOption::SettingOfNow(parameter)));
+                    return Ok(Some(RoutineOption::SetFromCurrent(parameter)));
                 }
                 if !self.word("TO") && !self.sign(&Token::Eq) {
                     return self.unexpected();
@@ -350,7 +350,7 @@ impl Reader<'_> {
         if self.word("DEFAULT") {
             return Ok(Some(RoutineOption::Setting(RoleSetting::Reset(parameter))));
         }
-        let values = self.list(Reader::setting_value)?;
+        let values = self.list(TokenReader::setting_value)?;
         Ok(Some(RoutineOption::Setting(RoleSetting::Set(parameter, values.join(", ")))))
     }
 
@@ -418,7 +418,7 @@ impl Reader<'_> {
         let (mut transition, mut state, mut finish, mut initial) = (None, None, None, None);
         for (option, value) in options {
             let named = || -> Result<ObjectName, SqlError> {
-                let mut reader = Reader { tokens: &value, at: 0 };
+                let mut reader = TokenReader { tokens: &value, at: 0 };
                 match reader.next().and_then(|token| text(&token.token)).map(str::to_string) {
                     Some(name) => Ok(ObjectName::from(vec![Ident::new(name)])),
                     None => reader.name(),
@@ -430,7 +430,7 @@ impl Reader<'_> {
                 "stype" | "stype1" => state = Some(typed()?),
                 "finalfunc" => finish = Some(named()?),
                 "initcond" | "initcond1" => {
-                    let mut reader = Reader { tokens: &value, at: 0 };
+                    let mut reader = TokenReader { tokens: &value, at: 0 };
                     initial = Some(reader.setting_value()?);
                 }
                 "basetype" if !has_arguments => {
@@ -453,7 +453,7 @@ impl Reader<'_> {
     }
 
     fn has_two_lists(&self) -> bool {
-        let end = crate::words::closing(self.tokens, self.at);
+        let end = crate::words::closing_parenthesis(self.tokens, self.at);
         end.is_some_and(|end| self.tokens.get(end + 1).is_some_and(|token| token.token == Token::LParen))
     }
 }

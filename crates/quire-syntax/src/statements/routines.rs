@@ -113,7 +113,7 @@ pub enum RoutineOption {
     Rows(f32),
     Setting(RoleSetting),
     /// SET … FROM CURRENT, which stores the session's current value of the named parameter.
-    SettingOfNow(String),
+    SetFromCurrent(String),
     Window,
 }
 

@@ -7,10 +7,10 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 use crate::identifiers::fold;
 use crate::marks::INCLUDED;
 use crate::rewrite::collations;
-use crate::statements::reader::Reader;
+use crate::statements::reader::TokenReader;
 use crate::storage_parameters;
 use crate::storage_parameters::Owner;
-use crate::words::{at, closing, is, is_word, listed};
+use crate::words::{at, closing_parenthesis, is, is_word, split_at_commas};
 
 pub(crate) const STORAGE_TYPES: &[&str] = &["plain", "external", "extended", "main"];
 pub(crate) const COMPRESSION_METHODS: &[&str] = &["pglz", "lz4"];
@@ -18,7 +18,7 @@ pub(crate) const COMPRESSION_METHODS: &[&str] = &["pglz", "lz4"];
 /// Checks and removes the physical storage clauses of CREATE TABLE, CREATE MATERIALIZED VIEW and ALTER TABLE.
 pub(crate) fn leave_out(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError> {
     const KINDS: [&str; 5] = ["TEMP", "TEMPORARY", "UNLOGGED", "LOCAL", "GLOBAL"];
-    let mut reader = Reader { tokens: &tokens, at: 0 };
+    let mut reader = TokenReader { tokens: &tokens, at: 0 };
     if reader.words(&["ALTER", "TABLE"]) {
         reader.words(&["IF", "EXISTS"]);
         reader.word("ONLY");
@@ -48,13 +48,13 @@ pub(crate) fn leave_out(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>
 }
 
 /// Consumes and returns a parenthesized group, including its parentheses, if one comes next.
-fn parentheses<'t>(reader: &mut Reader<'t>) -> Option<&'t [TokenWithSpan]> {
-    let close = is(reader.next(), &Token::LParen).then(|| closing(reader.tokens, reader.at))??;
+fn parentheses<'t>(reader: &mut TokenReader<'t>) -> Option<&'t [TokenWithSpan]> {
+    let close = is(reader.next(), &Token::LParen).then(|| closing_parenthesis(reader.tokens, reader.at))??;
     Some(&reader.tokens[std::mem::replace(&mut reader.at, close + 1)..=close])
 }
 
 /// Copies the next token to `kept`, or the whole parenthesized group that the token opens.
-fn keep(reader: &mut Reader<'_>, kept: &mut Vec<TokenWithSpan>) {
+fn keep(reader: &mut TokenReader<'_>, kept: &mut Vec<TokenWithSpan>) {
     match parentheses(reader) {
         Some(within) => kept.extend_from_slice(within),
         None => {
@@ -65,21 +65,21 @@ fn keep(reader: &mut Reader<'_>, kept: &mut Vec<TokenWithSpan>) {
 }
 
 /// Consumes `word` and the parenthesized group after it, if both come next, and returns the group.
-fn with_list<'t>(reader: &mut Reader<'t>, word: &str) -> Option<&'t [TokenWithSpan]> {
-    let mut ahead = Reader { tokens: reader.tokens, at: reader.at };
+fn with_list<'t>(reader: &mut TokenReader<'t>, word: &str) -> Option<&'t [TokenWithSpan]> {
+    let mut ahead = TokenReader { tokens: reader.tokens, at: reader.at };
     let list = ahead.word(word).then(|| parentheses(&mut ahead))??;
     reader.at = ahead.at;
     Some(list)
 }
 
 /// Consumes and checks the storage parameters of `WITH (…)` if that clause comes next, and returns whether it did.
-fn with_parameters(reader: &mut Reader<'_>, owner: Owner) -> Result<bool, SqlError> {
+fn with_parameters(reader: &mut TokenReader<'_>, owner: Owner) -> Result<bool, SqlError> {
     let Some(tokens) = with_list(reader, "WITH") else { return Ok(false) };
-    storage_parameters::check(owner, &parameters(&mut Reader { tokens, at: 0 })?).map(|()| true)
+    storage_parameters::check(owner, &parameters(&mut TokenReader { tokens, at: 0 })?).map(|()| true)
 }
 
 /// Parses storage parameters such as `(fillfactor = 70, toast.autovacuum_enabled)`. A parameter without a value is `true`.
-pub(crate) fn parameters(reader: &mut Reader<'_>) -> Result<Vec<(String, String)>, SqlError> {
+pub(crate) fn parameters(reader: &mut TokenReader<'_>) -> Result<Vec<(String, String)>, SqlError> {
     reader.in_parentheses(|reader| {
         let mut name = fold(&reader.ident()?);
         if reader.sign(&Token::Period) {
@@ -90,7 +90,7 @@ pub(crate) fn parameters(reader: &mut Reader<'_>) -> Result<Vec<(String, String)
 }
 
 /// Parses the value of an option: a signed number, a word or a string.
-pub(crate) fn option_value(reader: &mut Reader<'_>) -> Result<String, SqlError> {
+pub(crate) fn option_value(reader: &mut TokenReader<'_>) -> Result<String, SqlError> {
     let is_negative = !reader.sign(&Token::Plus) && reader.sign(&Token::Minus);
     match reader.next().map(|token| &token.token) {
         Some(Token::Number(digits, _)) => {
@@ -105,7 +105,7 @@ pub(crate) fn option_value(reader: &mut Reader<'_>) -> Result<String, SqlError> 
 }
 
 /// Parses and checks the value after SET STATISTICS.
-pub(crate) fn statistics_target(reader: &mut Reader<'_>) -> Result<(), SqlError> {
+pub(crate) fn statistics_target(reader: &mut TokenReader<'_>) -> Result<(), SqlError> {
     if reader.word("DEFAULT") {
         return Ok(());
     }
@@ -113,12 +113,12 @@ pub(crate) fn statistics_target(reader: &mut Reader<'_>) -> Result<(), SqlError>
     match option_value(reader)?.parse::<i32>() {
         Ok(-1..) => Ok(()),
         Ok(target) => Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("statistics target {target} is too low"))),
-        Err(_) => Reader { tokens: reader.tokens, at: begin }.unexpected(),
+        Err(_) => TokenReader { tokens: reader.tokens, at: begin }.unexpected(),
     }
 }
 
 /// Parses the value of SET STORAGE or SET COMPRESSION, which must be DEFAULT or among `choices`. `what` names the value in the error.
-pub(crate) fn choice(reader: &mut Reader<'_>, choices: &[&str], what: &str) -> Result<(), SqlError> {
+pub(crate) fn choice(reader: &mut TokenReader<'_>, choices: &[&str], what: &str) -> Result<(), SqlError> {
     match fold(&reader.ident()?) {
         chosen if chosen == "default" || choices.contains(&chosen.to_lowercase().as_str()) => Ok(()),
         chosen => Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid {what} \"{chosen}\""))),
@@ -126,7 +126,7 @@ pub(crate) fn choice(reader: &mut Reader<'_>, choices: &[&str], what: &str) -> R
 }
 
 /// Copies the clauses after a table's column list to `kept`, checking and dropping the storage clauses.
-fn of_table(reader: &mut Reader<'_>, kept: &mut Vec<TokenWithSpan>) -> Result<(), SqlError> {
+fn of_table(reader: &mut TokenReader<'_>, kept: &mut Vec<TokenWithSpan>) -> Result<(), SqlError> {
     while reader.next().is_some() && !reader.is("AS") {
         // FOR VALUES WITH (MODULUS 2, REMAINDER 0)
         let has_parameters = !is_word(kept.last(), "VALUES") && with_parameters(reader, Owner::Table)?;
@@ -147,10 +147,10 @@ fn of_table(reader: &mut Reader<'_>, kept: &mut Vec<TokenWithSpan>) -> Result<()
 
 /// Removes the storage clauses from a list of columns and constraints, or of ALTER TABLE actions.
 fn of_elements(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>, SqlError> {
-    let elements = listed(tokens).into_iter().map(of_element).collect::<Result<Vec<_>, _>>()?;
+    let elements = split_at_commas(tokens).into_iter().map(of_element).collect::<Result<Vec<_>, _>>()?;
     let mut kept = Vec::with_capacity(tokens.len());
     let mut read = 0;
-    for (element, written) in elements.into_iter().zip(listed(tokens)) {
+    for (element, written) in elements.into_iter().zip(split_at_commas(tokens)) {
         read += written.len() + 1;
         // Commas keep their places, for errors.
         kept.extend(element.into_iter().chain(tokens.get(read - 1).cloned()));
@@ -160,7 +160,7 @@ fn of_elements(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>, SqlError>
 
 fn of_element(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>, SqlError> {
     const OF_VALUES: [(&str, &[&str]); 2] = [("COMPRESSION", COMPRESSION_METHODS), ("STORAGE", STORAGE_TYPES)];
-    let mut reader = Reader { tokens, at: 0 };
+    let mut reader = TokenReader { tokens, at: 0 };
     let changes_type = reader.is("ALTER") && tokens.iter().take(6).any(|token| is_word(Some(token), "TYPE"));
     let (mut kept, mut is_key) = (Vec::with_capacity(tokens.len()), false);
     while reader.next().is_some() {
@@ -175,7 +175,7 @@ fn of_element(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>, SqlError> 
         if reader.words(&["USING", "INDEX", "TABLESPACE"]) {
             tablespace(&mut reader)?;
         } else if changes_type && reader.is("COLLATE") && !kept.iter().any(|token| is_word(Some(token), "USING")) {
-            kept.extend(collations::respell_retyped(&mut reader)?);
+            kept.extend(collations::rewrite_type_collation(&mut reader)?);
         } else if is_key
             && is(kept.last(), &Token::RParen)
             && let Some(columns) = with_list(&mut reader, "INCLUDE")
@@ -191,7 +191,7 @@ fn of_element(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>, SqlError> 
 }
 
 /// Parses the name of a tablespace, and fails unless it is `pg_default`, the only tablespace.
-pub(crate) fn tablespace(reader: &mut Reader<'_>) -> Result<(), SqlError> {
+pub(crate) fn tablespace(reader: &mut TokenReader<'_>) -> Result<(), SqlError> {
     match fold(&reader.ident()?).as_str() {
         "pg_default" => Ok(()),
         other => Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("tablespace \"{other}\" does not exist"))),
@@ -199,7 +199,7 @@ pub(crate) fn tablespace(reader: &mut Reader<'_>) -> Result<(), SqlError> {
 }
 
 /// Parses the name of a table's access method, and fails unless it is `heap`.
-pub(crate) fn access_method(reader: &mut Reader<'_>) -> Result<(), SqlError> {
+pub(crate) fn access_method(reader: &mut TokenReader<'_>) -> Result<(), SqlError> {
     match fold(&reader.ident()?).as_str() {
         "heap" => Ok(()),
         other => Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("access method \"{other}\" does not exist"))),

@@ -7,7 +7,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::identifiers::fold;
 use crate::statements::access::RoleName;
-use crate::statements::reader::Reader;
+use crate::statements::reader::TokenReader;
 use crate::statements::storage_clauses::option_value;
 
 #[derive(Clone, Debug)]
@@ -68,7 +68,7 @@ pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<TextStatement>, S
         (&["TEXT", "SEARCH", "CONFIGURATION"], TextObjectKind::Configuration),
         (&["TEXT", "SEARCH", "DICTIONARY"], TextObjectKind::Dictionary),
     ];
-    let reader = &mut Reader { tokens, at: 0 };
+    let reader = &mut TokenReader { tokens, at: 0 };
     let Some(command) = COMMANDS.into_iter().find(|words| reader.words(words)) else { return Ok(None) };
     let Some((_, kind)) = KINDS.into_iter().find(|(words, _)| reader.words(words)) else { return Ok(None) };
     let action = match command[0] {
@@ -79,9 +79,11 @@ pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<TextStatement>, S
             TextAction::Create { name, if_not_exists, options }
         }
         "ALTER" => TextAction::Alter(reader.name()?, alteration(reader, kind)?),
-        "DROP" => {
-            TextAction::Drop { if_exists: reader.words(&["IF", "EXISTS"]), names: reader.list(Reader::name)?, cascade: reader.is_cascade() }
-        }
+        "DROP" => TextAction::Drop {
+            if_exists: reader.words(&["IF", "EXISTS"]),
+            names: reader.list(TokenReader::name)?,
+            cascade: reader.is_cascade(),
+        },
         _ => {
             let name = reader.name()?;
             reader.expect(&["IS"])?;
@@ -91,8 +93,8 @@ pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<TextStatement>, S
     reader.end().map(|()| Some(TextStatement { kind, action }))
 }
 
-fn options(reader: &mut Reader<'_>) -> Result<Options, SqlError> {
-    let value = |reader: &mut Reader<'_>| match reader.next().map(|token| &token.token) {
+fn options(reader: &mut TokenReader<'_>) -> Result<Options, SqlError> {
+    let value = |reader: &mut TokenReader<'_>| match reader.next().map(|token| &token.token) {
         Some(Token::Word(_)) => reader.name(),
         _ => Ok(ObjectName::from(vec![Ident::with_quote('"', option_value(reader)?)])),
     };
@@ -102,7 +104,7 @@ fn options(reader: &mut Reader<'_>) -> Result<Options, SqlError> {
     if names.len() < options.len() { Err(SqlError::syntax("conflicting or redundant options")) } else { Ok(options) }
 }
 
-fn alteration(reader: &mut Reader<'_>, kind: TextObjectKind) -> Result<Alteration, SqlError> {
+fn alteration(reader: &mut TokenReader<'_>, kind: TextObjectKind) -> Result<Alteration, SqlError> {
     match kind {
         _ if reader.words(&["RENAME", "TO"]) => reader.ident().map(Alteration::RenameTo),
         _ if reader.words(&["OWNER", "TO"]) => reader.role().map(Alteration::OwnerTo),
@@ -113,15 +115,15 @@ fn alteration(reader: &mut Reader<'_>, kind: TextObjectKind) -> Result<Alteratio
     }
 }
 
-fn mapping(reader: &mut Reader<'_>) -> Result<Alteration, SqlError> {
+fn mapping(reader: &mut TokenReader<'_>) -> Result<Alteration, SqlError> {
     let Some(verb) = ["ADD", "ALTER", "DROP"].into_iter().find(|verb| reader.words(&[verb, "MAPPING"])) else { return reader.unexpected() };
     let if_exists = verb == "DROP" && reader.words(&["IF", "EXISTS"]);
     let mut tokens = vec![];
     if verb != "ALTER" || !reader.is("REPLACE") {
         reader.expect(&["FOR"])?;
-        tokens = reader.list(Reader::ident)?.iter().map(fold).collect();
+        tokens = reader.list(TokenReader::ident)?.iter().map(fold).collect();
     }
-    let dictionaries = |reader: &mut Reader<'_>| reader.expect(&["WITH"]).and_then(|()| reader.list(Reader::name));
+    let dictionaries = |reader: &mut TokenReader<'_>| reader.expect(&["WITH"]).and_then(|()| reader.list(TokenReader::name));
     let change = match verb {
         "DROP" => MappingChange::Drop { if_exists },
         "ADD" => MappingChange::Add(dictionaries(reader)?),

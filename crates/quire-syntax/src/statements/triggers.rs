@@ -5,9 +5,9 @@ use quire_types::{Deferrable, TriggerEvents, TriggerTiming};
 use sqlparser::ast::{Ident, ObjectName};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use crate::statements::reader::{Reader, text};
+use crate::statements::reader::{TokenReader, text};
 use crate::statements::routine_parser::{as_text, expression};
-use crate::words::closing;
+use crate::words::closing_parenthesis;
 
 /// A parsed CREATE, ALTER or DROP TRIGGER statement.
 #[derive(Clone, Debug)]
@@ -39,7 +39,7 @@ pub struct CreateTrigger {
 
 /// Parses CREATE, ALTER or DROP TRIGGER. Returns `None` for other statements.
 pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<TriggerStatement>, SqlError> {
-    let mut reader = Reader { tokens, at: 0 };
+    let mut reader = TokenReader { tokens, at: 0 };
     let statement = if reader.word("CREATE") {
         let or_replace = reader.words(&["OR", "REPLACE"]);
         let is_constraint = reader.word("CONSTRAINT");
@@ -69,7 +69,7 @@ pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<TriggerStatement>
     Ok(Some(statement))
 }
 
-fn create(reader: &mut Reader<'_>, or_replace: bool, is_constraint: bool) -> Result<CreateTrigger, SqlError> {
+fn create(reader: &mut TokenReader<'_>, or_replace: bool, is_constraint: bool) -> Result<CreateTrigger, SqlError> {
     let name = reader.ident()?;
     let timing = match () {
         () if reader.word("BEFORE") => TriggerTiming::Before,
@@ -85,7 +85,7 @@ fn create(reader: &mut Reader<'_>, or_replace: bool, is_constraint: bool) -> Res
             () if reader.word("TRUNCATE") => &mut events.truncate,
             () if reader.word("UPDATE") => {
                 if reader.word("OF") {
-                    columns = reader.list(Reader::ident)?;
+                    columns = reader.list(TokenReader::ident)?;
                 }
                 &mut events.update
             }
@@ -157,7 +157,7 @@ fn create(reader: &mut Reader<'_>, or_replace: bool, is_constraint: bool) -> Res
     })
 }
 
-fn deferrable(reader: &mut Reader<'_>) -> Result<Deferrable, SqlError> {
+fn deferrable(reader: &mut TokenReader<'_>) -> Result<Deferrable, SqlError> {
     let mut deferrable = Deferrable::Not;
     loop {
         if reader.words(&["NOT", "DEFERRABLE"]) || reader.words(&["INITIALLY", "IMMEDIATE"]) {
@@ -174,8 +174,8 @@ fn deferrable(reader: &mut Reader<'_>) -> Result<Deferrable, SqlError> {
 }
 
 /// Parses a trigger's parenthesized WHEN condition, and returns its text.
-fn condition(reader: &mut Reader<'_>) -> Result<String, SqlError> {
-    let end = closing(reader.tokens, reader.at).filter(|_| reader.next().is_some_and(|token| token.token == Token::LParen));
+fn condition(reader: &mut TokenReader<'_>) -> Result<String, SqlError> {
+    let end = closing_parenthesis(reader.tokens, reader.at).filter(|_| reader.next().is_some_and(|token| token.token == Token::LParen));
     let Some(end) = end else { return reader.unexpected() };
     let tokens = &reader.tokens[reader.at + 1..end];
     expression(tokens)?;
@@ -184,7 +184,7 @@ fn condition(reader: &mut Reader<'_>) -> Result<String, SqlError> {
 }
 
 /// Parses the argument list of a trigger function. Each argument is a number, a word or a string, and is returned as text.
-fn arguments(reader: &mut Reader<'_>) -> Result<Vec<String>, SqlError> {
+fn arguments(reader: &mut TokenReader<'_>) -> Result<Vec<String>, SqlError> {
     if !reader.sign(&Token::LParen) {
         return reader.unexpected();
     }

@@ -8,8 +8,8 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::clauses;
 use crate::identifiers::split;
-use crate::statements::reader::Reader;
-use crate::words::{is_word, listed};
+use crate::statements::reader::TokenReader;
+use crate::words::{is_word, split_at_commas};
 
 #[derive(Clone, Debug)]
 pub struct CreateDomain {
@@ -60,7 +60,7 @@ pub enum AttributeAction {
 }
 
 /// Parses the rest of `CREATE DOMAIN name AS type clauses` after the first two keywords.
-pub(crate) fn create_domain(reader: &mut Reader<'_>) -> Result<CreateDomain, SqlError> {
+pub(crate) fn create_domain(reader: &mut TokenReader<'_>) -> Result<CreateDomain, SqlError> {
     let name = reader.name()?;
     reader.word("AS");
     // The domain's CHECK constraints refer to the value by this name.
@@ -70,7 +70,7 @@ pub(crate) fn create_domain(reader: &mut Reader<'_>) -> Result<CreateDomain, Sql
     Ok(CreateDomain { name, column })
 }
 
-pub(crate) fn alter_domain(reader: &mut Reader<'_>) -> Result<DomainAction, SqlError> {
+pub(crate) fn alter_domain(reader: &mut TokenReader<'_>) -> Result<DomainAction, SqlError> {
     Ok(if reader.words(&["RENAME", "TO"]) {
         DomainAction::RenameTo(reader.ident()?)
     } else if reader.words(&["SET", "SCHEMA"]) {
@@ -113,7 +113,7 @@ pub(crate) fn alter_domain(reader: &mut Reader<'_>) -> Result<DomainAction, SqlE
 }
 
 /// Parses the action of ALTER TYPE. Returns `None` for an action that sqlparser can parse.
-pub(crate) fn alter_type(reader: &mut Reader<'_>) -> Result<Option<TypeAction>, SqlError> {
+pub(crate) fn alter_type(reader: &mut TokenReader<'_>) -> Result<Option<TypeAction>, SqlError> {
     const CHANGES: [&str; 4] = ["ADD", "DROP", "ALTER", "RENAME"];
     if reader.words(&["SET", "SCHEMA"]) {
         return Ok(Some(TypeAction::SetSchema(reader.ident()?)));
@@ -122,7 +122,7 @@ pub(crate) fn alter_type(reader: &mut Reader<'_>) -> Result<Option<TypeAction>, 
     if !is_attribute {
         return Ok(None);
     }
-    let actions = listed(&reader.tokens[reader.at..]);
+    let actions = split_at_commas(&reader.tokens[reader.at..]);
     let is_alone = actions.len() == 1;
     let changes = actions.into_iter().map(|tokens| attribute(tokens, is_alone)).collect::<Result<_, _>>()?;
     reader.at = reader.tokens.len();
@@ -133,7 +133,7 @@ pub(crate) fn alter_type(reader: &mut Reader<'_>) -> Result<Option<TypeAction>, 
 /// lacks. RENAME must be the only action.
 fn attribute(tokens: &[TokenWithSpan], is_alone: bool) -> Result<AttributeAction, SqlError> {
     let is_behavior = ["CASCADE", "RESTRICT"].iter().any(|behavior| is_word(tokens.last(), behavior));
-    let mut reader = Reader { tokens: &tokens[..tokens.len() - usize::from(is_behavior)], at: 0 };
+    let mut reader = TokenReader { tokens: &tokens[..tokens.len() - usize::from(is_behavior)], at: 0 };
     let action = if reader.words(&["ADD", "ATTRIBUTE"]) {
         AttributeAction::Add { name: reader.ident()?, ty: attribute_type(&mut reader)? }
     } else if reader.words(&["DROP", "ATTRIBUTE"]) {
@@ -156,7 +156,7 @@ fn attribute(tokens: &[TokenWithSpan], is_alone: bool) -> Result<AttributeAction
 }
 
 /// Parses the type of a composite type's attribute. An optional COLLATE must name a collation that compares bytes.
-fn attribute_type(reader: &mut Reader<'_>) -> Result<DataType, SqlError> {
+fn attribute_type(reader: &mut TokenReader<'_>) -> Result<DataType, SqlError> {
     let (ty, collation) = reader.parsed(|parser| {
         let ty = parser.parse_data_type()?;
         Ok((ty, parser.parse_keyword(Keyword::COLLATE).then(|| parser.parse_object_name(false)).transpose()?))

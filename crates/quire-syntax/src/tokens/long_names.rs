@@ -9,7 +9,7 @@ use crate::dialect::PgDialect;
 /// Truncates the identifiers in `sql` that exceed 63 bytes. Returns the new text with each name before and after, or `None` if no name is
 /// too long.
 pub fn cut(sql: &str) -> Option<(String, Vec<(String, String)>)> {
-    if !may_have_some(sql) {
+    if !may_have_long_name(sql) {
         return None;
     }
     let tokens = Tokenizer::new(&PgDialect, sql).tokenize_with_location().ok()?;
@@ -46,7 +46,7 @@ pub fn cut(sql: &str) -> Option<(String, Vec<(String, String)>)> {
 }
 
 /// Whether the text, outside string constants, has a word or quoted name of more than 63 bytes. This avoids tokenizing most texts.
-fn may_have_some(sql: &str) -> bool {
+fn may_have_long_name(sql: &str) -> bool {
     let (mut length, mut in_string, mut in_quotes) = (0, false, false);
     sql.bytes().any(|byte| {
         match byte {

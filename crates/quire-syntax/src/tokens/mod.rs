@@ -15,7 +15,7 @@ use sqlparser::tokenizer::{Span, Token, TokenWithSpan, Tokenizer, TokenizerError
 use crate::dialect::PgDialect;
 use crate::errors::AtSpan;
 use crate::parse::TextSource;
-use crate::rewrite::respelled;
+use crate::rewrite::rewrite_statement;
 use crate::statements::{PgStatement, access_parser, routine_parser};
 use crate::tokens::own_database::OwnDatabase;
 use crate::tokens::string_constants::can_be_plain;
@@ -23,32 +23,32 @@ use crate::words::at;
 use crate::{clauses, statements};
 
 /// One statement, or a run of consecutive statements, of a query string.
-pub(crate) enum Piece {
+pub(crate) enum StatementGroup {
     /// Rewritten tokens without white space, ready for sqlparser.
     Sql(Vec<TokenWithSpan>),
     /// A statement that sqlparser lacks, already parsed.
     Pg(PgStatement),
     /// CREATE SCHEMA, followed by the statements nested in it.
-    Schema(Vec<Piece>),
+    Schema(Vec<StatementGroup>),
 }
 
 /// The statements of a query string, and the positions of its passwords.
-pub(crate) struct Pieces {
-    pub(crate) pieces: Vec<Piece>,
+pub(crate) struct StatementGroups {
+    pub(crate) pieces: Vec<StatementGroup>,
     /// The positions of passwords in the text.
     pub(crate) passwords: Vec<Span>,
 }
 
 /// Tokenizes a query string, splits it into statements, and rewrites or parses each statement.
-pub(crate) fn pieces(sql: &str, own: Option<&OwnDatabase>, from: TextSource) -> Result<Result<Pieces, SqlError>, TokenizerError> {
+pub(crate) fn pieces(sql: &str, own: Option<&OwnDatabase>, from: TextSource) -> Result<Result<StatementGroups, SqlError>, TokenizerError> {
     let mut tokens = Tokenizer::new(&PgDialect, sql).tokenize_with_location()?;
-    Ok(unicode_escapes::decode(&mut tokens).and_then(|()| join_strings(tokens)).map(signs_apart).and_then(|tokens| match own {
+    Ok(unicode_escapes::decode(&mut tokens).and_then(|()| join_strings(tokens)).map(split_trailing_signs).and_then(|tokens| match own {
         Some(own) => rewrite(own.leave_out(tokens), from),
         None => rewrite(tokens, from),
     }))
 }
 
-fn rewrite(tokens: Vec<TokenWithSpan>, from: TextSource) -> Result<Pieces, SqlError> {
+fn rewrite(tokens: Vec<TokenWithSpan>, from: TextSource) -> Result<StatementGroups, SqlError> {
     let (mut pieces, mut passwords) = (vec![], vec![]);
     let mut rest = tokens.into_iter();
     while !rest.as_slice().is_empty() {
@@ -61,23 +61,23 @@ fn rewrite(tokens: Vec<TokenWithSpan>, from: TextSource) -> Result<Pieces, SqlEr
         }
         if parts.len() > 1 {
             let part = |part: &[TokenWithSpan]| match statements::parse(part)? {
-                Some(statement) => Ok(Piece::Pg(statement)),
-                None => respelled(part.to_vec()).map(Piece::Sql),
+                Some(statement) => Ok(StatementGroup::Pg(statement)),
+                None => rewrite_statement(part.to_vec()).map(StatementGroup::Sql),
             };
-            pieces.push(Piece::Schema(parts.into_iter().map(part).collect::<Result<_, SqlError>>()?));
+            pieces.push(StatementGroup::Schema(parts.into_iter().map(part).collect::<Result<_, SqlError>>()?));
         } else if let Some(statement) = statements::parse(&body)? {
-            pieces.push(Piece::Pg(statement));
+            pieces.push(StatementGroup::Pg(statement));
             passwords.extend(access_parser::passwords(&body));
         } else {
-            let mut tokens = respelled(body)?;
+            let mut tokens = rewrite_statement(body)?;
             tokens.extend(end);
             match pieces.last_mut() {
-                Some(Piece::Sql(before)) => before.append(&mut tokens),
-                _ => pieces.push(Piece::Sql(tokens)),
+                Some(StatementGroup::Sql(before)) => before.append(&mut tokens),
+                _ => pieces.push(StatementGroup::Sql(tokens)),
             }
         }
     }
-    Ok(Pieces { pieces, passwords })
+    Ok(StatementGroups { pieces, passwords })
 }
 
 /// Takes the tokens of the next statement, with its semicolon. The last statement reuses the vector's allocation, since it may have
@@ -151,9 +151,9 @@ fn join_strings(mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, Sq
 }
 
 /// Splits trailing `+` and `-` signs off custom operators, as PostgreSQL's lexer does.
-fn signs_apart(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+fn split_trailing_signs(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let parts = |token: &TokenWithSpan| match &token.token {
-        Token::CustomBinaryOperator(operator) => with_signs_apart(operator),
+        Token::CustomBinaryOperator(operator) => split_signs_of_operator(operator),
         _ => None,
     };
     if tokens.iter().all(|token| parts(token).is_none()) {
@@ -171,7 +171,7 @@ fn signs_apart(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
 
 /// Splits an operator such as the `>-` of `a>-1` into the operator and its trailing signs. Returns `None` if there are none, or if the
 /// operator has a character that the SQL standard's operators lack.
-fn with_signs_apart(operator: &str) -> Option<Vec<Token>> {
+fn split_signs_of_operator(operator: &str) -> Option<Vec<Token>> {
     let (own, signs) = operator.split_at(operator.trim_end_matches(['+', '-']).len());
     if signs.is_empty() || own.is_empty() || operator.contains(['~', '!', '@', '#', '%', '^', '&', '|', '`', '?']) {
         return None;
@@ -191,8 +191,8 @@ fn bits(text: &str, span: Span) -> Result<TokenWithSpan, SqlError> {
 pub(crate) fn tokens(sql: &str) -> Result<Vec<TokenWithSpan>, SqlError> {
     let pieces = pieces(sql, None, TextSource::User).expect("it has tokens")?.pieces;
     let tokens = |piece| match piece {
-        Piece::Sql(tokens) => tokens,
-        Piece::Pg(_) | Piece::Schema(_) => vec![],
+        StatementGroup::Sql(tokens) => tokens,
+        StatementGroup::Pg(_) | StatementGroup::Schema(_) => vec![],
     };
     Ok(pieces.into_iter().flat_map(tokens).collect())
 }

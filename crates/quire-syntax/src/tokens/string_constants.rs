@@ -29,7 +29,7 @@ pub(crate) fn constant(text: String) -> Value {
 }
 
 /// Prints a token so that it tokenizes back to itself. sqlparser's own printing does not escape quotes inside a token.
-pub(crate) fn spelled(token: &Token) -> String {
+pub(crate) fn token_text(token: &Token) -> String {
     match token {
         Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => constant(text.clone()).to_string(),
         Token::Word(word) if word.quote_style == Some('"') => format!("\"{}\"", word.value.replace('"', "\"\"")),

@@ -12,25 +12,25 @@ pub(super) struct Changing<'a>(&'a mut dyn VisitorMut<Break = ()>);
 
 /// Runs a read-only walk with `visitor` behind a trait object, and returns the visitor's break value.
 pub(super) fn reading<V: Visitor>(visitor: &mut V, walk: impl FnOnce(&mut Reading<'_>) -> ControlFlow<()>) -> ControlFlow<V::Break> {
-    let mut kept = Kept { visitor, broke: None };
+    let mut kept = BreakAdapter { visitor, broke: None };
     let _broke = walk(&mut Reading(&mut kept));
     kept.broke.map_or(ControlFlow::Continue(()), ControlFlow::Break)
 }
 
 /// Runs a mutating walk with `visitor` behind a trait object, and returns the visitor's break value.
 pub(super) fn changing<V: VisitorMut>(visitor: &mut V, walk: impl FnOnce(&mut Changing<'_>) -> ControlFlow<()>) -> ControlFlow<V::Break> {
-    let mut kept = Kept { visitor, broke: None };
+    let mut kept = BreakAdapter { visitor, broke: None };
     let _broke = walk(&mut Changing(&mut kept));
     kept.broke.map_or(ControlFlow::Continue(()), ControlFlow::Break)
 }
 
 /// Wraps a visitor and stores its break value, since the trait object needs the same `Break` type for all visitors.
-struct Kept<'a, V, B> {
+struct BreakAdapter<'a, V, B> {
     visitor: &'a mut V,
     broke: Option<B>,
 }
 
-impl<V, B> Kept<'_, V, B> {
+impl<V, B> BreakAdapter<'_, V, B> {
     fn flow(&mut self, call: impl FnOnce(&mut V) -> ControlFlow<B>) -> ControlFlow<()> {
         match call(self.visitor) {
             ControlFlow::Continue(()) => ControlFlow::Continue(()),
@@ -82,11 +82,11 @@ macro_rules! hooks {
     };
 }
 
-impl<V: Visitor> Visitor for Kept<'_, V, V::Break> {
+impl<V: Visitor> Visitor for BreakAdapter<'_, V, V::Break> {
     hooks!(kept, reading);
 }
 
-impl<V: VisitorMut> VisitorMut for Kept<'_, V, V::Break> {
+impl<V: VisitorMut> VisitorMut for BreakAdapter<'_, V, V::Break> {
     hooks!(kept, changing);
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, missing_relation, not_a};
-use quire_syntax::statements::access::{GrantStatement, Granted, GrantedOn, RoleName};
+use quire_syntax::statements::access::{GrantClause, GrantObjects, GrantStatement, RoleName};
 use quire_syntax::statements::routines::{RoutineKind, RoutineName};
 use quire_types::{
     AccessChange, Catalog, ColumnId, DefaultsFor, Grant, Need, ObjectKind, PUBLIC, Rights, RightsTarget, RoleId, SchemaId, TableId,
@@ -121,7 +121,7 @@ fn revoke_of_columns(
     cx: &mut StatementContext,
     id: TableId,
     rights: Rights,
-    grant: &Granted,
+    grant: &GrantClause,
     to: &[RoleId],
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
@@ -134,7 +134,7 @@ fn revoke_of_columns(
     Ok(())
 }
 
-fn grantees(cx: &StatementContext, grant: &Granted, catalog: &Catalog) -> Result<Vec<RoleId>, SqlError> {
+fn grantees(cx: &StatementContext, grant: &GrantClause, catalog: &Catalog) -> Result<Vec<RoleId>, SqlError> {
     let to = grant.roles.iter().map(|role| grantee(cx, role, catalog)).collect::<Result<Vec<_>, _>>()?;
     if grant.option && !grant.revokes && to.contains(&PUBLIC) {
         return Err(SqlError::new(sqlstate::INVALID_GRANT_OPERATION, "grant options can only be granted to roles"));
@@ -147,7 +147,7 @@ fn regrant(
     cx: &mut StatementContext,
     on: RightsTarget,
     rights: Rights,
-    grant: &Granted,
+    grant: &GrantClause,
     to: &[RoleId],
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
@@ -209,36 +209,36 @@ fn grantor(
     Ok(roles.copied().max_by_key(|role| (may(role), *role == current)).unwrap_or(current))
 }
 
-fn granted_on(cx: &StatementContext, on: &GrantedOn, transaction: &Transaction) -> Result<Vec<RightsTarget>, SqlError> {
+fn granted_on(cx: &StatementContext, on: &GrantObjects, transaction: &Transaction) -> Result<Vec<RightsTarget>, SqlError> {
     let path = cx.search_path();
     let resolver = cx.resolver(transaction, &path);
     let catalog = transaction.catalog();
     match on {
-        GrantedOn::Relations(names) => names.iter().map(|name| relation(name, false, &resolver)).collect(),
-        GrantedOn::Sequences(names) => names.iter().map(|name| relation(name, true, &resolver)).collect(),
-        GrantedOn::Schemas(names) => names.iter().map(|name| schema(name, catalog).map(RightsTarget::Schema)).collect(),
-        GrantedOn::Databases(names) => {
+        GrantObjects::Relations(names) => names.iter().map(|name| relation(name, false, &resolver)).collect(),
+        GrantObjects::Sequences(names) => names.iter().map(|name| relation(name, true, &resolver)).collect(),
+        GrantObjects::Schemas(names) => names.iter().map(|name| schema(name, catalog).map(RightsTarget::Schema)).collect(),
+        GrantObjects::Databases(names) => {
             names.iter().map(|name| databases::named(name, catalog).map(|database| RightsTarget::Database(database.id))).collect()
         }
-        GrantedOn::Types(names) => {
+        GrantObjects::Types(names) => {
             let ty = |name: &ObjectName| resolver.find_type(name)?.map(|ty| RightsTarget::Type(ty.id)).ok_or_else(|| missing_type(name));
             names.iter().map(ty).collect()
         }
-        GrantedOn::Routines(names) => {
+        GrantObjects::Routines(names) => {
             let routine = |name: &RoutineName| {
                 let found = resolver.find_routine(name)?.map(|function| RightsTarget::Function(function.id));
                 found.ok_or_else(|| missing_routine(&resolver, name))
             };
             names.iter().map(routine).collect()
         }
-        GrantedOn::AllRoutines(kind, schemas) => {
+        GrantObjects::AllRoutines(kind, schemas) => {
             let schemas = schemas.iter().map(|name| schema(name, catalog)).collect::<Result<BTreeSet<_>, _>>()?;
             let functions = catalog.functions.0.values().filter(|function| schemas.contains(&function.schema));
             let functions =
                 functions.filter(|function| *kind == RoutineKind::Routine || function.is_procedure() == (*kind == RoutineKind::Procedure));
             Ok(functions.map(|function| RightsTarget::Function(function.id)).collect())
         }
-        GrantedOn::All(kind, schemas) => {
+        GrantObjects::All(kind, schemas) => {
             let schemas = schemas.iter().map(|name| schema(name, catalog)).collect::<Result<BTreeSet<_>, _>>()?;
             let tables = catalog.tables.values().map(|table| (table.schema, table.id));
             let views = catalog.views.values().map(|view| (view.schema, view.id));
@@ -251,7 +251,7 @@ fn granted_on(cx: &StatementContext, on: &GrantedOn, transaction: &Transaction) 
             };
             Ok(all.into_iter().filter(|(schema, _)| schemas.contains(schema)).map(|(_, id)| RightsTarget::Relation(id)).collect())
         }
-        GrantedOn::Others(kind, name) => Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("{kind} {name} does not exist"))),
+        GrantObjects::Others(kind, name) => Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("{kind} {name} does not exist"))),
     }
 }
 
@@ -260,7 +260,7 @@ pub(crate) fn change_defaults(
     owners: &[RoleName],
     schemas: &[Ident],
     kind: ObjectKind,
-    grant: &Granted,
+    grant: &GrantClause,
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
     let catalog = transaction.catalog().clone();

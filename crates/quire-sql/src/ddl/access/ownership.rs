@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quire_error::sqlstate;
 use quire_syntax::identifiers::{missing_relation, not_a, split};
-use quire_syntax::statements::access::{Owned, RoleName};
+use quire_syntax::statements::access::{OwnedObjectKind, RoleName};
 use quire_types::{Catalog, FIRST_ROLE, RightsTarget, RoleId};
 use sqlparser::ast::{Ident, ObjectName};
 
@@ -29,7 +29,7 @@ use crate::transaction::state::Transaction;
 
 pub(super) fn change_owner(
     cx: &mut StatementContext,
-    kind: Owned,
+    kind: OwnedObjectKind,
     name: &ObjectName,
     if_exists: bool,
     owner: &RoleName,
@@ -38,14 +38,14 @@ pub(super) fn change_owner(
     let path = cx.search_path();
     let resolver = cx.resolver(transaction, &path);
     let (tag, kind_name) = match kind {
-        Owned::Table => ("ALTER TABLE", "relation"),
-        Owned::View => ("ALTER VIEW", "relation"),
-        Owned::MaterializedView => ("ALTER MATERIALIZED VIEW", "relation"),
-        Owned::Sequence => ("ALTER SEQUENCE", "relation"),
-        Owned::Schema => ("ALTER SCHEMA", "schema"),
-        Owned::Database => ("ALTER DATABASE", "database"),
-        Owned::Type => ("ALTER TYPE", "type"),
-        Owned::Other(kind) => {
+        OwnedObjectKind::Table => ("ALTER TABLE", "relation"),
+        OwnedObjectKind::View => ("ALTER VIEW", "relation"),
+        OwnedObjectKind::MaterializedView => ("ALTER MATERIALIZED VIEW", "relation"),
+        OwnedObjectKind::Sequence => ("ALTER SEQUENCE", "relation"),
+        OwnedObjectKind::Schema => ("ALTER SCHEMA", "schema"),
+        OwnedObjectKind::Database => ("ALTER DATABASE", "database"),
+        OwnedObjectKind::Type => ("ALTER TYPE", "type"),
+        OwnedObjectKind::Other(kind) => {
             let what = split(name)?.1;
             return Err(SqlError::new(
                 if kind == "function" { sqlstate::UNDEFINED_FUNCTION } else { sqlstate::UNDEFINED_OBJECT },
@@ -55,17 +55,19 @@ pub(super) fn change_owner(
     };
     let bare = split(name)?.1;
     let target = match kind {
-        Owned::Schema => transaction.catalog().schema_by_name(&bare).map(|schema| RightsTarget::Schema(schema.id)),
-        Owned::Database => transaction.catalog().database_named(&bare).map(|database| RightsTarget::Database(database.id)),
-        Owned::Type => resolver.find_type(name)?.map(|ty| RightsTarget::Type(ty.id)),
+        OwnedObjectKind::Schema => transaction.catalog().schema_by_name(&bare).map(|schema| RightsTarget::Schema(schema.id)),
+        OwnedObjectKind::Database => transaction.catalog().database_named(&bare).map(|database| RightsTarget::Database(database.id)),
+        OwnedObjectKind::Type => resolver.find_type(name)?.map(|ty| RightsTarget::Type(ty.id)),
         _ => match resolver.find_relation(name)? {
             None => None,
-            Some(Relation::Table(table)) if kind == Owned::Table => Some(RightsTarget::Relation(table.id)),
-            Some(Relation::MaterializedView(rows)) if matches!(kind, Owned::Table | Owned::MaterializedView) => {
+            Some(Relation::Table(table)) if kind == OwnedObjectKind::Table => Some(RightsTarget::Relation(table.id)),
+            Some(Relation::MaterializedView(rows)) if matches!(kind, OwnedObjectKind::Table | OwnedObjectKind::MaterializedView) => {
                 Some(RightsTarget::Relation(rows.id))
             }
-            Some(Relation::View(view)) if matches!(kind, Owned::Table | Owned::View) => Some(RightsTarget::Relation(view.id)),
-            Some(Relation::Sequence(sequence)) if matches!(kind, Owned::Table | Owned::Sequence) => {
+            Some(Relation::View(view)) if matches!(kind, OwnedObjectKind::Table | OwnedObjectKind::View) => {
+                Some(RightsTarget::Relation(view.id))
+            }
+            Some(Relation::Sequence(sequence)) if matches!(kind, OwnedObjectKind::Table | OwnedObjectKind::Sequence) => {
                 if let Some((table, _)) = sequence.owner {
                     let table = transaction.catalog().tables.get(&table).map(|table| table.name.clone()).unwrap_or_default();
                     let owner = role_named(cx, owner, transaction.catalog())?;
@@ -82,8 +84,8 @@ pub(super) fn change_owner(
             }
             Some(_) => {
                 let wanted = match kind {
-                    Owned::View => "a view",
-                    Owned::MaterializedView => "a materialized view",
+                    OwnedObjectKind::View => "a view",
+                    OwnedObjectKind::MaterializedView => "a materialized view",
                     _ => "a table",
                 };
                 return Err(not_a(wanted, name));
@@ -96,9 +98,9 @@ pub(super) fn change_owner(
                 cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{kind_name} \"{bare}\" does not exist, skipping"));
                 Ok(Response::Complete(tag.into()))
             }
-            Owned::Schema => Err(SqlError::new(sqlstate::INVALID_SCHEMA_NAME, format!("schema \"{bare}\" does not exist"))),
-            Owned::Database => Err(SqlError::new(sqlstate::INVALID_CATALOG_NAME, format!("database \"{bare}\" does not exist"))),
-            Owned::Type => Err(missing_type(name)),
+            OwnedObjectKind::Schema => Err(SqlError::new(sqlstate::INVALID_SCHEMA_NAME, format!("schema \"{bare}\" does not exist"))),
+            OwnedObjectKind::Database => Err(SqlError::new(sqlstate::INVALID_CATALOG_NAME, format!("database \"{bare}\" does not exist"))),
+            OwnedObjectKind::Type => Err(missing_type(name)),
             _ => Err(missing_relation(name)),
         };
     };

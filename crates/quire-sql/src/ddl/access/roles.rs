@@ -73,7 +73,7 @@ pub(crate) async fn change_access(
         AccessStatement::Owner { kind, name, if_exists, owner } => {
             return change_owner(cx, *kind, name, *if_exists, owner, transaction);
         }
-        AccessStatement::Become { .. } => return Err(SqlError::internal("who a session is has nothing to do with the catalog")),
+        AccessStatement::SetIdentity { .. } => return Err(SqlError::internal("who a session is has nothing to do with the catalog")),
     };
     Ok(Response::Complete(tag.into()))
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use quire_binder::{Columns, Privilege};
 use quire_syntax::identifiers::{fold, split};
 use quire_syntax::marks;
-use quire_syntax::statements::alter_table::{FurtherAction, PlaceChange};
+use quire_syntax::statements::alter_table::{ExtendedAlterAction, InheritanceChange};
 use quire_syntax::statements::triggers::TriggerStatement;
 use quire_syntax::statements::{IndexAction, PgStatement};
 use quire_types::LockMode::{AccessExclusive, AccessShare, Exclusive, RowShare, ShareRowExclusive, ShareUpdateExclusive};
@@ -129,13 +129,15 @@ fn of_operation(operation: &AlterTableOperation) -> (LockMode, Below) {
 }
 
 /// Like [`of_operation`], for an action that the parser does not know.
-fn of_further(action: &FurtherAction) -> (LockMode, Below) {
+fn of_further(action: &ExtendedAlterAction) -> (LockMode, Below) {
     match action {
-        FurtherAction::Storage { .. } | FurtherAction::Parameters(_) | FurtherAction::ClusterOn(_) => {
+        ExtendedAlterAction::Storage { .. } | ExtendedAlterAction::Parameters(_) | ExtendedAlterAction::ClusterOn(_) => {
             (ShareUpdateExclusive, Below::Nothing)
         }
-        FurtherAction::Place(change) if matches!(**change, PlaceChange::Attach { .. }) => (ShareUpdateExclusive, Below::Nothing),
-        FurtherAction::Exclude(_) => (AccessExclusive, Below::Partitions),
+        ExtendedAlterAction::Place(change) if matches!(**change, InheritanceChange::Attach { .. }) => {
+            (ShareUpdateExclusive, Below::Nothing)
+        }
+        ExtendedAlterAction::Exclude(_) => (AccessExclusive, Below::Partitions),
         _ => (AccessExclusive, Below::Nothing),
     }
 }
@@ -285,7 +287,7 @@ impl Collector<'_> {
         }
     }
 
-    fn alter_table(&mut self, alter: &AlterTable, further: &[FurtherAction]) {
+    fn alter_table(&mut self, alter: &AlterTable, further: &[ExtendedAlterAction]) {
         if matches!(self.relation(&alter.name), Some(Relation::Index(..))) {
             return self.owned(&alter.name, ShareRowExclusive, Below::Nothing);
         }
@@ -317,7 +319,7 @@ impl Collector<'_> {
             }
         }
         for action in further {
-            if let FurtherAction::Place(change) = action {
+            if let ExtendedAlterAction::Place(change) = action {
                 self.change_place(&table, change);
             }
         }
@@ -338,19 +340,19 @@ impl Collector<'_> {
         }
     }
 
-    fn change_place(&mut self, table: &TableDef, change: &PlaceChange) {
+    fn change_place(&mut self, table: &TableDef, change: &InheritanceChange) {
         match change {
-            PlaceChange::Attach { partition, .. } => {
+            InheritanceChange::Attach { partition, .. } => {
                 self.owned(partition, AccessExclusive, Below::Partitions);
                 self.add_partition(table);
             }
-            PlaceChange::Detach { partition, concurrently } => {
+            InheritanceChange::Detach { partition, concurrently } => {
                 let own = self.table(partition).filter(|partition| partition.inheritance.parents.contains(&table.id));
                 own.into_iter().for_each(|partition| self.add(partition.id, AccessExclusive, Below::Partitions));
                 self.locks.yields = *concurrently;
             }
-            PlaceChange::Inherit(parent) => self.owned(parent, ShareRowExclusive, Below::Nothing),
-            PlaceChange::NoInherit(parent) => {
+            InheritanceChange::Inherit(parent) => self.owned(parent, ShareRowExclusive, Below::Nothing),
+            InheritanceChange::NoInherit(parent) => {
                 let own = self.table(parent).filter(|parent| table.inheritance.parents.contains(&parent.id));
                 own.into_iter().for_each(|parent| self.add(parent.id, ShareRowExclusive, Below::Nothing));
             }

@@ -10,7 +10,7 @@ use quire_binder::stored::Site;
 use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, missing_relation, split};
 use quire_syntax::statements::ViewAction;
-use quire_syntax::statements::alter_table::FurtherAction;
+use quire_syntax::statements::alter_table::ExtendedAlterAction;
 use quire_syntax::statements::sequence_options::SequenceOptions;
 use quire_types::{ConstraintKind, Generated, KeyPart, Rights, RightsTarget, SqlType, TableDef, TriggerDef, TriggerEnabled, ViewDef};
 use sqlparser::ast::{
@@ -53,7 +53,7 @@ pub(crate) async fn alter_table(cx: &mut StatementContext, alter: AlterTable, tr
 pub(crate) async fn alter_table_with(
     cx: &mut StatementContext,
     alter: AlterTable,
-    further: &[FurtherAction],
+    further: &[ExtendedAlterAction],
     transaction: &mut Transaction,
 ) -> Result<Response, SqlError> {
     Box::pin(alter_table_from(cx, alter, further, false, transaction)).await
@@ -63,7 +63,7 @@ pub(crate) async fn alter_table_with(
 pub(crate) async fn alter_table_from(
     cx: &mut StatementContext,
     alter: AlterTable,
-    further: &[FurtherAction],
+    further: &[ExtendedAlterAction],
     from_above: bool,
     transaction: &mut Transaction,
 ) -> Result<Response, SqlError> {
@@ -116,12 +116,12 @@ pub(crate) async fn alter_table_from(
 fn alter_other(
     cx: &mut StatementContext,
     alter: &AlterTable,
-    further: &[FurtherAction],
+    further: &[ExtendedAlterAction],
     resolver: &Resolver<'_>,
     transaction: &mut Transaction,
 ) -> Result<bool, SqlError> {
     let Some(other) = resolver.find_relation(&alter.name)? else { return Ok(false) };
-    if let (Relation::View(view), [], [FurtherAction::SetSchema(schema)]) = (&other, alter.operations.as_slice(), further) {
+    if let (Relation::View(view), [], [ExtendedAlterAction::SetSchema(schema)]) = (&other, alter.operations.as_slice(), further) {
         alter_plain_view(cx, "ALTER TABLE", view, &ViewAction::SetSchema(schema.clone()), transaction)?;
         return Ok(true);
     }

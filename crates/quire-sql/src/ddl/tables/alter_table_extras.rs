@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use quire_error::sqlstate;
 use quire_syntax::identifiers::fold;
-use quire_syntax::statements::alter_table::{FurtherAction, FurtherAlteration, PlaceChange};
-use quire_syntax::statements::exclusions::ExcludingTable;
+use quire_syntax::statements::alter_table::{ExtendedAlterAction, ExtendedAlterTable, InheritanceChange};
+use quire_syntax::statements::exclusions::CreateTableWithExclusions;
 use quire_syntax::statements::sequence_options::SequenceOptions;
 use quire_syntax::storage_parameters;
 use quire_syntax::storage_parameters::Owner;
@@ -30,7 +30,7 @@ use crate::transaction::state::Transaction;
 
 pub(crate) async fn alter_table_further(
     cx: &mut StatementContext,
-    alter: &FurtherAlteration,
+    alter: &ExtendedAlterTable,
     transaction: &mut Transaction,
 ) -> Result<Response, SqlError> {
     cx.authorize(&Statement::AlterTable(alter.known.clone()), transaction).await?;
@@ -40,7 +40,7 @@ pub(crate) async fn alter_table_further(
 /// CREATE TABLE with EXCLUDE: the constraints are added to the new table.
 pub(crate) async fn create_table_excluding(
     cx: &mut WriteContext,
-    table: &ExcludingTable,
+    table: &CreateTableWithExclusions,
     transaction: &mut Transaction,
 ) -> Result<Response, SqlError> {
     cx.authorize(&Statement::CreateTable(table.create.clone()), transaction).await?;
@@ -65,23 +65,23 @@ pub(crate) async fn create_table_excluding(
 pub(crate) fn alter_further(
     cx: &mut StatementContext,
     alteration: &mut Alteration<'_>,
-    action: &FurtherAction,
+    action: &ExtendedAlterAction,
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
     match action {
-        FurtherAction::Place(_) => Err(SqlError::unsupported("ALTER TABLE with this action among others")),
-        FurtherAction::Storage { column } => column.as_ref().map_or(Ok(()), |column| alteration.column(column).map(|_| ())),
-        FurtherAction::Parameters(given) => storage_parameters::check(Owner::Table, given),
-        FurtherAction::Exclude(exclusion) => add_exclusion(&mut alteration.builder, exclusion),
-        FurtherAction::SetSchema(schema) => set_schema(cx, alteration, schema, transaction),
-        FurtherAction::ClusterOn(index) => {
+        ExtendedAlterAction::Place(_) => Err(SqlError::unsupported("ALTER TABLE with this action among others")),
+        ExtendedAlterAction::Storage { column } => column.as_ref().map_or(Ok(()), |column| alteration.column(column).map(|_| ())),
+        ExtendedAlterAction::Parameters(given) => storage_parameters::check(Owner::Table, given),
+        ExtendedAlterAction::Exclude(exclusion) => add_exclusion(&mut alteration.builder, exclusion),
+        ExtendedAlterAction::SetSchema(schema) => set_schema(cx, alteration, schema, transaction),
+        ExtendedAlterAction::ClusterOn(index) => {
             let (table, index) = (&alteration.def().name, fold(index));
             match alteration.def().indexes().any(|(_, name, _)| name == index) {
                 true => Ok(()),
                 false => Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("index \"{index}\" for table \"{table}\" does not exist"))),
             }
         }
-        FurtherAction::AlterConstraint { name, deferrable } => {
+        ExtendedAlterAction::AlterConstraint { name, deferrable } => {
             let (table, name) = (alteration.def().name.clone(), fold(name));
             let found = alteration.builder.def.constraints.iter_mut().find(|c| c.is_constraint() && c.name == name);
             let wrong = |code, what| Err(SqlError::new(code, format!("constraint \"{name}\" of relation \"{table}\" {what}")));
@@ -96,21 +96,23 @@ pub(crate) fn alter_further(
                 }
             }
         }
-        FurtherAction::AlterIdentity { column, always, options } => set_identity(cx, alteration, column, *always, options, transaction),
-        FurtherAction::NameIdentity { column, name } => {
+        ExtendedAlterAction::AlterIdentity { column, always, options } => {
+            set_identity(cx, alteration, column, *always, options, transaction)
+        }
+        ExtendedAlterAction::NameIdentity { column, name } => {
             let (column, name) = (alteration.column(column)?.id, fold(name));
             check_free(transaction, alteration.def().schema, &name)?;
             alteration.builder.name_sequence(column, name);
             Ok(())
         }
-        FurtherAction::DropIdentity { column, if_exists } => {
+        ExtendedAlterAction::DropIdentity { column, if_exists } => {
             let is_one = |column: &ColumnDef| matches!(column.generated, Some(Generated::Identity { .. }));
             match not_generated(cx, alteration, column, *if_exists, is_one, "an identity column")? {
                 Some(id) => drop_owned_sequences(&[(alteration.old.id, Some(id))], transaction),
                 None => Ok(()),
             }
         }
-        FurtherAction::DropExpression { column, if_exists } => {
+        ExtendedAlterAction::DropExpression { column, if_exists } => {
             let is_one = |column: &ColumnDef| matches!(column.generated, Some(Generated::Stored(_)));
             not_generated(cx, alteration, column, *if_exists, is_one, "a stored generated column").map(|_| ())
         }
@@ -121,22 +123,22 @@ pub(crate) fn alter_further(
 pub(crate) async fn change_place(
     cx: &mut StatementContext,
     table: &Arc<TableDef>,
-    action: &FurtherAction,
+    action: &ExtendedAlterAction,
     transaction: &mut Transaction,
 ) -> Result<bool, SqlError> {
-    let FurtherAction::Place(change) = action else { return Ok(false) };
+    let ExtendedAlterAction::Place(change) = action else { return Ok(false) };
     let path = cx.search_path();
     match change.as_ref() {
-        PlaceChange::Attach { partition, bound } => Box::pin(attach_partition(cx, table, partition, bound, transaction)).await?,
-        PlaceChange::Detach { partition, concurrently } => {
+        InheritanceChange::Attach { partition, bound } => Box::pin(attach_partition(cx, table, partition, bound, transaction)).await?,
+        InheritanceChange::Detach { partition, concurrently } => {
             if *concurrently {
                 cx.check_unblocked("ALTER TABLE ... DETACH CONCURRENTLY")?;
             }
             let partition = cx.resolver(transaction, &path).table(partition)?;
             Box::pin(detach_partition(cx, table, &partition, transaction)).await?;
         }
-        PlaceChange::Inherit(parent) => Box::pin(add_parent(cx, table, parent, transaction)).await?,
-        PlaceChange::NoInherit(parent) => {
+        InheritanceChange::Inherit(parent) => Box::pin(add_parent(cx, table, parent, transaction)).await?,
+        InheritanceChange::NoInherit(parent) => {
             let parent = cx.resolver(transaction, &path).table(parent)?;
             if table.is_partition() {
                 return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "cannot change inheritance of a partition"));
