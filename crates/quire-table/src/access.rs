@@ -1,4 +1,4 @@
-//! The ways to a table's rows without a scan: its access paths, prepared once for each definition, and the table as a statement sees it.
+//! Reads a table's rows without a scan: its access paths, prepared once for each definition, and the table as a statement sees it.
 //!
 //! A [`Cursor`](super::cursor::Cursor) follows a path through an [`OpenTable`].
 
@@ -21,14 +21,16 @@ use crate::indexes::unique_key::UniqueKey;
 use crate::page_reader::PageColumns;
 use crate::permits::Permit;
 
-/// Definitions of one table that are kept: old and new snapshots read a table that is being altered, and views know older columns.
+/// The most definitions of one table that are cached. Old and new snapshots read a table that is being altered, and views use older
+/// columns.
 const DEFINITIONS_MAX: usize = 4;
-/// Tables that are kept, at a few kilobytes each; then all begin anew.
+/// The most tables that are cached, at a few kilobytes each. A full cache is cleared.
 const TABLES_MAX: usize = 10_000;
-/// Paths and indexes that are kept of one definition. They grow only with the functions and settings that its indexes depend on.
+/// The most access paths and indexes that are cached for one table definition. Their number grows only with the functions and settings that
+/// the indexes depend on.
 const PATHS_MAX: usize = 256;
 
-/// The [`TableAccess`] of all tables.
+/// A node's cache of the [`TableAccess`] of each table definition.
 #[derive(Default)]
 pub(crate) struct Accesses(Mutex<HashMap<TableId, Vec<Arc<TableAccess>>>>);
 
@@ -55,7 +57,7 @@ impl Accesses {
         access
     }
 
-    /// Lets go of the delta rows that were opened last, and of the tables for which `is_kept` is false.
+    /// Releases the cached committed rows of all tables, and evicts the tables for which `is_kept` is false.
     pub(crate) fn release(&self, is_kept: impl Fn(&TableId) -> bool) {
         self.0.lock().retain(|table, held| {
             held.iter().for_each(|access| *access.last.lock() = None);
@@ -64,43 +66,43 @@ impl Accesses {
     }
 }
 
-/// What is prepared for one definition of a table.
+/// The access paths and indexes that are prepared for one definition of a table.
 pub struct TableAccess {
     pub def: Arc<TableDef>,
     source: Weak<PageColumns>,
     pub(crate) all_rows: Arc<Index>,
     indexes: Mutex<Vec<Arc<Index>>>,
     paths: Mutex<Vec<Arc<AccessPath>>>,
-    /// The committed rows that were opened last. Snapshots share a table's state for as long as nobody writes to it.
+    /// A cache of the committed rows that were opened last. Snapshots share a table's state until the table is written.
     last: Mutex<Option<(Option<Arc<TableView<Manifest>>>, Arc<Committed>)>>,
 }
 
-/// An index, or one key of a GIN index.
+/// A way for a cursor to find rows: an index, or one key of a GIN index.
 pub struct AccessPath {
     pub name: String,
-    /// Its place among the table's constraints.
+    /// The index's position among the table's constraints.
     pub ordinal: u32,
-    /// No two live rows have the same keys without a NULL, whenever one looks.
+    /// Whether live rows are guaranteed, at all times, to differ in their non-null keys.
     pub is_unique: bool,
     pub is_partial: bool,
 
     pub keys: Vec<PathKey>,
     pub form: Arc<RunForm>,
     pub index: Arc<Index>,
-    /// The key whose checks it serves.
+    /// The unique key that is checked through this path, if any.
     pub checked: Option<UniqueKey>,
 }
 
-/// One key of a path.
+/// One key column or key expression of an access path.
 pub struct PathKey {
-    /// Its place among the keys of `form.index`.
+    /// The key's position among the keys of the index `form.index`.
     pub number: usize,
-    /// Its position in the table, if it is a bare column.
+    /// The column's position in the table, if the key is a bare column.
     pub column: Option<usize>,
     pub ty: quire_types::SqlType,
-    /// The order of a cursor that goes forward.
+    /// The order in which a forward cursor returns this key.
     pub options: SortOptions,
-    /// False if the path finds only equal values and NULLs.
+    /// Whether the key supports ranges and ordering. If not, the path finds only equal values and nulls.
     pub is_ordered: bool,
 }
 
@@ -112,7 +114,7 @@ pub struct OpenTable {
     pub lsn: Lsn,
 }
 
-/// A table's committed rows at some snapshots.
+/// A table's committed segments and delta rows, shared by the snapshots between two writes.
 pub struct Committed {
     pub(crate) all_rows: Arc<Index>,
     pub view: Arc<TableView>,
@@ -126,7 +128,7 @@ impl TableAccess {
         self.source.upgrade().expect("the engine outlives its statements")
     }
 
-    /// About how many distinct values the column at a position has; `None` if no segment at hand tells.
+    /// Estimates the number of distinct values in the column at position `column`. Returns `None` if no cached segment has the statistic.
     #[inline]
     pub fn distinct(&self, view: &View, column: usize) -> Option<f64> {
         let source = self.source();
@@ -134,7 +136,7 @@ impl TableAccess {
         source.statistics.distinct(&self.def, &rows, column)
     }
 
-    /// A path for each form of the table's indexes.
+    /// Returns an access path for each of the given index forms.
     pub fn paths(&self, forms: &[Arc<RunForm>]) -> Vec<Arc<AccessPath>> {
         let path = |form: &Arc<RunForm>| {
             let constraint = self.def.constraints.get(form.ordinal as usize)?;
@@ -147,8 +149,8 @@ impl TableAccess {
         forms.iter().filter_map(path).collect()
     }
 
-    /// The path by which a key is checked. Rows may have the same key meanwhile: a seek of a whole key gives all of them, or any one if
-    /// one row is wanted.
+    /// Returns the access path by which a unique key is checked. Rows may have duplicate keys until the check, so a seek of a whole key
+    /// returns all of them, or any one if one row is wanted.
     pub fn path_of_key(&self, key: &UniqueKey) -> Result<Arc<AccessPath>, SqlError> {
         if let Some(path) = self.known_path(|path| path.checked.as_ref().is_some_and(|checked| checked.is_same(key))) {
             return Ok(path);
@@ -186,14 +188,15 @@ impl TableAccess {
         }
     }
 
-    /// Forms that mean the same share an index.
+    /// Returns the cached index for a form, or creates it. Equivalent forms share an index.
     pub fn index(&self, form: &Arc<RunForm>) -> Arc<Index> {
         let mut indexes = self.indexes.lock();
         let known = indexes.iter().find(|index| index.id() == form.id.0).cloned();
         known.unwrap_or_else(|| keep(&mut indexes, Index::new(self.def.clone(), Some(form.clone()))))
     }
 
-    /// An index of all rows that begins with the column at a position. Where the table declares none, its runs are made in memory.
+    /// Returns an index over all rows whose first key is the column at position `column`. If the table declares none, the index's runs are
+    /// built in memory.
     pub(crate) fn index_by(&self, column: usize) -> Result<Arc<Index>, SqlError> {
         let id = self.def.columns[column].id;
         let known = self
@@ -205,7 +208,7 @@ impl TableAccess {
         known.map_or_else(|| Ok(self.index(&form_over(&self.def, &[id], &self.source().runs.known(&self.def))?)), Ok)
     }
 
-    /// Opens the table; `None` if storage has to be asked for that.
+    /// Opens the table at a snapshot from cached data. Returns `None` if a request to storage is needed.
     pub fn open_now(&self, view: &View, permit: Permit<'_>, own: Option<&OwnRows>) -> Result<Option<Arc<OpenTable>>, SqlError> {
         assert_eq!(permit.table().id, self.def.id, "a permit is for one table");
         let source = self.source();
@@ -236,7 +239,7 @@ impl TableAccess {
         Box::pin(async { self.open_rows(self.source().rows(view, permit).await.map_err(scan_error)?, view.lsn, own).await }).await
     }
 
-    /// Likewise for who has got the committed rows at an LSN, which takes a permit.
+    /// Opens the table from its committed rows at an LSN. The caller needed a permit to get these rows.
     pub(crate) async fn open_rows(&self, rows: Arc<TableView>, lsn: Lsn, own: Option<&OwnRows>) -> Result<Arc<OpenTable>, SqlError> {
         let source = self.source();
         let rows = if own.is_some_and(|own| own.truncated) { Arc::default() } else { rows };

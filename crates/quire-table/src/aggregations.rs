@@ -12,7 +12,8 @@ use quire_optimizer::{OptimizerOptions, is_less_known};
 
 use super::scan_exec::packed_rows;
 
-/// The rule. It must follow the optimizer's rules, which know only DataFusion's operators and expressions.
+/// The physical rule that replaces DataFusion's aggregations with Quire's. It must follow the optimizer's rules, which know only
+/// DataFusion's operators and expressions.
 #[derive(Debug)]
 pub struct Aggregations;
 

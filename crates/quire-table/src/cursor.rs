@@ -1,8 +1,8 @@
-//! A table's rows one by one: by a range of an index's keys, by the terms of a GIN index, or all of them.
+//! Reads a table's rows one at a time: by a range of an index's keys, by the terms of a GIN index, or all of them.
 //!
-//! A seek opens a [`Walk`] in each batch and each span that may have such rows. The cursor takes their live entries in chunks, merged by
-//! key if an order is wanted, and reads the columns straight from the pages. It never waits by itself: [`Step::Load`] says that it has
-//! noted all that the chunk lacks, which is then fetched at once.
+//! A seek opens a [`Walk`] in each batch and each span that may contain matching rows. The cursor takes their live entries in chunks,
+//! merged by key if an order is wanted, and reads the columns directly from the pages. A step never waits: [`Step::Load`] means that the
+//! cursor has recorded all data that the chunk lacks, which is then fetched at once.
 
 mod chunks;
 
@@ -30,12 +30,12 @@ use crate::row_reader::{RowReader, Window};
 pub use crate::usage::CursorCounts;
 use chunks::{Chunk, Hit};
 
-/// The order in which a cursor gives rows.
+/// The order in which a cursor returns rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
     Forward,
     Backward,
-    /// Any. Few rows come in the order of a scan.
+    /// Any order. Small results come in scan order.
     Unordered,
 }
 
@@ -49,9 +49,9 @@ pub enum Step {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    /// A seek has set the probe.
+    /// A seek has set the probe, and the walks are not listed yet.
     Sought,
-    /// Some walks wait for what they are searched in.
+    /// Some walks wait for the runs or pages that they search.
     Opening,
     Filling,
     Giving,
@@ -63,25 +63,25 @@ pub struct Cursor(Box<State>);
 struct State {
     table: Arc<OpenTable>,
     path: Option<Arc<AccessPath>>,
-    /// Positions in the table.
+    /// The table positions of the columns that the cursor reads.
     columns: Arc<[usize]>,
     lookup: Lookup,
     /// The committed segments, then the transaction's own.
     segments: Option<Arc<[Arc<SegmentIndex>]>>,
     phase: Phase,
-    /// One live row ends the seek.
+    /// Whether the seek ends at the first live row.
     wants_one: bool,
-    /// In the order of a scan, once they are listed.
+    /// The walks over the batches and spans that may match, in scan order once they are listed.
     walks: Vec<Walk>,
     candidates: u64,
     chunk: Chunk,
     current: Hit,
-    /// For each column, where the last row of a segment was.
+    /// For each column, the page from which the last segment row was read.
     windows: Vec<Option<Window>>,
 }
 
 impl Cursor {
-    /// A cursor that has no rows before its first seek. Without a path it finds all rows.
+    /// Creates a cursor, which has no rows before its first seek. Without an access path it finds all rows.
     pub fn new(table: Arc<OpenTable>, path: Option<Arc<AccessPath>>, columns: Arc<[usize]>) -> Cursor {
         let index = path.as_ref().map_or(&table.committed.all_rows, |path| &path.index).clone();
         let own_rows: u64 = table.own.iter().flat_map(|own| &own.segments).map(|segment| segment.rows).sum();
@@ -102,7 +102,7 @@ impl Cursor {
         }))
     }
 
-    /// Begins with the rows in a range of the path's keys. `rows_wanted` says how many are likely to be taken.
+    /// Starts reading the rows in a range of the path's keys. `rows_wanted` estimates how many rows the caller will read.
     pub fn seek(&mut self, range: &KeyRange<'_>, direction: Direction, rows_wanted: usize) -> Result<(), SqlError> {
         let state = &mut *self.0;
         let parts = state.lookup.index.parts();
@@ -114,19 +114,19 @@ impl Cursor {
         Ok(())
     }
 
-    /// Begins with all rows of the path.
+    /// Starts reading all rows of the access path.
     pub(crate) fn seek_all(&mut self) {
         self.0.lookup.probe.set(&[], &KeyRange::ALL).expect("no value is written");
         self.0.begin(Direction::Unordered, usize::MAX, false);
     }
 
-    /// Begins with the rows that may have these terms.
+    /// Starts reading the rows that may contain the wanted terms of a GIN index.
     pub fn seek_terms(&mut self, wanted: Wanted) {
         self.0.lookup.terms = Some(wanted);
         self.seek_all();
     }
 
-    /// Begins with the rows for which an expression or the predicate of the index fails. No other seek finds them.
+    /// Starts reading the rows for which an expression or the predicate of the index fails. No other seek finds them.
     pub fn seek_failed(&mut self) {
         if self.0.lookup.index.parts().is_empty() {
             return self.seek_terms(Wanted::Term(FAILED_KEY.to_vec()));
@@ -135,7 +135,8 @@ impl Cursor {
         self.0.begin(Direction::Unordered, 1, false);
     }
 
-    /// On the path of a key: begins with the rows that have one of its keys. A key with a NULL finds none.
+    /// Starts reading the rows whose unique key equals row `row` of `keys`. A key with a null finds no rows. Requires the access path of
+    /// that unique key.
     pub fn seek_key(&mut self, keys: &RecordBatch, row: usize) -> Result<(), SqlError> {
         let state = &mut *self.0;
         let key = state.path.as_ref().and_then(|path| path.checked.as_ref()).expect("the path is that of a key");
@@ -151,12 +152,12 @@ impl Cursor {
         Ok(())
     }
 
-    /// Any one row is enough for the seek that has just begun. The newest rows are tried first.
+    /// Makes the current seek end at the first live row. The newest rows are tried first.
     pub(crate) fn want_one(&mut self) {
         self.0.wants_one = true;
     }
 
-    /// Goes to the next row.
+    /// Advances to the next row, or returns [`Step::Load`] if data must be fetched first.
     pub fn step(&mut self) -> Result<Step, SqlError> {
         let state = &mut *self.0;
         loop {
@@ -177,7 +178,7 @@ impl Cursor {
         }
     }
 
-    /// Fetches what the last step has missed.
+    /// Fetches the data that the last step did not find in memory.
     pub fn load(&mut self) -> BoxFuture<'_, Result<(), SqlError>> {
         let Lookup { index, reader, .. } = &mut self.0.lookup;
         async move {
@@ -194,7 +195,7 @@ impl Cursor {
         .boxed()
     }
 
-    /// Goes to the next row, and waits if it has to. False at the end.
+    /// Advances to the next row, fetching data if needed. Returns false at the end.
     pub async fn next(&mut self) -> Result<bool, SqlError> {
         loop {
             let step = self.step()?;
@@ -205,13 +206,13 @@ impl Cursor {
         }
     }
 
-    /// The id of the current row, as scans give it.
+    /// Returns the row id of the current row, as a scan would report it.
     #[inline]
     pub fn id(&self) -> u64 {
         self.0.current.id.expect("the cursor is at a row")
     }
 
-    /// Where the current row's value of one of the cursor's columns is. The array may be packed.
+    /// Returns the array and offset of the current row's value in the cursor's column `at`. The array may be packed.
     #[inline]
     pub(crate) fn cell(&self, at: usize) -> (&ArrayRef, usize) {
         let State { walks, current, columns, windows, .. } = &*self.0;
@@ -227,25 +228,25 @@ impl Cursor {
         RowValue::from_array(values, row, self.0.table.def().columns[self.0.columns[at]].ty)
     }
 
-    /// Appends all values of the current row.
+    /// Appends all values of the current row to `out`.
     #[inline]
     pub fn read(&self, out: &mut Vec<RowValue>) {
         out.extend((0..self.0.columns.len()).map(|at| self.value(at)));
     }
 
-    /// After a seek's first row, the entries that it has found. Some may be of deleted rows.
+    /// Returns the number of index entries that the seek has found, once its first row was read. Some may belong to deleted rows.
     #[inline]
     pub fn candidates(&self) -> u64 {
         self.0.candidates
     }
 
-    /// What all seeks have done.
+    /// Returns the counts of seeks, rows and pages of this cursor so far.
     #[inline]
     pub fn counts(&self) -> CursorCounts {
         self.0.lookup.reader.counts
     }
 
-    /// Adds the counts to the statistics of the table and the index.
+    /// Adds the cursor's counts to the usage statistics of the table and the index.
     pub fn note_usage(&self) {
         let State { table, path, lookup, .. } = &*self.0;
         table.source.usage.sought(table.def().id, path.as_ref().map(|path| path.name.as_str()), &lookup.reader.counts);
@@ -262,7 +263,8 @@ impl State {
         self.lookup.reader.counts.seeks += 1;
     }
 
-    /// Lists a walk for each batch and span that may have rows. The newest rows come first, where the live version of a key mostly is.
+    /// Lists a walk for each batch and span that may contain matching rows. The newest rows come first, since the live version of a key is
+    /// usually among them.
     fn list_walks(&mut self) -> Result<(), SqlError> {
         let table = self.table.clone();
         self.phase = Phase::Giving;
@@ -288,13 +290,13 @@ impl State {
         Ok(())
     }
 
-    /// This and the next two are true if they have found the one row that is wanted.
+    /// Lists a walk for an in-memory batch. Like `list_spans` and `list`, returns true if it has found the single row that is wanted.
     fn list_batch(&mut self, batch: &Arc<MemoryRows>, base: u64, visible: Range<u32>) -> Result<bool, SqlError> {
         let Lookup { index, probe, .. } = &self.lookup;
         let rows = || Rows::Batch { batch: batch.clone(), base, visible: visible.clone() };
         let sorted = if index.parts().is_empty() { None } else { BatchIndex::at_hand(batch, index)? };
         let ranks = sorted.map_or_else(|| visible.clone(), |sorted| sorted.ranks(probe));
-        // A savepoint can undo the transaction's deletes, so no stretches are noted of them.
+        // A savepoint can undo the transaction's deletes, so they are not recorded as dead ranks.
         let is_replaced = || {
             let ids = RowId(base)..=RowId(base + u64::from(visible.end) - 1);
             self.table.own.as_ref().is_some_and(|own| own.deleted.count_in(ids) == u64::from(visible.end))
@@ -343,7 +345,7 @@ impl State {
         Ok(false)
     }
 
-    /// False if something has to be fetched.
+    /// Opens the listed walks. Returns false if data must be fetched first.
     fn open_walks(&mut self) -> Result<bool, SqlError> {
         if let Some(misses) = &mut self.lookup.reader.misses {
             misses.wanted_orders.clear();
@@ -365,7 +367,7 @@ impl State {
         Ok(are_open)
     }
 
-    /// Goes to the chunk's next live row. [`Step::End`] is the end of the chunk.
+    /// Advances to the chunk's next live row. [`Step::End`] means the end of the chunk.
     fn give(&mut self) -> Result<Step, SqlError> {
         while let Some(mut hit) = self.chunk.hits.get(self.chunk.given).copied() {
             let is_checked = hit.id.is_some();
@@ -389,7 +391,7 @@ impl State {
         Ok(Step::End)
     }
 
-    /// Reads a row's id and moves the windows to it. False if something has to be fetched.
+    /// Reads a row's id and moves the column windows to the row. Returns false if data must be fetched first.
     #[inline]
     fn reach(&mut self, hit: &mut Hit) -> Result<bool, SqlError> {
         let Rows::Span(span) = &self.walks[hit.walk as usize].rows else { return Ok(true) };

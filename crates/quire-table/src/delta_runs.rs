@@ -1,8 +1,8 @@
-//! Delta rows in memory: what commits wrote one by one, put together.
+//! Caches delta rows in memory, with the small batches of many commits concatenated.
 //!
-//! A table that applications write to has thousands of delta batches of a row or two. A scan of so many would spend its time on
-//! batches, not on rows, and a key would have to be looked for in each. So decoded batches are joined to runs of consecutive rows
-//! ([`MemoryRows`]). A snapshot may see only a part of a run: the first rows may be sealed, and the last ones newer.
+//! A table that applications write to has thousands of delta batches of a row or two. A scan would spend its time on batches, not on rows,
+//! and a key lookup would search each batch. So decoded batches are concatenated into runs of consecutive rows ([`MemoryRows`]). A snapshot
+//! may see only a part of a run: the first rows may be sealed, and the last ones newer.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -19,19 +19,20 @@ use quire_types::{ColumnDef, Delta, DeltaMeta, Lsn, RowId, TableDef, TableId};
 
 use crate::page_reader::widen;
 
-/// Decoded delta bytes kept. The sealer keeps deltas below this in steady state.
+/// The most bytes of decoded delta rows that a node caches. In steady state, sealing keeps deltas below this size.
 const BYTES_MAX: usize = 256 << 20;
-/// Definitions of one table that rows are held for.
+/// The most definitions of one table for which delta rows are cached.
 const DEFINITIONS_MAX: usize = 4;
 
-/// A batch's first row id, and its commit. The id alone does not tell it: a table may have drawn the id of one that was dropped.
+/// A delta batch's identity: its first row id and its commit's LSN. The row id alone is not enough, since a table may reuse the id of a
+/// dropped table.
 type Start = (u64, Lsn);
 
 fn start(delta: &DeltaMeta) -> Start {
     (delta.first.0, delta.lsn)
 }
 
-/// What a snapshot sees of a run.
+/// The part of a run of delta rows that a snapshot sees.
 pub struct VisibleRun {
     pub run: Arc<MemoryRows>,
     /// The id of the run's first row, visible or not. The others follow without a gap.
@@ -40,30 +41,30 @@ pub struct VisibleRun {
 }
 
 impl VisibleRun {
-    /// The id of the first of [`VisibleRun::rows`].
+    /// Returns the row id of the first visible row.
     pub fn first(&self) -> RowId {
         RowId(self.base + u64::from(self.positions.start))
     }
 
-    /// The rows, deleted ones included.
+    /// Returns the visible rows of the run, including deleted ones.
     pub fn rows(&self) -> RecordBatch {
         let all = &self.run.rows;
         if self.positions.len() == all.num_rows() { all.clone() } else { all.slice(self.positions.start as usize, self.positions.len()) }
     }
 }
 
-/// The runs of all tables.
+/// A node's cache of the decoded delta rows of all tables.
 #[derive(Default)]
 pub(crate) struct DeltaRuns {
-    /// By definition, the one used last in front: while a table is altered, old and new snapshots read it, and views read the columns
-    /// that were there when they were made.
+    /// Each table's runs by definition, most recently used first. Old and new snapshots read a table while it is altered, and views read
+    /// the columns that existed when they were created.
     tables: Mutex<HashMap<TableId, Vec<Arc<TableRuns>>>>,
-    /// What the runs took when they were last measured, and the encoded bytes of the batches that came since.
+    /// The size of the runs when they were last measured, plus the encoded size of the batches inserted since.
     bytes: AtomicUsize,
 }
 
 impl DeltaRuns {
-    /// The runs in the schema of a definition.
+    /// Returns the cached delta runs for a table definition, creating an empty set if needed.
     pub(crate) fn of(&self, table: &Arc<TableDef>) -> Arc<TableRuns> {
         let mut tables = self.tables.lock();
         let held = tables.entry(table.id).or_default();
@@ -77,7 +78,7 @@ impl DeltaRuns {
         held[0].clone()
     }
 
-    /// Counts batches that are about to be inserted. True if all runs were freed to make room.
+    /// Accounts for batches that are about to be inserted. Returns true if all runs were evicted to make room.
     pub(crate) fn make_room(&self, deltas: &[DeltaMeta]) -> bool {
         let bytes: usize = deltas.iter().map(|delta| delta.bytes as usize).sum();
         if self.bytes.fetch_add(bytes, Ordering::Relaxed) <= BYTES_MAX {
@@ -94,7 +95,7 @@ impl DeltaRuns {
         is_full
     }
 
-    /// Frees the runs that are sealed in this snapshot, and those of tables that it does not have.
+    /// Evicts the runs that are sealed in this snapshot, and the runs of tables that the snapshot does not have.
     pub(crate) fn forget_sealed(&self, view: &View) {
         self.tables.lock().retain(|table, definitions| {
             let Some(rows) = view.tables.get(table) else { return false };
@@ -105,7 +106,8 @@ impl DeltaRuns {
     }
 }
 
-/// Whether rows look alike under two definitions. Versions do not tell: two transactions may both be making the next one.
+/// Whether rows have the same layout under two table definitions. Versions cannot decide this: two transactions may both be creating the
+/// next version.
 fn same_columns(a: &TableDef, b: &TableDef) -> bool {
     let alike = |a: &ColumnDef, b: &ColumnDef| {
         a.id == b.id && a.ty == b.ty && a.name == b.name && (a.nullable, a.had_nulls) == (b.nullable, b.had_nulls) && a.missing == b.missing
@@ -113,10 +115,10 @@ fn same_columns(a: &TableDef, b: &TableDef) -> bool {
     a.columns.len() == b.columns.len() && a.columns.iter().zip(&b.columns).all(|(a, b)| alike(a, b))
 }
 
-/// Ascending by row id, all in the schema of one definition of the table.
+/// A table's cached delta runs in ascending order of row id, all in the schema of one definition.
 pub(crate) struct TableRuns {
     pub(crate) def: Arc<TableDef>,
-    /// A schema of the decoder that has just the definition's columns, and the definition's own.
+    /// A decoder's schema that is known to have exactly the definition's columns, and the definition's own schema.
     alike: OnceLock<[SchemaRef; 2]>,
     runs: Mutex<Vec<Run>>,
 }
@@ -125,7 +127,7 @@ pub(crate) struct TableRuns {
 struct Run {
     first: u64,
     rows: Arc<MemoryRows>,
-    /// Of each delta batch in it.
+    /// The first row id and LSN of each delta batch in the run.
     starts: Vec<Start>,
 }
 
@@ -134,13 +136,13 @@ impl Run {
         self.first + self.rows.rows.num_rows() as u64
     }
 
-    /// The position at which its batch with this number begins.
+    /// Returns the position in the run at which delta batch number `batch` begins.
     fn position(&self, batch: usize) -> u32 {
         (self.starts.get(batch).map_or_else(|| self.end(), |(first, _)| *first) - self.first) as u32
     }
 }
 
-/// The run that has a batch, and the batch's number in it.
+/// Returns the run that contains a delta batch, and the batch's number in that run.
 fn holder<'a>(runs: &'a [Run], delta: &DeltaMeta) -> Option<(&'a Run, usize)> {
     let run = runs[..runs.partition_point(|run| run.first <= delta.first.0)].last()?;
     let number = if run.starts.first() == Some(&start(delta)) { 0 } else { run.starts.binary_search(&start(delta)).ok()? };
@@ -148,7 +150,7 @@ fn holder<'a>(runs: &'a [Run], delta: &DeltaMeta) -> Option<(&'a Run, usize)> {
 }
 
 impl TableRuns {
-    /// The runs that make up a delta, or else the batches that are not here.
+    /// Returns the cached runs that make up a delta, or else the batches that are not cached.
     pub(crate) fn cover(&self, deltas: &Delta) -> Result<Vec<VisibleRun>, Vec<DeltaMeta>> {
         let runs = self.runs.lock();
         let (mut found, mut missing) = (Vec::with_capacity(runs.len().min(16)), vec![]);
@@ -168,7 +170,7 @@ impl TableRuns {
         if missing.is_empty() { Ok(found) } else { Err(missing) }
     }
 
-    /// Decoded rows in the definition's schema.
+    /// Converts decoded rows to the schema of the table definition.
     pub(crate) fn widened(&self, rows: RecordBatch) -> Result<RecordBatch, ScanError> {
         if let Some([_, own]) = self.alike.get().filter(|[decoded, _]| Arc::ptr_eq(decoded, rows.schema_ref())) {
             return Ok(RecordBatch::try_new(own.clone(), rows.into_parts().1)?);
@@ -182,7 +184,7 @@ impl TableRuns {
         Ok(widened)
     }
 
-    /// Keeps the rows of consecutive batches. Runs that begin before `unsealed` are joined with no others.
+    /// Caches the rows of consecutive delta batches. Runs that begin before `unsealed` are not concatenated with others.
     pub(crate) fn insert(&self, deltas: &[DeltaMeta], rows: &RecordBatch, unsealed: RowId) -> Result<(), ArrowError> {
         let mut runs = self.runs.lock();
         if deltas.iter().any(|delta| has_other_rows(&runs, delta)) {
@@ -209,13 +211,13 @@ impl TableRuns {
     }
 }
 
-/// Whether rows of another commit have ids of this batch: they are those of a table that is gone.
+/// Whether cached rows of another commit have row ids of this batch. Such rows belong to a dropped table.
 fn has_other_rows(runs: &[Run], delta: &DeltaMeta) -> bool {
     let last = runs[..runs.partition_point(|run| run.first < delta.first.0 + delta.rows)].last();
     last.is_some_and(|run| run.end() > delta.first.0 && run.starts.binary_search(&start(delta)).is_err())
 }
 
-/// Adds a run, and joins it with those before it when that is due.
+/// Inserts a run, and concatenates it with the preceding runs when that is due.
 fn add(runs: &mut Vec<Run>, run: Run, unsealed: RowId) -> Result<(), ArrowError> {
     let mut at = runs.partition_point(|other| other.first < run.first);
     runs.insert(at, run);
@@ -257,14 +259,14 @@ mod tests {
         })
     }
 
-    /// A batch whose rows have their ids as values.
+    /// Builds a delta batch whose rows have their row ids as values.
     fn batch(table: &TableDef, first: u64, rows: u64) -> (DeltaMeta, RecordBatch) {
         let meta = DeltaMeta { first: RowId(first), rows, bytes: 8, version: 1, lsn: Lsn(1) };
         let values = arrow::array::Int64Array::from_iter_values(first as i64..(first + rows) as i64);
         (meta, RecordBatch::try_new(table.arrow_schema(), vec![Arc::new(values)]).unwrap())
     }
 
-    /// The id and the value of each row.
+    /// Returns the id and the value of each row.
     fn rows_of(runs: &[VisibleRun]) -> Vec<(u64, i64)> {
         runs.iter().flat_map(|run| (run.first().0..).zip(run.rows().column(0).as_primitive::<Int64Type>().values().to_vec())).collect()
     }

@@ -1,4 +1,4 @@
-//! What operators take out of documents is asked of the scan below them, which may have it without the documents.
+//! Pushes the extraction of parts of JSON documents down into scans, which may have the parts without reading the documents.
 
 use std::sync::Arc;
 
@@ -14,7 +14,8 @@ use quire_walk::Walk;
 
 use crate::scan_exec::ScanExec;
 
-/// The rule. It must run before operators are replaced by such as it does not know, and after filters have come down to scans.
+/// The physical rule that pushes extractions from JSON documents into scans. It must run after filter pushdown, and before operators are
+/// replaced by ones that it does not know.
 #[derive(Debug)]
 pub struct DocumentParts;
 

@@ -1,4 +1,4 @@
-//! The next rows of a cursor: taken from one walk after the other, or merged by key.
+//! Collects a cursor's next rows into a chunk: from one walk after the other, or merged by key.
 
 use arrow::array::{Array, ArrayRef};
 use quire_error::SqlError;
@@ -11,14 +11,14 @@ use crate::indexes::key_range::BEYOND_ALL;
 use crate::indexes::spans::SpanOrder;
 use crate::indexes::walk::{Head, Lookup, Rows, Walk};
 
-/// The rows of a chunk, which storage picks in one request.
+/// The most rows in a cursor's chunk. Storage picks them in one request.
 const ROWS_MAX: usize = 1024;
 const _: () = assert!(ROWS_MAX <= quire_client::PICKED_ROWS_MAX, "one request has the rows of a chunk");
-/// Who wants rows in order often stops early, also without knowing when.
+/// The size of the first chunk of an ordered read without a limit. It is small because such callers often stop early.
 const FIRST_MERGED_ROWS: usize = 32;
-/// Each chunk has so many times the rows of the one before.
+/// The factor by which each chunk of a cursor is larger than the previous chunk.
 const GROWTH: usize = 4;
-/// An unordered walk with at most so many entries is taken whole, so that its rows come in the order of a scan.
+/// An unordered walk with at most this many entries is taken whole, so that its rows come in scan order.
 const WHOLE_WALK_MAX: usize = 32;
 
 /// A row that a walk has found.
@@ -26,7 +26,7 @@ const WHOLE_WALK_MAX: usize = 32;
 pub(super) struct Hit {
     pub(super) walk: u32,
     pub(super) position: u32,
-    /// `None` until it has been fetched. The row may be deleted then.
+    /// The row id, or `None` until it has been fetched. Until then the row may turn out to be deleted.
     pub(super) id: Option<u64>,
 }
 
@@ -37,9 +37,10 @@ pub(super) struct Chunk {
     is_merged: bool,
     backward: bool,
     rows_wanted: usize,
-    /// The walks that have entries left, the next one last. In a merge each has its head, once its key is that row's and no mere bound.
+    /// The walks that have entries left, the next one last. In a merge, a walk also has its first row, once its key is that row's key and
+    /// not just a bound.
     queue: Vec<(u32, Option<Hit>)>,
-    /// The last of the chunk's keys that may have been cut; empty if there is none. The rows that share it must be in one chunk.
+    /// The chunk's last key that may have been truncated, or empty. All rows that share this key must be in one chunk.
     cut_key: Vec<u8>,
 }
 
@@ -51,7 +52,7 @@ impl Chunk {
         self.rows_wanted = if self.is_merged && rows_wanted == usize::MAX { FIRST_MERGED_ROWS } else { rows_wanted.clamp(1, ROWS_MAX) };
     }
 
-    /// Makes room for the next chunk. False if there is none.
+    /// Clears the chunk for the next rows. Returns false if no walk has entries left.
     pub(super) fn renew(&mut self) -> bool {
         self.hits.clear();
         self.cut_key.clear();
@@ -59,7 +60,7 @@ impl Chunk {
         !self.queue.is_empty()
     }
 
-    /// Takes the open walks. In a merge, a span is not read before its bounds have their turn.
+    /// Queues the open walks. In a merge, a span is not read until the merge reaches its bounds.
     pub(super) fn queue_walks(&mut self, walks: &mut [Walk]) {
         self.queue.extend((0..walks.len() as u32).rev().map(|walk| (walk, None)));
         if !self.is_merged {
@@ -79,7 +80,7 @@ impl Chunk {
         self.queue.sort_unstable_by(|(one, _), (other, _)| turn(walks, *other, *one, backward));
     }
 
-    /// Takes rows until the chunk is full. False if something has to be fetched first.
+    /// Collects rows until the chunk is full. Returns false if data must be fetched first.
     pub(super) fn fill(&mut self, walks: &mut [Walk], lookup: &mut Lookup, table: &OpenTable) -> Result<bool, SqlError> {
         let is_full = if self.is_merged { self.merge(walks, lookup, table)? } else { self.take(walks, lookup, table)? };
         if !is_full {
@@ -146,7 +147,8 @@ impl Chunk {
         Ok(true)
     }
 
-    /// Computes the whole keys of the rows, to filter and sort what cut keys have left open. False if columns have to be fetched.
+    /// Computes the full keys of the chunk's rows, to filter and sort the rows that truncated keys could not decide. Returns false if
+    /// columns must be fetched first.
     fn recheck(&mut self, walks: &[Walk], lookup: &mut Lookup) -> Result<bool, SqlError> {
         let mut rows = Vec::with_capacity(self.hits.len());
         for hit in &self.hits {
@@ -171,14 +173,14 @@ impl Chunk {
     }
 }
 
-/// Which of two walks comes first in a merge. Equal keys come in the order of a scan, or against it.
+/// Compares two walks by which comes first in a merge. Equal keys come in scan order, or in reverse if `backward`.
 #[inline]
 fn turn(walks: &[Walk], one: u32, other: u32, backward: bool) -> std::cmp::Ordering {
     let order = walks[one as usize].key.cmp(&walks[other as usize].key).then(one.cmp(&other));
     if backward { order.reverse() } else { order }
 }
 
-/// One row of the columns that the index reads.
+/// Returns one row of the columns that the index reads, or `None` if they must be fetched first.
 fn key_columns(lookup: &mut Lookup, rows: &Rows, position: u32) -> Result<Option<Vec<ArrayRef>>, SqlError> {
     let Lookup { index, reader, .. } = lookup;
     let mut columns = vec![];

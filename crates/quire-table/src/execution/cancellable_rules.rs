@@ -1,4 +1,4 @@
-//! What works for a statement is marked as its work, wherever it runs: the planner's rules, and tasks that operators start.
+//! Propagates a statement's cancellation to the optimizer's rules and to the tasks that operators start.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_kit::cancel;
 
-/// Has the tasks that operators start look at whether their statement is still wanted.
+/// Makes the tasks that DataFusion's operators start inherit the cancellation of their statement.
 pub fn mark_tasks() {
     if set_join_set_tracer(&Marking).is_err() {
         tracing::debug!("tasks of operators are marked already, by another engine of the process");
@@ -44,12 +44,12 @@ impl JoinSetTracer for Marking {
 type LogicalRule = Arc<dyn OptimizerRule + Send + Sync>;
 type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
 
-/// The rules, each of which ends planning when nobody wants the plan any more.
+/// Wraps logical optimizer rules so that planning ends when the statement is cancelled.
 pub fn until_cancelled(rules: Vec<LogicalRule>) -> Vec<LogicalRule> {
     rules.into_iter().map(|rule| Arc::new(UntilCancelled(rule)) as LogicalRule).collect()
 }
 
-/// Likewise.
+/// Wraps physical optimizer rules so that planning ends when the statement is cancelled.
 pub fn physical_until_cancelled(rules: Vec<PhysicalRule>) -> Vec<PhysicalRule> {
     rules.into_iter().map(|rule| Arc::new(UntilCancelled(rule)) as PhysicalRule).collect()
 }

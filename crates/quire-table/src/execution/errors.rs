@@ -6,7 +6,7 @@ use quire_error::{SqlError, sqlstate};
 use quire_scan::ScanError;
 use quire_types::PageError;
 
-/// An error of planning or execution.
+/// Converts an error of DataFusion's planning or execution to an SQL error.
 pub fn datafusion_error(error: DataFusionError) -> SqlError {
     match error {
         DataFusionError::Context(_, inner) | DataFusionError::Diagnostic(_, inner) => datafusion_error(*inner),
@@ -23,7 +23,7 @@ pub fn datafusion_error(error: DataFusionError) -> SqlError {
     }
 }
 
-/// A page or delta that cannot be read.
+/// Converts the failure to read a page or delta to an SQL error.
 pub fn scan_error(error: ScanError) -> SqlError {
     match error {
         ScanError::Page(page) => page_error(&page),
@@ -37,7 +37,7 @@ pub fn scan_error(error: ScanError) -> SqlError {
     }
 }
 
-/// 72000.
+/// Builds the error 72000, "snapshot too old".
 fn snapshot_too_old(error: &ScanError) -> SqlError {
     SqlError::new(sqlstate::SNAPSHOT_TOO_OLD, "snapshot too old").with_detail(error.to_string()).with_hint("Begin the transaction again.")
 }
@@ -68,7 +68,7 @@ fn shared_error(error: &DataFusionError) -> SqlError {
             .with_detail(message.clone())
             .with_hint("Raise --memory-limit, or ask for less at once."),
         DataFusionError::NotImplemented(message) => SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, strip(message)),
-        // Operators that evaluate expressions by themselves cannot wait for what runs a plan.
+        // Operators that evaluate expressions by themselves cannot await a function that runs a plan.
         DataFusionError::Internal(message) if message.starts_with("async functions should not be called directly") => {
             SqlError::unsupported("a subquery in this place that has to run for each row")
         }
@@ -88,7 +88,7 @@ fn shared_error(error: &DataFusionError) -> SqlError {
     }
 }
 
-/// The error of a limit on spill files, which passes through the writers of those files.
+/// Extracts the SQL error of a spill limit from the I/O error in which the file's writer has wrapped it.
 fn within_io_error(error: &std::io::Error) -> Option<SqlError> {
     error.get_ref()?.downcast_ref::<SqlError>().cloned()
 }
@@ -97,7 +97,8 @@ fn strip(message: &str) -> String {
     message.split("\n\nbacktrace").next().unwrap_or(message).trim_end().to_string()
 }
 
-/// Errors about values that only DataFusion's wording tells apart: a part of its message in lower case, and PostgreSQL's error.
+/// Errors about values that only DataFusion's wording identifies: a part of its message in lower case, and PostgreSQL's SQLSTATE and
+/// message.
 const VALUE_ERRORS: &[(&str, &str, &str)] = &[
     ("limit must be >= 0", sqlstate::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE, "LIMIT must not be negative"),
     ("offset must be >=0", sqlstate::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE, "OFFSET must not be negative"),
@@ -113,7 +114,8 @@ fn value_error(message: &str) -> Option<SqlError> {
     VALUE_ERRORS.iter().find(|(part, ..)| lower.contains(part)).map(|(_, code, words)| SqlError::new(code, *words))
 }
 
-/// `Cannot cast string 'x' to value of Int32 type`, `Can't cast value 32768 to type Int16`: what Postgres says.
+/// Converts Arrow's message of a failed cast, such as `Cannot cast string 'x' to value of Int32 type` or `Can't cast value 32768 to type
+/// Int16`, to PostgreSQL's error.
 fn cast_message(text: &str) -> Option<SqlError> {
     let type_name = |arrow: &str| {
         Some(match arrow {
@@ -163,7 +165,7 @@ fn cast_message(text: &str) -> Option<SqlError> {
     Some(SqlError::new(code, format!("invalid input syntax for type {ty}: \"{value}\"")))
 }
 
-/// Run-time errors arrive as text.
+/// Converts a run-time error of Arrow or DataFusion, which arrives as text, to an SQL error.
 fn arrow_message(message: &str) -> SqlError {
     let text = strip(message);
     let text = ["Arrow error: ", "Execution error: ", "Compute error: ", "Divide by zero error", "Arithmetic overflow: "].iter().fold(

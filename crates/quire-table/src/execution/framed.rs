@@ -1,4 +1,4 @@
-//! A window function whose rows say where their frames begin and end.
+//! Window functions whose frame bounds are computed for each row and passed as arguments.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,16 +18,17 @@ use quire_error::SqlError;
 use quire_functions::functions::sql_error;
 use quire_kit::cancel;
 
-/// Behind the function's own arguments: whether the row counts (FILTER), its key, and the first and the last key of its frame.
+/// The number of arguments appended to a window function's own: whether the row passes FILTER, its sort key, and the first and the last key
+/// of its frame.
 const ARGUMENTS_ADDED: usize = 4;
 
-/// An aggregate, or a function that takes a row of its frame.
+/// A window function whose frame bounds are arguments. It wraps an aggregate, or a function that picks a row of its frame.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Framed {
     function: WindowFunctionDefinition,
     result: FieldRef,
     order: SortOptions,
-    /// Whether all frames begin with the partition, and whether they end with it.
+    /// Whether all frames begin at the partition's start, and whether they all end at its end.
     unbounded: [bool; 2],
     signature: Signature,
 }
@@ -38,7 +39,7 @@ impl Framed {
         Framed { function, result, order, unbounded, signature: Signature::variadic_any(Volatility::Immutable) }
     }
 
-    /// Each row's frame. As in PostgreSQL, neither end ever moves back.
+    /// Returns each row's window frame. As in PostgreSQL, neither end ever moves back.
     fn frames(&self, keys: &ArrayRef, first: &ArrayRef, last: &ArrayRef) -> Result<impl Iterator<Item = Result<Range<usize>>> + use<>> {
         let (to_first, to_last) = (make_comparator(keys, first, self.order)?, make_comparator(keys, last, self.order)?);
         let (rows, [from_first, through_last]) = (keys.len(), self.unbounded);
@@ -83,7 +84,8 @@ impl WindowUDFImpl for Framed {
     }
 }
 
-/// The aggregate of its arguments' values. Some want to know a constant before they begin.
+/// Builds an aggregate expression over its arguments as columns. Literals stay literals, since some aggregates need a constant before they
+/// begin.
 fn over_columns(function: &Arc<AggregateUDF>, exprs: &[Arc<dyn PhysicalExpr>], fields: &[FieldRef]) -> Result<AggregateFunctionExpr> {
     let column = |(at, expr): (usize, &Arc<dyn PhysicalExpr>)| match expr.is::<Literal>() {
         true => expr.clone(),
@@ -99,7 +101,7 @@ enum Function {
     Chosen(Box<dyn PartitionEvaluator>),
 }
 
-/// Works on one whole partition.
+/// The evaluator of a window function with computed frames, for one whole partition.
 #[derive(Debug)]
 struct Partition {
     framed: Framed,
@@ -126,7 +128,7 @@ impl PartitionEvaluator for Partition {
     }
 }
 
-/// The aggregate of each frame; `moves` when rows may leave.
+/// Computes the aggregate over each window frame. `moves` is true if the start of the frame can advance.
 fn aggregated(
     function: &AggregateFunctionExpr,
     args: &[ArrayRef],

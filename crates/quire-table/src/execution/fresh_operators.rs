@@ -1,4 +1,4 @@
-//! A copy of an operator that shares no state with it, so that a plan can run again.
+//! Copies physical operators without their run-time state, so that a plan can run again.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::{ChildrenPropertiesMode, ExecutionPlan, ReplaceChildrenOptions};
 
-/// The copy over copies of its inputs.
+/// Returns a copy of an operator over the given inputs. The copy shares no run-time state with the original.
 pub fn over(node: &Arc<dyn ExecutionPlan>, inputs: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
     if let Some(join) = node.downcast_ref::<HashJoinExec>() {
         return join.builder().with_new_children(inputs)?.reset_state().build_exec();
@@ -19,7 +19,7 @@ pub fn over(node: &Arc<dyn ExecutionPlan>, inputs: Vec<Arc<dyn ExecutionPlan>>) 
         false => ChildrenPropertiesMode::Recompute,
     };
     let copy = node.clone().replace_children(inputs, ReplaceChildrenOptions::new(properties))?;
-    // What has been the least and the greatest until now is shared by all that are made of it.
+    // An aggregate's dynamic filter on its minimum and maximum would be shared with the copy.
     if let Some(aggregate) = copy.downcast_ref::<AggregateExec>().filter(|aggregate| !aggregate.dynamic_expressions_produced().is_empty()) {
         let copy = AggregateExec::try_new(
             *aggregate.mode(),
@@ -31,7 +31,7 @@ pub fn over(node: &Arc<dyn ExecutionPlan>, inputs: Vec<Arc<dyn ExecutionPlan>>) 
         )?;
         return Ok(Arc::new(copy.with_limit_options(aggregate.limit_options())));
     }
-    // Likewise the rows that are last until now, and what it has measured.
+    // So would a sort's dynamic filter and its metrics.
     if let Some(sort) = copy.downcast_ref::<SortExec>() {
         let copy = SortExec::new(sort.expr().clone(), sort.input().clone());
         return Ok(Arc::new(copy.with_preserve_partitioning(sort.preserve_partitioning()).with_fetch(sort.fetch())));

@@ -1,8 +1,9 @@
-//! Wrappers that add to DataFusion's operators what they lack: cancellation, memory accounting, and PostgreSQL's order of calls and of a union's rows.
+//! Wrappers that add to DataFusion's operators what they lack: cancellation, memory accounting, and PostgreSQL's order of calls and of a
+//! union's rows.
 //!
-//! What a join makes of a few rows may be billions, in one go: such an operator's rows come with pauses, and end once nobody wants them. A window
-//! function's rows are counted (`window_rows`). In a plan that is shown, and to all who look for a kind of operator, it is the operator itself,
-//! also where a sort or a window of ours runs in its place (`direct`).
+//! A join can produce billions of rows from a few without yielding. The wrapper yields regularly, and ends when the statement is cancelled.
+//! The memory of a window function's rows is counted (`window_rows`). In EXPLAIN and in downcasts, the wrapper appears as the operator
+//! itself, also where Quire's sort or window runs in its place (`direct`).
 
 mod changed_input;
 pub(super) mod condition;
@@ -53,16 +54,16 @@ use window_rows::{Account, Accounts, Keeps, counted, keys_of_earlier_frames};
 
 use crate::execution::searching_join;
 
-/// Work pauses when it has gone on for so long: its task may have been told to end, and others may wait for the thread.
+/// How long an operator runs before it yields. Its task may have been aborted, and other tasks may be waiting for the thread.
 const PAUSE_AFTER: Duration = Duration::from_millis(10);
-/// For a stream that would otherwise give one batch after the other for ever.
+/// Makes a stream yield to the runtime regularly, even if its batches are always ready.
 #[derive(Default)]
 pub(crate) struct Pauses {
     since: Option<clock::Instant>,
 }
 
 impl Pauses {
-    /// Before each batch: whether to go on, to pause or to end.
+    /// Decides before each batch whether the stream continues, yields, or ends because the statement is cancelled.
     pub(crate) fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<()>> {
         if let Err(cancelled) = cancel::check() {
             return Poll::Ready(Err(DataFusionError::External(Box::new(cancelled))));
@@ -76,7 +77,7 @@ impl Pauses {
         Poll::Pending
     }
 
-    /// After each batch: what waits has paused.
+    /// Restarts the time until the next yield if the stream was pending anyway. Called after each poll.
     pub(crate) fn note<T>(&mut self, given: &Poll<T>) {
         if given.is_pending() {
             self.since = None;
@@ -98,7 +99,7 @@ fn with_pauses(mut rows: SendableRecordBatchStream) -> SendableRecordBatchStream
     Box::pin(RecordBatchStreamAdapter::new(schema, rows))
 }
 
-/// The rule that has operators attended to. The last one: others make operators anew.
+/// The physical rule that wraps operators in [`ManagedExec`]. It must be the last rule, since other rules recreate operators.
 #[derive(Debug)]
 pub struct GuardOperators;
 
@@ -143,8 +144,8 @@ impl PhysicalOptimizerRule for GuardOperators {
     }
 }
 
-/// What runs for an operator that would give other rows than PostgreSQL's, or do more, by working on batches in several partitions; or that
-/// could not spill, or would make too large a batch.
+/// Returns the operator to run in place of one that would return other rows than PostgreSQL, or have more side effects, by working on
+/// batches in several partitions; or that could not spill, or would produce too large a batch.
 fn replacement(operator: &dyn ExecutionPlan) -> Result<Option<Arc<dyn ExecutionPlan>>> {
     Ok(row_by_row::of(operator)?
         .or(until_enough::of(operator)?)
@@ -153,17 +154,18 @@ fn replacement(operator: &dyn ExecutionPlan) -> Result<Option<Arc<dyn ExecutionP
         .or(copied_arrays::kept_apart(operator)?))
 }
 
-/// An operator, attended to.
+/// A wrapper that adds cancellation, yielding and memory accounting to a physical operator.
 pub(crate) struct AttendedExec {
-    /// As it is in the plan.
+    /// The wrapped operator, as the plan shows it.
     operator: Arc<dyn ExecutionPlan>,
-    /// What runs: the same over inputs that are guarded, its [`replacement`], a join that searches, or a sort or window of ours.
+    /// The operator that actually runs: the wrapped operator over guarded inputs, its [`replacement`], a searching join, or Quire's sort or
+    /// window.
     runs: Arc<dyn ExecutionPlan>,
     direct: Direct,
     keeps: Option<(Keeps, Accounts)>,
-    /// Whether its rows pass [`few_buffers`] on their way in and out.
+    /// Whether the operator's input and output are compacted by [`few_buffers`].
     has_few_buffers: bool,
-    /// For the sake of [`copied_arrays`].
+    /// Whether the join runs with small batches, because it copies long arrays: see [`copied_arrays`].
     has_small_batches: bool,
 }
 
@@ -303,10 +305,10 @@ impl ExecutionPlan for AttendedExec {
     }
 }
 
-/// Bytes of parameters, and of a result.
+/// The most bytes of parameters, or of a result, that count as small.
 pub(crate) const VALUES_BYTES_MAX: usize = 64 << 10;
 
-/// Whether some rows are written out for a client in no time.
+/// Whether batches are small enough to be serialized for a client in negligible time.
 pub fn are_small<'a>(batches: impl Iterator<Item = &'a RecordBatch>) -> bool {
     batches.map(bytes_of_rows).sum::<usize>() <= VALUES_BYTES_MAX
 }

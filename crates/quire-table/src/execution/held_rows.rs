@@ -24,25 +24,26 @@ use crate::execution::errors::datafusion_error;
 /// A statement's first batches are not counted if they are small, so that a statement by key takes no lock.
 const UNCOUNTED_BATCHES_MAX: usize = 16;
 const UNCOUNTED_BATCH_BYTES_MAX: usize = 64 << 10;
-/// The array, the reference counts and the entry in `charged` that come with a buffer. They outweigh a batch of one row.
+/// The bytes counted for each buffer's array, reference counts and entry in `charged`. They outweigh a batch of one row.
 const BUFFER_OVERHEAD_BYTES: usize = 256;
-/// Unused bytes of a column that are never worth a copy.
+/// The unused bytes for each column that are tolerated before a batch is copied to release them.
 const COLUMN_SLACK_BYTES: usize = 1 << 10;
 /// A temporary table may grow to this size although those of other sessions have taken their whole share.
 const SMALL_TABLE_BYTES_MAX: usize = 1 << 20;
 
-/// The held rows of all sessions of a compute node.
+/// Memory accounting for the rows that the sessions of a compute node hold outside of query operators.
 pub struct HeldRows {
     reservation: MemoryReservation,
-    /// Seven eighths of the pool: the small queries of other sessions need the rest.
+    /// The limit on all held rows: seven eighths of the pool, since the small queries of other sessions need the rest.
     bytes_max: usize,
-    /// Half of the pool. Temporary tables stay for long, and a DELETE needs room for a copy of the rows that remain.
+    /// The limit up to which temporary tables may grow: half of the pool. They live long, and a DELETE needs room for a copy of the
+    /// remaining rows.
     temporary_bytes_max: usize,
     /// The buffers that are counted, by their addresses.
     charged: Mutex<BTreeMap<usize, Weak<ChargedBuffer>>>,
 }
 
-/// Bytes that count against the limit until this is dropped.
+/// A reservation of bytes that counts against the memory limit until it is dropped.
 pub struct Charge {
     held: Arc<HeldRows>,
     bytes: usize,
@@ -70,7 +71,7 @@ impl HeldRows {
         })
     }
 
-    /// Adds a batch to those that a statement collects. 53200 when there is no room for it.
+    /// Counts a batch and appends it to the batches that a statement collects. Fails with 53200 when memory is exhausted.
     pub fn push(self: &Arc<Self>, batches: &mut Vec<RecordBatch>, rows: RecordBatch) -> Result<(), SqlError> {
         let rows = self.count_next(batches.len(), rows)?;
         batches.push(rows);
@@ -83,7 +84,7 @@ impl HeldRows {
         if is_small { Ok(rows) } else { self.count(rows) }
     }
 
-    /// The same rows, in buffers that count until they are dropped. 53200 when there is no room for them.
+    /// Returns the rows in buffers that count against the memory limit until they are dropped. Fails with 53200 when memory is exhausted.
     pub fn count(self: &Arc<Self>, rows: RecordBatch) -> Result<RecordBatch, SqlError> {
         let rows = without_unused_bytes(rows).map_err(arrow_error)?;
         let columns = rows.columns().iter().map(|column| self.count_array(column.to_data()).map(make_array));
@@ -91,7 +92,7 @@ impl HeldRows {
         RecordBatch::try_new_with_options(rows.schema(), columns.collect::<Result<_, _>>()?, &options).map_err(arrow_error)
     }
 
-    /// 53200 when temporary tables may not grow any more. `table_bytes` is the size of the one that has just grown.
+    /// Fails with 53200 if temporary tables may not grow any more. `table_bytes` is the size of the table that has just grown.
     pub fn check_temporary(&self, table_bytes: usize) -> Result<(), SqlError> {
         if table_bytes <= SMALL_TABLE_BYTES_MAX || self.reservation.size() <= self.temporary_bytes_max {
             return Ok(());
@@ -101,7 +102,7 @@ impl HeldRows {
         Err(SqlError::new(sqlstate::OUT_OF_MEMORY, "out of memory").with_detail(detail).with_hint(hint))
     }
 
-    /// Counts memory that is in no batch, such as a hash table of keys. `None` for so little that it is not counted.
+    /// Reserves memory that is in no batch, such as a hash table of keys. Returns `None` for amounts too small to count.
     pub fn reserve(self: &Arc<Self>, bytes: usize) -> Result<Option<Charge>, SqlError> {
         (bytes > UNCOUNTED_BATCHES_MAX * UNCOUNTED_BATCH_BYTES_MAX).then(|| self.charge(bytes)).transpose()
     }
@@ -128,7 +129,7 @@ impl HeldRows {
         array.into_builder().buffers(buffers).child_data(children).nulls(nulls).build().map_err(arrow_error)
     }
 
-    /// A buffer over the same bytes that keeps their charge alive.
+    /// Counts a buffer, and returns a buffer over the same bytes that keeps the charge alive.
     fn count_buffer(self: &Arc<Self>, buffer: &Buffer) -> Result<Buffer, SqlError> {
         if buffer.is_empty() {
             return Ok(buffer.clone());

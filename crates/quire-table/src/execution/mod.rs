@@ -1,5 +1,5 @@
-//! Physical operators that pause, count their memory, end when their statement is cancelled, and keep PostgreSQL's order of calls and of a
-//! union's rows; and a join that looks for rows in their order.
+//! Physical operators that yield, count their memory, end when their statement is cancelled, and keep PostgreSQL's order of calls and of a
+//! union's rows; and a join that searches sorted rows.
 
 pub mod cancellable_rules;
 pub mod errors;

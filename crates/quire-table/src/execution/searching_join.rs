@@ -1,8 +1,9 @@
-//! Joins without an equality for all their rows: `t.at BETWEEN p.begin AND p.end`, `t.id = ANY (p.ids)`, `t.id = p.a OR t.id = p.b`.
+//! Joins without an equality that holds for all their rows: `t.at BETWEEN p.begin AND p.end`, `t.id = ANY (p.ids)`, `t.id = p.a OR t.id =
+//! p.b`.
 //!
-//! DataFusion's nested loop tries all pairs. Here one side is sorted, each row of the other looks for those that it may meet (`search`), and the
-//! condition is asked of these pairs only. As in that loop the left side is kept. Where it is the right one that is sorted, that is done with as many
-//! rows at a time as the left has.
+//! DataFusion's nested loop tries all pairs. Here one side is sorted, each row of the other side searches it for candidates (`search`), and
+//! the condition is evaluated only for these pairs. As in the nested loop, the left side is buffered. If the right side is the sorted one,
+//! it is sorted in parts of as many rows as the left side has.
 
 mod pairs;
 mod search;
@@ -33,10 +34,10 @@ use pairs::{Join, Joining, Kept, room_for};
 use parking_lot::Mutex;
 use search::Search;
 
-/// So many rows are compared with another sooner than it is looked for among them.
+/// Up to this many rows, a join compares all pairs, which is faster than searching.
 const FEW_ROWS_MAX: usize = 32;
 
-/// What runs for a nested loop whose condition tells where to look.
+/// Returns a searching join to replace a nested loop join, if the condition allows a search.
 pub(super) fn of(operator: &Arc<dyn ExecutionPlan>) -> Option<Arc<dyn ExecutionPlan>> {
     let nested = operator.downcast_ref::<NestedLoopJoinExec>()?;
     let filter = nested.filter()?;
@@ -60,9 +61,9 @@ pub(super) fn of(operator: &Arc<dyn ExecutionPlan>) -> Option<Arc<dyn ExecutionP
     }))
 }
 
-/// The left side when it has been read.
+/// The left input of a searching join, once it has been read.
 enum Left {
-    /// The nested loop over its rows.
+    /// A left input so small that a nested loop join over its rows is used.
     Few {
         nested: Arc<dyn ExecutionPlan>,
         _memory: MemoryReservation,
@@ -70,7 +71,7 @@ enum Left {
     Many(Arc<Kept>),
 }
 
-/// All partitions wait for the same.
+/// The future that reads the join's left input. All partitions await it.
 type Reading = Shared<BoxFuture<'static, Result<Arc<Left>, Arc<DataFusionError>>>>;
 
 struct SearchingJoinExec {

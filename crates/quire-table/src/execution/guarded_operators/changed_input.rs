@@ -1,4 +1,4 @@
-//! An operator's input, whose rows pass a function of ours on their way. Only what runs has it, no plan that is shown.
+//! An operator that passes its input's stream through a function. It appears only in the operators that run, never in a plan that is shown.
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::execution::task_context::of_parts;
 
 type Change = dyn Fn(usize, SendableRecordBatchStream) -> SendableRecordBatchStream + Send + Sync;
 
-/// `change` is given each partition's number and rows. It keeps their order.
+/// Wraps an input so that each partition's number and stream pass through `change`, which must keep the order of rows.
 pub(super) fn changed(
     input: &Arc<dyn ExecutionPlan>,
     change: impl Fn(usize, SendableRecordBatchStream) -> SendableRecordBatchStream + Send + Sync + 'static,
@@ -23,13 +23,13 @@ pub(super) fn changed(
     Arc::new(ChangedExec { input: input.clone(), change: Arc::new(change) })
 }
 
-/// What an operator over such inputs is run with to give batches of so many rows. Its inputs are still run with `context`.
+/// Returns a task context that limits an operator's batches to `rows` rows. Inputs wrapped by [`changed`] still run with `context`.
 pub(super) fn in_batches_of(rows: usize, context: Arc<TaskContext>) -> Arc<TaskContext> {
     let config = context.session_config().clone().with_batch_size(rows.min(context.session_config().batch_size()));
     of_parts(context.session_id(), context.runtime_env(), config.with_extension(context))
 }
 
-/// The operator over inputs that have the properties of its own.
+/// Returns the operator over new inputs, which must have the same properties as its old inputs.
 pub(super) fn with_inputs(operator: &Arc<dyn ExecutionPlan>, inputs: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
     operator.clone().replace_children(inputs, ReplaceChildrenOptions::new(ChildrenPropertiesMode::Keep))
 }

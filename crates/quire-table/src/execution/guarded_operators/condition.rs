@@ -1,6 +1,7 @@
-//! The condition of a nested loop, which looks whether it is still wanted.
+//! Adds a cancellation check to the condition of a nested loop join.
 //!
-//! Such a join goes through all pairs of rows, and gives none and waits for none while none passes: only its condition is called all the time.
+//! Such a join goes through all pairs of rows, and neither returns nor yields while no pair matches. Only its condition is called all the
+//! time.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -16,7 +17,7 @@ use datafusion::physical_plan::joins::utils::JoinFilter;
 use datafusion::physical_plan::joins::{NestedLoopJoinExec, NestedLoopJoinExecBuilder};
 use quire_kit::cancel;
 
-/// The join with such a condition; `None` if it has none.
+/// Returns a copy of the join whose condition checks for cancellation, or `None` if the join has no condition.
 pub(super) fn attended(join: &NestedLoopJoinExec) -> Result<Option<Arc<dyn ExecutionPlan>>> {
     let Some(filter) = join.filter() else { return Ok(None) };
     let condition = Arc::new(Condition(filter.expression().clone()));
@@ -25,7 +26,7 @@ pub(super) fn attended(join: &NestedLoopJoinExec) -> Result<Option<Arc<dyn Execu
     Ok(Some(Arc::new(copy.with_filter(Some(filter)).with_projection_ref(join.projection().clone()).build()?)))
 }
 
-/// A condition as it was before.
+/// Returns a join's condition without the wrapper that checks for cancellation.
 pub(in crate::execution) fn within(condition: &Arc<dyn PhysicalExpr>) -> &Arc<dyn PhysicalExpr> {
     condition.downcast_ref::<Condition>().map_or(condition, |attended| &attended.0)
 }

@@ -1,8 +1,10 @@
-//! Rows cannot share an array, so a product and `unnest` copy it for each row that they make of its row. With 40,000 items beside each of its items
-//! that is 25 GB in one batch. So they are given their rows in parts, of which the copies are few megabytes.
+//! Limits the size of batches in which arrays are copied.
 //!
-//! Other joins fill their batches whatever they are given, and how full is said before they see a row. So theirs are small where arrays may be
-//! long: those that an aggregate has gathered.
+//! Rows cannot share an array, so a cross join and `unnest` copy it for each output row. An array of 40,000 items beside each of its items
+//! is 25 GB in one batch. So these operators get their input in parts whose copies take a few megabytes.
+//!
+//! Other joins fill their batches whatever their input, and the batch size is set before they see a row. So their batches are small where
+//! arrays may be long: where an aggregate has built them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -26,12 +28,12 @@ use futures::{StreamExt, TryStreamExt, stream};
 
 use super::changed_input::{changed, with_inputs};
 
-/// Of the copies in one batch.
+/// The most bytes of copied arrays in one output batch.
 const COPIES_BYTES_MAX: usize = 16 << 20;
-/// Of a join's batches with gathered arrays.
+/// The batch size, in rows, of a join whose input has arrays that an aggregate has built.
 pub(super) const JOINED_ROWS: usize = 32;
 
-/// What a copy of the widest of some rows takes beyond what every row has, at the most that an item does.
+/// Returns an upper bound on the bytes that copying the arrays and long binary values of the widest row takes.
 pub(crate) fn copy_bytes<'a>(columns: impl IntoIterator<Item = &'a ArrayRef>) -> usize {
     let of_column = |column: &ArrayRef| match column.data_type() {
         DataType::List(_) => column.as_list::<i32>().offsets().lengths().max().unwrap_or(0) * size_of::<u128>(),
@@ -42,7 +44,7 @@ pub(crate) fn copy_bytes<'a>(columns: impl IntoIterator<Item = &'a ArrayRef>) ->
     columns.into_iter().map(of_column).sum()
 }
 
-/// How many rows a batch may have of which each takes so much.
+/// Returns how many rows fit in a batch if each row copies `copy_bytes` bytes.
 pub(crate) fn copies_at_once(copy_bytes: usize) -> usize {
     (COPIES_BYTES_MAX / copy_bytes.max(1)).max(1)
 }
@@ -56,7 +58,7 @@ fn is_copying_product(operator: &dyn ExecutionPlan) -> bool {
     operator.downcast_ref::<CrossJoinExec>().is_some_and(|join| has_copies(join.left(), &[]))
 }
 
-/// Whether it is a join with a condition, of which a side has gathered arrays.
+/// Whether an operator is a join with a condition, and one of its inputs has arrays that an aggregate has built.
 pub(super) fn joins_gathered(operator: &dyn ExecutionPlan) -> bool {
     (operator.is::<HashJoinExec>() || operator.is::<NestedLoopJoinExec>() || operator.is::<SortMergeJoinExec>())
         && operator.children().iter().any(|side| has_gathered(side.as_ref()))
@@ -67,7 +69,7 @@ fn has_gathered(operator: &dyn ExecutionPlan) -> bool {
         && (operator.is::<AggregateExec>() || operator.children().iter().any(|input| has_gathered(input.as_ref())))
 }
 
-/// An `unnest` that has columns to copy, with the places of the lists that it takes apart.
+/// Returns the operator as an `unnest` that has columns to copy, with the positions of the lists that it expands.
 fn as_unnest(operator: &dyn ExecutionPlan) -> Option<(&UnnestExec, Arc<[usize]>)> {
     let unnest = operator.downcast_ref::<UnnestExec>()?;
     let lists: Arc<[usize]> = unnest.list_column_indices().iter().map(|list| list.index_in_input_schema).collect();
@@ -77,7 +79,7 @@ fn as_unnest(operator: &dyn ExecutionPlan) -> Option<(&UnnestExec, Arc<[usize]>)
     (are_plain && has_copies(unnest.input(), &lists)).then_some((unnest, lists))
 }
 
-/// Whether an operator's rows have arrays, and come in such parts.
+/// Whether an operator's output has arrays, and comes in deliberately small batches.
 fn gives_parts(operator: &dyn ExecutionPlan) -> bool {
     let passes = operator.is::<ProjectionExec>() || operator.is::<FilterExec>() || operator.is::<RepartitionExec>();
     operator.schema().fields().iter().any(|field| field.data_type().is_nested())
@@ -91,7 +93,7 @@ pub(super) fn is_filter_of_parts(operator: &dyn ExecutionPlan) -> bool {
     operator.is::<FilterExec>() && gives_parts(operator)
 }
 
-/// What runs for a filter, or for what deals batches out to more partitions, that would put the parts together again.
+/// Returns a replacement for a filter or a round-robin repartition that would concatenate deliberately small batches again.
 pub(super) fn kept_apart(operator: &dyn ExecutionPlan) -> Result<Option<Arc<dyn ExecutionPlan>>> {
     if let Some(filter) = operator.downcast_ref::<FilterExec>().filter(|_| gives_parts(operator)) {
         return Ok(Some(Arc::new(filter.with_batch_size(1)?)));
@@ -102,7 +104,7 @@ pub(super) fn kept_apart(operator: &dyn ExecutionPlan) -> Result<Option<Arc<dyn 
     UnionExec::try_new(vec![exchange.input().clone(), Arc::new(EmptyExec::new(operator.schema()).with_partitions(more))]).map(Some)
 }
 
-/// What runs for a product or `unnest` that has columns to copy, and for a join of gathered arrays.
+/// Returns a replacement that works in small batches, for a cross join or `unnest` that copies arrays, or a join of aggregated arrays.
 pub(super) fn in_parts(operator: &Arc<dyn ExecutionPlan>) -> Result<Option<Arc<dyn ExecutionPlan>>> {
     if let [left, right] = operator.children()[..] {
         let inputs = match joins_gathered(operator.as_ref()) {
@@ -120,7 +122,8 @@ pub(super) fn in_parts(operator: &Arc<dyn ExecutionPlan>) -> Result<Option<Arc<d
     with_inputs(operator, vec![input]).map(Some)
 }
 
-/// A product or a nested loop has all of its left side before it asks for the right one, and makes a batch for each left row and right batch.
+/// Wraps the inputs of a cross join or nested loop so that right batches are split by the width of the left rows. Such a join reads its
+/// whole left side first, and produces a batch for each left row and right batch.
 fn sides(left: &Arc<dyn ExecutionPlan>, right: &Arc<dyn ExecutionPlan>) -> Vec<Arc<dyn ExecutionPlan>> {
     let widest = Arc::new(AtomicUsize::new(0));
     let found = widest.clone();
@@ -148,7 +151,8 @@ fn each_in_parts<Parts: Iterator<Item = Result<RecordBatch>> + Send + 'static>(
     Box::pin(RecordBatchStreamAdapter::new(rows.schema(), rows.map_ok(move |batch| stream::iter(parts(batch))).try_flatten().boxed()))
 }
 
-/// Runs of rows that have few items together, and for a row that has many by itself, rows with some of them each.
+/// Splits a batch for `unnest` into parts with few list items each. A row with many items becomes several rows, each with some of the
+/// items.
 fn parts_to_unnest(batch: RecordBatch, lists: Arc<[usize]>) -> impl Iterator<Item = Result<RecordBatch>> {
     let others = batch.columns().iter().enumerate().filter(|(at, _)| !lists.contains(at));
     let most = copies_at_once(copy_bytes(others.map(|(_, column)| column)));
@@ -174,7 +178,7 @@ fn items_in(lists: &ListArray, row: usize) -> usize {
     if lists.is_valid(row) { lists.value_length(row) as usize } else { 0 }
 }
 
-/// One row, whose lists have at most so many of their items from one on.
+/// Returns a single row with its lists cut to at most `most` items, starting at item `from`.
 fn with_some_items(row: &RecordBatch, lists: &[usize], from: usize, most: usize) -> Result<RecordBatch> {
     let mut columns = row.columns().to_vec();
     for &list in lists {

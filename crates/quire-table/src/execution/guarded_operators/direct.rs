@@ -16,15 +16,15 @@ use quire_operators::window::{Top, Window};
 use super::changed_input::with_inputs;
 use super::long_limits;
 
-/// Whether an operator may be replaced.
+/// Whether Quire's sorts and windows may replace DataFusion's.
 #[derive(Clone)]
 pub(super) enum Direct {
     Off,
-    /// A sort may have a filter for its input: see `top_rows`.
+    /// Replacement is on. A sort may have a filter that drops input rows early: see `top_rows`.
     On(Option<Top>),
 }
 
-/// What runs for a sort or a window that quire-operators supports.
+/// Returns the replacement for a sort or window, if quire-operators supports it.
 pub(super) fn of(operator: &Arc<dyn ExecutionPlan>, direct: &Direct) -> Result<Option<Arc<dyn ExecutionPlan>>> {
     let Direct::On(top) = direct else { return Ok(None) };
     if let Some(limit) = long_limits::of(operator.as_ref()) {

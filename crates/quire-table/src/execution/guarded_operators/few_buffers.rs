@@ -1,6 +1,7 @@
-//! Windows and aggregates take arrays and rows one by one, and put their results together likewise. With texts within, each lists all buffers of its
-//! batch: time and memory would grow with the square of the rows.
-//! So what goes into such an operator and what comes out has few.
+//! Compacts the buffers of nested text values around windows and aggregates.
+//!
+//! These operators take and concatenate arrays and composite values one at a time. Each value with text inside lists all buffers of its
+//! batch, so time and memory would grow with the square of the rows.
 
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;

@@ -1,5 +1,7 @@
-//! A product gives a batch for each row of one side, which may have a handful of rows; so may those of [`super::copied_arrays`].
-//! Those above take their time for each batch, and count the whole page that its texts are in for each. So such batches are put together.
+//! Concatenates very small batches.
+//!
+//! A cross join returns a batch for each row of one side, which may have a handful of rows, and so may the operators of
+//! [`super::copied_arrays`]. The operators above have a cost for each batch, and count the whole page that holds its texts for each.
 
 use std::task::Poll;
 
@@ -11,13 +13,13 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::{StreamExt, stream};
 use quire_types::{bytes_of_rows, compact};
 
-/// A batch of so many rows is worth its while; of fewer, so many are put together.
+/// Batches with fewer rows than this are concatenated, up to [`ROWS_MAX`] rows.
 const FEW: usize = 256;
 const ROWS_MAX: usize = 4096;
-/// Or so many bytes.
+/// The size in bytes at which the concatenation of small batches stops.
 const BYTES_MAX: usize = 1 << 20;
 
-/// The same rows in the same order. Those that have come never wait for others.
+/// Concatenates the small batches of a stream, keeping the order of rows. Rows that have arrived never wait for more.
 pub(super) fn together(mut rows: SendableRecordBatchStream) -> SendableRecordBatchStream {
     let schema = rows.schema();
     // What has ended a run of small batches, and comes behind them.
@@ -39,7 +41,7 @@ pub(super) fn together(mut rows: SendableRecordBatchStream) -> SendableRecordBat
                 Poll::Pending => break,
             }
         }
-        // With texts of its own: it would list the page of each batch, and whoever takes rows from it goes through that list.
+        // Compacted, or the batch would list the page of each part, and every operator that takes rows from it would go through that list.
         Poll::Ready(Some(concat_batches(&rows.schema(), &small).and_then(|all| compact(&all)).map_err(Into::into)))
     });
     Box::pin(RecordBatchStreamAdapter::new(schema, batches))

@@ -1,7 +1,9 @@
-//! `ORDER BY … LIMIT 1000000`, or an OFFSET as large: DataFusion keeps the rows that are first so far in memory however many they are, and fails
-//! when there is none left. So all are sorted, which may spill, and counted then.
+//! Replaces a sort that has a large limit with a full sort and a separate limit.
 //!
-//! Likewise with any limit that has come to a sort by arrays or rows after [`crate::planner::nested_comparisons`], which tells what goes wrong there.
+//! For `ORDER BY … LIMIT 1000000`, or as large an OFFSET, DataFusion keeps the top rows in memory however many they are, and fails when
+//! memory runs out. A full sort can spill.
+//!
+//! A sort by arrays or composite values is replaced whatever its limit: see quire-optimizer's `nested_comparisons`.
 
 use std::sync::Arc;
 
@@ -9,10 +11,10 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::limit::LocalLimitExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 
-/// So many rows are kept as they come.
+/// The largest limit for which a sort keeps its top rows in memory instead of sorting all rows.
 const KEPT_MAX: usize = 100_000;
 
-/// What runs for such a sort.
+/// Returns a full sort below a limit, to replace a sort with a large limit or with nested keys.
 pub(super) fn of(operator: &dyn ExecutionPlan) -> Option<Arc<dyn ExecutionPlan>> {
     let sort = operator.downcast_ref::<SortExec>()?;
     let is_by_nested = || sort.expr().iter().any(|key| key.expr.data_type(&sort.input().schema()).is_ok_and(|ty| ty.is_nested()));

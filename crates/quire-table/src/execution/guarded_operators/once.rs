@@ -1,5 +1,7 @@
-//! The side that a nested loop keeps is read once. When it does not fit in memory DataFusion 55.2 asks for it again, which scans and exchanges
-//! cannot give: so that is the error of a statement without memory.
+//! Ensures that a nested loop join reads its buffered side only once.
+//!
+//! When that side does not fit in memory, DataFusion 55.2 executes it again, which scans and exchanges do not support. The statement then
+//! fails as out of memory.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,7 +16,7 @@ use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Pla
 
 use super::changed_input::with_inputs;
 
-/// What runs for an operator: of a nested loop one that asks once, of any other the operator itself.
+/// Returns a nested loop join that fails rather than read its left side twice. Other operators are returned unchanged.
 pub(super) fn asking_once(operator: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
     let Some(join) = operator.downcast_ref::<NestedLoopJoinExec>() else { return Ok(operator) };
     let sides: Vec<Arc<dyn ExecutionPlan>> = vec![Arc::new(OnceExec::new(join.left().clone())), join.right().clone()];

@@ -1,7 +1,8 @@
-//! Select lists and conditions in which one function tells what another has done: `SELECT nextval('s'), currval('s') FROM t`.
+//! Evaluates select lists and conditions row by row where one function observes the effect of another: `SELECT nextval('s'), currval('s')
+//! FROM t`.
 //!
 //! DataFusion's `ProjectionExec` and `FilterExec` evaluate one expression after the other for a whole batch, in several partitions at once.
-//! Here each row passes all such operators that follow each other before the next row does, and one batch is under way at a time.
+//! Here each row passes through all adjacent projections and filters before the next row does, and only one batch is processed at a time.
 
 use std::fmt;
 use std::sync::Arc;
@@ -34,14 +35,15 @@ const TELLING: [(Property, Property); 3] = [
     (Property::Sleeps, Property::ReadsClock),
 ];
 
-/// An operator that handles each row by itself.
+/// A projection or filter that is applied to one row at a time.
 #[derive(Debug)]
 enum Step {
     List(Box<ProjectionExec>),
     Condition(Box<FilterExec>),
 }
 
-/// What runs for an operator that calls one function of such a pair, if the operator itself or one directly below it calls the other.
+/// Returns a row-by-row replacement for a projection or filter, if it and the operators directly below it call both a function with a side
+/// effect and a function that observes the effect.
 pub(super) fn of(operator: &dyn ExecutionPlan) -> Result<Option<Arc<dyn ExecutionPlan>>> {
     for (doing, telling) in TELLING {
         let (mut steps, mut next) = (vec![], operator);
@@ -90,8 +92,8 @@ fn may_read_own_change(filter: &FilterExec) -> Result<bool> {
     Ok(changing > 0 && changing + reading > 1)
 }
 
-/// Whether an operator calls a function with this property for each row. PostgreSQL evaluates a condition once if it reads no column and calls no
-/// function that is `doing` something.
+/// Whether an operator calls a function with `property` for each row. PostgreSQL evaluates a condition only once if it reads no column and
+/// calls no function with the effect `doing`.
 fn calls(operator: &dyn ExecutionPlan, property: Property, doing: Property) -> Result<bool> {
     let is_call = |expr: &Arc<dyn PhysicalExpr>, property: Property| {
         expr.downcast_ref::<ScalarFunctionExpr>().is_some_and(|call| is_or_encloses(call.fun(), property))
@@ -122,7 +124,7 @@ impl Step {
         }
     }
 
-    /// The row that the operator makes of a row; `None` if a condition rejects the row.
+    /// Applies the projection or filter to a single row. Returns `None` if the filter rejects the row.
     fn apply(&self, row: &RecordBatch) -> Result<Option<RecordBatch>> {
         match self {
             Step::List(list) => {
@@ -140,7 +142,7 @@ struct RowByRowExec {
     input: Arc<dyn ExecutionPlan>,
     /// The operators that this one replaces, the uppermost first.
     steps: Arc<[Step]>,
-    /// The partition that has it computes.
+    /// The lock that lets only one partition evaluate rows at a time.
     turn: Arc<Mutex<()>>,
 }
 
@@ -188,7 +190,7 @@ impl ExecutionPlan for RowByRowExec {
     }
 }
 
-/// What the steps make of a batch's rows, until they have made so many.
+/// Passes a batch's rows one at a time through the projections and filters, until `wanted` rows have come out.
 fn computed(steps: &[Step], batch: &RecordBatch, wanted: usize, schema: &SchemaRef) -> Result<RecordBatch> {
     let mut made = vec![];
     for at in 0..batch.num_rows() {

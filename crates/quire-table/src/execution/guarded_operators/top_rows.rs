@@ -1,4 +1,4 @@
-//! A filter such as `rank() <= 10` above a window: the window's sort is told to drop the rows that cannot pass it.
+//! Pushes a filter such as `rank() <= 10` down to the window's sort, which then drops the rows that cannot pass.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ use super::direct::Direct;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// An operator that is such a filter, with the sort below it told.
+/// If an operator is a filter on a window's rank, tells the sort below the window to drop the rows that cannot pass.
 pub(super) fn told_of_filter(node: Plan) -> Result<Transformed<Plan>> {
     if let Some(filter) = node.downcast_ref::<FilterExec>() {
         let schema = filter.input().schema();
@@ -70,7 +70,7 @@ fn passes_all_rows(node: &Plan) -> bool {
     (only_moves || is_less_known(node.as_ref())) && node.fetch().is_none()
 }
 
-/// The column that a condition compares with a constant, and the greatest value that passes.
+/// Returns the column that a condition compares with a constant, and the greatest value that passes.
 fn upper_bound(condition: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Option<(usize, usize)> {
     let comparison = condition.downcast_ref::<BinaryExpr>()?;
     let constant = match comparison.right().downcast_ref::<Literal>()?.value() {
@@ -86,14 +86,14 @@ fn upper_bound(condition: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Option<(us
     Some((column_of(comparison.left(), schema)?, count))
 }
 
-/// The index of a column, also below the cast that makes a `bigint` of a rank.
+/// Returns the index of the column that an expression is, looking through the cast of a rank to `bigint`.
 fn column_of(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Option<usize> {
     let Some(cast) = expr.downcast_ref::<CastExpr>() else { return expr.downcast_ref::<Column>().map(Column::index) };
     let column = cast.expr().downcast_ref::<Column>()?.index();
     (*cast.cast_type() == DataType::Int64 && *schema.field(column).data_type() == DataType::UInt64).then_some(column)
 }
 
-/// Whether a condition can neither fail nor do anything, so that it does not show which rows it is asked about.
+/// Whether a condition can neither fail nor have side effects, so that evaluating it on fewer rows is not observable.
 fn is_plain(condition: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Result<bool> {
     use Operator::{And, Eq, Gt, GtEq, Lt, LtEq, NotEq, Or};
     let is_plain_part = |part: &Arc<dyn PhysicalExpr>| match part.downcast_ref::<BinaryExpr>() {

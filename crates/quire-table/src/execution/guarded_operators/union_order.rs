@@ -1,7 +1,7 @@
-//! The rows of UNION ALL come query by query, as from PostgreSQL: programs count on a row of totals being the last.
+//! Returns the rows of UNION ALL query by query, as PostgreSQL does: programs rely on a row of totals being the last.
 //!
-//! DataFusion's `CoalescePartitionsExec` gives whichever come first. Here all partitions run at once as well, since those of a join wait for each
-//! other, and each gets a few batches ahead.
+//! DataFusion's `CoalescePartitionsExec` returns batches as they arrive. Here all partitions also run at once, since those of a join wait
+//! for each other, and each may run a few batches ahead.
 
 use std::fmt;
 use std::sync::Arc;
@@ -22,10 +22,10 @@ use datafusion::physical_plan::{
 };
 use futures::{StreamExt, stream};
 
-/// Batches of a partition that wait for their turn.
+/// The most batches that a partition of a union buffers while earlier partitions are read.
 const AHEAD_MAX: usize = 2;
 
-/// Starts a plan, and gives the rows of all its partitions.
+/// Executes a plan and returns the rows of all its partitions, with the queries of a union in their order.
 pub fn execute(plan: Arc<dyn ExecutionPlan>, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
     let Some(queries) = queries_of(&plan) else { return execute_stream(plan, context) };
     let mut partitions = 0..;
@@ -37,7 +37,7 @@ pub fn execute(plan: Arc<dyn ExecutionPlan>, context: Arc<TaskContext>) -> Resul
     Ok(Box::pin(RecordBatchStreamAdapter::new(plan.schema(), stream::iter(started).flatten())))
 }
 
-/// How many partitions each query has, if those of a plan are a union's.
+/// Returns the number of partitions of each query of a union, if the plan's partitions are those of a union.
 fn queries_of(plan: &Arc<dyn ExecutionPlan>) -> Option<Vec<usize>> {
     let count = |plan: &Arc<dyn ExecutionPlan>| plan.output_partitioning().partition_count();
     if plan.is::<UnionExec>() {
@@ -52,7 +52,7 @@ fn queries_of(plan: &Arc<dyn ExecutionPlan>) -> Option<Vec<usize>> {
     if count(plan) > 1 && count(plan) == count(input) && !plan.is::<RepartitionExec>() { queries_of(input) } else { None }
 }
 
-/// What runs for an operator that puts such partitions together.
+/// Returns an order-preserving replacement for an operator that coalesces the partitions of a union.
 pub(super) fn of(operator: &dyn ExecutionPlan) -> Option<Arc<dyn ExecutionPlan>> {
     let input = operator.downcast_ref::<CoalescePartitionsExec>()?.input();
     queries_of(input)?;

@@ -1,7 +1,7 @@
-//! A condition that does something, below LIMIT: `SELECT id FROM jobs WHERE claim(id) LIMIT 1`.
+//! Evaluates a condition with side effects no further than LIMIT requires: `SELECT id FROM jobs WHERE claim(id) LIMIT 1`.
 //!
-//! DataFusion's `FilterExec` asks it of whole batches, in several partitions at once. Here it is asked of no more rows at a time than are still
-//! wanted, so of none behind the last.
+//! DataFusion's `FilterExec` evaluates whole batches, in several partitions at once. Here the condition gets no more rows at a time than
+//! are still wanted, so it never sees a row after the last one returned.
 
 use std::fmt;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use quire_optimizer::{USER_FUNCTION, is_less_known};
 use quire_types::function_properties::{Properties, Property};
 use quire_walk::Walk;
 
-/// An operator that limits its rows, with such a condition below it told of that: DataFusion's `LimitPushdown` does not get past ours.
+/// Pushes an operator's limit down to a filter with side effects. DataFusion's `LimitPushdown` does not get past Quire's operators.
 pub(super) fn told_of_limit(node: Arc<dyn ExecutionPlan>) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
     let skipped = node.downcast_ref::<GlobalLimitExec>().map(GlobalLimitExec::skip);
     match node.fetch().filter(|_| skipped.is_some() || node.is::<CoalescePartitionsExec>()) {
@@ -34,7 +34,8 @@ pub(super) fn told_of_limit(node: Arc<dyn ExecutionPlan>) -> Result<Transformed<
     }
 }
 
-/// The condition gets the rows of all partitions, which are put together above it anyway.
+/// Sets a limit on the filter with side effects at or below `node`. The filter gets the rows of all partitions, which are coalesced above
+/// it anyway.
 fn with_limit(node: Arc<dyn ExecutionPlan>, limit: usize) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
     if is_less_known(node.as_ref()) || node.is::<ProjectionExec>() || node.is::<LocalLimitExec>() || node.is::<CoalescePartitionsExec>() {
         return node.map_children(|input| with_limit(input, limit));
@@ -49,7 +50,7 @@ fn with_limit(node: Arc<dyn ExecutionPlan>, limit: usize) -> Result<Transformed<
     }
 }
 
-/// What runs for an operator that is such a condition.
+/// Returns the replacement for a filter that has side effects and a limit.
 pub(super) fn of(operator: &dyn ExecutionPlan) -> Result<Option<Arc<dyn ExecutionPlan>>> {
     let Some((filter, limit)) = operator.downcast_ref::<FilterExec>().and_then(|filter| Some((filter, filter.fetch()?))) else {
         return Ok(None);
@@ -113,7 +114,7 @@ impl ExecutionPlan for UntilEnoughExec {
     }
 }
 
-/// The first rows of a batch that pass, as far as they are wanted.
+/// Returns the first `wanted` rows of a batch that pass the filter, and subtracts their number from `wanted`.
 fn passing(filter: &FilterExec, batch: &RecordBatch, wanted: &mut usize) -> Result<RecordBatch> {
     let (mut passed, mut asked) = (vec![], 0);
     while *wanted > 0 && asked < batch.num_rows() {

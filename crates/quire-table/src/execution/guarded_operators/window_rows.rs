@@ -1,12 +1,13 @@
-//! The rows that a window function of DataFusion takes.
+//! Counts the memory of the input rows of DataFusion's window operators, and sizes their batches.
 //!
-//! It keeps them and reserves nothing for them: they are counted as they go in and come out, and are refused when the node has no more memory.
+//! These operators buffer rows without reserving memory. So rows are counted as they go in and come out, and the query fails when the node
+//! has no more memory.
 //!
-//! With each batch, DataFusion 55.2 (`BoundedWindowAggExec`) copies the rows that wait for the end of their frame, and looks through all of them
-//! for it again. A million peers would take time with their square; so a batch has as many rows as wait.
+//! With each batch, DataFusion 55.2 (`BoundedWindowAggExec`) copies and searches all rows that wait for the end of their frame. A million
+//! peers would take quadratic time, so a batch gets as many rows as are waiting.
 //!
-//! It takes a frame that ends at a distance before a row for complete. That of a row whose key is NULL, infinite or no number has all such
-//! rows: no batch ends among them.
+//! DataFusion treats a frame that ends at an offset before the current row as complete. But the frame of a row whose key is null, infinite
+//! or NaN contains all such rows, so no batch ends among them.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -25,17 +26,17 @@ use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use quire_types::bytes_of_rows;
 
-/// A window function has its rows twice while it works on them, and what it finds for them: in pieces, and in one.
+/// The factor for a window operator's memory: it holds its rows and results twice, in pieces and concatenated.
 const COPIES: usize = 2;
-/// What it finds for a row is mostly a number.
+/// The estimated size of a window function's result for one row, which is usually a number.
 const FOUND_BYTES: usize = 8;
 
-/// For how long a window function keeps a row.
+/// How long a window operator buffers an input row.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Keeps {
-    /// Until it has given all.
+    /// Rows are buffered until the operator has returned all rows.
     All,
-    /// Until it has given the row.
+    /// A row is buffered until the operator has returned that row.
     Some,
 }
 
@@ -51,12 +52,12 @@ impl Keeps {
     }
 }
 
-/// What a window function holds, by partition.
+/// The memory accounts of a window operator, by partition.
 pub(super) type Accounts = Arc<Mutex<HashMap<usize, Arc<Account>>>>;
 
 pub(super) struct Account {
     keeps: Keeps,
-    /// Columns that it adds.
+    /// The number of result columns that the window operator adds.
     found: usize,
     reserved: MemoryReservation,
     rows: AtomicUsize,
@@ -69,7 +70,7 @@ impl Account {
         Account { keeps, found, reserved, rows: AtomicUsize::new(0), rows_given: AtomicUsize::new(0), bytes: AtomicUsize::new(0) }
     }
 
-    /// Rows that it has taken and could not give yet.
+    /// Returns the number of rows that the window operator has read and not yet returned.
     fn waiting(&self) -> usize {
         self.rows.load(Ordering::Relaxed).saturating_sub(self.rows_given.load(Ordering::Relaxed))
     }
@@ -96,7 +97,7 @@ impl Account {
     }
 }
 
-/// The keys of a window's RANGE frames that end before their row.
+/// Returns the sort keys of a window's RANGE frames that end before the current row.
 pub(super) fn keys_of_earlier_frames(node: &dyn ExecutionPlan) -> Vec<Arc<dyn PhysicalExpr>> {
     let functions = node.downcast_ref::<BoundedWindowAggExec>().map(BoundedWindowAggExec::window_expr).unwrap_or_default();
     let ends_earlier =
@@ -105,7 +106,7 @@ pub(super) fn keys_of_earlier_frames(node: &dyn ExecutionPlan) -> Vec<Arc<dyn Ph
     earlier.filter_map(|function| function.order_by().first()).map(|key| key.expr.clone()).collect()
 }
 
-/// Whether one of the keys is NULL, infinite or no number in the last row.
+/// Whether one of the keys is null, infinite or NaN in the batch's last row.
 fn ends_beyond_distances(batch: &RecordBatch, keys: &[Arc<dyn PhysicalExpr>]) -> Result<bool> {
     let Some(last) = batch.num_rows().checked_sub(1) else { return Ok(true) };
     for key in keys {
@@ -121,7 +122,7 @@ fn ends_beyond_distances(batch: &RecordBatch, keys: &[Arc<dyn PhysicalExpr>]) ->
     Ok(false)
 }
 
-/// The rows that a window function takes, counted. `keys` are those of [`keys_of_earlier_frames`].
+/// Wraps a window operator's input to count its memory and enlarge its batches. `keys` come from [`keys_of_earlier_frames`].
 pub(super) fn counted(
     rows: SendableRecordBatchStream,
     account: Arc<Account>,

@@ -1,4 +1,5 @@
-//! The rows of one partition of a searching join: pairs that meet, and then the rows that count by whether they have met any.
+//! Produces one partition of a searching join: first the matching pairs, then the rows that outer, semi, anti and mark joins return without
+//! a partner.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -20,14 +21,14 @@ use quire_types::bytes_of_rows;
 use super::search::{Finder, Search, Sorted};
 use crate::execution::guarded_operators::copied_arrays::{copies_at_once, copy_bytes};
 
-/// Of the right side, sorted at a time: that takes some 100 ms, in which nobody looks whether it is still wanted.
+/// The most rows of the right side that are sorted at a time. The sort takes about 100 ms and cannot be cancelled.
 const SORTED_ROWS_MAX: usize = 1 << 20;
-/// Rows that look at a time, however little they find.
+/// The most rows that search the sorted side in one step, however few matches they find.
 const LOOKS_MAX: u32 = 8192;
-/// For each row and key: a value, twice, and its place.
+/// The memory of a sorted join key for one row: two copies of the value, and its position.
 const KEY_BYTES: usize = 36;
 
-/// What is the same for all rows.
+/// The definition of a searching join, shared by all its partitions.
 pub(super) struct Join {
     pub(super) kind: JoinType,
     pub(super) search: Search,
@@ -41,7 +42,7 @@ impl Join {
         matches!(self.kind, JoinType::Inner | JoinType::Left | JoinType::Right | JoinType::Full)
     }
 
-    /// Whether a row of a side is given by itself, if it has met any or none.
+    /// Whether the join returns a row of `side` without a partner, given whether the row has matched any.
     fn gives_alone(&self, side: JoinSide, has_met: bool) -> bool {
         match (self.kind, side) {
             (JoinType::LeftMark, JoinSide::Left) | (JoinType::RightMark, JoinSide::Right) => true,
@@ -51,7 +52,8 @@ impl Join {
         }
     }
 
-    /// Of some rows of a side, by their numbers and whether they have met any, those that are given by themselves.
+    /// Builds the output for the rows of one side that are returned without a partner. `met` has each row's number and whether it has
+    /// matched.
     fn alone(&self, side: JoinSide, rows: &RecordBatch, met: impl Iterator<Item = (u32, bool)>) -> Result<RecordBatch> {
         let (numbers, marks): (Vec<u32>, Vec<bool>) = met.filter(|(_, has_met)| self.gives_alone(side, *has_met)).unzip();
         let numbers = UInt32Array::from(numbers);
@@ -63,7 +65,7 @@ impl Join {
     }
 }
 
-/// The memory for rows that are put together with others, and sorted.
+/// Returns the memory needed to concatenate a batch with others and sort it by the join's keys.
 pub(super) fn room_for(rows: &RecordBatch, join: &Join) -> usize {
     2 * bytes_of_rows(rows) + rows.num_rows() * join.search.keys.len() * KEY_BYTES
 }
@@ -78,14 +80,14 @@ fn batch(
     Ok(RecordBatch::try_new_with_options(schema.clone(), arrays, &RecordBatchOptions::new().with_row_count(Some(rows)))?)
 }
 
-/// The left side.
+/// The buffered left side of a searching join.
 pub(super) struct Kept {
     rows: RecordBatch,
     array_bytes: usize,
-    /// If it is the one that is sorted.
+    /// The sorted keys, if the left side is the one that is searched.
     sorted: Option<Arc<Sorted>>,
     met: Vec<AtomicBool>,
-    /// Partitions that may still meet some. The last one gives the rows that are alone.
+    /// The number of partitions that may still match rows. The last one returns the left rows that have no partner.
     open: AtomicUsize,
     _memory: MemoryReservation,
 }
