@@ -66,7 +66,7 @@ impl Binder<'_> {
     pub fn body_statement(&mut self, function: &FunctionDef, statement: &ast::Statement) -> Result<Statement> {
         let FunctionBody::Parsed { reads, .. } = &function.body else { return self.statement(statement) };
         let mut statement = statement.clone();
-        stored::respell(&mut statement, self.catalog);
+        stored::rewrite_legacy(&mut statement, self.catalog);
         self.stored_statement(&statement, reads)
     }
 
@@ -80,7 +80,7 @@ impl Binder<'_> {
         let has_collation = call.args.iter().map(|arg| arg.ty).chain([ty]).any(|ty| ty.is_collatable(self.catalog));
         let body = self.simple_body(function).filter(|body| has_collation || fits_call(body, &call.args, function.is_strict));
         let Some(mut body) = body.map_or(Ok(None), |body| self.coerce(body, ty, CastContext::Assignment))? else { return Ok(None) };
-        self.collations.is_met |= has_collation || body.any(&mut |expr| matches!(expr.kind, ExprKind::Collate(..)));
+        self.collations.has_seen_collation |= has_collation || body.any(&mut |expr| matches!(expr.kind, ExprKind::Collate(..)));
         if has_collation {
             call.body = Some(Box::new(body));
             return Ok(None);

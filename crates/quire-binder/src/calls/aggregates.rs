@@ -84,7 +84,7 @@ impl<'s> Clauses<'s> {
 
 /// Whether a call refers to DataFusion's function and not PostgreSQL's. `percentile_cont(x, 0.5)` does, although PostgreSQL has a function
 /// of that name.
-fn is_of_engine(call: &Call) -> bool {
+fn is_datafusion_call(call: &Call) -> bool {
     let is_fraction = |last: &Expr| last.ty == Type::FLOAT8 && last.without_implicit_casts().as_constant().is_some();
     matches!(call.function, Function::Foreign(..)) || call.function.name() == "percentile_cont" && call.args.last().is_some_and(is_fraction)
 }
@@ -118,7 +118,7 @@ impl Binder<'_> {
             Resolved::Value(value) => return clauses.check(name, FunctionKind::Scalar, true).map(|()| value),
         };
         // The query engine's ordered-set aggregates also take the sort key as an ordinary argument.
-        if kind == FunctionKind::OrderedSet && clauses.within_group.is_empty() && is_of_engine(&call) {
+        if kind == FunctionKind::OrderedSet && clauses.within_group.is_empty() && is_datafusion_call(&call) {
             (call.function, kind) = (Function::Foreign(name.name.clone(), call.function.volatility()), FunctionKind::Aggregate);
         }
         if kind == FunctionKind::Window && clauses.over.is_none() && self.use_engine_aggregate(&mut call) {

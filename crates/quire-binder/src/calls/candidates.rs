@@ -29,7 +29,7 @@ pub(super) struct Candidate {
 
 /// The set of functions in which a call is looked up.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Among {
+pub(super) enum FunctionSet {
     /// The functions that PostgreSQL would have in this database. They are tried first, so that a call means what it means in PostgreSQL.
     Defined,
     /// All functions, including Quire's own and those of extensions that the database has not created.
@@ -74,10 +74,10 @@ impl Declaration<'_> {
 impl Binder<'_> {
     /// Returns the visible functions that could take a call's arguments. Among those with the same argument types, the first in the search
     /// path hides the others, and a non-variadic function hides a variadic one.
-    pub(super) fn candidates(&self, name: &QualifiedName, args: &Arguments, among: Among) -> Vec<Candidate> {
+    pub(super) fn candidates(&self, name: &QualifiedName, args: &Arguments, among: FunctionSet) -> Vec<Candidate> {
         let overloads = builtins::functions_named(&name.name);
         // The search path of a reader must not change what a stored definition calls.
-        let is_builtin = self.options.is_stored && name.schema.is_none() && !overloads.is_empty() && among == Among::Defined;
+        let is_builtin = self.options.is_stored && name.schema.is_none() && !overloads.is_empty() && among == FunctionSet::Defined;
         let of_users = self.user_functions(name).into_iter().filter(|_| !is_builtin);
         let mut all: Vec<Candidate> = of_users
             .filter_map(|(rank, def)| self.declaration(def, args.is_call).candidate(Function::User(Defined(def.clone())), rank, args))
@@ -85,7 +85,7 @@ impl Binder<'_> {
         let (is_shared, given) = (overloads.iter().any(|signature| signature.extension.is_none()), args.types());
         for signature in overloads.iter().filter(|signature| self.is_in_schema(signature, name)) {
             let is_extra = signature.oid == 0 && signature.extension.and_then(|name| self.catalog.extension(name)).is_none();
-            if is_extra && among == Among::Defined || is_shared && self.lacks_types(signature, &given) {
+            if is_extra && among == FunctionSet::Defined || is_shared && self.lacks_types(signature, &given) {
                 continue;
             }
             // Quire's own `min` and `max` of `record` take only anonymous rows.

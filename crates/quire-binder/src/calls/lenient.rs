@@ -1,7 +1,7 @@
 //! Calls that PostgreSQL refuses and [`crate::leniency`] accepts.
 
-use super::candidates::{Among, Candidate};
-use super::{Arguments, Meaning, QualifiedName};
+use super::candidates::{Candidate, FunctionSet};
+use super::{Arguments, CallResolution, QualifiedName};
 use crate::builtins::{self, Operator};
 use crate::leniency::{Leniency, Overload, Usage};
 use crate::tree::{Call, Constant, Expr, Function, Position, Volatility};
@@ -17,7 +17,7 @@ impl Binder<'_> {
         let means_function = |binder: &Self, types: &[Type]| {
             let values = types.iter().map(|ty| Expr::null(*ty)).collect();
             let trial = Arguments { values, names: args.names.clone(), is_variadic: args.is_variadic, is_call: args.is_call };
-            matches!(binder.meaning(name, &trial), Ok(Meaning::Function(_)))
+            matches!(binder.meaning(name, &trial), Ok(CallResolution::Function(_)))
         };
         if name.name == "date_bin"
             && args.names.is_empty()
@@ -32,7 +32,7 @@ impl Binder<'_> {
             Function::Builtin(_) => Usage::BuiltinFunction,
             _ => Usage::UserFunction,
         };
-        let candidates = self.candidates(name, args, Among::All);
+        let candidates = self.candidates(name, args, FunctionSet::All);
         let overloads: Vec<Overload<'_>> = candidates.iter().map(|one| Overload { taken: &one.taken, usage: usage(one) }).collect();
         let Some(types) = self.lenient_types(&args.values, &overloads).filter(|types| means_function(self, types)) else {
             return Ok(false);

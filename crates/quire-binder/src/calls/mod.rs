@@ -13,7 +13,7 @@ mod selection;
 mod tablefunc;
 
 pub(crate) use arguments::Arguments;
-use candidates::{Among, Candidate};
+use candidates::{Candidate, FunctionSet};
 pub(crate) use name::QualifiedName;
 use quire_error::sqlstate;
 use quire_types::ArgumentMode;
@@ -27,7 +27,7 @@ use crate::tree::{Call, CastContext, Constant, Expr, ExprKind, Function, Positio
 use crate::{Binder, Clause, Dependency, Result, SqlError, Type};
 
 /// What a call's name resolves to for its arguments: a function, a cast or a field selection.
-enum Meaning {
+enum CallResolution {
     Function(Candidate),
     /// A cast in function notation: `text(x)` means `x::text`.
     Cast(Type),
@@ -81,7 +81,7 @@ impl Binder<'_> {
             self.fit_arguments(&name, &mut args)?;
         }
         match self.meaning(&name, &args) {
-            Ok(Meaning::Function(candidate)) if candidate.function.is_procedure() => {
+            Ok(CallResolution::Function(candidate)) if candidate.function.is_procedure() => {
                 let (mut call, _) = self.apply(candidate, args)?;
                 self.apply_collations_to_call(&mut call)?;
                 Ok(call)
@@ -97,7 +97,7 @@ impl Binder<'_> {
     /// Adds a NULL for each OUT parameter to a CALL that omits all of them. PostgreSQL would reject such a call.
     fn add_out_arguments(&self, name: &QualifiedName, args: &mut Arguments) {
         let inputs = Arguments { is_call: false, ..args.clone() };
-        let Ok(Meaning::Function(Candidate { function: Function::User(def), .. })) = self.meaning(name, &inputs) else { return };
+        let Ok(CallResolution::Function(Candidate { function: Function::User(def), .. })) = self.meaning(name, &inputs) else { return };
         for (place, parameter) in def.arguments.iter().enumerate().filter(|(_, parameter)| parameter.mode == ArgumentMode::Out) {
             let is_named = place > args.values.len() - args.names.len();
             args.values.insert(if is_named { args.values.len() } else { place }, Expr::null(Type::UNKNOWN));
@@ -139,11 +139,11 @@ impl Binder<'_> {
             }
         }
         match meaning {
-            Ok(Meaning::Function(candidate)) if candidate.function.is_procedure() => {
+            Ok(CallResolution::Function(candidate)) if candidate.function.is_procedure() => {
                 let error = name.at.error(sqlstate::WRONG_OBJECT_TYPE, format!("{} is a procedure", self.shown_call(name, &args)));
                 Err(error.with_hint("To call a procedure, use CALL."))
             }
-            Ok(Meaning::Function(candidate)) => {
+            Ok(CallResolution::Function(candidate)) => {
                 let kind = match &candidate.function {
                     Function::Builtin(signature) => signature.kind,
                     Function::User(def) if matches!(def.kind, quire_types::FunctionKind::Aggregate(_)) => FunctionKind::Aggregate,
@@ -156,37 +156,37 @@ impl Binder<'_> {
                 }
                 Ok(Resolved::Call(call, ty, kind))
             }
-            Ok(Meaning::Cast(ty)) => {
+            Ok(CallResolution::Cast(ty)) => {
                 self.note_named_type(ty)?;
                 self.cast(args.values.remove(0), ty).map(Resolved::Value)
             }
-            Ok(Meaning::Field) => self.field(args.values.remove(0), &name.name, name.at).map(Resolved::Value),
+            Ok(CallResolution::Field) => self.field(args.values.remove(0), &name.name, name.at).map(Resolved::Value),
             Err(Mismatch::None) if let Some(foreign) = self.foreign_call(name, &args)? => Ok(foreign),
             Err(mismatch) => Err(self.no_function(name, &args, mismatch)),
         }
     }
 
-    fn meaning(&self, name: &QualifiedName, args: &Arguments) -> std::result::Result<Meaning, Mismatch> {
-        match self.meaning_among(name, args, Among::Defined) {
-            Err(Mismatch::None) => self.meaning_among(name, args, Among::All),
+    fn meaning(&self, name: &QualifiedName, args: &Arguments) -> std::result::Result<CallResolution, Mismatch> {
+        match self.meaning_among(name, args, FunctionSet::Defined) {
+            Err(Mismatch::None) => self.meaning_among(name, args, FunctionSet::All),
             decided => decided,
         }
     }
 
-    fn meaning_among(&self, name: &QualifiedName, args: &Arguments, among: Among) -> std::result::Result<Meaning, Mismatch> {
+    fn meaning_among(&self, name: &QualifiedName, args: &Arguments, among: FunctionSet) -> std::result::Result<CallResolution, Mismatch> {
         let (mut candidates, given) = (self.candidates(name, args, among), args.types());
         let only = args.values.first().filter(|_| given.len() == 1 && args.names.is_empty());
         let is_exact = |candidate: &Candidate| candidate.taken.iter().zip(&given).all(|(taken, given)| taken.is(*given));
         let best = match candidates.iter().position(is_exact) {
             Some(exact) => Ok(exact),
-            None if let Some(ty) = only.and_then(|value| self.type_called(name, value)) => return Ok(Meaning::Cast(ty)),
+            None if let Some(ty) = only.and_then(|value| self.type_called(name, value)) => return Ok(CallResolution::Cast(ty)),
             None => self.best_candidate(&given, &candidates.iter().map(|candidate| &candidate.taken[..]).collect::<Vec<_>>()),
         };
         match best {
             Ok(place) if candidates[place].is_ambiguous => Err(Mismatch::Ambiguous),
-            Ok(place) => Ok(Meaning::Function(candidates.swap_remove(place))),
+            Ok(place) => Ok(CallResolution::Function(candidates.swap_remove(place))),
             Err(Mismatch::None) if name.schema.is_none() && only.is_some_and(|row| self.has_field(row.ty, &name.name)) => {
-                Ok(Meaning::Field)
+                Ok(CallResolution::Field)
             }
             Err(mismatch) => Err(mismatch),
         }

@@ -22,8 +22,8 @@ impl Binder<'_> {
             return Err(Mismatch::None);
         }
         let given: Vec<Type> = given.iter().map(|ty| ty.base(self.catalog).plain()).collect();
-        keep_most(&mut left, &given, &|given, taken| given == taken);
-        keep_most(&mut left, &given, &|given, taken| {
+        retain_best_matches(&mut left, &given, &|given, taken| given == taken);
+        retain_best_matches(&mut left, &given, &|given, taken| {
             given == taken || taken.is_preferred() && taken.category(self.catalog) == given.category(self.catalog)
         });
         if left.len() > 1 && given.contains(&Type::UNKNOWN) {
@@ -61,7 +61,7 @@ impl Binder<'_> {
 }
 
 /// Retains the candidates for which the largest number of typed arguments pass `test`.
-fn keep_most(left: &mut Vec<Entry<'_>>, given: &[Type], test: &dyn Fn(Type, Type) -> bool) {
+fn retain_best_matches(left: &mut Vec<Entry<'_>>, given: &[Type], test: &dyn Fn(Type, Type) -> bool) {
     let count =
         |taken: &[Type]| given.iter().zip(taken).filter(|(given, taken)| **given != Type::UNKNOWN && test(**given, **taken)).count();
     let most = left.iter().map(|(_, taken)| count(taken)).max();

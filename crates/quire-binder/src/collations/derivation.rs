@@ -47,7 +47,7 @@ impl Derivation {
     }
 
     /// Whether the collation is nondeterministic, so that an operation that can only compare bytes must be rejected.
-    pub(super) fn forbids_bytes(&self) -> bool {
+    pub(super) fn forbids_bytewise_matching(&self) -> bool {
         self.collation().is_some_and(|own| !own.is_deterministic) && !matches!(self, Derivation::Yielding(_))
     }
 

@@ -98,10 +98,10 @@ impl Binder<'_> {
             ExprKind::Distinct(operator, pair) | ExprKind::Quantified(operator, _, pair) => {
                 self.collate_operator(operator, &mut pair[..], &derivation)?
             }
-            ExprKind::NullIf(_, pair) if derivation.forbids_bytes() && !is_repeatable(&pair[0]) => {
+            ExprKind::NullIf(_, pair) if derivation.forbids_bytewise_matching() && !is_repeatable(&pair[0]) => {
                 return Err(needs_deterministic("such an argument of NULLIF").with_hint("Select the argument in a subquery."));
             }
-            ExprKind::NullIf(equals, pair) if self.has_equal_spellings(ty, &derivation) && is_repeatable(&pair[0]) => {
+            ExprKind::NullIf(equals, pair) if self.has_nondeterministic_collation(ty, &derivation) && is_repeatable(&pair[0]) => {
                 let (mut equals, mut operands) = (*equals, pair.to_vec());
                 self.collate_operator(&mut equals, &mut operands, &derivation)?;
                 let branches = vec![[Expr::new(ExprKind::Operator(equals, operands), Type::BOOL), Expr::null(ty)]];
@@ -208,11 +208,11 @@ impl Binder<'_> {
     }
 
     fn require_deterministic(&self, derivation: &Derivation, operation: &str) -> Result<()> {
-        if derivation.forbids_bytes() { Err(needs_deterministic(operation)) } else { Ok(()) }
+        if derivation.forbids_bytewise_matching() { Err(needs_deterministic(operation)) } else { Ok(()) }
     }
 
     /// Whether values of a type can be equal despite different bytes, because the type or a part of it has a nondeterministic collation.
-    pub(super) fn has_equal_spellings(&self, ty: Type, derivation: &Derivation) -> bool {
+    pub(super) fn has_nondeterministic_collation(&self, ty: Type, derivation: &Derivation) -> bool {
         self.listed_collations(ty, derivation, Purpose::Equality).is_some()
     }
 

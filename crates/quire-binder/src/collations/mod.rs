@@ -18,7 +18,7 @@ use quire_types::{Collation, TableDef, TypeId};
 
 pub use self::aggregates::{collated_key, is_distinct_by_order};
 use self::derivation::Derivation;
-pub use self::keys::{KEY_FUNCTION, ordered_form};
+pub use self::keys::{KEY_FUNCTION, collated_index_form};
 use crate::text_objects::TextNames;
 use crate::tree::{Expr, Id, Relation, Statement};
 use crate::{Binder, Result, Type};
@@ -27,7 +27,7 @@ use crate::{Binder, Result, Type};
 #[derive(Default)]
 pub(crate) struct State {
     /// Whether binding has seen a non-default collation. Most statements have none, and skip the collation pass.
-    pub(crate) is_met: bool,
+    pub(crate) has_seen_collation: bool,
     columns: HashMap<Id, Derivation>,
     parameters: HashMap<usize, Derivation>,
     /// The collation derivations of the columns of each WITH query.
@@ -54,7 +54,7 @@ impl<'a> Binder<'a> {
     }
 
     pub(crate) fn has_collations(&self) -> bool {
-        self.collations.is_met
+        self.collations.has_seen_collation
             || self.catalog.linguistic(None).is_some()
             || self.findings.parameters.iter().any(|ty| self.brings_collation(*ty))
     }
@@ -70,7 +70,7 @@ impl<'a> Binder<'a> {
         for (column, def) in relation.columns.iter().zip(&table.columns) {
             // A column's collation may override that of its domain.
             if def.collation.is_some() || self.brings_collation(column.ty) {
-                self.collations.is_met = true;
+                self.collations.has_seen_collation = true;
                 self.collations.columns.insert(column.id, Derivation::implicit(def.collation.as_ref()));
             }
         }
@@ -78,14 +78,14 @@ impl<'a> Binder<'a> {
 
     /// Records that a parameter has the collation of the variable that it stands for.
     pub fn note_parameter_collation(&mut self, place: usize, collation: &Collation) {
-        self.collations.is_met = true;
+        self.collations.has_seen_collation = true;
         let derivation = self.derivation_of_variable(collation);
         self.collations.parameters.insert(place, derivation);
     }
 
     /// Records that the statement has a value of this type, so that the collation pass runs if the type has a collation.
     pub(crate) fn note_collation_of(&mut self, ty: Type) {
-        self.collations.is_met |= self.brings_collation(ty);
+        self.collations.has_seen_collation |= self.brings_collation(ty);
     }
 
     /// Whether a type, or an element or a field of it, has a collation other than the database's.

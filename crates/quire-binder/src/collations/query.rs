@@ -36,7 +36,7 @@ impl Binder<'_> {
         {
             query.with.iter_mut().try_for_each(|cte| self.collate_cte(cte))?;
             let first = self.collate_query(&mut union.queries[0])?;
-            if !union.all && first.iter().any(Derivation::forbids_bytes) {
+            if !union.all && first.iter().any(Derivation::forbids_bytewise_matching) {
                 return Err(needs_deterministic("a recursive UNION").with_hint("Use UNION ALL, or COLLATE \"C\"."));
             }
             self.collations.results.insert(cte.id, first);
@@ -99,8 +99,10 @@ impl Binder<'_> {
             Body::SetOperation(operation) => {
                 let derivations = self.collate_operands(operation, query.columns.len())?;
                 let needs_keys = match operation.all {
-                    true => derivations.iter().any(Derivation::forbids_bytes),
-                    false => query.columns.iter().zip(&derivations).any(|(column, own)| self.has_equal_spellings(column.ty, own)),
+                    true => derivations.iter().any(Derivation::forbids_bytewise_matching),
+                    false => {
+                        query.columns.iter().zip(&derivations).any(|(column, own)| self.has_nondeterministic_collation(column.ty, own))
+                    }
                 };
                 if compares_rows(operation) && needs_keys {
                     query.body = Body::Select(Box::new(self.set_operation_by_keys(operation, &query.columns, &derivations)?));
@@ -167,7 +169,7 @@ impl Binder<'_> {
         let (compared, mut keys, mut is_nondeterministic) = (compared_places(query), vec![], false);
         for &(place, purpose) in &compared {
             let target = if let Body::Select(select) = &query.body { select.targets[place].clone() } else { query.columns[place].expr() };
-            is_nondeterministic |= self.has_equal_spellings(target.ty, &derivations[place]);
+            is_nondeterministic |= self.has_nondeterministic_collation(target.ty, &derivations[place]);
             keys.extend(self.compared_key(&target, &derivations[place], purpose)?.map(|key| (place, key)));
         }
         let width = query.columns.len();

@@ -34,16 +34,22 @@ impl<'a> Printer<'a> {
             ("timezone", [zone, value]) => {
                 return Some(format!("({} AT TIME ZONE {})", self.operand(value, false, expr), self.operand(zone, false, expr)));
             }
-            ("extract", [field, value]) => return Some(format!("EXTRACT({} FROM {})", word(field)?, self.hidden(value))),
-            ("position", [text, part]) => return Some(format!("POSITION(({}) IN ({}))", self.hidden(part), self.hidden(text))),
+            ("extract", [field, value]) => return Some(format!("EXTRACT({} FROM {})", word(field)?, self.without_implicit_casts(value))),
+            ("position", [text, part]) => {
+                return Some(format!("POSITION(({}) IN ({}))", self.without_implicit_casts(part), self.without_implicit_casts(text)));
+            }
             ("btrim" | "ltrim" | "rtrim", [text, set @ ..]) => {
                 let side = [("ltrim", "LEADING"), ("rtrim", "TRAILING")]
                     .into_iter()
                     .find(|(own, _)| *own == name)
                     .map_or("BOTH", |(_, side)| side);
-                let set = self.list(set, "", |printer, set| format!(" {}", printer.hidden(set)));
+                let set = self.list(set, "", |printer, set| format!(" {}", printer.without_implicit_casts(set)));
                 return Some(
-                    format!("TRIM({side}{set}{} {}", when(!set.is_empty() || !self.is_stored(), " FROM"), self.hidden(text)) + ")",
+                    format!(
+                        "TRIM({side}{set}{} {}",
+                        when(!set.is_empty() || !self.is_stored(), " FROM"),
+                        self.without_implicit_casts(text)
+                    ) + ")",
                 );
             }
             ("overlay", _) => ("OVERLAY(", &[" PLACING ", " FROM ", " FOR "]),
@@ -51,20 +57,26 @@ impl<'a> Printer<'a> {
             _ if self.style == Style::Legacy => return None,
             ("substring", [_, _, _]) => ("SUBSTRING(", &[" SIMILAR ", " ESCAPE "]),
             ("overlaps", [first, second, third, fourth]) => {
-                let [first, second, third, fourth] = [first, second, third, fourth].map(|value| self.hidden(value));
+                let [first, second, third, fourth] = [first, second, third, fourth].map(|value| self.without_implicit_casts(value));
                 return Some(format!("(({first}, {second}) OVERLAPS ({third}, {fourth}))"));
             }
             ("normalize" | "is_normalized", [text, rest @ ..]) => {
                 let form = rest.first().filter(|_| call.form.defaulted.is_empty()).and_then(word);
                 return Some(match name {
-                    "normalize" => format!("NORMALIZE({}{})", self.hidden(text), form.map(|form| format!(", {form}")).unwrap_or_default()),
+                    "normalize" => format!(
+                        "NORMALIZE({}{})",
+                        self.without_implicit_casts(text),
+                        form.map(|form| format!(", {form}")).unwrap_or_default()
+                    ),
                     _ => format!("({} IS {}NORMALIZED)", self.operand(text, false, expr), form.map(|form| form + " ").unwrap_or_default()),
                 });
             }
             _ => return None,
         };
         let words = std::iter::once(opening).chain(between.iter().copied());
-        Some(self.list(words.zip(&call.args), "", |printer, (word, value)| format!("{word}{}", printer.hidden(value))) + ")")
+        Some(
+            self.list(words.zip(&call.args), "", |printer, (word, value)| format!("{word}{}", printer.without_implicit_casts(value))) + ")",
+        )
     }
 
     pub(super) fn function_name(&self, function: &Function) -> String {
@@ -100,8 +112,8 @@ impl<'a> Printer<'a> {
             let (name, text) = match &call.function {
                 // The casts keep a later overload from taking the call.
                 Function::User(def) => (def.given().nth(place).and_then(|argument| argument.name.as_deref()), printer.expr(value, true)),
-                Function::Builtin(signature) => (signature.names.get(place).copied(), printer.explicit(value)),
-                Function::Foreign(..) => (None, printer.explicit(value)),
+                Function::Builtin(signature) => (signature.names.get(place).copied(), printer.with_implicit_casts(value)),
+                Function::Foreign(..) => (None, printer.with_implicit_casts(value)),
             };
             match name.filter(|_| call.form.named.contains(&place)) {
                 _ if ends_with_array(call) && place + 1 == call.args.len() => match printer.is_stored() {
@@ -124,7 +136,7 @@ impl<'a> Printer<'a> {
             text += &self.order(order);
         }
         text += ")";
-        text += &self.list(filter, "", |printer, filter| format!(" FILTER (WHERE {})", printer.hidden(filter)));
+        text += &self.list(filter, "", |printer, filter| format!(" FILTER (WHERE {})", printer.without_implicit_casts(filter)));
         text += when(*ignores_nulls, " IGNORE NULLS");
         match window {
             Some(Window { name: Some(name), .. }) => format!("{text} OVER {}", self.name(name)),
@@ -167,7 +179,7 @@ impl<'a> Printer<'a> {
                 format!("{} {side}", self.constant(constant, Type::INTERVAL, false))
             }
             // sqlparser takes a distance that begins with a quote for an interval.
-            Some(distance) => match self.hidden(distance) {
+            Some(distance) => match self.without_implicit_casts(distance) {
                 text if text.starts_with('\'') => format!("({text}) {side}"),
                 text => format!("{text} {side}"),
             },
@@ -184,7 +196,7 @@ impl<'a> Printer<'a> {
         if let Some(constant) = shown.as_constant() {
             return self.constant(constant, shown.ty, true);
         }
-        let text = self.explicit(key);
+        let text = self.with_implicit_casts(key);
         let is_call = match &shown.kind {
             _ if self.is_stored() || self.column_name(key).is_some() || self.is_whole_row(key) => return text,
             ExprKind::Cast(value, _) => builtins::cast(value.ty, shown.ty).is_some_and(|cast| !cast.is_binary),

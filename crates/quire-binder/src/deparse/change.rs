@@ -97,9 +97,13 @@ impl<'a> Printer<'a> {
         let all = self.assigned(&set.columns, &set.values, target);
         let leading = all.iter().filter(|(_, value)| field_of(value).is_none_or(|(_, place)| place == 0));
         let list = self.list(leading, ", ", |printer, (name, value)| {
-            let Some((subquery, _)) = field_of(value) else { return format!("{name} = {}", printer.hidden(value)) };
+            let Some((subquery, _)) = field_of(value) else { return format!("{name} = {}", printer.without_implicit_casts(value)) };
             let names = (0..).map_while(|place| all.iter().find(|(_, value)| field_of(value) == Some((subquery, place))));
-            format!("({}) = {}", printer.list(names, ", ", |_, (name, _)| name.clone()), printer.hidden(&set.subqueries[subquery].1))
+            format!(
+                "({}) = {}",
+                printer.list(names, ", ", |_, (name, _)| name.clone()),
+                printer.without_implicit_casts(&set.subqueries[subquery].1)
+            )
         });
         format!("SET {list}")
     }
@@ -111,8 +115,8 @@ impl<'a> Printer<'a> {
             ConflictTarget::Constraint(name) => format!(" ON CONSTRAINT {}", self.name(name)),
             ConflictTarget::Index { keys, predicate } => {
                 let keys = self.list(keys, ", ", |printer, key| match key.kind {
-                    ExprKind::Column(_) | ExprKind::Call(_) => printer.hidden(key),
-                    _ => format!("({})", printer.hidden(key)),
+                    ExprKind::Column(_) | ExprKind::Call(_) => printer.without_implicit_casts(key),
+                    _ => format!("({})", printer.without_implicit_casts(key)),
                 });
                 format!("({keys}){}", self.clause("WHERE", 1, predicate))
             }

@@ -10,12 +10,12 @@ use crate::{SqlError, Type};
 
 impl<'a> Printer<'a> {
     /// Prints an expression without its outermost implicit casts.
-    pub(crate) fn hidden(&mut self, expr: &'a Expr) -> String {
+    pub(crate) fn without_implicit_casts(&mut self, expr: &'a Expr) -> String {
         self.expr(expr, false)
     }
 
     /// Prints an expression, with its outermost implicit casts if the text is for users.
-    pub(super) fn explicit(&mut self, expr: &'a Expr) -> String {
+    pub(super) fn with_implicit_casts(&mut self, expr: &'a Expr) -> String {
         self.expr(expr, !self.is_stored())
     }
 
@@ -70,15 +70,15 @@ impl<'a> Printer<'a> {
             ExprKind::Column(id) => self.column(*id, shows_casts),
             ExprKind::Call(call) => self.call(call, expr),
             ExprKind::Cast(value, context) if shows_casts || *context == CastContext::Explicit => self.cast(value, expr),
-            ExprKind::Cast(value, _) if self.is_stored() || expr.ty.is_domain(self.catalog) => self.hidden(value),
+            ExprKind::Cast(value, _) if self.is_stored() || expr.ty.is_domain(self.catalog) => self.without_implicit_casts(value),
             ExprKind::Cast(value, _) => self.operand(value, false, expr),
-            ExprKind::NullIf(_, pair) => format!("NULLIF({})", self.list(pair.iter(), ", ", Self::explicit)),
+            ExprKind::NullIf(_, pair) => format!("NULLIF({})", self.list(pair.iter(), ", ", Self::with_implicit_casts)),
             ExprKind::RowComparison(pairs) => {
                 let [left, right] = [0, 1].map(|side| self.list(pairs, ", ", |printer, (_, pair)| printer.item(&pair[side], true)));
                 format!("(ROW({left}) {} ROW({right}))", self.operator(pairs[0].0))
             }
             ExprKind::Case(case) => self.case(case),
-            ExprKind::Choice(choice, values) => format!("{}({})", choice_name(*choice), self.list(values, ", ", Self::explicit)),
+            ExprKind::Choice(choice, values) => format!("{}({})", choice_name(*choice), self.list(values, ", ", Self::with_implicit_casts)),
             ExprKind::Array(items) if items.is_empty() => self.with_type("ARRAY[]".into(), expr.ty),
             // The items of an IN list have a type that they alone would not get.
             ExprKind::Array(items) => format!("ARRAY[{}]", self.list(items, ", ", |printer, item| printer.expr(item, true))),
@@ -141,7 +141,7 @@ impl<'a> Printer<'a> {
             && value.ty.is(cast.ty)
             && matches!(cast.kind, ExprKind::Cast(_, CastContext::Explicit))
         {
-            return format!("{}({digits})", self.hidden(value));
+            return format!("{}({digits})", self.without_implicit_casts(value));
         }
         let text = match value.as_constant() {
             // Stored text has the oid for the name of an object.
@@ -249,16 +249,17 @@ impl<'a> Printer<'a> {
         self.indent += 4;
         if let Some((id, operand)) = &case.operand {
             self.referents.insert(*id, Referent::Value(operand));
-            text += &format!(" {}", self.explicit(operand));
+            text += &format!(" {}", self.with_implicit_casts(operand));
         }
         for [condition, result] in &case.branches {
             let condition = match &condition.kind {
                 ExprKind::Operator(_, operands) if case.operand.is_some() => &operands[1],
                 _ => condition,
             };
-            text += &format!("{}WHEN {} THEN {}", self.line(0, 0), self.hidden(condition), self.explicit(result));
+            text +=
+                &format!("{}WHEN {} THEN {}", self.line(0, 0), self.without_implicit_casts(condition), self.with_implicit_casts(result));
         }
-        text += &format!("{}ELSE {}", self.line(0, 0), self.explicit(&case.otherwise));
+        text += &format!("{}ELSE {}", self.line(0, 0), self.with_implicit_casts(&case.otherwise));
         self.indent -= 4;
         text + &self.line(0, 0) + "END"
     }
@@ -278,10 +279,10 @@ impl<'a> Printer<'a> {
     }
 
     pub(super) fn step(&mut self, step: &'a Step) -> String {
-        let bound = |printer: &mut Self, bound: &'a Option<Expr>| printer.list(bound, "", Self::hidden);
+        let bound = |printer: &mut Self, bound: &'a Option<Expr>| printer.list(bound, "", Self::without_implicit_casts);
         match step {
             Step::Field(_, name) => format!(".{}", self.name(name)),
-            Step::Subscripts(subscripts) => format!("[{}]", self.list(subscripts, "][", Self::hidden)),
+            Step::Subscripts(subscripts) => format!("[{}]", self.list(subscripts, "][", Self::without_implicit_casts)),
             Step::Slices(slices) => format!("[{}]", self.list(slices, "][", |printer, slice| printer.list(slice, ":", bound))),
         }
     }
@@ -304,8 +305,10 @@ impl<'a> Printer<'a> {
         let (operator, left) = match compared.as_slice() {
             [] => return self.fail(SqlError::internal("a subquery is compared with nothing")),
             [(operator, value)] if self.is_stored() => (operator, self.operand(value, true, comparison)),
-            [(operator, value)] => (operator, self.explicit(value)),
-            [(operator, _), ..] => (operator, format!("({})", self.list(&compared, ", ", |printer, (_, value)| printer.explicit(value)))),
+            [(operator, value)] => (operator, self.with_implicit_casts(value)),
+            [(operator, _), ..] => {
+                (operator, format!("({})", self.list(&compared, ", ", |printer, (_, value)| printer.with_implicit_casts(value))))
+            }
         };
         match (self.operator(operator), quantifier) {
             (name, Some(Quantifier::Any)) if name == "=" => format!("({left} IN ({text}))"),

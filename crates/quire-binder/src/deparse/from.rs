@@ -112,7 +112,7 @@ impl<'a> Printer<'a> {
         let condition = match &join.condition {
             None => when(!is_cross, " ON TRUE").to_string(),
             Some(condition) if join.using.is_empty() || self.style == Style::Legacy => {
-                let text = self.hidden(condition);
+                let text = self.without_implicit_casts(condition);
                 format!(" ON {}", self.enclosed(text))
             }
             Some(_) => format!(" USING ({})", self.list(&join.using, ", ", |printer, (name, _)| printer.name(name))),
@@ -144,8 +144,8 @@ impl<'a> Printer<'a> {
         if self.style == Style::Legacy {
             return self.legacy_sample(&text, relation, sample) + &alias;
         }
-        let seed = self.list(&sample.seed, "", |printer, seed| format!(" REPEATABLE ({})", printer.hidden(seed)));
-        format!("{text} TABLESAMPLE {} ({}){seed}", sample.method, self.hidden(&sample.percent))
+        let seed = self.list(&sample.seed, "", |printer, seed| format!(" REPEATABLE ({})", printer.without_implicit_casts(seed)));
+        format!("{text} TABLESAMPLE {} ({}){seed}", sample.method, self.without_implicit_casts(&sample.percent))
     }
 
     /// Returns the SQL that refers to a table, view or WITH query, its unqualified name, and the names of its columns.
@@ -196,7 +196,7 @@ impl<'a> Printer<'a> {
                 None => self.function(one) + &ending,
             },
             _ if functions.iter().all(|function| unnested(function).is_some()) => {
-                format!("UNNEST({}){ending}", self.list(functions.iter().filter_map(unnested), ", ", Self::explicit))
+                format!("UNNEST({}){ending}", self.list(functions.iter().filter_map(unnested), ", ", Self::with_implicit_casts))
             }
             _ => {
                 let list = self.list(functions, ", ", |printer, one| {
@@ -208,7 +208,7 @@ impl<'a> Printer<'a> {
     }
 
     fn function(&mut self, function: &'a TableFunction) -> String {
-        let text = self.hidden(&function.expr);
+        let text = self.without_implicit_casts(&function.expr);
         if looks_like_call(&function.expr) { text } else { format!("CAST({text} AS {})", self.type_name(function.expr.ty)) }
     }
 

@@ -38,14 +38,16 @@ impl<'a> Printer<'a> {
     pub(super) fn legacy_expr(&mut self, expr: &'a Expr) -> Option<String> {
         Some(match &expr.kind {
             _ if self.style != Style::Legacy => return None,
-            ExprKind::Collate(value, _) => self.hidden(value),
+            ExprKind::Collate(value, _) => self.without_implicit_casts(value),
             ExprKind::Not(value) if let ExprKind::Distinct(_, pair) = &value.kind => {
                 self.infix([&pair[0], &pair[1]], "IS NOT DISTINCT FROM", value)
             }
             ExprKind::Constant(Constant::Integer(oid)) if expr.ty == Type::REGCONFIG => {
                 format!("quire_text_config({})", self.literal(&builtin_name(TextObjectKind::Configuration, *oid as u32)?))
             }
-            ExprKind::Cast(name, _) if expr.ty == Type::REGCONFIG => format!("quire_text_config(CAST({} AS text))", self.hidden(name)),
+            ExprKind::Cast(name, _) if expr.ty == Type::REGCONFIG => {
+                format!("quire_text_config(CAST({} AS text))", self.without_implicit_casts(name))
+            }
             ExprKind::Subquery(query, SubqueryKind::Array) => {
                 format!(
                     r#"quire_array((SELECT array_agg("quire:item") FROM ({}) AS "quire:items" ("quire:item")))"#,
@@ -92,7 +94,7 @@ impl<'a> Printer<'a> {
         let (rows, alias) = match (&call.function, call.function.name().strip_suffix("_populate_recordset")) {
             (Function::Builtin(_), _) if attributes.is_none() => return None,
             (Function::Builtin(_), Some(kind)) => {
-                let (base, document) = (self.hidden(&call.args[0]), self.hidden(&call.args[1]));
+                let (base, document) = (self.without_implicit_casts(&call.args[0]), self.without_implicit_casts(&call.args[1]));
                 (
                     format!(
                         r#"{kind}_populate_record({base}, "quire:item"::{kind}) AS "quire:row" FROM {kind}_array_elements({document}) AS "quire:items" ("quire:item")"#
@@ -100,7 +102,7 @@ impl<'a> Printer<'a> {
                     "quire:records",
                 )
             }
-            _ => (format!(r#"{} AS "quire:row""#, self.hidden(&function.expr)), "quire:rows"),
+            _ => (format!(r#"{} AS "quire:row""#, self.without_implicit_casts(&function.expr)), "quire:rows"),
         };
         let row = self.name("quire:row");
         let typed = if attributes.is_some() { self.with_type(row.clone(), function.expr.ty) } else { row.clone() };
@@ -113,7 +115,7 @@ impl<'a> Printer<'a> {
     /// Prints an index key whose stored type is unconstrained `numeric`. The legacy form casts through `text`, since releases without a
     /// binder would otherwise compute the key in 128 bits.
     pub(crate) fn numeric_key(&mut self, key: &'a Expr) -> String {
-        let text = self.hidden(key);
+        let text = self.without_implicit_casts(key);
         if self.style == Style::Legacy { format!("({text})::text::numeric") } else { text }
     }
 
@@ -121,10 +123,10 @@ impl<'a> Printer<'a> {
     pub(super) fn legacy_sample(&mut self, table: &str, relation: &Relation, sample: &'a Sample) -> String {
         let row = self.column(HiddenColumn::WholeRow.id(relation.id), false);
         let place = match &sample.seed {
-            Some(seed) => format!("hashtextextended(CAST({} AS text) || {row}::text, 0) & 4294967295", self.hidden(seed)),
+            Some(seed) => format!("hashtextextended(CAST({} AS text) || {row}::text, 0) & 4294967295", self.without_implicit_casts(seed)),
             None => "(random() * 4294967296)::bigint".into(),
         };
-        format!("(SELECT * FROM {table} WHERE quire_in_sample(CAST({} AS float8), {place}))", self.hidden(&sample.percent))
+        format!("(SELECT * FROM {table} WHERE quire_in_sample(CAST({} AS float8), {place}))", self.without_implicit_casts(&sample.percent))
     }
 
     /// Prints the text of a locking clause between FOR and the name of the locked relation.

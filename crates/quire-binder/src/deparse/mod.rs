@@ -123,7 +123,7 @@ impl<'a> Printer<'a> {
 
     /// Prints an expression as `pg_get_expr` does.
     pub fn expression(mut self, expr: &'a Expr) -> Result<String> {
-        let text = self.hidden(expr);
+        let text = self.without_implicit_casts(expr);
         self.finish(&text)
     }
 
@@ -146,7 +146,7 @@ impl<'a> Printer<'a> {
         {
             self.is_flat = true;
             self.declare_computed(select);
-            let text = format!("RETURN {}", self.explicit(&select.targets[0]));
+            let text = format!("RETURN {}", self.with_implicit_casts(&select.targets[0]));
             return self.finish(&text);
         }
         let text = self.list(statements, "", |printer, statement| printer.statement(statement, false) + ";\n");

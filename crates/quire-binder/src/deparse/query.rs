@@ -129,7 +129,7 @@ impl<'a> Printer<'a> {
     }
 
     pub(super) fn clause(&mut self, word: &str, extra: i32, value: &'a Option<Expr>) -> String {
-        self.list(value, "", |printer, value| printer.keyword(word, extra) + &printer.hidden(value))
+        self.list(value, "", |printer, value| printer.keyword(word, extra) + &printer.without_implicit_casts(value))
     }
 
     /// Prints the select-list target at index `at` as a sort or grouping key. Stored text uses the position of a computed result column, so
@@ -224,9 +224,11 @@ impl<'a> Printer<'a> {
         let mut text = format!("{}{keys}{}", when(!keys.is_empty(), &self.keyword("ORDER BY", 1)), self.clause("OFFSET", 0, &query.offset));
         text += &match &query.limit {
             Some(count) if query.with_ties && self.is_stored() => {
-                format!(" {}", marks::print_limit_with_ties(&self.hidden(count)))
+                format!(" {}", marks::print_limit_with_ties(&self.without_implicit_casts(count)))
             }
-            Some(count) if query.with_ties => format!("{}({}) ROWS WITH TIES", self.keyword("FETCH FIRST", 0), self.hidden(count)),
+            Some(count) if query.with_ties => {
+                format!("{}({}) ROWS WITH TIES", self.keyword("FETCH FIRST", 0), self.without_implicit_casts(count))
+            }
             Some(count) if count.as_constant() == Some(&Constant::Null) && !self.is_stored() => self.keyword("LIMIT", 0) + "ALL",
             limit => self.clause("LIMIT", 0, limit),
         };

@@ -38,7 +38,7 @@ pub(crate) struct State {
     /// The current nesting depth of argument defaults that are being bound.
     pub(crate) default_depth: usize,
     /// Whether the binder is trying one interpretation of a stored text, which must pass without lenient rules.
-    pub(crate) is_trying_reading: bool,
+    pub(crate) is_trying_legacy_conversion: bool,
     /// The number of times that [`crate::leniency`] has had a clause bound again.
     pub(crate) rebindings: usize,
 }

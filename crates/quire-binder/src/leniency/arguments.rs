@@ -130,14 +130,14 @@ impl Binder<'_> {
         // In `substring(s, 2.5)` the number is no pattern.
         let has_no_rival = || attempt.overloads.iter().all(|overload| overload.taken[place].category(self.catalog) != category);
         match attempt.overload.usage {
-            Usage::Equality => is_beside_text && (self.is_label(scalar) || scalar == Type::JSON),
+            Usage::Equality => is_beside_text && (self.is_uuid_or_enum(scalar) || scalar == Type::JSON),
             Usage::Order => is_beside_text && matches!(scalar, Type::UUID | Type::JSON),
-            Usage::OtherOperator => self.is_label(scalar),
+            Usage::OtherOperator => self.is_uuid_or_enum(scalar),
             Usage::Pattern | Usage::BuiltinFunction => {
                 let is_document = matches!(scalar, Type::JSON | Type::JSONB);
                 let has_text = is_document || matches!(category, b'B' | b'D' | b'I' | b'N' | b'T') && has_no_rival();
                 // `nvl(an_integer, a_text)` could as well mean a number.
-                self.is_label(scalar) || has_text && !attempt.overload.taken[place].is_polymorphic()
+                self.is_uuid_or_enum(scalar) || has_text && !attempt.overload.taken[place].is_polymorphic()
             }
             Usage::UserFunction => false,
         }

@@ -54,7 +54,7 @@ impl Binder<'_> {
     /// Whether a lenient rule applies to the text that is being bound. For a stored definition the answer does not depend on the session.
     pub(crate) fn allows(&self, row: Leniency) -> bool {
         match self.options.is_stored {
-            _ if self.exprs.is_trying_reading => false,
+            _ if self.exprs.is_trying_legacy_conversion => false,
             // The columns of a stored view already have their types.
             true => row != Leniency::WidenedRecursion,
             false => !self.env.is_strict(),

@@ -34,14 +34,14 @@ impl Binder<'_> {
     pub(crate) fn lenient_choice(&self, values: &[&Expr]) -> Option<Type> {
         let types: Vec<Type> = values.iter().map(|value| if self.is_text_parameter(value) { Type::UNKNOWN } else { value.ty }).collect();
         let is_string = |value: &&Expr| value.ty.category(self.catalog) == b'S';
-        let has_text = |value: &&Expr| value.ty == Type::UNKNOWN || is_string(value) || self.is_label(value.ty);
+        let has_text = |value: &&Expr| value.ty == Type::UNKNOWN || is_string(value) || self.is_uuid_or_enum(value.ty);
         let are_texts = self.allows(Leniency::ValueAsText) && values.iter().any(is_string) && values.iter().all(has_text);
         self.find_common_type(&types).or(are_texts.then_some(Type::TEXT))
     }
 
     /// Whether a lenient rule casts a value explicitly to the common type that [`Self::lenient_choice`] chose.
     pub(crate) fn is_chosen_as(&self, value: &Expr, common: Type) -> bool {
-        self.is_text_parameter(value) || common == Type::TEXT && self.is_label(value.ty) && self.allows(Leniency::ValueAsText)
+        self.is_text_parameter(value) || common == Type::TEXT && self.is_uuid_or_enum(value.ty) && self.allows(Leniency::ValueAsText)
     }
 
     /// Whether a value is a client's string parameter that [`Leniency::TextParameter`] treats like a literal. The variables of functions do
@@ -69,7 +69,7 @@ impl Binder<'_> {
     }
 
     /// Whether a type is `uuid` or an enum. Released versions treated the values of both as text.
-    pub(super) fn is_label(&self, ty: Type) -> bool {
+    pub(super) fn is_uuid_or_enum(&self, ty: Type) -> bool {
         let base = ty.base(self.catalog);
         base == Type::UUID || base.is_enum(self.catalog)
     }

@@ -7,7 +7,7 @@ use sqlparser::ast::{self, TableAlias, TableFactor, TableSampleKind, TableSample
 
 use super::UNNAMED;
 use crate::names::position;
-use crate::scope::{Item, Sight, Visibility};
+use crate::scope::{Item, Visibility, VisibleItems};
 use crate::tree::{Column, FromItem, HiddenColumn, Position, Relation, Sample, Source};
 use crate::{Binder, Clause, Result, SqlError, Type};
 
@@ -29,17 +29,17 @@ impl Binder<'_> {
         if let TableFactor::NestedJoin { table_with_joins, alias } = factor {
             return self.nested_join(table_with_joins, alias.as_ref());
         }
-        let (clause, sight) = match factor {
-            TableFactor::Derived { lateral: true, .. } => (Clause::FromSubquery, Sight::Lateral),
-            TableFactor::Derived { .. } => (Clause::FromSubquery, Sight::From(usize::MAX)),
-            TableFactor::Table { args: None, .. } => (Clause::FromFunction, Sight::From(usize::MAX)),
-            _ => (Clause::FromFunction, Sight::Lateral),
+        let (clause, visible_items) = match factor {
+            TableFactor::Derived { lateral: true, .. } => (Clause::FromSubquery, VisibleItems::Lateral),
+            TableFactor::Derived { .. } => (Clause::FromSubquery, VisibleItems::From(usize::MAX)),
+            TableFactor::Table { args: None, .. } => (Clause::FromFunction, VisibleItems::From(usize::MAX)),
+            _ => (Clause::FromFunction, VisibleItems::Lateral),
         };
         let outer = self.set_clause(clause);
-        self.scope.level_mut().sight = sight;
+        self.scope.level_mut().visible_items = visible_items;
         let (mut relation, item) = self.relation_item(factor)?;
         let level = self.scope.level_mut();
-        (level.clause, level.sight) = (outer, Sight::All);
+        (level.clause, level.visible_items) = (outer, VisibleItems::All);
         relation.is_lateral = std::mem::take(&mut level.has_lateral_reference);
         level.items.push(item);
         Ok(FromItem::Relation(Box::new(relation)))

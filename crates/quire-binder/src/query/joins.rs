@@ -8,7 +8,7 @@ use quire_syntax::marks;
 use sqlparser::ast::{self, JoinConstraint, JoinOperator};
 
 use super::from::rename_columns_of;
-use crate::scope::{Item, Sight, Visibility};
+use crate::scope::{Item, Visibility, VisibleItems};
 use crate::tree::{CastContext, Choice, Expr, ExprKind, FromItem, Join, JoinKind, Position};
 use crate::{Binder, Clause, Result, SqlError};
 
@@ -82,9 +82,9 @@ impl Binder<'_> {
             JoinConstraint::None if self.options.is_stored => {}
             JoinConstraint::None => return Err(SqlError::syntax("syntax error: a JOIN needs ON or USING")),
             JoinConstraint::On(condition) => {
-                self.scope.level_mut().sight = Sight::From(first);
+                self.scope.level_mut().visible_items = VisibleItems::From(first);
                 join.condition = Some(self.condition(condition, Clause::JoinOn, "JOIN/ON")?);
-                self.scope.level_mut().sight = Sight::All;
+                self.scope.level_mut().visible_items = VisibleItems::All;
             }
             JoinConstraint::Natural => self.merge_columns(join, None, sides)?,
             JoinConstraint::Using(list) => {

@@ -4,7 +4,7 @@ use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, refuse_reserved};
 use sqlparser::ast::Ident;
 
-use super::{Item, Level, Sight, Visibility};
+use super::{Item, Level, Visibility, VisibleItems};
 use crate::names::schema_named;
 use crate::tree::{Expr, HiddenColumn, Position};
 use crate::{Binder, Result, SqlError, Type, VariableConflict};
@@ -16,14 +16,14 @@ const TYPO_DISTANCE_MAX: usize = 3;
 type ItemPlace = (usize, usize);
 
 impl Level {
-    fn items_in_sight(&self) -> impl Iterator<Item = (usize, &Item)> {
-        self.items.iter().enumerate().skip(if let Sight::From(first) = self.sight { first } else { 0 })
+    fn items_in_scope(&self) -> impl Iterator<Item = (usize, &Item)> {
+        self.items.iter().enumerate().skip(if let VisibleItems::From(first) = self.visible_items { first } else { 0 })
     }
 
     /// Returns the indexes of the FROM items that have a column which this unqualified name can refer to.
     pub(crate) fn items_with(&self, column: &str) -> impl Iterator<Item = usize> {
         let has = move |item: &Item| item.columns.iter().any(|(name, _)| name == column) || item.system_column(column).is_some();
-        self.items_in_sight().filter(move |(_, item)| item.visibility == Visibility::Full && has(item)).map(|(place, _)| place)
+        self.items_in_scope().filter(move |(_, item)| item.visibility == Visibility::Full && has(item)).map(|(place, _)| place)
     }
 }
 
@@ -169,7 +169,7 @@ impl Binder<'_> {
             }
         };
         for (depth, level) in self.scope.visible_levels() {
-            let mut found = level.items_in_sight().filter(|(_, item)| item.is_named(name) && is_in_schema(item));
+            let mut found = level.items_in_scope().filter(|(_, item)| item.is_named(name) && is_in_schema(item));
             let Some((place, _)) = found.next() else { continue };
             if found.next().is_some() {
                 return Err(at.error(sqlstate::AMBIGUOUS_ALIAS, format!("table reference \"{name}\" is ambiguous")));
@@ -186,7 +186,7 @@ impl Binder<'_> {
     /// Records that a reference to a FROM item is lateral, or fails if the item forbids lateral references.
     fn use_item(&mut self, (level, place): ItemPlace, at: Position) -> Result<()> {
         let level = &mut self.scope.levels[level];
-        if level.sight != Sight::Lateral {
+        if level.visible_items != VisibleItems::Lateral {
             return Ok(());
         }
         level.has_lateral_reference = true;

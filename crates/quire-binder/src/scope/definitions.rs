@@ -7,7 +7,7 @@ use quire_error::sqlstate;
 use quire_types::{PolicyCommand, PolicyDef, PolicyExpr, RightsTarget, RoleId, ViewDef, ViewRead};
 use sqlparser::ast;
 
-use super::Text;
+use super::TextContext;
 use super::relations::item_as_read;
 use crate::names::{RelationDef, role_within};
 use crate::tree::walk::replacing;
@@ -38,7 +38,7 @@ impl Binder<'_> {
         role: Option<RoleId>,
         bind: impl FnOnce(&mut Self) -> Result<T>,
     ) -> Result<T> {
-        let text = Text { first_level: self.scope.levels.len(), role, reads: reads.to_vec(), ..Text::default() };
+        let text = TextContext { first_level: self.scope.levels.len(), role, reads: reads.to_vec(), ..TextContext::default() };
         let (outer_text, outer_options) = (std::mem::replace(&mut self.scope.text, text), self.options);
         self.options = Options { is_stored: true, infers_parameters: false, variables: None, ..outer_options };
         let bound = self.in_level(bind);

@@ -23,7 +23,7 @@ const IDS_MAX: usize = 4_000_000;
 pub(crate) struct Scope {
     /// The stack of query levels, innermost last. It is never empty.
     pub(crate) levels: Vec<Level>,
-    pub(crate) text: Text,
+    pub(crate) text: TextContext,
     /// Information about each allocated id, indexed by the id.
     pub(crate) ids: Vec<IdInfo>,
     /// The relations whose columns require SELECT, each with the index of its entry in the required privileges once a column is read.
@@ -37,7 +37,7 @@ pub(crate) struct Scope {
 
 /// The context of the text that is being bound, which is either the statement itself or a stored definition.
 #[derive(Default)]
-pub(crate) struct Text {
+pub(crate) struct TextContext {
     /// The index of the outermost query level that the text can see.
     pub(crate) first_level: usize,
     /// The role that needs the privileges for this text, or `None` for the current role.
@@ -51,7 +51,7 @@ pub(crate) struct Text {
 #[derive(Default)]
 pub(crate) struct Level {
     pub(crate) items: Vec<Item>,
-    pub(crate) sight: Sight,
+    pub(crate) visible_items: VisibleItems,
     /// Whether the FROM item that is being bound has referred to a column of an earlier item.
     pub(crate) has_lateral_reference: bool,
     pub(crate) clause: Clause,
@@ -72,7 +72,7 @@ pub(crate) struct Level {
 
 /// Which FROM items of a query level are visible to the expression that is being bound.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Sight {
+pub(crate) enum VisibleItems {
     #[default]
     All,
     /// All earlier FROM items are visible, as lateral references.
@@ -144,7 +144,7 @@ impl Default for Scope {
         let (levels, ids) = (vec![Level::default()], vec![IdInfo::default()]);
         Scope {
             levels,
-            text: Text::default(),
+            text: TextContext::default(),
             ids,
             selected: HashMap::new(),
             dependencies: HashSet::new(),

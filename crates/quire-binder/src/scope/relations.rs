@@ -14,7 +14,7 @@ use crate::{Binder, Dependency, ExternalRelation, Result, Type};
 
 const SEQUENCE_COLUMNS: [(&str, Type); 3] = [("last_value", Type::INT8), ("log_cnt", Type::INT8), ("is_called", Type::BOOL)];
 
-enum Found<'c> {
+enum FoundRelation<'c> {
     /// A relation of the catalog, with the names that a stored text recorded for it.
     Defined(RelationDef<'c>, Option<ViewRead>),
     External(Box<ExternalRelation>),
@@ -71,8 +71,8 @@ impl<'a> Binder<'a> {
         let (schema, own_name, found) = self.look_up_relation(name).map_err(|error| position(name).locate(error))?;
         let called = alias.map_or_else(|| own_name.clone(), |alias| fold(&alias.name));
         let (relation, item) = match found {
-            Found::External(external) => self.open_external(*external, &called, alias)?,
-            Found::Defined(def, read) => {
+            FoundRelation::External(external) => self.open_external(*external, &called, alias)?,
+            FoundRelation::Defined(def, read) => {
                 let (mut relation, id) = self.defined_relation(def, &called);
                 // For a statement that runs, schemas are checked later with its other privileges, against the current grants.
                 if let Some(schema) = self.catalog.schema_of(id).filter(|_| !self.options.expands) {
@@ -97,7 +97,7 @@ impl<'a> Binder<'a> {
     }
 
     /// Looks up a relation by name, and returns its schema, its unqualified name and its definition.
-    fn look_up_relation(&self, written: &ObjectName) -> Result<(Option<String>, String, Found<'a>)> {
+    fn look_up_relation(&self, written: &ObjectName) -> Result<(Option<String>, String, FoundRelation<'a>)> {
         let ((schema, name), catalog) = (split(written)?, self.catalog);
         match (written.0.len(), idents(written).next()) {
             (1, Some(ident)) => identifiers::refuse_reserved(ident, &name)?,
@@ -108,23 +108,27 @@ impl<'a> Binder<'a> {
             let view = || catalog.views.get(&read.id).map(RelationDef::View);
             let sequence = || catalog.sequences.get(&read.id).map(RelationDef::Sequence);
             let def = catalog.tables.get(&read.id).map(RelationDef::Table).or_else(view).or_else(sequence);
-            return Ok((schema, name, Found::Defined(def.ok_or_else(|| identifiers::missing_relation(written))?, Some(read.clone()))));
+            return Ok((
+                schema,
+                name,
+                FoundRelation::Defined(def.ok_or_else(|| identifiers::missing_relation(written))?, Some(read.clone())),
+            ));
         }
         if schema.is_none()
             && let Some(rows) = self.env.external_relation(None, &name)
         {
-            return Ok((None, name, Found::External(Box::new(rows))));
+            return Ok((None, name, FoundRelation::External(Box::new(rows))));
         }
         let found = searched(self.env.search_path(), schema.as_deref()).find_map(|schema| Some((schema, self.relation_in(schema, &name)?)));
         let (schema, found) = found.ok_or_else(|| identifiers::missing_relation(written))?;
         Ok((Some(schema.to_string()), name, found))
     }
 
-    fn relation_in(&self, schema: &str, name: &str) -> Option<Found<'a>> {
-        let external = |schema: &str| self.env.external_relation(Some(schema), name).map(|found| Found::External(Box::new(found)));
+    fn relation_in(&self, schema: &str, name: &str) -> Option<FoundRelation<'a>> {
+        let external = |schema: &str| self.env.external_relation(Some(schema), name).map(|found| FoundRelation::External(Box::new(found)));
         let Some(id) = schema_named(self.catalog, schema) else { return external(schema) };
         match find_relation(self.catalog, id, name) {
-            Some(def) => Some(Found::Defined(def, None)),
+            Some(def) => Some(FoundRelation::Defined(def, None)),
             // The view of an extension has the extension's name, and PostgreSQL has it in the extension's schema.
             None if self.catalog.extension(name) == Some(id) => external("pg_catalog"),
             None => None,

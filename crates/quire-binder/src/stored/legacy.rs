@@ -58,17 +58,17 @@ pub(super) fn may_have(sql: &str) -> bool {
     sql.contains("quire") || sql.contains(FUNCTION)
 }
 
-pub(super) fn respell(tree: &mut impl VisitMut, catalog: &Catalog) {
-    let _: ControlFlow<()> = tree.visit(&mut Respelling { catalog, arguments: None });
+pub(super) fn rewrite_legacy(tree: &mut impl VisitMut, catalog: &Catalog) {
+    let _: ControlFlow<()> = tree.visit(&mut LegacyRewriter { catalog, arguments: None });
 }
 
-struct Respelling<'a> {
+struct LegacyRewriter<'a> {
     catalog: &'a Catalog,
     /// The expressions that replace `$1`, `$2` and so on while a template is filled in.
     arguments: Option<&'a [&'a Expr]>,
 }
 
-impl VisitorMut for Respelling<'_> {
+impl VisitorMut for LegacyRewriter<'_> {
     type Break = ();
 
     fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
@@ -103,7 +103,7 @@ impl VisitorMut for Respelling<'_> {
     }
 }
 
-impl Respelling<'_> {
+impl LegacyRewriter<'_> {
     fn call(&self, expr: &Expr) -> Option<Expr> {
         let Expr::Function(call) = expr else { return None };
         let FunctionArguments::List(list) = &call.args else { return None };
@@ -151,7 +151,7 @@ impl Respelling<'_> {
 
     fn filled(&self, template: &str, arguments: &[&Expr]) -> Option<Expr> {
         let mut expr = Parser::new(&PostgreSqlDialect {}).try_with_sql(template).ok()?.parse_expr().ok()?;
-        let _: ControlFlow<()> = expr.visit(&mut Respelling { catalog: self.catalog, arguments: Some(arguments) });
+        let _: ControlFlow<()> = expr.visit(&mut LegacyRewriter { catalog: self.catalog, arguments: Some(arguments) });
         Some(expr)
     }
 

@@ -8,7 +8,7 @@ use crate::{Binder, Clause, Result, Type, builtins};
 
 /// An implicit conversion that releases without a binder applied, and that stored text may still rely on.
 #[derive(Clone, Copy)]
-enum Reading {
+enum LegacyConversion {
     /// Converts a number to another numeric type: `a_date + a_bigint`, `round(a_float, 2)`.
     Number(Type),
     /// Converts a date to its number of days since 1970.
@@ -20,20 +20,20 @@ enum Reading {
 }
 
 /// The legacy conversions for stored text, in the order in which they are tried.
-const READINGS: [Reading; 6] = {
-    use Reading::*;
+const LEGACY_CONVERSIONS: [LegacyConversion; 6] = {
+    use LegacyConversion::*;
     [Number(Type::NUMERIC), Number(Type::INT8), Number(Type::INT4), Days, Text, Parsed]
 };
 
 impl Binder<'_> {
     /// Binds an operator in stored text whose operands no operator accepts, by trying the legacy conversions.
     pub(crate) fn lenient_operator(&mut self, name: &str, operands: &[Expr], at: Position) -> Option<Expr> {
-        self.first_reading(operands, &mut |binder, operands| binder.operator(name, operands, at).ok())
+        self.try_legacy_conversions(operands, &mut |binder, operands| binder.operator(name, operands, at).ok())
     }
 
     /// Converts the arguments of a built-in function in stored text by the legacy conversions, if no overload accepts them as they are.
     pub(crate) fn lenient_arguments(&mut self, name: &str, args: &[Expr]) -> Option<Vec<Expr>> {
-        self.first_reading(args, &mut |binder, args| {
+        self.try_legacy_conversions(args, &mut |binder, args| {
             let takes = |wanted: &[Type]| {
                 wanted.len() == args.len() && args.iter().zip(wanted).all(|(arg, ty)| binder.can_coerce(arg.ty, *ty, CastContext::Implicit))
             };
@@ -65,12 +65,12 @@ impl Binder<'_> {
 
     /// Tries each legacy conversion on one value at a time, last value first, and then on all values, until `accept` returns a result.
     /// Applies only to stored text.
-    fn first_reading<T>(&mut self, values: &[Expr], accept: &mut dyn FnMut(&mut Self, Vec<Expr>) -> Option<T>) -> Option<T> {
+    fn try_legacy_conversions<T>(&mut self, values: &[Expr], accept: &mut dyn FnMut(&mut Self, Vec<Expr>) -> Option<T>) -> Option<T> {
         if !std::mem::take(&mut self.options.is_stored) {
             return None;
         }
-        self.exprs.is_trying_reading = true;
-        let found = READINGS.into_iter().find_map(|reading| {
+        self.exprs.is_trying_legacy_conversion = true;
+        let found = LEGACY_CONVERSIONS.into_iter().find_map(|reading| {
             let read: Vec<Option<Expr>> = values.iter().map(|value| self.read_as(value, reading)).collect();
             let single = (0..values.len()).rev().filter(|at| read[*at].is_some()).map(Some);
             single.chain((read.iter().flatten().count() > 1).then_some(None)).find_map(|only| {
@@ -78,20 +78,20 @@ impl Binder<'_> {
                 accept(self, (0..values.len()).map(chosen).collect())
             })
         });
-        (self.options.is_stored, self.exprs.is_trying_reading) = (true, false);
+        (self.options.is_stored, self.exprs.is_trying_legacy_conversion) = (true, false);
         found
     }
 
-    fn read_as(&mut self, value: &Expr, reading: Reading) -> Option<Expr> {
+    fn read_as(&mut self, value: &Expr, reading: LegacyConversion) -> Option<Expr> {
         let ty = value.ty.base(self.catalog).plain();
         let target = match reading {
-            Reading::Number(target) if ty.is_number() => target,
-            Reading::Days if ty == Type::DATE => {
+            LegacyConversion::Number(target) if ty.is_number() => target,
+            LegacyConversion::Days if ty == Type::DATE => {
                 return self.operator("-", vec![value.clone(), Expr::text("1970-01-01", ty)], value.at).ok();
             }
-            Reading::Text if ty.element(self.catalog).is_some() => Type::TEXT_ARRAY,
-            Reading::Text => Type::TEXT,
-            Reading::Parsed if ty.category(self.catalog) == b'S' => Type::INT4,
+            LegacyConversion::Text if ty.element(self.catalog).is_some() => Type::TEXT_ARRAY,
+            LegacyConversion::Text => Type::TEXT,
+            LegacyConversion::Parsed if ty.category(self.catalog) == b'S' => Type::INT4,
             _ => return None,
         };
         if target == ty { None } else { self.cast(value.clone(), target).ok() }

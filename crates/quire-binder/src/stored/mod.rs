@@ -43,8 +43,8 @@ fn row_columns(sql: &str, reads: &[ViewRead]) -> Vec<Dependency> {
 }
 
 /// Rewrites the legacy forms in a statement of a function's stored body as plain SQL.
-pub fn respell(statement: &mut ast::Statement, catalog: &Catalog) {
-    legacy::respell(statement, catalog);
+pub fn rewrite_legacy(statement: &mut ast::Statement, catalog: &Catalog) {
+    legacy::rewrite_legacy(statement, catalog);
 }
 
 /// Returns the sequence if an expression is a call of `nextval` with a constant sequence.
@@ -71,7 +71,7 @@ pub fn expression_text(env: &dyn Environment, sql: &str) -> Result<ast::Expr> {
     let current = current(sql);
     let mut expr = parse_sql_expression(current.as_deref().unwrap_or(sql))?;
     if current.is_none() && legacy::may_have(sql) {
-        legacy::respell(&mut expr, env.catalog());
+        legacy::rewrite_legacy(&mut expr, env.catalog());
     }
     Ok(expr)
 }
@@ -85,7 +85,7 @@ impl Binder<'_> {
             return Err(SqlError::internal(format!("view \"{}\" has no query", view.name)));
         };
         if current.is_none() && legacy::may_have(&view.sql) {
-            legacy::respell(&mut outer, self.catalog);
+            legacy::rewrite_legacy(&mut outer, self.catalog);
         }
         if let ast::SetExpr::Select(select) = outer.body.as_mut()
             && let Some(ast::TableFactor::Derived { subquery, .. }) = select.from.pop().map(|from| from.relation)

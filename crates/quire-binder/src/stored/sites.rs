@@ -140,7 +140,7 @@ impl Definition<'_> {
     pub fn stored_with_reads(&self, env: &dyn Environment) -> Result<(String, Vec<ViewRead>)> {
         deparse::stored(env, &|printer| {
             printer.at(self.site, &self.relations);
-            if self.is_numeric_key { printer.numeric_key(&self.expr) } else { printer.hidden(&self.expr) }
+            if self.is_numeric_key { printer.numeric_key(&self.expr) } else { printer.without_implicit_casts(&self.expr) }
         })
     }
 

@@ -123,7 +123,7 @@ impl Type {
     }
 
     /// Returns the storage type for a parsed type name that is built in or refers to a type by its id. Needs no catalog.
-    pub fn held_as(written: &DataType) -> Result<SqlType> {
+    pub fn storage_type_of(written: &DataType) -> Result<SqlType> {
         static EMPTY: LazyLock<Catalog> = LazyLock::new(Catalog::default);
         let name = TypeName::of(written)?;
         if let Some((held, _)) = name.by_id() {

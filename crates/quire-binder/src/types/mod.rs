@@ -49,7 +49,7 @@ constants! {
 }
 
 /// The storage type of each built-in non-array type that has its own representation, without modifiers.
-static HELD: LazyLock<Vec<(Type, SqlType)>> = LazyLock::new(|| {
+static STORAGE_TYPES: LazyLock<Vec<(Type, SqlType)>> = LazyLock::new(|| {
     use SqlType::*;
     let by_name = |name: &str| type_named(name).expect("PostgreSQL has each built-in type").ty;
     let renamed = [
@@ -109,7 +109,7 @@ impl Type {
             SqlType::Multirange(RangeOver::User { range, .. }) => Type::new(range.multirange().0),
             // Only `void` has no arrays, and its values are texts.
             SqlType::Array(element) => Type::of(element.ty()).array_of_scalar().unwrap_or(Type::TEXT_ARRAY),
-            _ => HELD.iter().find(|(_, known)| *known == held).expect("the table has all other types").0,
+            _ => STORAGE_TYPES.iter().find(|(_, known)| *known == held).expect("the table has all other types").0,
         }
     }
 
@@ -159,7 +159,7 @@ impl Type {
             Type::ANYARRAY => SqlType::Text.array(),
             Type::UNKNOWN | Type::CSTRING => SqlType::Text,
             Type::XML => return None,
-            plain if let Some((_, held)) = HELD.iter().find(|(known, _)| *known == plain) => *held,
+            plain if let Some((_, held)) = STORAGE_TYPES.iter().find(|(known, _)| *known == plain) => *held,
             _ if let Some(def) = self.definition(catalog) => def.sql_type(),
             _ if let Some(element) = self.element(catalog) => element.sql_type(catalog)?.array(),
             _ if self.is_row(catalog) => SqlType::Composite(TypeId(self.oid)),

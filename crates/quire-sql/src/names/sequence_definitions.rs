@@ -68,7 +68,7 @@ pub(crate) fn alter(given: &SequenceOptions, old: &SequenceDef) -> Result<Sequen
 fn declared_type(options: &SequenceOptions) -> Result<Option<SqlType>, SqlError> {
     match &options.ty {
         None => Ok(None),
-        Some(SequenceType::Written(name)) => Type::held_as(name).map(Some),
+        Some(SequenceType::Written(name)) => Type::storage_type_of(name).map(Some),
         Some(SequenceType::OfColumn(ty)) => Ok(Some(*ty)),
     }
 }

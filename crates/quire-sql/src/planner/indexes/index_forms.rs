@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use datafusion::execution::SessionState;
 use datafusion::physical_expr::PhysicalExpr;
-use quire_binder::collations::ordered_form;
+use quire_binder::collations::collated_index_form;
 use quire_binder::tree::walk::Node;
 use quire_binder::tree::{Expr, ExprKind, Function};
 use quire_binder::{Clause, Type};
@@ -94,8 +94,9 @@ fn forms_for(state: &SessionState, source: &PageColumns, given: &SettingSource<'
 
 /// A table's indexes with their ordinals, and then once more those that a collation orders, over its sort keys.
 pub(crate) fn all_indexes(catalog: &Catalog, table: &TableDef) -> Vec<(u32, IndexForm)> {
-    let collated =
-        (0..).zip(&table.constraints).filter_map(|(ordinal, constraint)| Some((ordinal, ordered_form(catalog, table, &constraint.kind)?)));
+    let collated = (0..)
+        .zip(&table.constraints)
+        .filter_map(|(ordinal, constraint)| Some((ordinal, collated_index_form(catalog, table, &constraint.kind)?)));
     declared_indexes(table).chain(collated).collect()
 }
 
