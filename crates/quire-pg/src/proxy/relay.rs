@@ -398,8 +398,8 @@ impl Relay<'_> {
                 let status = self.status.filter(|_| stay.requests.are_answered() && self.client.output.len() < BUFFERED_MAX)?;
                 match next_request(&self.client.input, &self.state) {
                     Next::Incomplete => return None,
-                    Next::Chatter(bytes) if status == IDLE && stay.has_room(&self.state) => stay.allowance = bytes,
-                    Next::Chatter(_) | Next::Work => return Some(Event::NeedsCompute),
+                    Next::Lightweight(bytes) if status == IDLE && stay.has_room(&self.state) => stay.allowance = bytes,
+                    Next::Lightweight(_) | Next::Work => return Some(Event::NeedsCompute),
                 }
             }
             let head = length.min(HEAD_BYTES);
