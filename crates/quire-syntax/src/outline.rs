@@ -80,7 +80,7 @@ mod tests {
     use super::statement_kinds;
 
     #[test]
-    fn only_what_reads_no_table_is_chatter() {
+    fn only_what_reads_no_table_is_lightweight() {
         assert_eq!(statement_kinds("-- ping"), Some(vec![]));
         assert_eq!(statement_kinds("SET a.b = 1; select 1 AS one, version(); SHOW ALL"), Some(vec![Lightweight; 3]));
         assert_eq!(statement_kinds("SELECT 1 FROM t; SELECT f(); SELECT (SELECT 1); SELECT 1 WHERE f()"), Some(vec![Work; 4]));

@@ -24,7 +24,7 @@ impl Session {
         if outcome.is_err() {
             node.counters.errors.fetch_add(1, Ordering::Relaxed);
         }
-        if !std::mem::take(&mut self.is_chatter) {
+        if !std::mem::take(&mut self.is_lightweight) {
             node.counters.last_work.store(self.statement.cell.moments.statement() + (seconds * 1e6) as i64, Ordering::Relaxed);
         }
         // A statement that failed before it ran has no shape.

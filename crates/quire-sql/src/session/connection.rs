@@ -76,7 +76,7 @@ pub struct Session {
     pub(super) parse_snapshot: Option<Arc<View>>,
     pub(super) sql_bodies: SqlBodies,
     /// The statement under way is no reason to keep compute nodes running.
-    pub(super) is_chatter: bool,
+    pub(super) is_lightweight: bool,
     /// The value of `is_superuser` that the client knows.
     pub(super) told_superuser: bool,
     /// Of a session that a proxy relays.
@@ -138,7 +138,7 @@ impl Session {
             likely_catalogs: None,
             parse_snapshot: None,
             sql_bodies: SqlBodies::default(),
-            is_chatter: false,
+            is_lightweight: false,
             told_superuser: false,
             mobility: None,
             parsed_in: Duration::ZERO,
@@ -285,7 +285,7 @@ impl Session {
 
     /// Runs a statement within its time, and shows it to others.
     async fn run_request(&mut self, Request { statement, values, source, expected }: Request) -> Result<Response, SqlError> {
-        (self.statement.work, self.source, self.is_chatter) = (Running::default(), source, statement.is_chatter);
+        (self.statement.work, self.source, self.is_lightweight) = (Running::default(), source, statement.is_lightweight);
         self.parse_snapshot.take_if(|_| !statement.is_of_rows);
         self.begin_statement();
         self.listed.runs(&self.source, self.statement.cell.moments.statement(), !matches!(self.block, Block::None));

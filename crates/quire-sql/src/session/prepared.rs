@@ -29,7 +29,7 @@ pub(crate) struct KeptStatement {
     /// It is a query or a change.
     pub(super) is_of_rows: bool,
     /// It is no reason to keep compute nodes running.
-    pub(super) is_chatter: bool,
+    pub(super) is_lightweight: bool,
     /// It stands for texts that have constants in the places of its parameters, but only in the context of its first executable.
     pub(super) is_template: bool,
     pub(super) shape: OnceLock<Option<Shape>>,
@@ -40,7 +40,7 @@ impl KeptStatement {
     pub(crate) fn new(parsed: Arc<Parsed>, parameters: Parameters) -> KeptStatement {
         KeptStatement {
             is_of_rows: parsed.command.sql().is_some_and(is_of_rows),
-            is_chatter: parsed.kind() == StatementKind::Lightweight,
+            is_lightweight: parsed.kind() == StatementKind::Lightweight,
             is_template: false,
             parsed,
             parameters,
