@@ -23,7 +23,7 @@ RULES = [
     ("snapshot: view brought up to date", None, r"quire_client::snapshot|Session::snapshot"),
     ("storage: snapshot and commit requests", None, r"quire_storage::rpc::storage"),
     ("statement: row found", None, r"find_rows|quire_table::|quire_scan"),
-    ("statement: row written", None, r"insert_batches|change_found|quire_sql::dml::batches::table_writer|ready_row|StatementContext::complete|finish_write"),
+    ("statement: row written", None, r"insert_batches|change_found|quire_sql::dml::batches::table_writer|ready_row|column_defaults::complete|finish_write"),
     ("statement: result, protocol", None, r"send_rows|quire_sql::planner::query|quire_pg::(rows|extended|frame|params|connection)"),
     ("statement: session", None, r"quire_(sql|syntax|settings|node|copy)::"),
     ("gRPC between nodes", "storage", r"tonic|h2::|hyper|tower|RaftService|quire_storage::raft::network"),
