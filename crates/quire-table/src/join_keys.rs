@@ -1,8 +1,8 @@
 //! Tells scans which keys the build side of a join has, as a bitmap ([`BuildKeys`]).
 //!
-//! DataFusion's hash joins give the scans on their probe side a filter once the build side is read: a look into the hash table for each
-//! row. This rule finds the scans with such a filter, and has [`JoinKeysExec`] collect the build side's keys for them. Results do not
-//! change: the scans leave out only rows that the filter would have removed.
+//! DataFusion's hash joins give the scans on their probe side a filter once the build side is read: a hash table lookup for each row. This
+//! rule finds the scans with such a filter, and has [`JoinKeysExec`] collect the build side's keys for them. Results do not change: the
+//! scans skip only rows that the filter would have removed.
 
 mod exec;
 
@@ -21,7 +21,8 @@ use quire_scan::BuildKeys;
 use crate::join_keys::exec::JoinKeysExec;
 use crate::scan_exec::ScanExec;
 
-/// The rule. It must run when dynamic filters are in the scans, and no other rule looks at joins.
+/// The physical rule that gives scans a bitmap of a hash join's build keys. It must run after dynamic filters are in the scans, and after
+/// all other rules that look at joins.
 #[derive(Debug)]
 pub struct JoinKeys;
 
@@ -55,7 +56,7 @@ fn with_keys(plan: &Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
     }
 }
 
-/// The join whose scans know the keys of its build side: those columns of them that are whole numbers within bounds.
+/// Returns the join with its build keys collected for its probe-side scans, for the key columns that are integers within known bounds.
 fn of_join(plan: &Arc<dyn ExecutionPlan>, join: &HashJoinExec) -> Result<Arc<dyn ExecutionPlan>> {
     let Some(filter) = join.dynamic_expressions_produced().first().and_then(|filter| filter.expression_id()) else {
         return Ok(plan.clone());
@@ -83,17 +84,17 @@ fn of_join(plan: &Arc<dyn ExecutionPlan>, join: &HashJoinExec) -> Result<Arc<dyn
 /// A column of a join's key, collected on the build side.
 #[derive(Clone, Debug)]
 pub struct JoinKey {
-    /// The dynamic filter of the join.
+    /// The id of the join's dynamic filter.
     pub filter: u64,
-    /// The column's number among those of the key.
+    /// The column's position in the join key.
     pub number: usize,
-    /// How many these are.
+    /// The number of columns in the join key.
     pub columns: usize,
     build_key: Arc<dyn PhysicalExpr>,
     pub keys: Arc<BuildKeys>,
 }
 
-/// The scans that have the filter.
+/// Collects the scans of a plan that have the dynamic filter with this id.
 fn find_scans<'a>(plan: &'a Arc<dyn ExecutionPlan>, filter: u64, found: &mut Vec<&'a ScanExec>) {
     found.extend(plan.downcast_ref::<ScanExec>().filter(|scan| scan.has_filter(filter)));
     plan.children().into_iter().for_each(|child| find_scans(child, filter, found));

@@ -5,13 +5,14 @@ use std::collections::HashMap;
 use parking_lot::Mutex;
 use quire_types::{ColumnDef, ColumnId, ROW_ID_COLUMN};
 
-/// Ids of columns are given out from 1 on, one for each that was ever defined: none comes near this.
+/// The first cache id for computed pages. Real column ids count up from 1, and never come near it.
 const FIRST_ID: u32 = 1 << 31;
-/// So many parts have ids at a time. Then they are given new ones, and pages under the old ones go when there is no room.
+/// The most computed parts that have cache ids at a time. Beyond that all get new ids, and pages under the old ids are evicted when there
+/// is no room.
 const PARTS_MAX: usize = 16_384;
 
-/// An id for each part of a column's documents. Columns of several tables share one only if they read a segment alike: clones may
-/// have added different columns under the same id.
+/// Assigns page cache ids to the computed parts of columns' documents. Columns of several tables share an id only if they read a segment
+/// alike: clones may have added different columns under the same column id.
 #[derive(Default)]
 pub struct KeptParts {
     known: Mutex<Known>,
@@ -24,12 +25,12 @@ struct Known {
 }
 
 impl KeptParts {
-    /// `None` when all ids have been given out.
+    /// Returns the cache id for a part of a column's documents, or `None` when ids are exhausted.
     pub fn id(&self, column: &ColumnDef, part: String) -> Option<ColumnId> {
         self.named(format!("{} {part} {:?} {:?}", column.id, column.ty, column.missing))
     }
 
-    /// Likewise for any text that says how the pages are made.
+    /// Returns the cache id for computed pages that `key` describes, or `None` when ids are exhausted.
     pub fn named(&self, key: String) -> Option<ColumnId> {
         let mut known = self.known.lock();
         if let Some(id) = known.ids.get(&key) {

@@ -1,37 +1,37 @@
-//! When a page is worth an index, or worth being in memory: by how often it has been looked into without.
+//! Decides from access counts when a page is worth an in-memory index, or worth being read whole.
 
 use std::collections::HashMap;
 
 use parking_lot::Mutex;
 use quire_types::PageId;
 
-/// To sort a page takes as long as to go through it some hundred times. So it is sorted when it has been gone through so often, those of a table not
-/// all at once.
+/// The range of scans after which a page is sorted. Sorting costs as much as some hundred scans; the range keeps a table's pages from being
+/// sorted all at once.
 const LOOKS_MIN: u32 = 32;
 const LOOKS_MAX: u32 = 256;
-/// After so many looks into parts of it, a page is read whole if its column fits in memory.
+/// The number of partial reads after which a page is read whole, if its column fits in memory.
 const FITTING_LOOKS: u32 = 4;
-/// Of any other page, so many looks tell how soon it is used again.
+/// The number of partial reads over which a page's reuse distance is measured, if its column does not fit in memory.
 const REUSE_LOOKS: u32 = 16;
-/// Fewer values are sorted in a few milliseconds.
+/// Up to this many rows are sorted in a few milliseconds, so their run is built at the first lookup.
 const QUICK_ROWS_MAX: usize = 32_768;
-/// Pages that are counted for, at some 40 bytes each; then all begin anew.
+/// The most pages whose accesses are counted, at about 40 bytes each. Beyond that all counts are reset.
 const PAGES_MAX: usize = 100_000;
 
-/// How often pages were looked into since they were last due.
+/// Counts the accesses to pages that are not cached or have no in-memory run.
 #[derive(Default)]
 pub(crate) struct PageLooks(Mutex<Looks>);
 
 #[derive(Default)]
 struct Looks {
-    /// For each page the looks, and `missed_bytes` at the first of them.
+    /// Each page's number of accesses, and the value of `missed_bytes` at the first of them.
     pages: HashMap<PageId, (u32, u64)>,
-    /// The bytes of all pages that were looked into outside memory, once for each look.
+    /// The total size of the uncached pages that were accessed, counted once for each access.
     missed_bytes: u64,
 }
 
 impl Looks {
-    /// Counts a look. After `looks_max` of them it begins anew, and gives the bytes that were missed meanwhile.
+    /// Counts an access to a page. At the `looks_max`th, resets the count and returns the bytes missed since the first.
     fn count(&mut self, page: PageId, looks_max: u32) -> Option<u64> {
         if self.pages.len() >= PAGES_MAX {
             self.pages.clear();
@@ -46,8 +46,8 @@ impl Looks {
 }
 
 impl PageLooks {
-    /// Takes note that a scan has gone through so many rows for want of a run; whether one in memory is worth making by now. Where a look
-    /// is slow the first one is reason enough; but not again after the cache has had no room for the run.
+    /// Records that a scan has read `rows` rows for lack of a run, and returns whether an in-memory run is now worth building. One slow
+    /// scan is reason enough, but not again after the cache has had no room for the run.
     pub(crate) fn is_run_due(&self, run: PageId, rows: usize, is_look_quick: bool) -> bool {
         let spread = (run.segment.0 as u32).wrapping_add(run.row_group).wrapping_mul(0x9E37_79B9) >> 16;
         let mut looks = self.0.lock();
@@ -55,8 +55,8 @@ impl PageLooks {
         looks.count(run, LOOKS_MIN + spread % (LOOKS_MAX - LOOKS_MIN)).is_some() || is_due_at_first
     }
 
-    /// Takes note of one more look into a page that is not in memory; whether it is worth to be read whole by now. Of a column that does
-    /// not fit in memory, a page is worth that if the pages that are missed between two of its looks fit in `room`.
+    /// Records an access to an uncached page, and returns whether it is now worth reading whole. If its column does not fit in memory, the
+    /// pages missed between two of its accesses must fit in `room`.
     pub(crate) fn is_whole_due(&self, page: PageId, bytes: u64, room: Option<u64>) -> bool {
         let mut looks = self.0.lock();
         looks.missed_bytes += bytes;

@@ -31,12 +31,14 @@ use crate::statistics::ManifestStatistics;
 use crate::strip_reader::StripReads;
 use crate::usage::Usage;
 
-/// Parsed footers kept; one is some tens of kilobytes, so this is about 100 MB, the footers of 4 billion rows.
+/// The most parsed segment footers that are cached. One is some tens of kilobytes, so this is about 100 MB, the footers of 4 billion rows.
 const FOOTERS_MAX: usize = 4096;
-/// Between two sweeps for what sealing and compaction have replaced. A reader of an old snapshot has to decode that again after each.
+/// The time between two sweeps that evict what sealing and compaction have replaced. A reader of an old snapshot has to decode that data
+/// again after each sweep.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The [`quire_scan::ColumnSource`] of a compute node.
+/// A compute node's source of table data: the page cache, the storage client, and the caches of delta rows, indexes and statistics.
+/// Implements [`quire_scan::ColumnSource`].
 pub struct PageColumns {
     this: Weak<PageColumns>,
     cache: PageCache,
@@ -48,13 +50,13 @@ pub struct PageColumns {
     rows: RowDecoder,
     accesses: Accesses,
     pub(crate) single_values: SingleValues,
-    /// Pages of which storage was asked for some rows.
+    /// The pages from which storage has been asked for filtered rows.
     pub(crate) filtered: Mutex<HashSet<PageId>>,
     pub runs: RunForms,
-    /// How unique keys are computed.
+    /// The cache of compiled unique keys with expressions or predicates.
     pub forms: KeyForms,
     pub(crate) statistics: ManifestStatistics,
-    /// What was made of partitions' bounds.
+    /// The cache of parsed partition bounds.
     pub partitions: KnownPartitions,
     pub parts: KeptParts,
     pub(crate) looks: PageLooks,
@@ -115,8 +117,8 @@ impl PageColumns {
         Ok(footer)
     }
 
-    /// Frees what is cached of segments and delta rows that the newest snapshot does not have. Under steady updates the caches would
-    /// otherwise grow to their limits with rows that nobody reads again. Called whenever a segment or delta rows are new to the caches.
+    /// Evicts the cached segments and delta rows that the newest snapshot does not have, if a sweep is due. Under steady updates the caches
+    /// would otherwise fill with rows that are never read again. Called whenever a segment or delta rows are new to the caches.
     fn sweep_if_due(&self) {
         let Some(mut swept) = self.swept.try_lock().filter(|swept| clock::since(**swept) >= SWEEP_INTERVAL) else { return };
         *swept = clock::now();
@@ -148,7 +150,8 @@ impl PageColumns {
         Ok(Some(moved(page, read)))
     }
 
-    /// Why an object is not there: a segment that a new snapshot names is lost; another was compacted or truncated, and is kept no longer.
+    /// Chooses the error for a missing segment: it is lost if a new snapshot still names it, and otherwise the reader's snapshot is too
+    /// old.
     async fn missing(&self, segment: &SegmentMeta, error: PageError) -> ScanError {
         let Ok(view) = self.client.snapshot().await else { return ScanError::Page(error) };
         let named = view.tables.values().any(|rows| rows.segments.has(segment.id));
@@ -161,7 +164,7 @@ impl PageColumns {
         }
     }
 
-    /// A table's rows at a snapshot. What its segments are like is asked for when that is not known yet.
+    /// Returns a table's segments and delta at a snapshot, fetching the segments' metadata if it is not cached.
     pub async fn rows(&self, view: &View, permit: Permit<'_>) -> Result<Arc<TableView>, ScanError> {
         let table = permit.table();
         let name = || table.name.clone();
@@ -170,7 +173,7 @@ impl PageColumns {
         rows.ok_or_else(|| ScanError::SnapshotTooOld { table: name() })
     }
 
-    /// The rows of a view's delta, in the schema of the table. What is not here yet is read in one request.
+    /// Returns the delta rows of a table view in the table's schema. Uncached batches are read in one request.
     pub async fn delta_runs(&self, table: &Arc<TableDef>, view: &TableView, lsn: Lsn) -> Result<Vec<VisibleRun>, ScanError> {
         let mut found = self.delta_now(table, &view.delta)?;
         loop {

@@ -24,7 +24,7 @@ pub struct TempFileLimit {
     pub used: Arc<AtomicU64>,
 }
 
-/// The runtime of a node, whose own disk manager has no limit.
+/// Returns a runtime that enforces the node's `--spill-limit`. The disk manager of `runtime` must have no limit.
 pub fn with_node_limit(runtime: &RuntimeEnv, bytes_max: u64) -> RuntimeEnv {
     let exceeded = |bytes_max| {
         SqlError::new(
@@ -36,7 +36,8 @@ pub fn with_node_limit(runtime: &RuntimeEnv, bytes_max: u64) -> RuntimeEnv {
     limited(runtime, Quota { bytes_max, used: Arc::default(), exceeded }, u64::MAX)
 }
 
-/// The runtime of a session's query. Its disk manager reports the limit, which a distributed query sends to the other nodes.
+/// Returns a runtime that enforces a session's `temp_file_limit`. Its disk manager reports the limit, which a distributed query sends to
+/// the other nodes.
 pub fn with_session_limit(runtime: &RuntimeEnv, bytes_max: u64, used: Arc<AtomicU64>) -> RuntimeEnv {
     let exceeded = |bytes_max| {
         SqlError::new(
@@ -47,7 +48,7 @@ pub fn with_session_limit(runtime: &RuntimeEnv, bytes_max: u64, used: Arc<Atomic
     limited(runtime, Quota { bytes_max, used, exceeded }, bytes_max)
 }
 
-/// The runtime for a session with this setting.
+/// Returns the runtime for a session: with its `temp_file_limit` if one is set, otherwise unchanged.
 pub(super) fn of_session(runtime: &Arc<RuntimeEnv>, limit: Option<&TempFileLimit>) -> Arc<RuntimeEnv> {
     match limit {
         Some(TempFileLimit { bytes_max: Some(bytes_max), used }) => Arc::new(with_session_limit(runtime, *bytes_max, used.clone())),
@@ -70,7 +71,7 @@ struct Quota {
     exceeded: fn(u64) -> SqlError,
 }
 
-/// One file's part of a quota. It is given back when the file and its writers are gone.
+/// One spill file's part of a quota. It is released when the file and its writers are dropped.
 struct Charge {
     quota: Quota,
     bytes: AtomicU64,

@@ -11,13 +11,14 @@ use datafusion::execution::runtime_env::RuntimeEnv;
 use crate::execution::spill_limits;
 use crate::execution::spill_limits::TempFileLimit;
 
-/// What operators run with: settings, the node's memory, and the session's room for spill files. Functions are in the plan by then.
+/// Builds the context in which a plan's operators run: settings, the node's memory pool and the session's spill limit. It has no functions,
+/// since the plan already contains them.
 pub fn task_context(state: &dyn PlannerSession) -> Arc<TaskContext> {
     let runtime = spill_limits::of_session(state.runtime_env(), state.config().get_extension::<TempFileLimit>().as_deref());
     of_parts(state.session_id().to_owned(), runtime, state.config().clone())
 }
 
-/// The same settings with other memory.
+/// Returns a task context with the same settings and another runtime, and so another memory pool.
 pub fn with_runtime(task: &TaskContext, runtime: RuntimeEnv) -> Arc<TaskContext> {
     of_parts(task.session_id(), Arc::new(runtime), task.session_config().clone())
 }

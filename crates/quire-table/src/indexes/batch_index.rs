@@ -1,4 +1,4 @@
-//! An index over a batch of delta rows or of a transaction's own, and the note of which entries of any order are dead.
+//! An index over a batch of delta rows or of a transaction's own rows, and a record of which index entries belong to deleted rows.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,20 +15,20 @@ use crate::indexes::key_range::Probe;
 use crate::indexes::spans::Index;
 use crate::row_reader::run_error;
 
-/// Rows that are indexed within a millisecond, and so on the thread that asks: by columns, and by what has to be computed.
+/// The most rows that are indexed on the calling thread, which takes under a millisecond: by plain columns, and (below) by computed keys.
 const QUICK_ROWS_MAX: usize = 8192;
 const QUICK_COMPUTED_ROWS_MAX: usize = 128;
 
 pub(crate) struct BatchIndex {
     keys: Keys,
-    /// Ascending by key, then by position: the head of each key, and its place in `keys`.
+    /// The first bytes of each key and its position in `keys`, sorted by key and then by position.
     sorted: Vec<(Head, u32)>,
-    /// Of a GIN index.
+    /// The batch's terms as an in-memory run, if the index is a GIN index.
     pub(crate) terms: Option<Run>,
     pub(crate) dead: DeadRanks,
 }
 
-/// The first bytes of a key, filled up with zeros. They decide most comparisons.
+/// The first 16 bytes of a key, padded with zeros. They decide most comparisons.
 type Head = (u64, u64);
 
 #[inline]
@@ -41,7 +41,7 @@ fn head(key: &[u8]) -> Head {
 }
 
 impl BatchIndex {
-    /// The index of a batch; `None` if it is not there, and takes long to make.
+    /// Returns a batch's index, building it if that is quick. Returns `None` if it is missing and slow to build.
     #[inline]
     pub(crate) fn at_hand<'a>(batch: &'a MemoryRows, index: &Index) -> Result<Option<&'a Arc<BatchIndex>>, SqlError> {
         if let Some(made) = batch.index(index.id()) {
@@ -53,7 +53,7 @@ impl BatchIndex {
         Ok(batch.index(index.id()))
     }
 
-    /// Makes the index, which the batch keeps.
+    /// Builds a batch's index and caches it in the batch.
     pub(crate) fn make(batch: &MemoryRows, index: &Index) -> Result<(), SqlError> {
         let rows = batch.rows.num_rows();
         let columns: SmallVec<[ArrayRef; 4]> = index.reads.iter().map(|at| batch.rows.column(*at).clone()).collect();
@@ -73,7 +73,7 @@ impl BatchIndex {
         Ok(())
     }
 
-    /// The ranks of the keys in a probe's range.
+    /// Returns the ranks of the keys in a probe's range.
     pub(crate) fn ranks(&self, probe: &Probe) -> Range<u32> {
         let (low, high) = ((head(&probe.low), probe.low.as_slice()), (head(&probe.high), probe.high.as_slice()));
         let is_below = |entry: &(Head, u32), bound: (Head, &[u8])| {
@@ -98,29 +98,29 @@ impl BatchIndex {
     }
 }
 
-/// For each stretch of an order's entries, an LSN at which all its rows were seen to be deleted. They are at every later one, too, so
-/// the old versions of a hot row and the head of a queue are passed by stretches.
+/// For each block of consecutive index entries, an LSN at which all their rows were seen to be deleted. Later snapshots skip such blocks:
+/// the old versions of a hot row, or the head of a queue.
 pub(crate) struct DeadRanks {
     entries: usize,
     since: OnceLock<Box<[AtomicU64]>>,
 }
 
 impl DeadRanks {
-    /// The entries of a stretch. A walk checks up to so many one by one at each end of the dead ones.
+    /// The number of index entries that are marked dead together. A walk checks up to this many one by one at each end of the dead entries.
     pub(crate) const STRETCH: u32 = 16;
 
     pub(crate) fn new(entries: usize) -> DeadRanks {
         DeadRanks { entries, since: OnceLock::new() }
     }
 
-    /// All rows in the stretch of this rank are deleted at the LSN.
+    /// Records that all rows in the block of entries around `rank` are deleted as of `lsn`.
     pub(crate) fn note(&self, rank: u32, lsn: Lsn) {
         let stretches = self.entries.div_ceil(DeadRanks::STRETCH as usize);
         let since = self.since.get_or_init(|| (0..stretches).map(|_| AtomicU64::new(u64::MAX)).collect());
         since[(rank / DeadRanks::STRETCH) as usize].fetch_min(lsn.0, Ordering::Relaxed);
     }
 
-    /// Removes the stretches that are dead at an LSN from both ends of a range.
+    /// Removes the blocks of entries that are dead at `lsn` from both ends of a range of ranks.
     #[inline]
     pub(crate) fn trim(&self, ranks: &mut Range<u32>, lsn: Lsn) {
         let Some(since) = self.since.get() else { return };

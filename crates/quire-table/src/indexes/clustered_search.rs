@@ -1,4 +1,5 @@
-//! Keys in a row group whose rows lie in their order: a search in the key columns, or first in the marks if those are not in memory.
+//! Searches a row group whose rows are stored in key order: in the key columns, or first in the marks (sampled keys) if the columns are not
+//! in memory.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -21,7 +22,8 @@ fn column_of(part: &RunPart) -> (ColumnId, SqlType) {
     (part.column.expect("rows are sorted by columns"), part.ty)
 }
 
-/// The ranks within the span of the rows in a probe's range. `scratch` is any buffer.
+/// Returns the ranks, within a clustered span, of the rows in a probe's range; `None` if data must be fetched first. `scratch` is any
+/// buffer.
 pub(crate) fn ranks(
     reader: &mut RowReader,
     parts: &[RunPart],
@@ -61,7 +63,7 @@ pub(crate) fn ranks(
     Ok(found.map(|(start, end)| start - span.rows.start..end - span.rows.start))
 }
 
-/// Where the probe begins if the keys are numbers from a sequence.
+/// Guesses the position at which a probe begins, if the keys are dense integers as from a sequence.
 fn guess(first: &RunPart, span: &Span, probe: &Probe) -> Option<u32> {
     if !matches!(first.ty, SqlType::Int4 | SqlType::Int8) {
         return None;
@@ -74,7 +76,7 @@ fn guess(first: &RunPart, span: &Span, probe: &Probe) -> Option<u32> {
     (last.max(1)..=2 * last).contains(&width).then(|| span.rows.start + (offset * last / width) as u32)
 }
 
-/// The position of the first row that is not below a key.
+/// Returns the position of the first row that is not below `key`, using the span's sampled keys; `None` if data must be fetched first.
 fn by_marks(
     reader: &mut RowReader,
     parts: &[RunPart],
@@ -100,7 +102,8 @@ fn keys_around(reader: &mut RowReader, parts: &[RunPart], span: &Span, position:
     (columns.len() == parts.len()).then_some(columns)
 }
 
-/// Appends the key of the row at a position. `columns` are kept from one row to the next. False if they have to be fetched.
+/// Appends the key of the row at a position to `out`. `columns` caches the key columns between rows. Returns false if they must be fetched
+/// first.
 pub(crate) fn write_key(
     reader: &mut RowReader,
     parts: &[RunPart],
@@ -122,7 +125,7 @@ fn write_cell(part: &RunPart, column: &Window, position: u32, out: &mut Vec<u8>)
     write_value(part, &RowValue::from_array(values, row, part.ty), out).map(drop)
 }
 
-/// Finds the first row that is not below a key.
+/// A search in sorted key columns for the first row that is not below a key.
 struct Search<'a> {
     parts: &'a [RunPart],
     columns: &'a [Window],
@@ -156,7 +159,7 @@ impl Search<'_> {
         Ok(rows.start)
     }
 
-    /// Gallops away from a guess, in steps that grow, until it has passed the row.
+    /// Finds the first row that is not below `key`, searching outward from the guess `at` in growing steps.
     fn near(&mut self, mut at: u32, mut rows: Range<u32>, key: &[u8]) -> Result<u32, SqlError> {
         let mut step = 1;
         while rows.contains(&at) {

@@ -29,7 +29,7 @@ pub(crate) struct ComputedIndexes {
 }
 
 impl ComputedIndexes {
-    /// The indexes for a scan of a session. `None` if the table has none.
+    /// Returns the computed indexes that a session's scan may search, or `None` if the table has none.
     pub(crate) fn of_session(state: &dyn Session, source: &PageColumns, table: &Arc<TableDef>) -> Option<Arc<ComputedIndexes>> {
         let searched = has_any(table).then(|| state.config().get_extension::<SearchedForms>()).flatten()?;
         let forms = searched
@@ -39,13 +39,14 @@ impl ComputedIndexes {
         Some(Arc::new(ComputedIndexes { access: source.access(table), forms: forms.ok()? }))
     }
 
-    /// The indexes for a share of another node's scan: those that this node has compiled, and that no setting can change.
+    /// Returns the computed indexes for a worker's share of a distributed scan: those that this node has compiled and that depend on no
+    /// setting.
     pub(crate) fn of_worker(source: &PageColumns, table: &Arc<TableDef>) -> Option<Arc<ComputedIndexes>> {
         let forms = || source.runs.known(table).iter().filter(|form| form.settings.is_none()).cloned().collect();
         has_any(table).then(|| Arc::new(ComputedIndexes { access: source.access(table), forms: forms() }))
     }
 
-    /// The searches that narrow these filters, in the order in which a scan tries them.
+    /// Returns the index searches that narrow these filters, in the order in which a scan tries them.
     pub(crate) fn finders(&self, filters: &[Arc<dyn PhysicalExpr>]) -> Vec<Arc<dyn RowFinder>> {
         let by_key = |form: &Arc<RunForm>| Some(Arc::new(ComputedLookup::of(&self.access, form, filters)?) as Arc<dyn RowFinder>);
         let by_terms = |form: &Arc<RunForm>| Some(Arc::new(TermLookup::of(&self.access, form, filters)?) as Arc<dyn RowFinder>);

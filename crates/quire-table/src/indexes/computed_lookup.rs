@@ -1,4 +1,4 @@
-//! `WHERE lower(email) = 'x'` in a scan: rows are looked for in the runs of an index that begins with the expression.
+//! Answers `WHERE lower(email) = 'x'` in a scan from the runs of an index that begins with the expression.
 
 use std::sync::Arc;
 
@@ -19,10 +19,10 @@ use crate::indexes::run_form::{IndexExpressions, RunForm};
 use crate::indexes::scan_lookup::{SpanSearch, external};
 use crate::indexes::spans::Index;
 
-/// Values that are looked for one by one.
+/// The longest IN list whose values are looked up in an index one by one.
 const VALUES_MAX: usize = 64;
 
-/// What predicates say that the first expression of an index equals.
+/// A scan's lookup in an expression index, for the values that its filters require of the index's first expression.
 pub(crate) struct ComputedLookup {
     name: String,
     access: Arc<TableAccess>,
@@ -32,7 +32,7 @@ pub(crate) struct ComputedLookup {
 
 impl ComputedLookup {
     pub(crate) fn of(access: &Arc<TableAccess>, form: &Arc<RunForm>, filters: &[Arc<dyn PhysicalExpr>]) -> Option<ComputedLookup> {
-        // Documents that mean the same may be written in many ways.
+        // Types whose equal values can be written in several ways, such as documents, are not looked up.
         let first =
             form.parts.first().filter(|part| form.scheme.is_none() && !part.ty.has_keys() && !matches!(part.ty, SqlType::Composite(_)))?;
         let expr = first.expr.as_ref()?;
@@ -64,7 +64,8 @@ impl RowFinder for ComputedLookup {
     }
 }
 
-/// The index of a form. If the filters do not repeat its predicate, an index in memory by its first key, of all rows.
+/// Returns the index for a form. If the filters do not repeat the form's predicate, returns an in-memory index over all rows by the form's
+/// first key.
 pub(crate) fn index_for(access: &TableAccess, form: &Arc<RunForm>, filters: &[Arc<dyn PhysicalExpr>]) -> Option<Arc<Index>> {
     let is_repeated = |condition| filters.iter().flat_map(split_conjunction).any(|filter| is_same(filter, condition));
     if form.predicate.iter().flat_map(split_conjunction).all(is_repeated) {
@@ -82,7 +83,7 @@ pub(crate) fn index_for(access: &TableAccess, form: &Arc<RunForm>, filters: &[Ar
     Some(access.index(&Arc::new(RunForm::of_index(&access.def, UNDECLARED, &index, sql.as_ref()).pop()?)))
 }
 
-/// The values of which a filter says that the expression is one; NULL is none.
+/// Returns the non-null constants to which a filter restricts `expr`, by `=` or IN.
 fn values_of(filter: &Arc<dyn PhysicalExpr>, expr: &Arc<dyn PhysicalExpr>, ty: SqlType) -> Option<Vec<ArrayRef>> {
     if let Some(list) = filter.downcast_ref::<InListExpr>() {
         let is_it = !list.negated() && list.len() <= VALUES_MAX && is_same(list.expr(), expr);
@@ -100,7 +101,7 @@ fn values_of(filter: &Arc<dyn PhysicalExpr>, expr: &Arc<dyn PhysicalExpr>, ty: S
     Some(vec![value])
 }
 
-/// A literal as a value of the type that it was compared as.
+/// Returns a literal as a one-row array of the type `ty`, if it is not null and compares exactly as that type.
 fn constant(expr: &Arc<dyn PhysicalExpr>, ty: SqlType) -> Option<ArrayRef> {
     let value: ScalarValue = match expr.downcast_ref::<CastExpr>() {
         Some(cast) => cast.expr().downcast_ref::<Literal>()?.value().cast_to(cast.cast_type()).ok()?,
@@ -114,7 +115,7 @@ fn constant(expr: &Arc<dyn PhysicalExpr>, ty: SqlType) -> Option<ArrayRef> {
     array.is_valid(0).then_some(array)
 }
 
-/// Whether two expressions are one but for the places of the columns, which both name.
+/// Whether two expressions are equal when columns are compared by name and not by position.
 pub(crate) fn is_same(a: &Arc<dyn PhysicalExpr>, b: &Arc<dyn PhysicalExpr>) -> bool {
     match (a.downcast_ref::<Column>(), b.downcast_ref::<Column>()) {
         (Some(a), Some(b)) => return a.name() == b.name(),
@@ -130,7 +131,7 @@ pub(crate) fn is_same(a: &Arc<dyn PhysicalExpr>, b: &Arc<dyn PhysicalExpr>) -> b
     of_a.len() == of_b.len() && of_a.iter().zip(&of_b).all(|(a, b)| is_same(a, b)) && unplaced(a) == unplaced(b)
 }
 
-/// An expression's text with all its columns in one place.
+/// Returns an expression's text without the positions of its columns.
 fn unplaced(expr: &Arc<dyn PhysicalExpr>) -> String {
     let text = expr.to_string();
     let mut parts = text.split('@');

@@ -18,7 +18,8 @@ use quire_walk::Walk;
 
 use crate::scan_exec::ScanExec;
 
-/// The rule. It must run when all filters are in the scans, and parts of the plan are shared that will be.
+/// The physical rule that lets scans below ORDER BY … LIMIT use an index. It must run after filter pushdown and after subplans have been
+/// shared.
 #[derive(Debug)]
 pub struct IndexOrder;
 
@@ -46,7 +47,8 @@ impl PhysicalOptimizerRule for IndexOrder {
     }
 }
 
-/// The plan with its scans told, as far as every row of theirs comes to the top with this column as it is.
+/// Tells the scans in a plan that only their first `rows` rows by `column` are wanted, wherever all their rows reach the top with that
+/// column unchanged.
 fn with_first_rows(plan: &Arc<dyn ExecutionPlan>, column: usize, options: SortOptions, rows: usize) -> Result<Arc<dyn ExecutionPlan>> {
     if let Some(scan) = plan.downcast_ref::<ScanExec>() {
         return Ok(scan.first_rows(column, options, rows).map_or_else(|| plan.clone(), |scan| Arc::new(scan) as _));

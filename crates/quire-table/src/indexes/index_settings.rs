@@ -10,26 +10,26 @@ use quire_types::{Catalog, SchemaId};
 
 const BUILTIN_SCHEMA: &str = "pg_catalog";
 
-/// Names of parameters, each with its value.
+/// The names of run-time parameters, each with its value.
 pub type SettingValues = Vec<(String, String)>;
 
 #[derive(Default)]
 pub struct IndexSettings {
-    /// The parameters that conversions and built-in functions may read. Cached plans tell the values of these apart.
+    /// The parameters that conversions and built-in functions in the index may read. Their values are part of a cached plan's key.
     pub implicit: BTreeSet<&'static str>,
     /// The parameters that `current_setting` reads by a constant name.
     pub explicit: BTreeSet<String>,
-    /// A body computes the name of the parameter that it reads.
+    /// Whether a function that the index calls computes the name of a parameter that it reads.
     pub reads_any: bool,
-    /// A body reads the role or the clock.
+    /// Whether a function that the index calls reads the role or the clock.
     pub reads_session: bool,
-    /// The words of the bodies that may be looked up in the search path.
+    /// The words in the bodies of the index's functions that may be resolved through the search path.
     pub names: HashSet<String>,
-    /// The search path matters beyond those names.
+    /// Whether the keys depend on the search path other than through the resolution of `names`.
     pub reads_path: bool,
-    /// The search path of the index's calls, unless `values` has another.
+    /// The search path with which the index's functions run, unless `values` sets another.
     pub search_path: Vec<String>,
-    /// The values under which the form computes its keys.
+    /// The parameter values under which the index form computes its keys.
     pub values: SettingValues,
 }
 
@@ -62,7 +62,7 @@ impl IndexSettings {
         })
     }
 
-    /// The schemas that have an object of each name. `None` stands for `pg_catalog`.
+    /// Returns, for each name that the index's functions use, the schemas that have such an object. `None` stands for `pg_catalog`.
     fn schemas_by_name<'a>(&'a self, catalog: &'a Catalog) -> HashMap<&'a String, Vec<Option<SchemaId>>> {
         let objects = (catalog.functions.0.values().map(|function| (&function.name, function.schema)))
             .chain(catalog.types.0.values().map(|ty| (&ty.name, ty.schema)))
@@ -82,7 +82,7 @@ impl IndexSettings {
     }
 }
 
-/// The schemas in which a search path looks, in order. `None` stands for `pg_catalog`.
+/// Returns the schemas that a search path searches, in order. `None` stands for `pg_catalog`.
 fn schemas_of(catalog: &Catalog, search_path: &[String]) -> Vec<Option<SchemaId>> {
     let mut schemas = if search_path.iter().any(|name| name == BUILTIN_SCHEMA) { vec![] } else { vec![None] };
     for name in search_path {

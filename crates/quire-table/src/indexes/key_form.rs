@@ -1,7 +1,7 @@
-//! Keys of an index that is about more than columns: what its expressions give for a row, if its predicate takes the row.
+//! Computes the keys of an index with expressions or a predicate.
 //!
-//! To whoever compares keys, each is one value: the bytes of all its parts. A row that equals no other has none: one that is not in the
-//! index, and one with a NULL unless NULLS NOT DISTINCT was said.
+//! For comparisons, each key is one binary value: the bytes of all its parts. The key is null for a row that equals no other: one that the
+//! predicate excludes, or one with a null part unless the index is NULLS NOT DISTINCT.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -26,27 +26,27 @@ use crate::indexes::run_forms::Forms;
 use crate::indexes::unique_key::arrow_error;
 use crate::partitions::part_type;
 
-/// Forms that are kept of one table; there are seldom more.
+/// The most key forms that are cached for one table. A table seldom has more.
 const OF_TABLE_MAX: usize = 64;
-/// Tables that forms are kept of.
+/// The most tables for which key forms are cached.
 const TABLES_MAX: usize = 10_000;
 
-/// An index's keys, ready to evaluate.
+/// The compiled key expressions and predicate of an index, which compute one binary key for each row.
 pub struct KeyForm {
-    /// By which rows with a key are found.
+    /// The form of the run in which rows are looked up by this key.
     pub run: Arc<RunForm>,
-    /// The columns that it reads, in this order.
+    /// The columns that the keys and the predicate read, in the order in which they expect them.
     pub reads: Vec<ColumnId>,
-    /// The definition that it was made of, and those columns as they were.
+    /// The index definition that was compiled, and the schema of the columns that it read then.
     made_of: (IndexForm, SchemaRef),
     predicate: Option<Arc<dyn PhysicalExpr>>,
     keys: Vec<(Arc<dyn PhysicalExpr>, SqlType)>,
-    /// The types of the keys before a collation has made sort keys of some.
+    /// The types of the keys as users see them, before collations turn some into sort keys.
     shown_types: Vec<SqlType>,
     /// For each key, the collation by which texts of different bytes may be equal.
     pub collations: Vec<Option<Collation>>,
     encoder: RowConverter,
-    /// The keys as a violation names them, once somebody has said how.
+    /// The keys' text for the message of a unique violation, once [`KeyForm::named`] has set it.
     names: OnceLock<String>,
 }
 
@@ -68,7 +68,7 @@ impl KeyForm {
         self.run.settings.as_deref()
     }
 
-    /// Has violations name the keys so.
+    /// Sets the text by which unique violations name the keys, unless it is already set.
     pub fn named(self: Arc<KeyForm>, names: impl FnOnce() -> String) -> Arc<KeyForm> {
         self.names.get_or_init(names);
         self
@@ -79,17 +79,17 @@ impl KeyForm {
         RecordBatch::try_new_with_options(self.made_of.1.clone(), columns, &options).map_err(arrow_error)
     }
 
-    /// The values of one key's parts, as its run takes them.
+    /// Decodes the binary key at `row` into the values of its parts, as the index's run expects them.
     pub fn parts(&self, keys: &ArrayRef, row: usize) -> Result<Vec<ArrayRef>, SqlError> {
         self.encoder.convert_rows([self.encoder.parser().parse(keys.as_binary::<i32>().value(row))]).map_err(arrow_error)
     }
 
-    /// The field of the column that keys are.
+    /// Returns the Arrow field of a column of computed binary keys.
     pub fn field() -> Field {
         Field::new("key", DataType::Binary, true)
     }
 
-    /// The keys of rows, given the columns that the form reads.
+    /// Computes the binary key of each row from the columns that the index reads.
     pub fn of_rows(&self, columns: Vec<ArrayRef>, rows: usize) -> Result<ArrayRef, SqlError> {
         let all = self.batch(columns, rows)?;
         let inside = self.predicate.as_ref().map(|predicate| taken(predicate, &all)).transpose()?;
@@ -116,8 +116,8 @@ impl KeyForm {
         Ok(Arc::new(keys.finish()))
     }
 
-    /// Likewise of rows that are there already. Deleted ones are among them, older than the index, of which an expression may have no value
-    /// (`a / b`): they have no key.
+    /// Computes the binary keys of stored rows. A row for which an expression fails (`a / b`) gets no key: it may be a deleted row that is
+    /// older than the index.
     pub(crate) fn of_stored(&self, columns: Vec<ArrayRef>, rows: usize) -> Result<ArrayRef, SqlError> {
         let error = match self.of_rows(columns.clone(), rows) {
             Err(error) if is_error_of_row(&error) => error,
@@ -132,7 +132,7 @@ impl KeyForm {
         }
     }
 
-    /// `Key (lower(email))=(x) already exists.`
+    /// Formats the detail of a unique violation: `Key (lower(email))=(x) already exists.`
     pub fn describe(&self, key: &ArrayRef, row: usize, time_context: &TimeContext<'_>) -> String {
         // A collation's sort key does not tell its text.
         if self.run.parts.iter().any(|part| part.is_collated) {
@@ -142,7 +142,7 @@ impl KeyForm {
         format!("{} already exists.", self.shown(&parts, time_context))
     }
 
-    /// `Key (lower(email))=(x)`, of the parts' values in a row.
+    /// Formats the values of a key's parts for an error's detail: `Key (lower(email))=(x)`.
     pub fn described(&self, parts: &[ArrayRef], time_context: &TimeContext<'_>) -> Result<String, SqlError> {
         let typed = parts.iter().zip(&self.shown_types).map(|(part, ty)| arrow::compute::cast(part, &ty.arrow()));
         Ok(self.shown(&typed.collect::<Result<Vec<_>, _>>().map_err(arrow_error)?, time_context))
@@ -160,7 +160,7 @@ impl KeyForm {
     }
 }
 
-/// The rows for which a predicate is true.
+/// Evaluates an index's predicate for each row, with null as false.
 fn taken(predicate: &Arc<dyn PhysicalExpr>, rows: &RecordBatch) -> Result<BooleanArray, SqlError> {
     let value = predicate.evaluate(rows).and_then(|v| v.into_array(rows.num_rows())).map_err(datafusion_error)?;
     let value = value.as_boolean_opt().ok_or_else(|| SqlError::internal("the predicate of an index is not boolean"))?;
@@ -173,7 +173,7 @@ fn value(expr: &Arc<dyn PhysicalExpr>, ty: SqlType, rows: &RecordBatch) -> Resul
     Ok(one_spelling(&array, ty))
 }
 
-/// Columns of a table as forms read them.
+/// Returns the schema of the table columns that an index reads, all nullable.
 fn columns_of(table: &TableDef, reads: &[ColumnId]) -> SchemaRef {
     let all = table.arrow_schema_nullable();
     let position = |id: &ColumnId| table.columns.iter().position(|column| column.id == *id);
@@ -181,13 +181,13 @@ fn columns_of(table: &TableDef, reads: &[ColumnId]) -> SchemaRef {
     Arc::new(Schema::new(fields))
 }
 
-/// The forms of all tables' indexes, so that not each statement makes them anew.
+/// A node's cache of the compiled keys of all tables' indexes.
 #[derive(Default)]
 pub struct KeyForms(Mutex<HashMap<TableId, Vec<(Forms, Arc<KeyForm>)>>>);
 
 impl KeyForms {
-    /// The form of a table's index; `make` gives what it takes when it is not there. `runs` are the table's current ones: they are made
-    /// again when its definition or a function changes, and the form with them. The form's settings pass `has_values`.
+    /// Returns the cached key form of a table's index, or compiles it from the expressions that `make` returns. A cached form must belong
+    /// to `runs`, the table's current run forms, and its settings must pass `has_values`.
     pub fn get(
         &self,
         table: &TableDef,

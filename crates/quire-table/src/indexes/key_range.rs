@@ -1,4 +1,4 @@
-//! What a cursor looks for, as values and as the bytes that runs are sorted by.
+//! The range of keys that a cursor seeks: as values, and as the bytes by which runs are sorted.
 
 use std::ops::Bound;
 
@@ -11,18 +11,18 @@ use smallvec::SmallVec;
 
 use crate::indexes::run_form::{FAILED_KEY, RunPart};
 
-/// Above every key of values.
+/// An encoded key that is greater than every key of values.
 pub(crate) const BEYOND_ALL: &[u8] = &[u8::MAX];
-/// Room for four numbers, or a short text.
+/// The initial capacity of a probe's key buffer: four numbers, or a short text.
 const KEY_BYTES: usize = 48;
 
-/// The rows whose first keys equal some values, and whose next keys lie between bounds.
+/// A range of an index: the rows whose first keys equal some values, and whose next keys lie between bounds.
 ///
-/// Bounds are in the order of values, whatever the index's direction, and leave out NULLs. A bound of several values may admit more rows
-/// than the comparison of rows does; all else is exact.
+/// Bounds are in the order of values, whatever the index's direction, and exclude nulls. A bound of several values may admit more rows than
+/// the row comparison does; everything else is exact.
 #[derive(Clone, Copy)]
 pub struct KeyRange<'a> {
-    /// NULL finds NULL.
+    /// The values that the first keys must equal. A null value finds null keys.
     pub equal: &'a [RowValue],
     pub lower: Bound<&'a [RowValue]>,
     pub upper: Bound<&'a [RowValue]>,
@@ -37,20 +37,20 @@ impl<'a> KeyRange<'a> {
     }
 }
 
-/// The keys from `low` on and below `high`. The default has none.
+/// A range of encoded index keys, from `low` inclusive to `high` exclusive. The default is empty.
 #[derive(Default)]
 pub struct Probe {
     pub(crate) low: Vec<u8>,
     pub(crate) high: Vec<u8>,
-    /// Where each of the equal parts ends in `low`.
+    /// The offset in `low` at which each key part with an equality ends.
     pub(crate) equal_ends: SmallVec<[usize; 4]>,
-    /// The bounds as they were, if they are longer than the keys of runs and have been widened.
+    /// The original bounds, if they were longer than the keys that runs store and have been truncated and widened.
     pub uncut: Option<Box<[Vec<u8>; 2]>>,
-    /// The probe is for the rows whose keys have failed, of which the bounds of pages say nothing.
+    /// Whether the probe seeks the rows whose key expressions have failed. Page bounds say nothing about such rows.
     pub(crate) seeks_failed: bool,
 }
 
-/// Where a value lies, seen from the key that was written for it. No key is between the two.
+/// Where a value lies relative to the nearest key that its column's type can represent. No key is between the two.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fit {
     Exact,
@@ -73,7 +73,7 @@ impl Probe {
         self.seeks_failed = false;
     }
 
-    /// The rows for which an expression or the predicate of the index fails.
+    /// Sets the probe to find the rows for which an expression or the predicate of the index fails.
     pub(crate) fn set_failed(&mut self) {
         self.clear();
         self.low.extend_from_slice(FAILED_KEY);
@@ -103,7 +103,7 @@ impl Probe {
         Ok(())
     }
 
-    /// The keys that begin with a row of these columns.
+    /// Sets the probe to the keys that begin with the values of `columns` at `row`.
     pub fn set_row(&mut self, parts: &[RunPart], columns: &[ArrayRef], row: usize) -> Result<(), SqlError> {
         self.clear();
         for (part, column) in parts.iter().zip(columns) {
@@ -114,7 +114,7 @@ impl Probe {
         Ok(())
     }
 
-    /// The keys whose first part is NULL, or else those whose first part is not.
+    /// Sets the probe to the keys whose first part is null, or to those whose first part is not null.
     pub(crate) fn set_null(&mut self, first: &RunPart, is_null: bool) {
         self.clear();
         if is_null {
@@ -125,7 +125,7 @@ impl Probe {
         self.end_prefix();
     }
 
-    /// The keys that begin with `low`.
+    /// Sets the upper bound so that the probe covers the keys that begin with `low`.
     fn end_prefix(&mut self) {
         self.high.extend_from_slice(&self.low);
         key_successor(&mut self.high);
@@ -146,7 +146,7 @@ impl Probe {
     }
 }
 
-/// Completes one end of a probe. `outside` is where the values lie that the bound leaves out. False if the bound is NULL.
+/// Appends a bound to one end of a probe. `outside` is the side on which the excluded values lie. Returns false if the bound is null.
 fn write_bound(parts: &[RunPart], bound: Bound<&[RowValue]>, outside: Fit, out: &mut Vec<u8>) -> Result<bool, SqlError> {
     let descending = parts[0].order.descending;
     let mut is_inclusive = !matches!(bound, Bound::Excluded(_));
@@ -174,7 +174,7 @@ fn write_bound(parts: &[RunPart], bound: Bound<&[RowValue]>, outside: Fit, out: 
     Ok(true)
 }
 
-/// Appends one part of a key: the value, or the nearest one that the part's type has.
+/// Appends one part of an encoded key: the value, or the nearest value that the part's type can represent.
 #[inline]
 pub(crate) fn write_value(part: &RunPart, value: &RowValue, out: &mut Vec<u8>) -> Result<Fit, SqlError> {
     match (value, part.ty) {
@@ -210,7 +210,8 @@ fn write_other(part: &RunPart, value: &RowValue, out: &mut Vec<u8>) -> Result<Fi
     Ok(Fit::Exact)
 }
 
-/// The greatest unscaled number from `least` to `greatest` that is not above a numeric, or else `least`.
+/// Returns the greatest unscaled number from `least` to `greatest` that is not above a numeric, or else `least`, and where the numeric lies
+/// relative to it.
 fn nearest(value: &RowValue, scale: i8, mut least: i128, mut greatest: i128) -> (i128, Fit) {
     if let Some(unscaled) = value.unscaled(scale).filter(|unscaled| (least..=greatest).contains(unscaled)) {
         return (unscaled, Fit::Exact);

@@ -1,4 +1,4 @@
-//! What the entries of an index's run are for given rows. Writers and readers of runs share this code, so they agree on each byte.
+//! Computes the entries of an index's run for given rows. Writers and readers of runs share this code, so they agree on each byte.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -16,61 +16,65 @@ use quire_values::terms::Scheme;
 use crate::execution::errors::datafusion_error;
 use crate::indexes::index_settings::IndexSettings;
 
-/// Part of each computed run's fingerprint. Raise it when terms change, or the result of an immutable function: the runs are then made again.
+/// A version number in the fingerprint of each computed index run. Raise it when terms or the results of an immutable function change: the
+/// runs are then rebuilt.
 const COMPUTED_VERSION: u32 = 2;
-/// Rows that are evaluated at once, between two checks for cancellation.
+/// The number of rows whose index keys are evaluated between two checks for cancellation.
 const BATCH_ROWS: usize = 8192;
-/// The classes of errors that say nothing about a row: connections, conflicts, resources, locks, cancellation, the system, old snapshots, bugs.
+/// The SQLSTATE classes of errors that say nothing about a row: connections, conflicts, resources, locks, cancellation, the system, old
+/// snapshots, bugs.
 const PASSING_ERRORS: [&str; 8] = ["08", "40", "53", "55", "57", "58", "72", "XX"];
 /// The only key or term of a row for which an expression or the predicate fails. It lies above all keys of values.
 pub(crate) const FAILED_KEY: &[u8] = b"\xff\xfffailed";
 
 type Compiled = Arc<dyn PhysicalExpr>;
 
-/// One run of an index. An ordered index has one, and one more if it has collated keys; an inverted index has one for each key.
+/// The compiled definition of one run (sorted entries) of an index. An ordered index has one form, and one more if it has collated keys; an
+/// inverted index has one for each key.
 pub struct RunForm {
     pub id: RunId,
     /// The index's ordinal among the table's constraints.
     pub ordinal: u32,
     pub index: IndexForm,
-    /// Which of the index's keys is the first of `parts`.
+    /// The position among the index's keys of the first of `parts`.
     pub(crate) first_key: usize,
-    /// The columns that it reads, in this order.
+    /// The columns that the run's keys and predicate read, in the order in which they expect them.
     pub reads: Vec<ColumnId>,
     pub parts: Vec<RunPart>,
     pub predicate: Option<Compiled>,
     /// How a value becomes terms, if the index is inverted.
     pub scheme: Option<Scheme>,
-    /// Whether rows may have [`FAILED_KEY`]. No other search finds such a row, so each reader has to look for them.
+    /// Whether rows may have [`FAILED_KEY`] because an expression fails. No other search finds such a row, so each reader has to look for
+    /// them.
     pub may_fail: bool,
     pub settings: Option<Arc<IndexSettings>>,
     plain: Option<PlainRun>,
     schema: SchemaRef,
 }
 
-/// One part of a run's keys.
+/// One column or expression of the keys of an index run.
 pub struct RunPart {
     pub ty: SqlType,
     pub order: KeyOrder,
     pub column: Option<ColumnId>,
-    /// Over the columns that the form reads; `None` for a bare column.
+    /// The key expression over the columns that the run form reads, or `None` for a bare column.
     pub expr: Option<Compiled>,
-    /// Whether its values are the sort keys of a collation.
+    /// Whether the key part's values are the sort keys of a collation.
     pub(crate) is_collated: bool,
 }
 
-/// The compiled SQL of an index.
+/// The compiled key expressions and predicate of an index.
 #[derive(Default)]
 pub struct IndexExpressions {
     pub reads: Vec<ColumnId>,
-    /// One for each key.
+    /// The compiled expression of each key of the index.
     pub keys: Vec<Compiled>,
     pub predicate: Option<Compiled>,
-    /// The definitions that their values depend on, as text.
+    /// The text of the definitions on which the values of the index's expressions depend.
     pub definitions: String,
     /// Whether a key or the predicate may raise an error for a row.
     pub may_fail: bool,
-    /// `None` if they run no user's definition and read no run-time parameter.
+    /// The run-time parameters that the expressions depend on. `None` if they run no user-defined code and read no parameter.
     pub settings: Option<Arc<IndexSettings>>,
 }
 
@@ -85,26 +89,26 @@ impl RunPart {
         })
     }
 
-    /// Whether its bytes sort as its values do. Otherwise they only tell which values are equal.
+    /// Whether the key part's encoded bytes sort as its values do. Otherwise the bytes only show which values are equal.
     #[inline]
     pub fn is_ordered(&self) -> bool {
         !matches!(self.ty, SqlType::Enum(_) | SqlType::Array(_) | SqlType::Composite(_))
     }
 
-    /// Whether the methods of [`KeyOrder`] take its values as they are.
+    /// Whether [`KeyOrder`] can encode the key part's values without normalizing them first.
     #[inline]
     pub(crate) fn is_direct(&self) -> bool {
         has_direct_keys(self.ty)
     }
 
-    /// Appends a value of its type to a key.
+    /// Encodes the value at `row` as this key part, and appends it to `out`.
     #[inline]
     pub fn push(&self, values: &ArrayRef, row: usize, out: &mut Vec<u8>) -> Result<(), SqlError> {
         let value = unpack(&values.slice(row, 1), &self.ty.arrow()).map_err(run_error)?;
         self.order.value(self.normal(value).as_ref(), 0, out).map_err(run_error)
     }
 
-    /// The values in a form in which equal ones have the same bytes.
+    /// Normalizes values so that equal values have the same bytes.
     fn normal(&self, values: ArrayRef) -> ArrayRef {
         match self.ty {
             _ if self.is_direct() => values,
@@ -115,13 +119,13 @@ impl RunPart {
 }
 
 impl RunForm {
-    /// The forms of all indexes that have neither an expression nor a predicate.
+    /// Returns the run forms of all of a table's indexes that have neither an expression nor a predicate.
     pub(crate) fn without_sql(table: &TableDef) -> Vec<Arc<RunForm>> {
         let bare = declared_indexes(table).filter(|(_, index)| index.texts().next().is_none());
         bare.flat_map(|(ordinal, index)| RunForm::of_index(table, ordinal, &index, None)).map(Arc::new).collect()
     }
 
-    /// The forms of an index, given its SQL if it has any.
+    /// Returns the run forms of an index, given its compiled expressions if it has any.
     pub fn of_index(table: &TableDef, ordinal: u32, index: &IndexForm, sql: Option<&IndexExpressions>) -> Vec<RunForm> {
         let form = |keys: Range<usize>| RunForm::new(table, ordinal, index, keys, sql);
         match index.method {
@@ -154,12 +158,13 @@ impl RunForm {
         })
     }
 
-    /// Whether a segment's rows are in the run's order, so that it has no such run.
+    /// Whether a segment's rows are stored in this run's order, so that the segment needs no such run.
     pub(crate) fn is_clustered(&self, footer: &Footer) -> bool {
         self.plain.as_ref().is_some_and(|plain| plain.is_clustered(footer.sorted_by()))
     }
 
-    /// The whole keys or the terms of rows. Equal keys are in the order of their rows. `columns` are those that the form reads, and may be packed.
+    /// Computes the untruncated keys or the terms of rows. Equal keys are in row order. `columns` are the columns that the form reads, and
+    /// may be packed.
     pub fn keys(&self, columns: &[ArrayRef], rows: usize) -> Result<Keys, SqlError> {
         let mut keys = Keys::default();
         // Each commit and each own row comes this way, mostly with one row.
@@ -177,12 +182,12 @@ impl RunForm {
         Ok(keys)
     }
 
-    /// An empty run of its kind.
+    /// Returns an empty run builder: for terms if the index is inverted, otherwise for keys.
     pub fn builder(&self) -> RunBuilder {
         if self.scheme.is_some() { RunBuilder::of_terms() } else { RunBuilder::of_keys() }
     }
 
-    /// Adds the rows at these positions to a run. `columns` are as for [`RunForm::keys`].
+    /// Adds the index entries of the rows at `positions` to a run. `columns` are the columns that the form reads.
     pub fn add(&self, run: &mut RunBuilder, columns: &[ArrayRef], positions: Range<u32>) -> Result<(), SqlError> {
         let failed = self.each_batch(columns, positions, &mut |parts, positions| match self.scheme {
             Some(scheme) => scheme.each_term(&parts[0].0, &mut |row, term| run.push(term, &[positions[row]])).map_err(datafusion_error),
@@ -194,7 +199,7 @@ impl RunForm {
         Ok(())
     }
 
-    /// Gives the positions of the rows that have failed.
+    /// Evaluates the keys in batches and passes them to `take`. Returns the positions of the rows for which evaluation failed.
     fn each_batch(&self, columns: &[ArrayRef], all: Range<u32>, take: &mut TakeBatch<'_>) -> Result<Vec<u32>, SqlError> {
         let mut failed = vec![];
         for start in (0..all.len()).step_by(BATCH_ROWS) {
@@ -204,7 +209,7 @@ impl RunForm {
         Ok(failed)
     }
 
-    /// Halves rows that fail until the failed ones are found.
+    /// Evaluates the keys of some rows and passes them to `take`. On an error it bisects the rows, and adds the failing ones to `failed`.
     fn take_rows(&self, rows: &RecordBatch, positions: &[u32], take: &mut TakeBatch<'_>, failed: &mut Vec<u32>) -> Result<(), SqlError> {
         quire_kit::cancel::check().map_err(|_| SqlError::cancelled())?;
         match self.entries(rows, positions) {
@@ -221,7 +226,7 @@ impl RunForm {
         Ok(())
     }
 
-    /// The values of each part for the rows that the predicate takes, and the positions of those rows.
+    /// Returns the values of each key part for the rows that satisfy the index's predicate, and the positions of those rows.
     fn entries(&self, rows: &RecordBatch, positions: &[u32]) -> Result<(Vec<(ArrayRef, KeyOrder)>, Vec<u32>), SqlError> {
         let (mut rows, mut positions) = (rows.clone(), positions.to_vec());
         if let Some(predicate) = &self.predicate {
@@ -249,7 +254,7 @@ impl RunForm {
     }
 }
 
-/// Takes the values of each part for some rows that are in the index, and the positions of those rows.
+/// A callback that receives the values of each key part for some indexed rows, and the positions of those rows.
 type TakeBatch<'a> = dyn FnMut(&[(ArrayRef, KeyOrder)], &[u32]) -> Result<(), SqlError> + 'a;
 
 /// A table's indexes, with their ordinals among its constraints.

@@ -1,4 +1,4 @@
-//! The forms of all tables' runs, which sessions share, and the tables in which a lookup has missed a run.
+//! Caches the run forms of all tables for all sessions, and records the tables in which a lookup has missed a run.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -11,13 +11,13 @@ use quire_types::{Catalog, SegmentMeta, TableDef, TableId, UserFunctions, UserTy
 use crate::indexes::index_settings::IndexSettings;
 use crate::indexes::run_form::RunForm;
 
-/// Tables that forms are kept of.
+/// The most tables for which run forms are cached.
 const TABLES_MAX: usize = 10_000;
-/// Sets of forms that are kept of one table: older snapshots and open transactions may each see another definition, and sessions may
-/// have other settings.
+/// The most sets of run forms that are cached for one table. Older snapshots and open transactions may each see another definition, and
+/// sessions may have other settings.
 const OF_TABLE_MAX: usize = 32;
 
-/// The forms of one table.
+/// The run forms of all indexes of one table.
 pub type Forms = Arc<[Arc<RunForm>]>;
 
 #[derive(Default)]
@@ -40,12 +40,13 @@ impl Made {
 }
 
 impl RunForms {
-    /// The forms that were last used for a table's definition, by a session with any settings. Before any session has made them, those that need no session.
+    /// Returns the run forms that any session last used for a table definition. If there are none yet, returns the forms that need no
+    /// compilation.
     pub fn known(&self, table: &TableDef) -> Forms {
         self.find(table, |_| true).unwrap_or_else(|| RunForm::without_sql(table).into())
     }
 
-    /// The forms of a table in a catalog whose settings pass a test; `make` is called unless they are here.
+    /// Returns the cached run forms of a table whose settings pass `has_values`, or calls `make` and caches its result.
     pub fn get(
         &self,
         table: &TableDef,
@@ -83,7 +84,7 @@ impl RunForms {
         Some(made[0].forms.clone())
     }
 
-    /// Asks for the runs that a table's segments lack to be made in the background.
+    /// Requests that the index runs which a table's segments lack be built in the background.
     pub fn missed(&self, table: TableId) {
         let mut missed = self.missed.lock();
         if missed.len() < TABLES_MAX {
@@ -91,13 +92,13 @@ impl RunForms {
         }
     }
 
-    /// The tables for which that was asked since the last call.
+    /// Returns and clears the set of tables for which building index runs was requested.
     pub fn take_missed(&self) -> HashSet<TableId> {
         std::mem::take(&mut self.missed.lock())
     }
 }
 
-/// The runs that a segment should have and lacks, each once.
+/// Returns the forms of the index runs that a segment should have but lacks, without duplicates.
 pub fn lacking(forms: &[Arc<RunForm>], segment: &SegmentMeta, footer: &Footer) -> Vec<Arc<RunForm>> {
     let mut seen: HashSet<_> = footer.run_ids().collect();
     forms.iter().filter(|form| segment.rows >= RUN_ROWS_MIN && !form.is_clustered(footer) && seen.insert(form.id)).cloned().collect()

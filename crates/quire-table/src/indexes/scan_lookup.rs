@@ -1,4 +1,4 @@
-//! What a scan asks of indexes for one row group. It is answered from the same runs, and by the same walks, as a cursor is.
+//! Answers a scan's index lookups for one row group, with the same runs and walks that cursors use.
 
 use std::ops::{Bound, Range};
 use std::sync::Arc;
@@ -23,14 +23,14 @@ use crate::indexes::walk::{Lookup, Rows, Walk};
 use crate::page_reader::PageColumns;
 use crate::row_reader::RowReader;
 
-/// The search for a row group's first rows goes through one entry for so many of its rows. Beyond that a scan of it is quicker.
+/// The search for a row group's first rows reads at most one index entry for this many rows. Beyond that, scanning the row group is faster.
 const ROWS_PER_ENTRY: usize = 2;
 
 pub(crate) fn external(error: SqlError) -> ScanError {
     ScanError::Expression(DataFusionError::External(Box::new(error)))
 }
 
-/// See [`quire_scan::ColumnSource::find`].
+/// Finds the positions in a row group at which `column` has a sought value: see [`quire_scan::ColumnSource::find`].
 pub(crate) async fn find(
     source: &PageColumns,
     search: IndexSearch<'_>,
@@ -42,7 +42,7 @@ pub(crate) async fn find(
     span.find(sought).await
 }
 
-/// See [`quire_scan::ColumnSource::leading`].
+/// Finds the positions of a row group's first rows in the order of `column`: see [`quire_scan::ColumnSource::leading`].
 pub(crate) async fn leading(
     source: &PageColumns,
     search: IndexSearch<'_>,
@@ -61,7 +61,7 @@ pub(crate) async fn leading(
                 && budget > 0
                 && let Some(position) = span.next(&mut walk, backward).await?
             {
-                // Cut keys do not tell their order.
+                // Truncated keys do not determine the order.
                 if walk.has_cut_key(backward) {
                     return Ok(None);
                 }
@@ -73,7 +73,7 @@ pub(crate) async fn leading(
     Ok((found.len() == search.most).then_some(found))
 }
 
-/// See [`quire_scan::ColumnSource::few_rows`].
+/// Reads `columns` at a few positions of a row group: see [`quire_scan::ColumnSource::few_rows`].
 pub(crate) async fn few_rows(
     source: &PageColumns,
     search: IndexSearch<'_>,
@@ -112,7 +112,7 @@ fn values_at_hand(
     (values.len() == positions.len()).then(|| concatenated(&values).map_err(arrow_error)).transpose()
 }
 
-/// A search in the span that has a row group.
+/// An index search in the span that contains one row group.
 pub(crate) struct SpanSearch<'a> {
     search: IndexSearch<'a>,
     lookup: Lookup,
@@ -122,7 +122,8 @@ pub(crate) struct SpanSearch<'a> {
 }
 
 impl<'a> SpanSearch<'a> {
-    /// `None` if the span has no run, and none is worth making yet. `is_look_quick`: the scan's filters take little time for a row.
+    /// Prepares an index search in a row group. Returns `None` if there is no run, and none is worth building yet. `is_look_quick` says
+    /// that the scan's filters are cheap for each row.
     pub(crate) fn new(
         access: &TableAccess,
         index: Arc<Index>,
@@ -142,7 +143,7 @@ impl<'a> SpanSearch<'a> {
         Ok(Some(SpanSearch { search, lookup: Lookup::new(index, RowReader::new(source, search.table_rows)), span, row_group }))
     }
 
-    /// The positions in the row group of the rows whose first key is sought, ascending; `None` if they are too many.
+    /// Returns the ascending positions in the row group of the rows whose first key is sought, or `None` if there are too many.
     pub(crate) async fn find(&mut self, sought: &Sought) -> Result<Option<Vec<u32>>, SqlError> {
         let (mut found, mut budget) = (vec![], self.search.most * self.span.row_groups.len());
         for number in 0..if let Sought::Values(values) = sought { values.len() } else { 1 } {
@@ -188,7 +189,7 @@ impl<'a> SpanSearch<'a> {
         }
     }
 
-    /// The positions in the segment of the span's rows that may have these terms, ascending.
+    /// Returns the ascending positions in the segment of the span's rows that may contain the wanted terms.
     pub(crate) async fn with_terms(&mut self, wanted: Wanted) -> Result<Vec<u32>, SqlError> {
         self.lookup.terms = Some(wanted);
         self.lookup.probe.set(&[], &KeyRange::ALL)?;

@@ -1,6 +1,7 @@
-//! An index over a table's segments. It is made of spans: rows of one segment that one order covers.
+//! An index over a table's segments. It consists of spans: rows of one segment that one order covers.
 //!
-//! A segment with a stored run is one span. Otherwise each row group is one: its rows lie in the index's order, or it gets a run in memory.
+//! A segment with a stored run is one span. Otherwise each row group is a span: its rows are stored in the index's order, or it gets a run
+//! in memory.
 
 use std::ops::Range;
 use std::sync::atomic::AtomicBool;
@@ -23,18 +24,18 @@ use crate::indexes::key_runs::UNDECLARED;
 use crate::indexes::run_form::{RunForm, RunPart};
 use crate::page_reader::PageColumns;
 
-/// One order of a table's rows.
+/// One index over a table's segments: an order of its rows, with cached bounds and spans.
 pub struct Index {
     pub table: Arc<TableDef>,
-    /// `None` for all rows as they lie.
+    /// The index's run form, or `None` for all rows in storage order.
     pub form: Option<Arc<RunForm>>,
     /// The positions in the table of the columns that the form reads.
     pub reads: Vec<usize>,
-    /// Of the manifest that was used last.
+    /// A cache of the per-segment indexes for the list of segments that was used last.
     segments: Mutex<(Arc<Segments>, Arc<[Arc<SegmentIndex>]>)>,
-    /// What the page cache knows its runs in memory by.
+    /// The column id under which the page cache stores this index's in-memory runs.
     kept_as: OnceLock<Option<ColumnId>>,
-    /// Runs are made one at a time, which bounds the memory, and makes each once for all who want it.
+    /// The lock under which runs are built one at a time. It bounds memory, and builds each run once for all waiting readers.
     building: tokio::sync::Mutex<()>,
 }
 
@@ -48,21 +49,21 @@ pub(crate) struct SegmentIndex {
 pub struct Span {
     pub segment: Arc<SegmentMeta>,
     pub row_groups: Range<usize>,
-    /// Positions in the segment.
+    /// The positions of the span's rows in the segment.
     pub rows: Range<u32>,
     pub bounds: KeyBounds,
     pub order: SpanOrder,
     pub(crate) dead: DeadRanks,
-    /// The span's run has been seen to have no row whose keys have failed.
+    /// Whether the span's run is known to have no row whose key expressions have failed.
     pub(crate) has_no_failed_rows: AtomicBool,
 }
 
 pub enum SpanOrder {
     /// The index has no keys.
     None,
-    /// The rows lie in the index's order. With the key columns of the span's marks, once they have been asked for.
+    /// The rows are stored in the index's order. Holds the key columns of the span's marks (sampled keys), once fetched.
     Clustered(OnceLock<Option<Vec<ArrayRef>>>),
-    /// With whether a block of it was ever not to be had, so that a run in memory may stand for it.
+    /// The segment stores a run. The flag is set once a block of it could not be read, so that an in-memory run may replace it.
     Stored(StoredRun, AtomicBool),
     InMemory,
 }
@@ -79,18 +80,18 @@ impl Index {
         self.form.as_ref().map_or(0, |form| form.id.0)
     }
 
-    /// The parts of its keys; none if it has terms.
+    /// Returns the parts of the index's keys; none for an inverted index.
     #[inline]
     pub fn parts(&self) -> &[RunPart] {
         self.form.as_ref().filter(|form| form.scheme.is_none()).map_or(&[], |form| form.parts.as_slice())
     }
 
-    /// Whether each row has exactly one entry.
+    /// Whether each row has exactly one entry in the index.
     pub(crate) fn has_every_row(&self) -> bool {
         self.form.as_ref().is_none_or(|form| form.scheme.is_none() && !self.has_expressions())
     }
 
-    /// Whether it is one of the table's indexes, whose runs segments store.
+    /// Whether this is one of the table's declared indexes, whose runs segments store.
     pub(crate) fn is_declared(&self) -> bool {
         self.form.as_ref().is_some_and(|form| form.ordinal != UNDECLARED)
     }
@@ -114,7 +115,7 @@ impl Index {
         Arc::new(SegmentIndex { segment: segment.clone(), bounds, spans: OnceLock::new() })
     }
 
-    /// The span that has a row group.
+    /// Returns the index span that contains a row group.
     pub(crate) fn span(&self, source: &PageColumns, segment: &Arc<SegmentMeta>, row_group: usize) -> Result<Span, SqlError> {
         let (all, one) = (0..segment.row_groups.len(), row_group..row_group + 1);
         let (order, row_groups) = match &self.form {
@@ -134,7 +135,7 @@ impl Index {
         Ok(Span { segment: segment.clone(), dead, has_no_failed_rows, row_groups, rows, bounds, order })
     }
 
-    /// What the page cache knows a span's run in memory by.
+    /// Returns the id under which the page cache stores a span's in-memory run.
     pub(crate) fn page_of(&self, source: &PageColumns, span: &Span) -> Result<PageId, SqlError> {
         // Clones may give a column that a segment lacks different values.
         let missing = || self.reads.iter().map(|at| &self.table.columns[*at].missing).collect::<Vec<_>>();
@@ -143,14 +144,14 @@ impl Index {
         Ok(PageId { segment: span.segment.id, row_group: span.row_groups.start as u32, column })
     }
 
-    /// Has the run stored that a span's segment lacks, if it should have one.
+    /// Requests that the run which a span's segment lacks be built and stored, if the segment should have one.
     pub(crate) fn note_missed(&self, source: &PageColumns, span: &Span) {
         if span.segment.rows >= RUN_ROWS_MIN && self.is_declared() {
             source.runs.missed(self.table.id);
         }
     }
 
-    /// Makes a span's run in memory, and keeps it in the page cache.
+    /// Builds a span's run in memory, and puts it in the page cache.
     pub async fn build(&self, source: &PageColumns, span: &Span, counters: &ScanCounters) -> Result<(PageId, ArrayRef), SqlError> {
         let (form, page) = (self.form.clone().expect("only keys and terms have runs"), self.page_of(source, span)?);
         let _turn = self.building.lock().await;
@@ -180,7 +181,7 @@ impl Index {
 }
 
 impl SegmentIndex {
-    /// They need the segment's footer, so they are made when the bounds first admit a probe.
+    /// Returns the spans of the segment. They need its footer, so they are created only when the bounds first admit a probe.
     #[inline]
     pub(crate) fn spans(&self, index: &Index, source: &PageColumns) -> Result<&[Arc<Span>], SqlError> {
         if let Some(spans) = self.spans.get() {
@@ -202,13 +203,13 @@ pub(crate) fn first_row(segment: &SegmentMeta, row_group: usize) -> u32 {
     segment.row_groups[..row_group].iter().map(|group| group.rows).sum()
 }
 
-/// What the bounds of pages say of the keys of their rows.
+/// The bounds on the index keys of some rows, derived from the statistics of their pages.
 pub struct KeyBounds {
-    /// No key is below this one.
+    /// An inclusive lower bound on the encoded keys.
     pub(crate) least: Vec<u8>,
-    /// All keys are below this one.
+    /// An exclusive upper bound on the encoded keys.
     pub(crate) beyond: Vec<u8>,
-    /// The same two for each part by itself.
+    /// The inclusive lower and exclusive upper bound of each key part by itself.
     parts: Vec<[Vec<u8>; 2]>,
 }
 
@@ -244,7 +245,7 @@ impl KeyBounds {
     }
 }
 
-/// The least and the greatest bytes that a part may have in some row groups; `None` if their pages do not tell.
+/// Returns the least and the greatest encoded value that a key part may have in some row groups, or `None` if page statistics do not tell.
 fn extremes(part: &RunPart, segment: &SegmentMeta, row_groups: &[RowGroupMeta]) -> Option<[Vec<u8>; 2]> {
     let ordinal = segment.column_ordinal(part.column.filter(|_| part.expr.is_none() && part.is_direct())?)?;
     let key = |datum: Option<&Datum>| {

@@ -1,4 +1,4 @@
-//! Which of some keys a table has already. Few keys are looked up one by one; for many, the table's keys are gone through.
+//! Finds which of some unique keys a table already contains. Few keys are looked up one by one; for many, the table's keys are scanned.
 
 use std::sync::Arc;
 
@@ -20,9 +20,9 @@ use crate::indexes::spans::first_row;
 use crate::indexes::unique_key::{UniqueKey, arrow_error};
 use crate::page_reader::PageColumns;
 
-/// So many keys are looked up one by one, however small the table or the row group is.
+/// Up to this many keys are looked up one by one, however small the table or the row group is.
 const SEARCHED_MAX: usize = 64;
-/// To look a key up in a segment takes as long as to go through so many of its keys.
+/// Looking up one key in a segment takes as long as scanning this many of its keys.
 const ROWS_PER_SEARCH: u64 = 64;
 
 /// A table's rows as a transaction sees them, for looking up keys.
@@ -30,12 +30,12 @@ pub struct KeyRows {
     pub table: Arc<TableDef>,
     pub committed: Arc<TableView>,
     pub own: OwnRows,
-    /// That of the view which `committed` is of.
+    /// The LSN of the snapshot that `committed` belongs to.
     pub lsn: Lsn,
 }
 
 impl UniqueKey {
-    /// A committed row that has one value of the key.
+    /// Returns the id of a committed row whose unique key equals the first row of `value`.
     pub async fn row_with(
         &self,
         table: &Arc<TableDef>,
@@ -51,17 +51,17 @@ impl UniqueKey {
         Ok(cursor.next().await?.then(|| RowId(cursor.id())))
     }
 
-    /// Which of the keys (no two alike) are among the rows.
+    /// Returns, for each of some distinct keys, whether one of the table's rows has it.
     pub async fn present(&self, keys: &RecordBatch, rows: &KeyRows, source: &PageColumns) -> Result<Vec<bool>, SqlError> {
         Ok(self.counted(keys, rows, source, 1).await?.into_iter().map(|count| count > 0).collect())
     }
 
-    /// The first of the keys that is among the rows.
+    /// Returns the position of the first key that one of the table's rows has.
     pub async fn first_present(&self, keys: &RecordBatch, rows: &KeyRows, source: &PageColumns) -> Result<Option<usize>, SqlError> {
         Ok(self.counted(keys, rows, source, 1).await?.into_iter().position(|count| count > 0))
     }
 
-    /// How many of the rows have each of the keys (no two alike); none is counted further than `enough`.
+    /// Counts the table's rows that have each of some distinct keys. Counting stops at `enough`.
     pub async fn counted(&self, keys: &RecordBatch, rows: &KeyRows, source: &PageColumns, enough: usize) -> Result<Vec<usize>, SqlError> {
         let access = source.access(&rows.table);
         let table = access.open_rows(rows.committed.clone(), rows.lsn, Some(&rows.own)).await?;
@@ -89,8 +89,8 @@ impl UniqueKey {
         Ok(counts)
     }
 
-    /// Counts keys by going through the batches, and through the row groups that may have many of them. Gives the keys that have to be
-    /// looked up because other row groups may have them.
+    /// Counts keys by scanning the in-memory batches and the row groups that may contain many of them. Returns the keys that still need a
+    /// lookup because other row groups may contain them.
     async fn count_many(
         &self,
         keys: &RecordBatch,
@@ -135,7 +135,7 @@ impl UniqueKey {
         Ok(searched)
     }
 
-    /// The key's columns of all rows of a row group.
+    /// Reads the unique key's columns for all rows of a row group.
     async fn stored(
         &self,
         table: &TableDef,
@@ -154,7 +154,8 @@ impl UniqueKey {
         }
     }
 
-    /// The keys that the bounds of a row group's first key column admit, if they are few. The keys come with the bounds of that column.
+    /// Returns the keys that lie within the bounds of a row group's first key column, if they are few. `least` and `greatest` bound the
+    /// keys' first column.
     fn few_within_bounds(
         &self,
         table: &TableDef,
@@ -166,7 +167,7 @@ impl UniqueKey {
             return Ok(None);
         }
         let column = &table.columns[self.positions[0]];
-        // A column that came later is one value here, or NULL.
+        // A column that was added later has one value in this segment, or null.
         let Some(ordinal) = segment.column_ordinal(column.id) else { return Ok(column.missing.is_none().then(Vec::new)) };
         let page = &segment.row_groups[row_group].pages[ordinal];
         if is_below(&page.max, least) || is_below(greatest, &page.min) {
@@ -180,9 +181,9 @@ impl UniqueKey {
     }
 }
 
-/// Counts many keys among rows.
+/// Counts the occurrences of many keys among scanned rows.
 struct Tally<'a> {
-    /// The keys without a NULL that have not been found often enough.
+    /// The non-null keys that have not been found often enough, each with its index in `counts`.
     open: HashMap<&'a [u8], usize>,
     counts: &'a mut [usize],
     enough: usize,

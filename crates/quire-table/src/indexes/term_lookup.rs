@@ -1,4 +1,4 @@
-//! `WHERE tags @> '{a}'` in a scan: rows are looked for in the runs of a GIN index.
+//! Answers `WHERE tags @> '{a}'` in a scan from the runs of a GIN index.
 
 use std::sync::Arc;
 
@@ -18,15 +18,15 @@ use crate::indexes::run_form::{FAILED_KEY, RunForm};
 use crate::indexes::scan_lookup::{SpanSearch, external};
 use crate::indexes::spans::Index;
 
-/// What filters ask of one key of a GIN index.
+/// A scan's lookup in one key of a GIN index, for the terms that its filters require.
 pub(crate) struct TermLookup {
     name: String,
     access: Arc<TableAccess>,
     index: Arc<Index>,
     wanted: Wanted,
-    /// Whether the filters are quick without the index, by [columns of members](members_contained).
+    /// Whether the filters are fast without the index, thanks to [member columns](members_contained).
     has_quick_filters: bool,
-    /// What was found in the last span, by its segment and first row. A scan asks for each of its row groups in turn.
+    /// The positions found in the last span, with its segment and first row. A scan asks for each row group of a span in turn.
     last: Mutex<Option<((SegmentId, u32), Arc<Vec<u32>>)>>,
 }
 
@@ -70,7 +70,7 @@ impl TermLookup {
         *self.last.lock() = Some((place, all.clone()));
         let rows = &span.row_group;
         let found = &all[all.partition_point(|position| *position < rows.start)..all.partition_point(|position| *position < rows.end)];
-        // Other filters take so long for a row that it pays to spare half of them.
+        // Other filters take so long for each row that skipping half of the rows pays.
         let most = if self.has_quick_filters { search.most } else { rows.len().div_ceil(2) };
         Ok((found.len() <= most).then(|| found.iter().map(|position| position - rows.start).collect()))
     }

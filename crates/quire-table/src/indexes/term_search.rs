@@ -5,7 +5,7 @@ use std::ops::Range;
 use quire_segment::{Block, Run, key_successor};
 use quire_values::terms::Wanted;
 
-/// Of terms that a row must all have, one is not read if it has so many times the rows of the rarest: to check the rows is quicker.
+/// Among terms that are all required, a term is not read if it has this many times the rows of the rarest: rechecking the rows is faster.
 const COMMON_FACTOR: usize = 16;
 
 pub(crate) struct TermSearch {
@@ -16,12 +16,12 @@ pub(crate) struct TermSearch {
 enum Node {
     /// The terms from `low` up to `high`, which have at most `rows` rows.
     Terms { low: Vec<u8>, high: Vec<u8>, leaves: Range<usize>, rows: usize },
-    /// The rows that at least so many of the parts find.
+    /// The rows that at least `count` of the parts find.
     AtLeast { count: usize, parts: Vec<Node>, rows: usize },
 }
 
 impl TermSearch {
-    /// `None` if any row may be wanted.
+    /// Plans the search for the wanted terms in a run. Returns `None` if any row may match.
     pub(crate) fn new(run: &Run, wanted: &Wanted) -> Option<TermSearch> {
         let (root, mut leaves) = (Node::of(run, wanted)?, vec![]);
         root.add_leaves(&mut leaves);
@@ -30,12 +30,12 @@ impl TermSearch {
         Some(TermSearch { root, leaves })
     }
 
-    /// The leaves that it needs, ascending.
+    /// Returns the ascending numbers of the run's leaves that the search needs.
     pub(crate) fn leaves(&self) -> &[usize] {
         &self.leaves
     }
 
-    /// The positions of the rows, ascending, given those leaves.
+    /// Returns the ascending positions of the matching rows. `blocks` are the leaves that [`TermSearch::leaves`] lists.
     pub(crate) fn positions(&self, blocks: &[Block]) -> Vec<u32> {
         self.found(&self.root, blocks)
     }
@@ -112,7 +112,7 @@ fn intersection(mut one: Vec<u32>, other: Vec<u32>) -> Vec<u32> {
     one
 }
 
-/// The positions that at least `count` of the ascending lists have, in no order. A count above 255 is taken for that.
+/// Returns the positions that occur in at least `count` of the ascending lists, in no order. A count above 255 is treated as 255.
 fn in_several(lists: impl Iterator<Item = Vec<u32>>, count: usize) -> Vec<u32> {
     let (count, mut seen, mut found) = (u8::try_from(count).unwrap_or(u8::MAX), Vec::<u8>::new(), vec![]);
     for list in lists {

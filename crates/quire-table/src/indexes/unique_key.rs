@@ -1,4 +1,4 @@
-//! Unique keys: what they are of rows, which are equal, and whether new ones are distinct. Whether they are free at the snapshot is
+//! Unique keys: extracts them from rows, compares them, and checks that new ones are distinct. Whether they are free at the snapshot is
 //! [looked up](super::stored_keys); the log certifies the rest.
 
 use std::collections::{HashMap, HashSet};
@@ -24,24 +24,24 @@ use crate::indexes::key_form::KeyForm;
 pub struct UniqueKey {
     pub ordinal: u32,
     pub name: String,
-    /// The key's columns; of a computed key those that it reads.
+    /// The table positions of the key's columns, or of the columns that a computed key reads.
     pub positions: Vec<usize>,
-    /// How the key is computed, when it is not its columns. It is one column then.
+    /// How the key is computed, if it is not plain columns. A computed key is one binary column.
     pub form: Option<Arc<KeyForm>>,
     converter: Arc<RowConverter>,
-    /// The types of those of its columns that are compared by keys of their own.
+    /// For each key column, its type if values must be normalized before they are compared.
     keyed: Vec<Option<SqlType>>,
-    /// For each of its columns, the collation by which texts of different bytes may be equal.
+    /// For each key column, the collation by which texts of different bytes may be equal.
     pub collations: Vec<Option<Collation>>,
 }
 
 impl UniqueKey {
-    /// The unique keys of a table that are columns: all that constraints make.
+    /// Returns a table's unique keys that consist of plain columns, which includes all unique constraints.
     pub fn of(table: &TableDef) -> Result<Vec<UniqueKey>, SqlError> {
         table.unique_keys().map(|(ordinal, name, columns)| UniqueKey::over(table, ordinal, name, columns)).collect()
     }
 
-    /// The key that some columns make.
+    /// Builds a key over plain columns of a table.
     pub fn over(table: &TableDef, ordinal: u32, name: &str, columns: &[ColumnId]) -> Result<UniqueKey, SqlError> {
         let positions = columns.iter().map(|id| position(table, *id)).collect::<Result<Vec<_>, _>>()?;
         let keyed: Vec<Option<SqlType>> = positions.iter().map(|&p| Some(table.columns[p].ty).filter(|ty| has_equal_keys(*ty))).collect();
@@ -60,7 +60,7 @@ impl UniqueKey {
         Ok(UniqueKey { ordinal, name: name.to_string(), positions, form: None, converter, keyed, collations })
     }
 
-    /// The key that is computed so, of the index with an ordinal and a name.
+    /// Builds a key that `form` computes, for the index with this ordinal and name.
     pub fn computed(table: &TableDef, (ordinal, name): (u32, &str), form: Arc<KeyForm>) -> Result<UniqueKey, SqlError> {
         let positions = form.reads.iter().map(|id| position(table, *id)).collect::<Result<Vec<_>, _>>()?;
         let fields = vec![SortField::new(KeyForm::field().data_type().clone())];
@@ -68,7 +68,7 @@ impl UniqueKey {
         Ok(UniqueKey { ordinal, name: name.to_string(), positions, form: Some(form), converter, keyed: vec![None], collations: vec![None] })
     }
 
-    /// The key columns of the rows that have no NULL among them.
+    /// Returns the keys of new rows, without the keys that contain a null.
     pub fn columns(&self, rows: &RecordBatch) -> Result<RecordBatch, SqlError> {
         let keys = self.of_new(rows)?;
         if keys.columns().iter().all(|c| c.null_count() == 0) {
@@ -81,7 +81,7 @@ impl UniqueKey {
         filter_record_batch(&keys, &BooleanArray::new(valid, None)).map_err(arrow_error)
     }
 
-    /// The key columns of all rows, which are in the table.
+    /// Returns the keys of rows that are already in the table.
     pub fn project(&self, rows: &RecordBatch) -> Result<RecordBatch, SqlError> {
         let columns = rows.project(&self.positions).map_err(arrow_error)?;
         match &self.form {
@@ -90,7 +90,7 @@ impl UniqueKey {
         }
     }
 
-    /// The key columns of rows that are about to be.
+    /// Returns the keys of rows that are about to be written. Fails if a key expression fails.
     pub fn of_new(&self, rows: &RecordBatch) -> Result<RecordBatch, SqlError> {
         let columns = rows.project(&self.positions).map_err(arrow_error)?;
         match &self.form {
@@ -99,7 +99,7 @@ impl UniqueKey {
         }
     }
 
-    /// Keys as numbers: equal for equal keys, and seldom for others.
+    /// Returns a hash of each key. Equal keys have equal hashes.
     pub fn hashes(&self, keys: &RecordBatch) -> Result<Vec<u64>, SqlError> {
         Ok(self.rows(keys)?.iter().map(|row| quire_types::page_checksum(row.as_ref())).collect())
     }
@@ -108,13 +108,13 @@ impl UniqueKey {
         self.convert(keys.columns())
     }
 
-    /// Whether the bytes in which its columns are kept do not tell which rows have a key.
+    /// Whether the key is computed or normalized, so that the stored bytes of its columns do not show which rows have it.
     #[inline]
     pub fn is_hashed(&self) -> bool {
         self.form.is_some() || self.is_keyed()
     }
 
-    /// Keys in a form that compares as bytes. Zero has two signs as a float, and 1.5 is 1.50 as a numeric: they are one key.
+    /// Converts keys to a form that compares as bytes. The floats 0 and -0 become one key, as do the numerics 1.5 and 1.50.
     pub fn convert(&self, columns: &[ArrayRef]) -> Result<Rows, SqlError> {
         let plain = |(at, column): (usize, &ArrayRef)| match (&self.collations[at], self.keyed[at]) {
             (Some(by), _) => collation_keys(column, by),
@@ -124,17 +124,17 @@ impl UniqueKey {
         self.converter.convert_columns(&columns.iter().enumerate().map(plain).collect::<Result<Vec<_>, _>>()?).map_err(arrow_error)
     }
 
-    /// Whether equal keys may have other bytes.
+    /// Whether equal keys may have different bytes.
     fn is_keyed(&self) -> bool {
         self.keyed.iter().any(Option::is_some) || self.collations.iter().any(Option::is_some)
     }
 
-    /// Claims for the commit.
+    /// Returns the claims on these keys that the commit sends to the log.
     pub fn asserts(&self, keys: &RecordBatch) -> Result<Vec<KeyAssert>, SqlError> {
         Ok(self.hashes(keys)?.into_iter().map(|hash| KeyAssert { constraint: self.ordinal, hash }).collect())
     }
 
-    /// The position of a row whose key an earlier row has; `sorted`: equal keys are neighbours.
+    /// Returns the position of a key that duplicates an earlier key. `sorted` promises that equal keys are adjacent.
     pub fn duplicate_within(&self, keys: &RecordBatch, sorted: bool) -> Result<Option<usize>, SqlError> {
         if keys.num_rows() < 2 {
             return Ok(None);
@@ -147,7 +147,7 @@ impl UniqueKey {
         Ok(rows.iter().position(|row| !seen.insert(row)))
     }
 
-    /// Of each row the first one that has its key; `None` for a key with NULLs, which equals no other.
+    /// Returns, for each row, the position of the first row with the same key; `None` for a key with nulls, which equals no other.
     pub fn first_alike(&self, rows: &RecordBatch) -> Result<Vec<Option<usize>>, SqlError> {
         let columns = self.of_new(rows)?;
         let keys = self.rows(&columns)?;
@@ -156,12 +156,12 @@ impl UniqueKey {
         Ok(keys.iter().enumerate().map(|(i, key)| complete(i).then(|| *first.entry(key).or_insert(i))).collect())
     }
 
-    /// Whether a row has the key of an earlier one.
+    /// Whether any row has the same key as an earlier row.
     pub fn repeats(&self, rows: &RecordBatch) -> Result<bool, SqlError> {
         Ok(self.first_alike(rows)?.into_iter().enumerate().any(|(i, first)| first.is_some_and(|first| first != i)))
     }
 
-    /// Each key once; of equal ones the first.
+    /// Returns the keys without duplicates, keeping the first of equal keys.
     pub fn distinct(&self, keys: &RecordBatch) -> Result<RecordBatch, SqlError> {
         let rows = self.rows(keys)?;
         let mut seen = HashSet::with_capacity(rows.num_rows());
@@ -169,7 +169,7 @@ impl UniqueKey {
         filter_record_batch(keys, &first).map_err(arrow_error)
     }
 
-    /// `Key (a, b)=(1, x) already exists.`
+    /// Formats the detail of a unique violation: `Key (a, b)=(1, x) already exists.`
     pub fn describe(&self, table: &TableDef, keys: &RecordBatch, row: usize, time_context: &TimeContext<'_>) -> String {
         if let Some(form) = &self.form {
             return form.describe(keys.column(0), row, time_context);
@@ -184,7 +184,7 @@ impl UniqueKey {
         format!("Key ({})=({}) already exists.", names.join(", "), values.join(", "))
     }
 
-    /// 23505.
+    /// Builds the unique violation error (23505) for this key.
     pub fn violation(&self, table: &TableDef, detail: String) -> SqlError {
         SqlError::new(sqlstate::UNIQUE_VIOLATION, format!("duplicate key value violates unique constraint \"{}\"", self.name))
             .with_detail(detail)
@@ -193,7 +193,7 @@ impl UniqueKey {
     }
 }
 
-/// A computed key as rows of keys.
+/// Wraps an array of computed keys in a batch of one column.
 fn one_column(keys: ArrayRef) -> Result<RecordBatch, SqlError> {
     RecordBatch::try_new(Arc::new(Schema::new(vec![KeyForm::field()])), vec![keys]).map_err(arrow_error)
 }

@@ -1,4 +1,4 @@
-//! The entries that a probe finds in one batch or one span, by their ranks in its order.
+//! Iterates over the index entries that a probe finds in one batch or one span, by their ranks in the index's order.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,11 +17,11 @@ use crate::indexes::spans::{Index, Span, SpanOrder};
 use crate::indexes::term_search::TermSearch;
 use crate::row_reader::{RowReader, WantedOrder, Window, run_error};
 
-/// What all walks of one lookup share.
+/// The state that all walks of one index lookup share.
 pub(crate) struct Lookup {
     pub(crate) index: Arc<Index>,
     pub(crate) probe: Probe,
-    /// What is asked of a GIN index.
+    /// The terms that are sought, if the index is a GIN index.
     pub(crate) terms: Option<Wanted>,
     pub(crate) reader: RowReader,
     /// The page of row ids that was used last.
@@ -37,7 +37,7 @@ impl Lookup {
 
 /// Where the rows of a walk are.
 pub(crate) enum Rows {
-    /// `base` is the id of the batch's first row.
+    /// The rows are in an in-memory batch. `base` is the row id of its first row.
     Batch {
         batch: Arc<MemoryRows>,
         base: u64,
@@ -49,14 +49,14 @@ pub(crate) enum Rows {
 enum Entries {
     /// The probe has not been looked up yet.
     Unknown,
-    /// The positions that terms have found.
+    /// The positions of the rows that a term search has found.
     Listed(Vec<u32>),
-    /// All rows of a batch as they lie.
+    /// All rows of a batch in storage order.
     Batch(Arc<BatchIndex>),
     Sorted(Arc<BatchIndex>),
-    /// The rows of a span as they lie, with the key columns that were read last.
+    /// The rows of a span in storage order, with the key columns that were read last.
     Span(Vec<Window>),
-    /// With the leaf that was read last, and the rank of its first entry.
+    /// The entries of a run, with the leaf that was read last and the rank of its first entry.
     Run(Option<(u32, Block)>),
 }
 
@@ -74,9 +74,9 @@ pub(crate) enum Head {
 pub(crate) struct Walk {
     pub(crate) rows: Rows,
     entries: Entries,
-    /// The entries that are left.
+    /// The ranks of the index entries that the walk has yet to visit.
     pub(crate) ranks: Range<u32>,
-    /// For a merge: the key of the head, cut as those of runs are, or a bound of it.
+    /// The key by which a merge orders this walk: its next row's key, truncated as in runs, or a bound on that key.
     pub(crate) key: Vec<u8>,
 }
 
@@ -92,13 +92,13 @@ impl Walk {
         Walk { rows, entries: Entries::Sorted(index), ranks, key: vec![] }
     }
 
-    /// Whether it is known to have no more entries.
+    /// Whether the walk is known to have no more entries.
     #[inline]
     pub(crate) fn is_over(&self) -> bool {
         self.ranks.is_empty() && !matches!(self.entries, Entries::Unknown)
     }
 
-    /// Looks the probe up, unless that has been done. False if something has to be fetched.
+    /// Looks up the probe, unless that has been done. Returns false if data must be fetched first.
     pub(crate) fn open(&mut self, lookup: &mut Lookup) -> Result<bool, SqlError> {
         if !matches!(self.entries, Entries::Unknown) {
             return Ok(true);
@@ -113,7 +113,7 @@ impl Walk {
         Ok(true)
     }
 
-    /// The rank at one end of those that are left.
+    /// Returns the rank of the walk's next entry: the last remaining one if `backward`, otherwise the first.
     #[inline]
     pub(crate) fn rank(&self, backward: bool) -> u32 {
         if backward { self.ranks.end - 1 } else { self.ranks.start }
@@ -142,7 +142,7 @@ impl Walk {
         }))
     }
 
-    /// Passes the rows that the statement does not see.
+    /// Returns the walk's next row, skipping the rows that the statement does not see.
     pub(crate) fn head(&mut self, lookup: &mut Lookup, table: &OpenTable, backward: bool) -> Result<Head, SqlError> {
         let mut dead_in_a_row = 0;
         loop {
@@ -190,7 +190,7 @@ impl Walk {
         }
     }
 
-    /// Whether the key may be cut of the entry that the walk has just advanced over.
+    /// Whether the key of the entry that the walk has just passed may be truncated.
     pub(crate) fn has_cut_key(&self, backward: bool) -> bool {
         let Entries::Run(Some((first, leaf))) = &self.entries else { return false };
         let rank = if backward { self.ranks.end } else { self.ranks.start - 1 };
@@ -198,7 +198,7 @@ impl Walk {
         prefix.len() + suffix.len() == KEY_BYTES_MAX
     }
 
-    /// Sets `key` to that of the entry whose position was asked for last. False if something has to be fetched.
+    /// Sets `key` to the key of the entry whose position was requested last. Returns false if data must be fetched first.
     pub(crate) fn read_key(&mut self, lookup: &mut Lookup, rank: u32) -> Result<bool, SqlError> {
         let before = self.key.len();
         match (&mut self.entries, &self.rows) {

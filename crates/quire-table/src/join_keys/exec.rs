@@ -1,4 +1,4 @@
-//! The operator that collects keys.
+//! The operator that collects the keys of a hash join's build side.
 
 use std::fmt;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 
 use crate::join_keys::JoinKey;
 
-/// Gives its input's rows as they are, and collects keys of them.
+/// An operator that passes its input through unchanged, and collects the join keys in it.
 pub(super) struct JoinKeysExec {
     input: Arc<dyn ExecutionPlan>,
     collected: Arc<Collected>,
@@ -29,7 +29,7 @@ pub(super) struct JoinKeysExec {
 
 struct Collected {
     keys: Vec<JoinKey>,
-    /// Of each partition, whether somebody reads it.
+    /// Whether each partition has been started.
     begun: Vec<AtomicBool>,
     memory: Mutex<Option<MemoryReservation>>,
 }
@@ -43,7 +43,7 @@ impl JoinKeysExec {
 }
 
 impl Collected {
-    /// Who reads a partition again may read other rows.
+    /// Records that a partition starts. A second start abandons the keys, since it may read other rows.
     fn begin(&self, partition: usize) {
         if self.begun.get(partition).is_none_or(|begun| begun.swap(true, Ordering::Relaxed)) {
             self.give_up();

@@ -101,20 +101,20 @@ impl Kept {
     }
 }
 
-/// Rows of the right side, and how far they have come.
+/// A batch of the join's right side, with the progress of its pairing.
 struct Part {
     rows: RecordBatch,
     array_bytes: usize,
     met: Vec<bool>,
     finder: Finder,
-    /// Rows that are still to look, of the side that is not sorted.
+    /// The rows of the unsorted side that have yet to search.
     seeking: std::ops::Range<u32>,
-    /// What the one before those has found and is not paired with yet.
+    /// The matches of the last searching row that are not paired yet.
     found: Vec<u32>,
 }
 
 impl Part {
-    /// The next pairs that may meet: rows that have looked, and rows that were found.
+    /// Returns up to `most` further candidate pairs, as the row numbers of the searching side and of the sorted side.
     fn pairs(&mut self, most: usize) -> (Vec<u32>, Vec<u32>) {
         let (mut seeking, mut found) = (vec![], vec![]);
         let last = self.seeking.start.saturating_add(LOOKS_MAX);
@@ -133,10 +133,10 @@ impl Part {
 }
 
 enum Step {
-    /// More of the right side is to be read.
+    /// The next rows of the right side must be read.
     Read,
     Pair(Box<Part>),
-    /// Rows of the right side are given by themselves, from one on.
+    /// The right rows without a partner are being returned, from this row on.
     RightAlone(Box<Part>, usize),
     LeftAlone(usize),
     Done,
@@ -145,7 +145,7 @@ enum Step {
 pub(super) struct Joining {
     join: Arc<Join>,
     left: Arc<Kept>,
-    /// `None` behind its end.
+    /// The right input, or `None` after its end.
     right: Option<SendableRecordBatchStream>,
     step: Step,
     batch_rows: usize,
@@ -196,7 +196,8 @@ impl Joining {
         }
     }
 
-    /// The next rows of the right side. To be sorted they are as many as will look among them, or fewer where memory is short.
+    /// Reads the next rows of the right side. If that side is sorted, reads as many rows as the left side has, or fewer when memory is
+    /// short.
     async fn read(&mut self) -> Result<Option<Part>> {
         let wanted = if self.left.sorted.is_some() { 1 } else { self.left.rows.num_rows().clamp(1, SORTED_ROWS_MAX) };
         let (mut batches, mut count) = (vec![], 0);
@@ -224,7 +225,7 @@ impl Joining {
         Ok(Some(Part { met: vec![false; rows.num_rows()], array_bytes: copy_bytes(rows.columns()), rows, finder, seeking, found: vec![] }))
     }
 
-    /// Asks the condition of the next pairs.
+    /// Evaluates the join condition on the next candidate pairs, and returns the joined rows.
     fn paired(&self, part: &mut Part) -> Result<RecordBatch> {
         let _timer = self.time.timer();
         let Join { filter, schema, columns, search, .. } = self.join.as_ref();

@@ -1,7 +1,7 @@
-//! Which rows of a join's one side a row of the other may meet, as far as the condition tells by their order.
+//! Finds the candidates on a join's sorted side for a row of the other side, as far as the condition restricts their order.
 //!
-//! It may find more than meet, and never fewer: bounds count as included, and where a key or a bound fails to be computed all rows are found. The
-//! condition may keep such a row from it, and fails by itself if not.
+//! The search may find more rows than match, but never fewer: bounds count as inclusive, and all rows are candidates if a key or a bound
+//! fails to evaluate. The condition may guard against such a failure, and otherwise fails by itself.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -30,23 +30,23 @@ type Expression = Arc<dyn PhysicalExpr>;
 
 const ASCENDING: SortOptions = SortOptions { descending: false, nulls_first: false };
 
-/// What a condition tells.
+/// The search that a join's condition allows: which side to sort by which keys, and what to look for.
 pub(super) struct Search {
     /// The side that is sorted.
     pub(super) sorted: JoinSide,
-    /// What it is sorted by, for each by itself.
+    /// The expressions by which the sorted side is sorted, each in a separate order.
     pub(super) keys: Vec<Expression>,
     wanted: Wanted<Expression>,
-    /// Whether the condition is `key = ANY (array)` and no more. To ask it would copy an array for each of its items.
+    /// Whether the condition is exactly `key = ANY (array)`. It is then not evaluated, which would copy the array for each of its items.
     pub(super) is_among: bool,
 }
 
-/// What a row of the other side wants of keys, which go by their numbers.
+/// What a row of the searching side requires of the sorted side's keys, which are identified by their numbers.
 enum Wanted<T> {
     Between(usize, T, T),
-    /// Also where either is NULL.
+    /// The key equals the value, or either of them is null.
     NotUnequal(usize, T),
-    /// One of an array's items.
+    /// The key equals one of an array's items.
     Among(usize, T),
     Any(Vec<Wanted<T>>),
     All(Vec<Wanted<T>>),
@@ -66,7 +66,7 @@ impl Search {
         })
     }
 
-    /// Sorts rows of the one side.
+    /// Sorts rows of the sorted side by each key.
     pub(super) fn sort(&self, rows: &RecordBatch) -> Arc<Sorted> {
         let by = |key: &Expression| {
             let values = comparable(&key.evaluate(rows)?.into_array(rows.num_rows())?)?;
@@ -76,7 +76,7 @@ impl Search {
         Arc::new(Sorted { rows: rows.num_rows(), orders: unless_failed(self.keys.iter().map(by).collect()) })
     }
 
-    /// Makes ready for rows of the other side to look among them.
+    /// Prepares rows of the other side to search the sorted rows.
     pub(super) fn finder(&self, sorted: Arc<Sorted>, rows: &RecordBatch) -> Finder {
         let wanted = sorted.orders.as_ref().and_then(|orders| unless_failed(self.wanted.of_rows(rows, orders)));
         Finder { sorted, wanted, spans: vec![] }
@@ -87,7 +87,7 @@ fn unless_failed<T>(computed: Result<T>) -> Option<T> {
     computed.inspect_err(|error| tracing::debug!(%error, "a join tries all pairs of some rows")).ok()
 }
 
-/// The type in which values are sorted, if their order there is that of the comparisons.
+/// Returns the type in which values are sorted, if its order agrees with SQL's comparisons.
 fn compared_as(ty: &DataType) -> Option<DataType> {
     use DataType as T;
     match ty {
@@ -107,7 +107,7 @@ fn comparable(values: &ArrayRef) -> Result<ArrayRef> {
     }
 }
 
-/// Takes a condition apart.
+/// Analyzes a join condition for comparisons that a search of sorted rows can use.
 struct Reader<'a> {
     filter: &'a JoinFilter,
     sides: [&'a Arc<dyn ExecutionPlan>; 2],
@@ -116,7 +116,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Of conditions that all have to hold. `None` where none of them tells anything.
+    /// Derives a search from a conjunction. Returns `None` if no conjunct restricts the sorted side.
     fn all(&mut self, condition: &Expression) -> Option<Wanted<Expression>> {
         let conditions = conjuncts(condition);
         let mut all: Vec<_> = conditions.iter().filter_map(|condition| self.one(condition)).collect();
@@ -154,17 +154,17 @@ impl Reader<'_> {
         }
     }
 
-    /// `key = ANY (array)`
+    /// Derives a search from a call that stands for `key = ANY (array)`.
     fn among(&mut self, call: &ScalarFunctionExpr) -> Option<Wanted<Expression>> {
         let ("quire_any", [op, key, array]) = (call.name(), call.args()) else { return None };
         let (Some("="), DataType::List(item)) = (constant(op)?.try_as_str()?, self.type_of(array)?) else { return None };
-        // Numerics are equal in other bytes.
+        // Equal numerics may have different bytes.
         let ty = compared_as(item.data_type()).filter(|ty| *ty != DataType::LargeBinary)?;
         let (own, array) = (self.over(key, self.sorted)?, self.over(array, self.sorted.negate())?);
         (compared_as(&self.type_of(key)?)? == ty).then(|| Wanted::Among(self.number(&own), array))
     }
 
-    /// A comparison of the two sides: the key, the operator behind it, and the value.
+    /// Splits a comparison between the two sides into the sorted side's key, the operator, and the other side's value.
     fn compared(&self, condition: &Expression) -> Option<(Expression, Operator, Expression)> {
         let binary = condition.downcast_ref::<BinaryExpr>()?;
         if compared_as(&self.type_of(binary.left())?)? != compared_as(&self.type_of(binary.right())?)? {
@@ -178,7 +178,7 @@ impl Reader<'_> {
         expr.data_type(self.filter.schema()).ok()
     }
 
-    /// An expression over the rows of a side, if it reads that side and no other.
+    /// Rewrites an expression to read the input of one join side. Returns `None` unless it reads that side and no other.
     fn over(&self, expr: &Expression, side: JoinSide) -> Option<Expression> {
         let (columns, places) = (collect_columns(expr), self.filter.column_indices());
         if columns.is_empty() || columns.iter().any(|column| places[column.index()].side != side) {
@@ -202,7 +202,7 @@ impl Reader<'_> {
     }
 }
 
-/// The conditions that all hold where one does.
+/// Splits a condition into its conjuncts, including those of an AND that was lowered to CASE.
 fn conjuncts<'a>(condition: &'a Expression) -> Vec<&'a Expression> {
     let of_part = |part: &'a Expression| {
         let Some((failures, last)) = in_turn(part, false) else { return vec![part] };
@@ -213,7 +213,8 @@ fn conjuncts<'a>(condition: &'a Expression) -> Vec<&'a Expression> {
     split_conjunction(condition).into_iter().flat_map(of_part).collect()
 }
 
-/// AND and OR as they are where an operand may fail: the conditions of a CASE that give this truth, and what it is otherwise.
+/// Recognizes AND or OR in the CASE form used where an operand may fail. Returns the WHEN conditions that yield `truth`, and the ELSE
+/// expression.
 fn in_turn(condition: &Expression, truth: bool) -> Option<(Vec<&Expression>, &Expression)> {
     let case = condition.downcast_ref::<CaseExpr>().filter(|case| case.expr().is_none())?;
     let conditions = case.when_then_expr().iter().map(|(when, then)| is_truth(then, truth).then_some(when));
@@ -224,7 +225,8 @@ fn is_truth(expr: &Expression, truth: bool) -> bool {
     constant(expr) == Some(&ScalarValue::Boolean(Some(truth)))
 }
 
-/// The first column with the values of this one: what a condition computes of a side is a column of that, once for each time that it stands there.
+/// Returns the first column with the same values as column `at`. A side's projection has a column for each occurrence of an expression in
+/// the join condition.
 fn first_alike(rows: &Arc<dyn ExecutionPlan>, at: usize) -> Expression {
     let first = match (rows.downcast_ref::<ProjectionExec>(), rows.children().as_slice()) {
         (Some(list), _) => {
@@ -240,30 +242,30 @@ fn constant(expr: &Expression) -> Option<&ScalarValue> {
     expr.downcast_ref::<Literal>().map(Literal::value)
 }
 
-/// Rows in the order of each key.
+/// The rows of a join's sorted side, in the order of each key.
 pub(super) struct Sorted {
     rows: usize,
     orders: Option<Vec<Order>>,
 }
 
-/// By rank, NULLs last.
+/// One key's values and row numbers in sorted order, nulls last.
 struct Order {
     values: ArrayRef,
     rows: UInt32Array,
-    /// Those that are not NULL.
+    /// The number of values that are not null.
     filled: usize,
 }
 
-/// Values that are looked for: one for each row, or the items of its array.
+/// The values that a join searches for: one for each row, or the items of each row's array.
 struct Sought {
     values: ArrayRef,
     arrays: Option<ListArray>,
-    /// Of a rank with one of them.
+    /// Compares the sorted key at a rank with one of the sought values.
     compare: DynComparator,
 }
 
 impl Sought {
-    /// The ranks from one of these to one of others; none if either is NULL.
+    /// Returns the ranks of the keys between this value and `high` at index `at`. The range is empty if either is null.
     fn up_to(&self, high: &Sought, at: usize, order: &Order) -> Range<usize> {
         if self.values.is_null(at) || high.values.is_null(at) {
             return 0..0;
@@ -273,7 +275,7 @@ impl Sought {
     }
 }
 
-/// The first of the ranks that is such a one, as all behind it are; else their end.
+/// Returns the first rank for which `is_such` holds, by binary search, or the end of the range.
 fn first_of(mut ranks: Range<usize>, is_such: impl Fn(usize) -> bool) -> usize {
     while !ranks.is_empty() {
         let middle = ranks.start + ranks.len() / 2;
@@ -301,11 +303,11 @@ impl Wanted<Expression> {
     }
 }
 
-/// Ranks in the order of a key.
+/// A key's number, and a range of ranks in that key's order.
 type Span = (usize, Range<usize>);
 
 impl Wanted<Sought> {
-    /// Adds where a row finds what it wants.
+    /// Appends to `spans` the ranges of ranks in which a row's candidates lie.
     fn spans(&self, row: usize, orders: &[Order], spans: &mut Vec<Span>) {
         match self {
             Wanted::Between(key, low, high) => spans.push((*key, low.up_to(high, row, &orders[*key]))),
@@ -320,7 +322,7 @@ impl Wanted<Sought> {
                 spans.extend(places.map(|at| (*key, items.up_to(items, at, &orders[*key]))));
             }
             Wanted::Any(parts) => parts.iter().for_each(|part| part.spans(row, orders, spans)),
-            // What finds the fewest.
+            // Use the conjunct that finds the fewest rows.
             Wanted::All(parts) => {
                 let (first, mut fewest) = (spans.len(), usize::MAX);
                 for part in parts {
@@ -335,7 +337,7 @@ impl Wanted<Sought> {
     }
 }
 
-/// Looks among sorted rows for some of the other side.
+/// Searches a join's sorted rows for the rows of one batch of the other side.
 pub(super) struct Finder {
     sorted: Arc<Sorted>,
     wanted: Option<Wanted<Sought>>,
@@ -343,12 +345,12 @@ pub(super) struct Finder {
 }
 
 impl Finder {
-    /// Whether it finds all rows for each.
+    /// Whether a key or bound failed to evaluate, so that all rows are candidates for each row.
     pub(super) fn has_failed(&self) -> bool {
         self.wanted.is_none()
     }
 
-    /// Puts the rows into `found` that one may meet, each once.
+    /// Fills `found` with the candidates that `row` may match, without duplicates.
     pub(super) fn find(&mut self, row: usize, found: &mut Vec<u32>) {
         found.clear();
         let (Some(wanted), Some(orders)) = (&self.wanted, &self.sorted.orders) else { return found.extend(0..self.sorted.rows as u32) };

@@ -29,7 +29,7 @@ const KINDS: [JoinType; 10] = [
     JoinType::RightMark,
 ];
 
-/// The left side has `a` and `b`, the right one `x` and `y`.
+/// Returns the join conditions to test. The left side has `a` and `b`, the right side `x` and `y`.
 fn conditions() -> Vec<Expr> {
     let [a, b, x, y] = ["a", "b", "x", "y"].map(|name| move || col(name));
     vec![
@@ -41,7 +41,7 @@ fn conditions() -> Vec<Expr> {
     ]
 }
 
-/// In partitions of batches of 7 rows.
+/// Builds a join input that spreads the rows over partitions, in batches of 7 rows.
 fn side(names: [&str; 2], rows: &[Row], partitions: usize) -> Arc<dyn ExecutionPlan> {
     let schema = Arc::new(Schema::new(names.map(|name| Field::new(name, DataType::Int32, true)).to_vec()));
     let mut batches = vec![vec![]; partitions];
