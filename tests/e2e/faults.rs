@@ -511,6 +511,17 @@ async fn garbage_on_every_port_disturbs_nobody() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_silent_connection_does_not_hold_up_the_stop_of_a_storage_node() -> Result<()> {
+    let mut quire = Quire::dev().await?;
+    let storage = quire.storage_addresses()[0].clone();
+    let _silent = TcpStream::connect(&storage).await?;
+    // Connections are accepted in order, so the node has the silent one when it answers.
+    program::run(&["admin", "status", "--storage", &storage]).await?.ok()?;
+    // A stop that has to cut connections off logs a warning, which fails the test.
+    quire.stop().await
+}
+
+#[tokio::test]
 async fn a_second_process_on_a_data_directory_is_refused() -> Result<()> {
     let mut quire = Quire::dev().await?;
     let data_dir = quire.data_dir().display().to_string();

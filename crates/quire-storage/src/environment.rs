@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt;
 use futures::future::BoxFuture;
-use quire_link::{Guard, Trust};
+use futures::{FutureExt, StreamExt};
+use quire_link::{Connection, Guard, Trust};
 use quire_objects::{ObjectError, Objects};
 use tokio::net::TcpListener;
 use tonic::service::Routes;
@@ -74,8 +74,22 @@ impl Port {
                 .initial_connection_window_size(16 << 20)
                 .layer(Guard)
                 .add_routes(routes);
-            server.serve_with_incoming_shutdown(quire_link::incoming(listener, trust), leaving).boxed()
+            let connections = quire_link::incoming(listener, trust).map(after_first_byte).buffer_unordered(usize::MAX).boxed();
+            server.serve_with_incoming_shutdown(connections, leaving).boxed()
         };
         Ok(Port { address, serve: Box::new(serve) })
     }
+}
+
+/// Holds a connection back from the server until its client has sent something, as the TLS handshake does for encrypted connections.
+///
+/// A graceful shutdown waits for every connection that has not finished its HTTP/2 handshake. A gRPC client leaves such a connection behind
+/// when its call times out while it connects.
+async fn after_first_byte(connection: std::io::Result<Connection>) -> std::io::Result<Connection> {
+    if let Ok(Connection::Plain(stream)) = &connection
+        && let Err(error) = stream.peek(&mut [0]).await
+    {
+        tracing::debug!(%error, "a connection has failed before its first byte");
+    }
+    connection
 }
