@@ -7,24 +7,24 @@ use quire_values::FieldRange;
 
 use crate::options::Dialect;
 
-/// The fields of a block and their text stay in the processor's cache while one column after the other is parsed.
+/// The most fields in a block of lines, so that they and their text stay in the processor's cache while the columns are parsed.
 const FIELDS_MAX: usize = 4096;
-/// The bytes of a block. A line that is longer gains nothing here.
+/// The most bytes in a block of lines. A longer line gains nothing from a block.
 const BYTES_MAX: usize = 256 << 10;
-/// The bytes that are searched at once: one for each bit of a word.
+/// The number of bytes that are searched for delimiters at once: one for each bit of a word.
 const WINDOW: usize = 64;
 
 pub(crate) struct Block {
     columns: usize,
     rows_max: usize,
-    /// Column after column, each with room for `rows_max`.
+    /// The ranges of the fields, column after column. Each column has room for `rows_max`.
     fields: Vec<FieldRange>,
     /// Where each line begins, and where the last one ends.
     starts: Vec<usize>,
 }
 
 impl Block {
-    /// There is at least one column.
+    /// Creates an empty block for lines of `columns` fields, which must be at least one.
     pub(crate) fn new(columns: usize) -> Block {
         // With a power of two, the fields of a row would compete for one set of the cache.
         Block { columns, rows_max: (FIELDS_MAX / columns) | 7, fields: vec![], starts: vec![0] }
@@ -34,7 +34,7 @@ impl Block {
         self.starts.len() - 1
     }
 
-    /// The bytes before a line.
+    /// Returns the byte offset at which a line of the block begins.
     pub(crate) fn start(&self, row: usize) -> usize {
         self.starts[row]
     }
@@ -43,7 +43,7 @@ impl Block {
         &self.fields[column * self.rows_max..][..self.rows()]
     }
 
-    /// Takes the regular lines at the front of `data`. They end with `line_end`, and have no zero byte.
+    /// Splits the regular lines at the front of `data` into fields. Such lines end with `line_end`, and have no zero byte.
     pub(crate) fn split(&mut self, data: &[u8], dialect: &Dialect, line_end: &[u8]) {
         let data = &data[..data.len().min(BYTES_MAX)];
         self.fields.resize(self.columns * self.rows_max, FieldRange::NULL);
@@ -74,13 +74,13 @@ impl Block {
     }
 }
 
-/// The positions of delimiters, line ends, zeros and the special byte, in ascending order.
+/// An iterator over the positions of delimiters, line ends, zero bytes and quotes or backslashes in COPY data.
 struct Marks<'a> {
     data: &'a [u8],
     delimiter: u8,
     /// The quote of CSV, or the backslash of the text format.
     special: u8,
-    /// Where the window begins, and its marks that are not taken yet.
+    /// The offset of the 64 bytes being searched. `bits` has their marks that are not yet consumed.
     window: usize,
     bits: u64,
 }
@@ -101,7 +101,7 @@ impl<'a> Marks<'a> {
         Some(at)
     }
 
-    /// The field that begins at `start`, and the mark behind it. The caller checks that this mark ends a field.
+    /// Returns the field that begins at `start`, and the position of the mark after it. The caller checks that this mark ends a field.
     #[inline(always)]
     fn field(&mut self, start: usize, dialect: &Dialect) -> Option<(FieldRange, usize)> {
         let data = self.data;
@@ -126,7 +126,7 @@ impl<'a> Marks<'a> {
     }
 }
 
-/// A bit for each mark in the first window of `data`.
+/// Returns a bit mask of the delimiters, line ends, zero bytes and `special` bytes in the first 64 bytes of `data`.
 fn search(data: &[u8], delimiter: u8, special: u8) -> u64 {
     let Some(window) = data.first_chunk::<WINDOW>() else {
         // Marks are ASCII.

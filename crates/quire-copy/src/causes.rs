@@ -1,4 +1,4 @@
-//! Why data that people saved cannot be read, where the data itself tells: hints for errors.
+//! Hints for COPY errors: guesses from the data why a file cannot be read.
 
 use quire_error::sqlstate;
 use quire_types::ColumnDef;
@@ -7,29 +7,29 @@ use quire_values::ValueError;
 use crate::options::Dialect;
 use crate::split::{Field, fields};
 
-/// Lines at the beginning, and as many further on, among which the names of the columns are looked for where they do not belong.
+/// How many lines are searched for a misplaced header line after an error, and the last line number at which that is done.
 pub(crate) const TITLE_LINES_MAX: u64 = 20;
-/// So much data is looked at for it.
+/// The most bytes after a failed line that are examined for a hint.
 const AHEAD_BYTES_MAX: usize = 64 << 10;
-/// What tables are separated by, with how DELIMITER names it.
+/// Common field separators, each with its spelling in the DELIMITER option.
 const SEPARATORS: [(u8, &str); 4] = [(b',', "','"), (b';', "';'"), (b'\t', "E'\\t'"), (b'|', "'|'")];
 
-/// What is known when a line fails.
+/// The context from which a hint is derived when a line of COPY data fails.
 pub(crate) struct Clues<'a> {
     pub(crate) columns: &'a [ColumnDef],
     pub(crate) dialect: &'a Dialect,
-    /// What the line said that HEADER skipped.
+    /// The fields of the header line that HEADER skipped.
     pub(crate) names: Option<&'a [String]>,
     /// The number of the line that failed.
     pub(crate) line: u64,
 }
 
-/// The values of a line, as they would name columns.
+/// Returns the trimmed fields of a line, for comparison with column names.
 pub(crate) fn names(line: &[u8], fields: &[Field], scratch: &[u8]) -> Vec<String> {
     fields.iter().map(|field| String::from_utf8_lossy(field.bytes(line, scratch).unwrap_or_default()).trim().to_string()).collect()
 }
 
-/// Whether every other byte of it, or nearly, is zero.
+/// Whether a line looks like UTF-16: more than a third of its bytes are zero.
 pub(crate) fn is_utf16(line: &[u8]) -> bool {
     line.iter().filter(|byte| **byte == 0).count() * 3 > line.len()
 }
@@ -40,12 +40,12 @@ impl Clues<'_> {
         names.len() == self.columns.len() && names.iter().zip(self.columns).all(|(name, column)| name.eq_ignore_ascii_case(&column.name))
     }
 
-    /// Whether this much data, from the line that failed on, tells what there is to be told.
+    /// Whether enough data after a failed line has arrived to derive a hint.
     pub(crate) fn are_enough(data: &[u8]) -> bool {
         data.len() >= AHEAD_BYTES_MAX || data.iter().filter(|byte| matches!(byte, b'\n' | b'\r')).count() as u64 > 2 * TITLE_LINES_MAX
     }
 
-    /// What may have caused an error in the line at the front of `data`.
+    /// Returns a hint at what may have caused an error in the line at the front of `data`.
     pub(crate) fn hint(&self, error: &ValueError, line: &[u8], data: &[u8]) -> Option<String> {
         if error.code == sqlstate::CHARACTER_NOT_IN_REPERTOIRE {
             // An escape may have made it, too.
@@ -71,7 +71,7 @@ impl Clues<'_> {
         self.other_separator(line).or_else(|| self.other_columns())
     }
 
-    /// How many lines ahead the columns are named.
+    /// Returns how many lines ahead in `data` a line has the columns' names, if any does.
     fn lines_to_names(&self, data: &[u8]) -> Option<u64> {
         if self.line > TITLE_LINES_MAX {
             return None;
@@ -85,7 +85,7 @@ impl Clues<'_> {
         found.map(|(ahead, _)| ahead as u64)
     }
 
-    /// A line of one field that something else separates.
+    /// Returns a hint if a line lacks the delimiter but seems to use another separator.
     fn other_separator(&self, line: &[u8]) -> Option<String> {
         let count = |separator: u8| line.iter().filter(|byte| **byte == separator).count();
         if self.columns.len() < 2 || count(self.dialect.delimiter) > 0 {
@@ -96,7 +96,7 @@ impl Clues<'_> {
         Some(format!("The line seems to be separated by {shown}: say DELIMITER {name}."))
     }
 
-    /// A header that names other columns, or these in another order.
+    /// Returns a hint if the header line names other columns, or the same columns in another order.
     fn other_columns(&self) -> Option<String> {
         let names = self.names?;
         let is_column = |name: &&String| self.columns.iter().any(|column| name.eq_ignore_ascii_case(&column.name));

@@ -1,4 +1,4 @@
-//! Bytes of CopyData to columns.
+//! Decodes the bytes of CopyData messages to Arrow columns.
 
 use std::sync::Arc;
 
@@ -15,14 +15,14 @@ use crate::decode_parquet::ParquetDecoder;
 use crate::decode_text::TextDecoder;
 use crate::options::{CopyError, CopyFormat, CopyOptions};
 
-/// A line or tuple longer than this is taken for a mistake (a quote that is never closed).
+/// The longest line or tuple that COPY accepts. A longer one is taken for a mistake, such as a quote that is never closed.
 pub(crate) const LINE_BYTES_MAX: usize = 256 << 20;
-/// A builder for fewer rows would keep long texts in many small blocks.
+/// The fewest rows for which column builders reserve room. A smaller builder would store long texts in many small blocks.
 const RESERVED_ROWS_MIN: usize = 1024;
-/// Characters of a bad value in an error's context, as in Postgres.
+/// The most characters of a bad value that an error's context shows, as in PostgreSQL.
 const SHOWN_CHARACTERS: usize = 100;
 
-/// Decodes a COPY's data as it comes, however it is cut.
+/// Decodes the data of a COPY FROM incrementally, however it is split into messages.
 pub struct CopyDecoder {
     rows: Decoded,
     format: Format,
@@ -35,22 +35,22 @@ enum Format {
     Parquet(Box<ParquetDecoder>),
 }
 
-/// Rows decoded so far, and where the data is.
+/// The rows decoded so far, and the position in the data for error messages.
 pub(crate) struct Decoded {
     pub(crate) table: String,
     pub(crate) columns: Vec<ColumnDef>,
-    /// Where and when its dates and times are.
+    /// The time zone and styles in which dates and times are parsed.
     pub(crate) time_context: TimeContext<'static>,
     pub(crate) schema: SchemaRef,
     pub(crate) builders: Vec<ColumnBuilder>,
-    /// Whole rows in the builders.
+    /// The number of complete rows in the builders.
     pub(crate) count: usize,
-    /// The line (or binary tuple) under way, for messages.
+    /// The number of the current line or binary tuple, for error messages.
     pub(crate) line: u64,
 }
 
 impl CopyDecoder {
-    /// Of that data, which is read at `time_context`.
+    /// Creates a decoder for COPY data with these options and columns. Dates and times are parsed in `time_context`.
     pub fn new(
         options: CopyOptions,
         table: String,
@@ -69,12 +69,12 @@ impl CopyDecoder {
         Ok(CopyDecoder { rows: Decoded { table, columns, time_context, schema: Arc::new(schema), builders, count: 0, line: 0 }, format })
     }
 
-    /// Rows decoded and not taken.
+    /// Returns the number of decoded rows that have not been taken.
     pub fn buffered_rows(&self) -> usize {
         self.rows.count
     }
 
-    /// About how many bytes they are.
+    /// Estimates the size in bytes of the decoded rows that have not been taken.
     pub fn buffered_bytes(&self) -> usize {
         let builders = &self.rows.builders;
         builders.iter().map(ColumnBuilder::long_bytes).sum::<usize>() + self.rows.count * builders.len() * 8
@@ -93,7 +93,7 @@ impl CopyDecoder {
         RecordBatch::try_new_with_options(self.rows.schema.clone(), columns, &options).expect("builders make the types of the schema")
     }
 
-    /// Like [`CopyDecoder::take`], where more data follows. The builders get room for a few more rows than these, so that they need not grow.
+    /// Takes the rows decoded so far, and reserves room for slightly more rows, so that the builders need not grow for the next batch.
     pub fn take_and_reserve(&mut self) -> RecordBatch {
         let taken = self.take();
         let rows = RESERVED_ROWS_MIN.max(taken.num_rows() + taken.num_rows() / 8);
@@ -101,7 +101,7 @@ impl CopyDecoder {
         taken
     }
 
-    /// Takes a piece of the data.
+    /// Decodes the next piece of COPY data.
     pub fn push(&mut self, data: &[u8]) -> Result<(), CopyError> {
         match &mut self.format {
             Format::Text(decoder) => decoder.push(data, false, &mut self.rows),
@@ -111,7 +111,7 @@ impl CopyDecoder {
         }
     }
 
-    /// The data has ended: what is left is the last line, or is missing something.
+    /// Handles the end of the data: decodes the last line, or fails if the data is truncated.
     pub fn finish(&mut self) -> Result<(), CopyError> {
         match &mut self.format {
             Format::Text(decoder) => decoder.push(&[], true, &mut self.rows),
@@ -121,13 +121,13 @@ impl CopyDecoder {
         }
     }
 
-    /// After the end of the data, the next rows of a format that can only be read as a whole.
+    /// Returns the next rows of a Parquet file, which can be read only after the end of the data. Returns `None` for other formats.
     pub fn next_of_file(&mut self) -> Result<Option<RecordBatch>, CopyError> {
         if let Format::Parquet(decoder) = &mut self.format { decoder.next(&mut self.rows) } else { Ok(None) }
     }
 }
 
-/// 22P04 for a name in the data that no column has.
+/// Builds the error 22P04 for a column name in the data that COPY does not expect.
 pub(crate) fn unknown_column(name: &str) -> ValueError {
     let mut error =
         ValueError::new(sqlstate::BAD_COPY_FILE_FORMAT, format!("the data has a column \"{}\", which COPY does not expect", shorten(name)));

@@ -1,4 +1,4 @@
-//! Postgres' binary format to columns.
+//! Decodes PostgreSQL's binary COPY format to columns.
 
 use bytes::{Buf, BytesMut};
 use quire_error::sqlstate;
@@ -7,28 +7,28 @@ use quire_values::ValueError;
 use crate::decode::{Decoded, LINE_BYTES_MAX};
 use crate::options::CopyError;
 
-/// Begins every binary COPY.
+/// The signature that begins all binary COPY data.
 pub(crate) const SIGNATURE: &[u8] = b"PGCOPY\n\xff\r\n\0";
-/// Of the flags after it, those that a reader must know; none that is in use means anything here.
+/// The header flags of binary COPY that a reader must understand. Quire supports none of them.
 const CRITICAL_FLAGS: u32 = 0xffff_0000;
 const WITH_OIDS: u32 = 1 << 16;
 
-/// Takes tuples apart as they come.
+/// Decodes the tuples of binary COPY data incrementally.
 #[derive(Default)]
 pub(crate) struct BinaryDecoder {
     input: BytesMut,
     header_read: bool,
-    /// The end was marked in the data.
+    /// Whether the end-of-data marker has been read.
     ended: bool,
 }
 
-/// What the data begins with.
+/// The next item in binary COPY data.
 enum Next {
-    /// A tuple of so many bytes.
+    /// A complete tuple of this many bytes.
     Tuple(usize),
-    /// The mark of the end.
+    /// The end-of-data marker.
     End,
-    /// A tuple that is not whole: it ends in this column.
+    /// An incomplete tuple, whose data ends in this column.
     Cut(usize),
 }
 
@@ -67,7 +67,7 @@ impl BinaryDecoder {
         Ok(())
     }
 
-    /// The mark of the end may be missing, and nothing else.
+    /// Checks at the end of binary data that nothing is missing, except perhaps the end-of-data marker.
     pub(crate) fn finish(&self, rows: &mut Decoded) -> Result<(), CopyError> {
         if !self.header_read {
             let missing = match self.input.len().checked_sub(SIGNATURE.len()) {
@@ -88,7 +88,7 @@ impl BinaryDecoder {
     }
 }
 
-/// The bytes of the header, once all of them are here.
+/// Validates the header of binary COPY data, and returns its length once all of it has arrived.
 fn header(input: &[u8]) -> Result<Option<usize>, ValueError> {
     let Some(mut rest) = input.get(SIGNATURE.len()..) else { return Ok(None) };
     if !input.starts_with(SIGNATURE) {
@@ -133,7 +133,7 @@ fn next(input: &[u8], rows: &mut Decoded) -> Result<Next, CopyError> {
     Ok(Next::Tuple(at))
 }
 
-/// The fields of a whole tuple.
+/// Appends the fields of a complete binary tuple to the column builders.
 fn take_tuple(mut fields: &[u8], rows: &mut Decoded) -> Result<(), CopyError> {
     for i in 0..rows.columns.len() {
         let length = fields.get_i32();

@@ -15,7 +15,7 @@ use crate::source::Source;
 
 pub(crate) struct JsonDecoder {
     source: Source,
-    /// The beginning of a line whose end has not come.
+    /// The beginning of a line whose end has not arrived yet.
     line: Vec<u8>,
     keys: Keys,
 }
@@ -35,7 +35,7 @@ impl JsonDecoder {
         })
     }
 
-    /// Takes a piece of the data. Nothing follows what is complete.
+    /// Decodes the next piece of JSON Lines data. `is_complete` says that it is the last.
     pub(crate) fn push(&mut self, data: &[u8], is_complete: bool, rows: &mut Decoded) -> Result<(), CopyError> {
         let text = self.source.read(data, is_complete).map_err(|error| rows.in_file(error))?;
         for piece in text.split_inclusive(|byte| *byte == b'\n').chain(is_complete.then_some(&b"\n"[..])) {
@@ -76,7 +76,7 @@ impl Keys {
         Ok(())
     }
 
-    /// The JSON text of each column's value.
+    /// Returns the JSON text of each column's value in a line, with `null` for missing keys.
     fn values<'a>(&self, line: &'a str) -> Result<Vec<&'a str>, ValueError> {
         if kind(line) != Kind::Object || !line.ends_with('}') {
             return Err(ValueError::new(sqlstate::BAD_COPY_FILE_FORMAT, "each line must be one whole JSON object"));

@@ -15,14 +15,14 @@ use crate::options::{CopyError, CopyOptions};
 use crate::parquet_process::{ParquetProcess, invalid};
 use crate::parquet_values::assigned;
 
-/// What one COPY may take of the node's temporary directory.
+/// The largest Parquet file that one COPY may write to the node's temporary directory.
 const FILE_BYTES_MAX: u64 = 32 << 30;
 
 pub(crate) struct ParquetDecoder {
     file: File,
     bytes: u64,
     skips_others: bool,
-    /// Once the data has ended: the file's rows, and the place of each copied column among those that are read.
+    /// After the end of the data: the process that reads the file, and the position of each copied column in its batches.
     reader: Option<(Box<ParquetProcess>, Vec<usize>)>,
 }
 
@@ -55,7 +55,7 @@ impl ParquetDecoder {
         self.file.write_all(data).map_err(spool_error)
     }
 
-    /// Reads the footer, and finds the columns.
+    /// Reads the Parquet file's footer, and matches its columns to the copied columns by name.
     pub(crate) fn open(&mut self, columns: &[ColumnDef]) -> Result<(), ValueError> {
         let process = ParquetProcess::start(&self.file, if self.skips_others { columns } else { &[] })?;
         let schema = process.schema();
@@ -82,7 +82,8 @@ impl ParquetDecoder {
     }
 }
 
-/// The child's columns arrive in one buffer. Each would count with all of it, and segments would end after few rows.
+/// Copies a batch's columns into separate buffers. They arrive from the child process in one buffer, whose whole size would count for each,
+/// so that segments would end after few rows.
 fn with_own_buffers(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
     let all = UInt32Array::from_iter_values(0..batch.num_rows() as u32);
     let (schema, mut columns, rows) = compact(batch)?.into_parts();
@@ -95,7 +96,7 @@ fn with_own_buffers(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
     RecordBatch::try_new_with_options(schema, columns, &RecordBatchOptions::new().with_row_count(Some(rows)))
 }
 
-/// The file's one column of this name, or else of this name in another case.
+/// Returns the position of the file's only column with this name, ignoring case if no name matches exactly.
 fn position(names: &[&String], wanted: &str) -> Result<usize, ValueError> {
     let (is_exact, lower) = (names.iter().any(|name| *name == wanted), wanted.to_lowercase());
     let mut found = (0..names.len()).filter(|at| if is_exact { names[*at] == wanted } else { names[*at].to_lowercase() == lower });
@@ -112,7 +113,7 @@ fn position(names: &[&String], wanted: &str) -> Result<usize, ValueError> {
     }
 }
 
-/// Values in their column's type. An error names the first row that has none of that type.
+/// Converts Parquet values to the type of column `at`. An error names the first row that cannot be converted.
 fn column(values: &ArrayRef, at: usize, rows: &mut Decoded) -> Result<ArrayRef, CopyError> {
     assigned(values, &rows.columns[at], &rows.time_context).map_err(|error| {
         // A slice of a list would bring the items of all rows.

@@ -13,7 +13,7 @@ use crate::options::{CopyError, CopyOptions, Dialect, Header, positions};
 use crate::source::{Source, UNMARKED_UTF16};
 use crate::split::{Field, fields};
 
-/// Takes lines apart as they come.
+/// Decodes COPY data in the text or CSV format incrementally.
 pub(crate) struct TextDecoder {
     source: Source,
     lines: Lines,
@@ -21,17 +21,17 @@ pub(crate) struct TextDecoder {
 
 struct Lines {
     reader: LineReader,
-    /// `None` where each line has to be read by itself.
+    /// The splitter for many lines at once, or `None` if each line must be read by itself.
     block: Option<Block>,
-    /// The beginning of a line whose end has not come.
+    /// The beginning of a line whose end has not arrived yet.
     input: BytesMut,
-    /// The end was marked in the data; what follows is ignored.
+    /// Whether the end-of-data marker has been read. What follows it is ignored.
     ended: bool,
     dialect: Dialect,
     header: Header,
-    /// What the header line says.
+    /// The fields of the header line.
     names: Option<Vec<String>>,
-    /// Why the line at the front of `input` cannot be read. What follows it may tell the cause.
+    /// The error in the line at the front of `input`. It is held back while more data may reveal its cause.
     failure: Option<CopyError>,
     force_not_null: Vec<bool>,
     force_null: Vec<bool>,

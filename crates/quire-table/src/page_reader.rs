@@ -195,7 +195,8 @@ impl PageColumns {
         }
     }
 
-    /// Likewise without asking, with the rows that have come along with snapshots; or else the batches that have to be asked for.
+    /// Returns a delta's rows from the cache and from the batches that came with snapshots, or else the batches that must be requested from
+    /// storage.
     pub(crate) fn delta_now(&self, table: &Arc<TableDef>, delta: &Delta) -> Result<Result<Vec<VisibleRun>, Vec<DeltaMeta>>, ScanError> {
         if delta.is_empty() {
             return Ok(Ok(vec![]));
@@ -211,7 +212,7 @@ impl PageColumns {
         Ok(found)
     }
 
-    /// Decodes some batches of a delta, consecutive ones together.
+    /// Decodes and caches some batches of a delta, consecutive ones together.
     fn keep_deltas(&self, runs: &TableRuns, delta: &Delta, batches: &[DeltaMeta], mut encoded: &[Bytes]) -> Result<(), ScanError> {
         self.sweep_if_due();
         if self.deltas.make_room(batches) {
@@ -231,13 +232,13 @@ impl PageColumns {
         Ok(())
     }
 
-    /// The rows of a view's delta, in the schema of the table, if none has to be asked for.
+    /// Returns the delta rows of a table view in the table's schema, if all of them are cached.
     pub(crate) fn delta_at_hand(&self, table: &Arc<TableDef>, view: &TableView) -> Option<Vec<RecordBatch>> {
         Some(self.deltas.of(table).cover(&view.delta).ok()?.iter().map(VisibleRun::rows).collect())
     }
 }
 
-/// What the cache gave, with the bytes that moved between tiers for it.
+/// Adds to a page from the cache the number of bytes that moved between tiers for it.
 pub(crate) fn moved((array, tier): (ArrayRef, quire_cache::Tier), read: PageRead) -> (ArrayRef, Tier, u64) {
     match tier {
         quire_cache::Tier::Memory => (array, Tier::Memory, 0),
@@ -250,12 +251,13 @@ pub(crate) fn decode_error(what: String, reason: impl ToString) -> ScanError {
     ScanError::Decode { what, reason: reason.to_string() }
 }
 
-/// What rows hold in a column that was added after they were stored.
+/// Returns the values that `rows` rows have in a column that was added after they were stored.
 pub(crate) fn missing(column: &ColumnDef, rows: usize) -> Result<ArrayRef, ScanError> {
     quire_segment::missing_values(column, rows).map_err(|e| decode_error(format!("column {}", column.name), e))
 }
 
-/// A batch written under another definition, in the shape of this one: columns by id, those that it lacks as they are missing.
+/// Converts a batch written under another table definition to this one. Columns are matched by id, and missing ones get the value for older
+/// rows.
 pub fn widen(table: &TableDef, batch: RecordBatch) -> Result<RecordBatch, ScanError> {
     let schema = table.arrow_schema();
     if batch.schema().fields().len() == schema.fields().len()

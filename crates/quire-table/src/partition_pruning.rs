@@ -1,4 +1,4 @@
-//! Partitions that a query's conditions leave no row of.
+//! Prunes the partitions in which no row can satisfy a query's conditions.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use quire_types::TableId;
 
 use crate::partitions::{Comparison, Partitions};
 
-/// A partition among the others of its table.
+/// A partition together with its parent's partition bounds, for pruning.
 #[derive(Clone)]
 pub struct Placed {
     pub partitions: Arc<Partitions>,
@@ -24,16 +24,16 @@ pub struct Placed {
     pub key: Vec<String>,
 }
 
-/// A part of the key as a condition reads it.
+/// A part of the partition key, as a condition refers to it.
 #[derive(Clone, Copy)]
 struct Part {
     place: usize,
-    /// The condition compares sort keys of the part's collation.
+    /// Whether the condition compares sort keys of the part's collation.
     is_sort_key: bool,
 }
 
 impl Placed {
-    /// Whether it has no row for which all the conditions are true.
+    /// Whether the partition can have no row for which all the conditions are true.
     pub(crate) fn is_excluded(&self, conditions: &[Expr]) -> Result<bool, SqlError> {
         let mut equal = HashMap::new();
         for condition in conditions {
@@ -93,7 +93,7 @@ impl Placed {
         }
     }
 
-    /// Which part of the key an expression is.
+    /// Returns the part of the partition key that an expression is, if any.
     fn part(&self, expr: &Expr) -> Option<Part> {
         match expr {
             Expr::Column(column) => Some(Part { place: self.key.iter().position(|name| *name == column.name)?, is_sort_key: false }),
@@ -110,7 +110,7 @@ impl Placed {
         }
     }
 
-    /// A constant as a value of a part of the key. NULL is none.
+    /// Converts a non-null literal to a value of a partition key's part, if the conversion is exact.
     fn constant(&self, part: Part, expr: &Expr) -> Option<ArrayRef> {
         let Expr::Literal(value, _) = expr else { return None };
         let wanted = if part.is_sort_key { DataType::BinaryView } else { self.partitions.types()[part.place].arrow() };

@@ -1,4 +1,4 @@
-//! The partitions of a table by their bounds: to which of them a key belongs, and what a bound leaves no room for.
+//! A table's partition bounds: finds the partition of a key, and checks new bounds for overlaps.
 
 use std::cmp::Ordering;
 use std::collections::HashMap;
@@ -17,13 +17,13 @@ use quire_values::collation::Collator;
 use quire_values::hash_bytes;
 use quire_values::keys::canonical_array;
 
-/// What PostgreSQL's hash of a partition's key begins with.
+/// The seed of PostgreSQL's hash of a partition key.
 const HASH_SEED: u64 = 0x7A5B_2236_7996_DCFD;
 
-/// Tables whose partitions are kept ready.
+/// The most tables whose parsed partition bounds are cached.
 const KNOWN_MAX: usize = 1024;
 
-/// What was made of the bounds of tables' partitions. A table gets a new definition with each that comes or goes.
+/// A cache of parsed partition bounds, by table definition. A table gets a new definition whenever a partition is added or removed.
 #[derive(Default)]
 pub struct KnownPartitions(Mutex<HashMap<TableId, (Arc<TableDef>, Arc<Partitions>)>>);
 
@@ -46,17 +46,17 @@ impl KnownPartitions {
 pub struct Partitions {
     key: PartitionKey,
     types: Vec<SqlType>,
-    /// One for each part of the key.
+    /// The converter to comparable bytes for each part of the partition key.
     converters: Vec<RowConverter>,
     bounds: Bounds,
     default: Option<TableId>,
 }
 
 enum Bounds {
-    /// By where they begin.
+    /// Range bounds, sorted by their lower ends.
     Ranges(Vec<Range>),
     Values(HashMap<OwnedRow, TableId>),
-    /// By the rest of a division.
+    /// Hash bounds: the modulus and remainder of each partition.
     Hashes(Vec<(u32, u32, TableId)>),
 }
 
@@ -66,7 +66,7 @@ struct Range {
     child: TableId,
 }
 
-/// Where a range begins or ends in one part of the key, in order.
+/// One end of a range bound in one part of the partition key. The variants are in ascending order.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum End {
     Min,
@@ -112,25 +112,25 @@ impl Partitions {
         self.key.strategy
     }
 
-    /// The types of the key's parts.
+    /// Returns the types of the partition key's parts.
     #[inline]
     pub fn types(&self) -> &[SqlType] {
         &self.types
     }
 
-    /// The columns that are the key, if it is made of columns alone.
+    /// Returns the columns of the partition key, or `None` if it contains an expression.
     #[inline]
     pub fn columns(&self) -> Option<Vec<ColumnId>> {
         let column = |part: &KeyPart| if let KeyPart::Column(id) = part { Some(*id) } else { None };
         self.key.parts.iter().map(|part| column(&part.part)).collect()
     }
 
-    /// The language's rules by which a part of the key is compared; `None` if bytes decide.
+    /// Returns the linguistic collation by which a part of the partition key is compared, or `None` if bytes are compared.
     pub(crate) fn rules(&self, part: usize) -> Option<&Collation> {
         rules_of(&self.key.parts[part]).filter(|_| self.key.strategy != PartitionStrategy::Hash)
     }
 
-    /// Values of a part of the key as they are compared. For a collated part, the values are texts or their sort keys.
+    /// Converts values of a partition key's part to comparable bytes. For a collated part, the values are texts or their sort keys.
     fn compared(&self, part: usize, values: &ArrayRef) -> Result<Rows, SqlError> {
         let values: ArrayRef = match self.rules(part).zip(values.as_string_view_opt()) {
             Some((rules, texts)) => {
@@ -185,7 +185,7 @@ impl Partitions {
         Ok(made)
     }
 
-    /// The partitions to which keys belong, given by their parts.
+    /// Returns the partition to which each key belongs, if any. `keys` has an array for each part of the key.
     pub fn find(&self, keys: &[ArrayRef]) -> Result<Vec<Option<TableId>>, SqlError> {
         let rows = keys.first().map_or(0, |part| part.len());
         if let Bounds::Hashes(all) = &self.bounds {
@@ -206,7 +206,7 @@ impl Partitions {
         Ok((0..rows).map(|row| find(row).or(self.default)).collect())
     }
 
-    /// The partition that has some of the rows already that a new one would have.
+    /// Returns an existing partition whose bound overlaps a new bound.
     pub fn in_the_way(&self, bound: &PartitionBound) -> Result<Option<TableId>, SqlError> {
         Ok(match (bound, &self.bounds) {
             (PartitionBound::Default, _) => self.default,
@@ -230,7 +230,7 @@ impl Partitions {
         })
     }
 
-    /// Whether a range ends before it has begun.
+    /// Whether a range bound is empty: its upper end is not above its lower end.
     pub fn is_empty(&self, bound: &PartitionBound) -> Result<bool, SqlError> {
         match bound {
             PartitionBound::Range { from, to } => Ok(self.ends(from)? >= self.ends(to)?),
@@ -238,7 +238,7 @@ impl Partitions {
         }
     }
 
-    /// What other partitions' hashes are divided by.
+    /// Returns the modulus of each hash partition.
     pub fn moduli(&self) -> Vec<(u32, TableId)> {
         match &self.bounds {
             Bounds::Hashes(all) => all.iter().map(|(modulus, _, child)| (*modulus, *child)).collect(),
@@ -274,7 +274,7 @@ impl Partitions {
         found
     }
 
-    /// Whether a partition may have rows whose first part of the key compares so with a value; also where nobody can tell.
+    /// Whether a partition may have rows whose first key part satisfies `comparison` with `value`. True if the bounds cannot decide.
     pub(crate) fn may_have(&self, child: TableId, comparison: Comparison, value: &ArrayRef) -> Result<bool, SqlError> {
         if self.default == Some(child) || self.key.strategy == PartitionStrategy::Hash {
             return Ok(true);
@@ -313,7 +313,7 @@ fn rules_of(part: &IndexKey) -> Option<&Collation> {
     part.collation.as_ref().filter(|collation| collation.is_linguistic())
 }
 
-/// The type of a part of the key.
+/// Returns the type of a column or expression in a key.
 pub fn part_type(table: &TableDef, part: &KeyPart) -> SqlType {
     match part {
         KeyPart::Column(id) => table.column(*id).map_or(SqlType::Text, |column| column.ty),
@@ -321,7 +321,7 @@ pub fn part_type(table: &TableDef, part: &KeyPart) -> SqlType {
     }
 }
 
-/// Whether rows can be spread by values of a type. By a hash they can where PostgreSQL's is known.
+/// Whether a type can be part of a partition key. Hash partitioning requires that Quire implements PostgreSQL's hash for the type.
 pub fn can_be_part(ty: SqlType, strategy: PartitionStrategy) -> bool {
     match strategy {
         PartitionStrategy::Hash => is_hashed(ty),
@@ -350,7 +350,7 @@ fn is_hashed(ty: SqlType) -> bool {
     )
 }
 
-/// One value as an array, NULL for none.
+/// Builds a one-row array from a stored value, or a null for `None`.
 pub fn array_of(ty: SqlType, datum: Option<&Datum>) -> Result<ArrayRef, SqlError> {
     let Some(datum) = datum else { return Ok(new_null_array(&ty.arrow(), 1)) };
     let column = ColumnDef { missing: Some(datum.clone()), ..ColumnDef::new(ColumnId(0), "", ty) };
@@ -375,7 +375,7 @@ fn by_hash(all: &[(u32, u32, TableId)], hash: u64) -> Option<TableId> {
     all.iter().find(|(modulus, remainder, _)| hash % u64::from(*modulus) == u64::from(*remainder)).map(|(.., child)| *child)
 }
 
-/// `compute_partition_hash_value` of PostgreSQL, so that a partition that was dumped there has the same rows here.
+/// Hashes a row's partition key as PostgreSQL's `compute_partition_hash_value` does, so that a dumped partition has the same rows in Quire.
 fn hash_of(keys: &[ArrayRef], types: &[SqlType], row: usize) -> Result<u64, SqlError> {
     let mut hash = 0u64;
     for (part, ty) in keys.iter().zip(types).filter(|(part, _)| part.is_valid(row)) {
@@ -418,7 +418,7 @@ fn hash_value(values: &ArrayRef, ty: SqlType, row: usize) -> Result<u64, SqlErro
     })
 }
 
-/// PostgreSQL counts days from 2000-01-01.
+/// The days from 1970-01-01 to 2000-01-01, from which PostgreSQL counts days.
 const DAYS_TO_2000: i32 = 10_957;
 
 fn inconsistent() -> SqlError {

@@ -1,8 +1,8 @@
 //! The proof that a statement may open a table.
 //!
-//! The check of a statement's rights (`planner/rights.rs`) records here each relation on which it found a right. Rows are read and
-//! written only with a [`Permit`], which is issued only for what was recorded. So a way to a table that the check overlooks ends in
-//! 42501.
+//! The check of a statement's privileges (quire-sql's `planner/rights.rs`) records here each relation on which it found a privilege. Rows
+//! are read and written only with a [`Permit`], which is issued only for what was recorded. So an access that the check overlooks fails
+//! with 42501.
 
 use std::sync::Arc;
 
@@ -19,41 +19,42 @@ pub enum Purpose {
     Find,
     /// The statement adds or removes rows.
     Write,
-    /// A constraint is checked, or a table's owner changes its definition. No row reaches the client, and no text of a user can ask for this.
+    /// A constraint is checked, or a table's owner changes its definition. No row reaches the client, and no user's SQL can request this
+    /// purpose.
     Constraint,
 }
 
-/// A right on a relation that the check has found.
+/// A privilege on a relation that a statement's privilege check has verified.
 #[derive(Clone, Debug)]
 pub struct CheckedRight {
     pub relation: TableId,
     pub rights: Rights,
-    /// The statement names the relation itself, not a view or a policy that reads it.
+    /// Whether the statement names the relation itself, and not a view or a policy that reads it.
     pub is_direct: bool,
     /// The columns to which an INSERT or UPDATE gives values. Errors may show these.
     pub assigned: Option<Vec<ColumnId>>,
 }
 
-/// All that the check of one statement has found. The default permits nothing.
+/// The privileges that the check of one statement has verified. The default permits nothing.
 #[derive(Clone, Debug, Default)]
 pub struct Checked {
-    /// The role is a superuser.
+    /// Whether the role is a superuser, and so may open every relation.
     pub everything: bool,
-    /// A superuser, be it the owner of a view, reads a catalog with password verifiers.
+    /// Whether a superuser, possibly as the owner of a view, reads a catalog with password verifiers.
     pub secrets: bool,
     pub relations: Vec<CheckedRight>,
 }
 
-/// What the statement under way may open.
+/// The verified privileges of the current statement, from which permits to open tables are issued.
 #[derive(Debug, Default)]
 pub struct Permits(Mutex<Arc<Checked>>);
 
-/// A table whose rows may be opened. Only this file makes one.
+/// The proof that a table's rows may be opened. Only this module creates one.
 #[derive(Clone, Copy)]
 pub struct Permit<'a>(&'a TableDef);
 
 impl<'a> Permit<'a> {
-    /// The permit of [`Purpose::Constraint`].
+    /// Creates a permit for checking a constraint, which needs no privilege: see [`Purpose::Constraint`].
     pub fn for_constraint(table: &'a TableDef) -> Permit<'a> {
         Permit(table)
     }
@@ -83,7 +84,7 @@ impl Checked {
 }
 
 impl Permits {
-    /// Begins a statement: what earlier statements were permitted ends.
+    /// Replaces the verified privileges with those of a new statement.
     pub fn replace(&self, checked: &Arc<Checked>) {
         let mut own = self.0.lock();
         if !Arc::ptr_eq(&own, checked) {
@@ -91,7 +92,7 @@ impl Permits {
         }
     }
 
-    /// Adds what was checked while the statement ran.
+    /// Adds privileges that were verified while the statement ran.
     pub fn add(&self, more: &Checked) {
         let mut checked = self.0.lock();
         let checked = Arc::make_mut(&mut checked);
@@ -99,7 +100,7 @@ impl Permits {
         checked.relations.extend_from_slice(&more.relations);
     }
 
-    /// Lets the statement change a table with its owner's rights: a table that it has just created, or one that a foreign key's action
+    /// Lets the statement change a table with its owner's privileges: a table that it has just created, or one that a foreign key's action
     /// changes.
     pub fn add_owned(&self, relation: TableId) {
         let mut checked = self.0.lock();
@@ -113,7 +114,7 @@ impl Permits {
         }
     }
 
-    /// 42501 unless a right for the purpose was checked, on the table or on one that shows its rows.
+    /// Returns a permit for a table. Fails with 42501 unless a privilege for the purpose was verified on the table or on an ancestor.
     pub fn table<'a>(&self, table: &'a TableDef, purpose: Purpose, catalog: &Catalog) -> Result<Permit<'a>, SqlError> {
         let checked = self.0.lock();
         let is_permitted = purpose == Purpose::Constraint
@@ -122,7 +123,7 @@ impl Permits {
         if is_permitted { Ok(Permit(table)) } else { Err(refusal(table.id, catalog)) }
     }
 
-    /// 42501 unless a right to read the sequence was checked.
+    /// Fails with 42501 unless a privilege to read the sequence was verified.
     pub fn sequence(&self, id: TableId, catalog: &Catalog) -> Result<(), SqlError> {
         if self.0.lock().has(id, Purpose::Find) { Ok(()) } else { Err(refusal(id, catalog)) }
     }

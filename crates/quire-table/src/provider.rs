@@ -27,7 +27,7 @@ use crate::read_set::ReadsOf;
 use crate::scan_exec::{Expected, ScanExec};
 use crate::stored_comparisons::with_bare_columns;
 
-/// One table at one snapshot.
+/// DataFusion's table provider for one table at one snapshot, with the transaction's own changes.
 pub struct QuireTable {
     pub def: Arc<TableDef>,
     schema: SchemaRef,
@@ -36,24 +36,24 @@ pub struct QuireTable {
     pub own: OwnRows,
     pub source: Arc<PageColumns>,
     constraints: Constraints,
-    /// Where to say what is read, when that is certified.
+    /// Where scans record what they read, in a SERIALIZABLE transaction.
     pub reads: Option<ReadsOf>,
     statistics: OnceLock<Arc<Statistics>>,
-    /// Where it stands among the partitions of those above it, for whom it is read.
+    /// The table's place among the partitions of each ancestor through which it is read, for pruning.
     placed: Vec<Placed>,
-    /// The query reads a table with partitions or children, as a union of this scan and others.
+    /// Whether this table is one of several partitions or children that the query reads as a union.
     pub is_one_of_several: bool,
-    /// The statement has no permit: the table has no rows here, and a scan fails with this error.
+    /// The error with which a scan fails if the statement has no permit for the table.
     refusal: Option<SqlError>,
 }
 
 impl QuireTable {
-    /// The same rows, read as a part of those that tables above show.
+    /// Marks the table as one of `parts` partitions or children that a query reads, with its bounds for pruning.
     pub fn placed(self, placed: Vec<Placed>, parts: usize) -> QuireTable {
         QuireTable { placed, is_one_of_several: parts > 1, ..self }
     }
 
-    /// The same rows with their ids as one more column, for statements that delete or lock some of them.
+    /// Adds the row ids as one more column, for statements that delete or lock rows.
     pub fn with_row_ids(mut self, column: &str) -> QuireTable {
         let fields = self.schema.fields().iter().map(|f| f.as_ref().clone()).chain([row_id_field().with_name(column)]);
         self.schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
@@ -61,7 +61,7 @@ impl QuireTable {
         self
     }
 
-    /// The same rows; scans say what they read.
+    /// Makes the table's scans record what they read in `reads`, for a SERIALIZABLE transaction.
     pub fn certified(self, reads: Option<ReadsOf>) -> QuireTable {
         QuireTable { reads, ..self }
     }
@@ -69,7 +69,7 @@ impl QuireTable {
     pub fn new(def: Arc<TableDef>, view: Arc<TableView>, lsn: Lsn, own: OwnRows, source: Arc<PageColumns>) -> QuireTable {
         let positions = |columns: &[ColumnId]| columns.iter().filter_map(|id| def.columns.iter().position(|c| c.id == *id)).collect();
         let primary = def.primary_key();
-        // Rows may have the same key where it has NULLs, for which the planner's rules do not look out.
+        // Rows may share a key that has nulls, which the planner's rules do not allow for.
         let has_nulls = |columns: &[ColumnId]| def.columns.iter().any(|column| column.nullable && columns.contains(&column.id));
         let constraints = def.certain_keys().filter(|&(_, _, columns)| !has_nulls(columns)).map(|(_, _, columns)| {
             if primary == Some(columns) { Constraint::PrimaryKey(positions(columns)) } else { Constraint::Unique(positions(columns)) }
@@ -91,7 +91,8 @@ impl QuireTable {
         }
     }
 
-    /// A table that the statement has no permit for. Its columns can be described, as CREATE VIEW does.
+    /// Creates a table that the statement has no permit for. Scans fail with `refusal`, but its columns can be described, as CREATE VIEW
+    /// does.
     pub fn refused(def: Arc<TableDef>, source: Arc<PageColumns>, refusal: SqlError) -> QuireTable {
         let table = QuireTable::new(def, Arc::default(), Lsn::default(), OwnRows::default(), source);
         QuireTable { refusal: Some(refusal), ..table }
@@ -99,29 +100,29 @@ impl QuireTable {
 }
 
 impl QuireTable {
-    /// About how many rows it gives.
+    /// Returns the estimated number of rows in the table.
     pub fn row_count(&self) -> u64 {
         self.statistics().num_rows.get_value().copied().unwrap_or_default() as u64
     }
 
-    /// Whether it gives the table's columns and nothing else.
+    /// Whether the schema has only the table's columns, and no row id.
     pub fn has_columns_only(&self) -> bool {
         self.schema.fields().len() == self.def.columns.len()
     }
 
-    /// The same table with nothing of a snapshot in it.
+    /// Returns a copy of the table without a snapshot or rows.
     pub fn without_rows(&self) -> QuireTable {
         QuireTable::new(self.def.clone(), Arc::default(), Lsn::default(), OwnRows::default(), self.source.clone())
     }
 
-    /// The same table with inexact statistics, so that a plan stays valid when its rows change.
+    /// Returns a copy of the table with inexact statistics, so that a plan stays valid when its rows change.
     pub fn estimated(&self) -> QuireTable {
         let statistics = OnceLock::from(Arc::new(self.statistics().as_ref().clone().to_inexact()));
         let table = QuireTable::new(self.def.clone(), self.view.clone(), self.lsn, self.own.clone(), self.source.clone());
         QuireTable { statistics, refusal: self.refusal.clone(), ..table }
     }
 
-    /// The rows of its delta, each batch with the id of its first row. Every scan begins here, also that of a cached plan.
+    /// Returns the table's delta rows, each batch with the id of its first row. Every scan begins here, also that of a cached plan.
     pub async fn delta(&self) -> Result<Vec<(RowId, RecordBatch)>> {
         if let Some(refusal) = &self.refusal {
             return Err(sql_error(refusal.clone()));
@@ -134,7 +135,7 @@ impl QuireTable {
         Ok(runs.iter().map(|run| (run.first(), run.rows())).collect())
     }
 
-    /// What is known of the rows that it gives.
+    /// Returns the statistics of the table's rows, computing them once.
     pub(crate) fn statistics(&self) -> Arc<Statistics> {
         let delta = || self.source.delta_at_hand(&self.def, &self.view);
         let make = || Arc::new(self.source.statistics.of(&self.def, &self.schema, &self.view, &self.own, delta));
@@ -148,7 +149,7 @@ impl fmt::Debug for QuireTable {
     }
 }
 
-/// Tells rules what the manifests know.
+/// Supplies the optimizer's rules with table statistics from the manifests, and with partition pruning.
 #[derive(Debug)]
 pub struct Manifests;
 
@@ -163,13 +164,13 @@ impl TableStatistics for Manifests {
 
     fn excludes(&self, table: &dyn TableSource, conditions: &[Expr]) -> bool {
         let table = table.downcast_ref::<DefaultTableSource>().and_then(|table| table.table_provider.downcast_ref::<QuireTable>());
-        // Where it cannot be told the rows are looked at.
+        // On an error the partition is scanned.
         let is_excluded = |placed: &Placed| placed.is_excluded(conditions).unwrap_or(false);
         table.is_some_and(|table| table.placed.iter().any(is_excluded))
     }
 }
 
-/// Whether the session lets scans keep answers in tables.
+/// Whether the session's settings let scans cache the results of conditions in lookup tables.
 pub(crate) fn tabulated(state: &dyn Session) -> bool {
     state.config_options().extensions.get::<OptimizerOptions>().is_none_or(|options| options.tabulated_conditions)
 }

@@ -1,7 +1,7 @@
 //! What a SERIALIZABLE transaction has read, for the log to certify.
 //!
-//! Every scan says what it reads before it reads it: its table, or the rows that have certain primary keys. What a transaction learnt
-//! stays learnt when it goes back to a savepoint, so the copies of a transaction share one of these.
+//! Every scan records what it reads before reading: its whole table, or the rows with certain primary keys. Reads still count after a
+//! rollback to a savepoint, so all copies of a transaction share one read set.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,9 +11,11 @@ use parking_lot::Mutex;
 use quire_types::{KeyAssert, RowId, TableId, TableRead};
 use roaring::RoaringTreemap;
 
-/// Rows and keys of one table that are named one by one; more, and the whole table counts as read. They are 12 bytes of log each.
+/// The most rows and keys of one table that a read set lists individually, at 12 bytes of log each. Beyond that the whole table counts as
+/// read.
 const NAMED_MAX: usize = 65_536;
-/// Rows of one table in a [`ReadSample`]. A sample is checked after each statement, so its size must not grow with the transaction.
+/// The most rows of one table in a [`ReadSample`]. A sample is checked after each statement, so its size must not grow with the
+/// transaction.
 const SAMPLED_ROWS_MAX: usize = 256;
 
 /// The reads of one transaction.
@@ -22,7 +24,7 @@ pub struct Reads {
     tables: Mutex<BTreeMap<TableId, OfTable>>,
 }
 
-/// What was read of one table.
+/// The part of a transaction's read set that concerns one table.
 #[derive(Debug, Default)]
 struct OfTable {
     version: u64,
@@ -36,21 +38,21 @@ struct OfTable {
 #[derive(Clone, Debug)]
 pub struct AbsentKeys {
     pub ordinal: u32,
-    /// No two are equal.
+    /// The keys that were not found, without duplicates.
     pub values: RecordBatch,
 }
 
-/// A part of what was read of one table, small enough to check before the commit.
+/// A sample of a transaction's reads of one table, small enough to check before the commit.
 pub struct ReadSample {
     pub table: TableId,
     pub whole: bool,
-    /// Ascending.
+    /// The ids of some rows that were read, in ascending order.
     pub rows: Vec<RowId>,
-    /// Of the last lookup that has missed keys.
+    /// The keys that the last unsuccessful lookup did not find.
     pub absent: Option<AbsentKeys>,
 }
 
-/// Where the scans of one table say what they read.
+/// The handle through which the scans of one table add to a transaction's read set.
 #[derive(Clone, Debug)]
 pub struct ReadsOf {
     reads: Arc<Reads>,
@@ -75,23 +77,23 @@ impl ReadsOf {
         change(tables.entry(self.table).or_insert_with(|| OfTable { version: self.version, ..OfTable::default() }))
     }
 
-    /// True when more of it cannot be read.
+    /// Whether the whole table already counts as read.
     #[inline]
     pub fn is_whole(&self) -> bool {
         self.with(|of| of.whole)
     }
 
-    /// Whether anything of it was read.
+    /// Whether the transaction has read anything of the table.
     pub fn has_read(&self) -> bool {
         self.with(|of| of.whole || !of.rows.is_empty() || !of.absent.is_empty())
     }
 
-    /// All of it is read.
+    /// Records that the whole table is read.
     pub fn note_whole(&self) {
         self.with(|of| *of = OfTable { version: of.version, whole: true, ..OfTable::default() });
     }
 
-    /// Keys are looked up: the committed rows that have them, and the keys that none has.
+    /// Records a lookup of keys: the committed rows that were found, and the keys that were absent.
     pub fn note_keys(&self, rows: impl IntoIterator<Item = u64>, absent: impl IntoIterator<Item = KeyAssert>) {
         let many = self.with(|of| {
             if of.whole {
@@ -106,14 +108,14 @@ impl ReadsOf {
         }
     }
 
-    /// Keeps the values of keys that [`ReadsOf::note_keys`] has got as absent, for the sample.
+    /// Stores the values of the keys that were passed to [`ReadsOf::note_keys`] as absent, for the sample.
     pub fn note_absent_values(&self, absent: AbsentKeys) {
         self.with(|of| of.last_absent = Some(absent));
     }
 }
 
 impl Reads {
-    /// A sample for each table that was read.
+    /// Returns a sample of the reads of each table that the transaction has read.
     pub fn samples(&self) -> Vec<ReadSample> {
         let sample = |(table, of): (&TableId, &OfTable)| ReadSample {
             table: *table,
@@ -126,7 +128,7 @@ impl Reads {
         samples
     }
 
-    /// Adds what was read to what a commit asserts.
+    /// Adds the transaction's read set to the reads that a commit sends to the log.
     pub fn add_to(&self, commit: &mut BTreeMap<TableId, TableRead>) {
         for (table, of) in self.tables.lock().iter() {
             let read = commit.entry(*table).or_insert_with(|| TableRead { table: *table, version: of.version, ..TableRead::default() });

@@ -1,7 +1,7 @@
-//! What a scan reads, as the log can certify it: rows by primary key where the filters say which, else the table.
+//! Records what a scan reads in a form that the log can certify: rows by primary key if the filters name them, otherwise the whole table.
 //!
-//! A key that a row has is certified by that row: who changes or deletes it deletes its row id. A key that no row has is certified by its
-//! hash: who inserts it claims it. So no writer has to say more than it says anyway.
+//! A key that a row has is certified by that row, since an update or delete removes its row id. An absent key is certified by its hash,
+//! since an insert claims it. So writers need to send nothing extra.
 
 use std::sync::Arc;
 
@@ -26,11 +26,11 @@ use crate::provider::{QuireTable, tabulated};
 use crate::read_set::{AbsentKeys, ReadsOf};
 use crate::scan_exec::{Expected, ScanExec};
 
-/// Keys of one scan that are looked up before it.
+/// The most primary keys that are looked up before a scan, to record its reads by key.
 const KEYS_MAX: usize = 1000;
 
 impl QuireTable {
-    /// Says what a scan with these filters reads. `delta` is what is in no segment yet.
+    /// Records in the read set what a scan with these filters reads. `delta` has the rows that are in no segment yet.
     pub(crate) async fn note_reads(
         &self,
         reads: &ReadsOf,
@@ -52,7 +52,8 @@ impl QuireTable {
         }
     }
 
-    /// The primary key, its values that the filters name, and the filter on it; `None` when they do not name them.
+    /// Returns the primary key, the values to which the filters restrict it, and the filter on it. Returns `None` if they do not restrict
+    /// it to constants.
     fn keys_of(&self, filters: &[Expr]) -> Result<Option<(UniqueKey, RecordBatch, Expr)>> {
         let Some(primary) = self.def.primary_key() else { return Ok(None) };
         let Some((ordinal, ..)) = self.def.unique_keys().find(|(_, _, columns)| *columns == primary) else { return Ok(None) };
@@ -76,7 +77,7 @@ impl QuireTable {
         Ok(filter.map(|filter| (key, wanted, filter)))
     }
 
-    /// Looks committed rows up by their keys, and says which there are and which keys have none.
+    /// Looks up committed rows by primary key, and records in the read set the rows found and the keys that are absent.
     async fn note_keys(
         &self,
         reads: &ReadsOf,
@@ -133,7 +134,7 @@ impl QuireTable {
     }
 }
 
-/// The values that a filter leaves a column: those it is equal to.
+/// Returns the constants to which a filter restricts a column by `=`, or also by IN and OR if `may_be_many`.
 fn values_of(column: &ColumnDef, filter: &Expr, may_be_many: bool) -> Option<Vec<ScalarValue>> {
     // Equal values of these types have equal bytes, which is what keys are hashed by.
     let exact = matches!(
@@ -171,7 +172,7 @@ fn values_of(column: &ColumnDef, filter: &Expr, may_be_many: bool) -> Option<Vec
     }
 }
 
-/// A literal as a value of the column, when it is one already but for the way that text is kept.
+/// Returns a literal as a value of the column, if it has the column's type or differs only in Arrow's representation of text.
 fn exact_value(value: &ScalarValue, column: &ColumnDef) -> Option<ScalarValue> {
     let wanted = column.ty.arrow();
     if value.data_type() == wanted {

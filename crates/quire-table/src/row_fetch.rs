@@ -27,40 +27,40 @@ use crate::page_reader::{PageColumns, decode_error, moved};
 use crate::row_reader::{Place, RowReader, WantedOrder, WantedPage, Window, kept_bytes, run_error, windows};
 use crate::strip_reader::RowGroup;
 
-/// Reads of one lookup that are under way at a time.
+/// The most concurrent reads of one lookup.
 const READS_MAX: usize = 256;
-/// Pages that are read at a time for single rows where storage picks none. They may have to be read whole.
+/// The most pages that are read concurrently for single rows that storage does not pick. They may have to be read whole.
 const PAGES_MAX: usize = 8;
-/// Runs that one fetch makes in memory. The lookup lets go of those without a match before it asks for more.
+/// The most index runs that one fetch builds in memory. The lookup releases those without a match before it requests more.
 const RUNS_MAX: usize = 4;
-/// A column fits in memory if it takes at most one part in so many of the page cache.
+/// A column counts as fitting in memory if it takes at most the page cache's size divided by this number.
 const CACHE_PER_COLUMN: u64 = 4;
-/// Likewise an index, of which a table has several.
+/// An index counts as fitting in memory if it takes at most the page cache's size divided by this number. A table has several indexes.
 const CACHE_PER_INDEX: u64 = 16;
-/// Leaves that are read ahead at a time: a few megabytes.
+/// The most index leaves that are read ahead at a time: a few megabytes.
 const LEAVES_AHEAD: usize = 256;
-/// The pages of a segment with at most so many rows are read whole, however large its table is.
+/// The pages of a segment with at most this many rows are read whole, however large its table is.
 const SMALL_SEGMENT_ROWS_MAX: u64 = 32_768;
-/// For so many values at once, a page of a column that fits in memory is read whole.
+/// When a lookup needs this many values of a page at once, the page is read whole if its column fits in memory.
 const MANY_VALUES: usize = 64;
 
 enum Fetched {
     Page(PageId, ArrayRef),
     Values(Vec<(Place, Window)>),
     BetweenMarks(Place, Window),
-    /// Marks and the indexes of batches stay with what they are of.
+    /// Nothing to hand over: fetched marks are stored in their span, and a batch's index in the batch.
     Kept,
 }
 
 type Reading<'a> = BoxFuture<'a, Result<Fetched, SqlError>>;
 
-/// About what a page takes in memory.
+/// Estimates the size of a decoded page in memory.
 fn decoded_bytes(segment: &SegmentMeta, read: PageRead) -> u64 {
     u64::from(read.length) + 8 * u64::from(segment.row_groups[read.page.row_group as usize].rows)
 }
 
 impl RowReader {
-    /// Whether a page is read whole for a single value: it takes no longer than a part of it, and does not crowd the cache.
+    /// Whether a page is read whole even for a single value, because that is no slower than reading a part and does not crowd the cache.
     pub(crate) fn is_small(&self, segment: &SegmentMeta, page: PageId) -> bool {
         let is_small =
             |read: PageRead| read.length <= WHOLE_BYTES_MAX && (segment.rows <= SMALL_SEGMENT_ROWS_MAX || self.fits(segment, read));
@@ -73,7 +73,7 @@ impl RowReader {
         row_bytes.saturating_mul(self.table_rows) <= self.source.cache().memory_bytes_max() / CACHE_PER_COLUMN
     }
 
-    /// Whether the lookup waits for the whole page. If not, a page that is in use begins to come into memory all the same.
+    /// Whether the lookup should wait for the whole page. If not, a frequently used page starts loading in the background.
     fn takes_whole(&self, page: PageId, wanted: &WantedPage) -> Result<bool, SqlError> {
         let (segment, source) = (&wanted.segment, &self.source);
         let Some(read) = segment.page_read(page.row_group as usize, page.column) else { return Ok(true) };
@@ -92,7 +92,8 @@ impl RowReader {
         Ok(false)
     }
 
-    /// Has the other leaves of a run in use come into memory, if the index fits there. Otherwise each would cost some lookup a request.
+    /// Starts loading the other leaves of a frequently used index run, if the index fits in memory. Otherwise each leaf would cost some
+    /// lookup a request.
     fn read_leaves_ahead(&self, span: &Span, missed: PageRead) -> Result<(), SqlError> {
         let (SpanOrder::Stored(stored, _), cache) = (&span.order, self.source.cache()) else { return Ok(()) };
         let Some(root) = cache.decoded_if_resident(&stored.root().page) else { return Ok(()) };
@@ -114,7 +115,7 @@ impl RowReader {
         Ok(())
     }
 
-    /// Fetches what has been missed.
+    /// Fetches all pages, values and index blocks that the reader has missed.
     pub(crate) async fn fetch(&mut self, index: &Arc<Index>, counters: &ScanCounters) -> Result<(), SqlError> {
         let mut misses = self.misses.take().expect("something was missed");
         let fetch = Fetch { source: &self.source, counters };
@@ -171,7 +172,7 @@ async fn cached_block(source: &PageColumns, segment: &SegmentMeta, read: PageRea
     source.cache().decoded(read, checked).await
 }
 
-/// Runs reads, so many at a time.
+/// Runs reads concurrently, at most `at_once` at a time, and returns their results in any order.
 fn all<'a, T: Send + 'a>(reads: Vec<BoxFuture<'a, Result<T, SqlError>>>, at_once: usize) -> BoxFuture<'a, Result<Vec<T>, SqlError>> {
     futures::TryStreamExt::try_collect(stream::iter(reads).buffer_unordered(at_once)).boxed()
 }
@@ -213,7 +214,8 @@ impl<'a> Fetch<'a> {
         }
     }
 
-    /// A block of a stored run. While the object store is down, caches may still have the pages that the run is made of.
+    /// Fetches a block of a stored index run. If that fails or is late, builds the run from pages, which caches may have while the object
+    /// store is down.
     async fn block(self, index: &Index, span: &Span, read: PageRead) -> Result<Fetched, SqlError> {
         let stored = async {
             let block =
@@ -251,7 +253,7 @@ impl<'a> Fetch<'a> {
         self.source.strips.sooner(are_near, picked.boxed(), from_strips.boxed()).await.map(Fetched::Values)
     }
 
-    /// `None` if storage declines.
+    /// Asks storage to pick the wanted values out of their pages. Returns `None` if storage declines.
     async fn picked(self, table: TableId, wanted: &[(PageId, WantedPage)]) -> Option<Vec<(Place, Window)>> {
         let pick = Pick::of(wanted);
         let count: usize = pick.rows.iter().map(|(_, positions)| positions.len()).sum();
@@ -288,7 +290,7 @@ impl<'a> Fetch<'a> {
     }
 }
 
-/// What storage is asked for: each wanted column of each wanted row. Both lists ascend.
+/// A request for storage to pick values: each wanted column of each wanted row. Both lists are in ascending order.
 struct Pick {
     rows: Vec<(SegmentId, Vec<u32>)>,
     columns: Vec<(ColumnId, SqlType)>,
@@ -308,7 +310,7 @@ impl Pick {
         Pick { rows: rows.into_iter().collect(), columns: columns.into_iter().collect() }
     }
 
-    /// The wanted values in storage's answer.
+    /// Extracts the wanted values from storage's answer, each with its page and position.
     fn values(&self, wanted: &[(PageId, WantedPage)], answer: &RecordBatch) -> Vec<(Place, Window)> {
         let rows: Vec<(SegmentId, u32)> =
             self.rows.iter().flat_map(|(segment, positions)| positions.iter().map(move |at| (*segment, *at))).collect();

@@ -1,5 +1,5 @@
-//! The column `ctid`: where a row is, told by its id. Places come in the order of ids, so that conditions on them are ones on ids, by which scans
-//! leave out what they need not read.
+//! The system column `ctid`, computed from the row id. Its values are in the order of row ids, so conditions on `ctid` become conditions on
+//! row ids, by which scans prune.
 
 use std::sync::Arc;
 
@@ -17,19 +17,21 @@ use quire_scan::{OWN_BATCH_ROWS, OWN_SEGMENT_ROWS};
 use quire_types::{SqlType, TID_BYTES};
 use quire_values::{tid_of_place, tid_place};
 
-/// Gives a row's place.
+/// The name of the function that computes `ctid` from a row id.
 const FUNCTION: &str = "quire_row_place";
-/// Give `xmin` and `xmax` of the row at a place.
+/// The names of the functions that compute `xmin` and (below) `xmax` from a row's `ctid`.
 pub(crate) const WRITTEN_BY: &str = "quire_row_xmin";
 pub(crate) const DELETED_BY: &str = "quire_row_xmax";
-/// PostgreSQL's numbers of transactions begin here.
+/// The first ordinary transaction id in PostgreSQL.
 const FIRST_TRANSACTION: u64 = 3;
-/// Rows of a block. Who reads a table in parts takes some thousand blocks at once, which are then several row groups.
+/// The number of rows in one block of `ctid`. Tools that read a table in parts take some thousand blocks at once, which are then several
+/// row groups.
 pub const BLOCK_ROWS: u64 = 1024;
-/// Where the blocks begin of committed rows, and of the transaction's own in segments and in memory; and the first row ids of each.
+/// The first `ctid` block and the first row id of each kind of row: committed rows, the transaction's own in segments, and its own in
+/// memory.
 const KINDS: [(u64, u64); 3] = [(0, 0), (1 << 31, OWN_SEGMENT_ROWS), (3 << 30, OWN_BATCH_ROWS)];
 
-/// The place of a row; `None` for one that has more before it than blocks have numbers.
+/// Returns the `ctid` of a row id, or `None` if the block number would overflow.
 fn place(id: u64) -> Option<[u8; TID_BYTES as usize]> {
     let kind = KINDS.iter().rposition(|(_, first)| id >= *first)?;
     let (block, first) = KINDS[kind];
@@ -39,7 +41,7 @@ fn place(id: u64) -> Option<[u8; TID_BYTES as usize]> {
     (block < end).then(|| u32::try_from(block).ok().map(|block| tid_of_place(block, row)))?
 }
 
-/// The first row id that is at a place or behind it, and whether it is there.
+/// Returns the first row id at or after a `ctid`, and whether it is exactly at that `ctid`.
 fn first_from(kept: &[u8]) -> (i64, bool) {
     let (block, row) = tid_place(kept);
     let (block, row) = (u64::from(block), u64::from(row));
@@ -48,7 +50,7 @@ fn first_from(kept: &[u8]) -> (i64, bool) {
     (id as i64, (1..=BLOCK_ROWS).contains(&row))
 }
 
-/// A condition on places as one on row ids; any other as it is.
+/// Rewrites a condition on `ctid` to one on row ids. Other conditions are returned unchanged.
 pub(crate) fn by_ids(condition: &Arc<dyn PhysicalExpr>) -> Result<Arc<dyn PhysicalExpr>> {
     Ok(rewritten(condition).unwrap_or_else(|| condition.clone()))
 }
@@ -82,7 +84,7 @@ fn rewritten(condition: &Arc<dyn PhysicalExpr>) -> Option<Arc<dyn PhysicalExpr>>
     })
 }
 
-/// The row ids whose places an expression gives.
+/// Returns the row id column from which an expression computes `ctid`, if it does.
 fn ids_of(expr: &Arc<dyn PhysicalExpr>) -> Option<Arc<dyn PhysicalExpr>> {
     let call = expr.downcast_ref::<ScalarFunctionExpr>().filter(|call| call.name() == FUNCTION)?;
     call.args().first().filter(|ids| ids.is::<Column>()).cloned()
@@ -103,12 +105,12 @@ fn and(left: Arc<dyn PhysicalExpr>, right: Arc<dyn PhysicalExpr>) -> Arc<dyn Phy
     Arc::new(BinaryExpr::new(left, Operator::And, right))
 }
 
-/// The function.
+/// Returns the function that computes `ctid` from a row id.
 pub fn udf() -> ScalarUDF {
     ScalarUDF::from(RowPlace(Signature::exact(vec![DataType::Int64], Volatility::Immutable)))
 }
 
-/// Those that give `xmin`, which grows with the places, and `xmax`: nobody sees a row that was deleted.
+/// Returns the functions for `xmin`, which grows with `ctid`, and `xmax`, which is always 0 since deleted rows are never visible.
 pub fn version_udfs() -> [ScalarUDF; 2] {
     let udf = |name, of: fn(&[u8]) -> u32| {
         let body = move |args: &[ColumnarValue]| {

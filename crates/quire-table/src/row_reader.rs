@@ -1,6 +1,6 @@
-//! Single values and blocks of runs, out of memory. What is not there is noted, and [fetched](super::row_fetch) together.
+//! Reads single values and blocks of index runs from memory. Misses are recorded, and [fetched](super::row_fetch) together.
 //!
-//! So a lookup is plain code that never waits: it gives `None`, and is repeated after the fetch.
+//! So a lookup is synchronous code that never waits: it returns `None`, and is repeated after the fetch.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -21,21 +21,21 @@ use crate::indexes::spans::{Index, Span, SpanOrder};
 use crate::page_reader::{PageColumns, decode_error, missing};
 use crate::usage::CursorCounts;
 
-/// The bytes of one generation of [`SingleValues`]: some ten thousand rows.
+/// The size of one generation of the [`SingleValues`] cache: some ten thousand rows.
 const GENERATION_BYTES: usize = 4 << 20;
 
-/// So many consecutive values, from a multiple of this number on, share one window, which is kept under the first one's place.
+/// This many consecutive values, starting at a multiple of this number, share one cached window under the first one's position.
 const STRETCH_ROWS: u32 = 8;
 
 /// Consecutive rows of one column of a segment.
 #[derive(Clone)]
 pub(crate) struct Window {
     pub(crate) segment: SegmentId,
-    /// Positions in the segment.
+    /// The positions of the window's rows in the segment.
     pub(crate) rows: Range<u32>,
-    /// Packed or not.
+    /// The column's values, which may be packed.
     pub(crate) values: ArrayRef,
-    /// The one of `values` that all the rows have; `None` if each has its own.
+    /// The index in `values` of the single value that all the rows share, or `None` if each row has its own.
     pub(crate) only: Option<u32>,
 }
 
@@ -54,7 +54,7 @@ impl Window {
 /// A page, and a position in its segment.
 pub(crate) type Place = (PageId, u32);
 
-/// The windows for values of a page at distinct ascending positions. `row_of` tells where a position is in `values`.
+/// Appends to `out` the windows for values of a page at distinct ascending positions. `row_of` maps a position to its index in `values`.
 pub(crate) fn windows(
     page: PageId,
     mut positions: &[u32],
@@ -80,7 +80,7 @@ fn window_at(windows: &HashMap<Place, Window>, (page, position): Place) -> Optio
     windows.get(&(page, position)).or_else(stretch)
 }
 
-/// The values that were last read without their pages, on this node. A full generation replaces the one before.
+/// A node's cache of the values that were last read without their pages. It has two generations, and a full one replaces the older one.
 #[derive(Default)]
 pub(crate) struct SingleValues(Mutex<Generations>);
 
@@ -114,18 +114,18 @@ impl SingleValues {
     }
 }
 
-/// What is wanted of one page.
+/// The parts of one page that a lookup needs fetched.
 pub(crate) struct WantedPage {
     pub(crate) segment: Arc<SegmentMeta>,
     pub(crate) ty: SqlType,
     /// Single values, by their positions in the segment.
     pub(crate) values: Vec<u32>,
-    /// The rows between two marks.
+    /// The ranges of rows between two marks (sampled keys) that must be fetched.
     pub(crate) between_marks: Vec<Range<u32>>,
     pub(crate) is_whole: bool,
 }
 
-/// What is wanted of an index.
+/// A part of an index that a lookup needs fetched or built.
 pub(crate) enum WantedOrder {
     Block(Arc<Span>, PageRead),
     Run(Arc<Span>),
@@ -133,7 +133,8 @@ pub(crate) enum WantedOrder {
     Batch(Arc<MemoryRows>),
 }
 
-/// What a lookup lacks, and what was fetched for it. It holds that itself, since the caches may have no room.
+/// The data that a lookup lacks, and the data that was fetched for it. The lookup holds the latter itself, since the caches may have no
+/// room.
 #[derive(Default)]
 pub(crate) struct Misses {
     pub(crate) wanted_pages: HashMap<PageId, WantedPage>,
@@ -145,7 +146,7 @@ pub(crate) struct Misses {
 
 pub(crate) struct RowReader {
     pub(crate) source: Arc<PageColumns>,
-    /// The rows of all the table's segments.
+    /// The number of rows in all the table's segments.
     pub(crate) table_rows: u64,
     pub(crate) misses: Option<Box<Misses>>,
     pub(crate) counts: CursorCounts,
@@ -157,7 +158,7 @@ impl RowReader {
         RowReader { source, table_rows, misses: None, counts: CursorCounts::default() }
     }
 
-    /// Moves a window to a row. False if the value has to be fetched.
+    /// Moves a column's window so that it contains the row at `position`. Returns false if the value must be fetched first.
     #[inline]
     pub(crate) fn reach(
         &mut self,
@@ -212,7 +213,8 @@ impl RowReader {
         found
     }
 
-    /// A key column's whole page, or at least its rows between the marks around a position.
+    /// Returns a key column's whole page, or at least its rows between the marks around a position. Returns `None` if they must be fetched
+    /// first.
     pub(crate) fn keys_around(&mut self, segment: &Arc<SegmentMeta>, (column, ty): (ColumnId, SqlType), position: u32) -> Option<Window> {
         let (page, rows) = page_at(segment, column, position);
         if let Some(values) = self.page(&page) {
@@ -226,7 +228,7 @@ impl RowReader {
         held
     }
 
-    /// A page or a block that is in memory.
+    /// Returns a page or an index block if it is in memory.
     #[inline]
     pub(crate) fn page(&mut self, page: &PageId) -> Option<ArrayRef> {
         if let Some(held) = self.misses.as_ref().and_then(|misses| misses.pages.get(page)) {
@@ -244,7 +246,8 @@ impl RowReader {
         self.misses.get_or_insert_default().wanted_orders.push(order);
     }
 
-    /// A span's run. The stored one and the one in memory have the same entries, so a walk may change from one to the other.
+    /// Returns a span's index run, or `None` if it must be fetched first. Stored and in-memory runs have the same entries, so a walk may
+    /// switch between them.
     pub(crate) fn run(&mut self, index: &Index, span: &Arc<Span>) -> Result<Option<Run>, SqlError> {
         let is_stored_only = matches!(&span.order, SpanOrder::Stored(_, has_failed) if !has_failed.load(Ordering::Relaxed));
         if !is_stored_only && let Some(run) = self.page(&index.page_of(&self.source, span)?) {
@@ -273,7 +276,7 @@ impl RowReader {
     }
 }
 
-/// The page of a column that has a position of the segment, and the positions of all its rows.
+/// Returns the page of a column that contains a position of the segment, and the positions of all its rows.
 #[inline]
 fn page_at(segment: &SegmentMeta, column: ColumnId, position: u32) -> (PageId, Range<u32>) {
     let (mut row_group, mut rows) = (0, 0..segment.row_groups[0].rows);
@@ -284,7 +287,7 @@ fn page_at(segment: &SegmentMeta, column: ColumnId, position: u32) -> (PageId, R
     (PageId { segment: segment.id, row_group: row_group as u32, column }, rows)
 }
 
-/// The page cache keeps blocks and runs as arrays of bytes.
+/// Returns the bytes of an index block or run, which the page cache stores as an array of bytes.
 #[inline]
 pub(crate) fn kept_bytes(kept: &ArrayRef) -> Buffer {
     kept.as_primitive::<UInt8Type>().values().inner().clone()

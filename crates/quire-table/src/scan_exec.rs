@@ -44,29 +44,29 @@ use crate::join_keys::JoinKey;
 use crate::provider::QuireTable;
 use crate::row_places::by_ids;
 
-/// What plans call it.
+/// The name of the scan operator in plans.
 pub const SCAN_NAME: &str = "QuireScan";
 /// Storage is not asked to filter a scan that is expected to keep more of its rows.
 const PUSHED_SELECTIVITY_MAX: f64 = 0.25;
 
-/// A table's rows at one LSN, filtered and projected.
+/// The physical operator that scans a table's rows at one LSN, with filters and a projection.
 pub struct ScanExec {
     spec: ScanSpec,
     source: Arc<dyn ColumnSource>,
     computed: Option<Arc<ComputedIndexes>>,
     /// Pushed-down conjuncts, over the table's schema.
     filters: Vec<Arc<dyn PhysicalExpr>>,
-    /// What joins know of their filters before rows are read.
+    /// The build-side keys that hash joins supply to the scan before it reads rows.
     keys: Vec<JoinKey>,
     expected: Expected,
     statistics: Arc<Statistics>,
     properties: Arc<PlanProperties>,
     counters: Arc<ScanCounters>,
-    /// The time that all partitions have spent in it, without that in which they waited for pages.
+    /// The time that all partitions have spent in the scan, excluding waits for pages.
     elapsed: Time,
-    /// The scan that this execution's partitions share; made by the first.
+    /// The running scan that all partitions share. The first partition creates it.
     running: Mutex<Option<Arc<Scan>>>,
-    /// Those that have been executed.
+    /// The partitions that have been executed.
     executed: Mutex<HashSet<usize>>,
 }
 
@@ -108,7 +108,7 @@ impl ScanExec {
         })
     }
 
-    /// The same scan, which may search these indexes.
+    /// Sets the expression indexes and inverted indexes that the scan may search.
     pub(crate) fn searching(self, computed: Option<Arc<ComputedIndexes>>) -> ScanExec {
         ScanExec { computed, ..self }
     }
@@ -117,15 +117,15 @@ impl ScanExec {
         self.computed.as_ref().map_or_else(Vec::new, |computed| computed.finders(filters))
     }
 
-    /// The same scan with more filters.
+    /// Returns a copy of the scan with additional filters.
     fn with_filters(&self, more: Vec<Arc<dyn PhysicalExpr>>) -> Result<ScanExec> {
         let filtered = self.with(self.spec.clone(), self.filters.iter().cloned().chain(more).collect())?;
         // New properties would have every operator above compute its own again.
         Ok(ScanExec { properties: self.properties.clone(), ..filtered })
     }
 
-    /// The same scan ascending by an output column in each partition, all rows with one value of it in one of them. `None` where that
-    /// cannot be had, or where partitions would have too little to share.
+    /// Returns a copy of the scan whose partitions ascend by an output column, with equal values in the same partition. Returns `None` if
+    /// that is impossible or leaves too little parallelism.
     fn in_order(&self, column: usize) -> Result<Option<ScanExec>> {
         let key = KeyRanges::column_of(&self.spec.table);
         if key.is_none() || self.spec.projection.get(column).copied() != key {
@@ -137,7 +137,8 @@ impl ScanExec {
         self.with(spec, self.filters.clone()).map(Some)
     }
 
-    /// The same scan for who wants only its first rows in the order of an output column. An index may find them, or storage.
+    /// Returns a copy of the scan that needs only its first `rows` rows in the order of an output column. An index or storage may find
+    /// them.
     pub(crate) fn first_rows(&self, column: usize, options: SortOptions, rows: usize) -> Option<ScanExec> {
         let column = *self.spec.projection.get(column).filter(|_| self.spec.ordered.is_none() && self.spec.limit.is_none())?;
         let first = FirstRows::of(&self.spec.table, column, options, rows);
@@ -150,7 +151,7 @@ impl ScanExec {
         Ok(ScanExec::try_new(spec, filters, self.source.clone(), partitions, self.expected.clone())?.searching(self.computed.clone()))
     }
 
-    /// Whether it has the dynamic filter with such an id.
+    /// Whether the scan has the dynamic filter with this id.
     pub(crate) fn has_filter(&self, filter: u64) -> bool {
         self.filter(filter).is_some()
     }
@@ -159,13 +160,13 @@ impl ScanExec {
         self.filters.iter().find(|filter| filter.expression_id() == Some(id))
     }
 
-    /// The column, as a position in the table, that is one of the columns a join's filter is of.
+    /// Returns the table position of the column that is key number `number` of a join's dynamic filter.
     fn key_column(&self, filter: u64, number: usize) -> Option<usize> {
         let name = self.filter(filter)?.children().get(number)?.downcast_ref::<Column>()?.name();
         self.spec.schema.index_of(name).ok()
     }
 
-    /// Between which whole numbers that column is, if it has the type.
+    /// Returns the minimum and maximum of the scanned column for a join key, if it is an integer or date of the type `data_type`.
     pub(crate) fn key_bounds(&self, filter: u64, number: usize, data_type: &DataType) -> Option<(i64, i64)> {
         let column = self.key_column(filter, number)?;
         let is_whole = matches!(data_type, DataType::Int16 | DataType::Int32 | DataType::Int64 | DataType::Date32);
@@ -175,12 +176,13 @@ impl ScanExec {
         self.spec.bounds(column).map(|(min, max, _)| (min, max))
     }
 
-    /// The same scan, which gives no rows that are none of these keys once it knows them. Its filters say so anyway.
+    /// Returns a copy of the scan that skips rows without one of these join keys, once the keys are known. Its filters would remove those
+    /// rows anyway.
     pub fn with_keys(&self, keys: &[JoinKey]) -> ScanExec {
         ScanExec { keys: self.keys.iter().chain(keys).cloned().collect(), ..self.anew() }
     }
 
-    /// The same scan of the table as it is at another time, with filters like its own.
+    /// Returns a copy of the scan for another snapshot of the table, with filters of the same shape as its own.
     pub fn over(&self, table: &QuireTable, delta: Vec<(RowId, RecordBatch)>, filters: Vec<Arc<dyn PhysicalExpr>>) -> ScanExec {
         let spec = ScanSpec { view: table.view.clone(), delta, own: table.own.clone(), ..self.spec.clone() };
         let expected = Expected { table: table.statistics(), ..self.expected };
@@ -188,12 +190,12 @@ impl ScanExec {
         ScanExec { spec, filters, expected, statistics, ..self.anew() }
     }
 
-    /// The same scan with filters like its own.
+    /// Returns a copy of the scan with other filters of the same shape as its own.
     pub fn filtered_by(&self, filters: Vec<Arc<dyn PhysicalExpr>>) -> ScanExec {
         ScanExec { filters, ..self.anew() }
     }
 
-    /// The same scan, for as long as nobody knows of which rows.
+    /// Returns a copy of the scan without a snapshot or statistics, for the plan cache.
     pub fn without_rows(&self) -> ScanExec {
         let spec = ScanSpec { view: Arc::default(), delta: vec![], own: OwnRows::default(), ..self.spec.clone() };
         let statistics = Arc::new(Statistics::new_unknown(&self.schema()));
@@ -201,7 +203,7 @@ impl ScanExec {
         ScanExec { spec, expected, statistics, ..self.anew() }
     }
 
-    /// As it is before it runs.
+    /// Returns a copy of the scan with its run-time state reset.
     fn anew(&self) -> ScanExec {
         ScanExec {
             spec: self.spec.clone(),
@@ -219,14 +221,14 @@ impl ScanExec {
         }
     }
 
-    /// Whether some column of it has parts that may be kept without it.
+    /// Whether the scan returns a document column, whose parts may be cached separately.
     pub(crate) fn gives_documents(&self) -> bool {
         let column = |position: &usize| self.spec.table.columns.get(*position);
         self.spec.projection.iter().filter_map(column).any(|column| column.ty.is_document())
     }
 
-    /// The same scan for an operator that evaluates such expressions over its rows, and these expressions over what it gives then; `None` if they
-    /// take nothing out of documents.
+    /// Returns a copy of the scan that outputs the parts which `exprs` extract from documents, and `exprs` rewritten to read them. Returns
+    /// `None` if they extract nothing.
     #[allow(clippy::type_complexity)]
     pub(crate) fn giving_parts(&self, exprs: &[Arc<dyn PhysicalExpr>]) -> Result<Option<(ScanExec, Vec<Arc<dyn PhysicalExpr>>)>> {
         let Some((spec, exprs)) = self.spec.giving_parts(exprs, self.source.as_ref())? else { return Ok(None) };
@@ -234,7 +236,7 @@ impl ScanExec {
         Ok(Some((scan, exprs)))
     }
 
-    /// The table that it reads.
+    /// Returns the id of the scanned table.
     pub fn table(&self) -> TableId {
         self.spec.table.id
     }
@@ -243,7 +245,7 @@ impl ScanExec {
         &self.spec.table.name
     }
 
-    /// The indexes by which it may find rows, in the order in which it tries them.
+    /// Returns the names of the indexes by which the scan may find rows, in the order in which it tries them.
     pub fn indexes(&self) -> Vec<String> {
         let finders = self.finders(&self.filters);
         let mut indexes: Vec<String> = finders.iter().map(|finder| finder.index().to_string()).collect();
@@ -253,25 +255,25 @@ impl ScanExec {
         indexes
     }
 
-    /// How many of the table's rows its filters are thought to leave out.
+    /// Estimates how many of the table's rows the scan's filters remove.
     pub fn rows_left_out(&self) -> usize {
         let rows = self.expected.table.num_rows.get_value().copied().unwrap_or(0);
         (rows as f64 * (1.0 - self.expected.selectivity)) as usize
     }
 
-    /// How many rows it is thought to give.
+    /// Estimates how many rows the scan returns.
     pub fn rows_expected(&self) -> usize {
         let rows = self.statistics.num_rows.get_value().copied().unwrap_or(0);
         self.spec.first.as_ref().map_or(rows, |first| rows.min(first.rows))
     }
 
-    /// How many rows it is thought to look at.
+    /// Estimates how many rows the scan examines.
     pub fn rows_read(&self) -> usize {
         self.rows_expected() + if self.indexes().is_empty() { self.rows_left_out() } else { 0 }
     }
 
-    /// A closer estimate, which takes longer: without the row groups that bounds exclude, and with the rows that indexes find for joins.
-    /// `few_keys` has the dynamic filters of joins that have few keys, each with its number of keys.
+    /// Estimates the rows that the scan examines more closely and slowly: after pruning row groups, and using indexes for joins. `few_keys`
+    /// has the dynamic filters of joins with few keys, each with its number of keys.
     pub fn rows_read_closely(&self, few_keys: &[(u64, usize)]) -> usize {
         let rows = self.rows_read();
         let found_by_index = |(filter, keys): &(u64, usize)| {
@@ -288,17 +290,17 @@ impl ScanExec {
         ((rows as f64 * share.unwrap_or(1.0)) as usize).max(self.rows_expected())
     }
 
-    /// Whether a join tells it which keys to give.
+    /// Whether a hash join supplies the scan with its build-side keys.
     pub fn has_join_keys(&self) -> bool {
         !self.keys.is_empty()
     }
 
-    /// Its filters, over the table's schema.
+    /// Returns the scan's filters, and the table schema that they refer to.
     pub fn filters(&self) -> (&[Arc<dyn PhysicalExpr>], &SchemaRef) {
         (&self.filters, &self.spec.schema)
     }
 
-    /// A predicate for each filter, and for each column of a filter of several.
+    /// Builds the scan's predicates: one for each filter, and one for each column of a join filter on several columns.
     fn predicates(&self, all: &[Arc<dyn PhysicalExpr>]) -> Result<Vec<Predicate>> {
         let whole =
             |filter: &Arc<dyn PhysicalExpr>| self.keys.iter().find(|key| key.columns == 1 && filter.expression_id() == Some(key.filter));
@@ -323,15 +325,15 @@ impl ScanExec {
         of_filters.chain(of_columns).collect()
     }
 
-    /// Whether a filter compares with what a subquery will give, and says nothing before.
+    /// Whether a filter uses the value of a scalar subquery, and so cannot be applied before that has run.
     fn awaits_value(&self) -> bool {
         let is_value = |expr: &Arc<dyn PhysicalExpr>| Ok(expr.is::<ScalarSubqueryExpr>());
         self.filters.iter().any(|filter| filter.exists(is_value).unwrap_or(true))
     }
 
     fn rows(&self, partition: usize, output: Output) -> Result<SendableRecordBatchStream> {
-        // What has been given is not given again. A nested loop join asks for its left side once more when that does not fit in memory, and
-        // what is between need not bear it any better.
+        // A partition cannot be read twice. A nested loop join executes its left side again when that does not fit in memory, and the
+        // operators in between may not support that either.
         if !self.executed.lock().insert(partition) {
             let table = &self.spec.table.name;
             return Err(DataFusionError::ResourcesExhausted(format!("a join keeps rows of \"{table}\" in memory that do not fit")));
@@ -371,8 +373,7 @@ impl ScanExec {
     }
 }
 
-/// Has scans request what they will read first that would not yet be executed: a query waits for its scalar subqueries, and storage may be
-/// far away.
+/// Starts the first reads of the scans that would otherwise wait for a plan's scalar subqueries, since storage may be far away.
 pub fn begin_scans(plan: &Arc<dyn ExecutionPlan>) -> Result<()> {
     match plan.downcast_ref::<ScalarSubqueryExec>() {
         Some(waiting) => {
@@ -392,7 +393,7 @@ fn begin_all(plan: &Arc<dyn ExecutionPlan>) -> Result<()> {
     }
 }
 
-/// The rows that a plan's scans have looked at so far.
+/// Returns the number of rows that a plan's scans have examined so far.
 pub fn rows_scanned(plan: &Arc<dyn ExecutionPlan>) -> u64 {
     match plan.downcast_ref::<ScanExec>() {
         Some(scan) => scan.counters.rows_scanned.load(Ordering::Relaxed),
@@ -400,7 +401,8 @@ pub fn rows_scanned(plan: &Arc<dyn ExecutionPlan>) -> u64 {
     }
 }
 
-/// A scan in the order of an output column, for the rule that groups in order.
+/// Returns a copy of a scan that is ordered by an output column, for the rule that groups sorted input. Returns `None` if that is
+/// impossible.
 pub fn scan_in_order(plan: &dyn ExecutionPlan, column: usize) -> Result<Option<Arc<dyn ExecutionPlan>>> {
     let Some(scan) = plan.downcast_ref::<ScanExec>() else { return Ok(None) };
     Ok(scan.in_order(column)?.map(|scan| Arc::new(scan) as Arc<dyn ExecutionPlan>))
@@ -411,7 +413,7 @@ pub(crate) fn packed_rows(plan: &dyn ExecutionPlan, partition: usize) -> Option<
     plan.downcast_ref::<ScanExec>().map(|scan| scan.rows(partition, Output::Packed))
 }
 
-/// Whether both are scans that give the same rows in the same partitions.
+/// Whether both operators are scans that return the same rows in the same partitions.
 pub fn same_scan(a: &dyn ExecutionPlan, b: &dyn ExecutionPlan) -> bool {
     let (Some(a), Some(b)) = (a.downcast_ref::<ScanExec>(), b.downcast_ref::<ScanExec>()) else { return false };
     let (of_a, of_b) = (&a.spec, &b.spec);
@@ -434,7 +436,7 @@ pub fn same_scan(a: &dyn ExecutionPlan, b: &dyn ExecutionPlan) -> bool {
         && a.properties.partitioning.partition_count() == b.properties.partitioning.partition_count()
 }
 
-/// Whether both are the same rows of the transaction, by address: they were written once.
+/// Whether two sets of a transaction's own rows are identical. Compares addresses, since rows are written once.
 fn same_own(a: &OwnRows, b: &OwnRows) -> bool {
     let same_batch = |a: &RecordBatch, b: &RecordBatch| {
         let same_shape = a.num_columns() == b.num_columns() && a.num_rows() == b.num_rows();
@@ -457,17 +459,17 @@ fn external(error: ScanError) -> DataFusionError {
     }
 }
 
-/// What the planner knows before the scan runs.
+/// The planner's estimates for a scan: the table's statistics and the filters' selectivity.
 #[derive(Clone)]
 pub(crate) struct Expected {
-    /// Of the table, a column for each field of the scan's schema.
+    /// The table's statistics, with a column for each field of the scan's schema.
     pub(crate) table: Arc<Statistics>,
-    /// The share of rows, 0 to 1, that the filters are thought to keep.
+    /// The estimated fraction of rows, from 0 to 1, that pass the filters.
     pub(crate) selectivity: f64,
 }
 
 impl Expected {
-    /// The row count is exact when nothing is left out; all else are estimates.
+    /// Returns the statistics of the scan's output. They are exact only without filters and a limit.
     fn of_output(&self, spec: &ScanSpec, filtered: bool) -> Statistics {
         let whole = self.table.num_rows.get_value().copied().unwrap_or(0);
         let kept = if filtered { (whole as f64 * self.selectivity).ceil() as usize } else { whole };

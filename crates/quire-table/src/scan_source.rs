@@ -18,9 +18,10 @@ use quire_types::{ColumnDef, ColumnId, PageId, ROW_ID_COLUMN, RowFilter, Segment
 use crate::indexes::scan_lookup::{self, external};
 use crate::page_reader::{PageColumns, decode_error, missing};
 
-/// From storage nodes' caches a page comes in 1 or 2 ms, from an object store in 10 to 50.
+/// The page latency from which storage counts as far. A page takes 1 or 2 ms from a storage node's cache, and 10 to 50 from an object
+/// store.
 const FAR: Duration = Duration::from_millis(5);
-/// Pages that storage has filtered are remembered up to so many, some 12 MB; then all are forgotten.
+/// The most pages that are remembered as filtered by storage, about 12 MB. Beyond that the set is cleared.
 const FILTERED_PAGES_MAX: usize = 500_000;
 
 #[async_trait]

@@ -12,20 +12,21 @@ use parking_lot::Mutex;
 use quire_scan::{OwnRows, datum_scalar};
 use quire_types::{ColumnDef, ColumnId, Datum, DeltaMeta, PageMeta, RowId, SegmentMeta, SqlType, TableDef, TableId, TableView};
 
-/// Tables of which summaries are kept; one is some kilobytes.
+/// The most tables whose column summaries are cached, at some kilobytes each.
 const TABLES_MAX: usize = 10_000;
-/// A column of which this share of the segments' rows is distinct is taken for one whose new rows bring new values.
+/// The fraction of distinct values from which a column is treated like a key, whose new rows bring new values.
 const LIKE_A_KEY: f64 = 0.5;
 
-/// Summaries of manifests, kept until a manifest changes: adding up thousands of pages and sketches takes longer than planning.
+/// A cache of column summaries for each table, valid until its manifest changes. Adding up thousands of pages and sketches takes longer
+/// than planning.
 #[derive(Default)]
 pub(crate) struct ManifestStatistics {
     tables: Mutex<HashMap<TableId, Held>>,
-    /// Of tables that are all delta, with their first batch and next row id at the time.
+    /// The summaries of tables that have only delta rows, with their first batch and next row id at the time.
     small: Mutex<HashMap<TableId, ((DeltaMeta, RowId), Arc<Vec<Summary>>)>>,
 }
 
-/// A table without segments is looked at itself while it has no more rows than this: a millisecond's work.
+/// The most rows for which a table without segments gets statistics from its delta rows: a millisecond's work.
 const SMALL_ROWS_MAX: u64 = 10_000;
 
 struct Held {
@@ -34,21 +35,22 @@ struct Held {
     summaries: Arc<Vec<Summary>>,
 }
 
-/// A column in all segments.
+/// The statistics of one column over all segments of a table.
 #[derive(Default)]
 struct Summary {
     distinct: Option<f64>,
     nulls: u64,
-    /// Every segment has the column: none is older than it.
+    /// Whether every segment has the column, so that none is older than the column.
     complete: bool,
     min: Option<ScalarValue>,
     max: Option<ScalarValue>,
 }
 
 impl ManifestStatistics {
-    /// A table's statistics as one transaction sees it, a column for each field of `schema`: the table's columns, and it may be the row
-    /// id. The row count is exact unless the transaction deleted rows; NULLs and bounds are while segments are all there is, and none of
-    /// their rows is deleted. `delta` gives the delta's rows if they are at hand.
+    /// Returns a table's statistics as one transaction sees it, with a column for each field of `schema`, which may include the row id.
+    ///
+    /// The row count is exact unless the transaction deleted rows. Null counts and bounds are exact if all rows are in segments and none is
+    /// deleted. `delta` returns the delta's rows if they are cached.
     pub(crate) fn of(
         &self,
         table: &TableDef,
@@ -105,12 +107,12 @@ impl ManifestStatistics {
         Statistics { num_rows, total_byte_size: Precision::Absent, column_statistics: columns.collect() }
     }
 
-    /// About how many distinct values the segments have in the column at a position.
+    /// Estimates the number of distinct values that the table's segments have in the column at position `column`.
     pub(crate) fn distinct(&self, table: &TableDef, view: &TableView, column: usize) -> Option<f64> {
         if view.segments.is_empty() { None } else { self.summaries(table, view).get(column)?.distinct }
     }
 
-    /// `None` when the rows are not at hand.
+    /// Returns the column summaries of a small table from its delta rows, or `None` if those are not cached.
     fn summaries_of_small(
         &self,
         table: &TableDef,

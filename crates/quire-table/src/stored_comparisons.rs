@@ -36,7 +36,7 @@ fn keyed_column(expr: &Expr) -> Option<&Expr> {
     call.args.first().filter(|argument| call.name() == CANONICAL && matches!(argument, Expr::Column(_)))
 }
 
-/// The first and the last of the values that equal a constant.
+/// Returns the first and the last stored value, in Arrow's order, that equal a float or numeric constant.
 fn equal_bytes(constant: &ScalarValue) -> Option<[Expr; 2]> {
     Some(match constant {
         ScalarValue::LargeBinary(Some(number)) => equal_to(number).map(|bytes| lit(ScalarValue::LargeBinary(Some(bytes)))),

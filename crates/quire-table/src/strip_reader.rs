@@ -1,4 +1,4 @@
-//! A few rows of pages that are not in memory: from their strips, for as long as that is quicker than to read and decode whole pages.
+//! Reads a few rows of uncached pages from their strips, as long as that is faster than reading and decoding whole pages.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -21,18 +21,20 @@ use quire_types::{ColumnId, PageId, PageRead, SegmentMeta, SqlType, compact, con
 use crate::execution::errors::scan_error;
 use crate::page_reader::{PageColumns, decode_error, moved};
 
-/// About what a whole page takes from this node's disk. Parts that take longer come from an object store that is far, or down.
+/// How long to wait for parts of a page that this node has cached: about the time to read the whole page from disk. Slower parts come from
+/// an object store that is far or down.
 const NEAR_PATIENCE: Duration = Duration::from_millis(10);
-/// Pages that are not here are worth asking for only if the object store is down: a storage node may have them in its cache.
+/// How long to wait for parts of an uncached page before requesting the whole page. That helps only if the object store is down and a
+/// storage node has the page cached.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// For so long after parts were late they count as far.
+/// How long storage counts as far after parts of a page have arrived late.
 const LATE_FOR: Duration = Duration::from_secs(10);
-/// Rows that are at most so far apart are read with those between them.
+/// Wanted rows that are at most this far apart are read together with the rows between them.
 const NEAR_ROWS: usize = 1024;
-/// For rows in more places than these a page is read whole.
+/// A page is read whole if the wanted rows form more than this many separate ranges.
 const PLACES_MAX: usize = 8;
 
-/// What reading parts of pages has been like.
+/// Tracks when a read of parts of pages was last late.
 #[derive(Default)]
 pub(crate) struct StripReads {
     last_late: Mutex<Option<clock::Instant>>,
@@ -43,8 +45,8 @@ impl StripReads {
         self.last_late.lock().is_some_and(|then| clock::since(then) < LATE_FOR)
     }
 
-    /// What small parts give; if they give nothing, or are late, what whole pages give, unless the parts still come first. Pages alone say
-    /// what is wrong: a part that cannot be had is no reason to fail while a cache has the pages. `are_near`: this node has them.
+    /// Returns the result of `from_parts`, or of `from_pages` if the parts are unavailable, or late and overtaken. Only errors of
+    /// `from_pages` are returned, since a cache may have the pages. `are_near` says that this node has them cached.
     pub(crate) async fn sooner<T>(
         &self,
         are_near: bool,
@@ -70,7 +72,7 @@ impl StripReads {
     }
 }
 
-/// A row group, and where its pages come from. Positions are those in the row group, and columns are such as the segment has.
+/// A reader of one row group. Positions are relative to the row group, and columns must exist in the segment.
 #[derive(Clone, Copy)]
 pub(crate) struct RowGroup<'a> {
     pub(crate) source: &'a PageColumns,
@@ -80,14 +82,14 @@ pub(crate) struct RowGroup<'a> {
 }
 
 impl RowGroup<'_> {
-    /// A column's page, packed.
+    /// Reads a column's whole page, in packed form.
     pub(crate) async fn whole(self, column: ColumnId, ty: SqlType) -> Result<ArrayRef, SqlError> {
         let page = self.source.page(self.segment, self.number, column, ty).await.map_err(scan_error)?;
         let lacks = || scan_error(decode_error(format!("segment {}", self.segment.id), format!("it has no column {column}")));
         Ok(self.counted(page.ok_or_else(lacks)?))
     }
 
-    /// The values of a column at ascending positions. They share no memory with the page.
+    /// Reads a column's values at ascending positions. The result shares no memory with the page.
     pub(crate) async fn values(self, column: ColumnId, ty: SqlType, positions: &[usize]) -> Result<ArrayRef, SqlError> {
         let whole = async { at(&self.whole(column, ty).await?, positions, 0).map_err(scan_error) };
         let from_strips = self.values_in_strips(column, ty, positions);
@@ -96,7 +98,7 @@ impl RowGroup<'_> {
         Ok(copied.map_err(|error| scan_error(error.into()))?.column(0).clone())
     }
 
-    /// Consecutive rows of a column; they may be packed.
+    /// Reads consecutive rows of a column. The result may be packed.
     pub(crate) async fn range(self, column: ColumnId, ty: SqlType, rows: Range<usize>) -> Result<ArrayRef, SqlError> {
         let whole = async { Ok(self.whole(column, ty).await?.slice(rows.start, rows.len())) };
         let from_strips = async {
@@ -106,7 +108,7 @@ impl RowGroup<'_> {
         self.source.strips.sooner(self.is_near(column), from_strips.boxed(), whole.boxed()).await
     }
 
-    /// The row group's marks, in the first of the columns that it is sorted by.
+    /// Reads the row group's marks: sampled values of the first columns by which it is sorted.
     pub(crate) async fn marks(self) -> Result<Option<Vec<ArrayRef>>, ScanError> {
         let Some((_, directory)) = self.directory().await? else { return Ok(None) };
         let failed = |reason: String| decode_error(format!("marks of segment {}", self.segment.id), reason);
@@ -130,7 +132,7 @@ impl RowGroup<'_> {
         page
     }
 
-    /// `None` unless the page has strips, and the values need few.
+    /// Reads a column's values at some positions from strips. Returns `None` if the page has no strips, or too many would be needed.
     async fn values_in_strips(self, column: ColumnId, ty: SqlType, positions: &[usize]) -> Result<Option<ArrayRef>, ScanError> {
         let places: Vec<&[usize]> = positions.chunk_by(|one, next| one.abs_diff(*next) <= NEAR_ROWS).collect();
         if !(1..=PLACES_MAX).contains(&places.len()) {
@@ -144,7 +146,7 @@ impl RowGroup<'_> {
         Ok(Some(concatenated(&taken.collect::<Result<Vec<_>, _>>()?)?))
     }
 
-    /// The segment's directory, which stays in memory as it is for as long as it is used.
+    /// Reads the segment's directory of strips through the page cache, if it has one.
     async fn directory(self) -> Result<Option<(Arc<Footer>, Directory)>, ScanError> {
         let footer = self.source.footer(self.segment)?;
         let Some(read) = footer.directory(self.segment) else { return Ok(None) };
@@ -155,7 +157,7 @@ impl RowGroup<'_> {
         Ok(Some((footer, directory.map_err(|error| failed(error.to_string()))?)))
     }
 
-    /// These rows of a page, if it has strips and they need few.
+    /// Reads a range of a page's rows from strips. Returns `None` if the page has no strips, or too many would be needed.
     async fn in_strips(
         self,
         footer: &Arc<Footer>,
@@ -177,8 +179,8 @@ impl RowGroup<'_> {
         Ok(Some(all.slice(start, rows.len())))
     }
 
-    /// A strip's rows, which stay in memory like a page's. To cut it out of a page on this node's disk takes longer than to ask for it,
-    /// unless the object store is far.
+    /// Reads and caches the rows of one strip. It is cut out of a page on this node's disk only if the object store is far, since
+    /// requesting it is otherwise faster.
     async fn strip(self, footer: &Arc<Footer>, strip: &Strip, page: PageRead, ty: SqlType) -> Result<ArrayRef, ScanError> {
         let (cache, read) = (self.source.cache(), strip.read);
         let (footer, segment, row_group, strip) = (footer.clone(), self.segment.clone(), self.number, strip.clone());
@@ -194,7 +196,7 @@ impl RowGroup<'_> {
     }
 }
 
-/// Bytes that the page cache has.
+/// A buffer of the page cache, wrapped so that it can own [`Bytes`].
 struct Kept(Buffer);
 
 impl AsRef<[u8]> for Kept {
@@ -203,7 +205,7 @@ impl AsRef<[u8]> for Kept {
     }
 }
 
-/// Values by their positions in a row group, of rows that begin at `first`.
+/// Takes the values at some positions of a row group from an array that begins at position `first`.
 fn at(rows: &ArrayRef, positions: &[usize], first: usize) -> Result<ArrayRef, ScanError> {
     Ok(take(rows, &UInt32Array::from_iter_values(positions.iter().map(|position| (position - first) as u32)), None)?)
 }

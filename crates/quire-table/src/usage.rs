@@ -7,10 +7,10 @@ use parking_lot::Mutex;
 use quire_scan::ScanCounters;
 use quire_types::TableId;
 
-/// Tables that are counted for, at some 200 bytes each. Those that were dropped stay until there are so many; then all begin anew.
+/// The most tables whose usage is counted, at about 200 bytes each. Dropped tables stay until this limit, at which all counts are reset.
 const TABLES_MAX: usize = 100_000;
 
-/// What a cursor has done.
+/// The counts of a cursor's seeks, rows, and pages and bytes read.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CursorCounts {
     pub seeks: u64,
@@ -22,19 +22,19 @@ pub struct CursorCounts {
     pub bytes_remote: u64,
 }
 
-/// Scans of one kind.
+/// The number of a table's sequential scans, or of its scans by one index, and their rows.
 #[derive(Clone, Copy, Default)]
 pub struct Scans {
     pub count: u64,
-    /// Rows that they looked at.
+    /// The number of rows that the scans examined.
     pub rows: u64,
 }
 
 #[derive(Clone, Default)]
 pub struct TableUsage {
-    /// Those that no index found rows for.
+    /// The scans that used no index.
     pub sequential: Scans,
-    /// The others, by the name of the index.
+    /// The scans that used an index, by the index's name.
     pub by_index: Vec<(String, Scans)>,
     pub inserted: u64,
     pub updated: u64,
@@ -50,7 +50,7 @@ impl TableUsage {
         self.by_index.iter().find(|(name, _)| name == index).map(|(_, scans)| *scans).unwrap_or_default()
     }
 
-    /// Only the rows that were written.
+    /// Returns only the counts of written rows, with the counts of reads set to zero.
     pub fn without_reads(self) -> TableUsage {
         TableUsage { inserted: self.inserted, updated: self.updated, deleted: self.deleted, ..TableUsage::default() }
     }
@@ -71,7 +71,7 @@ impl TableUsage {
     }
 }
 
-/// That of all tables.
+/// The usage statistics of all tables on this node.
 #[derive(Default)]
 pub struct Usage(Mutex<HashMap<TableId, TableUsage>>);
 
@@ -80,7 +80,7 @@ impl Usage {
         self.0.lock().get(&table).cloned().unwrap_or_default()
     }
 
-    /// A scan is over.
+    /// Adds the counters of a finished scan to a table's usage statistics.
     pub fn scanned(&self, table: TableId, index: Option<&str>, counters: &ScanCounters) {
         let [rows, memory, disk, remote] = [&counters.rows_scanned, &counters.pages_memory, &counters.pages_disk, &counters.pages_remote]
             .map(|counter| counter.load(Ordering::Relaxed));
@@ -91,7 +91,7 @@ impl Usage {
         });
     }
 
-    /// A cursor is done. Each of its seeks counts as a scan.
+    /// Adds the counts of a finished cursor to a table's usage statistics. Each seek counts as a scan.
     pub(crate) fn sought(&self, table: TableId, index: Option<&str>, counts: &CursorCounts) {
         self.change(table, |usage| {
             usage.add_scans(index, counts.seeks, counts.rows);
@@ -100,7 +100,7 @@ impl Usage {
         });
     }
 
-    /// A statement has written so many new rows, and removed so many: a row that is updated is among both.
+    /// Records that a statement has written `new` rows and removed `removed` rows. An updated row is among both.
     pub fn written(&self, table: TableId, new: u64, removed: u64) {
         let updated = new.min(removed);
         self.change(table, |usage| {
@@ -110,7 +110,7 @@ impl Usage {
         });
     }
 
-    /// `pg_stat_reset`.
+    /// Resets the usage statistics of the tables that `is_meant` selects, for `pg_stat_reset`.
     pub fn forget(&self, is_meant: impl Fn(TableId) -> bool) {
         self.0.lock().retain(|table, _| !is_meant(*table));
     }

@@ -22,13 +22,13 @@ use crate::page_reader::PageColumns;
 
 type Filter = Arc<dyn PhysicalExpr>;
 
-/// No setting allows more rows in a batch, or more partitions.
+/// The most rows in a batch, and the most partitions, that a received scan may have. No setting allows more.
 const SIZE_MAX: usize = 8192;
 
-/// A share on its way to its node.
+/// The serialized form of one node's share of a distributed scan.
 #[derive(Serialize, Deserialize)]
 struct Encoded {
-    /// A [`ScanShare`].
+    /// The encoded [`ScanShare`], which names the rows to read.
     rows: Bytes,
     /// The name of the column of row ids, if there is one.
     row_id: Option<String>,
@@ -40,12 +40,13 @@ struct Encoded {
     batch_rows: usize,
     tabulated: bool,
     is_ordered: bool,
-    /// Whether there is pushdown, and whether always.
+    /// The scan's pushdown to storage: `None` for off, false for automatic, true for always.
     pushdown: Option<bool>,
 }
 
 impl ScanExec {
-    /// `None` if the scan cannot be shared: the transaction's own segments would give this node other ranges of the key than the others.
+    /// Returns the row groups that a distributed query can divide among nodes. Returns `None` for an ordered scan with the transaction's
+    /// own segments, which would give this node other key ranges than the others.
     pub fn shared_rows(&self) -> Option<ScanRows> {
         let segments = self.spec.view.segments.iter().filter(|_| !self.spec.own.truncated);
         let row_groups = segments.flat_map(|segment| {
@@ -55,7 +56,8 @@ impl ScanExec {
         is_shared.then(|| ScanRows { schema: self.spec.schema.clone(), row_groups: row_groups.collect() })
     }
 
-    /// The coordinator also reads the delta and the transaction's own rows. Of a scan in order, it reads the whole ranges that have such rows.
+    /// Returns a copy of the scan that reads only these row groups. The coordinator also reads the delta and the transaction's own rows; in
+    /// an ordered scan, the whole key ranges that have such rows.
     pub fn share(&self, row_groups: &[RowGroup], is_coordinators: bool) -> ScanExec {
         let mut row_groups: HashSet<_> = row_groups.iter().map(|group| (group.segment, group.ordinal)).collect();
         let mut share = self.anew();
@@ -71,7 +73,7 @@ impl ScanExec {
         share
     }
 
-    /// `lsn` is the scan's snapshot or a later one.
+    /// Serializes a share of a scan for another node. `lsn` is the scan's snapshot or a later one.
     pub fn encode(&self, lsn: Lsn, filter: &dyn Fn(&Filter) -> Result<Vec<u8>>) -> Result<Vec<u8>> {
         let spec = &self.spec;
         let row_groups = spec.share.clone().ok_or_else(|| internal_datafusion_err!("only a share of a scan travels"))?;
