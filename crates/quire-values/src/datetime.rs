@@ -19,7 +19,7 @@ mod words;
 mod write;
 mod zones;
 
-pub use offsets::Offsets;
+pub use offsets::{Offsets, unknown_zone};
 use read::{Moment, Said};
 pub(crate) use write::write_fraction;
 pub use write::{write_date, write_time, write_timestamp, write_timestamp_in};

@@ -42,6 +42,17 @@ impl Address {
         Address { bits: self.bits & self.mask(), ..self }
     }
 
+    /// Returns the address with other bits, of which an IPv4 address keeps only the highest 32. The family and the prefix length stay.
+    pub fn with(self, bits: u128) -> Address {
+        let own = if self.is_6 { u128::MAX } else { u128::MAX << 96 };
+        Address { bits: bits & own, ..self }
+    }
+
+    /// Returns the address as a single host, with the longest prefix of its family.
+    pub fn alone(self) -> Address {
+        Address { prefix: self.width(), ..self }
+    }
+
     /// Whether this network contains or equals another.
     pub fn holds(self, other: Address) -> bool {
         self.is_6 == other.is_6 && self.prefix <= other.prefix && self.bits & self.mask() == other.bits & self.mask()

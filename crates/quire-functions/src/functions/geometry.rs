@@ -58,13 +58,19 @@ trait Given: Sized {
     fn column(call: &Call, rows: impl Iterator<Item = Row<Self>>) -> Result<ArrayRef>;
 }
 
-impl<S: Shape> Given for S {
-    const KIND: Kind = Kind::Of(SqlType::Figure(S::FIGURE));
+macro_rules! shape_results {
+    ($($shape:ty),*) => {$(
+        impl Given for $shape {
+            const KIND: Kind = Kind::Of(SqlType::Figure(<$shape as Shape>::FIGURE));
 
-    fn column(call: &Call, rows: impl Iterator<Item = Row<S>>) -> Result<ArrayRef> {
-        call.texts(rows.map(|row| row.map(|shape| shape.map(|shape| shape.text()))))
-    }
+            fn column(call: &Call, rows: impl Iterator<Item = Row<Self>>) -> Result<ArrayRef> {
+                call.texts(rows.map(|row| row.map(|shape| shape.map(|shape| shape.text()))))
+            }
+        }
+    )*};
 }
+
+shape_results!(Point, Segment, Line, Rectangle, Path, Polygon, Circle);
 
 impl Given for bool {
     const KIND: Kind = Kind::Bool;

@@ -23,66 +23,64 @@ use crate::functions::text::trigram_terms;
 /// The term of an array without items, which every other array contains.
 const NO_ITEMS: &[u8] = &[];
 
-impl Scheme {
-    /// Calls `take` with each row's number and each of its terms, with some of them more than once.
-    pub fn each_term(self, values: &ArrayRef, take: &mut dyn FnMut(usize, &[u8])) -> Result<()> {
-        let (mut hashes, mut bytes) = (vec![], vec![]);
-        match self {
-            Scheme::Items(item) => each_item_term(values, item, take),
-            Scheme::Document => each_text(values, &mut |row, document| {
-                terms::add_terms(document, &mut hashes, &mut bytes);
-                hashes.drain(..).for_each(|term| take(row, &term.0));
-                Ok(())
-            }),
-            Scheme::Pairs => each_text(values, &mut |row, value| {
-                for pair in pairs(value) {
-                    take(row, pair.0.as_bytes());
-                    take(row, &pair_term(&pair));
-                }
-                Ok(())
-            }),
-            Scheme::Lexemes => each_text(values, &mut |row, vector| {
-                Vector::each_word(vector, |word| take(row, word.as_bytes())).map_err(|error| sql_error(quire_error::SqlError::from(error)))
-            }),
-            Scheme::Trigrams => each_text(values, &mut |row, text| {
-                trigram_terms::each_term(text, &mut |term| take(row, term));
-                Ok(())
-            }),
-        }
+/// Calls `take` with each row's number and each of its terms, with some of them more than once.
+pub fn each_term(scheme: Scheme, values: &ArrayRef, take: &mut dyn FnMut(usize, &[u8])) -> Result<()> {
+    let (mut hashes, mut bytes) = (vec![], vec![]);
+    match scheme {
+        Scheme::Items(item) => each_item_term(values, item, take),
+        Scheme::Document => each_text(values, &mut |row, document| {
+            terms::add_terms(document, &mut hashes, &mut bytes);
+            hashes.drain(..).for_each(|term| take(row, &term.0));
+            Ok(())
+        }),
+        Scheme::Pairs => each_text(values, &mut |row, value| {
+            for pair in pairs(value) {
+                take(row, pair.0.as_bytes());
+                take(row, &pair_term(&pair));
+            }
+            Ok(())
+        }),
+        Scheme::Lexemes => each_text(values, &mut |row, vector| {
+            Vector::each_word(vector, |word| take(row, word.as_bytes())).map_err(|error| sql_error(quire_error::SqlError::from(error)))
+        }),
+        Scheme::Trigrams => each_text(values, &mut |row, text| {
+            trigram_terms::each_term(text, &mut |term| take(row, term));
+            Ok(())
+        }),
     }
+}
 
-    /// The terms that an indexed value has if an operator is true of it and the first row of `operand`. `threshold` is that of an
-    /// operator of pg_trgm.
-    pub fn wanted(self, operator: &str, indexed_is_left: bool, operand: &ArrayRef, threshold: Option<f64>) -> Wanted {
-        match () {
-            () if !self.answers(operator, indexed_is_left) => Wanted::ANYTHING,
-            () if operand.logical_nulls().is_some_and(|nulls| nulls.is_null(0)) => Wanted::NOTHING,
-            // The condition itself reports an operand that cannot be read.
-            () => self.try_wanted(operator, indexed_is_left, &operand.slice(0, 1), threshold).unwrap_or(Wanted::ANYTHING),
-        }
+/// The terms that an indexed value has if an operator is true of it and the first row of `operand`. `threshold` is that of an
+/// operator of pg_trgm.
+pub fn wanted_terms(scheme: Scheme, operator: &str, indexed_is_left: bool, operand: &ArrayRef, threshold: Option<f64>) -> Wanted {
+    match () {
+        () if !scheme.answers(operator, indexed_is_left) => Wanted::ANYTHING,
+        () if operand.logical_nulls().is_some_and(|nulls| nulls.is_null(0)) => Wanted::NOTHING,
+        // The condition itself reports an operand that cannot be read.
+        () => try_wanted(scheme, operator, indexed_is_left, &operand.slice(0, 1), threshold).unwrap_or(Wanted::ANYTHING),
     }
+}
 
-    fn try_wanted(self, operator: &str, indexed_is_left: bool, operand: &ArrayRef, threshold: Option<f64>) -> Option<Wanted> {
-        let texts = Some(operand).filter(|operand| operand.data_type().is_string()).and_then(|text| cast(text, &DataType::Utf8View).ok());
-        let text = texts.as_ref().map(|texts| texts.as_string_view().value(0));
-        let having = |key: &str| if self == Scheme::Document { terms::having(key) } else { Wanted::Term(key.into()) };
-        let keys = || {
-            let mut keys = Paths::of(operand).ok()?;
-            Some(keys.at(0).ok()??.iter().flatten().map(|key| having(key)).collect())
-        };
-        Some(match (self, operator) {
-            (Scheme::Items(item), _) => wanted_items(&item.arrow(), operator, indexed_is_left, operand)?,
-            (Scheme::Lexemes, _) => Query::read(text?).ok()?.wanted(),
-            (Scheme::Trigrams, _) => trigram_terms::wanted(operator, text?, threshold),
-            (_, "?") => having(text?),
-            (_, "?|") => Wanted::Any(keys()?),
-            (_, "?&") => Wanted::All(keys()?),
-            (Scheme::Pairs, _) => Wanted::All(pairs(text?).iter().map(|pair| Wanted::Term(pair_term(pair).into())).collect()),
-            (Scheme::Document, "@?") => terms::finding(&Path::parse(text?).ok()?.root),
-            (Scheme::Document, "@@") => terms::matching(&Path::parse(text?).ok()?.root),
-            (Scheme::Document, _) => terms::containing(text?),
-        })
-    }
+fn try_wanted(scheme: Scheme, operator: &str, indexed_is_left: bool, operand: &ArrayRef, threshold: Option<f64>) -> Option<Wanted> {
+    let texts = Some(operand).filter(|operand| operand.data_type().is_string()).and_then(|text| cast(text, &DataType::Utf8View).ok());
+    let text = texts.as_ref().map(|texts| texts.as_string_view().value(0));
+    let having = |key: &str| if scheme == Scheme::Document { terms::having(key) } else { Wanted::Term(key.into()) };
+    let keys = || {
+        let mut keys = Paths::of(operand).ok()?;
+        Some(keys.at(0).ok()??.iter().flatten().map(|key| having(key)).collect())
+    };
+    Some(match (scheme, operator) {
+        (Scheme::Items(item), _) => wanted_items(&item.arrow(), operator, indexed_is_left, operand)?,
+        (Scheme::Lexemes, _) => Query::read(text?).ok()?.wanted(),
+        (Scheme::Trigrams, _) => trigram_terms::wanted(operator, text?, threshold),
+        (_, "?") => having(text?),
+        (_, "?|") => Wanted::Any(keys()?),
+        (_, "?&") => Wanted::All(keys()?),
+        (Scheme::Pairs, _) => Wanted::All(pairs(text?).iter().map(|pair| Wanted::Term(pair_term(pair).into())).collect()),
+        (Scheme::Document, "@?") => terms::finding(&Path::parse(text?).ok()?.root),
+        (Scheme::Document, "@@") => terms::matching(&Path::parse(text?).ok()?.root),
+        (Scheme::Document, _) => terms::containing(text?),
+    })
 }
 
 fn each_text(values: &ArrayRef, take: &mut dyn FnMut(usize, &str) -> Result<()>) -> Result<()> {
@@ -155,7 +153,7 @@ impl Indexed<'_> {
         let Some((operator, left, right)) = self.operation(condition) else { return Wanted::ANYTHING };
         let wanted = [(left, right, true), (right, left, false)].into_iter().find_map(|(indexed, other, is_left)| {
             let operand = other.downcast_ref::<Literal>().filter(|_| self.has_terms_of(indexed))?.value().to_array().ok()?;
-            Some(self.scheme.wanted(operator, is_left, &operand, threshold_of(condition)))
+            Some(wanted_terms(self.scheme, operator, is_left, &operand, threshold_of(condition)))
         });
         wanted.unwrap_or(Wanted::ANYTHING)
     }

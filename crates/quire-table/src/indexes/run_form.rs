@@ -8,6 +8,7 @@ use arrow::compute::{cast, filter_record_batch};
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::physical_expr::PhysicalExpr;
 use quire_error::SqlError;
+use quire_functions::functions::each_term;
 use quire_segment::{Footer, KeyOrder, Keys, PlainRun, RunBuilder, RunId, has_direct_keys, stored_as, unpack};
 use quire_types::{ColumnDef, ColumnId, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef};
 use quire_values::keys::{canonical_array, compared_keys, has_equal_keys};
@@ -175,7 +176,7 @@ impl RunForm {
             return Keys::of_first_row(columns.iter().zip(self.parts.iter().map(|part| part.order))).map_err(run_error);
         }
         let failed = self.each_batch(columns, 0..rows as u32, &mut |parts, positions| match self.scheme {
-            Some(scheme) => scheme.each_term(&parts[0].0, &mut |row, term| keys.push(term, positions[row])).map_err(datafusion_error),
+            Some(scheme) => each_term(scheme, &parts[0].0, &mut |row, term| keys.push(term, positions[row])).map_err(datafusion_error),
             None => keys.push_rows(parts, positions, usize::MAX).map_err(run_error),
         })?;
         failed.into_iter().for_each(|position| keys.push(FAILED_KEY, position));
@@ -190,7 +191,7 @@ impl RunForm {
     /// Adds the index entries of the rows at `positions` to a run. `columns` are the columns that the form reads.
     pub fn add(&self, run: &mut RunBuilder, columns: &[ArrayRef], positions: Range<u32>) -> Result<(), SqlError> {
         let failed = self.each_batch(columns, positions, &mut |parts, positions| match self.scheme {
-            Some(scheme) => scheme.each_term(&parts[0].0, &mut |row, term| run.push(term, &[positions[row]])).map_err(datafusion_error),
+            Some(scheme) => each_term(scheme, &parts[0].0, &mut |row, term| run.push(term, &[positions[row]])).map_err(datafusion_error),
             None => run.push_rows(parts, positions).map_err(run_error),
         })?;
         if !failed.is_empty() {

@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 
 use chrono_tz::Tz;
+use quire_error::{SqlError, sqlstate};
 
 use super::zones::Zone;
 use super::{DAY_MICROS, MICROS, is_infinite};
@@ -48,6 +49,23 @@ impl<'a> Offsets<'a> {
         }
         micros.checked_sub(self.local_day.offset(self.zone.as_ref()?, micros, Zone::offset_of_local) * MICROS)
     }
+
+    /// Converts a UTC timestamp to local time. Fails with 22023 where [`Offsets::checked_local`] returns `None`.
+    #[inline(always)]
+    pub fn local(&mut self, micros: i64) -> Result<i64, SqlError> {
+        self.checked_local(micros).ok_or_else(|| unknown_zone(self.name()))
+    }
+
+    /// Converts a local timestamp to UTC. Fails with 22023 where [`Offsets::checked_utc`] returns `None`.
+    #[inline(always)]
+    pub fn utc(&mut self, micros: i64) -> Result<i64, SqlError> {
+        self.checked_utc(micros).ok_or_else(|| unknown_zone(self.name()))
+    }
+}
+
+/// Creates the error for a time zone name that is not recognized (22023).
+pub fn unknown_zone(zone: &str) -> SqlError {
+    SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("time zone \"{zone}\" not recognized"))
 }
 
 /// A cache of the UTC offset for the day of the last converted value.

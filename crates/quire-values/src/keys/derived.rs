@@ -27,7 +27,7 @@ pub fn compared_keys(column: &ArrayRef, ty: SqlType) -> ArrayRef {
         SqlType::Tsvector => binary_keys(column, |vector, key| Vector::read(vector).unwrap_or_default().sort_key(key)),
         SqlType::Tsquery => tsquery_keys(column),
         SqlType::Composite(_) => respelled(column, without_last_nulls),
-        _ => binary_keys(column, json::sort_key),
+        _ => jsonb_keys(column),
     }
 }
 
@@ -87,6 +87,11 @@ pub fn citext_keys(column: &StringViewArray) -> ArrayRef {
     let mut keys = StringViewBuilder::with_capacity(column.len());
     column.iter().for_each(|value| keys.append_option(value.map(without_case)));
     Arc::new(keys.finish())
+}
+
+/// Computes the comparison keys of a `jsonb` column.
+pub fn jsonb_keys(column: &StringViewArray) -> ArrayRef {
+    binary_keys(column, json::sort_key)
 }
 
 /// Computes the comparison keys of a `tsquery` column. Queries with fewer nodes sort first.

@@ -7,7 +7,7 @@ mod canonical;
 pub use canonical::{canonical_array, has_twin_items, has_twins};
 
 mod derived;
-pub use derived::{citext_keys, compared_keys, has_equal_keys, is_spelled_once, key_type, one_spelling};
+pub use derived::{citext_keys, compared_keys, has_equal_keys, is_spelled_once, jsonb_keys, key_type, one_spelling};
 
 /// The catalog type name that marks a field as `bpchar` without a length, or as an array of it.
 pub const BPCHAR: &str = "bpchar";

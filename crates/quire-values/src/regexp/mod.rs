@@ -12,7 +12,7 @@ mod syntax;
 
 /// The syntax in which a regular expression is written.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub(crate) enum Dialect {
+pub enum Dialect {
     /// PostgreSQL's advanced regular expressions, the default.
     #[default]
     Advanced,
@@ -30,11 +30,11 @@ pub struct Options {
     pub global: bool,
     pub insensitive: bool,
     /// Whether `.` and `[^…]` do not match a line break.
-    pub(crate) dot_stops: bool,
+    pub dot_stops: bool,
     /// Whether `^` and `$` also match at line breaks.
     pub lines: bool,
-    pub(crate) expanded: bool,
-    pub(crate) dialect: Dialect,
+    pub expanded: bool,
+    pub dialect: Dialect,
     /// Whether a pattern that PostgreSQL rejects is retried in the regex crate's syntax, which earlier releases accepted.
     pub is_lenient: bool,
 }

@@ -92,19 +92,6 @@ pub(crate) fn opposite(call: &Call) -> Result<ArrayRef> {
     inets(each(call, 0, |a| Ok(Some(a.with(!a.bits)))))
 }
 
-impl Address {
-    /// Another address in the same network, of as many bits.
-    fn with(self, bits: u128) -> Address {
-        let own = if self.is_6 { u128::MAX } else { u128::MAX << 96 };
-        Address { bits: bits & own, ..self }
-    }
-
-    /// The address without its network.
-    fn alone(self) -> Address {
-        Address { prefix: self.width(), ..self }
-    }
-}
-
 /// Addresses of an argument, which has the form's type.
 fn address(call: &Call, argument: usize, row: usize) -> Option<Address> {
     let bytes = call.arrays[argument].as_fixed_size_binary();

@@ -1,6 +1,6 @@
 //! Functions and operators of bit strings, which are kept as their digits.
 
-use arrow::array::{Array, ArrayRef};
+use arrow::array::ArrayRef;
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};

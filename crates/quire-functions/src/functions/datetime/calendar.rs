@@ -3,7 +3,7 @@
 use arrow::datatypes::IntervalMonthDayNano;
 use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
-use quire_values::datetime::{Offsets, Zone, civil_from_days, days_from_civil, local_to_utc, utc_to_local};
+use quire_values::datetime::{Offsets, Zone, civil_from_days, days_from_civil, local_to_utc, unknown_zone, utc_to_local};
 
 pub(crate) const SECOND: i64 = 1_000_000;
 pub(crate) const HOUR: i64 = 3600 * SECOND;
@@ -157,11 +157,6 @@ pub(crate) fn out_of_range(ty: SqlType) -> SqlError {
     SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, format!("{name} out of range"))
 }
 
-/// 22023.
-pub(crate) fn unknown_zone(zone: &str) -> SqlError {
-    SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("time zone \"{zone}\" not recognized"))
-}
-
 /// A zone as AT TIME ZONE takes it, in a form that conversions understand: a bare offset counts west of Greenwich, by POSIX.
 pub(crate) fn at_zone(zone: &str) -> String {
     let zone = zone.trim();
@@ -184,19 +179,6 @@ pub(crate) fn to_local(micros: i64, zone: &str) -> Result<i64, SqlError> {
 /// The moment of a local time in a zone.
 pub(crate) fn to_utc(micros: i64, zone: &str) -> Result<i64, SqlError> {
     local_to_utc(micros, zone).ok_or_else(|| unknown_zone(zone))
-}
-
-/// The same conversions for many values in one zone.
-impl Offsets<'_> {
-    #[inline(always)]
-    pub(crate) fn local(&mut self, micros: i64) -> Result<i64, SqlError> {
-        self.checked_local(micros).ok_or_else(|| unknown_zone(self.name()))
-    }
-
-    #[inline(always)]
-    pub(crate) fn utc(&mut self, micros: i64) -> Result<i64, SqlError> {
-        self.checked_utc(micros).ok_or_else(|| unknown_zone(self.name()))
-    }
 }
 
 /// A local time moved by an interval: months first, where a day past the month's end becomes its last, then days, then time.

@@ -6,11 +6,10 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{ScalarUDF, Volatility};
 use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
-use quire_values::datetime::Offsets;
+use quire_values::datetime::{Offsets, unknown_zone};
 
 use super::calendar::{
     Civil, DAY, add_interval, add_interval_in, at_zone, days_in_month, is_infinite, is_infinite_date, out_of_range, to_local, to_utc,
-    unknown_zone,
 };
 use super::date_arithmetic;
 use super::extract::age;

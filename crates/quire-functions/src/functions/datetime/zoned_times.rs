@@ -3,10 +3,10 @@
 use arrow::array::AsArray;
 use datafusion::logical_expr::ScalarUDF;
 use quire_types::SqlType;
-use quire_values::datetime::Zone;
+use quire_values::datetime::{Zone, unknown_zone};
 use quire_values::timetz::{ZonedTime, zoned_times};
 
-use super::calendar::{DAY, SECOND, at_zone, is_infinite_date, out_of_range, unknown_zone};
+use super::calendar::{DAY, SECOND, at_zone, is_infinite_date, out_of_range};
 use super::timestamps::{overlap, span_zone};
 use crate::functions::base::column_builders::{bools, timestamptzs};
 use crate::functions::base::native::{Call, sql_error};

@@ -6,6 +6,7 @@ use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
 use quire_values::json::{self, Change, Key, contains, items, kind, member};
+use quire_values::keys::jsonb_keys;
 
 use crate::functions::base::array_arguments::{Paths, each_path};
 use crate::functions::base::column_builders::{Row, bools};

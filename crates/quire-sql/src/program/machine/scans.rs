@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use quire_binder::tree;
 use quire_client::View;
+use quire_functions::functions::wanted_terms;
 use quire_scan::OWN_SEGMENT_ROWS;
 use quire_table::access::OpenTable;
 use quire_table::cursor::{Cursor, KeyRange, Step};
@@ -128,7 +129,7 @@ impl Machine<'_> {
         (scan.is_unchecked, self.work) = (!code.is_single && code.demand == Demand::All, self.work + SEEK_COST);
         if !code.terms.is_empty() {
             let terms = code.terms.iter().map(|(test, slot, ty)| {
-                Ok(test.scheme.wanted(test.operator, test.is_key_left, &slots[*slot].to_array(*ty)?, test.threshold))
+                Ok(wanted_terms(test.scheme, test.operator, test.is_key_left, &slots[*slot].to_array(*ty)?, test.threshold))
             });
             scan.cursor.seek_terms(Wanted::All(terms.collect::<Result<_>>()?));
         } else {
