@@ -1,4 +1,4 @@
-//! `timestamp(3)` and its kind: values with fewer digits of a second.
+//! Rounds times, timestamps and intervals to a precision, as in `timestamp(3)`.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -11,14 +11,14 @@ use crate::arrays::map_elements;
 use crate::interval::Field;
 use crate::timetz::ZonedTime;
 
-/// When 2000 began, from which PostgreSQL counts moments.
+/// PostgreSQL's timestamp epoch, 2000-01-01, in microseconds since 1970.
 const FROM: i64 = 10_957 * 86_400_000_000;
 
 fn is_infinite(micros: i64) -> bool {
     matches!(micros, i64::MIN | i64::MAX)
 }
 
-/// Microseconds since midnight with so many digits of a second.
+/// Rounds microseconds to `digits` fractional digits of a second, half up.
 #[inline]
 pub fn rounded_time(micros: i64, digits: i32) -> i64 {
     if is_infinite(micros) {
@@ -29,7 +29,7 @@ pub fn rounded_time(micros: i64, digits: i32) -> i64 {
     if over * 2 >= size { (micros - over).saturating_add(size) } else { micros - over }
 }
 
-/// Microseconds since 1970, half away from the beginning of 2000.
+/// Rounds a timestamp to `digits` fractional digits of a second. As in PostgreSQL, a half rounds away from 2000-01-01.
 #[inline]
 pub fn rounded_moment(micros: i64, digits: i32) -> i64 {
     match micros < FROM && !is_infinite(micros) {
@@ -38,14 +38,15 @@ pub fn rounded_moment(micros: i64, digits: i32) -> i64 {
     }
 }
 
-/// An interval, half away from zero.
+/// Rounds an interval to `digits` fractional digits of a second, half away from zero.
 pub(crate) fn rounded_span(span: IntervalMonthDayNano, digits: i32) -> IntervalMonthDayNano {
     let micros = span.nanoseconds / 1000;
     let rounded = rounded_time(micros.saturating_abs(), digits) * micros.signum();
     IntervalMonthDayNano { nanoseconds: rounded.saturating_mul(1000), ..span }
 }
 
-/// Applies a column's `digits`. The low three bits are the precision. The others are 0, or the place of an interval's fields, from 1.
+/// Rounds time values to a column's `digits`. Its low three bits are the precision. The other bits are 0, or the number of an interval's
+/// field range, from 1.
 pub fn with_digits(array: ArrayRef, ty: SqlType, digits: u8) -> ArrayRef {
     use Field::{Day, Hour, Minute, Month, Second, Year};
     const LAST_FIELDS: [Field; 14] = [Second, Year, Month, Day, Hour, Minute, Second, Month, Hour, Minute, Second, Minute, Second, Second];
@@ -61,7 +62,7 @@ pub fn with_modifier(array: ArrayRef, modifier: i32) -> ArrayRef {
     fitted(array, ty, modifier & 0xFFFF, last)
 }
 
-/// Drops what is smaller than an interval's last field.
+/// Truncates an interval after its field `last`.
 fn truncated(span: IntervalMonthDayNano, last: Field) -> IntervalMonthDayNano {
     const MINUTE_NANOS: i64 = 60_000_000_000;
     let whole = |unit: i64| IntervalMonthDayNano { nanoseconds: span.nanoseconds / unit * unit, ..span };

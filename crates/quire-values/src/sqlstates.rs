@@ -1,14 +1,15 @@
-//! SQLSTATEs that are not written in the program: those of users, and those that other nodes report.
+//! Interns the SQLSTATEs that are not constants in the program: user-defined codes, and codes that other nodes report.
 
 use std::collections::HashSet;
 
 use parking_lot::Mutex;
 use quire_error::sqlstate;
 
-/// SQLSTATEs of users' own that a node keeps, of which there are millions. Whoever comes later is told of an exception without one.
+/// The maximum number of SQLSTATEs that a node interns, out of millions of possible codes. Further codes are reported as `raise_exception`
+/// (P0001).
 const OWN_CODES_MAX: usize = 10_000;
 
-/// A code that lasts: errors have those that are in the program.
+/// Interns a SQLSTATE that is known only at run time, since errors hold a `&'static str`.
 pub fn intern_sqlstate(code: &str) -> &'static str {
     static KNOWN: Mutex<Option<HashSet<&'static str>>> = Mutex::new(None);
     let mut known = KNOWN.lock();

@@ -1,7 +1,7 @@
-//! How a session writes values and in what order it reads a date's numbers: `datestyle`, `intervalstyle`, `extra_float_digits` and
-//! `bytea_output`.
+//! The settings that control how a session formats values and orders a date's fields: `datestyle`, `intervalstyle`, `extra_float_digits`
+//! and `bytea_output`.
 
-/// The form of dates and timestamps.
+/// The output format of dates and timestamps: the first part of `datestyle`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub enum DateForm {
     #[default]
@@ -11,7 +11,7 @@ pub enum DateForm {
     German,
 }
 
-/// Which number of a date comes first.
+/// The order of day, month and year in dates: the second part of `datestyle`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub enum DateOrder {
     #[default]
@@ -20,7 +20,7 @@ pub enum DateOrder {
     Ymd,
 }
 
-/// The form of intervals.
+/// The output format of intervals: the setting `intervalstyle`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub enum IntervalForm {
     #[default]
@@ -30,7 +30,7 @@ pub enum IntervalForm {
     Iso8601,
 }
 
-/// The form of bytea.
+/// The output format of `bytea`: the setting `bytea_output`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub enum BytesForm {
     #[default]
@@ -38,20 +38,22 @@ pub enum BytesForm {
     Escape,
 }
 
-/// What a session's settings say of the text forms of values. The default is what Postgres' parameters are without SET.
+/// A session's settings for the text formats of values. The default equals PostgreSQL's default settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub struct Style {
-    /// `datestyle`, both halves.
+    /// The output format of dates, from the setting `datestyle`.
     pub dates: DateForm,
-    /// In what order a date's numbers are read, and written where the form leaves that open.
+    /// The order in which a date's numbers are parsed, and written if the format does not fix it.
     pub order: DateOrder,
-    /// `intervalstyle`
+    /// The output format of intervals, from the setting `intervalstyle`.
     pub intervals: IntervalForm,
-    /// Above 0 floats have the digits that tell them apart, else so many more than the 6 or 15 that are sure.
+    /// The setting `extra_float_digits`. Above 0, floats have the shortest digits that round-trip. Otherwise it is added to the 6 or 15
+    /// significant digits.
     pub extra_float_digits: i32,
-    /// `bytea_output`
+    /// The output format of `bytea`, from the setting `bytea_output`.
     pub bytes: BytesForm,
-    /// `quire.strict_sql`: only PostgreSQL's syntax of regular expressions is read, and `json` within other values is not compared.
+    /// The setting `quire.strict_sql`: only PostgreSQL's syntax of regular expressions is accepted, and `json` inside other values cannot
+    /// be compared.
     pub strict_sql: bool,
 }
 
@@ -69,13 +71,14 @@ impl Default for Style {
 }
 
 impl Style {
-    /// The style after `SET datestyle = value`: a value may say one half of it only. `None` for no value of it.
+    /// Returns the style after `SET datestyle = value`, or `None` if the value is invalid. A value may set only the format or only the
+    /// order.
     pub fn with_dates(self, value: &str) -> Option<Style> {
         let (dates, order) = date_parts((self.dates, self.order), value)?;
         Some(Style { dates, order, ..self })
     }
 
-    /// `datestyle`, as SHOW gives it.
+    /// Returns the setting `datestyle` as SHOW prints it.
     pub fn shown_dates(self) -> String {
         let form = match self.dates {
             DateForm::Iso => "ISO",
@@ -104,7 +107,7 @@ fn date_parts(mut before: (DateForm, DateOrder), value: &str) -> Option<(DateFor
             "ymd" => (None, Some(DateOrder::Ymd)),
             "dmy" => (None, Some(DateOrder::Dmy)),
             "mdy" | "us" => (None, Some(DateOrder::Mdy)),
-            // For the half that nothing beside it says.
+            // `default` applies to the part that no other word sets.
             "default" => {
                 before = (DateForm::Iso, DateOrder::Mdy);
                 continue;
@@ -114,7 +117,7 @@ fn date_parts(mut before: (DateForm, DateOrder), value: &str) -> Option<(DateFor
             _ if begins("noneuro") => (None, Some(DateOrder::Mdy)),
             _ => return None,
         };
-        // Two that say different things are no value.
+        // Conflicting words are invalid.
         if new_form.is_some_and(|new| form.is_some_and(|old| old != new))
             || new_order.is_some_and(|new| order.is_some_and(|old| old != new))
         {
@@ -123,7 +126,7 @@ fn date_parts(mut before: (DateForm, DateOrder), value: &str) -> Option<(DateFor
         form = new_form.or(form);
         order = new_order.or(order);
     }
-    // Germans write the day first.
+    // The German format implies day-first order.
     let order = order.or((form == Some(DateForm::German)).then_some(DateOrder::Dmy));
     Some((form.unwrap_or(before.0), order.unwrap_or(before.1)))
 }

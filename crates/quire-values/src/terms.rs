@@ -1,28 +1,29 @@
-//! Inverted indexes (GIN): the terms that values hold, such as the items of an array or the words of a document, and the terms that a
-//! condition asks for.
+//! Inverted indexes (GIN): the terms that values contain, such as an array's elements or a document's words, and the terms that a condition
+//! requires.
 //!
-//! An index only narrows: a condition is evaluated on all rows that are found. So a term may be a hash, and two things may share one.
-//! Terms are stored: a change of their bytes needs a new version in the fingerprints of runs.
+//! An index only narrows the search, since the condition is evaluated on all rows found. So a term may be a hash, and different items may
+//! share a term. Terms are stored, so a change of their bytes needs a new version in the fingerprints of index runs.
 
 use quire_types::SqlType;
 
-/// How values become terms.
+/// The way in which a GIN index extracts terms from its values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scheme {
-    /// The items of an array, which are of this type.
+    /// The terms are the elements of an array, which have this type.
     Items(SqlType),
-    /// The keys and scalars of a `jsonb`.
+    /// The terms are the keys and scalars of a `jsonb`.
     Document,
-    /// The keys and pairs of an `hstore`.
+    /// The terms are the keys and key-value pairs of an `hstore`.
     Pairs,
-    /// The words of a `tsvector`.
+    /// The terms are the lexemes of a `tsvector`.
     Lexemes,
-    /// The trigrams of a text.
+    /// The terms are the trigrams of a text.
     Trigrams,
 }
 
 impl Scheme {
-    /// The scheme for an index's key of a type and an operator class. The items of an array must be equal only where their bytes are.
+    /// Returns the term scheme for an index key's type and operator class, if there is one. Array elements are supported only if equal
+    /// values have equal bytes.
     pub fn of(ty: SqlType, class: Option<&str>) -> Option<Scheme> {
         use SqlType::{Bytea, Citext, Date, Enum, Int2, Int4, Int8, Numeric, Text, Timestamp, Timestamptz, Uuid, Varchar};
         match (ty, ty.element()) {
@@ -36,7 +37,7 @@ impl Scheme {
         }
     }
 
-    /// Whether terms help with an operator that has the indexed value on that side.
+    /// Whether the index's terms can narrow a search with this operator, given the side on which the indexed value stands.
     pub fn answers(self, operator: &str, indexed_is_left: bool) -> bool {
         let operators: &[&str] = match (self, indexed_is_left) {
             (Scheme::Items(_), true) => &["@>", "<@", "&&", "="],
@@ -52,28 +53,28 @@ impl Scheme {
     }
 }
 
-/// The terms without which a condition is not true of a value.
+/// The index terms that a value must contain for a condition to be true.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wanted {
-    /// This one.
+    /// The value must contain this term.
     Term(Vec<u8>),
-    /// One that begins so.
+    /// The value must contain a term with this prefix.
     Prefix(Vec<u8>),
-    /// So many of these, and never none.
+    /// The value must contain at least this many of these terms, and always at least one.
     AtLeast(usize, Vec<Vec<u8>>),
-    /// What each of these asks for.
+    /// The value must meet all of these term requirements.
     All(Vec<Wanted>),
-    /// What one of these asks for.
+    /// The value must meet at least one of these term requirements.
     Any(Vec<Wanted>),
 }
 
 impl Wanted {
-    /// Of a condition that may be true of any value.
+    /// The empty requirement, for a condition that may be true of any value.
     pub const ANYTHING: Wanted = Wanted::All(vec![]);
-    /// Of a condition that is true of none.
+    /// The requirement that no value meets, for a condition that is never true.
     pub const NOTHING: Wanted = Wanted::Any(vec![]);
 
-    /// Whether there are values that it leaves out.
+    /// Whether the requirement excludes some values, so that an index search helps.
     pub fn narrows(&self) -> bool {
         match self {
             Wanted::Term(_) | Wanted::Prefix(_) | Wanted::AtLeast(..) => true,

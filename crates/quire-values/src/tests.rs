@@ -21,7 +21,7 @@ fn shown(array: &ArrayRef, ty: SqlType) -> String {
     String::from_utf8(out).unwrap()
 }
 
-/// What a value reads and prints as (`ERROR code message` when it does not read).
+/// Checks that each literal parses and prints as expected, or gives `ERROR code message`.
 fn check(ty: SqlType, cases: &[(&str, &str)]) {
     for (text, expected) in cases {
         let found = match parse_text(ty, text) {

@@ -1,4 +1,4 @@
-//! Output functions.
+//! The output functions, which format values as text.
 
 use std::fmt::Arguments;
 
@@ -19,14 +19,15 @@ use crate::style::{BytesForm, Style};
 use crate::timetz::ZonedTime;
 use crate::{exact, money, ranges, tid};
 
-/// Appends a value (not NULL) as Postgres prints it without any SET: what is kept or read again. The array has the type's Arrow type; that
-/// of a `timestamptz` says in which zone it is shown. A composite's text is written as it is kept, but for structs; a
-/// `regclass` is a number, but for texts.
+/// Appends a non-NULL value as PostgreSQL prints it with default settings, for storage or later parsing.
+///
+/// The array must have the Arrow type of `ty`, which for a `timestamptz` names the output zone. A stored composite is written unchanged. A
+/// `regclass` is written as its OID, unless the array holds names.
 pub fn write_text(array: &ArrayRef, row: usize, ty: SqlType, out: &mut Vec<u8>) {
     write_styled(array, row, ty, Style::default(), out);
 }
 
-/// Likewise in a session's style: what it shows.
+/// Appends a non-NULL value as text in a session's style. The array must have the Arrow type of `ty`.
 pub fn write_styled(array: &ArrayRef, row: usize, ty: SqlType, style: Style, out: &mut Vec<u8>) {
     style.write(array, row, ty, out);
 }
@@ -100,7 +101,8 @@ impl Style {
         }
     }
 
-    /// A float of so many sure digits; `shortest` are those that tell it apart, in scientific form.
+    /// Appends a float according to `extra_float_digits`. `sure` is the type's significant digits (6 or 15), and `shortest` is its
+    /// round-trip text in scientific notation.
     pub fn write_float(self, value: f64, shortest: Arguments<'_>, sure: i32, out: &mut Vec<u8>) {
         if self.extra_float_digits > 0 {
             return write_float(value, shortest, sure, out);

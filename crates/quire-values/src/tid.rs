@@ -1,4 +1,4 @@
-//! `tid`: where a row is, as the number of a block and that of a row within it. They are kept so that bytes sort as places do.
+//! `tid`: a row's location, as a block number and a row number within the block. The stored bytes sort as the locations do.
 
 use quire_types::{SqlType, TID_BYTES};
 
@@ -7,7 +7,7 @@ use crate::binary::exactly;
 
 type Kept = [u8; TID_BYTES as usize];
 
-/// A value as it is kept.
+/// Encodes a block number and a row number as a stored `tid`.
 #[inline]
 pub fn tid_of_place(block: u32, row: u16) -> Kept {
     let mut out = [0; TID_BYTES as usize];
@@ -16,7 +16,7 @@ pub fn tid_of_place(block: u32, row: u16) -> Kept {
     out
 }
 
-/// The block, and the number within it.
+/// Decodes a stored `tid` into its block number and row number.
 #[inline]
 pub fn tid_place(kept: &[u8]) -> (u32, u16) {
     let block = kept.first_chunk().map_or(0, |block| u32::from_be_bytes(*block));
@@ -24,7 +24,7 @@ pub fn tid_place(kept: &[u8]) -> (u32, u16) {
     (block, row)
 }
 
-/// `(12,3)`. A block may be written with a sign, too: it is 32 bits either way.
+/// Parses a `tid` such as `(12,3)`. A negative block number is accepted as the number with the same 32 bits.
 pub(crate) fn read(text: &str) -> Result<Kept, ValueError> {
     let parts = || {
         let (block, rest) = text.trim_start().strip_prefix('(')?.split_once(',')?;

@@ -1,4 +1,5 @@
-//! `time with time zone`: 12 bytes that sort as PostgreSQL sorts such times, by what clocks in UTC show then, and then by the zone, from the east.
+//! `time with time zone`. A value is stored as 12 bytes that sort as in PostgreSQL: by the time in UTC, and then by the zone, from east to
+//! west.
 
 use std::sync::Arc;
 
@@ -11,17 +12,17 @@ use crate::ValueError;
 use crate::binary::exactly;
 use crate::datetime::{DAY_MICROS, MICROS, TimeContext, Zone, parse_zoned_time, write_offset, write_time};
 
-/// Seconds that a zone may be from UTC: less than 16 hours.
+/// The valid offsets of a `timetz` in seconds west of UTC: less than 16 hours either way.
 const WEST: std::ops::RangeInclusive<i32> = -57_599..=57_599;
-/// Set, so that numbers below 0 sort before others.
+/// The sign bit, which is flipped in the stored form so that negative numbers sort first.
 const SIGN: i64 = i64::MIN;
 
-/// A time of day in a zone.
+/// A `timetz`: a time of day with a UTC offset.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct ZonedTime {
-    /// Microseconds since midnight there.
+    /// The local time of day, in microseconds since midnight.
     pub time: i64,
-    /// Seconds west of UTC.
+    /// The zone's offset in seconds west of UTC.
     pub west: i32,
 }
 
@@ -42,24 +43,24 @@ impl ZonedTime {
         ZonedTime { time: utc - i64::from(west) * MICROS, west }
     }
 
-    /// Microseconds since midnight in UTC; before it or after a day for some.
+    /// Returns the time in microseconds since midnight UTC, which may be negative or exceed a day.
     #[inline]
     pub fn utc(self) -> i64 {
         self.time + i64::from(self.west) * MICROS
     }
 
-    /// The same moment on the clock of another zone.
+    /// Converts the time to the zone that is `west` seconds west of UTC.
     pub fn in_zone(self, west: i32) -> ZonedTime {
         ZonedTime { time: (self.utc() - i64::from(west) * MICROS).rem_euclid(DAY_MICROS), west }
     }
 
-    /// A time so much later, within a day.
+    /// Adds microseconds to the time, wrapping around at midnight.
     pub fn plus(self, micros: i64) -> ZonedTime {
         ZonedTime { time: (self.time + micros % DAY_MICROS).rem_euclid(DAY_MICROS), ..self }
     }
 
-    /// A POSIX zone such as `PST+106` can be further from UTC than a numeric offset may be. Such a zone is written in POSIX form, which
-    /// counts westwards, so that the text can be read again.
+    /// Appends the `timetz` as text. A POSIX zone such as `PST+106` can exceed the range of numeric offsets. Such a zone is written in
+    /// POSIX form, which counts westwards, so that the text can be parsed again.
     pub fn write(self, out: &mut Vec<u8>) {
         write_time(self.time, out);
         if WEST.contains(&self.west) {
@@ -94,7 +95,7 @@ pub(crate) fn read_binary(bytes: &[u8]) -> Result<ZonedTime, ValueError> {
     Ok(ZonedTime { time, west })
 }
 
-/// A column of such times.
+/// Builds a `timetz` column from values.
 pub fn zoned_times(times: impl Iterator<Item = Option<ZonedTime>>) -> ArrayRef {
     let mut out = FixedSizeBinaryBuilder::new(TIMETZ_BYTES);
     for time in times {
@@ -106,7 +107,7 @@ pub fn zoned_times(times: impl Iterator<Item = Option<ZonedTime>>) -> ArrayRef {
     Arc::new(out.finish())
 }
 
-/// Times of day in the session's zone today, or moments there.
+/// Casts `time` or `timestamptz` values to `timetz` in the session's zone. A `time` gets today's offset.
 pub(crate) fn from_others(array: &ArrayRef, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let unknown = || ValueError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("time zone \"{}\" not recognized", time_context.zone()));
     let zone = Zone::parse(time_context.zone()).ok_or_else(unknown)?;

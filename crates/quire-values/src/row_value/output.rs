@@ -9,14 +9,14 @@ use crate::datetime::{write_date, write_time, write_timestamp};
 use crate::numeric::{parse_decimal, parse_int, write_decimal};
 use crate::{Style, TimeContext, characters, parse_text};
 
-/// Makes the session's time zone, style and types. Most callers never need them.
+/// A function that builds the session's `TimeContext` on demand, since most callers never need it.
 pub type LazyTimeContext<'a> = &'a dyn Fn() -> TimeContext<'static>;
 
-/// A numeral of at most so many characters fits into 128 bits.
+/// The maximum length of a number literal that is sure to fit into 128 bits.
 const NUMERAL_BYTES_MAX: u8 = 36;
 
 impl RowValue {
-    /// Reads a text by the input function of a type.
+    /// Parses a text with the input function of a type.
     pub fn parse(text: &str, ty: SqlType, time_context: LazyTimeContext<'_>) -> Result<RowValue, SqlError> {
         match RowValue::parse_plain(text, ty) {
             Some(value) => Ok(value),
@@ -24,7 +24,7 @@ impl RowValue {
         }
     }
 
-    /// Reads the usual forms of the types that need no setting.
+    /// Parses the usual formats of the types that depend on no setting. Returns `None` for anything else.
     pub fn parse_plain(text: &str, ty: SqlType) -> Option<RowValue> {
         match ty {
             SqlType::Int2 | SqlType::Int4 | SqlType::Int8 => RowValue::checked_int(parse_int(text.as_bytes()).ok()??, ty),
@@ -41,7 +41,8 @@ impl RowValue {
         }
     }
 
-    /// Appends the value as a session shows it. Returns false, and appends nothing, for NULL and for a value that needs an array.
+    /// Appends the value as text with a session's zone and style. Returns false, and appends nothing, for NULL and for values that must be
+    /// formatted through an Arrow array.
     pub fn write_text(&self, ty: SqlType, zone: &str, style: Style, out: &mut Vec<u8>) -> bool {
         match (self, ty) {
             (RowValue::Null | RowValue::List(_) | RowValue::Other(..), _) | (_, SqlType::Composite(_) | SqlType::Reg(_)) => return false,
@@ -63,7 +64,8 @@ impl RowValue {
         true
     }
 
-    /// Like [`RowValue::write_text`], in the binary format.
+    /// Appends the value in PostgreSQL's binary format. Returns false, and appends nothing, for NULL and for values that must be encoded
+    /// through an Arrow array.
     pub fn write_binary(&self, ty: SqlType, out: &mut Vec<u8>) -> bool {
         match (self, ty) {
             (RowValue::Bool(truth), _) => out.push((*truth).into()),

@@ -24,7 +24,7 @@ fn time_context(catalog: &Arc<Catalog>) -> TimeContext<'static> {
 }
 
 impl RowValue {
-    /// Like [`RowValue::from_array`], for an array in any representation of its type.
+    /// Reads one row of an Arrow array that may be in any representation of its type, such as a struct for a composite value.
     pub fn from_result(array: &ArrayRef, row: usize, ty: SqlType, catalog: &Arc<Catalog>) -> Result<RowValue, SqlError> {
         if !array.data_type().is_nested() || array.is_null(row) || ty.element().unwrap_or(ty) == RECORD || *array.data_type() == ty.arrow()
         {
@@ -34,7 +34,7 @@ impl RowValue {
         Ok(RowValue::from_array(&crate::coerce(array.slice(row, 1), &from, &to, "", &time_context(catalog))?, 0, ty))
     }
 
-    /// The fields of a row, without the dropped ones. NULL has none.
+    /// Returns the fields of a row value, without the dropped ones. NULL has none.
     pub fn fields(&self, ty: SqlType, catalog: &Arc<Catalog>) -> Result<Vec<RowValue>, SqlError> {
         match (self, ty) {
             (RowValue::Null, _) => Ok(vec![]),
@@ -48,7 +48,7 @@ impl RowValue {
         }
     }
 
-    /// The stored form of a composite value. The fields have the types of the attributes.
+    /// Builds a stored composite value from fields that already have the attributes' types.
     pub fn composite(fields: &[&RowValue], id: TypeId, catalog: &Arc<Catalog>) -> Result<RowValue, SqlError> {
         let (time_context, mut fields, mut out, mut part) = (time_context(catalog), fields.iter(), vec![b'('], vec![]);
         for (place, attribute) in time_context.attributes(id)?.iter().enumerate() {
@@ -65,7 +65,8 @@ impl RowValue {
         Ok(RowValue::text(&String::from_utf8_lossy(&out)))
     }
 
-    /// The results of a function as the array that its field describes. A row may be the list of its fields, and a set that of its rows.
+    /// Converts a function's results to an Arrow array of the type of `field`. A row may be given as the list of its fields, and a set as
+    /// the list of its rows.
     pub fn array_for<'a>(
         values: impl IntoIterator<Item = &'a RowValue>,
         field: &Field,
@@ -74,7 +75,7 @@ impl RowValue {
         results(&values.into_iter().collect::<Vec<_>>(), field, catalog)
     }
 
-    /// The rows of a set. Unlike an array, a set has no dimensions.
+    /// Returns the rows of a set-valued result. Unlike an array, a set has no dimensions.
     pub fn members(self, ty: SqlType) -> Vec<RowValue> {
         match self {
             RowValue::List(rows) => Arc::unwrap_or_clone(rows),

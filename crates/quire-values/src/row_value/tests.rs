@@ -1,4 +1,4 @@
-//! Values come back from arrays as they were, and equal keys have equal hashes.
+//! Tests that values round-trip through Arrow arrays, and that equal keys have equal hashes.
 #![allow(clippy::unwrap_used)]
 
 use std::hash::{BuildHasher, RandomState};
@@ -12,7 +12,7 @@ fn value(text: &str, ty: SqlType) -> RowValue {
     RowValue::parse(text, ty, &TimeContext::unknown).unwrap()
 }
 
-/// The groups ascend, and the values within a group are equal.
+/// Checks that the groups of literals are in ascending order, and that the values within a group are equal.
 fn check(ty: SqlType, groups: &[&[&str]]) {
     let (hasher, mut keys) = (RandomState::new(), vec![(groups.len(), RowValue::Null)]);
     for (rank, group) in groups.iter().enumerate() {

@@ -1,14 +1,14 @@
-//! A text that needs no allocation if it is short or part of an array.
+//! A text value that needs no allocation if it is short or shares an Arrow array.
 
 use std::fmt;
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, AsArray};
 
-/// With its length and its tag, a text of so many bytes is as large as a numeric.
+/// The maximum length of a text that is stored inline. With its length and tag, it is as large as a numeric `RowValue`.
 const INLINE_BYTES_MAX: usize = 30;
 
-/// An immutable text.
+/// An immutable text that is stored inline, on the heap, or in a shared Arrow array.
 #[derive(Clone)]
 pub struct Text(Storage);
 
@@ -16,18 +16,18 @@ pub struct Text(Storage);
 enum Storage {
     Inline(u8, [u8; INLINE_BYTES_MAX]),
     Heap(Arc<str>),
-    /// A row of a `Utf8View` array.
+    /// A text that is a row of a shared `Utf8View` array.
     Shared(ArrayRef, u32),
 }
 
 impl Text {
-    /// A copy of a text.
+    /// Creates a `Text` by copying a string.
     #[inline]
     pub fn new(text: &str) -> Text {
         Text::inline(text.as_bytes(), &[]).unwrap_or_else(|| Text(Storage::Heap(text.into())))
     }
 
-    /// `text` is the array's value in that row.
+    /// Creates a `Text` for a row of an array, and shares the array unless the text is short. `text` must be that row's value.
     #[inline]
     pub fn within(array: &ArrayRef, row: usize, text: &str) -> Text {
         Text::inline(text.as_bytes(), &[]).unwrap_or_else(|| Text(Storage::Shared(array.clone(), row as u32)))
@@ -46,7 +46,7 @@ impl Text {
         Text::inline(self.as_bytes(), other.as_bytes()).unwrap_or_else(|| Text::new(&[self.as_str(), other.as_str()].concat()))
     }
 
-    /// The characters. [`Text::as_bytes`] is quicker.
+    /// Returns the text as a string slice. [`Text::as_bytes`] is faster.
     #[inline]
     pub fn as_str(&self) -> &str {
         match &self.0 {
@@ -56,7 +56,7 @@ impl Text {
         }
     }
 
-    /// The bytes, in UTF-8.
+    /// Returns the text's UTF-8 bytes.
     #[inline]
     pub fn as_bytes(&self) -> &[u8] {
         match &self.0 {

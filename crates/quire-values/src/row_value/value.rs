@@ -1,4 +1,4 @@
-//! One value of any type.
+//! The type `RowValue`: one value of any SQL type.
 
 use std::sync::Arc;
 
@@ -9,9 +9,9 @@ use quire_types::{SqlType, bytes_of};
 use super::Text;
 use crate::exact::{Cut, Short};
 
-/// One value, as tables store it. It does not know its SQL type, and it is cheap to clone.
+/// One SQL value, in the form that tables store. It does not know its SQL type, and it is cheap to clone.
 ///
-/// Equality, order and hash are those of a key: see [`RowValue::is_own_key`].
+/// Its equality, order and hash are those of a key: see [`RowValue::is_own_key`].
 #[derive(Clone, Debug, Default)]
 pub enum RowValue {
     /// NULL of any type.
@@ -19,34 +19,34 @@ pub enum RowValue {
     Null,
     /// A `boolean`.
     Bool(bool),
-    /// An integer or an oid; a date in days, or a time or a timestamp in microseconds.
+    /// An integer or an OID, a date in days, or a time or timestamp in microseconds.
     Int(i64),
-    /// A `double precision`, or a `real` that is widened.
+    /// A `double precision`, or a `real` widened to 64 bits.
     Float(f64),
-    /// A `numeric` that fits: its unscaled value and its own scale, which is not negative.
+    /// A `numeric` that fits into 128 bits: its unscaled value and its non-negative scale.
     Decimal(i128, i8),
     /// A value of any type that is stored as text.
     Text(Text),
-    /// A computed array of one dimension that begins at 1. Keys and the results of functions also hold the fields of a row this way.
+    /// A computed one-dimensional array with lower bound 1. Keys and function results also hold the fields of a row in this form.
     List(Arc<Vec<RowValue>>),
-    /// Any other value: a row of an array, which is not NULL there.
+    /// A value of any other type, held as a non-NULL row of an Arrow array.
     Other(ArrayRef, usize),
 }
 
 impl RowValue {
-    /// A copy of a text.
+    /// Creates a text value by copying a string.
     #[inline]
     pub fn text(text: &str) -> RowValue {
         RowValue::Text(Text::new(text))
     }
 
-    /// The array of these elements.
+    /// Creates a one-dimensional array value from its elements.
     #[inline]
     pub fn list(elements: Vec<RowValue>) -> RowValue {
         RowValue::List(Arc::new(elements))
     }
 
-    /// A number, if it is in the range of an integer type.
+    /// Creates an integer value, or returns `None` if the number is out of range for the type `ty`.
     #[inline]
     pub fn checked_int(number: i64, ty: SqlType) -> Option<RowValue> {
         let fits = match ty {
@@ -57,7 +57,7 @@ impl RowValue {
         fits.then_some(RowValue::Int(number))
     }
 
-    /// Whether a cast leaves every value as it is.
+    /// Whether a cast between two types leaves every `RowValue` unchanged.
     pub fn is_unchanged_by_cast(from: SqlType, to: SqlType) -> bool {
         use SqlType::{Enum, Exact, Float4, Float8, Int2, Int4, Int8, Json, Jsonb, Numeric, Text, Uuid, Varchar};
         match (from, to) {
@@ -80,31 +80,31 @@ impl RowValue {
         matches!(self, RowValue::Bool(true))
     }
 
-    /// The truth of a [`RowValue::Bool`].
+    /// Returns the boolean if the value is a [`RowValue::Bool`].
     #[inline]
     pub fn as_bool(&self) -> Option<bool> {
         if let RowValue::Bool(truth) = self { Some(*truth) } else { None }
     }
 
-    /// The number of a [`RowValue::Int`].
+    /// Returns the integer if the value is a [`RowValue::Int`].
     #[inline]
     pub fn as_int(&self) -> Option<i64> {
         if let RowValue::Int(number) = self { Some(*number) } else { None }
     }
 
-    /// The number of a [`RowValue::Float`].
+    /// Returns the float if the value is a [`RowValue::Float`].
     #[inline]
     pub fn as_float(&self) -> Option<f64> {
         if let RowValue::Float(number) = self { Some(*number) } else { None }
     }
 
-    /// The characters of a [`RowValue::Text`].
+    /// Returns the string if the value is a [`RowValue::Text`].
     #[inline]
     pub fn as_str(&self) -> Option<&str> {
         if let RowValue::Text(text) = self { Some(text.as_str()) } else { None }
     }
 
-    /// The bytes of a text, or of a value whose Arrow type is binary.
+    /// Returns the bytes of a text, or of a value whose Arrow type is binary.
     #[inline]
     pub fn as_bytes(&self) -> Option<&[u8]> {
         match self {
@@ -114,7 +114,7 @@ impl RowValue {
         }
     }
 
-    /// The digits of an integer or a numeric at another scale; `None` if that would lose some, or if they do not fit.
+    /// Returns the unscaled digits of an integer or numeric at `scale`, or `None` if digits would be lost or overflow.
     pub fn unscaled(&self, scale: i8) -> Option<i128> {
         let own = self.as_short()?;
         if own.scale == scale as usize {
@@ -124,7 +124,7 @@ impl RowValue {
         (rescaled.subtract(own)?.unscaled == 0).then_some(rescaled.unscaled)
     }
 
-    /// The bytes that the value takes beside itself.
+    /// Returns the bytes of heap memory that the value uses.
     #[inline]
     pub fn heap_bytes(&self) -> usize {
         match self {
@@ -135,7 +135,7 @@ impl RowValue {
         }
     }
 
-    /// Whether two values of one type are surely the same, to the last digit shown.
+    /// Whether two values of one type are certainly identical, including the scale of numerics and the bits of floats.
     pub fn is_identical(&self, other: &RowValue) -> bool {
         use RowValue::{Decimal, Float, List, Other};
         match (self, other) {

@@ -1,4 +1,4 @@
-//! Configurations: which words of a text are looked for, and in which form.
+//! Text search configurations, which turn the tokens of a text into lexemes.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -15,11 +15,11 @@ use super::parser::{Token, tokens, tokens_while};
 use super::query::{Node, Part, Query, Word};
 use crate::ValueError;
 
-/// The dictionaries for each type of token, by the type's number.
+/// A text search configuration: the dictionaries for each token type, indexed by the type's number.
 pub struct Config([Vec<Dictionary>; TokenType::ALL.len() + 1]);
 
 impl Config {
-    /// The configuration with an oid. The built-in ones need no catalog.
+    /// Loads the text search configuration with an OID. The built-in ones need no catalog.
     pub fn of(oid: i64, catalog: Option<&Catalog>) -> Result<Arc<Config>, SqlError> {
         static BUILTIN: LazyLock<Vec<(u32, Arc<Config>)>> = LazyLock::new(|| {
             let load = |oid| Config::load(oid, &Catalog::default()).expect("built-in dictionaries have valid options");
@@ -32,7 +32,7 @@ impl Config {
         }
     }
 
-    /// The oid of the built-in configuration that a text names, with or without its schema.
+    /// Returns the OID of the built-in text search configuration with this name, with or without its schema.
     pub fn builtin_oid(name: &str) -> Option<i64> {
         let bare = name.trim().trim_start_matches("pg_catalog.");
         builtin_configurations().find(|(_, known)| known.eq_ignore_ascii_case(bare)).map(|(oid, _)| oid.into())
@@ -51,7 +51,7 @@ impl Config {
         Ok(Arc::new(config))
     }
 
-    /// Asks a token's dictionaries in turn, until one knows the token.
+    /// Looks up a token in the dictionaries of its type, in order, until one recognizes it.
     fn look_up(&self, token: Token) -> Verdict {
         let mut text = Cow::Borrowed(token.text);
         for dictionary in &self.0[token.kind as usize] {
@@ -64,12 +64,12 @@ impl Config {
         Verdict::Unknown
     }
 
-    /// What a part of a text is looked for by; nothing for what nobody looks for.
+    /// Returns the lexeme of a token, or `None` for a stop word or an unknown token.
     pub(super) fn lexeme(&self, token: Token) -> Option<String> {
         if let Verdict::Lexeme(lexeme) = self.look_up(token) { Some(lexeme) } else { None }
     }
 
-    /// A token's lexeme. `last` moves on to the token's place: a stop word has a place, too.
+    /// Returns the lexeme of a token, and advances the position `last`. A stop word also takes a position.
     fn word(&self, token: Token, last: &mut usize) -> Option<String> {
         if token.text.len() > WORD_BYTES_MAX {
             return None;
@@ -79,7 +79,7 @@ impl Config {
         if let Verdict::Lexeme(word) = verdict { Some(word) } else { None }
     }
 
-    /// Gives each word of a text with its place, counted on from `last`.
+    /// Calls `found` with each lexeme of a text and its position, counted on from `last`.
     fn words(&self, text: &str, last: &mut usize, found: &mut dyn FnMut(String, usize)) {
         tokens(text, &mut |token| {
             if let Some(word) = self.word(token, last) {
@@ -88,10 +88,11 @@ impl Config {
         });
     }
 
-    /// The words of several texts, one behind the other, none of which continues the one before it.
+    /// Builds a `tsvector` from several texts. A gap in the positions separates the texts, so that no phrase spans two.
     pub fn vector<'a>(&self, texts: impl IntoIterator<Item = &'a str>) -> Result<Vector, ValueError> {
         let (mut lexemes, mut last) = (vec![], 0);
-        // All words behind the last place share that place. So each of their tokens is looked up once, and each lexeme is kept once.
+        // All words after the greatest position share that position. So each of their tokens is looked up once, and each lexeme is kept
+        // once.
         let (mut late_tokens, mut late_words, mut late_bytes) = (HashSet::default(), HashSet::default(), 0);
         for text in texts {
             let before = lexemes.len();
@@ -108,7 +109,7 @@ impl Config {
                     late_bytes += word.len();
                 }
                 lexemes.push(Lexeme { word, places: vec![Place { at: last.min(usize::from(PLACE_MAX)) as u16, weight: 0 }] });
-                // The rest of the text cannot keep the vector from being refused.
+                // Once the vector is too large, the rest of the text does not matter.
                 late_bytes <= VECTOR_BYTES_MAX
             });
             // A text without words leaves no gap.
@@ -117,7 +118,7 @@ impl Config {
         Vector::of(lexemes)
     }
 
-    /// What a word of a query becomes: the words that a text of it would have, one behind the other.
+    /// Normalizes one operand of a query into the phrase of its lexemes.
     fn phrase(&self, like: &Word) -> Part {
         let (mut phrase, mut last, mut before) = (Part::default(), 0, 0);
         self.words(&like.text, &mut last, &mut |text, at| {
@@ -129,17 +130,17 @@ impl Config {
         phrase
     }
 
-    /// `to_tsquery`: words with operators between them.
+    /// Implements `to_tsquery`: parses words joined by operators, and normalizes each word.
     pub fn query(&self, text: &str) -> Result<Query, ValueError> {
         Query::read_with(text, &mut |word| self.phrase(&word))
     }
 
-    /// `phraseto_tsquery`: words one behind the other.
+    /// Implements `phraseto_tsquery`: returns a query for the text's words in sequence.
     pub fn phrase_query(&self, text: &str) -> Query {
         Query(self.phrase(&Word::plain(text)).node)
     }
 
-    /// `plainto_tsquery`: all words, wherever they stand.
+    /// Implements `plainto_tsquery`: returns a query for all of the text's words, in any position.
     pub fn plain_query(&self, text: &str) -> Query {
         let mut all: Option<Node> = None;
         self.words(text, &mut 0, &mut |text, _| {
@@ -152,7 +153,7 @@ impl Config {
         Query(all)
     }
 
-    /// `websearch_to_tsquery`: what people write into search fields. Any text is one.
+    /// Implements `websearch_to_tsquery`: parses the syntax of web search fields. Every text is valid.
     pub fn web_query(&self, text: &str) -> Query {
         let mut any: Option<Node> = None;
         let mut all: Option<Node> = None;
@@ -172,7 +173,7 @@ impl Config {
         Query(either(any, all, Node::or))
     }
 
-    /// A word or words in quotes, and what comes behind them. A hyphen negates what it stands before.
+    /// Parses a word or a quoted phrase of a web search, and returns it with the remaining text. A leading hyphen negates it.
     fn web_operand<'t>(&self, text: &'t str) -> Option<(Option<Node>, &'t str)> {
         let begin = text.find(|c: char| !is_between(c) && c != '-')?;
         let negations = text[..begin].matches('-').count();
@@ -195,12 +196,12 @@ fn either(one: Option<Node>, other: Option<Node>, join: fn(Node, Node) -> Node) 
     }
 }
 
-/// What stands between words of a search field.
+/// Whether a character separates words in a web search.
 fn is_between(c: char) -> bool {
     c.is_whitespace() || matches!(c, '!' | '&' | '|' | '(' | ')' | '<')
 }
 
-/// What stands behind an `or` that comes next, if something does.
+/// Returns the text after a leading `or` in a web search, if another operand follows.
 fn after_or(text: &str) -> Option<&str> {
     let text = text.trim_start_matches(is_between);
     let rest = text.get(..2).filter(|or| or.eq_ignore_ascii_case("or")).map(|_| &text[2..])?;

@@ -1,22 +1,22 @@
-//! `ts_rank_cd`: a document says the more about a query, the nearer to each other it has all that the query asks for.
+//! `ts_rank_cd`, the cover density ranking: a document ranks higher the closer together it has all the words of a query.
 
 use super::lexemes::{Lexeme, Place, Vector};
 use super::matching::matches;
 use super::query::{Query, Word};
 
-/// A place of the document where some of the query's words are.
+/// A position in a document at which some of the query's words occur.
 struct Spot<'a> {
     place: Place,
     words: Vec<&'a str>,
 }
 
-/// A shortest stretch that the query matches: its first and last spot.
+/// A cover: a shortest span of a document that matches the query, given by the indexes of its first and last hit.
 struct Cover {
     first: usize,
     last: usize,
 }
 
-/// `worth` is what places count by their weight; `method` says by which lengths to divide.
+/// Computes `ts_rank_cd`. `worth` has the factor for each weight, and `method` is the bit mask of length normalizations.
 pub fn rank_by_covers(worth: &[f32; 4], vector: &Vector, query: &Query, method: i32) -> f32 {
     let spots = spots(vector, query);
     let (mut rank, mut covers, mut nearness, mut before) = (0.0, 0, 0.0, 0.0);
@@ -25,7 +25,7 @@ pub fn rank_by_covers(worth: &[f32; 4], vector: &Vector, query: &Query, method: 
         let at = |spot: usize| f64::from(spots[spot].place.at);
         let cost: f64 = spots[first..=last].iter().map(|spot| 1.0 / f64::from(worth[usize::from(spot.place.weight)])).sum();
         let others = at(last) - at(first) - (last - first) as f64;
-        // Behind the last place that is counted all are one.
+        // Words beyond the greatest position all share it, which can make the count negative.
         let others = if others < 0.0 { ((last - first) / 2) as f64 } else { others };
         rank += (last - first + 1) as f64 / cost / (1.0 + others);
         let middle = (at(first) + at(last)) / 2.0;
@@ -81,7 +81,7 @@ fn spots<'a>(vector: &'a Vector, query: &Query) -> Vec<Spot<'a>> {
     spots
 }
 
-/// The next one whose first spot is there or later.
+/// Finds the next cover of the query that begins at or after the index `from`.
 fn cover(spots: &[Spot<'_>], query: &Query, from: usize) -> Option<Cover> {
     let last = (from..spots.len()).find(|last| is_match(&spots[from..=*last], query))?;
     let first = (from..=last).rev().find(|first| is_match(&spots[*first..=last], query))?;

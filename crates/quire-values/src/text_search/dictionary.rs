@@ -1,4 +1,4 @@
-//! Dictionaries: what becomes of one token.
+//! Text search dictionaries, which map one token to a lexeme.
 
 use std::sync::LazyLock;
 
@@ -12,17 +12,17 @@ use crate::without_accents;
 
 type StopWords = &'static HashSet<String>;
 
-/// What nobody finds an English text by.
+/// The English stop words, separated by blanks.
 const ENGLISH_STOP_WORDS: &str = "i me my myself we our ours ourselves you your yours yourself yourselves he him his himself she her hers herself it its itself they them \
     their theirs themselves what which who whom this that these those am is are was were be been being have has had having do does did doing a \
     an the and but if or because as until while of at by for with about against between into through during before after above below to from up \
     down in out on off over under again further then once here there when where why how all any both each few more most other some such no nor \
     not only own same so than too very s t can will just don should now";
 
-/// A dictionary that is ready for use.
+/// A loaded text search dictionary.
 #[derive(Clone, Copy)]
 pub enum Dictionary {
-    /// Takes a word in lower case. Without `accepts` it only drops stop words.
+    /// The template `simple`, which returns a word in lower case. Without `accepts` it only drops stop words.
     Simple {
         stop_words: Option<StopWords>,
         accepts: bool,
@@ -34,31 +34,31 @@ pub enum Dictionary {
     Unaccent,
 }
 
-/// Snowball 3 has changed the stems of many languages, and PostgreSQL 15 has those of Snowball 2.
+/// A Snowball stemmer of version 2 or 3. Version 3 changed the stems of many languages, and PostgreSQL 15 uses version 2.
 #[derive(Clone, Copy)]
 pub enum Stemmer {
     Snowball2(Algorithm),
     Snowball3(frostem::Algorithm),
 }
 
-/// What a dictionary says of a token.
+/// The result of looking up a token in a text search dictionary.
 pub enum Verdict {
-    /// The next dictionary is asked.
+    /// The dictionary does not know the token, so the next dictionary is tried.
     Unknown,
     StopWord,
     Lexeme(String),
-    /// The next dictionary is asked about this text.
+    /// A filtering dictionary replaced the token with this text, which goes to the next dictionary.
     Filtered(String),
 }
 
 impl Dictionary {
-    /// The dictionary with an oid.
+    /// Loads the text search dictionary with an OID.
     pub fn of(oid: u32, catalog: &Catalog) -> Result<Dictionary, SqlError> {
         let missing = || SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("text search dictionary with OID {oid} does not exist"));
         Dictionary::new(&catalog.dictionary(oid).ok_or_else(missing)?)
     }
 
-    /// Checks a definition's options.
+    /// Creates a text search dictionary from its definition, and validates the options.
     pub fn new(def: &DictionaryDef) -> Result<Dictionary, SqlError> {
         let (what, known): (&str, &[&str]) = match def.template {
             Template::Simple => ("simple dictionary", &["stopwords", "accept"]),
@@ -137,7 +137,7 @@ impl Stemmer {
         }))
     }
 
-    /// The lower case of `İ` has a combining dot, which PostgreSQL leaves out. Stored English vectors have it.
+    /// Removes the combining dot from the lower case of `İ`, as PostgreSQL does. English keeps it, since stored vectors have it.
     fn respelled(self, word: String) -> String {
         if !word.is_ascii() && !matches!(self, Stemmer::Snowball2(Algorithm::English)) { word.replace("i\u{307}", "i") } else { word }
     }
@@ -164,7 +164,8 @@ fn stop_words(name: &str) -> Result<StopWords, SqlError> {
     })
 }
 
-/// NLTK's list for a language, without the changes that NLTK has made to Snowball's list. Vectors that come from PostgreSQL rely on that.
+/// Returns a language's stop words: NLTK's list, with NLTK's changes to Snowball's list undone. Vectors that come from PostgreSQL rely on
+/// that.
 fn stop_list(code: &str) -> HashSet<String> {
     let (added, removed) = match code {
         "en" => return ENGLISH_STOP_WORDS.split_whitespace().map(String::from).collect(),

@@ -1,4 +1,4 @@
-//! `ts_headline`: those parts of a document that show best what a query looks for, with its words marked.
+//! `ts_headline`: selects the fragments of a document that best match a query, and highlights the query's words.
 
 use std::ops::RangeInclusive;
 
@@ -10,11 +10,11 @@ use super::matching::matches;
 use super::parser::{Token, tag, tokens};
 use super::query::{Query, Word};
 
-/// What is looked at for one cover, in parts of the text: for each word that may be shown, and at least.
+/// The number of tokens that are examined for one cover, for each word that a headline may show.
 const COVER_PER_WORD: usize = 10;
 const COVER_MIN: usize = 100;
 
-/// What a headline looks like.
+/// The options of `ts_headline`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Options {
     begin: String,
@@ -22,10 +22,10 @@ pub struct Options {
     between: String,
     words_max: usize,
     words_min: usize,
-    /// Neither end of a headline is a word of so many bytes.
+    /// The option ShortWord: a headline neither begins nor ends with a word of at most this many bytes.
     short: usize,
     fragments_max: usize,
-    /// The whole text is shown.
+    /// The option HighlightAll: the whole document is shown.
     all: bool,
 }
 
@@ -37,7 +37,7 @@ impl Default for Options {
 }
 
 impl Options {
-    /// Of `StartSel = <b>, MaxWords='10'`.
+    /// Parses the options of `ts_headline`, such as `StartSel = <b>, MaxWords='10'`.
     pub fn read(text: &str) -> Result<Options, SqlError> {
         let wrong = |what: &str| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, what.to_string());
         let mut options = Options::default();
@@ -83,7 +83,7 @@ impl Options {
     }
 }
 
-/// A value, quoted or not, and what comes behind it.
+/// Parses an option's value, quoted or not, and returns it with the remaining text.
 fn value(text: &str) -> Option<(String, &str)> {
     let Some(quote) = text.chars().next().filter(|first| matches!(first, '\'' | '"')) else {
         let end = text.find(|c: char| c == ',' || c.is_whitespace()).unwrap_or(text.len());
@@ -107,17 +107,17 @@ fn value(text: &str) -> Option<(String, &str)> {
 enum Kind {
     Word,
     Number,
-    /// Between words, or something whose parts follow.
+    /// White space or punctuation between words.
     Between,
     Tag,
     Whole,
 }
 
-/// A part of the text.
+/// A token of the document, or the text between two tokens.
 struct Part<'a> {
     text: &'a str,
     kind: Kind,
-    /// What it is in the query.
+    /// The token's lexeme, if it matches a word of the query.
     wanted: Option<String>,
     at: u16,
     is_shown: bool,
@@ -132,13 +132,13 @@ impl Part<'_> {
         self.wanted.is_some()
     }
 
-    /// A headline should not begin or end with it.
+    /// Whether a headline should not begin or end with this token: it is short or not a word, and not in the query.
     fn is_bad_end(&self, short: usize) -> bool {
         (self.kind != Kind::Word || self.text.len() <= short) && !self.is_wanted()
     }
 }
 
-/// A stretch of parts.
+/// A candidate fragment of a headline: a range of tokens, with its counts of words and query words.
 #[derive(Clone, Copy)]
 struct Fragment {
     first: usize,
@@ -194,7 +194,7 @@ fn written(parts: &[Part<'_>], options: &Options) -> String {
     out
 }
 
-/// All of a text, part by part.
+/// Splits a whole document into tokens and separators, and marks those that match the query.
 fn parts<'a>(config: &Config, text: &'a str, query: &Query) -> Vec<Part<'a>> {
     let mut words: Vec<&Word> = vec![];
     query.0.iter().for_each(|node| node.words(&mut words));
@@ -206,7 +206,7 @@ fn parts<'a>(config: &Config, text: &'a str, query: &Query) -> Vec<Part<'a>> {
         quire_kit::cancel::checkpoint();
         let begin = begin_of(token);
         between(&text[behind.min(begin)..begin], &mut parts);
-        // Its own parts follow it.
+        // The token is a compound whose components follow as tokens.
         let is_whole = found.get(i + 1).is_some_and(|next| begin_of(next) < begin + token.text.len());
         behind = if is_whole { begin } else { begin + token.text.len() };
         place += 1;
@@ -236,7 +236,7 @@ fn parts<'a>(config: &Config, text: &'a str, query: &Query) -> Vec<Part<'a>> {
     parts
 }
 
-/// What stands between words: tags are parts of their own.
+/// Appends the text between two words as separators. Each HTML tag becomes its own part.
 fn between<'a>(mut text: &'a str, parts: &mut Vec<Part<'a>>) {
     let part = |text, kind| Part { text, kind, wanted: None, at: 0, is_shown: false };
     let mut from = 0;
@@ -265,7 +265,7 @@ struct Text<'a> {
 }
 
 impl Text<'_> {
-    /// The next stretch that has all that the query asks for, and begins here or later.
+    /// Finds the next cover, a range of tokens that satisfies the query, starting at or after `from`.
     fn cover(&self, parts: &[Part<'_>], from: usize) -> Option<(usize, usize)> {
         let wanted = |from: usize| (from..parts.len()).find(|at| parts[*at].is_wanted());
         let mut first = wanted(from);
@@ -285,13 +285,13 @@ impl Text<'_> {
         None
     }
 
-    /// The first words, for a text that has not what is looked for.
+    /// Returns the range of the document's first words, the headline when nothing matches.
     fn beginning(&self, parts: &[Part<'_>]) -> RangeInclusive<usize> {
         let mut words = parts.iter().enumerate().filter(|(_, part)| part.is_word()).map(|(at, _)| at);
         0..=words.nth(self.options.words_min - 1).unwrap_or(parts.len().saturating_sub(1))
     }
 
-    /// The headline around the cover that shows most.
+    /// Returns the token range of the best headline among all covers of the query.
     fn best(&self, parts: &[Part<'_>]) -> Option<RangeInclusive<usize>> {
         let mut best: Option<((bool, usize, bool), RangeInclusive<usize>)> = None;
         let mut from = 0;
@@ -307,7 +307,7 @@ impl Text<'_> {
         best.map(|(_, range)| range)
     }
 
-    /// A cover made longer or shorter until it has as many words as are asked for, and how many of them are looked for.
+    /// Extends or shortens a cover to the requested number of words. Returns its first and last token, and the number of query words in it.
     fn around(&self, parts: &[Part<'_>], first: usize, last: usize) -> (usize, usize, usize) {
         let Options { words_max, words_min, short, .. } = *self.options;
         let (mut words, mut wanted) = (0, 0);
@@ -354,7 +354,7 @@ impl Text<'_> {
         (begin, end, wanted)
     }
 
-    /// Shows the best pieces of covers; false when there is none.
+    /// Marks the best fragments of the covers for output. Returns false if there is none.
     fn show_fragments(&self, parts: &mut [Part<'_>]) -> bool {
         let mut fragments = vec![];
         let mut from = 0;
@@ -370,7 +370,7 @@ impl Text<'_> {
         let mut is_any = false;
         for _ in 0..self.options.fragments_max {
             quire_kit::cancel::checkpoint();
-            // Of several the first.
+            // On a tie, the first fragment wins.
             let best = fragments.iter().copied().filter(|fragment| fragment.wanted > 0).reduce(|best, other| {
                 let is_better = (other.wanted, std::cmp::Reverse(other.words)) > (best.wanted, std::cmp::Reverse(best.words));
                 if is_better { other } else { best }
@@ -384,7 +384,7 @@ impl Text<'_> {
         is_any
     }
 
-    /// From the first word there that is looked for to the last that fits.
+    /// Cuts a fragment from a cover: from the first query word at or after `begin` to the last one within the word limit.
     fn piece(&self, parts: &[Part<'_>], begin: usize, last: usize) -> Fragment {
         let first = (begin..=last).find(|at| parts[*at].is_wanted()).unwrap_or(last);
         let mut piece = Fragment { first, last: first, words: 0, wanted: 0 };
@@ -405,7 +405,7 @@ impl Text<'_> {
         piece
     }
 
-    /// With words on both sides, as many as there is room for.
+    /// Extends a fragment on both sides up to the word limit. Returns its first and last token.
     fn stretched(&self, parts: &[Part<'_>], fragment: Fragment) -> (usize, usize) {
         let Options { words_max, short, .. } = *self.options;
         let Fragment { first, last, mut words, .. } = fragment;

@@ -1,41 +1,41 @@
-//! `tsvector`: words with the places where a document has them, as text and bytes.
+//! `tsvector`: lexemes with their positions in a document, in text and binary formats.
 
 use quire_error::sqlstate;
 
 use crate::{ValueError, invalid_utf8};
 
-/// Bytes of a word.
+/// The maximum length of a lexeme in bytes.
 pub(super) const WORD_BYTES_MAX: usize = 2046;
-/// Places are counted to here; what comes later is here, too.
+/// The greatest position in a `tsvector`. Later words get this position too.
 pub(crate) const PLACE_MAX: u16 = 16_383;
-/// Places of one word.
+/// The maximum number of positions of one lexeme.
 const PLACES_MAX: usize = 255;
-/// Bytes of all words of a vector.
+/// The maximum size of all lexemes of a `tsvector` in bytes.
 pub(super) const VECTOR_BYTES_MAX: usize = (1 << 20) - 1;
 
-/// Where a word stands in a document, and how much that says.
+/// A lexeme's position in a document, with its weight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
     pub at: u16,
-    /// 0 for D to 3 for A.
+    /// The position's weight, from 0 for D to 3 for A.
     pub weight: u8,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lexeme {
     pub word: String,
-    /// Ascending. None when nobody said where it stands.
+    /// The lexeme's positions in ascending order. Empty if the vector has no positions for it.
     pub places: Vec<Place>,
 }
 
-/// Lexemes in the order of their bytes.
+/// A `tsvector`: its lexemes, sorted bytewise.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Vector(pub Vec<Lexeme>);
 
 impl Vector {
-    /// Of words in any order, which may repeat.
+    /// Builds a `tsvector` from lexemes in any order, and merges duplicates. Fails if it is too large.
     pub fn of(mut lexemes: Vec<Lexeme>) -> Result<Vector, ValueError> {
-        // The sort keeps the order of equal ones.
+        // The sort is stable.
         lexemes.sort_by(|one, other| {
             quire_kit::cancel::checkpoint();
             one.word.cmp(&other.word)
@@ -56,7 +56,7 @@ impl Vector {
         Ok(Vector(out))
     }
 
-    /// Reads any spelling.
+    /// Parses a `tsvector` literal.
     pub fn read(text: &str) -> Result<Vector, ValueError> {
         let mut words = Words { text, rest: text, in_query: false };
         let mut lexemes = vec![];
@@ -66,7 +66,7 @@ impl Vector {
         Vector::of(lexemes)
     }
 
-    /// Reads at least the wanted lexemes of a vector as it is kept.
+    /// Parses a stored `tsvector`, and may skip the lexemes for which `is_wanted` is false.
     pub(super) fn read_some(kept: &str, is_wanted: impl Fn(&str) -> bool) -> Result<Vector, ValueError> {
         let Some(entries) = plain_entries(kept) else { return Vector::read(kept) };
         let mut lexemes = vec![];
@@ -76,7 +76,7 @@ impl Vector {
         Ok(Vector(lexemes))
     }
 
-    /// Calls `take` with each word of a vector as it is kept.
+    /// Calls `take` with each lexeme of a stored `tsvector`.
     pub fn each_word(kept: &str, mut take: impl FnMut(&str)) -> Result<(), ValueError> {
         match plain_entries(kept) {
             Some(entries) => entries.for_each(|(word, _)| take(word)),
@@ -85,7 +85,7 @@ impl Vector {
         Ok(())
     }
 
-    /// As PostgreSQL prints it.
+    /// Formats the `tsvector` as PostgreSQL prints it.
     pub fn write(&self) -> String {
         let lexeme = |lexeme: &Lexeme| {
             let mut out = quoted(&lexeme.word);
@@ -101,7 +101,7 @@ impl Vector {
         self.0.iter().map(lexeme).collect::<Vec<_>>().join(" ")
     }
 
-    /// Those that begin so.
+    /// Returns the vector's lexemes that begin with a prefix.
     pub(super) fn beginning_with<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Lexeme> {
         let from = self.0.partition_point(|lexeme| lexeme.word.as_str() < prefix);
         self.0[from..].iter().take_while(move |lexeme| lexeme.word.starts_with(prefix))
@@ -141,18 +141,19 @@ impl Vector {
         Vector::of(lexemes)
     }
 
-    /// Bytes that sort as PostgreSQL sorts vectors: by their size in its memory, then by their number of words, then by these.
+    /// Appends a key that sorts as PostgreSQL sorts `tsvector` values: by their size in its memory, then by the number of lexemes, then by
+    /// the lexemes.
     pub fn sort_key(&self, out: &mut Vec<u8>) {
         let size = |bytes: usize, lexeme: &Lexeme| match (bytes + lexeme.word.len(), lexeme.places.len()) {
             (bytes, 0) => bytes,
-            // A count and the places are at even addresses.
+            // PostgreSQL aligns the count and the positions to two bytes.
             (bytes, places) => bytes.next_multiple_of(2) + 2 + 2 * places,
         };
         let bytes = 4 * self.0.len() + self.0.iter().fold(0, size);
         out.extend_from_slice(&(bytes as u32).to_be_bytes());
         out.extend_from_slice(&(self.0.len() as u32).to_be_bytes());
         for lexeme in &self.0 {
-            // What has places comes before what has none, and more places before fewer.
+            // A lexeme with positions sorts before one without, and more positions before fewer.
             out.push(u8::from(lexeme.places.is_empty()));
             out.extend_from_slice(lexeme.word.as_bytes());
             out.push(0);
@@ -162,20 +163,20 @@ impl Vector {
     }
 }
 
-/// The words of a printed vector, each with what stands behind it; `None` if a word has an escaped character.
+/// Splits a stored `tsvector` into its lexemes, each with its position text. Returns `None` if a lexeme has an escaped character.
 fn plain_entries(kept: &str) -> Option<impl Iterator<Item = (&str, &str)>> {
     let mut pieces = kept.strip_prefix('\'').filter(|rest| !rest.contains('\\') && !kept.contains("''"))?.split(['\'']);
     Some(std::iter::from_fn(move || pieces.next().zip(pieces.next())))
 }
 
-/// One place each, with the greatest weight that it has, and no more of them than there may be.
+/// Sorts and deduplicates a lexeme's positions, keeping the greatest weight of each, and truncates them to the limit.
 fn settle(places: &mut Vec<Place>) {
     places.sort_by_key(|place| (place.at, std::cmp::Reverse(place.weight)));
     places.dedup_by_key(|place| place.at);
     places.truncate(PLACES_MAX);
 }
 
-/// One vector after the other, as if its document followed.
+/// Concatenates two `tsvector` values. The second one's positions are shifted past the first one's.
 pub fn joined(one: &Vector, other: &Vector) -> Result<Vector, ValueError> {
     let last = one.0.iter().filter_map(|lexeme| lexeme.places.last()).map(|place| place.at).max().unwrap_or(0);
     let moved = |lexeme: &Lexeme| {
@@ -185,16 +186,16 @@ pub fn joined(one: &Vector, other: &Vector) -> Result<Vector, ValueError> {
     Vector::of(one.0.iter().cloned().chain(other.0.iter().map(moved)).collect())
 }
 
-/// A word in quotes.
+/// Quotes a lexeme for a `tsvector` or `tsquery` literal.
 pub(crate) fn quoted(word: &str) -> String {
     format!("'{}'", word.replace('\\', "\\\\").replace('\'', "''"))
 }
 
-/// The words of a text, in quotes or not, and what stands behind each.
+/// A parser for the lexemes of a `tsvector` or `tsquery` literal.
 pub(super) struct Words<'a> {
     pub(super) text: &'a str,
     pub(super) rest: &'a str,
-    /// Operators end a word, too.
+    /// Whether the text is a `tsquery`, in which operators also end a lexeme.
     pub(super) in_query: bool,
 }
 
@@ -222,7 +223,7 @@ impl Words<'_> {
         self.take().ok_or_else(|| ValueError::new(sqlstate::SYNTAX_ERROR, format!("there is no escaped character: \"{}\"", self.text)))
     }
 
-    /// The next word; `None` at the end.
+    /// Parses the next lexeme, quoted or not. Returns `None` at the end of the text.
     pub(super) fn next(&mut self) -> Result<Option<String>, ValueError> {
         quire_kit::cancel::checkpoint();
         self.rest = self.rest.trim_start_matches(is_space);
@@ -264,7 +265,7 @@ impl Words<'_> {
         Ok(())
     }
 
-    /// `:1,3A` behind a word, or nothing.
+    /// Parses the optional positions after a lexeme, such as `:1,3A`.
     fn places(&mut self) -> Result<Vec<Place>, ValueError> {
         let mut places = vec![];
         let Some(rest) = self.rest.strip_prefix(':') else { return Ok(places) };
@@ -290,7 +291,7 @@ impl Words<'_> {
         }
     }
 
-    /// The letter behind a place, and digits, which say nothing there.
+    /// Parses the optional weight letter after a position. Digits next to it are ignored.
     fn weight(&mut self) -> Result<u8, ValueError> {
         let mut found = None;
         while let Some(c) = self.rest.chars().next() {
@@ -308,7 +309,7 @@ impl Words<'_> {
     }
 }
 
-/// 54000 for a word that is too long.
+/// Fails with 54000 if a lexeme is too long.
 pub(super) fn checked_word(word: String) -> Result<String, ValueError> {
     match word.len() <= WORD_BYTES_MAX {
         true => Ok(word),
@@ -319,7 +320,7 @@ pub(super) fn checked_word(word: String) -> Result<String, ValueError> {
     }
 }
 
-/// A binary form, from its beginning on.
+/// A reader for the remaining bytes of a binary `tsvector` or `tsquery`.
 pub(super) struct Bytes<'a>(pub(super) &'a [u8]);
 
 impl Bytes<'_> {
@@ -330,7 +331,7 @@ impl Bytes<'_> {
         Ok(*head)
     }
 
-    /// A word, behind which is a zero.
+    /// Reads a zero-terminated lexeme.
     pub(super) fn text(&mut self) -> Result<String, ValueError> {
         let end = self
             .0

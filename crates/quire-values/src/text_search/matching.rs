@@ -1,26 +1,27 @@
-//! Which vectors a query matches.
+//! Matches a `tsquery` against a `tsvector`.
 //!
-//! Of the parts of a phrase it must be known where they are. That is a set of places, or, of what is negated, all places but some.
+//! A phrase operator needs the positions of its operands. These are a set of positions, or for a negated operand, all positions except a
+//! set.
 
 use super::lexemes::{Lexeme, Vector};
 use super::query::{Node, Query, Word};
 use crate::ValueError;
 use crate::terms::Wanted;
 
-/// Whether a vector has what a query asks for.
+/// Whether a `tsvector` matches a `tsquery`.
 pub(crate) fn matches(vector: &Vector, query: &Query) -> bool {
     quire_kit::cancel::checkpoint();
     query.0.as_ref().is_some_and(|node| node.is_true(vector))
 }
 
 impl Query {
-    /// Whether a vector as it is kept matches. Only the lexemes that the query names are read.
+    /// Whether a stored `tsvector` matches the query. Only the lexemes that the query names are parsed.
     pub fn matches_kept(&self, vector: &str) -> Result<bool, ValueError> {
         let Some(node) = &self.0 else { return Ok(false) };
         Ok(node.is_true(&Vector::read_some(vector, |lexeme| node.names(lexeme))?))
     }
 
-    /// The words that each matching vector has.
+    /// Returns the index terms that every matching `tsvector` must contain.
     pub fn wanted(&self) -> Wanted {
         self.0.as_ref().map_or(Wanted::NOTHING, Node::wanted)
     }
@@ -54,7 +55,7 @@ impl Node {
             Node::Not(inner) => !inner.is_true(vector),
             Node::And(parts) => parts.iter().all(|part| part.is_true(vector)),
             Node::Or(parts) => parts.iter().any(|part| part.is_true(vector)),
-            // Without places there are no phrases.
+            // A vector without positions matches no phrase.
             Node::Phrase(..) => self.found(vector).is_some_and(|found| !found.is_nowhere()),
         }
     }
@@ -69,18 +70,18 @@ impl Word {
         }
     }
 
-    /// Those places of a lexeme that have a weight that is asked for.
+    /// Returns the positions of a lexeme whose weight the query word accepts.
     fn places<'a>(&'a self, lexeme: &'a Lexeme) -> impl Iterator<Item = i32> + 'a {
         let counts = |weight: u8| self.weights == 0 || self.weights >> weight & 1 == 1;
         lexeme.places.iter().filter(move |place| counts(place.weight)).map(|place| place.at.into())
     }
 }
 
-/// Where parts of a phrase end, ascending, and how far before that they begin.
+/// The matches of a phrase operand: their ascending end positions, and their width.
 #[derive(Clone, Debug, Default)]
 struct Found {
     at: Vec<i32>,
-    /// Everywhere else instead.
+    /// Whether the operand matches at all positions except the listed ones.
     is_inverted: bool,
     width: i32,
 }
@@ -99,7 +100,7 @@ impl Found {
         self
     }
 
-    /// The places that both have.
+    /// Intersects the positions of two phrase operands.
     fn and(self, other: Found, width: i32) -> Found {
         let has = |found: &Found, at: &i32| found.at.binary_search(at).is_ok();
         let (at, is_inverted) = match (self.is_inverted, other.is_inverted) {
@@ -113,12 +114,12 @@ impl Found {
                 (all, true)
             }
         };
-        // Places begin with 1.
+        // Positions begin at 1.
         let at: Vec<i32> = at;
         Found { at: at.into_iter().filter(|at| *at > 0).collect(), is_inverted, width }
     }
 
-    /// Two that end together.
+    /// Aligns the matches of two operands to the greater of their widths. Also returns that width.
     fn aligned(self, other: Found) -> (Found, Found, i32) {
         let width = self.width.max(other.width);
         let (by, other_by) = (width - self.width, width - other.width);
@@ -126,7 +127,7 @@ impl Found {
     }
 }
 
-/// What two have in common: nothing if one of them is nowhere, even if it is not known where the other is.
+/// Combines the matches of two operands. The result is empty if either is empty, even if the other's positions are unknown.
 fn both_of(one: Option<Found>, other: Option<Found>, joined: impl FnOnce(Found, Found) -> Found) -> Option<Found> {
     let is_nowhere = |found: &Option<Found>| found.as_ref().is_some_and(Found::is_nowhere);
     if is_nowhere(&one) || is_nowhere(&other) {
@@ -136,7 +137,7 @@ fn both_of(one: Option<Found>, other: Option<Found>, joined: impl FnOnce(Found, 
 }
 
 impl Node {
-    /// Where it is in a document; `None` when nobody said where words are.
+    /// Returns the positions at which a query node matches a vector, or `None` if a lexeme has no positions.
     fn found(&self, vector: &Vector) -> Option<Found> {
         match self {
             Node::Word(word) => word.found(vector),
@@ -155,7 +156,7 @@ impl Node {
                 let mut all: Option<Found> = None;
                 for part in parts {
                     let found = part.found(vector)?;
-                    // What is nowhere has no width that matters.
+                    // The width of an operand without matches is irrelevant.
                     let found = if found.is_nowhere() { Found::default() } else { found };
                     all = Some(match all {
                         None => found,

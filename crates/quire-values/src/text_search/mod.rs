@@ -1,4 +1,4 @@
-//! Text search: what `tsvector` and `tsquery` values say, how they are written, and which vector a query matches.
+//! Full text search: `tsvector` and `tsquery`, their parsing and formatting, matching, ranking and headlines.
 
 use quire_types::SqlType;
 
@@ -29,7 +29,7 @@ pub use covers::rank_by_covers;
 mod headline;
 pub use headline::{Options, headline};
 
-/// A value as it is kept, of any spelling.
+/// Parses a `tsvector` or `tsquery` literal, and returns its stored text.
 pub(crate) fn canonical(text: &str, ty: SqlType) -> Result<String, ValueError> {
     if ty == SqlType::Tsvector { Vector::read(text).map(|vector| vector.write()) } else { Query::read(text).map(|query| query.write()) }
 }
@@ -42,7 +42,7 @@ pub(crate) fn read_binary(bytes: &[u8], ty: SqlType) -> Result<String, ValueErro
     }
 }
 
-/// The binary form of a value as it is kept.
+/// Appends a stored `tsvector` or `tsquery` in PostgreSQL's binary format.
 pub(crate) fn write_binary(value: &str, ty: SqlType, out: &mut Vec<u8>) {
     if ty == SqlType::Tsvector {
         Vector::read(value).unwrap_or_default().write_binary(out);
@@ -51,10 +51,10 @@ pub(crate) fn write_binary(value: &str, ty: SqlType, out: &mut Vec<u8>) {
     }
 }
 
-/// Weights from A to D, as they are numbered: D is that of what has none.
+/// The weight letters of lexemes, indexed by weight number. D is the default.
 pub(crate) const WEIGHTS: [char; 4] = ['D', 'C', 'B', 'A'];
 
-/// The number of a weight.
+/// Returns the number of a weight letter, from 0 for D to 3 for A.
 pub fn weight(letter: char) -> Option<u8> {
     WEIGHTS.iter().position(|known| *known == letter.to_ascii_uppercase()).map(|number| number as u8)
 }

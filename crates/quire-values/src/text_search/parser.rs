@@ -1,16 +1,16 @@
-//! A text taken apart into what can be searched for: words, numbers, and names of hosts, files and people's mail, as PostgreSQL's parser does it.
+//! The text search parser, which splits a text into tokens as PostgreSQL's does: words, numbers, hosts, file paths and email addresses.
 //!
-//! What begins at a place is the first of these that fits there; markup, and what stands between words, is left out.
+//! At each position, the first token type that matches wins. Markup and separators are skipped.
 
 use std::sync::LazyLock;
 
 use quire_types::text_search::TokenType;
 use regex::Regex;
 
-/// So far is looked for the end of what begins somewhere: no address or file is longer, and a text without ends is gone through once.
+/// The parser's maximum lookahead in bytes. No address or path is longer, and the limit keeps parsing linear.
 const REACH: usize = 4096;
 
-/// A part of a text.
+/// A token of the text search parser, with its type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Token<'a> {
     pub(crate) text: &'a str,
@@ -32,7 +32,7 @@ patterns! {
     URL_PATH = r"^/[A-Za-z0-9!$%&'()*+,\-./:;=?@\[\]_~#]+";
     VERSION = r"^[+-]?([0-9]+(?:\.[0-9]+){2,})";
     NUMBER = r"^(?:[+-]?[0-9]+\.[0-9]+|[+-][0-9]+)";
-    // Of a path: what stands between slashes, and how one begins that does not begin with a slash.
+    // A path segment between slashes, and the start of a path that does not begin with a slash.
     SEGMENT = r"^~?\.?[A-Za-z0-9_][A-Za-z0-9_-]*(?:\.[A-Za-z0-9_][A-Za-z0-9_-]*)*";
     DOTTED = r"^(?:[0-9]*[A-Za-z][A-Za-z0-9]*|[0-9]+\p{Alphabetic}[\p{Alphabetic}\p{M}\p{Nd}]*|\p{Alphabetic}[\p{Alphabetic}\p{M}]*[0-9][\p{Alphabetic}\p{M}\p{Nd}]*)(?:\.[A-Za-z0-9_][A-Za-z0-9_-]*)+";
     PLAIN = r"^[A-Za-z0-9]+";
@@ -42,7 +42,7 @@ patterns! {
     BETWEEN = r"^[^\p{Alphabetic}\p{Nd}<&/+-]+";
 }
 
-/// Gives each part to `found`, from the left.
+/// Calls `found` with each text search token of a text, in order.
 pub(crate) fn tokens<'a>(text: &'a str, found: &mut dyn FnMut(Token<'a>)) {
     tokens_while(text, &mut |token| {
         found(token);
@@ -50,7 +50,7 @@ pub(crate) fn tokens<'a>(text: &'a str, found: &mut dyn FnMut(Token<'a>)) {
     });
 }
 
-/// Gives parts to `found`, from the left, until it returns false.
+/// Calls `found` with each text search token of a text, in order, until it returns false.
 pub(super) fn tokens_while<'a>(text: &'a str, found: &mut dyn FnMut(Token<'a>) -> bool) {
     let (mut parser, mut goes_on) = (Parser { text, at: 0, is_hidden: false }, true);
     while goes_on && parser.at < text.len() {
@@ -61,7 +61,7 @@ pub(super) fn tokens_while<'a>(text: &'a str, found: &mut dyn FnMut(Token<'a>) -
     }
 }
 
-/// How long a tag is that a text begins with.
+/// Returns the length of the HTML or XML tag at the start of a text, if there is one.
 pub(super) fn tag(text: &str) -> Option<usize> {
     TAG.find(text).map(|found| found.end())
 }
@@ -69,12 +69,12 @@ pub(super) fn tag(text: &str) -> Option<usize> {
 struct Parser<'a> {
     text: &'a str,
     at: usize,
-    /// Within a script or a style, of which nothing is said to who reads.
+    /// Whether the parser is inside a `script` or `style` element, whose text is not indexed.
     is_hidden: bool,
 }
 
 impl<'a> Parser<'a> {
-    /// What can be looked at from here.
+    /// Returns the text at the current position, up to the lookahead limit.
     fn ahead(&self) -> &'a str {
         let rest = &self.text[self.at..];
         &rest[..rest.floor_char_boundary(REACH)]
@@ -129,7 +129,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// A tag, a comment or a character's name.
+    /// Returns the length of the tag, comment or character entity at the current position, if any.
     fn markup(&mut self, ahead: &str) -> Option<usize> {
         match ahead.as_bytes()[0] {
             b'&' if !self.is_hidden => ENTITY.find(ahead).map(|found| found.end()),
@@ -144,12 +144,12 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Words, alone or joined by hyphens, of which the whole and the parts are found; or what is none.
+    /// Scans a word, or a hyphenated word, which yields the whole and each part. Otherwise it skips separators.
     fn words(&mut self, ahead: &'a str, found: &mut dyn FnMut(Token<'a>)) {
         if let Some(joined) = HYPHENATED.find(ahead) {
             found(word(joined.as_str(), [TokenType::AsciiHyphenated, TokenType::Hyphenated, TokenType::NumHyphenated]));
             joined.as_str().split('-').for_each(|part| found(word(part, [TokenType::AsciiPart, TokenType::Part, TokenType::NumPart])));
-            // Behind it a hyphen is no sign of a number.
+            // A hyphen after the word is not the sign of a number.
             self.at += joined.end();
             if let Some(rest) = ahead[joined.end()..].strip_prefix('-') {
                 self.at += 1 + BETWEEN.find(rest).map_or(0, |between| between.end());
@@ -168,7 +168,7 @@ impl<'a> Parser<'a> {
 
 const WORDS: [TokenType; 3] = [TokenType::AsciiWord, TokenType::Word, TokenType::NumWord];
 
-/// A token with the type for words of ASCII letters, of any letters, or of letters and digits.
+/// Creates a word token, whose type depends on whether it has only ASCII letters, any letters, or letters and digits.
 fn word(text: &str, [ascii, letters, mixed]: [TokenType; 3]) -> Token<'_> {
     let kind = match text.bytes().filter(u8::is_ascii_digit).count() {
         0 if text.is_ascii() => ascii,
@@ -179,24 +179,24 @@ fn word(text: &str, [ascii, letters, mixed]: [TokenType; 3]) -> Token<'_> {
     Token { text, kind }
 }
 
-/// Latin, Greek and Cyrillic letters, on which all versions of Unicode agree.
+/// Whether a character is a Latin, Greek or Cyrillic letter, on which all versions of Unicode agree.
 fn is_common_letter(c: char) -> bool {
     c.is_ascii_alphabetic() || matches!(c, 'À'..='ɏ' | 'Α'..='ѿ') && c.is_alphabetic()
 }
 
-/// Whether a text begins with a blank or punctuation that is part of no token.
+/// Whether a text begins with a blank or with punctuation that cannot be part of a token.
 fn begins_no_token(text: &str) -> bool {
     matches!(text.as_bytes(), [b' ' | b',' | b'\n' | b';' | b'!' | b'?' | b'(' | b')' | b'"', ..] | [b'.', b' ' | b'\n', ..])
 }
 
-/// Most tokens are a word or a whole number before a blank or punctuation, and need no pattern.
+/// The fast path for most tokens: a plain word or integer before a blank or punctuation, which needs no regular expression.
 fn plain_word(text: &str) -> Option<Token<'_>> {
     let end = text.find(|c: char| !is_common_letter(c) && !c.is_ascii_digit()).unwrap_or(text.len());
     let is_plain = text.starts_with(is_common_letter) || end > 0 && text[..end].bytes().all(|byte| byte.is_ascii_digit());
     (is_plain && (end == text.len() || begins_no_token(&text[end..]))).then(|| word(&text[..end], WORDS))
 }
 
-/// `sub.example.com:80`: names with dots between them, of which the last has letters only, two at least.
+/// Returns the length of a leading host name such as `sub.example.com:80`. Its last label must be at least two letters.
 fn host(text: &str) -> Option<usize> {
     let bytes = text.as_bytes();
     let is_letter = |at: usize| bytes.get(at).is_some_and(u8::is_ascii_alphabetic);
@@ -229,7 +229,7 @@ fn mail(text: &str) -> Option<usize> {
     host(&text[mailbox..]).map(|host| mailbox + host)
 }
 
-/// `/usr/bin`, `../x`, `~/x`, `dir/file.txt`, `x.y`.
+/// Returns the length of a leading file path such as `/usr/bin`, `../x`, `~/x`, `dir/file.txt` or `x.y`.
 fn file(text: &str) -> Option<usize> {
     let ends = |at: usize| text[at..].chars().next().is_none_or(|c| c == '/' || c.is_whitespace());
     let dots = ["..", ".", "~", ""].into_iter().find(|begin| text.starts_with(begin)).map_or(0, str::len);
@@ -251,7 +251,7 @@ fn file(text: &str) -> Option<usize> {
     }
 }
 
-/// Where a path ends whose next slash would be at a place.
+/// Scans the segments of a file path from a slash at the offset `at`, and returns the path's end.
 fn segments(text: &str, mut at: usize) -> Option<usize> {
     let mut end = None;
     while let Some(rest) = text[at..].strip_prefix('/') {
@@ -262,7 +262,7 @@ fn segments(text: &str, mut at: usize) -> Option<usize> {
         } else if rest.starts_with("..") && is_end(2) {
             at += 2;
         } else if rest.starts_with("./") {
-            // No path ends with it.
+            // A path cannot end with `./`.
             at += 1;
             continue;
         } else {

@@ -1,4 +1,4 @@
-//! `tsquery`: words with operators between them, as text and bytes.
+//! `tsquery`: lexemes joined by operators, in text and binary formats.
 
 use quire_error::sqlstate;
 
@@ -6,18 +6,18 @@ use super::lexemes::{Bytes, Words, is_space, quoted};
 use super::{WEIGHTS, weight};
 use crate::ValueError;
 
-/// Parentheses and negations within each other; PostgreSQL has an end to them, too.
+/// The maximum nesting of parentheses and negations in a `tsquery`. PostgreSQL also has a limit.
 const LEVELS_MAX: usize = 500;
-/// The greatest distance of `<N>`.
+/// The greatest distance of the phrase operator `<N>`.
 pub const DISTANCE_MAX: u16 = 16_384;
 
-/// A word that is looked for.
+/// A lexeme in a `tsquery`, with its prefix and weight restrictions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Word {
     pub text: String,
-    /// `:*`, all that begins so.
+    /// Whether the word has `:*`, and so matches all lexemes that begin with it.
     pub is_prefix: bool,
-    /// A bit for each weight that it may have; none for any.
+    /// A bit mask of the weights that the word matches. 0 means any weight.
     pub weights: u8,
 }
 
@@ -27,24 +27,24 @@ pub enum Node {
     Not(Box<Node>),
     And(Vec<Node>),
     Or(Vec<Node>),
-    /// What stands so far behind what comes before.
+    /// A phrase: a first operand, and further operands, each with its distance from the previous one.
     Phrase(Box<Node>, Vec<(u16, Node)>),
 }
 
-/// A query; one without words matches nothing.
+/// A `tsquery`. An empty query matches nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Query(pub Option<Node>);
 
-/// How tightly operators bind.
+/// The precedence of `|`, the `tsquery` operator that binds most loosely.
 const OR: u8 = 1;
 const AND: u8 = 2;
 const PHRASE: u8 = 3;
 const NOT: u8 = 4;
 
-/// The numbers of operators in the binary form.
+/// The codes of the `tsquery` operators in the binary format, in order of precedence.
 const OPERATORS: [u8; 4] = [3, 2, 4, 1];
 
-/// Two parts in one row of parts, as neither order nor parentheses matter between the same operators.
+/// Joins two nodes with AND or OR, and flattens operands that have the same operator.
 fn row(one: Node, other: Node, make: fn(Vec<Node>) -> Node, parts: fn(Node) -> Result<Vec<Node>, Node>) -> Node {
     let of = |node| parts(node).unwrap_or_else(|node| vec![node]);
     let mut all = of(one);
@@ -61,7 +61,7 @@ impl Node {
         row(self, other, Node::Or, |node| if let Node::Or(parts) = node { Ok(parts) } else { Err(node) })
     }
 
-    /// `self <distance> other`
+    /// Builds the phrase `self <distance> other`.
     pub fn followed_by(self, distance: u16, other: Node) -> Node {
         match self {
             Node::Phrase(first, mut rest) => {
@@ -82,7 +82,7 @@ impl Node {
         }
     }
 
-    /// Within an operator that binds so tightly.
+    /// Appends the node as text, in parentheses if it binds more loosely than the precedence `around`.
     fn write(&self, around: u8, out: &mut String) {
         let in_parentheses = self.priority() < around;
         out.push_str(if in_parentheses { "( " } else { "" });
@@ -108,7 +108,7 @@ impl Node {
                 first.write(PHRASE, out);
                 for (distance, part) in rest {
                     out.push_str(&if *distance == 1 { " <-> ".to_string() } else { format!(" <{distance}> ") });
-                    // Here it matters what comes first.
+                    // The phrase operator is not associative, so a phrase on the right needs parentheses.
                     part.write(NOT, out);
                 }
             }
@@ -116,7 +116,7 @@ impl Node {
         out.push_str(if in_parentheses { " )" } else { "" });
     }
 
-    /// Words and operators, each of which has two sides.
+    /// Counts the words and operators of a query as PostgreSQL does, for which AND, OR and phrase operators are binary.
     pub fn count(&self) -> usize {
         match self {
             Node::Word(_) => 1,
@@ -126,7 +126,7 @@ impl Node {
         }
     }
 
-    /// All words, from the left.
+    /// Collects all words of the query, from left to right.
     pub(crate) fn words<'a>(&'a self, found: &mut Vec<&'a Word>) {
         match self {
             Node::Word(word) => found.push(word),
@@ -139,7 +139,7 @@ impl Node {
         }
     }
 
-    /// An operator, then its right side, then its left.
+    /// Appends the node in binary format: the operator, then its right operand, then its left.
     fn write_binary(&self, out: &mut Vec<u8>) {
         let operator = |priority: u8, out: &mut Vec<u8>| out.extend_from_slice(&[2, OPERATORS[usize::from(priority) - 1]]);
         match self {
@@ -186,12 +186,12 @@ impl Word {
 }
 
 impl Query {
-    /// Reads any spelling.
+    /// Parses a `tsquery` literal.
     pub fn read(text: &str) -> Result<Query, ValueError> {
         Query::read_with(text, &mut |word| Part::of(Some(Node::Word(word))))
     }
 
-    /// Reads a text whose words become something else, or nothing.
+    /// Parses a `tsquery`, and replaces each word with the result of `of`, which may be empty.
     pub(crate) fn read_with(text: &str, of: &mut dyn FnMut(Word) -> Part) -> Result<Query, ValueError> {
         let mut reader = Reader { words: Words { text, rest: text, in_query: true }, level: 0, of };
         if text.trim_start_matches(is_space).is_empty() {
@@ -201,7 +201,7 @@ impl Query {
         if reader.next_solid().is_some() { Err(reader.words.wrong()) } else { Ok(Query(whole.node)) }
     }
 
-    /// As PostgreSQL prints it.
+    /// Formats the `tsquery` as PostgreSQL prints it.
     pub fn write(&self) -> String {
         let mut out = String::new();
         self.0.iter().for_each(|node| node.write(0, &mut out));
@@ -221,7 +221,7 @@ impl Query {
             items.push(Item::read(&mut bytes)?);
         }
         bytes.end()?;
-        // From the end on each operator finds its sides made, the left one last.
+        // In reverse order, each operator finds its operands on the stack, with the right one on top.
         let mut made: Vec<Node> = vec![];
         let malformed = || ValueError::new(sqlstate::INVALID_BINARY_REPRESENTATION, "malformed tsquery: operand not found");
         for item in items.into_iter().rev() {
@@ -264,7 +264,7 @@ fn too_deep() -> ValueError {
     ValueError::new(sqlstate::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
 }
 
-/// A part of the binary form.
+/// A word or operator in the binary format of a `tsquery`.
 enum Item {
     Word(Word),
     Not,
@@ -297,7 +297,7 @@ impl Item {
     }
 }
 
-/// What is left of a part of a query when words vanish that nobody looks for. Where they stood still counts for what is beside them.
+/// A subquery after stop words have been removed. The positions of removed words still count towards the distances of neighbouring phrases.
 #[derive(Debug, Default)]
 pub(crate) struct Part {
     pub(crate) node: Option<Node>,
@@ -310,7 +310,7 @@ impl Part {
         Part { node, before: 0, after: 0 }
     }
 
-    /// `self <distance> other`
+    /// Builds the phrase `self <distance> other`, and adds the positions of removed stop words to the distance.
     pub(crate) fn followed_by(self, distance: u16, other: Part) -> Part {
         let sum = |of: [u16; 3]| of.into_iter().fold(0, u16::saturating_add).min(DISTANCE_MAX);
         match (self.node, other.node) {
@@ -340,7 +340,7 @@ impl Part {
 struct Reader<'a, 'f> {
     words: Words<'a>,
     level: usize,
-    /// What a word becomes.
+    /// The function that normalizes each word of the query.
     of: &'f mut dyn FnMut(Word) -> Part,
 }
 
@@ -350,7 +350,7 @@ impl Reader<'_, '_> {
         self.words.rest.chars().next()
     }
 
-    /// Operands with operators between them that bind so tightly, or more.
+    /// Parses operands joined by operators of at least this precedence.
     fn operators(&mut self, priority: u8) -> Result<Part, ValueError> {
         if priority > PHRASE {
             return self.operand();
@@ -367,7 +367,7 @@ impl Reader<'_, '_> {
         Ok(left)
     }
 
-    /// Takes an operator, if it is there, and its distance.
+    /// Consumes the operator of this precedence if it is next, and returns its phrase distance, which is 0 for `&` and `|`.
     fn operator(&mut self, priority: u8) -> Result<Option<u16>, ValueError> {
         let expected = match priority {
             OR => '|',
@@ -434,7 +434,7 @@ impl Reader<'_, '_> {
         Ok(read)
     }
 
-    /// `:*AB` behind a word. What else stands there is no part of a query.
+    /// Parses the optional `:*AB` after a query word. Returns the prefix flag and the mask of weights.
     fn marks(&mut self) -> (bool, u8) {
         let (mut is_prefix, mut weights) = (false, 0);
         let Some(mut rest) = self.words.rest.strip_prefix(':') else { return (false, 0) };

@@ -1,22 +1,22 @@
-//! `ts_rank`: how much a document says about what a query looks for. The numbers are PostgreSQL's, to the last digit.
+//! `ts_rank`: the relevance of a document to a query. The results equal PostgreSQL's to the last digit.
 
 use super::lexemes::{Lexeme, PLACE_MAX, Place, Vector};
 use super::query::{Node, Query, Word};
 
-/// What a place counts with each weight, from D to A.
+/// The default ranking factors of the weights D, C, B and A.
 pub const WORTH: [f32; 4] = [0.1, 0.2, 0.4, 1.0];
 
-/// What a lexeme without places is taken for.
+/// The position that ranking assumes for a lexeme without positions.
 const NOWHERE: [Place; 1] = [Place { at: PLACE_MAX - 1, weight: 0 }];
 /// The sum of 1/n² for all n.
 const SQUARES: f64 = 1.644_934_066_85;
 
-/// `method` says by which lengths of the document to divide.
+/// Computes `ts_rank`. `worth` has the factor for each weight, and `method` is the bit mask of length normalizations.
 pub fn rank(worth: &[f32; 4], vector: &Vector, query: &Query, method: i32) -> f32 {
     let Some(root) = query.0.as_ref().filter(|_| !vector.0.is_empty()) else { return 0.0 };
     let mut words = vec![];
     root.words(&mut words);
-    // Of those that say the same the last one stands for all.
+    // For duplicate words, the last one is kept.
     words.reverse();
     words.sort_by(|one, other| one.text.cmp(&other.text));
     words.dedup_by(|one, other| one.text == other.text);
@@ -54,7 +54,7 @@ fn places(lexeme: &Lexeme) -> &[Place] {
     if lexeme.places.is_empty() { &NOWHERE } else { &lexeme.places }
 }
 
-/// Each word counts for itself: its best place, and less and less of the others.
+/// Ranks each query word on its own: its best position counts fully, and further positions count less and less.
 fn of_each(worth: &[f32; 4], vector: &Vector, words: &[&Word]) -> f32 {
     let mut rank = 0f32;
     for lexeme in words.iter().flat_map(|word| found(vector, word)) {
@@ -71,7 +71,7 @@ fn of_each(worth: &[f32; 4], vector: &Vector, words: &[&Word]) -> f32 {
     rank / words.len() as f32
 }
 
-/// Two words count the more the nearer they are.
+/// Ranks a query whose words must all occur: each pair of words counts more the closer together they are.
 fn of_near(worth: &[f32; 4], vector: &Vector, words: &[&Word]) -> f32 {
     let mut rank = -1f32;
     let mut before: Vec<&[Place]> = vec![];
