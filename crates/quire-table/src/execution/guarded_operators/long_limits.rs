@@ -3,7 +3,8 @@
 //! For `ORDER BY … LIMIT 1000000`, or as large an OFFSET, DataFusion keeps the top rows in memory however many they are, and fails when
 //! memory runs out. A full sort can spill.
 //!
-//! A sort by arrays or composite values is replaced whatever its limit: see quire-optimizer's `nested_comparisons`.
+//! A sort by arrays or composite values is replaced whatever its limit. DataFusion drops the rows that come after its last
+//! top row by a comparison in which the nulls within a value are the least.
 
 use std::sync::Arc;
 
