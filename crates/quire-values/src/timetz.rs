@@ -125,7 +125,7 @@ pub(crate) fn from_others(array: &ArrayRef, time_context: &TimeContext<'_>) -> R
     Ok(zoned_times(moments.iter().map(|moment| moment.filter(is_finite).map(zoned))))
 }
 
-/// What their clocks show.
+/// Casts `timetz` values to `time` by dropping the zone.
 pub(crate) fn to_times(array: &ArrayRef) -> ArrayRef {
     let times = array.as_fixed_size_binary().iter().map(|bytes| bytes.map(|bytes| ZonedTime::of_bytes(bytes).time));
     Arc::new(times.collect::<Time64MicrosecondArray>())
