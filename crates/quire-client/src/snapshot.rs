@@ -334,7 +334,8 @@ pub(crate) fn take_granted(inner: &Inner, grant: &v1::LockAnswer) -> Result<Opti
     }
 }
 
-/// Makes the view that `answer` describes, asked for after so many changes of definitions, and keeps it. Readers of the last view keep theirs.
+/// Builds and stores the read view that `answer` describes. `definitions` is the count of catalog changes when it was requested. Readers of
+/// the previous view keep theirs.
 fn advance(inner: &Inner, known: Option<Known>, answer: Answer, definitions: u64) -> Result<Arc<View>, Status> {
     let dropped = answer.changes.iter().filter_map(|change| match change {
         Change::Catalog(CatalogChange::DropTable { id, .. }) => Some(*id),
@@ -368,7 +369,7 @@ fn advance(inner: &Inner, known: Option<Known>, answer: Answer, definitions: u64
             }
         }
         _ => {
-            // what we know is of no use to this leader: begin again from nothing
+            // The leader's answer does not continue our view: start again with a full snapshot.
             inner.snapshots.state.lock().known = None;
             return Err(Status::aborted("a snapshot does not continue the last one"));
         }

@@ -1,4 +1,4 @@
-//! Asks a node for a snapshot, over a call that stays open for the next.
+//! Requests a snapshot from a node, over a streaming call that stays open for the next request.
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use tonic::Status;
 
 use crate::node::Node;
 
-/// Between two parts of one answer. A leader that says nothing for so long is hung or cut off.
+/// The timeout between two parts of a snapshot reply. A leader that is silent for this long hangs or is cut off.
 const PART_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The parts of a snapshot that the node takes after this is called.
+/// Requests a snapshot from a node and returns all parts of the reply. The node takes the snapshot after this call begins.
 pub(crate) async fn ask(node: &Node, request: v1::SnapshotRequest) -> Result<Vec<v1::SnapshotReply>, Status> {
     let open = |requests| async move { node.storage()?.snapshots(requests).await };
     let Some((first, mut call)) = in_time(node.snapshots.ask_in_parts(&request, open)).await? else {

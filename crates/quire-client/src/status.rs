@@ -1,4 +1,4 @@
-//! The state of the nodes, for people.
+//! The status of the storage nodes, as shown to operators.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,96 +12,96 @@ use crate::client::StorageClient;
 use crate::error::{ClientError, reason};
 use crate::node::Node;
 
-/// A person waits for it.
+/// The timeout for a status request. It is short because a person is waiting.
 const DEADLINE: Duration = Duration::from_secs(3);
 
 /// The cluster as one storage node sees it.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct NodeStatus {
-    /// The answering node.
+    /// The id of the storage node that reported this status.
     pub node_id: NodeId,
     /// The log's id; empty before the group has formed.
     pub log_id: String,
-    /// The leader, when known.
+    /// The id of the Raft leader, if the node knows it.
     pub leader: Option<NodeId>,
     /// The current Raft term.
     pub term: Term,
     /// The last LSN this node has applied.
     pub applied_lsn: Lsn,
-    /// The last log index it has appended.
+    /// The index of the last Raft log entry that the node has appended.
     pub last_log_index: u64,
-    /// The last log index it has applied.
+    /// The index of the last Raft log entry that the node has applied.
     pub applied_index: u64,
-    /// The group's members.
+    /// The members of the Raft group.
     pub members: Vec<MemberStatus>,
-    /// Segments in all manifests.
+    /// The number of segments in all tables' manifests.
     pub segments: u64,
-    /// Their bytes in the object store.
+    /// The total size of all segments in the object store.
     pub object_bytes: u64,
-    /// Rows in deltas.
+    /// The number of committed rows that are not yet sealed into segments.
     pub delta_rows: u64,
-    /// Bytes in deltas.
+    /// The size of the committed rows that are not yet sealed into segments.
     pub delta_bytes: u64,
-    /// Tables.
+    /// The number of tables.
     pub tables: u64,
     /// The object store's URL, without secrets.
     pub object_store: String,
-    /// Of the segments, those that wait to be merged with others.
+    /// The number of small segments that wait to be merged.
     pub small_segments: u64,
-    /// Deleted rows that are still stored.
+    /// The number of deleted rows that are still stored.
     pub deleted_rows: u64,
-    /// Of the bytes in the object store, those of rows that are not deleted: an estimate.
+    /// An estimate of the bytes in the object store that belong to rows that are not deleted.
     pub live_bytes: u64,
-    /// The level that the log is at.
+    /// The log's feature level: the set of features that all storage nodes support.
     pub level: u32,
-    /// The newest level that this node knows.
+    /// The highest feature level that this node's version supports.
     pub newest_level: u32,
-    /// The node's version of Quire; empty when it is too old to say.
+    /// The node's version of Quire. Empty if the node is too old to report it.
     pub version: String,
-    /// Everything up to this LSN is in the archive; exact from the leader.
+    /// The LSN up to which the log is archived. Only the leader's value is exact.
     pub archived_lsn: Lsn,
-    /// How long the oldest commit has been waiting that is not, in milliseconds; only the leader knows.
+    /// The age of the oldest commit that is not archived yet, in milliseconds. Only the leader knows it.
     pub archive_lag_ms: u64,
-    /// The node has a new disk and does not vote yet.
+    /// Whether the node has a new disk and does not vote yet.
     pub is_joining: bool,
-    /// The group is on its way from one set of voters to another.
+    /// Whether the group is in the middle of changing its set of voters.
     pub is_changing: bool,
-    /// Whether the node has found its log's name in the object store; `None` when it is too old to check.
+    /// Whether the node has found its log id in the object store. `None` if the node's version is too old to check.
     pub is_store_checked: Option<bool>,
-    /// The object store says that the log is gone for good.
+    /// Whether the object store marks the node's log as permanently gone.
     pub is_forgotten: bool,
 }
 
 /// A member of the Raft group.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct MemberStatus {
-    /// Its id.
+    /// The member's node id.
     pub node_id: NodeId,
-    /// Its address.
+    /// The member's network address.
     pub address: String,
-    /// "leader", "follower", "learner", "candidate" or "unknown".
+    /// The member's Raft role: "leader", "follower", "learner", "candidate" or "unknown".
     pub role: String,
-    /// The last log index known to be on it; only the leader knows.
+    /// The last log index known to be replicated on the member. Only the leader knows it.
     pub matched_index: Option<u64>,
 }
 
-/// Somebody for whom storage keeps an earlier point of the database.
+/// A retention hold: a reason why storage keeps a past state of the database readable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hold {
-    /// "history", "reader", "archive" or "database".
+    /// The kind of the retention hold: "history", "reader", "archive" or "database".
     pub kind: String,
-    /// Which one, for people.
+    /// A human-readable name of the hold's owner.
     pub holder: String,
-    /// The database stays readable as of this LSN.
+    /// The LSN as of which the hold keeps the database readable.
     pub lsn: Lsn,
-    /// Since when.
+    /// The time from which the hold applies.
     pub since: LogTime,
-    /// Of segments that left the manifest after that.
+    /// The size of the segments that were retired after the held LSN, and that the hold therefore retains.
     pub bytes: u64,
 }
 
 impl StorageClient {
-    /// Who needs earlier points, as the leader knows.
+    /// Fetches the retention holds on past states of the database from the leader.
     pub async fn holds(&self) -> Result<Vec<Hold>, ClientError> {
         let attempt = |node: Arc<Node>| async move { Ok(node.admin()?.holds(v1::HoldsRequest {}).await?.into_inner().holds) };
         let holds = self.inner.leader.call(self.inner.deadlines.snapshot, attempt).await.map_err(|failed| match failed.not_yet {
@@ -118,7 +118,7 @@ impl StorageClient {
         Ok(holds.into_iter().map(hold).collect())
     }
 
-    /// The cluster as the leader sees it.
+    /// Fetches the cluster's status from the leader.
     pub async fn leader_status(&self) -> Result<NodeStatus, ClientError> {
         let attempt = |node: Arc<Node>| async move {
             let status = node.admin()?.status(v1::StatusRequest {}).await?.into_inner();
@@ -128,12 +128,12 @@ impl StorageClient {
         status.map(NodeStatus::from).map_err(|failed| ClientError::Unavailable { reason: failed.reason })
     }
 
-    /// What each member of the group says, of those that answer.
+    /// Fetches the status from each member of the storage group, omitting members that do not answer.
     pub async fn members_status(&self) -> Vec<NodeStatus> {
         join_all(self.inner.nodes.members().iter().map(|member| ask(&member.node))).await.into_iter().flatten().collect()
     }
 
-    /// What each configured node says of itself and the group, in the order of the addresses.
+    /// Fetches the status from each configured node, in the order of the addresses.
     pub async fn status(&self) -> Vec<(String, Result<NodeStatus, ClientError>)> {
         join_all(self.inner.nodes.configured().iter().map(|node| async { (node.address().to_string(), ask(node).await) })).await
     }
@@ -171,7 +171,7 @@ impl From<v1::StatusReply> for NodeStatus {
             small_segments: reply.small_segments,
             deleted_rows: reply.deleted_rows,
             live_bytes: reply.live_bytes,
-            // Versions from before there were levels say nothing.
+            // Versions that predate levels report 0.
             level: reply.level.max(1),
             newest_level: reply.newest_level.max(1),
             version: reply.version,

@@ -1,4 +1,4 @@
-//! What the leader knows of tables beside their rows: their history, and what is published for Iceberg's readers.
+//! Table metadata from the leader: the history of tables, and their publications for Iceberg readers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,20 +11,20 @@ use crate::leader::Failed;
 use crate::node::Node;
 use crate::{ClientError, StorageClient};
 
-/// The leader lists the archive and reads a part of it, after the searches of others.
+/// The timeout for a history request. The leader lists the archive and reads part of it, after other callers' searches.
 const HISTORY_DEADLINE: Duration = Duration::from_secs(60);
 
-/// What commits did to the tables of a database.
+/// The history of what commits did to the tables of a database.
 #[derive(Debug)]
 pub struct History {
-    /// Oldest first.
+    /// The history's events, oldest first.
     pub events: Vec<Event>,
-    /// Up to this LSN there are only drops, truncations and large deletes.
+    /// The LSN up to which the history keeps only drops, truncations and large deletes.
     pub thinned_through: Option<Lsn>,
 }
 
 impl StorageClient {
-    /// The history up to an LSN. With `dropped_name`, only the drops of tables with that name.
+    /// Fetches the history of a database's tables up to an LSN. With `dropped_name`, returns only the drops of tables of that name.
     pub async fn history(&self, database: DatabaseId, through: Lsn, dropped_name: Option<&str>) -> Result<History, ClientError> {
         let attempt = |node: Arc<Node>| {
             let request =
@@ -39,12 +39,12 @@ impl StorageClient {
         self.inner.leader.call(HISTORY_DEADLINE, attempt).await.map_err(error)
     }
 
-    /// The tables of a database as they were published last, without their metadata.
+    /// Fetches the latest Iceberg publication of each table in a database, without the metadata.
     pub async fn publications(&self, database: DatabaseId) -> Result<Vec<Publication>, ClientError> {
         self.published(Of::Database(database.0)).await
     }
 
-    /// One table with its metadata.
+    /// Fetches one table's latest Iceberg publication, with its metadata.
     pub async fn publication(&self, table: TableId) -> Result<Option<Publication>, ClientError> {
         Ok(self.published(Of::Table(table.0)).await?.pop())
     }

@@ -17,87 +17,88 @@ use crate::lock_connection::{self, Connection, Grant, Owner};
 use crate::locks::{ListedLock, LockSession, milliseconds};
 use crate::snapshot;
 
-/// Locks in one request: the leader does nothing else with locks for the millisecond or two that they take.
+/// The most locks in one request. The leader's lock table does nothing else for the millisecond or two that they take.
 const REQUEST_LOCKS_MAX: usize = 4096;
-/// So often a request begins again after its connection was lost.
+/// The most attempts of a lock request whose connection to the leader keeps being lost.
 const CONNECTIONS_MAX: usize = 16;
 
 /// A lock that a transaction asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WantedLock {
-    /// What it is on.
+    /// The table, row or key to lock.
     pub name: LockName,
-    /// In which mode.
+    /// The requested lock mode.
     pub mode: LockMode,
-    /// For a key: the row that has it, if that is known. Others may have locked the row by a bitmap.
+    /// The id of the row that has the locked key, if known. Another transaction may have locked that row through a bitmap.
     pub row: Option<RowId>,
 }
 
 impl WantedLock {
-    /// A lock that is not on a known row.
+    /// Creates a lock request without a known row id.
     pub fn new(name: LockName, mode: LockMode) -> WantedLock {
         WantedLock { name, mode, row: None }
     }
 }
 
-/// What a request does about a lock that is not free.
+/// The wait policy of a lock request: what it does when another transaction holds the lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IfLocked {
-    /// It waits.
+    /// Wait until the lock is granted.
     Wait,
-    /// It fails with [`LockError::Busy`].
+    /// Fail with [`LockError::Busy`] instead of waiting.
     Fail,
-    /// It goes on with the next lock, until it has so many.
+    /// Skip locks that are held by others and continue with the next, until `enough` are acquired.
     Skip {
-        /// The number of locks that is enough.
+        /// The number of acquired locks after which the request stops.
         enough: usize,
     },
-    /// It waits, before its statement has found the rows. It skips a key whose row may be in another transaction's bitmap.
+    /// Wait for a lock before the statement has found its rows. A key whose row may be in another transaction's bitmap is skipped.
     WaitAhead,
-    /// It waits until those who hold the lock now have released it, holds up nobody meanwhile, and takes nothing.
+    /// Wait until the current holders have released the lock, without blocking others and without acquiring it.
     Outwait,
 }
 
-/// How a request waits.
+/// The wait policy and timeouts of a lock request.
 #[derive(Clone, Copy)]
 pub struct Patience<'a> {
-    /// What it does about a lock that is not free.
+    /// What the request does when another transaction holds a lock.
     pub if_locked: IfLocked,
-    /// The longest time of one wait.
+    /// The longest time that one lock wait may take.
     pub timeout: Option<Duration>,
-    /// After so long a wait the leader searches for a deadlock.
+    /// The time after which the leader checks a waiting request for a deadlock.
     pub deadlock_timeout: Duration,
-    /// Called when a wait begins. What it gives is dropped when the wait ends.
+    /// Called when a lock wait begins. The guard that it returns is dropped when the wait ends.
     pub on_wait: &'a (dyn Fn(LockName) -> Box<dyn Send> + Sync),
 }
 
-/// What a request has got.
+/// The result of a lock request: which locks were granted or skipped, and how new a snapshot must be.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Taken {
-    /// A snapshot from this LSN on has the commits of all who held the locks before. The client has such a snapshot, unless `has_waited`.
+    /// The earliest LSN whose snapshot includes the commits of all previous holders of the locks. The client has such a snapshot unless
+    /// `has_waited` is set.
     pub since: Lsn,
-    /// The last lock was granted after the client's last snapshot.
+    /// Whether the last lock was granted after the client's last snapshot was taken.
     pub has_waited: bool,
-    /// The leader was asked, so the client's last snapshot is no older than the call.
+    /// Whether the leader was asked, so that the client's last snapshot is no older than the lock request.
     pub has_asked: bool,
-    /// So many of the locks were granted or skipped: all, except with [`IfLocked::Skip`].
+    /// The number of requested locks that were granted or skipped: all of them, except with [`IfLocked::Skip`].
     pub done: usize,
-    /// The places of those that were skipped, ascending.
+    /// The indexes of the requested locks that were skipped, ascending.
     pub skipped: Vec<usize>,
-    /// For a bitmap: keys of its table that others hold in a mode that excludes the bitmap's.
+    /// After a bitmap of rows was locked, the keys of its table that other transactions hold in a conflicting mode.
     pub contended: Vec<LockName>,
 }
 
-/// Why a transaction has not got a lock.
+/// The error of a transaction's lock request.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum LockError {
-    /// Another transaction holds it, and the request was not to wait or has waited for long enough.
+    /// Another transaction holds the lock, and the request did not wait or timed out.
     #[error("the lock is not available")]
     Busy(LockName),
-    /// The session would have waited for itself. The waits of the cycle, if the leader had to search for it.
+    /// Waiting would deadlock. Holds the waits of the cycle, if the leader had to search for it.
     #[error("deadlock detected")]
     Deadlock(Vec<ListedLock>),
-    /// The transaction has as many locks as it may have.
+    /// The transaction has reached its limit on locks.
     #[error("the transaction has too many locks")]
     Full,
     /// Storage cannot be reached.
@@ -105,24 +106,25 @@ pub enum LockError {
     Client(#[from] ClientError),
 }
 
-/// The locks of one transaction. They end with its commit, with [`TransactionLocks::end`], or with the node's connection to the leader.
-/// Below level 7 of the log every request succeeds at once and locks nothing.
+/// The locks of one transaction. They are released by its commit, by [`TransactionLocks::end`], or when the node's connection to the leader
+/// ends. Below log level 7, every request succeeds at once and locks nothing.
 #[derive(Debug)]
 pub struct TransactionLocks {
     client: StorageClient,
     wire: v1::LockOwner,
-    /// The number of its last savepoint.
+    /// The lock mark of the transaction's latest savepoint.
     mark: AtomicU64,
-    /// The first connection on which it has had a lock, and the one on which it has locks that its commit needs; 0 for none.
+    /// The id of the first connection on which the transaction held a lock, or 0 for none.
     first_connection: AtomicU64,
     needed_connection: AtomicU64,
     locks_keys_at_commit: AtomicBool,
     has_ended: AtomicBool,
-    /// Parts of a query may ask side by side, and the leader lets an owner wait for one lock at a time.
+    /// Serializes the transaction's lock requests. Parts of a query may run in parallel, and the leader lets an owner wait for only one
+    /// lock at a time.
     asking: tokio::sync::Mutex<()>,
 }
 
-/// A request that has no final answer yet. When it is dropped before, the leader is told that nobody waits any more.
+/// A guard for a lock request without a final answer. If dropped early, it cancels the request at the leader.
 struct Pending<'a> {
     locks: &'a TransactionLocks,
     connection: u64,
@@ -145,7 +147,7 @@ impl Drop for Pending<'_> {
 }
 
 impl StorageClient {
-    /// The locks of a new transaction of a session; it has none yet.
+    /// Creates the empty lock set of a new transaction in `session`.
     pub fn transaction_locks(&self, session: LockSession) -> TransactionLocks {
         let number = self.inner.locks.numbers.fetch_add(1, Ordering::Relaxed) + 1;
         TransactionLocks {
@@ -160,14 +162,14 @@ impl StorageClient {
         }
     }
 
-    /// Whether transactions take locks, as far as one has found out: the log is at level 7 or above.
+    /// Whether storage is known to support transaction locks, that is, the log is at level 7 or above.
     pub fn has_locks(&self) -> bool {
         self.inner.locks.is_supported()
     }
 }
 
 impl TransactionLocks {
-    /// Looks at its locks on the current connection; `None` without a connection, and after its end.
+    /// Calls `change` on the current lock connection. Returns `None` if there is none or the transaction has ended.
     fn with<T>(&self, change: impl FnOnce(&mut Connection) -> T) -> Option<T> {
         let mut current = self.client.inner.locks.current.lock();
         current.as_mut().filter(|_| !self.has_ended.load(Ordering::Relaxed)).map(change)
@@ -178,23 +180,24 @@ impl TransactionLocks {
         connection.owners.entry(self.wire.number).or_insert_with(|| Owner::new(self.wire))
     }
 
-    /// Whether it holds a lock in this mode or a stronger one.
+    /// Whether the transaction holds the lock in this mode or a stronger one.
     pub fn holds(&self, name: LockName, mode: LockMode) -> bool {
         self.with(|connection| connection.owners.get(&self.wire.number).is_some_and(|owner| owner.holds(name, mode))).unwrap_or(false)
     }
 
-    /// How many locks it holds by name.
+    /// Returns the number of named locks that the transaction holds.
     pub fn count(&self) -> usize {
         self.with(|connection| connection.owners.get(&self.wire.number).map_or(0, |owner| owner.held.len())).unwrap_or(0)
     }
 
-    /// Whether a connection on which it had locks has ended.
+    /// Whether a connection on which the transaction held locks has ended.
     pub fn has_lost_locks(&self) -> bool {
         let first = self.first_connection.load(Ordering::Relaxed);
         first != 0 && self.with(|connection| connection.id) != Some(first)
     }
 
-    /// Takes locks if that needs no message: the transaction holds them already, or this node grants them. Gives [`Taken::since`].
+    /// Acquires locks without contacting the leader, if the transaction already holds them or this node can grant them. Returns
+    /// [`Taken::since`].
     pub fn take_at_once(&self, wanted: &[WantedLock]) -> Option<Lsn> {
         self.with(|connection| wanted.iter().try_fold(Lsn(0), |since, lock| Some(since.max(self.take_locally(connection, lock)?))))?
     }
@@ -211,15 +214,15 @@ impl TransactionLocks {
         cached.inspect(|_| owner.add(lock.name, lock.mode, Grant { mark: self.mark.load(Ordering::Relaxed), is_local: true }))
     }
 
-    /// Takes locks in the order given. After an error, and when it is dropped, it may have taken some of them.
+    /// Acquires locks in the given order. After an error, or if the future is dropped, some of them may be held.
     pub async fn take(&self, wanted: &[WantedLock], patience: Patience<'_>) -> Result<Taken, LockError> {
         self.take_all(wanted, Bytes::new(), patience).await
     }
 
-    /// With the node's next request the leader grants those of these locks on keys that are free, as of a savepoint. Nobody reads the
-    /// answer, so [`TransactionLocks::holds`] does not know them.
+    /// Queues a request for those key locks that are free, under the savepoint `mark`, to go with the node's next request. The answer is
+    /// not read, so [`TransactionLocks::holds`] does not report these locks.
     pub fn reserve(&self, wanted: &[WantedLock], mark: u64) {
-        // At the leader a request ends its owner's wait.
+        // At the leader, a new request would end the owner's current wait.
         let Ok(_asking) = self.asking.try_lock() else { return };
         self.with(|connection| {
             for part in wanted.chunks(REQUEST_LOCKS_MAX) {
@@ -241,12 +244,12 @@ impl TransactionLocks {
         });
     }
 
-    /// Has that request sent now.
+    /// Sends the lock requests queued by [`TransactionLocks::reserve`] now.
     pub fn send_reserved(&self) {
         snapshot::ask_soon(&self.client.inner);
     }
 
-    /// Locks rows of a table by their ids. Others may hold some of the rows by their keys: see [`Taken::contended`].
+    /// Locks rows of a table by their ids. Other transactions may hold some of the rows by key: see [`Taken::contended`].
     pub async fn take_rows(&self, table: TableId, rows: &RowSet, mode: LockMode, patience: Patience<'_>) -> Result<Taken, LockError> {
         self.take_all(&[WantedLock::new(LockName::RowSet(table, 0), mode)], encode_rows(rows), patience).await
     }
@@ -268,7 +271,7 @@ impl TransactionLocks {
         Err(ClientError::Unavailable { reason: "the connection for locks ends again and again".to_string() }.into())
     }
 
-    /// `None` when the connection is lost meanwhile.
+    /// Acquires locks on the current connection. Returns `None` if the connection is lost meanwhile.
     async fn take_on_one_connection(
         &self,
         wanted: &[WantedLock],
@@ -335,7 +338,8 @@ impl TransactionLocks {
         }
     }
 
-    /// The places of the next locks that the leader has to be asked for. Those before the first of them are taken here.
+    /// Returns the indexes of the next locks that must be requested from the leader. The locks before the first of them are granted
+    /// locally.
     fn missing(&self, connection: &mut Connection, wanted: &[WantedLock], taken: &mut Taken, if_locked: IfLocked) -> Vec<usize> {
         let asks_for_all = matches!(if_locked, IfLocked::Skip { .. } | IfLocked::Outwait);
         let mut places = vec![];
@@ -374,7 +378,7 @@ impl TransactionLocks {
         }
     }
 
-    /// Takes note of the locks at these places, which an answer has granted or skipped.
+    /// Records the locks at `places` that the leader's answer granted or skipped.
     fn note_answer(
         &self,
         id: u64,
@@ -400,7 +404,7 @@ impl TransactionLocks {
         }
     }
 
-    /// Releases locks that the leader has granted and that have turned out to be needless. Reserved ones stay.
+    /// Releases locks that the leader granted and that turned out to be unnecessary. Reserved locks are kept.
     pub fn release(&self, locks: impl IntoIterator<Item = (LockName, LockMode)>) {
         let is_due = self.with(|connection| {
             let owner = self.owner(connection);
@@ -413,17 +417,17 @@ impl TransactionLocks {
         }
     }
 
-    /// Begins a savepoint, and gives its mark.
+    /// Starts a savepoint and returns its lock mark.
     pub fn new_mark(&self) -> u64 {
         self.mark.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// The mark that locks get now.
+    /// Returns the current lock mark, under which new locks are recorded.
     pub fn mark(&self) -> u64 {
         self.mark.load(Ordering::Relaxed)
     }
 
-    /// Releases the locks that were taken since a savepoint. Whether the leader is being told.
+    /// Releases the locks acquired since the savepoint `mark`. Returns whether a message to the leader was queued.
     pub fn release_since(&self, mark: u64) -> bool {
         let is_due = self.with(|connection| {
             let owner = connection.owners.get_mut(&self.wire.number)?;
@@ -438,7 +442,7 @@ impl TransactionLocks {
         is_due.flatten().map(|()| snapshot::ask_soon(&self.client.inner)).is_some()
     }
 
-    /// Releases all locks, for good. Whether the leader is being told.
+    /// Releases all locks of the transaction, which can take no more afterwards. Returns whether a message to the leader was queued.
     pub fn end(&self) -> bool {
         let is_due = self.with(|connection| {
             self.has_ended.store(true, Ordering::Relaxed);
@@ -448,21 +452,22 @@ impl TransactionLocks {
         is_due.flatten().map(|()| snapshot::ask_soon(&self.client.inner)).is_some()
     }
 
-    /// The transaction must not commit if it loses the locks that it holds now: the log cannot certify what they guard.
+    /// Makes the commit fail if the transaction loses the locks that it holds now, because the log cannot certify what they protect.
     pub fn need_at_commit(&self) {
         let id =
             self.with(|connection| connection.owners.get(&self.wire.number).is_some_and(|owner| owner.is_remote).then_some(connection.id));
-        // No connection has the last number: the locks are lost already.
+        // No connection has the id `u64::MAX`, which marks locks that are already lost.
         let id = id.flatten().unwrap_or(u64::MAX);
         let _needed_before = self.needed_connection.compare_exchange(0, id, Ordering::Relaxed, Ordering::Relaxed);
     }
 
-    /// The leader is to lock the keys that the commit claims, which spares the statement a round trip. The commit fails if one is not free.
+    /// Asks the leader to lock the commit's claimed keys at commit time, which saves the statement a round trip. The commit fails if a key
+    /// is locked.
     pub fn lock_keys_at_commit(&self) {
         self.locks_keys_at_commit.store(true, Ordering::Relaxed);
     }
 
-    /// What goes with its commit.
+    /// Returns the lock information to send with the transaction's commit.
     pub(crate) fn for_commit(&self) -> v1::CommitLocks {
         let (needed, locks_keys) = (self.needed_connection.load(Ordering::Relaxed), self.locks_keys_at_commit.load(Ordering::Relaxed));
         let current = self.with(|connection| {
@@ -477,7 +482,7 @@ impl TransactionLocks {
         v1::CommitLocks { connection, owner: Some(self.wire), are_needed: needed != 0, locks_keys }
     }
 
-    /// It has committed, so the leader has released its locks.
+    /// Records that the transaction has committed, so that the leader has released its locks.
     pub(crate) fn committed(&self) {
         let is_due = self.with(|connection| {
             let owner = connection.owners.get_mut(&self.wire.number)?;

@@ -1,4 +1,4 @@
-//! Uploads: segments on their way to the object store.
+//! Uploads of segments to the object store, through a storage node.
 
 use std::time::Duration;
 
@@ -13,18 +13,19 @@ use crate::client::StorageClient;
 use crate::error::{ClientError, Verdict, reason};
 use crate::node::Node;
 
-/// One message of an upload: large enough that framing disappears, small enough to interleave with others.
+/// The size of one upload message: large enough to amortize framing, small enough to interleave with other calls.
 const PART_BYTES: usize = 1 << 20;
-/// For one node, beside the time that the bytes may take to the object store.
+/// The timeout of an upload attempt on one node, in addition to the transfer time to the object store.
 const ATTEMPT_MAX: Duration = Duration::from_secs(45);
 const BACKOFF_FIRST: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 impl StorageClient {
-    /// Stores a segment's object, given as consecutive parts; durable when this returns. The term is part of the object's name and belongs in the manifest.
+    /// Uploads a segment's object, given as consecutive parts, and returns once it is durable. The returned term is part of the object's
+    /// name and belongs in the manifest.
     ///
-    /// Idempotent: a retry stores the same bytes under the same id, under another term at worst, and the name that counts is
-    /// the one in the last answer. An object that no commit names is an orphan, for garbage collection to find.
+    /// The upload is idempotent: a retry stores the same bytes under the same id, at worst under another term, and the last answer's name
+    /// counts. An object that no commit names is an orphan, which garbage collection removes.
     pub async fn upload(&self, table: TableId, segment: SegmentId, file: Vec<Bytes>) -> Result<Term, ClientError> {
         let length = file.iter().map(|part| part.len() as u64).sum();
         if length > UPLOAD_BYTES_MAX {
@@ -60,7 +61,7 @@ impl StorageClient {
     }
 }
 
-/// The [`quire_types::page_checksum`] of the whole file.
+/// Computes the [`quire_types::page_checksum`] of a whole file that is given in parts.
 fn checksum(file: &[Bytes]) -> u64 {
     let mut hasher = Xxh3Default::new();
     file.iter().for_each(|part| hasher.update(part));
