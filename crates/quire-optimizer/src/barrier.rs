@@ -1,18 +1,18 @@
-//! Keeps filters out of operators whose columns they would confuse, and orders out of those that skip rows.
+//! Temporary barrier operators that stop DataFusion's rules from pushing filters, sorts and limits to places where they change the result.
 //!
-//! DataFusion 55 finds the column of a filter that it pushes into an operator by its name. A join of a table with itself has two columns of
-//! one name, and gets filters meant for the second on the first: rows are lost. While filters are pushed down, such an operator stands behind
-//! a barrier that lets none through. So does a join, filter or scan that has taken up a LIMIT: it would let one pass, and then count other rows.
+//! DataFusion 55 resolves the columns of a pushed-down filter by name. A self-join has two columns of one name, so a filter on the second
+//! is applied to the first and rows are lost. During filter pushdown, such an operator is put behind a barrier that no filter passes. So is
+//! a join, filter or scan that has absorbed a LIMIT: it would let a filter pass and then count different rows.
 //!
-//! It also moves a sort below an OFFSET, and forgets the OFFSET when it limits a sort to what is read of it: so while it decides what is sorted,
-//! there is a barrier before each OFFSET. And it leaves out the sort of an OFFSET whose rows lose the sorted column on their way: so what sorts
-//! them is asked for its order.
+//! DataFusion also moves a sort below an OFFSET, and forgets the OFFSET when it limits a sort to the rows that are read. So each OFFSET has
+//! a barrier while sorts are placed. It drops the sort under an OFFSET if the sorted column is projected away later, so that sort's order
+//! is declared as required.
 //!
-//! Where rows are sorted already, it takes the limit of a sort further down (`pushdown_sorts`), also below a window, and below a grouping, of which
-//! each group may have many rows: `SELECT DISTINCT x … ORDER BY x LIMIT 3` had two. Or it finds no sort below to give the limit to, and drops it.
-//! Then limits are decided on apart from their sorts, and have barriers, too.
+//! If rows are already sorted, `pushdown_sorts` moves a sort's limit further down, even below a window or a grouping whose groups have many
+//! rows: `SELECT DISTINCT x … ORDER BY x LIMIT 3` returned two rows. Or it finds no sort to give the limit to, and drops it. In those cases
+//! limits are separated from their sorts and get barriers too.
 //!
-//! Barriers are gone before the plan runs.
+//! All barriers are removed before the plan runs.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -39,11 +39,11 @@ use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
 use quire_walk::Walk;
 
-/// Puts barriers up.
+/// The physical rule that puts a barrier above each operator into which filters must not be pushed.
 #[derive(Debug)]
 pub(crate) struct RaiseBarriers;
 
-/// Takes them down.
+/// The physical rule that removes all barrier operators from a plan.
 #[derive(Debug)]
 pub(crate) struct RemoveBarriers;
 
@@ -75,7 +75,7 @@ impl PhysicalOptimizerRule for RemoveBarriers {
     }
 }
 
-/// The plan, treated while barriers stand before its OFFSETs.
+/// Applies `treat` to the plan while a barrier stands above each OFFSET.
 pub(crate) fn before_offsets(
     plan: Arc<dyn ExecutionPlan>,
     treat: impl FnOnce(Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>>,
@@ -83,7 +83,7 @@ pub(crate) fn before_offsets(
     if plan.exists(|node| Ok(skips(node)))? { with_barriers(plan, skips, treat) } else { treat(plan) }
 }
 
-/// The plan, treated while its limits stand above their sorts, and barriers before them.
+/// Applies `treat` to the plan with its limits separated from their sorts and a barrier above each limit.
 pub(crate) fn before_limits(
     plan: Arc<dyn ExecutionPlan>,
     treat: impl FnOnce(Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>>,
@@ -110,12 +110,12 @@ fn with_barriers(
     removed(treat(raised(sorted.data, is_before)?)?)
 }
 
-/// How many limits stand below a window, or below an operator that makes fewer rows or more and stands below another limit.
+/// Counts the limits that are below a window, or below an operator that changes the row count and is itself below another limit.
 pub(crate) fn limits_below(plan: &Arc<dyn ExecutionPlan>) -> usize {
     limits(plan, false, false)
 }
 
-/// How many OFFSETs, sources of rows, and operators that make fewer rows or more have no limit above them.
+/// Counts the OFFSETs, leaves and row-count-changing operators that have no limit above them.
 pub(crate) fn unlimited(plan: &Arc<dyn ExecutionPlan>) -> usize {
     let inputs = plan.children();
     let below = if can_limit(plan) && plan.fetch().is_some() { 0 } else { inputs.iter().copied().map(unlimited).sum() };
@@ -130,7 +130,7 @@ fn skips(plan: &Arc<dyn ExecutionPlan>) -> bool {
     plan.downcast_ref::<GlobalLimitExec>().is_some_and(|limit| limit.skip() > 0)
 }
 
-/// Others tell the limit of their input.
+/// Whether the operator can enforce a limit itself. Other operators only report their input's limit.
 fn can_limit(plan: &Arc<dyn ExecutionPlan>) -> bool {
     plan.is::<SortExec>()
         || plan.is::<SortPreservingMergeExec>()
@@ -146,7 +146,7 @@ fn limits(plan: &Arc<dyn ExecutionPlan>, is_limited: bool, is_changed: bool) -> 
     usize::from(limits_itself && is_changed) + plan.children().into_iter().map(|input| limits(input, is_limited, is_changed)).sum::<usize>()
 }
 
-/// An operator whose rows keep the order of the sort below it, if there is one.
+/// Declares the order of the sort below `node` as required, if only order-preserving operators lie between them.
 pub(crate) fn with_order(node: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
     if let Some(sort) = node.downcast_ref::<SortExec>() {
         let order = OrderingRequirements::from(sort.expr().clone());
@@ -177,12 +177,12 @@ pub(crate) fn removed(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionP
     Ok(removed?.data)
 }
 
-/// Limits themselves, and sorts and merges that have one, stop filters.
+/// Whether an operator other than a limit, sort or merge has absorbed a limit. Those three already block filter pushdown.
 fn has_taken_up_a_limit(node: &Arc<dyn ExecutionPlan>) -> bool {
     node.fetch().is_some() && (!can_limit(node) || node.is::<CoalescePartitionsExec>())
 }
 
-/// Whether a filter that is pushed into the operator, or through it, may be applied to a column of the same name.
+/// Whether a filter pushed into or through the operator could be applied to the wrong column of the same name.
 fn confuses_filters(node: &Arc<dyn ExecutionPlan>) -> bool {
     if let Some(join) = node.downcast_ref::<HashJoinExec>() {
         let turned = || join.on().iter().map(|(left, right)| (right.clone(), left.clone())).collect::<JoinOn>();
@@ -206,12 +206,12 @@ fn confuses_filters(node: &Arc<dyn ExecutionPlan>) -> bool {
     if node.is::<UnionExec>() && inputs.iter().any(is_elsewhere) {
         return true;
     }
-    // Others have the columns of their one input, which has its barrier.
+    // Other operators have the columns of their single input, which has its own barrier.
     (inputs.len() > 1 || node.is::<ProjectionExec>()) && has_namesakes(node.as_ref())
 }
 
-/// Whether a filter on a semi join's keys would be applied to another column of the side whose rows it does not give: there, too, it is looked
-/// for by the name that it has on the side whose rows it gives.
+/// Whether a filter on a semi join's keys would be applied to the wrong column of the side that is not returned. DataFusion looks the
+/// column up there by the name that it has on the returned side.
 fn confuses_keys(on: &[(Arc<dyn PhysicalExpr>, Arc<dyn PhysicalExpr>)], other: &Arc<dyn ExecutionPlan>) -> bool {
     let other = other.schema();
     on.iter().filter_map(|(key, _)| key.downcast_ref::<Column>()).any(|column| {
@@ -230,7 +230,7 @@ fn has_namesakes(plan: &dyn ExecutionPlan) -> bool {
     !schema.fields().iter().all(|field| names.insert(field.name()))
 }
 
-/// An operator through which no filter goes, and below which no sort is moved: what a plan does unless it says otherwise.
+/// A pass-through operator that keeps DataFusion's default behavior, so that no filter or sort is pushed below it.
 #[derive(Debug)]
 struct Barrier {
     input: Arc<dyn ExecutionPlan>,

@@ -1,8 +1,7 @@
-//! Which side of a join is kept in memory, as a hash table or as it is: the left one, so the one with fewer rows is put there.
+//! Chooses the build side of each join. The left input is kept in memory, so the input with fewer rows is put there.
 //!
-//! DataFusion decides this by estimates of its own, which know nothing of keys of several columns, of LIKE, or of what a grouping leaves. Ours
-//! are those by which joins are ordered. This comes when a plan is otherwise finished: rules know joins by their shapes, and swapped sides
-//! have projections above them.
+//! DataFusion's own estimates know nothing of multi-column keys, LIKE, or the output of a grouping, so the estimates of join ordering are
+//! used instead. This runs when the plan is otherwise finished: rules recognize joins by their shape, and swapped inputs add projections.
 
 use std::sync::Arc;
 
@@ -14,7 +13,7 @@ use quire_walk::{PlanWalk, Walk};
 
 use crate::{Estimate, Estimator, OptimizerOptions, TableStatistics};
 
-/// The plan with the smaller side of each join left.
+/// Returns the plan with the smaller input of each join on the left, as the build side.
 pub fn with_build_sides(plan: &LogicalPlan, tables: Arc<dyn TableStatistics>, options: &ConfigOptions) -> Result<LogicalPlan> {
     if options.extensions.get::<OptimizerOptions>().is_some_and(|options| !options.join_reordering) {
         return Ok(plan.clone());
@@ -22,7 +21,7 @@ pub fn with_build_sides(plan: &LogicalPlan, tables: Arc<dyn TableStatistics>, op
     sided(plan.clone(), &Estimator::new(tables)).map(|(Transformed { data, .. }, _)| data)
 }
 
-/// The plan with its joins turned, inputs first, and what it gives: each node is estimated once.
+/// Chooses build sides bottom-up and returns the plan with its estimate, so that each node is estimated once.
 fn sided(plan: LogicalPlan, estimator: &Estimator) -> Result<(Transformed<LogicalPlan>, Estimate)> {
     let mut inputs = vec![];
     let plan = plan.map_own_uncorrelated(|query| Ok(sided(query, estimator)?.0))?.transform_sibling(|plan| {
@@ -44,7 +43,7 @@ fn sided(plan: LogicalPlan, estimator: &Estimator) -> Result<(Transformed<Logica
     Ok((plan, estimate))
 }
 
-/// The same join from the other side, with its columns as they were.
+/// Swaps the inputs of a join, keeping the order of its output columns.
 fn turned(join: &Join) -> Result<LogicalPlan> {
     let join_type = match join.join_type {
         JoinType::Inner => JoinType::Inner,

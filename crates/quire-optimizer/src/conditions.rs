@@ -1,12 +1,12 @@
-//! Conditions on their way down a plan, where DataFusion's rule would take them too far or lose one.
+//! Corrects DataFusion's filter pushdown where it would push a predicate too far or lose one.
 //!
-//! A condition without columns (`(SELECT …) = 7`) may go below a grouping, says the rule, as all of its columns are grouped by. But an aggregate
-//! of all rows has a row whatever its input has, and so have grouping sets; a condition on it has to stand above. So has one that differs from
-//! row to row (`random() > 0.5`): it is on groups, and not on what they are made of. Nor is one without columns that differs so a condition on one
-//! side of a join, as the rule has it, or one of a row of it where it makes a key of it.
+//! The rule pushes a predicate without columns (`(SELECT …) = 7`) below a grouping, since all of its columns are group keys. But an
+//! aggregate without keys returns a row for any input, and so may grouping sets, so the predicate must stay above. So must a volatile
+//! predicate (`random() > 0.5`), which filters groups and not their input rows. A volatile predicate without columns also belongs to
+//! neither side of a join, and must not become a join key.
 //!
-//! Two equalities of a column with constants contradict each other, says the rule, if they are not written alike: `s = 'p' AND 'p' = s`. So one
-//! is left of those that say the same.
+//! The rule takes two equalities of a column with constants for a contradiction if they are written differently: `s = 'p' AND 'p' = s`. So
+//! duplicate equalities are removed first.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use crate::inlining::fence_below;
 use crate::security_barrier::{is_guard, is_harmless};
 use crate::volatile_expressions::{is_copy, varies};
 
-/// The rule that pushes conditions down.
+/// A wrapper around DataFusion's filter pushdown rule that holds back predicates which must not move.
 #[derive(Debug)]
 pub(crate) struct PushedConditions(pub(crate) Arc<dyn OptimizerRule + Send + Sync>);
 
@@ -40,7 +40,7 @@ impl OptimizerRule for PushedConditions {
             other => return self.0.rewrite(other, config),
         };
         let (mut filter, is_merged) = merged(filter);
-        // Who made a join of a subquery has added columns below its name, and the rule would panic. Such a subquery runs for each row.
+        // Decorrelation has added columns below the subquery's alias, and the rule would panic. Such a subquery runs once per row instead.
         if let LogicalPlan::SubqueryAlias(named) = filter.input.as_ref()
             && named.schema.fields().len() != named.input.schema().fields().len()
         {
@@ -73,7 +73,8 @@ impl OptimizerRule for PushedConditions {
     }
 }
 
-/// A filter and those that it stands on, as one: the rule would make them one after it was asked here.
+/// Merges a filter with the filters directly below it, and returns whether there were any. DataFusion's rule would merge them only after
+/// the checks here.
 fn merged(mut filter: Filter) -> (Filter, bool) {
     let mut is_merged = false;
     while let LogicalPlan::Filter(below) = filter.input.as_ref() {
@@ -89,7 +90,7 @@ fn merged(mut filter: Filter) -> (Filter, bool) {
     (filter, is_merged)
 }
 
-/// Whether some part of a condition is not to be pushed further down.
+/// Whether some conjunct of the filter must not be pushed further down.
 fn has_to_stay(filter: &Filter) -> bool {
     let may_have_to = match filter.input.as_ref() {
         LogicalPlan::Aggregate(_) | LogicalPlan::Window(_) | LogicalPlan::Join(_) => true,
@@ -98,27 +99,27 @@ fn has_to_stay(filter: &Filter) -> bool {
     may_have_to && split_conjunction(&filter.predicate).into_iter().any(|part| stays(part, &filter.input))
 }
 
-/// Whether a condition on what an operator gives means something else on the rows that these are made of.
+/// Whether the conjunct `part` must stay above `input`, because it would mean something else on that operator's input rows.
 fn stays(part: &Expr, input: &LogicalPlan) -> bool {
     match input {
         LogicalPlan::Join(_) => is_of_pairs(part),
-        // What is grouped by nothing has a row in any case; grouping sets may.
+        // An aggregate without keys always returns a row, and grouping sets may.
         LogicalPlan::Aggregate(aggregate) if matches!(aggregate.group_expr.as_slice(), [] | [Expr::GroupingSet(_)]) => {
             part.is_volatile() || part.column_refs().is_empty()
         }
-        // The rows are for other places, too.
+        // Other consumers read the same rows.
         copy if is_copy(copy) => part.column_refs().is_empty(),
         guard if is_guard(guard) => !is_harmless(part),
         _ => part.is_volatile(),
     }
 }
 
-/// Whether a condition differs from one pair of rows to the next, whichever rows these are.
+/// Whether a predicate is volatile and reads no column, so that it must be evaluated for each pair of a join's rows.
 fn is_of_pairs(part: &Expr) -> bool {
     part.column_refs().is_empty() && varies(part)
 }
 
-/// A join, treated without some of its conditions.
+/// Applies `treat` to a join with the conjuncts that match `is_apart` removed, and adds them back afterwards.
 pub(crate) fn apart(
     mut join: Join,
     is_apart: fn(&Expr) -> bool,
@@ -140,7 +141,7 @@ pub(crate) fn apart(
     }))
 }
 
-/// The condition without equalities that say what another says; `None` where there are none.
+/// Removes duplicate equalities of a column with a constant from a predicate. Returns `None` if there are none.
 fn without_repeated(condition: &Expr) -> Option<Expr> {
     let parts = split_conjunction(condition);
     let mut said: Vec<(&Column, &ScalarValue)> = vec![];
@@ -157,7 +158,7 @@ fn without_repeated(condition: &Expr) -> Option<Expr> {
     if kept.len() == parts.len() { None } else { conjunction(kept.into_iter().cloned()) }
 }
 
-/// The sides of an equality of a column with a constant.
+/// Returns the column and the constant of a `column = constant` predicate, written either way round.
 fn equality(expr: &Expr) -> Option<(&Column, &ScalarValue)> {
     let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = expr else { return None };
     match (left.as_ref(), right.as_ref()) {
@@ -166,7 +167,7 @@ fn equality(expr: &Expr) -> Option<(&Column, &ScalarValue)> {
     }
 }
 
-/// Whether two constants are the same, be they of different types: each is the other in the other's.
+/// Whether two constants are equal, even across types: each must cast to the other.
 fn is_same(one: &ScalarValue, other: &ScalarValue) -> bool {
     let becomes = |from: &ScalarValue, to: &ScalarValue| from.cast_to(&to.data_type()).is_ok_and(|cast| cast == *to);
     one == other || (one.data_type() != other.data_type() && becomes(one, other) && becomes(other, one))

@@ -1,4 +1,4 @@
-//! Whether something is in a plan, so that rules leave all others alone.
+//! Searches in logical plans, with which rules skip the plans that they do not apply to.
 
 use datafusion::common::Result;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -15,7 +15,7 @@ pub fn contains_node(plan: &LogicalPlan, test: impl Fn(&LogicalPlan) -> Result<b
     Ok(is_found)
 }
 
-/// Whether some expression of the node itself does, or a part of one.
+/// Whether any expression of this plan node, or any subexpression, passes the test. The node's inputs are not searched.
 pub fn has_expression(node: &LogicalPlan, test: impl Fn(&Expr) -> bool) -> Result<bool> {
     let mut is_found = false;
     node.apply_own_expressions(|expr| {
@@ -25,7 +25,7 @@ pub fn has_expression(node: &LogicalPlan, test: impl Fn(&Expr) -> bool) -> Resul
     Ok(is_found)
 }
 
-/// Whether some expression of the plan, or of a sub-query in its expressions, does.
+/// Whether any expression in the plan or its subqueries passes the test.
 pub fn contains_expression(plan: &LogicalPlan, test: impl Fn(&Expr) -> bool) -> Result<bool> {
     contains_node(plan, |node| has_expression(node, &test))
 }

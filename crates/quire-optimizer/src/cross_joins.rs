@@ -1,14 +1,13 @@
-//! Keys for the joins of a list of tables: `FROM a, b, c WHERE a.x = c.x AND b.y = c.y`.
+//! Finds the join keys of a comma-separated FROM list: `FROM a, b, c WHERE a.x = c.x AND b.y = c.y`.
 //!
-//! A list is a tree of joins without keys below a filter. Each equality of two sides becomes a key of the join where they meet, which is all that
-//! is needed where [`JoinOrder`](crate::JoinOrder) orders the tables afterwards: it weighs the list as it was written, and a join that is left
-//! without keys is as dear as it is.
+//! Such a list is a tree of cross joins below a filter. Each equality between two sides becomes a key of the join where they meet. That is
+//! enough if [`JoinOrder`](crate::JoinOrder) orders the tables afterwards: it costs the list as written, including any remaining cross
+//! join.
 //!
-//! DataFusion's rule, `eliminate_cross_join`, chooses an order by the keys alone, and makes the joins anew with each table that it adds to them.
-//! It is for what is not ordered by us: where the rule is off, or something in the list must not be moved. It flattens inner joins and joins
-//! their inputs two at a time, by the keys that they had. One that is of more than two inputs (`a.x + b.y = c.z`) fits none of the new joins
-//! when `c` is not the last of them, and the rule forgets it, so that rows pass that must not. Conditions it keeps: so such keys are made
-//! conditions before.
+//! DataFusion's `eliminate_cross_join` chooses an order by the keys alone, and rebuilds the joins for each table that it adds. It is used
+//! only where our reordering is off or something in the list must not move. It flattens inner joins and rejoins their inputs two at a time.
+//! A key over more than two inputs (`a.x + b.y = c.z`) fits none of the new joins unless `c` comes last, and the rule drops it, which lets
+//! wrong rows through. It keeps join filters, so such keys are turned into filters first.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -25,7 +24,7 @@ use crate::join_order::can_be_ordered;
 use crate::rule::{contains, enabled, equality_groups};
 use crate::volatile_expressions::varies;
 
-/// The rule, with DataFusion's.
+/// The rule that turns WHERE equalities into keys of cross joins. It wraps DataFusion's `eliminate_cross_join` as a fallback.
 #[derive(Debug)]
 pub(crate) struct ListedJoins(pub(crate) Arc<dyn OptimizerRule + Send + Sync>);
 
@@ -64,7 +63,7 @@ impl OptimizerRule for ListedJoins {
 }
 
 impl ListedJoins {
-    /// By DataFusion's rule, without keys that it would lose.
+    /// Runs DataFusion's `eliminate_cross_join`, after turning the keys that it would drop into join filters.
     fn eliminated(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
         let would_lose = |node: &LogicalPlan| matches!(node, LogicalPlan::Join(join) if join.on.iter().any(|key| !is_of_two(key, join)));
         if !contains(&plan, would_lose) {
@@ -84,7 +83,7 @@ fn is_inner(plan: &LogicalPlan) -> bool {
     matches!(plan, LogicalPlan::Join(Join { join_type: JoinType::Inner, null_equality: NullEquality::NullEqualsNothing, .. }))
 }
 
-/// Whether a join without keys is among inner joins.
+/// Whether a tree of inner joins contains a cross join.
 fn has_product(plan: &LogicalPlan) -> bool {
     match plan {
         LogicalPlan::Join(join) => is_inner(plan) && (join.on.is_empty() || has_product(&join.left) || has_product(&join.right)),
@@ -92,7 +91,7 @@ fn has_product(plan: &LogicalPlan) -> bool {
     }
 }
 
-/// The joins below a filter with its equalities as keys, below a filter by what else it says.
+/// Turns a filter's equalities into keys of the joins below it, and keeps its other conjuncts as a filter above.
 fn with_keys(mut filter: Filter) -> Result<Transformed<LogicalPlan>> {
     let (mut equal, mut others): (Vec<(Column, Column)>, Vec<Expr>) = (vec![], vec![]);
     for condition in split_conjunction_owned(filter.predicate) {
@@ -117,8 +116,8 @@ fn with_keys(mut filter: Filter) -> Result<Transformed<LogicalPlan>> {
     Filter::try_new(predicate, filter.input).map(|filter| Transformed::yes(LogicalPlan::Filter(filter)))
 }
 
-/// What holds for a column holds for those that equal it: with `a.t = b.t AND b.t = c.t`, `c.t = 5` is a filter of all three. DataFusion's rule for
-/// filters infers them along one key of each join. Not for numbers of which equal ones may differ (0 and -0).
+/// Derives predicates through equivalence classes: with `a.t = b.t AND b.t = c.t`, `c.t = 5` filters all three tables. DataFusion infers
+/// them along only one key of each join. Floats are excluded, because equal values may differ (0 and -0).
 fn implied(conditions: &[Expr], classes: &[Vec<Column>], schema: &DFSchema) -> Result<Vec<Expr>> {
     let mut found: Vec<Expr> = vec![];
     for condition in conditions {
@@ -138,7 +137,7 @@ fn implied(conditions: &[Expr], classes: &[Vec<Column>], schema: &DFSchema) -> R
     Ok(found)
 }
 
-/// Whether an expression is comparisons with constants: what is computed may fail for rows that no other table has.
+/// Whether an expression consists only of comparisons. A computation could fail on rows that the other tables do not have.
 fn only_compares(expr: &Expr) -> Result<bool> {
     let computes = |expr: &Expr| {
         Ok(match expr {
@@ -154,7 +153,8 @@ fn only_compares(expr: &Expr) -> Result<bool> {
     expr.exists(computes).map(|computes| !computes)
 }
 
-/// Makes `left = right` a key of the join where its sides meet. No if there is none, or it could not be hashed.
+/// Adds `left = right` as a key of the inner join where its two sides meet. Returns false if there is no such join or the type cannot be
+/// hashed.
 fn give_key(plan: &mut Arc<LogicalPlan>, left: &Expr, right: &Expr) -> Result<bool> {
     if !is_inner(plan) {
         return Ok(false);
@@ -170,7 +170,7 @@ fn give_key(plan: &mut Arc<LogicalPlan>, left: &Expr, right: &Expr) -> Result<bo
     Ok(give_key(&mut join.left, left, right)? || give_key(&mut join.right, left, right)?)
 }
 
-/// Whether a join that is flattened keeps the key: each side is of one input, and can be hashed.
+/// Whether a join key survives flattening: each side reads a single input, and the type can be hashed.
 fn is_of_two((left, right): &(Expr, Expr), join: &Join) -> bool {
     let is_hashed = || left.get_type(join.left.schema()).is_ok_and(|data_type| can_hash(&data_type));
     join.join_type != JoinType::Inner || is_of_one(left, &join.left) && is_of_one(right, &join.right) && is_hashed()

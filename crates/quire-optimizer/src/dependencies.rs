@@ -1,13 +1,13 @@
-//! Which columns determine others: what schemas say of it is made to hold, before rules that rely on it.
+//! Removes false functional dependencies from plan schemas, before the rules that rely on them.
 //!
-//! A schema has dependencies: a table's key determines the table's columns, what a query groups by determines a row of the result. Rules leave
-//! out of GROUP BY and ORDER BY what others determine, and DISTINCT where rows differ in any case. DataFusion makes too much of them in three places.
-//! A dependency of what is grouped is one of the result with all of its columns, if it is grouped by what determines: of `GROUP BY a.id, b.s` from
-//! a product it is that `a.id` alone tells a row. And UNNEST has the keys of its input, whose rows it repeats. And what holds of a
-//! LATERAL subquery for one row around it is taken to hold for all.
+//! A table's key determines its other columns, and group keys determine a row of the result. Rules use this to drop GROUP BY and ORDER BY
+//! columns, and to drop DISTINCT where rows are unique anyway. DataFusion infers too much in three places. It extends a dependency of an
+//! aggregate's input to all result columns if its determinant is grouped by: for `GROUP BY a.id, b.s` over a cross join, it takes `a.id`
+//! alone for a key. It keeps the input's keys across UNNEST, which repeats rows. And it takes what holds of a LATERAL subquery for one
+//! outer row to hold for all.
 //!
-//! Schemas are made again by many rules, so they are looked at each time. Where something does not hold, the schemas from there up to the next
-//! grouping have no dependencies: almost no query gets so far, and one that does has them sorted or grouped by a column more.
+//! Many rules rebuild schemas, so the check is repeated. Where a dependency is false, the schemas from there up to the next grouping lose
+//! all their dependencies. That affects few queries, and costs them one more sort or group column.
 
 use std::sync::Arc;
 
@@ -19,11 +19,11 @@ use quire_walk::{PlanWalk, Walk};
 
 use crate::rule::contains;
 
-/// DataFusion's rules that rely on dependencies.
+/// The names of DataFusion's rules that rely on functional dependencies.
 pub(crate) const RELY_ON_THEM: [&str; 4] =
     ["replace_distinct_aggregate", "eliminate_join", "eliminate_duplicated_expr", "optimize_projections"];
 
-/// The rule, to be run before each of [`RELY_ON_THEM`].
+/// The rule that removes false functional dependencies. It runs before each of [`RELY_ON_THEM`].
 #[derive(Debug)]
 pub(crate) struct TrueDependencies;
 
@@ -37,17 +37,17 @@ impl OptimizerRule for TrueDependencies {
     }
 }
 
-/// The plan with schemas whose dependencies hold.
+/// Removes false functional dependencies from the schemas of a plan.
 pub fn with_true_dependencies(plan: LogicalPlan) -> Result<LogicalPlan> {
     if contains(&plan, has_untrue) { corrected(plan).map(|corrected| corrected.data) } else { Ok(plan) }
 }
 
-/// The plan of a LATERAL subquery, whose rows have no dependencies.
+/// Removes all functional dependencies from the schema of a LATERAL subquery's plan.
 pub fn without_dependencies(plan: LogicalPlan) -> Result<LogicalPlan> {
     if plan.schema().functional_dependencies().is_empty() {
         return Ok(plan);
     }
-    // An alias is made anew over its input.
+    // An alias derives its schema from its input again.
     let mut plan = match plan {
         LogicalPlan::Projection(_) => plan,
         other => other.map_children(|input| without_dependencies(input).map(Transformed::yes))?.data,
@@ -56,7 +56,7 @@ pub fn without_dependencies(plan: LogicalPlan) -> Result<LogicalPlan> {
     Ok(plan)
 }
 
-/// Whether a node's schema has dependencies that its input's do not bear out.
+/// Whether a node's schema has functional dependencies that do not follow from its input.
 fn has_untrue(plan: &LogicalPlan) -> bool {
     match plan {
         LogicalPlan::Aggregate(aggregate) => aggregate.schema.functional_dependencies().iter().any(|known| !holds(known, aggregate)),
@@ -67,7 +67,8 @@ fn has_untrue(plan: &LogicalPlan) -> bool {
     }
 }
 
-/// Whether some of the columns that a query groups by (these are the first of the result) tell a row of the result.
+/// Whether the group keys that `dependence` names really determine a row of the aggregate's result. The keys are the result's first
+/// columns.
 fn holds(dependence: &FunctionalDependence, aggregate: &Aggregate) -> bool {
     let grouped = &aggregate.group_expr;
     if dependence.source_indices.len() >= grouped.len() {
@@ -85,7 +86,7 @@ fn holds(dependence: &FunctionalDependence, aggregate: &Aggregate) -> bool {
     })
 }
 
-/// The plan with other schemas where one has untrue dependencies, and above.
+/// Removes the functional dependencies of each node that has false ones, and of the nodes above it.
 fn corrected(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     let Transformed { data: plan, transformed: of_subqueries, .. } = plan.map_own_subqueries(corrected)?;
     let Transformed { data: mut plan, transformed: of_inputs, .. } = plan.map_children(corrected)?;
@@ -96,7 +97,7 @@ fn corrected(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     Ok(if of_subqueries { Transformed::yes(plan) } else { Transformed::no(plan) })
 }
 
-/// Leaves a node's schema those dependencies that hold whatever its input is like.
+/// Keeps only those functional dependencies of a node's schema that hold for any input.
 fn without_untrue(plan: &mut LogicalPlan) -> Result<()> {
     match plan {
         LogicalPlan::Aggregate(aggregate) => {
@@ -114,10 +115,10 @@ fn without_untrue(plan: &mut LogicalPlan) -> Result<()> {
     }
 }
 
-/// All that a query groups by tells a row; of grouping sets nothing does.
+/// Returns the functional dependency that always holds for an aggregate: all group keys together determine a row. Grouping sets have none.
 fn of_groups(aggregate: &Aggregate) -> FunctionalDependencies {
     let (grouped, fields) = (aggregate.group_expr.len(), aggregate.schema.fields());
-    // What is grouped by twice may be one column.
+    // A repeated group key may be a single output column.
     let has_repeats = aggregate.group_expr.iter().enumerate().any(|(place, expr)| aggregate.group_expr[..place].contains(expr));
     if grouped == 0 || has_repeats || matches!(aggregate.group_expr.as_slice(), [Expr::GroupingSet(_)]) {
         return FunctionalDependencies::empty();

@@ -18,10 +18,10 @@ use crate::eager_aggregation::split::{self, Late, Split, as_states, call_of, int
 use crate::rule::{contains, enabled, everywhere};
 use crate::{Estimator, TableStatistics, with_true_dependencies};
 
-/// The computed keys of the first grouping have this name, with a number.
+/// The name prefix of the computed keys of the first grouping.
 const KEY: &str = "quire:distinct_";
 
-/// The rule: `SET quire.eager_aggregation` switches it.
+/// The rule that computes DISTINCT aggregates as two groupings. `SET quire.eager_aggregation` switches it.
 #[derive(Debug)]
 pub(crate) struct DistinctCounts {
     estimator: Estimator,
@@ -59,7 +59,7 @@ fn distinct_call(expr: &Expr) -> Option<&AggregateFunction> {
     }
 }
 
-/// An aggregate whose DISTINCT calls have no FILTER and all the same argument, and that argument.
+/// Returns an aggregate and the argument of its DISTINCT calls, if they all have the same argument and no FILTER.
 fn candidate(node: &LogicalPlan) -> Option<(&Aggregate, &Expr)> {
     let LogicalPlan::Aggregate(aggregate) = node else { return None };
     let calls = || aggregate.aggr_expr.iter().filter_map(distinct_call);
@@ -99,7 +99,7 @@ fn in_two_steps(aggregate: &Aggregate, value: &Expr) -> Result<Option<LogicalPla
     split.finished(split.grouped(LogicalPlan::Aggregate(first), final_keys)?, aggregate).map(Some)
 }
 
-/// A key of the first grouping. A column keeps its name, by which running filters pass, and an alias keeps its metadata.
+/// Names a key of the first grouping. A column keeps its name, so that runtime filters can pass it, and an alias keeps its metadata.
 fn named(number: usize, key: Expr) -> Expr {
     let name = format!("{KEY}{number}");
     match key {

@@ -1,7 +1,8 @@
-//! DISTINCT ON in the form that DataFusion 55.2 (`ReplaceDistinctWithAggregate`) takes the first row of each group for.
+//! Rewrites DISTINCT ON into a form that DataFusion 55.2 (`ReplaceDistinctWithAggregate`) handles correctly.
 //!
-//! By what it is asked for twice (`ORDER BY x, s, s DESC`) rows are ordered once: the aggregates that it makes fail at more. And keys that are
-//! computed become columns below: it sorts the groups by their keys, and does not find one there that has another within it (`j + 1 + j, j + 1`).
+//! Repeated sort keys (`ORDER BY x, s, s DESC`) are removed, because the aggregates that the rule builds fail on them. Computed keys become
+//! columns of a projection below, because the rule sorts the groups by their keys and cannot find a key that contains another (`j + 1 + j,
+//! j + 1`).
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use datafusion::common::{Column, Result};
 use datafusion::logical_expr::{Distinct, DistinctOn, Expr, LogicalPlan, Projection};
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 
-/// That rule.
+/// A wrapper around DataFusion's `ReplaceDistinctWithAggregate` that first simplifies the keys of DISTINCT ON.
 #[derive(Debug)]
 pub(crate) struct PlainKeys(pub(crate) Arc<dyn OptimizerRule + Send + Sync>);
 
@@ -26,7 +27,7 @@ impl OptimizerRule for PlainKeys {
 
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
         let LogicalPlan::Distinct(Distinct::On(mut distinct)) = plan else { return self.0.rewrite(plan, config) };
-        // The first are those of the groups, one for each.
+        // The first sort keys are the ON expressions, one for each.
         let groups = distinct.on_expr.len();
         if let Some(order) = &mut distinct.sort_expr {
             let (mut seen, mut count) = (HashSet::new(), 0);

@@ -34,20 +34,21 @@ use cost::{Above, Estimated};
 use partial::Partial;
 use split::{Late, Split};
 
-/// A second grouping has to be planned and started. That does not pay for fewer batches than these.
+/// The fewest input batches for which planning and starting a second grouping pays off.
 const BATCHES_MIN: f64 = 4.0;
 
-/// The fewest estimated rows that are grouped in two steps.
+/// Returns the smallest estimated row count for which an aggregate is split into two steps.
 pub(crate) fn rows_min(config: &dyn OptimizerConfig) -> f64 {
     BATCHES_MIN * config.options().execution.batch_size.get() as f64
 }
 
-/// Whether the operator computes partial calls. It counts on the running filters of the joins above it, which a shared subplan does not get.
+/// Whether the operator is a partial aggregate made by eager aggregation. Such an aggregate relies on the runtime filters of the joins
+/// above it, which a shared subplan does not get.
 pub(crate) fn is_partial(aggregate: &AggregateExec) -> bool {
     aggregate.aggr_expr().iter().any(|call| split::is_state(call.name()))
 }
 
-/// The rule: `SET quire.eager_aggregation` switches it.
+/// The rule that pushes partial aggregates below joins. `SET quire.eager_aggregation` switches it.
 #[derive(Debug)]
 pub(crate) struct EagerAggregation {
     estimator: Estimator,
@@ -91,7 +92,7 @@ impl EagerAggregation {
         Ok(rewritten.map_or(below, Transformed::yes))
     }
 
-    /// The aggregate in two steps, if that pays somewhere.
+    /// Splits an aggregate into a partial aggregate below a join and a final one, if that is estimated to pay off.
     fn rewritten(&self, aggregate: &Aggregate, rows_min: f64) -> Result<Option<LogicalPlan>> {
         let input = Estimated::new(&aggregate.input, &self.estimator);
         if input.rows_max < rows_min {
@@ -139,17 +140,18 @@ fn reaches_join(plan: &LogicalPlan) -> bool {
     }
 }
 
-/// An input of a join where a partial aggregate pays.
+/// A candidate position for a partial aggregate: an input of a join, with the estimated gain.
 struct Place<'a> {
     /// Estimated nanoseconds saved.
     gain: f64,
     input: &'a LogicalPlan,
     partial: Partial,
-    /// The nodes above, from the lowest: each with the number of the input that leads here, and the partial aggregate in its terms.
+    /// The nodes above the position, lowest first. Each comes with the index of the input that leads there, and the partial aggregate in
+    /// terms of its columns.
     path: Vec<(&'a LogicalPlan, usize, Partial)>,
 }
 
-/// The place below `node` where `partial` gains most.
+/// Finds the position below `node` where the partial aggregate gains most.
 fn best_place<'a>(node: &Estimated<'a>, partial: &Partial, above: &Above) -> Result<Option<Place<'a>>> {
     let mut places: Vec<(usize, Place<'a>)> = vec![];
     for (side, input) in node.inputs.iter().enumerate() {

@@ -1,7 +1,7 @@
-//! What is left of a union whose queries are all known to give no rows, but one.
+//! Simplifies a union of which all branches but one are known to be empty.
 //!
-//! DataFusion's rule (`PropagateEmptyRelation`) selects that query's columns by the names that the union has for them, without their tables. A
-//! condition that is moved through there meets the first column of that name in the query's joins. So they are selected by their places.
+//! DataFusion's `PropagateEmptyRelation` selects the remaining branch's columns by the union's unqualified names. A predicate pushed
+//! through that projection then binds to the first column of that name in the branch's joins. So the columns are selected by position here.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 
-/// The rule that leaves out what gives no rows.
+/// A wrapper around DataFusion's `PropagateEmptyRelation` that selects the columns of a union's only remaining branch by position.
 #[derive(Debug)]
 pub(crate) struct ByPlaces(pub(crate) Arc<dyn OptimizerRule + Send + Sync>);
 

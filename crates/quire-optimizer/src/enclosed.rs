@@ -32,7 +32,8 @@ use crate::volatile_expressions::{USER_FUNCTION, is_varying_call};
 
 const NAME: &str = "quire_enclosed";
 
-/// A call that gives the first of the operands that is not NULL. `result` is the field of that value.
+/// Builds an opaque function call that returns the first non-null operand and evaluates the operands itself. `result` is the field of that
+/// value.
 pub(crate) fn enclosed(operands: Vec<Expr>, result: &Field, schema: &DFSchema) -> Result<Expr> {
     let mut arguments: Vec<Expr> = vec![];
     let mut as_parameter = |part: Expr| -> Result<Transformed<Expr>> {
@@ -46,7 +47,7 @@ pub(crate) fn enclosed(operands: Vec<Expr>, result: &Field, schema: &DFSchema) -
     let operands =
         operands.into_iter().map(|operand| Ok(operand.transform_down(&mut as_parameter)?.data)).collect::<Result<Vec<Expr>>>()?;
     let has_part = |test: &dyn Fn(&Expr) -> bool| operands.iter().any(|operand| operand.exists(|part| Ok(test(part))).unwrap_or(true));
-    // Scans and operators know by a function's name that they must call it for exactly the rows that reach it.
+    // The name tells scans and operators that they must call the function for exactly the rows that reach it.
     let has_effects =
         has_part(&|part| is_varying_call(part) || matches!(part, Expr::ScalarFunction(call) if call.name().starts_with(USER_FUNCTION)));
     let name = if has_effects { format!("{USER_FUNCTION}{NAME}") } else { NAME.to_string() };
@@ -67,7 +68,7 @@ fn stays_outside(part: &Expr) -> bool {
     }
 }
 
-/// Whether a call is one of an enclosed expression.
+/// Whether a call is the opaque function that [`enclosed`] builds.
 pub fn is_enclosed(call: &ScalarFunctionExpr) -> bool {
     call.fun().inner().is::<Enclosed>()
 }
@@ -79,7 +80,7 @@ pub fn is_or_encloses(function: &ScalarUDF, property: Property) -> bool {
     enclosing.operands.iter().any(|operand| operand.exists(|part| Ok(is_call(part))).unwrap_or(true))
 }
 
-/// The operands that a call encloses, written over the call's arguments; `None` for a call of another function.
+/// Returns the operands inside an enclosed call, rewritten over the call's arguments. Returns `None` for any other function.
 pub fn enclosed_operands(call: &ScalarFunctionExpr) -> Result<Option<Vec<Arc<dyn PhysicalExpr>>>> {
     let Some(function) = call.fun().inner().downcast_ref::<Enclosed>() else { return Ok(None) };
     let fields = function.parameters.iter().enumerate().map(|(place, data_type)| Field::new(place.to_string(), data_type.clone(), true));
@@ -103,7 +104,7 @@ fn planned(operand: &Expr, schema: &DFSchema, config: &Arc<ConfigOptions>) -> Re
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Enclosed {
-    /// Each of their columns is named by the position of an argument.
+    /// The enclosed expressions. Each column in them is named after the position of a call argument.
     operands: Vec<Expr>,
     parameters: Vec<DataType>,
     result: FieldRef,
@@ -131,7 +132,8 @@ impl ScalarUDFImpl for Enclosed {
         Ok(self.result.clone())
     }
 
-    /// The operands are planned for each batch: a cached plan gets other constants and another time with each run.
+    /// Evaluates the enclosed operands. They are planned for each batch, because a cached plan gets other constants and another time with
+    /// each run.
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let batch = batch_of_arrays(&args)?;
         let schema = DFSchema::try_from(batch.schema())?;
@@ -155,7 +157,7 @@ impl ScalarUDFImpl for Enclosed {
     }
 }
 
-/// The arguments that are arrays, each named by its position among all arguments.
+/// Builds a batch of the array arguments, each named after its position among all arguments.
 fn batch_of_arrays(args: &ScalarFunctionArgs) -> Result<RecordBatch> {
     let (mut fields, mut arrays) = (vec![], vec![]);
     for (place, (value, field)) in args.args.iter().zip(&args.arg_fields).enumerate() {
@@ -168,7 +170,7 @@ fn batch_of_arrays(args: &ScalarFunctionArgs) -> Result<RecordBatch> {
     Ok(RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), arrays, &options)?)
 }
 
-/// An operand with literals for the arguments that are single values, so that a large one is not repeated for each row.
+/// Replaces the scalar arguments in an operand by literals, so that a large value is not repeated for each row.
 fn with_constants(operand: &Expr, args: &ScalarFunctionArgs) -> Result<Expr> {
     let changed = operand.clone().transform_up(|part| {
         let place = part.try_as_col().and_then(|column| column.name.parse::<usize>().ok());

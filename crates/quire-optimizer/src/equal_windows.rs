@@ -1,7 +1,7 @@
-//! Window functions that have become equal, as `sum(x * 2) OVER w` and `sum(x * 2.0) OVER w` do, are computed once.
+//! Computes equal window functions once, such as `sum(x * 2) OVER w` and `sum(x * 2.0) OVER w` after simplification.
 //!
-//! DataFusion's `common_sub_expression_eliminate` takes them for any expression that is there twice, and puts them into a projection, which
-//! cannot compute one.
+//! DataFusion's `common_sub_expression_eliminate` treats them like any repeated expression and moves them into a projection, which cannot
+//! evaluate window functions.
 
 use std::collections::HashMap;
 
@@ -28,7 +28,8 @@ impl OptimizerRule for EqualWindows {
     }
 }
 
-/// The same columns, if some are computed twice: here, or by the windows right below, which have the same rows.
+/// Rewrites a window node without the functions that it or the windows directly below already compute. Returns `None` if there are no
+/// duplicates.
 fn once(window: &Window) -> Result<Option<LogicalPlan>> {
     let mut known: HashMap<Expr, Column> = HashMap::new();
     let mut below = window.input.as_ref();
@@ -57,7 +58,7 @@ fn once(window: &Window) -> Result<Option<LogicalPlan>> {
     LogicalPlanBuilder::from(rows).project(columns)?.build().map(Some)
 }
 
-/// Each with its column.
+/// Returns each function of a window node with its output column.
 fn functions(window: &Window) -> impl Iterator<Item = (&Expr, Column)> {
     window.window_expr.iter().zip(window.schema.columns().into_iter().skip(window.input.schema().fields().len()))
 }

@@ -1,8 +1,8 @@
-//! How many rows a plan gives, and how many different values its columns have.
+//! Cardinality estimation: the row count of a plan and the distinct counts of its columns.
 //!
-//! Textbook estimation: values spread evenly over a column and between its least and greatest, a join's smaller set of keys lies in
-//! the larger one (Selinger et al. 1979). Where the textbook multiplies shares as if columns had nothing to do with each other, we damp:
-//! the second factor counts by its square root, the third by its fourth root and so on, for real columns are correlated.
+//! The assumptions are the textbook's: values are uniformly distributed between a column's minimum and maximum, and a join's smaller set of
+//! keys is contained in the larger (Selinger et al. 1979). Real columns are correlated, so selectivities are damped instead of multiplied:
+//! the second factor counts by its square root, the third by its fourth root, and so on.
 
 mod join;
 mod number;
@@ -23,43 +23,44 @@ use crate::security_barrier::is_guard;
 use crate::volatile_expressions::{is_fence, is_once};
 pub(crate) use join::{contained, different_keys, not_contained, rows_of_smaller};
 
-/// Rows of a table of which nothing is known.
+/// The row count assumed for a table without statistics.
 const UNKNOWN_ROWS: f64 = 10_000.0;
-/// Rows with the same value, in a column of which nothing is known.
+/// The number of rows per distinct value assumed for a column without statistics.
 const UNKNOWN_ROWS_PER_VALUE: f64 = 10.0;
-/// No estimate is above this, so that products of a few of them stay finite.
+/// The upper limit of all row estimates, so that products of a few of them stay finite.
 pub(crate) const ROWS_MAX: f64 = 1e18;
 
-/// What is known, or guessed, of what a plan gives.
+/// The estimated row count and column statistics of a plan's output.
 #[derive(Clone, Debug)]
 pub struct Estimate {
-    /// Rows; at least 1 where anything is divided by it.
+    /// The estimated row count. It is taken as at least 1 when used as a divisor.
     pub rows: f64,
-    /// One for each field of the plan's schema.
+    /// The column estimates, one for each field of the plan's schema.
     pub columns: Vec<ColumnEstimate>,
 }
 
-/// What is known, or guessed, of one column.
+/// The estimated statistics of one column.
 #[derive(Clone, Debug)]
 pub struct ColumnEstimate {
-    /// Different values, NULL not counted; never more than the rows.
+    /// The estimated number of distinct non-null values. It never exceeds the row count.
     pub distinct: f64,
-    /// Rows of the table (or grouping) that it is a column of, before anything was left out, and how many different values it had there.
+    /// The row count of the table or grouping that the column comes from, before any filter. `of_distinct` is the column's distinct count
+    /// there.
     pub of_rows: f64,
     pub of_distinct: f64,
-    /// The share of rows that are NULL, 0 to 1.
+    /// The fraction of rows in which the column is NULL, from 0 to 1.
     pub nulls: f64,
     pub min: Option<ScalarValue>,
     pub max: Option<ScalarValue>,
 }
 
 impl ColumnEstimate {
-    /// So many values in so many rows.
+    /// Creates a column estimate with `distinct` values in `rows` rows.
     fn of(distinct: f64, rows: f64) -> ColumnEstimate {
         ColumnEstimate { distinct, of_rows: rows, of_distinct: distinct, nulls: 0.0, min: None, max: None }
     }
 
-    /// A column of which nothing is known.
+    /// Creates the default estimate for a column without statistics.
     fn unknown(rows: f64) -> ColumnEstimate {
         ColumnEstimate::of((rows / UNKNOWN_ROWS_PER_VALUE).max(1.0).min(rows), rows)
     }
@@ -77,9 +78,9 @@ impl ColumnEstimate {
         column
     }
 
-    /// The column when of `from` rows only `to` are left, whichever they are.
+    /// Scales the column's distinct count for a random selection of `to` out of `from` rows.
     ///
-    /// A value with k rows is lost if none of them is left: (1 - to/from)^k of the values (Yao 1977, with replacement).
+    /// A value with k rows is lost if none of them remains, which happens to (1 - to/from)^k of the values (Yao 1977, with replacement).
     fn thinned(mut self, from: f64, to: f64) -> ColumnEstimate {
         if to < from && self.distinct > 0.0 {
             let rows_per_value = (from / self.distinct).max(1.0);
@@ -90,7 +91,7 @@ impl ColumnEstimate {
 }
 
 impl Estimate {
-    /// Of a whole table.
+    /// Creates the estimate for a whole table from its statistics.
     pub fn of_table(statistics: &Statistics) -> Estimate {
         let columns = statistics.column_statistics.len();
         from_statistics(statistics, columns).checked(columns)
@@ -100,14 +101,14 @@ impl Estimate {
         Estimate { rows, columns: vec![ColumnEstimate::unknown(rows); columns] }
     }
 
-    /// The same columns when only `rows` of the rows are left.
+    /// Scales the estimate down to a random selection of `rows` rows.
     fn thinned(self, rows: f64) -> Estimate {
         let from = self.rows;
         let columns = self.columns.into_iter().map(|column| column.thinned(from, rows)).collect();
         Estimate { rows: rows.min(from), columns }
     }
 
-    /// Holds the promises of the types: as many columns as the schema has, all numbers finite and in their ranges.
+    /// Normalizes the estimate: one entry for each of the schema's columns, and all numbers finite and in range.
     fn checked(mut self, columns: usize) -> Estimate {
         self.rows = bounded(self.rows);
         self.columns.resize_with(columns, || ColumnEstimate::unknown(self.rows));
@@ -119,7 +120,7 @@ impl Estimate {
     }
 }
 
-/// The share of rows, 0 to 1, for which `predicate` (over `schema`, of which `input` tells) is true.
+/// Estimates the fraction of rows, from 0 to 1, for which `predicate` is true. `input` is the estimate for the rows of `schema`.
 pub fn selectivity(predicate: &Expr, schema: &DFSchema, input: &Estimate) -> f64 {
     predicate::conjunction(&split_conjunction(predicate), schema, input).selectivity
 }
@@ -135,13 +136,13 @@ impl Estimator {
         Estimator { tables }
     }
 
-    /// What `plan` gives.
+    /// Estimates the row count and column statistics of a plan's output.
     pub fn estimate(&self, plan: &LogicalPlan) -> Estimate {
         let inputs = plan.inputs().into_iter().map(|input| self.estimate(input)).collect();
         self.of_inputs(plan, inputs)
     }
 
-    /// What `plan` gives if its inputs give this.
+    /// Estimates the output of one plan node from the estimates of its inputs.
     pub(crate) fn of_inputs(&self, plan: &LogicalPlan, inputs: Vec<Estimate>) -> Estimate {
         let rows_most = inputs.iter().map(|input| input.rows).reduce(f64::max).unwrap_or(UNKNOWN_ROWS);
         let mut inputs = inputs.into_iter();
@@ -206,7 +207,7 @@ impl Estimator {
     }
 }
 
-/// `input` where all `predicates` hold.
+/// Estimates the rows of `input` that satisfy all `predicates`.
 fn filtered(predicates: &[&Expr], schema: &DFSchema, input: Estimate) -> Estimate {
     let result = predicate::conjunction(predicates, schema, &input);
     let (from, to) = (input.rows, input.rows * result.selectivity);
@@ -278,7 +279,7 @@ fn bound(value: &Precision<ScalarValue>) -> Option<ScalarValue> {
     value.get_value().filter(|value| !value.is_null()).cloned()
 }
 
-/// The bound of two that lies further out; none if either is not known.
+/// Returns the outer of two bounds in the direction `side`, or `None` if either is unknown.
 fn outer(a: Option<ScalarValue>, b: Option<ScalarValue>, side: std::cmp::Ordering) -> Option<ScalarValue> {
     let (a, b) = (a?, b?);
     match a.partial_cmp(&b)? {
@@ -287,7 +288,7 @@ fn outer(a: Option<ScalarValue>, b: Option<ScalarValue>, side: std::cmp::Orderin
     }
 }
 
-/// What is known of an expression's value: a column's own, or a guess from the columns that it reads.
+/// Estimates the statistics of an expression: those of the column that it is, or a guess from the columns that it reads.
 pub(crate) fn column_of(expr: &Expr, schema: &DFSchema, input: &Estimate) -> ColumnEstimate {
     if let Some(column) = predicate::column_index(expr, schema).and_then(|index| input.columns.get(index)) {
         return column.clone();
@@ -304,12 +305,12 @@ pub(crate) fn column_of(expr: &Expr, schema: &DFSchema, input: &Estimate) -> Col
     ColumnEstimate::of(groups(distinct, input.rows), input.rows)
 }
 
-/// Combinations of columns with so many different values each, in so many rows.
+/// Estimates the number of groups for key columns with these distinct counts, in `rows` rows.
 fn groups(distinct: Vec<f64>, rows: f64) -> f64 {
     damped(distinct).min(rows)
 }
 
-/// The product of factors of at least 1, the largest counted whole, the next by its square root, and so on.
+/// Multiplies factors of at least 1 with damping: the largest counts fully, the next by its square root, and so on.
 pub(crate) fn damped(mut factors: Vec<f64>) -> f64 {
     factors.sort_by(|a, b| b.total_cmp(a));
     let mut exponent = 1.0;

@@ -1,6 +1,7 @@
 //! Macros for operators that pass every row of their one input on.
 
-/// An operator's name and its only input, `input`: a part of its `impl ExecutionPlan`. `over` makes it again for another input.
+/// Implements `name`, `children` and `with_new_children` of `ExecutionPlan` for an operator with one field `input`. The operator's method
+/// `over` rebuilds it for a new input.
 #[macro_export]
 macro_rules! has_one_input {
     ($name:literal) => {
@@ -22,8 +23,8 @@ macro_rules! has_one_input {
     };
 }
 
-/// What an operator says of itself that gives the rows of its only input, all of them and partition by partition: a part of its
-/// `impl ExecutionPlan`.
+/// Implements the cardinality, statistics and partitioning methods of `ExecutionPlan` for an operator that returns all rows of its only
+/// input, partition by partition.
 #[macro_export]
 macro_rules! gives_every_row {
     () => {

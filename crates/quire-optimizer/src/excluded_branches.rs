@@ -62,7 +62,7 @@ fn has_constant_condition(node: &LogicalPlan) -> bool {
     conditions(node).into_iter().any(|condition| !condition.any_column_refs())
 }
 
-/// Whether a condition lets rows pass, if it is a literal.
+/// Returns whether a predicate lets rows pass, if it is a Boolean literal.
 fn truth(condition: &Expr) -> Option<bool> {
     match condition {
         Expr::Literal(ScalarValue::Boolean(value), _) => Some(*value == Some(true)),
@@ -70,7 +70,7 @@ fn truth(condition: &Expr) -> Option<bool> {
     }
 }
 
-/// Whether a plan gives no row, whatever the tables hold.
+/// Whether a plan returns no rows, whatever the tables contain.
 fn is_empty(plan: &LogicalPlan) -> bool {
     match plan {
         _ if conditions(plan).into_iter().any(|condition| truth(condition) == Some(false)) => true,

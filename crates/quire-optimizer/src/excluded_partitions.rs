@@ -1,4 +1,4 @@
-//! Tables of which a query's conditions leave no row: partitions, mostly.
+//! Prunes the scans of tables, mostly partitions, that a query's predicates exclude.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 
 use crate::TableStatistics;
 
-/// Takes scans out that would find nothing. Their conditions stand at them by then.
+/// The rule that replaces a scan by an empty relation if its pushed-down filters exclude every row of the table.
 #[derive(Debug)]
 pub(crate) struct ExcludedTables(pub(crate) Arc<dyn TableStatistics>);
 

@@ -20,7 +20,7 @@ use crate::rejected_nulls::{position_in, rejected_in_matches};
 use crate::rule::{contains, enabled};
 use crate::shape::{Input, is_plain};
 
-/// An inner join stays one unless it gives each row so many times: a semi join finds all pairs as well, and saves only what follows.
+/// The least fan-out at which an inner join becomes a semi join. A semi join also finds all pairs, and saves only the work above it.
 const DUPLICATES_MIN: f64 = 2.0;
 
 #[derive(Debug)]
@@ -45,12 +45,12 @@ impl OptimizerRule for ExistenceJoins {
 
 struct Reduction<'a> {
     estimator: &'a Estimator,
-    /// A join of fewer rows stays as it is.
+    /// The smallest estimated row count for which a join is rewritten.
     rows_min: f64,
 }
 
 impl Reduction<'_> {
-    /// The plan with such joins. `is_set` says that it makes no difference how often the plan gives a row.
+    /// Rewrites the plan's eligible joins to semi and anti joins. `is_set` means that duplicates in the plan's output do not matter.
     fn reduced(&self, mut plan: LogicalPlan, is_set: bool) -> Result<Transformed<LogicalPlan>> {
         let mut is_reduced = false;
         if let LogicalPlan::Projection(projection) = &mut plan {
@@ -72,7 +72,7 @@ impl Reduction<'_> {
             .transform_data(|plan| plan.map_children(|input| self.reduced(input, are_sets.next().unwrap_or(false))))
     }
 
-    /// The semi join that can take the place of a projection's input.
+    /// Returns a semi join that can replace the projection's input join, if the projection reads only one side and that pays off.
     fn semi_join(&self, projection: &Projection, join: &Join) -> Result<Option<LogicalPlan>> {
         let join_type = match join.join_type {
             JoinType::Inner if reads_only(projection, join, Input::Left) => JoinType::LeftSemi,
@@ -84,7 +84,7 @@ impl Reduction<'_> {
         Ok((pairs > self.rows_min && pairs >= DUPLICATES_MIN * self.estimator.estimate(&semi).rows).then_some(semi))
     }
 
-    /// The anti join that can take the place of a projection's input.
+    /// Returns an anti join that can replace the projection's input, if that is an IS NULL filter over an outer join.
     fn anti_join(&self, projection: &Projection, filter: &Filter) -> Result<Option<LogicalPlan>> {
         let Some(join) = join_below(filter) else { return Ok(None) };
         let (join_type, kept, padded) = match join.join_type {
@@ -97,7 +97,7 @@ impl Reduction<'_> {
     }
 }
 
-/// Whether duplicates in an input of a node make no difference. `is_set` says the same of the node's own rows.
+/// Whether duplicate rows in a node's input make no difference. `is_set` says whether they make none in the node's own output.
 fn ignores_duplicates(node: &LogicalPlan, input: usize, is_set: bool) -> bool {
     match node {
         LogicalPlan::Projection(_) | LogicalPlan::Filter(_) | LogicalPlan::SubqueryAlias(_) | LogicalPlan::Union(_) => is_set,
@@ -111,7 +111,7 @@ fn ignores_duplicates(node: &LogicalPlan, input: usize, is_set: bool) -> bool {
     }
 }
 
-/// The join whose columns a filter reads under their own names.
+/// Returns the join directly below a filter, looking through a projection that only selects columns.
 fn join_below(filter: &Filter) -> Option<&Join> {
     let input = match filter.input.as_ref() {
         LogicalPlan::Projection(chosen) if chosen.expr.iter().all(|item| matches!(item, Expr::Column(_))) => chosen.input.as_ref(),
@@ -131,7 +131,7 @@ fn selects_unmatched(condition: &Expr, join: &Join, padded: Input) -> bool {
     tested.iter().any(|column| rejected.contains(column) || is_declared_not_null(input, *column))
 }
 
-/// Only a table's schema is trusted: that of a query may be older than the rules that changed it.
+/// Whether a column is declared NOT NULL in a scanned table. The schema of a subquery is not trusted, because rules may have outdated it.
 fn is_declared_not_null(plan: &LogicalPlan, column: usize) -> bool {
     match plan {
         LogicalPlan::SubqueryAlias(alias) => is_declared_not_null(&alias.input, column),
@@ -147,7 +147,7 @@ fn reads_only(projection: &Projection, join: &Join, side: Input) -> bool {
         .all(|item| is_plain(item) && item.column_refs().into_iter().all(|column| position_in(join, side, column).is_some()))
 }
 
-/// `None` for a join without keys, and for one whose conditions must be evaluated as they are written.
+/// Rebuilds a join with another join type. Returns `None` if it has no keys, or if its conditions must be evaluated as written.
 fn with_type(join: &Join, join_type: JoinType) -> Result<Option<LogicalPlan>> {
     if join.on.is_empty() || !join.on.iter().flat_map(|(left, right)| [left, right]).chain(&join.filter).all(is_plain) {
         return Ok(None);

@@ -1,7 +1,7 @@
-//! The ways by which a join's running filter can go down a physical plan: [`shape`](crate::shape) for operators.
+//! The paths on which a join's runtime filter can be pushed down a physical plan: the physical counterpart of [`shape`](crate::shape).
 //!
-//! Columns are followed by position, so namesakes do no harm. An operator that is not known here ends the way: a security barrier, a volatile
-//! value, a shared part, a locking clause, a recursion.
+//! Columns are tracked by position, so duplicate names do no harm. An unknown operator ends the path: a security barrier, a volatile value,
+//! a shared subplan, a locking clause or a recursion.
 
 use std::sync::Arc;
 
@@ -20,11 +20,11 @@ use datafusion::physical_plan::union::{InterleaveExec, UnionExec};
 
 use crate::is_less_known;
 
-/// The inputs of a hash join.
+/// The index of a hash join's build input.
 pub(crate) const BUILD: usize = 0;
 pub(crate) const PROBE: usize = 1;
 
-/// A join's filter at some operator below the join.
+/// A hash join's runtime filter, as it applies to some operator below the join.
 #[derive(Clone)]
 pub(crate) struct KeyFilter<'a> {
     pub(crate) join: &'a HashJoinExec,
@@ -33,7 +33,7 @@ pub(crate) struct KeyFilter<'a> {
 }
 
 impl<'a> KeyFilter<'a> {
-    /// The filter at the probe side, if the join drops the rows without a match there and its keys are columns.
+    /// Returns the join's filter at its probe input, if the join drops unmatched probe rows and its keys are plain columns.
     fn of(join: &'a HashJoinExec) -> Option<KeyFilter<'a>> {
         if !join.join_type().on_lr_is_preserved().1 || join.null_aware {
             return None;
@@ -41,7 +41,7 @@ impl<'a> KeyFilter<'a> {
         Some(KeyFilter { join, columns: join.on().iter().map(|(_, key)| position(key)).collect::<Option<_>>()? })
     }
 
-    /// The filter at an input of `node`, if it can go there.
+    /// Pushes the filter through `node` to one of its inputs, if that is possible.
     pub(crate) fn below(&self, node: &Arc<dyn ExecutionPlan>, number: usize, input: &Arc<dyn ExecutionPlan>) -> Option<KeyFilter<'a>> {
         if node.fetch().is_some() {
             return None;
@@ -56,7 +56,7 @@ impl<'a> KeyFilter<'a> {
     }
 }
 
-/// Each input of an operator, with those of `filters` that can go there and with the operator's own.
+/// Returns each input of an operator with the runtime filters that reach it: those of `filters` that can pass, and the operator's own.
 pub(crate) fn at_inputs<'a>(
     node: &'a Arc<dyn ExecutionPlan>,
     filters: &[KeyFilter<'a>],
@@ -73,7 +73,7 @@ fn position(expr: &Arc<dyn PhysicalExpr>) -> Option<usize> {
     expr.downcast_ref::<Column>().map(Column::index)
 }
 
-/// The column of an input at which a test of the operator's `column` drops the same rows.
+/// Maps an output column of an operator to the input column on which a filter drops the same rows.
 fn origin(node: &Arc<dyn ExecutionPlan>, input: usize, column: usize) -> Option<usize> {
     if let Some(join) = node.downcast_ref::<HashJoinExec>() {
         return origin_in_join(join, input, join.projection.as_ref().map_or(column, |kept| kept[column]));
@@ -97,7 +97,7 @@ fn origin(node: &Arc<dyn ExecutionPlan>, input: usize, column: usize) -> Option<
     passes_rows.then_some(column)
 }
 
-/// `column` is a position before the join's projection.
+/// Maps an output column of a hash join to the equivalent column of one input. `column` is a position before the join's projection.
 fn origin_in_join(join: &HashJoinExec, input: usize, column: usize) -> Option<usize> {
     let (left, right) = (join.left().schema().fields().len(), join.right().schema().fields().len());
     let (side, column) = match join.join_type() {

@@ -15,7 +15,7 @@ use quire_test_sql::TestSql;
 
 use crate::{OptimizerOptions, TableStatistics, optimizer_rules};
 
-/// Statistics of tables, which are known by the names of their first columns.
+/// Table statistics for tests, looked up by the name of the table's first column.
 #[derive(Debug, Default)]
 pub(crate) struct Known(pub(crate) HashMap<String, Arc<Statistics>>);
 
@@ -25,7 +25,7 @@ impl TableStatistics for Known {
     }
 }
 
-/// A session with our rules behind DataFusion's.
+/// Creates a test session with Quire's optimizer rules added to DataFusion's.
 pub(crate) fn context(tables: Arc<dyn TableStatistics>, join_reordering: bool) -> SessionContext {
     let mut config = SessionConfig::new().with_target_partitions(1);
     config.options_mut().optimizer.max_passes = 1;
@@ -35,7 +35,7 @@ pub(crate) fn context(tables: Arc<dyn TableStatistics>, join_reordering: bool) -
     SessionContext::new_with_state(state)
 }
 
-/// A column: name, type, different values, least and greatest.
+/// A test column: its name, type, distinct count, and minimum and maximum.
 type Column = (&'static str, DataType, usize, Option<(i64, i64)>);
 
 fn money() -> DataType {
@@ -113,7 +113,7 @@ pub(crate) fn tpch_statistics() -> Arc<Known> {
     Arc::new(known)
 }
 
-/// A session that knows TPC-H's tables.
+/// Creates a test session with the TPC-H tables registered.
 pub(crate) fn tpch(join_reordering: bool) -> SessionContext {
     let context = context(tpch_statistics(), join_reordering);
     for (name, _, columns) in tables() {
@@ -124,7 +124,7 @@ pub(crate) fn tpch(join_reordering: bool) -> SessionContext {
     context
 }
 
-/// A query's optimized plan.
+/// Plans and optimizes a query in a test session.
 pub(crate) async fn optimized(context: &SessionContext, sql: &str) -> LogicalPlan {
     let frame = context.query(sql).expect("a valid query");
     frame.into_optimized_plan().expect("a plan")

@@ -1,7 +1,8 @@
-//! `x = 0 OR 4 / x > 1`: what AND, OR and CASE hold back is not computed, and its error not met.
+//! Short-circuit evaluation: in `x = 0 OR 4 / x > 1`, the operand that AND, OR or CASE guards is not computed and raises no error.
 //!
-//! DataFusion 55.2 computes both operands of AND and OR for all rows of a batch, and makes these of a CASE of truths (`SimplifyExpressions`).
-//! That is the quickest, and stays so where nothing can fail. Otherwise such a CASE is kept, and AND and OR become one when a plan is finished.
+//! DataFusion 55.2 computes both operands of AND and OR for all rows of a batch, and rewrites a Boolean CASE into them
+//! (`SimplifyExpressions`). That is fastest, and is kept where nothing can fail. Otherwise such a CASE is preserved, and AND and OR become
+//! a CASE when the plan is finished.
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
@@ -18,14 +19,14 @@ use crate::volatile_expressions::{USER_FUNCTION, varies};
 
 pub(crate) const CAST: &str = "quire_cast";
 
-/// Where a value is asked for, operands are written twice. That is done to so many levels, one within the other.
+/// The most nesting levels of AND and OR that are short-circuited in a value context, where each level duplicates its operands.
 const DOUBLED_MAX: usize = 4;
 
 fn is_negative(constant: &Expr) -> bool {
     matches!(constant, Expr::Literal(ScalarValue::Int32(Some(..0)) | ScalarValue::Int64(Some(..0)), _))
 }
 
-/// The operands of which the outermost operator or function refuses some values: a divisor, the value of a cast.
+/// Returns the operands for some of whose values the outermost operator or function fails, such as a divisor or the argument of a cast.
 pub fn checked_operands(expr: &Expr) -> &[Expr] {
     match expr {
         Expr::BinaryExpr(BinaryExpr { op: Operator::Divide | Operator::Modulo, right, .. }) => std::slice::from_ref(right),
@@ -44,8 +45,8 @@ pub fn checked_operands(expr: &Expr) -> &[Expr] {
     }
 }
 
-/// Whether an expression has a division, a cast or a function that refuses some values. A function of advisory locks counts: it may
-/// wait, and must lock nothing that the statement has held back.
+/// Whether an expression contains a division, a cast or a function that fails for some values. Advisory lock functions count too, because
+/// they may wait and must not run for rows that a guard excludes.
 pub fn may_fail(expr: &Expr) -> bool {
     let fails_with_constants = |call: &ScalarFunction| {
         let properties = Properties::of(call.name());
@@ -60,14 +61,14 @@ pub fn may_fail(expr: &Expr) -> bool {
     expr.exists(|expr| Ok(fails(expr))).unwrap_or(true)
 }
 
-/// Whether a CASE has something that may fail behind its first condition, or a condition that may not be asked twice.
+/// Whether a CASE must be evaluated lazily: something after its first condition may fail, or a condition is volatile.
 fn is_choice(expr: &Expr) -> bool {
     let Expr::Case(Case { expr: None, when_then_expr, else_expr }) = expr else { return false };
     when_then_expr.iter().any(|(when, _)| varies(when))
         || when_then_expr.iter().flat_map(|(when, then)| [when, then]).skip(1).chain(else_expr).any(|part| may_fail(part))
 }
 
-/// An expression in which such a CASE of truths is `CASE true WHEN …`, which the simplifier leaves as it is.
+/// Rewrites each Boolean CASE that needs lazy evaluation as `CASE true WHEN …`, which the simplifier leaves alone.
 pub(crate) fn with_choices_kept(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     expr.transform_up(|expr| {
         let is_one = is_choice(&expr) && expr.get_type(schema).is_ok_and(|ty| ty == DataType::Boolean);
@@ -78,7 +79,7 @@ pub(crate) fn with_choices_kept(expr: Expr, schema: &DFSchema) -> Result<Transfo
     })
 }
 
-/// Likewise the expressions of a node.
+/// Protects each Boolean CASE that needs lazy evaluation, in a plan node's expressions, from the simplifier.
 pub(crate) fn choices_kept(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     if !has_expression(&node, is_choice)? {
         return Ok(Transformed::no(node));
@@ -87,7 +88,7 @@ pub(crate) fn choices_kept(node: LogicalPlan) -> Result<Transformed<LogicalPlan>
     with_names(node, |expr| with_choices_kept(expr, &schema))
 }
 
-/// The columns that a node's own expressions may read.
+/// Returns the schema of the columns that a node's own expressions may read.
 pub(crate) fn schema_of_expressions(node: &LogicalPlan) -> Result<DFSchema> {
     match node {
         LogicalPlan::TableScan(scan) => DFSchema::try_from_qualified_schema(scan.table_name.clone(), &scan.source.schema()),
@@ -95,7 +96,7 @@ pub(crate) fn schema_of_expressions(node: &LogicalPlan) -> Result<DFSchema> {
     }
 }
 
-/// Changes the expressions of a node, and keeps the names of its columns.
+/// Applies `change` to the expressions of a node, and keeps the names of its output columns.
 pub(crate) fn with_names(node: LogicalPlan, change: impl Fn(Expr) -> Result<Transformed<Expr>>) -> Result<Transformed<LogicalPlan>> {
     let names = NamePreserver::new(&node);
     let named = |expr: Expr| {
@@ -107,7 +108,7 @@ pub(crate) fn with_names(node: LogicalPlan, change: impl Fn(Expr) -> Result<Tran
     node.map_own_expressions(|expr| if let Expr::GroupingSet(_) = expr { expr.map_children(named) } else { named(expr) })
 }
 
-/// An optimized plan whose AND and OR compute what may fail only for the rows that are undecided.
+/// Rewrites AND and OR in an optimized plan so that an operand that may fail is computed only for rows that are still undecided.
 pub(crate) fn chains_in_turn(plan: LogicalPlan) -> Result<LogicalPlan> {
     let has_one = |node: &LogicalPlan| {
         let mut is_found = false;
@@ -132,7 +133,7 @@ pub(crate) fn chains_in_turn(plan: LogicalPlan) -> Result<LogicalPlan> {
     Ok(changed.data)
 }
 
-/// Likewise an expression by itself.
+/// Rewrites AND and OR in one expression so that an operand that may fail is computed only for rows that are still undecided.
 pub(crate) fn chain_in_turn(expr: Expr) -> Result<Expr> {
     if has_chain(&expr)? { value(expr, 0) } else { Ok(expr) }
 }
@@ -144,7 +145,7 @@ fn chain_of(expr: &Expr) -> Option<Operator> {
     }
 }
 
-/// Whether there is an AND or OR with something in it that may fail.
+/// Whether an expression contains an AND or OR with an operand that may fail.
 fn has_chain(expr: &Expr) -> Result<bool> {
     let mut is_found = false;
     expr.apply(|expr| {
@@ -155,7 +156,8 @@ fn has_chain(expr: &Expr) -> Result<bool> {
     Ok(is_found)
 }
 
-/// The operands of a chain of AND or OR, changed, in runs that are computed together: each that may fail begins one.
+/// Splits a chain of AND or OR into runs of operands that can be computed together. Each operand that may fail starts a new run, and is
+/// passed through `change`.
 fn runs(chain: Expr, op: Operator, change: impl Fn(Expr) -> Result<Expr>) -> Result<Vec<Expr>> {
     let mut runs: Vec<Vec<Expr>> = vec![];
     let mut open = vec![chain];
@@ -174,7 +176,7 @@ fn chosen(conditions: impl Iterator<Item = Expr>, result: bool, otherwise: Expr)
     if branches.is_empty() { otherwise } else { Expr::Case(Case::new(None, branches, Some(Box::new(otherwise)))) }
 }
 
-/// Of what is only asked whether it is true.
+/// Rewrites AND and OR to short-circuit in a predicate, where NULL and false are equivalent.
 fn condition(expr: Expr, doubled: usize) -> Result<Expr> {
     let Some(op) = chain_of(&expr).filter(|_| may_fail(&expr)) else { return value(expr, doubled) };
     let mut runs = runs(expr, op, |part| condition(part, doubled))?;
@@ -185,7 +187,7 @@ fn condition(expr: Expr, doubled: usize) -> Result<Expr> {
     })
 }
 
-/// Of what may also be NULL: where no run before the last decides, all are computed.
+/// Rewrites AND and OR to short-circuit in a value, which may be NULL: if no run before the last decides the result, all runs are computed.
 fn value(expr: Expr, doubled: usize) -> Result<Expr> {
     let changed = expr.transform_down(|expr| {
         let whole = match (chain_of(&expr), expr) {
@@ -208,7 +210,7 @@ fn value(expr: Expr, doubled: usize) -> Result<Expr> {
     Ok(changed.data)
 }
 
-/// A chain of AND or OR, as low as it can be: what asks each level about all below it takes the square of the depth.
+/// Joins operands with AND or OR as a balanced tree. Rules that inspect each level's whole subtree take time quadratic in the depth.
 pub(crate) fn joined(mut parts: Vec<Expr>, op: Operator) -> Expr {
     let linked = |left: Expr, right: Expr| Expr::BinaryExpr(BinaryExpr::new(Box::new(left), op, Box::new(right)));
     while parts.len() > 1 {

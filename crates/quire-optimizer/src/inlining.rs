@@ -16,21 +16,21 @@ use crate::nested_choices::{definitions, operands_of_choice};
 use crate::sizes::expression_size;
 use crate::volatile_expressions::fence;
 
-/// The nodes that a column's definition may take over from the columns that it reads. Written queries stay far below this.
+/// The most expression nodes that a column's definition may inherit from the columns that it reads. Real queries stay far below this.
 const INHERITED_MAX: usize = 1000;
-/// The nodes that a condition may gain in one step down, beyond one copy of each definition.
+/// The most expression nodes that a predicate may gain in one pushdown step, beyond one copy of each definition.
 const REPEATED_MAX: usize = 10_000;
 
-/// The rules that a plan's fences are meant for.
+/// The optimizer phase that a plan's inlining fences are meant for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Rules {
     /// The optimizer of logical plans.
     Logical,
-    /// The optimizer of operators, whose time to build a CASE may double with each CASE around it.
+    /// The physical optimizer, whose time to build a CASE may double with each enclosing CASE.
     Physical,
 }
 
-/// The plan with a fence above each column whose definition would become large.
+/// Inserts a fence above each column whose definition would become too large if rules inlined it.
 pub fn with_fences(plan: LogicalPlan, rules: Rules) -> Result<LogicalPlan> {
     // By name: lowering gives each computed column a name of its own.
     let mut sizes: HashMap<String, usize> = HashMap::new();
@@ -57,7 +57,7 @@ pub fn with_fences(plan: LogicalPlan, rules: Rules) -> Result<LogicalPlan> {
     Ok(fenced.data)
 }
 
-/// The nodes that an expression gains when its columns are replaced by definitions of these sizes.
+/// Counts the nodes that an expression gains when its columns are replaced by definitions of the given sizes.
 fn inherited_size(expr: &Expr, sizes: &HashMap<String, usize>, rules: Rules) -> usize {
     if sizes.is_empty() {
         return 0;
@@ -76,7 +76,7 @@ fn inherited_size(expr: &Expr, sizes: &HashMap<String, usize>, rules: Rules) -> 
     inherited
 }
 
-/// The fence that a filter needs below it, if its condition names computed columns so often that it would become large.
+/// Returns the filter's input wrapped in a fence, if the predicate uses computed columns so often that inlining would make it too large.
 pub(crate) fn fence_below(filter: &Filter) -> Option<LogicalPlan> {
     let input = filter.input.as_ref();
     let computed = match input {

@@ -1,22 +1,21 @@
-//! Joins in the order of least estimated cost.
+//! Cost-based join ordering.
 //!
-//! The rule looks for clusters: the largest connected parts of a plan that consist of inner joins, cross joins, semi and anti joins, and
-//! of filters and renamings between them. A cluster is taken apart into relations and predicates ([`cluster`]), both are weighed by
-//! statistics ([`graph`]), the best tree is searched for ([`search`]) and built ([`build`]). If it is not clearly cheaper than the one that
-//! stands there, and has no more products, nothing changes: that also makes the rule come to rest, for its own result is never clearly cheaper than itself.
+//! The rule looks for clusters: maximal connected parts of a plan that consist of inner, cross, semi and anti joins, with the filters and
+//! renamings between them. A cluster is decomposed into relations and predicates ([`cluster`]), which are weighted by statistics
+//! ([`graph`]). The best tree is then searched for ([`search`]) and built ([`build`]). The plan changes only if the new tree is clearly
+//! cheaper or has fewer cross joins. That also makes the rule converge, since its result is never clearly cheaper than itself.
 //!
 //! # Why no answer changes
 //!
-//! A cluster is a set of rows of the product of its relations, those for which all predicates hold (equalities, other conditions, "has a
-//! match in R", "has no match in R"). Each is a condition on one row of the product, so any order of applying them gives the same rows,
-//! as often as before. Expressions that may give another value when asked again (volatile ones) and those that read the columns of an
-//! outer query are not moved: their clusters stay as they are.
+//! A cluster returns those rows of the product of its relations for which all predicates hold (equalities, other conditions, "has a match
+//! in R", "has no match in R"). Each is a condition on one row of the product, so any order of applying them returns the same rows equally
+//! often. Volatile expressions and those that read an outer query's columns are not moved: their clusters stay as they are.
 //!
-//! Equalities of columns are enforced by their closure. Take the classes of columns that the query's equalities connect. The tree keeps,
-//! for every set of joined relations, the invariant that all members of a class within the set are equal and not NULL. For one relation
-//! a filter sees to that if it has several members. A join of two sets, each with members, compares one of the left with one of the right,
-//! which makes all equal. At the root all members of each class are equal and not NULL, which is what all its equalities said. Equality
-//! must be transitive for that, so only columns of one type are put in classes, and no floating point ones.
+//! Equalities of columns are enforced through their transitive closure. For every set of joined relations, the tree keeps the invariant
+//! that all members of an equivalence class within the set are equal and not NULL. For one relation with several members, a filter ensures
+//! that. A join of two sets that both have members compares one on the left with one on the right, which makes all equal. At the root, all
+//! members of each class are equal and not NULL, as the equalities required. This needs transitive equality, so a class has only columns of
+//! one type, and no floating-point columns.
 
 mod build;
 mod cluster;
@@ -37,19 +36,19 @@ use crate::{Estimator, OptimizerOptions, TableStatistics};
 use cluster::{Cluster, Member, member};
 use graph::Graph;
 
-/// A new order must cost less than this share of the old one's: estimates are not better than that, and plans do not swing to and fro.
+/// The fraction of the old cost that a new join order must stay below. It allows for estimation errors and keeps plans from oscillating.
 const CLEARLY_CHEAPER: f64 = 0.9;
 
-/// An order with fewer products may cost so many times as much: a list of tables is written in any order, and where estimates are too low (one
-/// row of each side) a product is what turns out otherwise.
+/// The factor by which a join order with fewer cross joins may cost more. A FROM list is written in any order, and a cross join suffers
+/// most from an underestimate, such as one row on each side.
 const PRODUCT_RISK: f64 = 2.0;
 
-/// Whether a part of a plan is a cluster that the rule can take apart.
+/// Whether a subplan is a cluster of joins that the join order rule can reorder.
 pub(crate) fn can_be_ordered(plan: &Arc<LogicalPlan>) -> bool {
     [true, false].into_iter().any(|through_aliases| Cluster::collect(plan, through_aliases).is_some())
 }
 
-/// The rule: `SET quire.join_reordering` switches it.
+/// The rule that orders joins by estimated cost. `SET quire.join_reordering` switches it.
 #[derive(Debug)]
 pub struct JoinOrder {
     estimator: Estimator,
@@ -60,7 +59,7 @@ impl JoinOrder {
         JoinOrder { estimator: Estimator::new(tables) }
     }
 
-    /// `plan` with all its clusters in the best order, those in sub-queries as well.
+    /// Reorders all join clusters of a plan, including those in subqueries.
     fn optimize(&self, plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
         plan.transform_down_throughout(|node| self.visit(node))
     }
@@ -83,7 +82,7 @@ impl JoinOrder {
         Ok(Transformed::no(Arc::unwrap_or_clone(plan)))
     }
 
-    /// The cluster's plan in a clearly better order, if there is one.
+    /// Builds the cluster's plan in a clearly better join order, if there is one.
     fn reordered(&self, cluster: Cluster, plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
         if cluster.leaves.len() + cluster.semis.len() < 3 {
             return Ok(None);
@@ -107,7 +106,7 @@ impl JoinOrder {
         build::build(&graph, &best, plan.schema()).map(Some)
     }
 
-    /// Visits the sub-queries in a condition.
+    /// Reorders the joins of the scalar subqueries in an expression.
     fn visit_queries(&self, expr: Expr) -> Result<Expr> {
         let visited = expr.transform_down(|e| match e {
             Expr::ScalarSubquery(query) => {
@@ -119,7 +118,7 @@ impl JoinOrder {
         Ok(visited?.data)
     }
 
-    /// Visits what a cluster joins, not the cluster again.
+    /// Reorders the joins within a cluster's leaves, without revisiting the cluster itself.
     fn visit_leaves(&self, plan: LogicalPlan, through_aliases: bool) -> Result<Transformed<LogicalPlan>> {
         let kind = member(&plan, through_aliases);
         if matches!(kind, Member::Leaf) {

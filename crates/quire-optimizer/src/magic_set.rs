@@ -1,26 +1,21 @@
-//! A grouped sub-query is computed for the groups that are asked for, and not for all.
+//! Magic sets: a grouped subquery is computed only for the groups that the outer query needs.
 //!
-//! A correlated sub-query becomes a join with an aggregate over the whole of its table: in TPC-H Q17 the average of all 200 000 parts,
-//! of which the other side of the join asks for 204. The "magic set" is what that side asks for; a semi join with it below the
-//! aggregate leaves the other groups' rows out.
+//! A correlated subquery becomes a join with an aggregate over its whole table. In TPC-H Q17 that is the average for all 200 000 parts, of
+//! which the other side of the join needs 204. The "magic set" is the set of keys on that side. A semi join with it below the aggregate
+//! drops the rows of the other groups.
 //!
-//! ```text
-//! Join: p_partkey = l_partkey                Join: p_partkey = l_partkey
-//!   …                                          …
-//!   Aggregate: l_partkey, avg(…)     →         Aggregate: l_partkey, avg(…)
-//!     lineitem                                   LeftSemi Join: l_partkey = k0
-//!                                                  lineitem
-//!                                                  SubqueryAlias: __quire_magic_1
-//!                                                    Projection: p_partkey AS k0
-//!                                                      part, filtered
-//! ```
+//! ```text\nJoin: p_partkey = l_partkey                Join: p_partkey = l_partkey\n  …                                          …\n
+//! Aggregate: l_partkey, avg(…)     →         Aggregate: l_partkey, avg(…)\n    lineitem                                   LeftSemi Join:
+//! l_partkey = k0\n                                                 lineitem\n
+//! SubqueryAlias: __quire_magic_1\n                                                   Projection: p_partkey AS k0\n
+//! part, filtered\n```
 //!
-//! The set need not be exact. The join above is still there, so that it may hold keys which nobody asks for. Hence it is taken from the
-//! smallest part of the other side that says enough: `part`, not `lineitem ⋈ part`. That part is computed twice.
+//! The set may contain extra keys, because the join above remains. So it is taken from the smallest part of the other side that is
+//! selective enough: `part`, not `lineitem ⋈ part`. That part is computed twice.
 //!
-//! Why no answer changes: the keys are group keys, so that the semi join takes a group's rows all or none, and a group that is left is
-//! what it was. A group that is dropped has a key which no row of the other side has, or a NULL key, which equals none: it had no match
-//! in the join above. Where such a row of the join's input changes nothing, [`restrictable`] says.
+//! Why no answer changes: the keys are group keys, so the semi join keeps all or none of a group's rows, and a remaining group is
+//! unchanged. A dropped group has a key that no row of the other side has, or a NULL key, so it had no match in the join above.
+//! [`restrictable`] lists the join inputs whose unmatched rows have no effect.
 
 use std::sync::Arc;
 
@@ -34,14 +29,16 @@ use crate::rule::{GROUP_WORK, SCAN_WORK, contains, enabled, everywhere};
 use crate::shape::{Input, Origin, equalities, input_of, is_plain, name_of, node_at, origins};
 use crate::{Estimate, Estimator, TableStatistics};
 
-/// What a set's alias begins with. It tells in a later pass that an aggregate has one; the plans below look different by then.
+/// The prefix of a magic set's alias. A later pass recognizes by it that an aggregate already has a set, although the plans below have
+/// changed.
 const MAGIC: &str = "__quire_magic";
 
-/// The share of groups above which a set is not worth its copy: a scan with a runtime filter reads most of its pages then, and the
-/// estimate of a share is easily wrong by a factor of three.
+/// The fraction of groups kept above which a magic set is not worth its copy. A scan with a runtime filter then reads most pages, and the
+/// estimate is easily off by a factor of three.
 const KEPT_MAX: f64 = 0.3;
 
-/// An aggregate of fewer rows takes less than a millisecond, about what planning and starting the copy takes.
+/// The fewest input rows of an aggregate that gets a magic set. A smaller one takes under a millisecond, about as long as planning and
+/// starting the copy.
 const ROWS_MIN: f64 = 10_000.0;
 
 #[derive(Debug)]
@@ -72,7 +69,7 @@ impl MagicSet {
         MagicSet { estimator: Estimator::new(tables.clone()), tables }
     }
 
-    /// The join with a set below an aggregate of one of its inputs, where that pays.
+    /// Adds a magic set below an aggregate in one of the join's inputs, if that pays off.
     fn restricted(&self, plan: &LogicalPlan, config: &dyn OptimizerConfig) -> Result<Option<LogicalPlan>> {
         let LogicalPlan::Join(join) = plan else { return Ok(None) };
         for side in restrictable(join) {
@@ -95,7 +92,7 @@ impl MagicSet {
         Ok(None)
     }
 
-    /// The cheapest part of the other side that leaves few enough groups.
+    /// Chooses the magic set: the cheapest subplan of the join's other side that leaves few enough groups.
     fn best_set<'a>(&self, found: &Grouped<'_>, other: &'a Arc<LogicalPlan>) -> Option<Set<'a>> {
         let input = self.estimator.estimate(&found.aggregate.input);
         if input.rows < ROWS_MIN {
@@ -123,7 +120,7 @@ impl MagicSet {
         best
     }
 
-    /// What computing `plan` takes: rows that its tables hold, and that its nodes put out.
+    /// Estimates the work of computing `plan`, from the rows that its tables contain and that its nodes return.
     fn work(&self, plan: &LogicalPlan) -> f64 {
         let own = match plan {
             LogicalPlan::TableScan(scan) => {
@@ -136,11 +133,11 @@ impl MagicSet {
         own + plan.inputs().into_iter().map(|input| self.work(input)).sum::<f64>()
     }
 
-    /// Whether `plan` gives the same rows each time, so that a set from a copy holds all keys of the original.
+    /// Whether `plan` returns the same rows on each execution, so that a copy contains all keys of the original.
     fn may_be_copied(&self, plan: &LogicalPlan) -> bool {
         !contains(plan, |node| {
             let repeats = match node {
-                // A table of which nothing is known may be computed as it is read, as a system view is. A LIMIT takes any rows.
+                // A table without statistics may be computed on each read, like a system view. A LIMIT takes arbitrary rows.
                 LogicalPlan::TableScan(scan) => scan.fetch.is_none() && self.tables.of(scan.source.as_ref()).is_some(),
                 // A sum of floating-point numbers depends on their order.
                 LogicalPlan::Aggregate(aggregate) => aggregate.aggr_expr.is_empty(),
@@ -169,10 +166,10 @@ fn expressions_are_plain(plan: &LogicalPlan) -> bool {
     plain
 }
 
-/// The inputs of which a row without a match changes nothing.
+/// Returns the inputs of a join whose unmatched rows have no effect on the result.
 fn restrictable(join: &Join) -> &'static [Input] {
     match join.join_type {
-        // It is in no pair.
+        // An unmatched row is in no pair.
         JoinType::Inner => &[Input::Left, Input::Right],
         // The kept side's rows come out with or without a match; the other side's only in pairs.
         JoinType::Left => &[Input::Right],
@@ -180,10 +177,10 @@ fn restrictable(join: &Join) -> &'static [Input] {
         // The other side only says which of the kept rows have a match. (The kept side needs no copy: the join itself may sink.)
         JoinType::LeftSemi => &[Input::Right],
         JoinType::RightSemi => &[Input::Left],
-        // As before, but NOT IN is never true when the other side has a NULL anywhere: there each of its rows counts.
+        // As for semi joins, except for NOT IN, which is never true if the other side has a NULL, so that each of its rows counts.
         JoinType::LeftAnti if !join.null_aware => &[Input::Right],
         JoinType::RightAnti if !join.null_aware => &[Input::Left],
-        // A full join puts out each row. A mark join stays as it is until a pass has made another of it.
+        // A full join returns every row. A mark join is left alone until a later pass has converted it.
         JoinType::LeftAnti | JoinType::RightAnti | JoinType::Full | JoinType::LeftMark | JoinType::RightMark => &[],
     }
 }
@@ -192,23 +189,23 @@ fn is_magic(plan: &LogicalPlan) -> bool {
     matches!(plan, LogicalPlan::SubqueryAlias(alias) if alias.alias.table().starts_with(MAGIC))
 }
 
-/// A column of the aggregate's input, which is a group key, and the one that it must equal.
+/// A group key's column in the aggregate's input (`inner`), and the column of the join's other side that it must equal (`outer`).
 #[derive(Clone, Copy, Debug)]
 struct Key {
     inner: usize,
     outer: usize,
 }
 
-/// An aggregate that a join's input consists of, but for what is done with its rows one by one.
+/// An aggregate found in a join's input, below only row-by-row operators, with the group keys that the join matches on.
 #[derive(Debug)]
 struct Grouped<'a> {
     aggregate: &'a Aggregate,
-    /// From the join's input to the aggregate's.
+    /// The path from the join's input down to the aggregate's input.
     path: Vec<Input>,
     keys: Vec<Key>,
 }
 
-/// Looks for an aggregate that is grouped by some of the pairs' first columns; their second are in the join's other input.
+/// Finds an aggregate in `plan` that groups by some of the first columns of `pairs`. The second columns belong to the join's other input.
 fn grouped_below(plan: &LogicalPlan, pairs: Vec<(usize, usize)>) -> Option<Grouped<'_>> {
     let mut here = plan;
     let mut keys: Vec<Key> = pairs.into_iter().map(|(inner, outer)| Key { inner, outer }).collect();
@@ -231,16 +228,16 @@ fn grouped_below(plan: &LogicalPlan, pairs: Vec<(usize, usize)>) -> Option<Group
     }
 }
 
-/// A plan whose columns hold all values that are asked for, and perhaps more.
+/// A candidate magic set: a subplan whose key columns contain at least all values that the join needs.
 #[derive(Debug)]
 struct Set<'a> {
     plan: &'a Arc<LogicalPlan>,
     keys: Vec<Key>,
 }
 
-/// Each part of `plan` that has some of the keys' outer columns.
+/// Collects each subplan of `plan` that has some of the keys' outer columns, as a candidate magic set.
 ///
-/// Going down, a column's values only become more. Fewer keys tell groups apart less well, but are as right.
+/// Further down, a column can only have more values. Fewer keys are less selective, but equally correct.
 fn candidates<'a>(plan: &'a Arc<LogicalPlan>, keys: Vec<Key>, found: &mut Vec<Set<'a>>) {
     let columns: Vec<usize> = keys.iter().map(|key| key.outer).collect();
     let mut next = origins(plan, &columns);
@@ -259,7 +256,7 @@ fn candidates<'a>(plan: &'a Arc<LogicalPlan>, keys: Vec<Key>, found: &mut Vec<Se
     found.push(Set { plan, keys });
 }
 
-/// What a semi join keeps of a column has a match, so that the other input holds it too.
+/// Maps a semi join's output columns to the equal columns of its other input, which contain all values that the join keeps.
 fn matches_of(join: &Join, columns: &[usize]) -> Option<Origin> {
     let equal = equalities(join);
     let (input, equal) = match join.join_type {
@@ -271,12 +268,12 @@ fn matches_of(join: &Join, columns: &[usize]) -> Option<Origin> {
     Some(Origin { input, columns })
 }
 
-/// How many combinations of values the columns have, at least 1.
+/// Estimates the number of distinct value combinations of the columns, at least 1.
 fn combinations(estimate: &Estimate, columns: impl Iterator<Item = usize>) -> f64 {
     columns.map(|column| estimate.columns[column].distinct).product::<f64>().min(estimate.rows).max(1.0)
 }
 
-/// The semi join that the aggregate shall read instead of its input.
+/// Builds the semi join with the magic set that replaces the aggregate's input.
 fn restrict(aggregate: &Aggregate, set: &Set<'_>, config: &dyn OptimizerConfig) -> Result<Option<Join>> {
     let (inner, outer) = (aggregate.input.schema(), set.plan.schema());
     // A name of its own: the set may be a copy of what the aggregate reads.

@@ -1,4 +1,4 @@
-//! Operators that pass their rows on unchanged and only keep rules from going wrong, in a form that travels to other nodes.
+//! A serializable form of the pass-through operators that exist only to constrain optimizer rules, for sending plans to other nodes.
 
 use std::sync::Arc;
 
@@ -9,17 +9,18 @@ use serde::{Deserialize, Serialize};
 use crate::physical_rules::known_order::{Hidden, hidden_by, hiding};
 use crate::security_barrier::GuardExec;
 
-/// Such an operator without its input. `None` within is a security barrier.
+/// A pass-through operator that constrains optimizer rules, without its input: one that hides plan properties, or with `None` a security
+/// barrier.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Marker(Option<Hidden>);
 
 impl Marker {
-    /// `None` for any other operator.
+    /// Returns the marker for a pass-through operator that constrains optimizer rules, or `None` for any other operator.
     pub fn of(plan: &dyn ExecutionPlan) -> Option<Marker> {
         hidden_by(plan).map(Some).or(plan.is::<GuardExec>().then_some(None)).map(Marker)
     }
 
-    /// The operator over an input.
+    /// Rebuilds the marker's operator over `input`.
     pub fn over(self, input: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
         match self.0 {
             Some(hidden) => hiding(input, hidden),

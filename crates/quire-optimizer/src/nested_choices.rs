@@ -1,15 +1,15 @@
-//! Keeps the cost of CASE and `coalesce` within each other linear. Both are called choices here.
+//! Keeps the planning cost of nested CASE and `coalesce` expressions linear. Both are called choices here.
 //!
 //! DataFusion 55.2 takes exponential time for nested choices in four ways:
 //!
 //! - It asks each operand of a CASE several times for its type and nullability.
-//! - It turns a CASE of truth values into AND and OR, with up to three copies of each condition.
-//! - It has no `coalesce` of its own: the CASE that stands for one has each operand but the last twice.
+//! - It turns a Boolean CASE into AND and OR, with up to three copies of each condition.
+//! - It has no `coalesce` of its own: the CASE that replaces one has each operand but the last twice.
 //! - Each physical CASE keeps a second copy of its operands, with the columns renumbered.
 //!
-//! So a CASE with two levels of choices within it is *sealed* for the logical optimizer. It begins `CASE true WHEN false THEN NULL`, which
-//! gives the type and the nullability at once, and which the simplifier leaves alone. A `coalesce` in that place stays a call. When the plan
-//! is optimized the seals are removed, and those calls and every fifth level of CASE are [`enclosed`].
+//! So a CASE that contains two levels of choices is *sealed* for the logical optimizer. It begins `CASE true WHEN false THEN NULL`, which
+//! yields the type and nullability at once, and which the simplifier leaves alone. A `coalesce` in that position stays a call. After
+//! optimization the seals are removed, and those calls and every fifth level of CASE are [`enclosed`].
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -27,14 +27,14 @@ use crate::enclosed::enclosed;
 use crate::held_back::{schema_of_expressions, with_names};
 use crate::sizes::subquery_plan;
 
-/// The levels of choices that the logical optimizer may rewrite. Each multiplies its work by up to six.
+/// The most nesting levels of CASE and `coalesce` that the logical optimizer may rewrite. Each level multiplies its work by up to six.
 const PLAIN_LEVELS_MAX: usize = 2;
-/// The levels of CASE that DataFusion may build as one physical expression.
+/// The most nesting levels of CASE that DataFusion may build as one physical expression.
 const PHYSICAL_LEVELS_MAX: usize = 5;
 
 const COALESCE: &str = "coalesce";
 
-/// The operands of an expression, if it is a choice.
+/// Returns the operands of a CASE or `coalesce`, or `None` for any other expression.
 pub(crate) fn operands_of_choice(expr: &Expr) -> Option<Vec<&Expr>> {
     match expr {
         Expr::Case(case) => {
@@ -50,7 +50,7 @@ fn is_choice(expr: &Expr) -> bool {
     matches!(expr, Expr::Case(_)) || matches!(expr, Expr::ScalarFunction(call) if call.name() == COALESCE)
 }
 
-/// The most choices within each other in an expression. `hidden` gives the levels that any other node stands for.
+/// Returns the nesting depth of CASE and `coalesce` in an expression. `hidden` returns the depth that any other node stands for.
 fn levels(expr: &Expr, hidden: &dyn Fn(&Expr) -> usize) -> usize {
     let mut most = 0;
     let counted = expr.apply(|part| {
@@ -65,13 +65,13 @@ fn levels(expr: &Expr, hidden: &dyn Fn(&Expr) -> usize) -> usize {
     most
 }
 
-/// Whether a choice has more levels than the logical optimizer may rewrite. A subquery with a choice counts as deep.
+/// Whether a CASE or `coalesce` is nested too deeply for the logical optimizer to rewrite. A subquery that contains one counts as deep.
 pub fn is_deep_choice(choice: &Expr) -> bool {
     let has_choice = |plan: &LogicalPlan| contains_expression(plan, is_choice).unwrap_or(true);
     levels(choice, &|part| if subquery_plan(part).is_some_and(has_choice) { PLAIN_LEVELS_MAX } else { 0 }) > PLAIN_LEVELS_MAX
 }
 
-/// An equal CASE that the logical optimizer does not rewrite. `data_type` is the type of its results.
+/// Returns an equivalent CASE that the logical optimizer does not rewrite. `data_type` is the type of its results.
 pub fn sealed(case: Case, data_type: &DataType) -> Result<Expr> {
     let seal = (Box::new(lit(false)), Box::new(lit(ScalarValue::try_from(data_type)?)));
     let (branches, otherwise) = match case.expr {
@@ -87,7 +87,7 @@ fn is_sealed(expr: &Expr) -> bool {
     **operand == lit(true) && when_then_expr.first().is_some_and(is_seal) && (when_then_expr.len() > 1 || else_expr.is_some())
 }
 
-/// The expressions that rules may put in the place of a node's columns, each with the position of its column.
+/// Returns the expressions that rules may inline for a node's output columns, each with the column's position.
 pub(crate) fn definitions(node: &LogicalPlan) -> Vec<(usize, Cow<'_, Expr>)> {
     let computed = match node {
         LogicalPlan::Projection(projection) => &projection.expr,
@@ -103,8 +103,8 @@ pub(crate) fn definitions(node: &LogicalPlan) -> Vec<(usize, Cow<'_, Expr>)> {
     own.map(|(place, expr)| (place, Cow::Borrowed(if let Expr::Alias(alias) = expr { alias.expr.as_ref() } else { expr }))).collect()
 }
 
-/// Seals the choices that become deep once columns are replaced by their definitions. Lowering has sealed those that are deep by
-/// themselves. `coalesce` is the function of that name that stays a call.
+/// Protects from the optimizer each CASE and `coalesce` that becomes deeply nested once columns are inlined. Lowering has already sealed
+/// those that are deep by themselves. `coalesce` is the variant of that function that stays a call.
 pub fn with_sealed_choices(plan: LogicalPlan, coalesce: &Arc<ScalarUDF>) -> Result<LogicalPlan> {
     if !contains_expression(&plan, is_choice)? {
         return Ok(plan);
@@ -139,7 +139,7 @@ pub fn with_sealed_choices(plan: LogicalPlan, coalesce: &Arc<ScalarUDF>) -> Resu
 type Test<'t> = &'t dyn Fn(&Expr) -> bool;
 type Change<'c> = &'c dyn Fn(Expr, &DFSchema) -> Result<Expr>;
 
-/// Changes the parts of an expression that pass a test, from the inside out.
+/// Applies `change` to the subexpressions that pass `test`, bottom-up.
 fn changed(expr: Expr, schema: &DFSchema, test: Test<'_>, change: Change<'_>) -> Result<Transformed<Expr>> {
     expr.transform_up(|part| if test(&part) { change(part, schema).map(Transformed::yes) } else { Ok(Transformed::no(part)) })
 }
@@ -170,7 +170,8 @@ fn unsealed(expr: Expr, _: &DFSchema) -> Result<Expr> {
     })
 }
 
-/// A call of `coalesce` evaluates all operands for all rows, which is right only if those behind the first compute nothing.
+/// Whether an expression must be wrapped in an enclosed call: a deep CASE, or a `coalesce` that computes something after its first operand,
+/// since a plain call evaluates all operands for all rows.
 fn needs_enclosing(expr: &Expr) -> bool {
     match expr {
         Expr::ScalarFunction(call) if call.name() == COALESCE => {
@@ -189,13 +190,13 @@ fn as_enclosed(choice: Expr, schema: &DFSchema) -> Result<Expr> {
     }
 }
 
-/// Prepares an optimized plan for the physical planner: its expressions compute only what the rows need, and no CASE is deep.
+/// Prepares an optimized plan for the physical planner: AND, OR and `coalesce` short-circuit where needed, and no CASE is deeply nested.
 pub fn in_turn(plan: LogicalPlan) -> Result<LogicalPlan> {
     let plan = all_changed(plan, &is_sealed, &unsealed).and_then(crate::held_back::chains_in_turn)?;
     all_changed(plan, &needs_enclosing, &as_enclosed)
 }
 
-/// [`in_turn`] for an expression by itself, over these columns.
+/// Prepares a single expression over `schema` for the physical planner, as [`in_turn`] does for a plan.
 pub fn value_in_turn(expr: Expr, schema: &DFSchema) -> Result<Expr> {
     let expr = crate::held_back::chain_in_turn(changed(expr, schema, &is_sealed, &unsealed)?.data)?;
     Ok(changed(expr, schema, &needs_enclosing, &as_enclosed)?.data)

@@ -1,8 +1,9 @@
-//! `nullif(id, 'z') NOT IN (SELECT …)`: what is sought may be NULL although its columns are not.
+//! Corrects NOT IN for an operand that may be NULL although its columns are not: `nullif(id, 'z') NOT IN (SELECT …)`.
 //!
-//! NOT IN becomes an anti join that knows of NULLs, and an ordinary one where there are none. Whether there are, DataFusion 55.2
-//! (`DecorrelatePredicateSubquery`) asks the columns of the condition. So an expression that may make NULL of others is a column here.
-//! So is one that has been simplified to a constant (`coalesce(5, id)`): its join would have no key, and only keys are asked for NULL.
+//! NOT IN becomes a null-aware anti join, or an ordinary one if there can be no NULLs. DataFusion 55.2 (`DecorrelatePredicateSubquery`)
+//! decides that by the nullability of the condition's columns. So an expression that may produce NULL from non-null columns is made a
+//! column here. So is one that was simplified to a constant (`coalesce(5, id)`): its join would have no key, and only keys are checked for
+//! NULL.
 
 use std::sync::Arc;
 
@@ -16,10 +17,10 @@ use quire_walk::PlanWalk;
 
 use crate::rule::contains;
 
-/// What such a column is called, with a number.
+/// The name prefix of the columns that hold the left operands of NOT IN.
 const SOUGHT: &str = "quire:sought";
 
-/// The rule, to be run before that one.
+/// The rule that projects nullable NOT IN operands as columns. It runs before DataFusion's `DecorrelatePredicateSubquery`.
 #[derive(Debug)]
 pub(crate) struct SoughtColumns;
 
@@ -43,7 +44,7 @@ fn seeks_null(filter: &Filter) -> bool {
     split_conjunction(&filter.predicate).into_iter().any(|part| needs_column(part, filter.input.schema()))
 }
 
-/// `x NOT IN (SELECT …)`, however it is written.
+/// Matches `x NOT IN (SELECT …)`, in either of its two forms.
 fn not_in(part: &Expr) -> Option<&InSubquery> {
     match part {
         Expr::InSubquery(within) if within.negated => Some(within),
@@ -64,7 +65,7 @@ fn needs_column(part: &Expr, schema: &DFSchema) -> bool {
     may_be_null && !columns.into_iter().any(|column| schema.nullable(column).unwrap_or(true))
 }
 
-/// The filter over columns for what is sought.
+/// Rewrites a filter so that its NOT IN operands are columns of a projection below it.
 fn with_columns(filter: Filter) -> Result<LogicalPlan> {
     let schema = filter.input.schema().clone();
     let columns: Vec<Expr> = schema.columns().into_iter().map(Expr::Column).collect();

@@ -1,9 +1,8 @@
-//! Joins by keys of which NULLs are equal: `a.x IS NOT DISTINCT FROM b.y`.
+//! Join keys on which NULLs are equal: `a.x IS NOT DISTINCT FROM b.y`.
 //!
-//! A join says for all of its keys at once whether their NULLs are equal. DataFusion makes such keys as soon as it sees the condition, and its
-//! rules add those of ordinary equalities to them later: when it flattens joins, and when a condition has been pushed down to one. Then rows
-//! with NULLs meet that must not, or do not that must. So the condition stays one while rules are at work, and becomes keys when a plan is
-//! otherwise finished.
+//! A join has one null-equality setting for all of its keys. DataFusion extracts such keys as soon as it sees the condition, and later adds
+//! ordinary equalities to them when it flattens joins or pushes predicates down. Rows with NULLs then match wrongly, or fail to match. So
+//! the condition stays a join filter during optimization, and becomes keys when the plan is otherwise finished.
 
 use std::sync::Arc;
 
@@ -18,7 +17,7 @@ use crate::conditions::apart;
 use crate::rule::{contains, everywhere};
 use crate::volatile_expressions::varies;
 
-/// Of the rule that makes equalities keys, what it does for keys of which NULLs are not equal.
+/// A wrapper around DataFusion's equijoin extraction that extracts only keys on which NULLs are not equal.
 #[derive(Debug)]
 pub(crate) struct OrdinaryKeys(pub(crate) Arc<dyn OptimizerRule + Send + Sync>);
 
@@ -34,7 +33,7 @@ impl OptimizerRule for OrdinaryKeys {
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
         match plan {
             LogicalPlan::Join(join) if join.null_equality == NullEquality::NullEqualsNull => Ok(Transformed::no(LogicalPlan::Join(join))),
-            // What differs from pair to pair is no key of a row.
+            // A volatile condition is evaluated for each pair, so it cannot be a key.
             LogicalPlan::Join(join) => apart(join, varies, |plan| self.with_keys(plan, config)),
             other => self.0.rewrite(other, config),
         }
@@ -51,9 +50,9 @@ impl OrdinaryKeys {
     }
 }
 
-/// The plan with the conditions of joins that have no other keys made keys. Nothing must be added to the joins' keys after that.
+/// Turns IS NOT DISTINCT FROM conditions into keys, in joins that have no other keys. No keys may be added to the joins afterwards.
 pub fn with_null_keys(plan: LogicalPlan) -> Result<LogicalPlan> {
-    // almost none has, and to look takes less than to make the plan again
+    // Few plans have such a join, and searching is cheaper than rebuilding the plan.
     if !contains(&plan, may_have_null_keys) {
         return Ok(plan);
     }
@@ -89,7 +88,7 @@ mod tests {
     use super::with_null_keys;
     use crate::fixture::{optimized, tpch};
 
-    /// Keys and the kind of each join with keys.
+    /// Returns the key count and null equality of each join.
     fn keys(plan: &LogicalPlan) -> Vec<(usize, NullEquality)> {
         let mut found = vec![];
         plan.apply(|node| {

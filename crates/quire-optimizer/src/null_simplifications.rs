@@ -1,11 +1,11 @@
-//! Simplifications that hold where a value is NULL, before those that do not.
+//! Keeps DataFusion's expression simplifier correct for NULL values.
 //!
-//! DataFusion 55.2 (`SimplifyExpressions`) joins lists that a value is looked for in: of `i IN (1) AND i IN (2)` it makes false, of
-//! `i NOT IN (1) OR i NOT IN (2)` true. Both are NULL where `i` is, and a condition that is true in place of NULL gives rows. So it is given none
-//! that it would do this to: `NOT` is taken to the comparisons, of lists that must all have a value one is made here, and lists that must not
-//! have it are comparisons.
+//! DataFusion 55.2 (`SimplifyExpressions`) merges IN lists: it turns `i IN (1) AND i IN (2)` into false, and `i NOT IN (1) OR i NOT IN (2)`
+//! into true. Both should be NULL if `i` is, and true in place of NULL returns wrong rows. So such patterns are rewritten first: NOT is
+//! pushed down to the comparisons, conjunctions of IN lists are intersected here, and NOT IN lists become comparisons.
 //!
-//! There, and in `s = 'a' AND s <> 'a'::varchar`, constants count as different if one has a note of its SQL type. So they are given none.
+//! There, and in `s = 'a' AND s <> 'a'::varchar`, the simplifier treats constants as different if one carries metadata about its SQL type.
+//! So that metadata is removed.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -23,12 +23,12 @@ use quire_walk::{PlanWalk, Walk};
 use crate::held_back::{choices_kept, joined, schema_of_expressions, with_choices_kept};
 use crate::sizes::expression_size;
 
-/// Of more values comparisons would take long.
+/// The longest NOT IN list that is expanded into comparisons. A longer one would be slow.
 const COMPARED_MAX: usize = 100;
-/// The size of a value that is written once for each of those comparisons.
+/// The largest expression, in nodes, that is repeated for each comparison when a NOT IN list is expanded.
 const SUBJECT_SIZE_MAX: usize = 16;
 
-/// The rule that simplifies expressions.
+/// A wrapper around DataFusion's expression simplifier that preserves three-valued logic and lazy CASE evaluation.
 #[derive(Debug)]
 pub(crate) struct WithUnknown(pub(crate) Arc<dyn OptimizerRule + Send + Sync>);
 
@@ -74,13 +74,14 @@ impl WithUnknown {
     }
 }
 
-/// An expression by itself, over these columns, simplified as it would be in a plan.
+/// Simplifies a single expression over `schema`, as the optimizer would within a plan.
 pub fn simplified(expr: Expr, schema: &DFSchema, simplifier: &ExprSimplifier) -> Result<Expr> {
     let expr = with_choices_kept(expr, schema)?.data;
     simplifier.simplify(if would_be_misread(&expr) { with_unknown(with_constants(expr, simplifier)?, schema)? } else { expr })
 }
 
-/// Whether some value is looked for in two lists, or is to be one constant and not another.
+/// Whether the simplifier could get an expression wrong: a value is tested against two lists, or must equal one constant and differ from
+/// another.
 fn would_be_misread(expr: &Expr) -> bool {
     let mut subjects: HashSet<&Expr> = HashSet::new();
     let mut equal: HashMap<&Expr, bool> = HashMap::new();
@@ -93,7 +94,7 @@ fn would_be_misread(expr: &Expr) -> bool {
     seen.is_err() || is_misread
 }
 
-/// What is looked for in a list, without casts: the rule may take them to the list. It makes a list of `i = 1 OR i = 2`, too.
+/// Returns the value that an IN list tests, without casts, which the simplifier may move to the list. `i = 1 OR i = 2` counts as a list.
 fn subject(expr: &Expr) -> Option<&Expr> {
     match expr {
         Expr::InList(among) => Some(uncast(&among.expr)),
@@ -102,7 +103,8 @@ fn subject(expr: &Expr) -> Option<&Expr> {
     }
 }
 
-/// What is compared with constants, and whether it is to equal one of them or none. The rule makes the one of the other behind NOT, and of `<=` with `>=`.
+/// Returns the value that is compared with constants, and whether the comparison is positive. The simplifier flips comparisons under NOT,
+/// and turns `<=` with `>=` into an equality.
 fn with_constant(expr: &Expr) -> Option<(&Expr, bool)> {
     match expr {
         Expr::InList(among) => Some((uncast(&among.expr), !among.negated)),
@@ -115,7 +117,7 @@ fn with_constant(expr: &Expr) -> Option<(&Expr, bool)> {
     }
 }
 
-/// A column that is to equal something constant.
+/// Returns the column of a `column = constant` comparison, ignoring casts.
 fn equalled(expr: &Expr) -> Option<&Expr> {
     let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = expr else { return None };
     match (uncast(left), uncast(right)) {
@@ -131,13 +133,13 @@ fn uncast(expr: &Expr) -> &Expr {
     }
 }
 
-/// Whether an expression may be computed before there are rows.
+/// Whether an expression is a constant that can be computed at planning time.
 fn is_constant(expr: &Expr) -> bool {
     matches!(expr, Expr::Literal(..)) || !expr.any_column_refs() && !expr.is_volatile()
 }
 
-/// The expression with constants for what is constant, and each comparison as the rule makes it alone: casts hide both from what follows here,
-/// and not from the rule.
+/// Folds the constants in an expression and simplifies each comparison by itself. Casts would otherwise hide them from the rewrites here,
+/// but not from the simplifier.
 fn with_constants(expr: Expr, simplifier: &ExprSimplifier) -> Result<Expr> {
     let changed = expr.transform_down(|expr| {
         let is_whole = match &expr {
@@ -165,7 +167,7 @@ fn is_comparison(expr: &Expr) -> bool {
     )
 }
 
-/// A column that is to equal a constant, and that.
+/// Returns the column and the literal of a `column = literal` comparison, written either way round.
 fn compared(expr: &Expr) -> Option<(&Expr, &Expr)> {
     let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = expr else { return None };
     match (left.as_ref(), right.as_ref()) {
@@ -203,7 +205,7 @@ fn with_unknown(expr: Expr, schema: &DFSchema) -> Result<Expr> {
     Ok(changed.data)
 }
 
-/// `NOT condition`, in a form that the simplifier does not look through.
+/// Builds `NOT condition` in a form that the simplifier does not look through.
 fn opposite(condition: Expr) -> Expr {
     let branches = [true, false].map(|truth| (Box::new(lit(truth)), Box::new(lit(!truth))));
     Expr::Case(Case::new(Some(Box::new(condition)), branches.into(), None))
@@ -213,7 +215,7 @@ fn unknown() -> Expr {
     Expr::Literal(ScalarValue::Boolean(None), None)
 }
 
-/// What `NOT expr` is, with NOT further down where that says the same.
+/// Negates an expression, pushing NOT down through AND, OR and IN.
 fn negated(expr: Expr) -> Expr {
     match expr {
         Expr::Not(inner) => *inner,
@@ -226,7 +228,7 @@ fn negated(expr: Expr) -> Expr {
     }
 }
 
-/// A list of constants that a value has to be among, and whether it has NULL besides.
+/// A test that a value is in a list of constants, with a flag for whether the list also contains NULL.
 struct Among {
     subject: Expr,
     values: Vec<Expr>,
@@ -234,7 +236,7 @@ struct Among {
 }
 
 impl Among {
-    /// `None` for another condition.
+    /// Recognizes an IN list of constants, or the equivalent OR of equalities. Returns `None` for any other predicate.
     fn of(part: &Expr) -> Option<Among> {
         let (subject, values) = match part {
             Expr::InList(InList { expr, list, negated: false }) => (expr.as_ref(), list.iter().collect::<Vec<_>>()),
@@ -253,7 +255,7 @@ impl Among {
     }
 }
 
-/// Conditions that must all hold, with one list for each value that is looked for in several.
+/// Intersects the IN lists of a conjunction that test the same value.
 fn in_one_list(parts: Vec<Expr>, schema: &DFSchema) -> Result<Vec<Expr>> {
     let mut others = vec![];
     let mut lists: Vec<(Among, usize)> = vec![];

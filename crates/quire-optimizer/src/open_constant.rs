@@ -1,7 +1,7 @@
-//! Constants that a plan is made for any value of.
+//! Constants of a cached plan that may have another value in each execution.
 //!
-//! Rules are not to know the value, or the plan would hold for it alone; estimates may, for the next value is likely to choose as many rows.
-//! So such a constant is a placeholder, and what it was when the plan was made is in its field's metadata.
+//! Rules must not see the value, or the plan would be valid for that value alone. Estimates may use it, because the next value is likely to
+//! select as many rows. So such a constant is a placeholder, with its value at planning time in its field's metadata.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -14,14 +14,14 @@ use datafusion::logical_expr::expr::Placeholder;
 
 const VALUE: &str = "quire:value";
 
-/// A constant of the type of `value`, which is not NULL, and which estimates go by.
+/// Builds a placeholder of the type of the non-null `value`. Optimizer rules cannot see the value, but estimates use it.
 pub fn open_constant(id: String, value: &ScalarValue) -> Result<Expr> {
     let text = value.cast_to(&DataType::Utf8)?.to_string();
     let field = Field::new("", value.data_type(), false).with_metadata(HashMap::from([(VALUE.to_string(), text)]));
     Ok(Expr::Placeholder(Placeholder::new_with_field(id, Some(Arc::new(field)))))
 }
 
-/// What an expression is, if it is a constant; of one that is open, what it was.
+/// Returns the value of a literal, or the planning-time value of a cached plan's placeholder.
 pub(crate) fn constant(expr: &Expr) -> Option<Cow<'_, ScalarValue>> {
     match expr {
         Expr::Literal(value, _) => Some(Cow::Borrowed(value)),

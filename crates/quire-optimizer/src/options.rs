@@ -6,35 +6,35 @@ use datafusion::common::extensions_options;
 use datafusion::config::ConfigExtension;
 
 extensions_options! {
-    /// Which of the rules run, and of what else can be switched off: the session's parameters `quire.…` of the same names.
+    /// Switches for optimizer rules and other optimizations. Each is the session parameter `quire.…` of the same name.
     pub struct OptimizerOptions {
-        /// Joins in the order of least estimated cost.
+        /// Whether joins are reordered by estimated cost.
         pub join_reordering: bool, default = true
-        /// IN and EXISTS filter the relation that has the key before that is joined with others.
+        /// Whether IN and EXISTS filter the relation that has the key before it is joined with others.
         pub semi_join_pushdown: bool, default = true
-        /// A grouped sub-query is computed only for the keys that the outer query asks for.
+        /// Whether a grouped subquery is computed only for the keys that the outer query needs.
         pub magic_sets: bool, default = true
-        /// A part that occurs twice in a query is computed once.
+        /// Whether a subplan that occurs twice in a query is computed once.
         pub shared_subplans: bool, default = true
-        /// Numerics whose values fit into 64 bits are calculated with in 64.
+        /// Whether numerics whose values fit into 64 bits use 64-bit arithmetic.
         pub narrow_decimals: bool, default = true
-        /// Scans keep the answers of joins' conditions in tables.
+        /// Whether scans cache the results of join predicates in lookup tables.
         pub tabulated_conditions: bool, default = true
-        /// Scans are told which keys the other side of a join has.
+        /// Whether scans are filtered by the keys of a join's build side.
         pub join_keys: bool, default = true
-        /// Rows are grouped as they come where a table lies in the order of what they are grouped by.
+        /// Whether rows are grouped in a streaming way if the table is sorted by a group key.
         pub ordered_grouping: bool, default = true
-        /// Groups that come one after the other, and groups of dictionary codes or dense integers, are told without a hash table.
+        /// Whether consecutive groups, and groups of dictionary codes or dense integers, are identified without a hash table.
         pub direct_grouping: bool, default = true
-        /// Rows are grouped below joins, and DISTINCT aggregates in two steps.
+        /// Whether rows are grouped below joins, and DISTINCT aggregates are computed in two steps.
         pub eager_aggregation: bool, default = true
-        /// Rows are grouped by Quire's own hash aggregation.
+        /// Whether rows are grouped by Quire's own hash aggregation.
         pub hash_grouping: bool, default = true
-        /// Windows, the top rows of each group and sorts use Quire's own operators.
+        /// Whether windows, the top rows of each group and sorts use Quire's own operators.
         pub direct_windows: bool, default = true
-        /// Outer joins become inner or anti joins, and inner joins semi joins, where they can.
+        /// Whether outer joins become inner or anti joins, and inner joins become semi joins, where possible.
         pub join_reduction: bool, default = true
-        /// Columns that no sort key reads are computed after ORDER BY and LIMIT.
+        /// Whether columns that no sort key reads are computed after ORDER BY and LIMIT.
         pub late_columns: bool, default = true
     }
 }

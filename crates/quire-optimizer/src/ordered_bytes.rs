@@ -1,4 +1,5 @@
-//! Values as bytes in the same order, for operators that cannot compare the values themselves, or do so otherwise than sorts.
+//! An order-preserving byte encoding of values, for operators that cannot compare the values themselves, or compare them differently from
+//! sorts.
 
 use std::sync::{Arc, LazyLock};
 
@@ -9,7 +10,7 @@ use arrow::row::{RowConverter, SortField};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
 
-/// The function that gives them; NULL of NULL. Within arrays and rows NULL is the greatest.
+/// Returns the function that encodes a value as bytes with the same sort order. NULL stays NULL, and sorts last within arrays and rows.
 pub fn ordered_bytes() -> Arc<ScalarUDF> {
     static FUNCTION: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| Arc::new(OrderedBytes(Signature::any(1, Volatility::Immutable)).into()));
     FUNCTION.clone()

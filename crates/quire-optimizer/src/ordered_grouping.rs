@@ -1,12 +1,12 @@
-//! Rows are grouped as they come where a table lies in the order of what they are grouped by.
+//! Streaming aggregation over a table that is sorted by a group key.
 //!
-//! DataFusion groups in two steps: each partition what it reads, then, divided by a hash of the keys, all of them. For millions of groups
-//! that is two hash tables which no cache holds. Where a scan can give its rows in the order of a key, with all rows of one key in one
-//! partition, a partition's groups are final, and a group is finished as soon as the next key comes: one step, without a table to speak of.
+//! DataFusion groups in two steps: each partition groups what it reads, and the results are repartitioned by a hash of the keys and grouped
+//! again. For millions of groups, that takes two hash tables that fit no cache. If a scan can return its rows in key order, with all rows
+//! of one key in one partition, a group is final as soon as the next key arrives. That takes one step and almost no hash table.
 //!
-//! What is above must not notice. The rows are the same, but they are divided among partitions otherwise: where a node above may rely on
-//! the hash of the keys, rows are divided by it again, above HAVING, which mostly leaves few groups of many. Which nodes do not rely on it
-//! is said here; all others may.
+//! The rows are the same, but they are partitioned differently. Where a node above may rely on hash partitioning, the rows are
+//! repartitioned again, above HAVING, which usually leaves few groups. This module lists the nodes that do not rely on it, and assumes that
+//! all others do.
 
 #[cfg(test)]
 mod tests;
@@ -31,14 +31,15 @@ use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, InputOrd
 
 use crate::{OptimizerOptions, is_less_known};
 
-/// A leaf of a plan (a scan) that gives the same rows, in as many partitions, ascending by an output column, all rows with one value of it
-/// in one partition; `None` where it cannot. Only its maker can tell.
+/// A callback that rewrites a scan to return its rows in ascending order of an output column, in as many partitions, with equal values in
+/// one partition. It returns `None` if the scan cannot do so.
 pub type LeafInOrder = Arc<dyn Fn(&dyn ExecutionPlan, usize) -> Result<Option<Arc<dyn ExecutionPlan>>> + Send + Sync>;
 
-/// For fewer groups than this hash tables stay in the caches of a core, and order gains nothing.
+/// The fewest estimated groups for streaming aggregation. With fewer, hash tables stay in a core's caches and order gains nothing.
 const GROUPS_MIN: usize = 100_000;
 
-/// The rule. It must run when plans have their final shape: it knows the operators of that.
+/// The physical rule that replaces a two-step hash aggregation by a streaming one over a sorted scan. It must run once plans have their
+/// final shape.
 pub(crate) struct OrderedGrouping {
     leaf_in_order: LeafInOrder,
 }
@@ -60,7 +61,7 @@ impl PhysicalOptimizerRule for OrderedGrouping {
         if config.extensions.get::<OptimizerOptions>().is_some_and(|options| !options.ordered_grouping) {
             return Ok(plan);
         }
-        // Whoever reads the whole plan's partitions takes them as they are.
+        // The consumer of the whole plan does not rely on its partitioning.
         self.rewrite(&plan, false)
     }
 
@@ -74,7 +75,8 @@ impl PhysicalOptimizerRule for OrderedGrouping {
 }
 
 impl OrderedGrouping {
-    /// The plan with groupings in order; `relied_on` when a node above may rely on which rows are in which of its partitions.
+    /// Rewrites the plan's eligible aggregations to stream. `relied_on` is true if a node above may rely on how the plan's rows are
+    /// partitioned.
     fn rewrite(&self, plan: &Arc<dyn ExecutionPlan>, relied_on: bool) -> Result<Arc<dyn ExecutionPlan>> {
         if plan.children().is_empty() {
             return Ok(plan.clone());
@@ -94,7 +96,8 @@ impl OrderedGrouping {
         Ok(Arc::new(RepartitionExec::try_new(new, before.clone())?))
     }
 
-    /// The same grouping in one step over a leaf in order; `None` for another node, or where it cannot be had or is not worth while.
+    /// Rewrites a two-step aggregation as one step over a sorted scan. Returns `None` for other nodes, and if that is impossible or does
+    /// not pay off.
     fn grouped_in_order(&self, plan: &Arc<dyn ExecutionPlan>) -> Result<Option<Arc<dyn ExecutionPlan>>> {
         let Some(partial) = two_steps(plan).filter(|partial| reads_leaf(partial.input())) else { return Ok(None) };
         let expected = StatisticsContext::new().compute(plan.as_ref(), &StatisticsArgs::new())?;
@@ -122,7 +125,7 @@ impl OrderedGrouping {
         Ok(None)
     }
 
-    /// The same operators over a leaf that is in the order of one of their columns.
+    /// Rebuilds a chain of operators over a scan that is sorted by the given output column, if the scan supports that.
     fn in_order(&self, plan: &Arc<dyn ExecutionPlan>, column: usize) -> Result<Option<Arc<dyn ExecutionPlan>>> {
         let children = plan.children();
         let [input] = children[..] else {
@@ -134,12 +137,12 @@ impl OrderedGrouping {
     }
 }
 
-/// Whether rows are divided by a hash that a node above can name: of columns that are all still there.
+/// Whether the partitioning is a hash of columns that all still exist, so that a node above can refer to it.
 fn is_known(partitioning: &Partitioning) -> bool {
     matches!(partitioning, Partitioning::Hash(keys, _) if keys.iter().all(|key| !key.is::<UnKnownColumn>()))
 }
 
-/// The first step of a grouping of which the node is the second, if one step can take the place of both.
+/// Returns the partial step of a two-step aggregation whose final step is `plan`, if a single step can replace both.
 fn two_steps(plan: &Arc<dyn ExecutionPlan>) -> Option<&AggregateExec> {
     let last = plan.downcast_ref::<AggregateExec>().filter(|last| *last.mode() == AggregateMode::FinalPartitioned)?;
     let partial = last.input().downcast_ref::<RepartitionExec>()?.input().downcast_ref::<AggregateExec>()?;
@@ -149,24 +152,24 @@ fn two_steps(plan: &Arc<dyn ExecutionPlan>) -> Option<&AggregateExec> {
         && second.is_single()
         && first.output_exprs() == second.input_exprs()
         && partial.aggr_expr() == last.aggr_expr();
-    // A limit leaves out groups, and an aggregate with an order of its own depends on what comes when.
+    // A limit drops groups, and an aggregate with its own ORDER BY depends on the order of arrival.
     let plain = partial.limit_options().is_none()
         && last.limit_options().is_none()
         && partial.aggr_expr().iter().all(|function| function.order_bys().is_empty());
     (same && plain).then_some(partial)
 }
 
-/// Whether an operator gives rows of its input as they come, with columns of it and others.
+/// Whether an operator streams its input's rows in order, at most filtering or projecting them.
 fn passes_on(plan: &Arc<dyn ExecutionPlan>) -> bool {
     plan.is::<FilterExec>() || plan.is::<ProjectionExec>() || plan.is::<CooperativeExec>() || is_less_known(plan.as_ref())
 }
 
-/// Whether only such operators stand above a leaf. That is quicker to tell than the statistics of joins.
+/// Whether the plan is a leaf with only filters and projections above it. That is cheaper to check than the statistics of joins.
 fn reads_leaf(plan: &Arc<dyn ExecutionPlan>) -> bool {
     plan.children().into_iter().all(|input| passes_on(plan) && reads_leaf(input))
 }
 
-/// Which column of its input such an operator shows as its column, unchanged.
+/// Returns the input column that a filter or projection passes through unchanged as its output `column`.
 fn column_of_input(plan: &Arc<dyn ExecutionPlan>, column: usize) -> Option<usize> {
     if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
         return projection.expr().get(column)?.expr.downcast_ref::<Column>().map(Column::index);
@@ -178,13 +181,13 @@ fn column_of_input(plan: &Arc<dyn ExecutionPlan>, column: usize) -> Option<usize
     }
 }
 
-/// Whether an operator, or a node above it, may rely on which rows are in which partition of its inputs.
+/// Whether an operator, or a node above it, may rely on how its inputs' rows are partitioned.
 fn relies_on_input(plan: &Arc<dyn ExecutionPlan>, relied_on: bool) -> bool {
-    // They divide rows anew.
+    // These operators repartition their input.
     if plan.is::<RepartitionExec>() || plan.is::<CoalescePartitionsExec>() || plan.is::<SortPreservingMergeExec>() {
         return false;
     }
-    // Rows can as well be divided above it, where they may be fewer, unless that mixes up an order.
+    // Rows can be repartitioned above the operator, where they may be fewer, unless that destroys an order.
     if passes_on(plan) && plan.output_ordering().is_none() {
         return false;
     }

@@ -44,12 +44,13 @@ const SOURCES: [Source; 4] = [
     Source { is_node: |node| matches!(node, LogicalPlan::Union(_)), is_operator: |operator| operator.is::<UnionExec>() },
 ];
 
-/// Whether a node makes rows that have an order. The caller sets stored tables aside: this crate cannot tell their scans from others.
+/// Whether a logical node produces rows in an order that clients may rely on. The caller must exclude stored tables, whose scans this crate
+/// cannot tell from others.
 pub fn is_ordered_source(node: &LogicalPlan) -> bool {
     SOURCES.iter().any(|source| (source.is_node)(node))
 }
 
-/// Whether an operator makes rows that have an order.
+/// Whether a physical operator produces rows in an order that clients may rely on.
 pub(crate) fn is_ordered_operator(operator: &Operator) -> bool {
     SOURCES.iter().any(|source| (source.is_operator)(operator))
 }

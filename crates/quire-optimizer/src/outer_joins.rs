@@ -31,7 +31,8 @@ impl OptimizerRule for OuterJoins {
     }
 }
 
-/// The plan with its outer joins reduced. Its rows with a NULL in one of the `rejected` columns have no effect on the answer.
+/// Converts the plan's outer joins to inner joins where possible. Rows with a NULL in one of the `rejected` columns have no effect on the
+/// result.
 fn reduced(mut plan: LogicalPlan, mut rejected: Vec<usize>) -> Result<Transformed<LogicalPlan>> {
     let mut is_reduced = false;
     let of_inputs: Vec<Vec<usize>> = match &mut plan {

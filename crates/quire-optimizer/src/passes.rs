@@ -1,9 +1,9 @@
-//! Which of the logical rules run, in which order, and which of them once more.
+//! The list and order of the logical optimizer rules, in two passes.
 //!
-//! The second pass works on what the first has made of a plan: conditions have come down to joins and become keys there, outer joins above them
-//! are inner ones. Most of DataFusion's rules look for something that only the text of a query has (sub-queries, DISTINCT, cross joins, unions)
-//! and find it in the first pass, or never; to ask them all again took a seventh of a query's planning. One of them undoes what ours did, too:
-//! `eliminate_cross_join` makes bushy orders left-deep. So the second pass has the rules named in [`AGAIN`] and ours.
+//! The second pass works on the result of the first: predicates have reached joins and become keys, and outer joins above them have become
+//! inner joins. Most of DataFusion's rules look for constructs that only the query text has (subqueries, DISTINCT, cross joins, unions),
+//! and find them in the first pass or never. Running them all again took a seventh of the planning time, and `eliminate_cross_join` would
+//! make our bushy orders left-deep. So the second pass has only the rules named in [`AGAIN`] and ours.
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ use crate::{
 
 type Rule = Arc<dyn OptimizerRule + Send + Sync>;
 
-/// DataFusion's rules that find something to do in what the first pass has made, in its order. Before them, conditions are simplified.
+/// The names of DataFusion's rules that run again in the second pass, in order. Predicates are simplified before them.
 const AGAIN: [&str; 6] = [
     "extract_equijoin_predicate",
     "eliminate_filter",
@@ -39,11 +39,11 @@ const AGAIN: [&str; 6] = [
     PUSH_DOWN_FILTER,
 ];
 
-/// Ours follow this rule: then a relation's filters stand at the relation, which the estimates need. What DataFusion has behind it (expressions
-/// and columns that are computed once, or not at all) is for a plan that has its shape, and runs once.
+/// The name of DataFusion's rule after which Quire's rules run, because estimates need each filter at its relation. DataFusion's later
+/// rules, which eliminate common expressions and unused columns, need the final shape and run once.
 const PUSH_DOWN_FILTER: &str = "push_down_filter";
 
-/// Both passes as one list, for an optimizer that is to make a single pass (`max_passes = 1`): DataFusion's rules with ours among them.
+/// Returns DataFusion's logical rules with Quire's among them. Both passes are in one list, for an optimizer with `max_passes = 1`.
 pub fn optimizer_rules(defaults: Vec<Rule>, tables: Arc<dyn TableStatistics>) -> Vec<Rule> {
     let mut first: Vec<Rule> = defaults.into_iter().flat_map(on_true_grounds).map(in_our_terms).collect();
     let place = first.iter().position(|rule| rule.name() == "eliminate_outer_join").expect("DataFusion has this rule");
@@ -52,7 +52,7 @@ pub fn optimizer_rules(defaults: Vec<Rule>, tables: Arc<dyn TableStatistics>) ->
     let last = first.split_off(place + 1);
     let named = |name: &str| first.iter().find(|rule| rule.name() == name).cloned();
     let simplified = named("simplify_expressions").map(|rule| Arc::new(OfConditions(rule)) as Rule);
-    // Of conditions that have come down to their joins in the second pass.
+    // For predicates that reach their joins only in the second pass.
     let keys = named("extract_equijoin_predicate");
     let again: Vec<Rule> = simplified.into_iter().chain(AGAIN.into_iter().filter_map(named)).collect();
     let own = own_rules(&tables);
@@ -72,7 +72,7 @@ fn with_split_aggregates(mut last: Vec<Rule>, tables: &Arc<dyn TableStatistics>)
     last
 }
 
-/// The rule, after one that makes hold what it relies on.
+/// Returns one of DataFusion's rules, preceded by the rule that establishes its preconditions, if it needs one.
 fn on_true_grounds(rule: Rule) -> impl Iterator<Item = Rule> {
     let before: Option<Rule> = match rule.name() {
         "decorrelate_predicate_subquery" => Some(Arc::new(not_in::SoughtColumns)),
@@ -98,7 +98,7 @@ fn in_our_terms(rule: Rule) -> Rule {
     }
 }
 
-/// Our rules in their order: a join that has sunk is one relation less to restrict, and a set that restricts is one more to order.
+/// Returns Quire's join rules in order: a pushed-down semi join leaves one relation less to restrict, and a magic set adds one to order.
 fn own_rules(tables: &Arc<dyn TableStatistics>) -> Vec<Rule> {
     vec![
         Arc::new(excluded_partitions::ExcludedTables(tables.clone())),
@@ -109,7 +109,7 @@ fn own_rules(tables: &Arc<dyn TableStatistics>) -> Vec<Rule> {
     ]
 }
 
-/// All rules again, where the first pass has left sub-queries that depend on the query around them: one within another may take a pass each.
+/// A rule that runs all rules again if the first pass has left correlated subqueries. Nested subqueries may need one pass each.
 #[derive(Debug)]
 struct LeftOver(Optimizer);
 
@@ -126,7 +126,7 @@ impl OptimizerRule for LeftOver {
     }
 }
 
-/// Whether some sub-query is to be taken apart: one that reads columns of the query around it, or is no value of its own.
+/// Whether the plan has a subquery that still needs decorrelation: one with outer references, or an EXISTS, IN or set comparison.
 fn has_dependent_query(plan: &LogicalPlan) -> Result<bool> {
     contains_expression(plan, |expr| match expr {
         Expr::Exists(_) | Expr::InSubquery(_) | Expr::SetComparison(_) | Expr::OuterReferenceColumn(..) => true,
@@ -135,7 +135,8 @@ fn has_dependent_query(plan: &LogicalPlan) -> Result<bool> {
     })
 }
 
-/// A rule that looks at a node's own expressions, for those that choose rows: others are as the first pass has left them.
+/// A wrapper that applies a rule only to filters, joins and scans with filters. Other nodes' expressions are unchanged since the first
+/// pass.
 #[derive(Debug)]
 struct OfConditions(Rule);
 
@@ -157,8 +158,8 @@ impl OptimizerRule for OfConditions {
     }
 }
 
-/// The rule that makes joins of LATERAL. Such a join also gives the columns that its condition reads, and what is above it has to know: other rules
-/// find columns by their places.
+/// A wrapper around DataFusion's LATERAL decorrelation that recomputes the schemas above each new join. Such a join also returns the
+/// columns that its condition reads, and other rules find columns by position.
 #[derive(Debug)]
 struct LateralJoins(Rule);
 
@@ -176,7 +177,8 @@ impl OptimizerRule for LateralJoins {
 }
 
 impl LateralJoins {
-    /// The plan with such joins, and with what is above them as they have made it. The rule does not look below a join that it has made.
+    /// Decorrelates the plan's LATERAL joins and recomputes the schemas above them. The rule does not descend below a join that it has
+    /// made.
     fn joined(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
         let joined = self.0.rewrite(plan, config)?;
         if joined.transformed {
@@ -188,7 +190,8 @@ impl LateralJoins {
     }
 }
 
-/// The rule that rewrites `= ANY (SELECT …)`, for queries that have one: it makes a schema of the inputs of each node before it looks.
+/// A wrapper that runs DataFusion's rewrite of `= ANY (SELECT …)` only on plans that contain one, because the rule builds a schema for each
+/// node before it looks.
 #[derive(Debug)]
 struct OnSetComparisons(Rule);
 

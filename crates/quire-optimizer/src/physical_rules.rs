@@ -37,23 +37,23 @@ use sorting_joins::BesideSortingJoins;
 use unsupported_plans::Refused;
 use written_order::WrittenOrder;
 
-/// A rule on operators.
+/// A shared physical optimizer rule.
 pub type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
 
-/// The first one behind which operators stay what they are.
+/// The name of the first physical rule that runs for each execution. From this rule on, the plan's operators stay the same.
 const FIRST_OF_RUN: &str = "SharedSubplans";
 
-/// Those of [`physical_rules`] that make a plan's operators, and those that fit them for one run: what they add is shared between operators
-/// while the plan runs.
+/// Splits the result of [`physical_rules`] into the rules that build a plan's operators and those that prepare them for one execution, by
+/// adding state that operators share while they run.
 pub fn rules_of_run(rules: &[PhysicalRule]) -> (&[PhysicalRule], &[PhysicalRule]) {
     rules.split_at(rules.iter().position(|rule| rule.name() == FIRST_OF_RUN).unwrap_or(rules.len()))
 }
 
-/// DataFusion's physical rules with ours in their places among them.
+/// Returns DataFusion's physical optimizer rules, with Quire's rules and wrappers inserted among them.
 pub fn physical_rules(same_leaf: SameLeaf, leaf_in_order: LeafInOrder) -> Vec<PhysicalRule> {
     let mut rules = PhysicalOptimizer::new().rules;
-    // Joins take up the projections above them before the requirements are enforced, which makes operators anew: so there are fewer. What
-    // enforcing puts between is moved by the second one.
+    // Projections are pushed into joins before requirements are enforced, so that fewer operators are rebuilt. The second projection
+    // pushdown handles what enforcement inserts.
     let is = |name: &'static str| move |rule: &PhysicalRule| rule.name() == name;
     let from = rules.iter().position(is("ProjectionPushdown")).expect("DataFusion has this rule, twice");
     let rule = rules.remove(from);
@@ -75,26 +75,26 @@ pub fn physical_rules(same_leaf: SameLeaf, leaf_in_order: LeafInOrder) -> Vec<Ph
     rules[place] = Arc::new(RunningFilters(rules[place].clone()));
     let place = rules.iter().position(is("SanityCheckPlan")).expect("DataFusion has this rule, last");
     rules[place] = Arc::new(WrittenOrder);
-    // Plans have their shape by then, and dynamic filters are not yet in the scans: later, two parts alike would differ by what the
-    // joins above them filter, and sharing one would lose rows.
+    // At this point plans have their shape, and dynamic filters are not yet in the scans. Later, two equal subplans would differ by the
+    // filters of the joins above them, and sharing one would lose rows.
     let place = rules.iter().position(is("EnsureCooperative")).expect("DataFusion has this rule, before dynamic filters");
     rules.insert(place, Arc::new(RaiseBarriers));
     rules.insert(place, Arc::new(SharedSubplans::new(same_leaf)));
     rules.insert(place, Arc::new(LateColumns));
     rules.insert(place, Arc::new(KeptOrder));
-    // Last: other rules know operators, not what stands for them.
+    // Last, because other rules do not recognize the operators that replace DataFusion's.
     rules.push(Arc::new(RemoveBarriers));
     rules.push(Arc::new(EqualColumns));
     rules.push(Arc::new(OrderedGrouping::new(leaf_in_order)));
     rules.push(Arc::new(Refused));
     rules.insert(0, Arc::new(KeptSorts));
-    // First: others go by what is known.
+    // First, because other rules rely on the known properties.
     rules.insert(0, Arc::new(KnownOrder));
     rules
 }
 
-/// DataFusion's rule that pushes operators' filters down, for plans that have such an operator: logical rules leave few, and it makes anew what it
-/// looks at.
+/// A wrapper that runs DataFusion's physical filter pushdown only on plans with a filter operator, and behind barriers. Logical rules leave
+/// few filters, and the rule rebuilds all that it visits.
 #[derive(Debug)]
 struct OfFilters(Arc<dyn PhysicalOptimizerRule + Send + Sync>);
 
@@ -103,7 +103,7 @@ impl PhysicalOptimizerRule for OfFilters {
         if !plan.exists(|node| Ok(node.is::<FilterExec>()))? {
             return Ok(plan);
         }
-        // A condition above an outer join would become one of the other side's column of that name.
+        // A predicate above an outer join would be applied to the other side's column of the same name.
         let pushed = self.0.optimize(RaiseBarriers.optimize(plan, config)?, config)?;
         RemoveBarriers.optimize(pushed, config)
     }
@@ -117,8 +117,8 @@ impl PhysicalOptimizerRule for OfFilters {
     }
 }
 
-/// DataFusion's rule that puts sorts where an order is required, and leaves them out where they are not needed; for OFFSETs and limits, see
-/// [`barrier`], and for merges [`merge_keys`].
+/// A wrapper around DataFusion's rule that adds required sorts and removes needless ones. It protects OFFSETs and limits (see [`barrier`])
+/// and completes merges (see [`merge_keys`]).
 #[derive(Debug)]
 struct OverOffsets(Arc<dyn PhysicalOptimizerRule + Send + Sync>);
 

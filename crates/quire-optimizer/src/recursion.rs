@@ -1,9 +1,9 @@
-//! WITH RECURSIVE without operators for each step.
+//! WITH RECURSIVE without rebuilding operators for each iteration.
 //!
-//! DataFusion makes the recursive term's operators anew for each step: tables in it are read again, and tasks start for a row or two. But most
-//! terms say of each row of the step before what comes of it, whatever the other rows are: by projections, filters, and joins with what the
-//! recursion does not change. Those are evaluated here one after the other ([`rows`]), and what they join with is read once ([`join`]). Of others
-//! (with groups, sorts, windows) the operators run for each step.
+//! DataFusion rebuilds the recursive term's operators for each step, which rereads its tables and starts tasks for a row or two. But most
+//! terms process each row of the previous step independently, with projections, filters and joins with tables that the recursion does not
+//! change. Those terms are evaluated directly ([`rows`]), and their joined tables are read once ([`join`]). For other terms, with
+//! groupings, sorts or windows, the operators run for each step.
 
 mod exec;
 mod join;
@@ -33,10 +33,11 @@ use quire_walk::Walk;
 
 use exec::RecursionExec;
 
-/// What UNION compares in the place of a column's values: the same for those that are equal.
+/// A function that maps a column to the values that UNION compares, so that equal values become identical.
 pub type EqualBy = fn(&Field, &ArrayRef) -> Result<ArrayRef>;
 
-/// The rule. It must run last: others know DataFusion's operator.
+/// The physical rule that replaces DataFusion's recursive query operator by Quire's. It must run last, because other rules know only
+/// DataFusion's operator.
 #[derive(Debug)]
 pub struct Recursion(pub EqualBy);
 
@@ -60,12 +61,12 @@ impl PhysicalOptimizerRule for Recursion {
     }
 }
 
-/// Whether a plan's recursive term runs for each step on other rows.
+/// Whether the operator is a recursive query, whose recursive term runs on different rows in each step.
 pub fn is_recursion(plan: &dyn ExecutionPlan) -> bool {
     plan.is::<RecursionExec>() || plan.is::<RecursiveQueryExec>()
 }
 
-/// Which columns of a step's rows an operator wants that reads them.
+/// The columns of the previous step's rows that a work table scan reads.
 #[derive(Clone, Debug)]
 struct WorkColumns {
     columns: Vec<usize>,
@@ -73,7 +74,8 @@ struct WorkColumns {
 }
 
 impl WorkColumns {
-    /// `None` when it does not say so: it has the names only.
+    /// Matches a work table scan's columns to the step's schema by name. Returns `None` if a name is ambiguous or missing, or a type
+    /// differs.
     fn of(work: &WorkTableExec, rows: &Schema) -> Option<WorkColumns> {
         let schema = work.schema();
         let column = |name: &String| {
@@ -97,7 +99,7 @@ fn with_rows(schema: &SchemaRef, columns: Vec<arrow::array::ArrayRef>, rows: usi
     Ok(RecordBatch::try_new_with_options(schema.clone(), columns, &options)?)
 }
 
-/// The operators in a plan that read the rows of the step before.
+/// Collects the operators of a plan that read the work table `name`, which holds the previous step's rows.
 fn readers<'a>(plan: &'a Arc<dyn ExecutionPlan>, name: &str, found: &mut Vec<&'a WorkTableExec>) {
     found.extend(plan.downcast_ref::<WorkTableExec>().filter(|work| work.name() == name));
     plan.children().into_iter().for_each(|child| readers(child, name, found));

@@ -6,7 +6,7 @@ use quire_types::function_properties::{Properties, Property};
 
 use crate::shape::{Input, resolve};
 
-/// The columns whose NULL makes a condition false or NULL.
+/// Returns the columns whose NULL makes a condition false or NULL.
 pub(crate) fn rejected_by(condition: &Expr) -> Vec<&Column> {
     match condition {
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::And, right }) => [rejected_by(left), rejected_by(right)].concat(),
@@ -19,7 +19,7 @@ pub(crate) fn rejected_by(condition: &Expr) -> Vec<&Column> {
     }
 }
 
-/// The columns whose NULL makes a value NULL.
+/// Returns the columns whose NULL makes an expression NULL.
 fn strict_in(value: &Expr) -> Vec<&Column> {
     use Operator as Op;
     match value {
@@ -40,7 +40,7 @@ fn strict_in(value: &Expr) -> Vec<&Column> {
     }
 }
 
-/// The positions of one input's columns that are not NULL in any match of a join.
+/// Returns the positions of one input's columns that are not NULL in any match of a join.
 pub(crate) fn rejected_in_matches(join: &Join, side: Input) -> Vec<usize> {
     // For NOT IN a NULL counts as a match.
     if join.null_aware {
@@ -53,7 +53,8 @@ pub(crate) fn rejected_in_matches(join: &Join, side: Input) -> Vec<usize> {
     columns.into_iter().filter_map(|column| position_in(join, side, column)).collect()
 }
 
-/// A column's position in one input of a join. `None` also if the name could mean a column of the other input.
+/// Returns a column's position in one input of a join. Returns `None` if it is not there, or if the name could also mean a column of the
+/// other input.
 pub(crate) fn position_in(join: &Join, side: Input, column: &Column) -> Option<usize> {
     let (own, other) = if side == Input::Left { (&join.left, &join.right) } else { (&join.right, &join.left) };
     resolve(column, own.schema()).filter(|_| other.schema().maybe_index_of_column(column).is_none())

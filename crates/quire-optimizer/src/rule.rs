@@ -1,4 +1,4 @@
-//! What rules have in common: their switch, and the walk over a plan.
+//! Helpers shared by the logical rules: their switches, cost units and plan traversal.
 
 use std::collections::BTreeMap;
 
@@ -10,20 +10,20 @@ use quire_walk::{PlanWalk, Walk};
 
 use crate::OptimizerOptions;
 
-/// Work is counted in rows of a hash table's lookup. A row that is put into one costs more: it is copied, and the table grows.
+/// The cost of inserting a row into a hash table, in units of one lookup. The row is copied, and the table grows.
 pub(crate) const BUILD_WORK: f64 = 3.0;
-/// A row that is grouped: a lookup, and an update of each aggregate.
+/// The cost of grouping a row, in hash table lookups: one lookup, and an update of each aggregate.
 pub(crate) const GROUP_WORK: f64 = 2.0;
-/// A row of a table that is read and filtered, a column at a time.
+/// The cost of scanning and filtering a row, column by column, in hash table lookups.
 pub(crate) const SCAN_WORK: f64 = 0.25;
 
-/// Whether the session has the rule on; it has where nobody registered the options.
+/// Whether the session has enabled the given optimizer option. Rules are enabled if no options are registered.
 pub(crate) fn enabled(config: &dyn OptimizerConfig, option: impl Fn(&OptimizerOptions) -> bool) -> bool {
     let options = config.options();
     options.extensions.get::<OptimizerOptions>().is_none_or(option)
 }
 
-/// What equalities connect, each group in order.
+/// Returns the equivalence classes that a list of equalities forms, each sorted.
 pub(crate) fn equality_groups<T: Clone + Ord>(equalities: &[(T, T)]) -> Vec<Vec<T>> {
     let mut group_of: BTreeMap<&T, usize> = BTreeMap::new();
     for (index, (l, r)) in equalities.iter().enumerate() {
@@ -51,9 +51,9 @@ pub(crate) fn contains(plan: &LogicalPlan, test: impl Fn(&LogicalPlan) -> bool) 
     found
 }
 
-/// Replaces nodes, inputs first, where `change` gives another.
+/// Rewrites a plan bottom-up, replacing each node for which `change` returns a new one.
 ///
-/// Correlated sub-queries are left as they are: DataFusion takes them apart by their shape in a later pass.
+/// Correlated subqueries are left alone, because DataFusion decorrelates them by their shape in a later pass.
 pub(crate) fn everywhere(
     plan: LogicalPlan,
     change: &dyn Fn(&LogicalPlan) -> Result<Option<LogicalPlan>>,

@@ -1,8 +1,8 @@
-//! Rows that a policy has chosen, and what may be asked of the others.
+//! The security barrier above a row-level security policy.
 //!
-//! A filter goes down a plan until it meets a table. Below a policy's own condition it would be computed for rows that the policy hides, and an
-//! error, or a function that does something, would tell of them. So a node stands above the policy's condition, through which only those conditions
-//! go that cannot fail and do nothing: segments are still left out by them.
+//! Filters are pushed down to the table. Below a policy's predicate, a filter would be evaluated on rows that the policy hides, and an
+//! error or a side effect would leak them. So a barrier node stands above the policy's predicate. Only leakproof predicates, which cannot
+//! fail and have no effects, pass it, and they still prune segments.
 
 use std::cmp::Ordering;
 use std::collections::HashSet;
@@ -23,17 +23,17 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
 use datafusion::physical_planner::{ExtensionPlanner, PhysicalPlanner};
 
-/// The plan, whose hidden rows nothing above can ask for.
+/// Wraps a plan in a security barrier, so that no predicate above can leak the rows that it filters out.
 pub fn guarded(input: LogicalPlan) -> LogicalPlan {
     LogicalPlan::Extension(Extension { node: Arc::new(Guard { input }) })
 }
 
-/// Whether the node is such a guard.
+/// Whether the plan node is a security barrier.
 pub fn is_guard(plan: &LogicalPlan) -> bool {
     matches!(plan, LogicalPlan::Extension(extension) if extension.node.as_any().is::<Guard>())
 }
 
-/// Whether a condition compares columns with constants and nothing else: it has an answer for every row, and tells nobody.
+/// Whether a predicate is leakproof: it only compares columns and constants, so it cannot fail and has no side effects.
 pub(crate) fn is_harmless(expr: &Expr) -> bool {
     let is_value = |expr: &Expr| matches!(expr, Expr::Column(_) | Expr::Literal(..));
     match expr {
@@ -62,7 +62,7 @@ pub(crate) fn is_harmless(expr: &Expr) -> bool {
     }
 }
 
-/// The node.
+/// The logical node of a security barrier.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Guard {
     input: LogicalPlan,
@@ -91,7 +91,7 @@ impl UserDefinedLogicalNodeCore for Guard {
         vec![]
     }
 
-    /// Conditions come here only when they may pass: see [`crate::conditions`].
+    /// Blocks no columns here, because only leakproof predicates are offered to this node: see [`crate::conditions`].
     fn prevent_predicate_push_down_columns(&self) -> HashSet<String> {
         HashSet::new()
     }
@@ -114,7 +114,7 @@ impl UserDefinedLogicalNodeCore for Guard {
     }
 }
 
-/// Makes an operator of the node.
+/// The extension planner that turns a security barrier node into its physical operator.
 #[derive(Debug)]
 pub struct GuardPlanner;
 
@@ -135,7 +135,7 @@ impl ExtensionPlanner for GuardPlanner {
     }
 }
 
-/// Gives its input's rows in their order, and lets neither filters nor projections through: what an operator does unless it says otherwise.
+/// The physical security barrier: passes its input's rows through, and lets no filter or projection be pushed below it.
 #[derive(Debug)]
 pub(crate) struct GuardExec {
     pub(crate) input: Arc<dyn ExecutionPlan>,
@@ -164,7 +164,7 @@ impl ExecutionPlan for GuardExec {
         Ok(TreeNodeRecursion::Continue)
     }
 
-    /// It does, but a sort would be moved below it, and below the policy's condition, by whatever expression it sorts.
+    /// Claims not to preserve order, although it does. A sort by any expression would otherwise be pushed below the policy's predicate.
     fn maintains_input_order(&self) -> Vec<bool> {
         vec![false]
     }

@@ -1,10 +1,10 @@
-//! A semi or anti join sinks below joins, to where it drops rows before they are joined.
+//! Pushes semi and anti joins below other joins, so that they drop rows before those are joined.
 //!
-//! DataFusion puts the join that stands for IN, EXISTS or their negation above all joins of its FROM list. TPC-H Q18 then joins six
-//! million lines with their orders and customers before 57 orders of them are kept; here these 57 are kept first.
+//! DataFusion puts the join for IN, EXISTS or their negation above all joins of the FROM list. TPC-H Q18 then joins six million lines with
+//! their orders and customers before it keeps 57 orders. Here those 57 are selected first.
 //!
-//! Such a join looks at one row of its kept input at a time, as a filter does. Where it may stand is therefore the same as for a
-//! filter of the columns that it names: [`origins`] says it. Where it should stand is a matter of cost.
+//! Like a filter, such a join looks at one row of its preserved input at a time. So it may go wherever a filter on the same columns may,
+//! which [`origins`] determines. Cost decides where it goes.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,8 +19,8 @@ use crate::rule::{BUILD_WORK, GROUP_WORK, contains, enabled, everywhere};
 use crate::shape::{Input, input_of, is_plain, name_of, node_at, origins, resolve};
 use crate::{Estimator, TableStatistics};
 
-/// The share of the kept input's rows that a move must save in work: estimates are rough, and each move undoes an order that another
-/// rule may have chosen.
+/// The least work that moving a semi join must save, as a fraction of its preserved input's rows. Estimates are rough, and each move undoes
+/// an order that another rule may have chosen.
 const SAVING_MIN: f64 = 0.1;
 
 #[derive(Debug)]
@@ -33,7 +33,7 @@ impl SemiJoinPushdown {
         SemiJoinPushdown { estimator: Estimator::new(tables) }
     }
 
-    /// The plan with the join at its best place, where that is not its own.
+    /// Moves a semi or anti join down to its cheapest position. Returns `None` if it is already there.
     fn sunk(&self, plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
         let LogicalPlan::Join(join) = plan else { return Ok(None) };
         let Some(semi) = SemiJoin::of(join) else { return Ok(None) };
@@ -56,7 +56,7 @@ impl OptimizerRule for SemiJoinPushdown {
         if !enabled(config, |options| options.semi_join_pushdown) || !contains(&plan, is_semi_join) {
             return Ok(Transformed::no(plan));
         }
-        // Inputs first: of two such joins in a row the lower makes room.
+        // Bottom-up, so that the lower of two stacked semi joins moves out of the way first.
         everywhere(plan, &|node| self.sunk(node))
     }
 }
@@ -68,19 +68,19 @@ fn is_semi_join(plan: &LogicalPlan) -> bool {
     )
 }
 
-/// A semi or anti join with its kept input on the left, and what it reads of that.
+/// A semi or anti join, normalized to have its preserved input on the left, with the columns that it reads from that input.
 #[derive(Debug)]
 struct SemiJoin {
     join: Join,
-    /// The kept input's columns in keys and filter, by the names used there, each with its place in the input's schema.
+    /// The preserved input's columns that the keys and the filter read, under the names used there.
     names: Vec<Column>,
     columns: Vec<usize>,
-    /// The other input's columns in the filter.
+    /// The columns of the non-preserved input that the join's filter reads.
     others: Vec<Column>,
 }
 
 impl SemiJoin {
-    /// `None` for other joins, and for one whose conditions do not say the same elsewhere.
+    /// Normalizes a semi or anti join. Returns `None` for other joins, and if its conditions cannot be moved.
     fn of(join: &Join) -> Option<SemiJoin> {
         let join = match join.join_type {
             JoinType::LeftSemi | JoinType::LeftAnti => join.clone(),
@@ -113,7 +113,7 @@ impl SemiJoin {
         Some(SemiJoin { join, names, columns, others })
     }
 
-    /// The same join of `plan`, whose `columns` hold what this one reads.
+    /// Rebuilds the semi join over `plan`, whose `columns` hold the values that the join reads.
     fn at(&self, plan: &Arc<LogicalPlan>, columns: &[usize]) -> Result<Option<Join>> {
         let schema = plan.schema();
         // A projection may have hidden a column with the other input's name.
@@ -139,7 +139,7 @@ impl SemiJoin {
     }
 }
 
-/// The same join with its inputs swapped.
+/// Swaps the inputs of a join and gives it the type `join_type`.
 fn mirrored(join: &Join, join_type: JoinType) -> Join {
     let mut mirrored = join.clone();
     std::mem::swap(&mut mirrored.left, &mut mirrored.right);
@@ -148,34 +148,34 @@ fn mirrored(join: &Join, join_type: JoinType) -> Join {
     mirrored
 }
 
-/// Looks for the place where the join costs least.
+/// The search for the cheapest position of a semi join.
 ///
-/// A place's cost is the join's own there, and what the nodes above still do with the share of rows that it keeps. Where joins stand
-/// between, their order is not final: this rule must not be taken in by a bad one. A later rule joins the most selective relation
-/// first, so that a join above the place is counted with no more rows than come out at the top. That keeps a join which drops little
-/// above the others when these drop more (Q21: 80 000 lines are left of six million, and EXISTS keeps nearly all of either).
+/// A position costs the join's own work there, plus the work of the nodes above on the rows that it keeps. The order of the joins in
+/// between is not final, and a later rule joins the most selective relation first. So a join above the position is counted with no more
+/// rows than come out at the top. That keeps an unselective semi join above more selective joins (TPC-H Q21: 80 000 of six million lines
+/// remain, and EXISTS keeps nearly all in either place).
 struct Search<'a> {
     estimator: &'a Estimator,
     semi: &'a SemiJoin,
-    /// Rows of the kept input, where the join stands now.
+    /// The estimated row count of the preserved input at the join's current position.
     kept_rows: f64,
     other_rows: f64,
     path: Vec<Input>,
-    /// What the best place saves.
+    /// The work saved at the best position found so far.
     saving: f64,
     best: Option<(Vec<Input>, Join)>,
 }
 
-/// What is known of the nodes above a place.
+/// The estimated rows and work of the nodes above a candidate position of a semi join.
 #[derive(Clone, Copy)]
 struct Above {
-    /// Rows of the node directly above.
+    /// The estimated row count of the node directly above the position.
     rows: f64,
-    /// The most rows that a join above is counted with.
+    /// The cap on the row count assumed for any join above the position.
     rows_max: f64,
-    /// Rows that the nodes put out or group.
+    /// The total rows that the nodes above the position return or group.
     work: f64,
-    /// Rows that the nearest join reads of this side.
+    /// The rows that the nearest join above reads from this side.
     read: f64,
 }
 
@@ -186,7 +186,8 @@ impl<'a> Search<'a> {
         Search { estimator, semi, kept_rows, other_rows, path: vec![], saving: SAVING_MIN * kept_rows, best: None }
     }
 
-    /// The join's own cost with so many rows to test: the smaller input is put into a hash table, or without a key each row meets each.
+    /// Returns the semi join's own cost for `rows` preserved rows: a hash join that builds on the smaller input, or a nested loop if there
+    /// is no key.
     fn join_work(&self, rows: f64) -> f64 {
         if self.semi.join.on.is_empty() {
             return rows * self.other_rows;
@@ -194,7 +195,7 @@ impl<'a> Search<'a> {
         BUILD_WORK * rows.min(self.other_rows) + rows.max(self.other_rows)
     }
 
-    /// Tries the inputs of `plan`, and what is below them.
+    /// Evaluates the inputs of `plan`, and all nodes below them, as positions for the semi join.
     fn below(&mut self, plan: &LogicalPlan, columns: &[usize], above: Above) -> Result<()> {
         for origin in origins(plan, columns) {
             let Some(columns) = origin.columns.into_iter().collect::<Option<Vec<usize>>>() else { continue };

@@ -1,6 +1,6 @@
-//! Column lineage: where in a plan the values of a column come from.
+//! Column lineage: which input columns the values of a plan's column come from.
 //!
-//! Columns are known by their place in a schema: names change on the way down, and may be ambiguous.
+//! Columns are identified by position, because names change on the way down and may be ambiguous.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Aggregate, BinaryExpr, Expr, Filter, Join, JoinType, LogicalPlan, Operator, Projection, SubqueryAlias};
 use quire_walk::Walk;
 
-/// Which input of a node.
+/// Identifies one input of a plan node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Input {
     Only,
@@ -17,22 +17,22 @@ pub(crate) enum Input {
     Right,
 }
 
-/// An input of a node, and for each column that was asked for the input's column with the same values.
+/// An input of a node, with its equivalent column, if any, for each of the requested output columns.
 #[derive(Debug)]
 pub(crate) struct Origin {
     pub(crate) input: Input,
     pub(crate) columns: Vec<Option<usize>>,
 }
 
-/// The inputs below which a test of `columns` may be done instead of above `plan`: it drops the same rows.
+/// Returns the inputs of `plan` into which a test of `columns` can be pushed without changing which rows it drops.
 ///
-/// Such a test sees a row of `columns` and nothing else, as a filter does, or a semi join with its other input fixed. It may sink below
-/// - a filter or a projection of these columns: both look at one row at a time;
-/// - an aggregate, where `columns` are group keys: it drops a group's rows all or none, so that no group changes;
-/// - an inner join: a pair is dropped by what its one row says. Where the join makes two columns equal, either row says it;
-/// - the side of an outer, semi or anti join whose rows are kept as they are.
+/// Such a test sees only one row of `columns`, like a filter, or a semi join with its other input fixed. It can be pushed below
+/// - a filter, or a projection of these columns, since both look at one row at a time;
+/// - an aggregate whose group keys include `columns`, since it then drops whole groups;
+/// - an inner join, into the side that has the columns, or either side if the join makes two columns equal;
+/// - the preserved side of an outer, semi or anti join.
 ///
-/// In each case a column's values above are among the origin's values below.
+/// In each case a column's values above are a subset of the origin's values below.
 pub(crate) fn origins(plan: &LogicalPlan, columns: &[usize]) -> Vec<Origin> {
     let only = |columns: Vec<Option<usize>>| vec![Origin { input: Input::Only, columns }];
     match plan {
@@ -51,7 +51,7 @@ pub(crate) fn origins(plan: &LogicalPlan, columns: &[usize]) -> Vec<Origin> {
     }
 }
 
-/// No grouping sets, in which a row is in several groups, and nothing that differs from one evaluation to the next.
+/// Whether an aggregate has no grouping sets, which put a row in several groups, and no volatile expressions.
 fn groups_plainly(aggregate: &Aggregate) -> bool {
     !aggregate.group_expr.iter().any(|key| matches!(key, Expr::GroupingSet(_)))
         && !aggregate.group_expr.iter().chain(&aggregate.aggr_expr).any(Expr::is_volatile)
@@ -83,9 +83,9 @@ fn join_origins(join: &Join, columns: &[usize]) -> Vec<Origin> {
     }
 }
 
-/// Pairs of a left and a right column that are equal, and not NULL, in every match of the join.
+/// Returns the pairs of a left and a right column that are equal, and not NULL, in every match of the join.
 ///
-/// Floating-point columns are left out: values that are equal may still be told apart (0 and -0).
+/// Floating-point columns are excluded, because equal values may still differ (0 and -0).
 pub(crate) fn equalities(join: &Join) -> Vec<(usize, usize)> {
     let (left, right) = (join.left.schema(), join.right.schema());
     let mut pairs = vec![];
@@ -112,7 +112,7 @@ pub(crate) fn equalities(join: &Join) -> Vec<(usize, usize)> {
     pairs
 }
 
-/// The column that `expr` is, under whatever name.
+/// Returns the index of the column that `expr` refers to, looking through aliases.
 fn column_of(expr: &Expr, schema: &DFSchema) -> Option<usize> {
     match expr {
         Expr::Column(column) => resolve(column, schema),
@@ -121,7 +121,7 @@ fn column_of(expr: &Expr, schema: &DFSchema) -> Option<usize> {
     }
 }
 
-/// The one column that the name means.
+/// Resolves a column name to its index in `schema`. Returns `None` if it is missing or ambiguous.
 pub(crate) fn resolve(name: &Column, schema: &DFSchema) -> Option<usize> {
     if name.relation.is_none() && schema.fields_with_unqualified_name(&name.name).len() > 1 {
         return None;
@@ -129,13 +129,13 @@ pub(crate) fn resolve(name: &Column, schema: &DFSchema) -> Option<usize> {
     schema.maybe_index_of_column(name)
 }
 
-/// A name that means the column and no other.
+/// Returns an unambiguous name for the column at this index, if it has one.
 pub(crate) fn name_of(column: usize, schema: &DFSchema) -> Option<Column> {
     let name = Column::from(schema.qualified_field(column));
     (resolve(&name, schema) == Some(column)).then_some(name)
 }
 
-/// Whether an expression says the same wherever it is put, and however often: no dice, no sub-query, nothing of an outer query.
+/// Whether an expression can be moved and repeated freely: it has no volatile call, no subquery and no outer reference.
 pub(crate) fn is_plain(expr: &Expr) -> bool {
     !expr
         .exists(|part| {
@@ -148,7 +148,7 @@ pub(crate) fn is_plain(expr: &Expr) -> bool {
         .expect("the test cannot fail")
 }
 
-/// An input of one of the nodes that [`origins`] goes through.
+/// Returns the given input of a node of a kind that [`origins`] passes through.
 pub(crate) fn input_of(plan: &LogicalPlan, which: Input) -> Option<&Arc<LogicalPlan>> {
     match (plan, which) {
         (
@@ -164,7 +164,7 @@ pub(crate) fn input_of(plan: &LogicalPlan, which: Input) -> Option<&Arc<LogicalP
     }
 }
 
-/// The node at the end of `path`, to be replaced by one with the same schema.
+/// Returns a mutable reference to the node at the end of `path`. Its replacement must have the same schema.
 pub(crate) fn node_at<'a>(plan: &'a mut Arc<LogicalPlan>, path: &[Input]) -> &'a mut Arc<LogicalPlan> {
     let mut here = plan;
     for which in path {

@@ -1,10 +1,11 @@
-//! A part that occurs more than once in a physical plan is computed once, and each place reads what it gave.
+//! Common subplan elimination: a subplan that occurs more than once in a physical plan is computed once, and each consumer reads its
+//! result.
 //!
-//! DataFusion plans a CTE again for each place that names it. The rule finds the parts that came out alike and puts a [`SharedExec`] on
-//! top of each. It looks at the whole plan, scalar sub-queries included, so it does not matter how the query said it. A join is not
-//! shared where the running filters that it would lose save more ([`cost`]).
+//! DataFusion plans a CTE again for each reference. The rule finds the subplans that came out equal and puts a [`SharedExec`] on top of
+//! each. It looks at the whole plan, including scalar subqueries, so it does not depend on how the query was written. A join is not shared
+//! if the runtime filters that it would lose save more ([`cost`]).
 //!
-//! Copies of a CTE whose values differ from call to call ([`copy_of`](crate::copy_of)) are shared in any case: there it is no matter of speed.
+//! Copies of a volatile CTE ([`copy_of`](crate::copy_of)) are always shared, because correctness requires it.
 
 mod batches;
 mod cost;
@@ -40,15 +41,16 @@ use cost::Costs;
 use exec::{Shared, SharedExec};
 use same::{repeatable, same};
 
-/// Whether two leaves of a plan (scans) give the same rows in the same partitions. Only their maker can tell; in doubt, they do not.
+/// A callback that tells whether two scans return the same rows in the same partitions. In doubt it must return false.
 pub type SameLeaf = Arc<dyn Fn(&dyn ExecutionPlan, &dyn ExecutionPlan) -> bool + Send + Sync>;
 
-/// Whether what is below is run for several places, by one of them.
+/// Whether the operator is a consumer of a shared subplan, which runs once for all its consumers.
 pub fn is_shared(plan: &dyn ExecutionPlan) -> bool {
     plan.is::<SharedExec>()
 }
 
-/// The rule. It must run before dynamic filters are pushed down; see [`physical_rules`](crate::physical_rules).
+/// The physical rule that computes repeated subplans once. It must run before dynamic filters are pushed down; see
+/// [`physical_rules`](crate::physical_rules).
 pub struct SharedSubplans {
     same_leaf: SameLeaf,
 }
@@ -91,12 +93,12 @@ impl PhysicalOptimizerRule for SharedSubplans {
     }
 }
 
-/// The iterations of a recursive query run its parts again and again, each time on other rows.
+/// Whether the operator is a recursive query, which runs its subplans repeatedly on different rows.
 fn runs_again(plan: &Arc<dyn ExecutionPlan>) -> bool {
     plan.is::<RecursiveQueryExec>()
 }
 
-/// Whether to keep what this operator gives is cheaper than to run it once more.
+/// Whether buffering this operator's output is cheaper than running it again.
 fn costly(plan: &Arc<dyn ExecutionPlan>) -> bool {
     match plan.downcast_ref::<AggregateExec>() {
         Some(aggregate) => matches!(aggregate.mode().output_mode(), AggregateOutputMode::Final) && !is_partial(aggregate),
@@ -104,12 +106,12 @@ fn costly(plan: &Arc<dyn ExecutionPlan>) -> bool {
     }
 }
 
-/// Whether it is one of several that have to give the same rows.
+/// Whether the operator is one of the copies of a volatile CTE, which must all return the same rows.
 fn is_copy(plan: &Arc<dyn ExecutionPlan>) -> bool {
     number_of(plan.as_ref()).is_some()
 }
 
-/// Parts that may be shared, from the top down.
+/// Collects the subplans that may be shared, from the top down.
 fn find(plan: &Arc<dyn ExecutionPlan>, is_candidate: fn(&Arc<dyn ExecutionPlan>) -> bool, found: &mut Vec<Arc<dyn ExecutionPlan>>) {
     if runs_again(plan) {
         return;
@@ -122,7 +124,7 @@ fn find(plan: &Arc<dyn ExecutionPlan>, is_candidate: fn(&Arc<dyn ExecutionPlan>)
     }
 }
 
-/// Whether two parts give the same rows.
+/// Whether two subplans return the same rows.
 fn alike(a: &Arc<dyn ExecutionPlan>, b: &Arc<dyn ExecutionPlan>, same_leaf: &SameLeaf) -> bool {
     match (number_of(a.as_ref()), number_of(b.as_ref())) {
         (None, None) => same(a, b, same_leaf) && repeatable(a),
@@ -130,12 +132,13 @@ fn alike(a: &Arc<dyn ExecutionPlan>, b: &Arc<dyn ExecutionPlan>, same_leaf: &Sam
     }
 }
 
-/// The rows in the partitions and the order of a copy that they stand for. Each copy was planned for its place, and what is above relies on it.
+/// Repartitions and sorts shared `rows` to match the `copy` that they replace. Each copy was planned for its position, and the operators
+/// above rely on its properties.
 fn arranged_as(copy: &Arc<dyn ExecutionPlan>, rows: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
     let (wanted, given) = (copy.output_partitioning(), rows.output_partitioning());
     let rows: Arc<dyn ExecutionPlan> = match wanted {
         _ if wanted.partition_count() == 1 && given.partition_count() > 1 => Arc::new(CoalescePartitionsExec::new(rows)),
-        // A key that is no column any more is of no use to anybody above.
+        // No operator above can use a hash key that is no longer a column.
         Partitioning::Hash(keys, _) if wanted != given && !keys.iter().any(|key| key.is::<UnKnownColumn>()) => {
             Arc::new(RepartitionExec::try_new(rows, wanted.clone())?)
         }
@@ -149,20 +152,20 @@ fn arranged_as(copy: &Arc<dyn ExecutionPlan>, rows: Arc<dyn ExecutionPlan>) -> R
     })
 }
 
-/// Which parts of a plan are alike.
+/// The candidate subplans of a plan, grouped into classes of equal subplans.
 #[derive(Default)]
 struct Parts {
-    /// By address: the place in `alike`.
+    /// Maps each candidate's address to the index of its class in `alike`.
     of: HashMap<*const (), usize>,
     alike: Vec<Alike>,
 }
 
-/// Parts that are alike.
+/// A class of equal subplans.
 struct Alike {
     first: Arc<dyn ExecutionPlan>,
-    /// How many of them there are; after [`Parts::choose`], how many read the shared rows.
+    /// The number of subplans in the class. After [`Parts::choose`], the number that read the shared result.
     uses: usize,
-    /// Set at the first of them.
+    /// The shared state and the subplan that computes it, set when the first member of the class is rewritten.
     shared: Option<(Arc<Shared>, Arc<dyn ExecutionPlan>)>,
 }
 
@@ -184,7 +187,8 @@ impl Parts {
         parts
     }
 
-    /// Decides which parts are shared. Each round gives up the outermost one that is cheaper apart, whose inner parts then have more places.
+    /// Decides which subplans are shared. Each round unshares the outermost subplan that is cheaper as separate copies, whose inner
+    /// subplans then have more consumers.
     fn choose(&mut self, plan: &Arc<dyn ExecutionPlan>, costs: &Costs) -> Result<()> {
         'rounds: while self.alike.iter().any(|part| part.uses > 1) {
             let mut places = vec![vec![]; self.alike.len()];
@@ -203,7 +207,8 @@ impl Parts {
         Ok(())
     }
 
-    /// Notes each part's places, as the filters that arrive there. What is in the second and later of parts alike will not run, and does not count.
+    /// Records, for each occurrence of a repeated subplan, the runtime filters that reach it. The contents of second and later occurrences
+    /// will not run and are skipped.
     fn find_places<'a>(&self, plan: &'a Arc<dyn ExecutionPlan>, mut filters: Vec<KeyFilter<'a>>, places: &mut [Vec<Vec<KeyFilter<'a>>>]) {
         if runs_again(plan) {
             return;
@@ -219,13 +224,13 @@ impl Parts {
         }
     }
 
-    /// The place in `alike` of a part that has several uses.
+    /// Returns the index of the subplan's class, if that class has several uses.
     fn repeated(&self, plan: &Arc<dyn ExecutionPlan>) -> Option<usize> {
         self.of.get(&address(plan)).copied().filter(|&part| self.alike[part].uses > 1)
     }
 
-    /// The plan in which parts alike are shared. All of them get the first one's input, so that the readers of a part within them are
-    /// the same whichever of them runs.
+    /// Rewrites the plan so that equal subplans are shared. All get the first one's input, so that nested shared subplans have the same
+    /// consumers whichever copy runs.
     fn share(&mut self, plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
         if runs_again(&plan) {
             return Ok(plan);

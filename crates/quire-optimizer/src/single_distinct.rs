@@ -9,7 +9,8 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 use quire_walk::Walk;
 
-/// Shows DataFusion's rule the calls without their aliases. The rule takes the result's names from the node's schema.
+/// A wrapper around DataFusion's `SingleDistinctToGroupBy` that removes aliases from the aggregate calls first. The rule takes the result's
+/// names from the node's schema.
 #[derive(Debug)]
 pub(crate) struct ThroughAliases(pub(crate) Arc<dyn OptimizerRule + Send + Sync>);
 
@@ -47,8 +48,8 @@ impl OptimizerRule for ThroughAliases {
     }
 }
 
-/// The rule applies each function to its own results, and names fields by their expressions. Sums beside a DISTINCT call are left to
-/// `distinct_counts`, which estimates the gain.
+/// Whether DataFusion's rule can split these calls correctly: it applies each function to its own results, and names fields after their
+/// expressions. Sums beside a DISTINCT call are left to `distinct_counts`, which estimates the gain.
 fn is_splittable(calls: &[Expr], keys: &[Expr]) -> bool {
     let mut names = HashSet::new();
     calls.iter().all(|call| matches!(call, Expr::AggregateFunction(call) if call.params.args.len() == 1 && (call.params.distinct || call.func.name() != "sum")))

@@ -4,10 +4,10 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use quire_walk::{PlanWalk, Walk};
 
-/// A plan's node costs the optimizer at least as much as this many nodes of an expression.
+/// The size of a plan node, measured in expression nodes. It costs the optimizer at least that much.
 const PLAN_NODE_SIZE: usize = 4;
 
-/// The number of an expression's nodes, with the sizes of its subqueries.
+/// Counts the nodes of an expression, including the sizes of its subqueries.
 pub fn expression_size(expr: &Expr) -> usize {
     let mut size = 0;
     let counted = expr.apply(|part| {
@@ -18,7 +18,7 @@ pub fn expression_size(expr: &Expr) -> usize {
     size
 }
 
-/// The size of a plan in nodes of expressions. A part that several nodes share counts for each, as the optimizer visits it for each.
+/// Returns the size of a plan in expression nodes. A shared subtree counts for each use, since the optimizer visits it for each.
 pub fn plan_size(plan: &LogicalPlan) -> usize {
     let mut size = 0;
     let counted = plan.apply(|node| {
@@ -32,7 +32,7 @@ pub fn plan_size(plan: &LogicalPlan) -> usize {
     size
 }
 
-/// The plan of the subquery that an expression is.
+/// Returns the plan of a subquery expression, or `None` for any other expression.
 pub(crate) fn subquery_plan(expr: &Expr) -> Option<&LogicalPlan> {
     let subquery = match expr {
         Expr::ScalarSubquery(subquery) => subquery,

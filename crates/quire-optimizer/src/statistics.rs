@@ -6,13 +6,12 @@ use std::sync::Arc;
 use datafusion::common::Statistics;
 use datafusion::logical_expr::{Expr, TableSource};
 
-/// Where rules learn what a table holds.
+/// The source of table statistics for optimizer rules.
 pub trait TableStatistics: Debug + Send + Sync {
-    /// Rows, and for each column of the table's schema distinct values, NULLs, least and greatest value; `None` for a table of which
-    /// nothing is known.
+    /// Returns a table's row count and each column's distinct count, null count, minimum and maximum, or `None` if nothing is known.
     fn of(&self, table: &dyn TableSource) -> Option<Arc<Statistics>>;
 
-    /// Whether it is known that the table has no row for which all of these are true.
+    /// Whether the table is known to have no row that satisfies all the conditions.
     fn excludes(&self, _table: &dyn TableSource, _conditions: &[Expr]) -> bool {
         false
     }

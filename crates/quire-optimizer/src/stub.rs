@@ -21,16 +21,16 @@ use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Par
 use futures::StreamExt;
 use futures::stream::BoxStream;
 
-/// Gives a partition's batches, with all of the table's columns, and whether they shall be in the order of the first.
+/// A test callback that returns a partition's batches with all columns, sorted by the first column if the flag is set.
 type Read = dyn Fn(usize, bool) -> BoxStream<'static, Result<RecordBatch>> + Send + Sync;
 
 #[derive(Clone)]
 pub(crate) struct StubTable {
     pub(crate) schema: SchemaRef,
     pub(crate) partitions: usize,
-    /// What scans say of their rows.
+    /// The statistics that scans of the test table report.
     pub(crate) statistics: Statistics,
-    /// Called when a partition is executed. Also what tells tables apart.
+    /// The callback that produces a partition's batches. Its address also identifies the table.
     pub(crate) read: Arc<Read>,
 }
 
@@ -121,13 +121,13 @@ impl ExecutionPlan for StubScan {
     }
 }
 
-/// Whether both scan the same columns of one table alike: a [`crate::SameLeaf`].
+/// Whether two test scans read the same columns of one table in the same way: a [`crate::SameLeaf`].
 pub(crate) fn same(a: &dyn ExecutionPlan, b: &dyn ExecutionPlan) -> bool {
     let (Some(a), Some(b)) = (a.downcast_ref::<StubScan>(), b.downcast_ref::<StubScan>()) else { return false };
     Arc::ptr_eq(&a.table.read, &b.table.read) && a.projection == b.projection && a.in_order == b.in_order
 }
 
-/// The scan in the order of an output column, if that is the table's first: a [`crate::LeafInOrder`].
+/// Returns the test scan sorted by an output column, if that is the table's first column: a [`crate::LeafInOrder`].
 pub(crate) fn in_order(plan: &dyn ExecutionPlan, column: usize) -> Result<Option<Arc<dyn ExecutionPlan>>> {
     let Some(scan) = plan.downcast_ref::<StubScan>() else { return Ok(None) };
     let is_first = scan.projection.get(column) == Some(&0);

@@ -1,14 +1,14 @@
-//! What may differ from call to call (`random()`, `nextval('s')`) is computed once for each row, and read from then on.
+//! Makes sure that volatile expressions (`random()`, `nextval('s')`) are computed once per row.
 //!
-//! Who names such a value and reads it twice reads one value. DataFusion 55.2 puts an expression where its name is read: physical
-//! `FilterPushdown` rewrites a filter above a projection in the projection's own terms, be it a condition or what a join or a sort makes while it
-//! runs, `PushDownFilter` does so with what is grouped by, and `OptimizeProjections` leaves a column out that nobody reads, though to compute it
-//! may be what it is there for. So a node stands above what gives such values, and no rule knows what is in it.
+//! A query that names such a value and reads it twice must see one value. DataFusion 55.2 inlines an expression wherever its name is read.
+//! Physical `FilterPushdown` rewrites a predicate or runtime filter above a projection in terms of the projection's expressions, and
+//! `PushDownFilter` does so for group keys. `OptimizeProjections` drops an unread column, although its side effect may be its purpose. So
+//! an opaque node stands above the operator that computes such values.
 //!
-//! A WITH query with such values gives the same rows wherever it is named. The planner makes a copy for each place. The copies have one number,
+//! A volatile WITH query returns the same rows for every reference. The planner makes a copy for each reference. The copies share a number,
 //! by which [`SharedSubplans`](crate::SharedSubplans) runs one of them for all.
 //!
-//! The same node is the fence above a column whose expression is too large to be copied: see [`with_fences`](crate::with_fences).
+//! The same node is the fence above a column whose expression is too large to be inlined: see [`with_fences`](crate::with_fences).
 
 use std::cmp::Ordering;
 use std::collections::HashSet;
@@ -31,7 +31,7 @@ use datafusion::physical_planner::{ExtensionPlanner, PhysicalPlanner};
 use quire_types::function_properties::{Properties, Property};
 use quire_walk::Walk;
 
-/// What the names of users' functions begin with in a plan.
+/// The prefix of the names of user-defined functions in a plan.
 pub const USER_FUNCTION: &str = "function:";
 
 /// Whether any part of an expression [is a varying call](is_varying_call).
@@ -46,32 +46,32 @@ pub fn is_varying_call(expr: &Expr) -> bool {
         || call.name().starts_with(USER_FUNCTION) && call.func.signature().volatility == Volatility::Volatile
 }
 
-/// The plan with its values computed once for each row. `varying` are the columns that may differ from call to call.
+/// Wraps a plan in a node that keeps its volatile columns, `varying`, from being computed more than once per row.
 pub fn once(input: LogicalPlan, varying: Vec<Column>) -> LogicalPlan {
     extension(Once { input, varying, copy_of: None, is_fence: false })
 }
 
-/// One of several copies that give the same rows: those of one number.
+/// Marks a plan as one of the copies of a volatile CTE. All copies with the same number return the same rows.
 pub fn copy_of(number: u64, input: LogicalPlan) -> LogicalPlan {
     extension(Once { input, varying: vec![], copy_of: Some(number), is_fence: false })
 }
 
-/// The plan with a node that keeps rules from replacing these columns by their expressions. A column that nothing reads is still left out.
+/// Wraps a plan in a node that keeps rules from inlining the expressions of these columns. An unread column is still pruned.
 pub(crate) fn fence(input: LogicalPlan, columns: Vec<Column>) -> LogicalPlan {
     extension(Once { input, varying: columns, copy_of: None, is_fence: true })
 }
 
-/// Whether the node holds volatile values.
+/// Whether the plan node is the barrier that keeps volatile values from being computed twice.
 pub fn is_once(plan: &LogicalPlan) -> bool {
     of_plan(plan).is_some_and(|once| !once.is_fence)
 }
 
-/// Whether the node is the fence above large expressions.
+/// Whether the plan node is a fence that keeps large expressions from being inlined.
 pub fn is_fence(plan: &LogicalPlan) -> bool {
     of_plan(plan).is_some_and(|once| once.is_fence)
 }
 
-/// Whether it is one of several copies.
+/// Whether the plan node marks one of the copies of a volatile CTE.
 pub(crate) fn is_copy(plan: &LogicalPlan) -> bool {
     of_plan(plan).is_some_and(|once| once.copy_of.is_some())
 }
@@ -81,7 +81,7 @@ fn of_plan(plan: &LogicalPlan) -> Option<&Once> {
     extension.node.as_any().downcast_ref()
 }
 
-/// Of an operator that is a copy: its number.
+/// Returns the number of the volatile CTE that the operator is a copy of, if it is one.
 pub(crate) fn number_of(plan: &dyn ExecutionPlan) -> Option<u64> {
     plan.downcast_ref::<OnceExec>()?.copy_of
 }
@@ -90,7 +90,7 @@ fn extension(node: Once) -> LogicalPlan {
     LogicalPlan::Extension(Extension { node: Arc::new(node) })
 }
 
-/// The node.
+/// The logical node that hides its input's expressions from optimizer rules, so that they are computed once per row.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Once {
     input: LogicalPlan,
@@ -122,7 +122,8 @@ impl UserDefinedLogicalNodeCore for Once {
         vec![]
     }
 
-    /// Conditions on other columns may choose rows before there are such values, as in PostgreSQL; not of rows that are for other places, too.
+    /// Blocks filter pushdown on the volatile columns. Predicates on other columns may run first, as in PostgreSQL, unless the rows are
+    /// shared with other copies.
     fn prevent_predicate_push_down_columns(&self) -> HashSet<String> {
         match self.copy_of {
             Some(_) => self.input.schema().fields().iter().map(|field| field.name().clone()).collect(),
@@ -165,7 +166,7 @@ fn shown(copy_of: Option<u64>, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     }
 }
 
-/// Makes an operator of the node.
+/// The extension planner that turns the compute-once node into its physical operator.
 #[derive(Debug)]
 pub struct OncePlanner;
 
@@ -186,7 +187,8 @@ impl ExtensionPlanner for OncePlanner {
     }
 }
 
-/// The operator with the names that the plan's columns have: the planner insists on that, and names columns of operators by their inputs.
+/// Renames an operator's columns to those of `schema`, with a projection if needed. The planner requires matching names, and names an
+/// operator's columns after its inputs.
 pub(crate) fn named_as(input: Arc<dyn ExecutionPlan>, schema: &Schema) -> Result<Arc<dyn ExecutionPlan>> {
     if schema.fields().iter().zip(input.schema().fields()).all(|(wanted, own)| wanted.name() == own.name()) {
         return Ok(input);
@@ -199,7 +201,7 @@ pub(crate) fn named_as(input: Arc<dyn ExecutionPlan>, schema: &Schema) -> Result
     Ok(Arc::new(ProjectionExec::try_new(named.collect::<Vec<_>>(), input)?))
 }
 
-/// Gives its input's rows in their order, and lets neither filters nor projections through: what an operator does unless it says otherwise.
+/// The physical compute-once barrier: passes its input's rows through, and lets no filter or projection be pushed below it.
 #[derive(Debug)]
 pub(crate) struct OnceExec {
     input: Arc<dyn ExecutionPlan>,
@@ -230,12 +232,12 @@ impl ExecutionPlan for OnceExec {
         Ok(TreeNodeRecursion::Continue)
     }
 
-    /// Copies say that they do not: a sort would be pushed below one of them, and that one might run for all.
+    /// Claims not to preserve order for a CTE copy. A sort would otherwise be pushed below one copy, which might then run for all.
     fn maintains_input_order(&self) -> Vec<bool> {
         vec![self.copy_of.is_none()]
     }
 
-    // By an exact number of rows `count(*)` would be answered without a call.
+    // With an exact row count, `count(*)` would be answered without evaluating the volatile calls.
     crate::gives_every_row!(|statistics| Arc::new(Statistics::to_inexact(Arc::unwrap_or_clone(statistics))));
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {

@@ -1,7 +1,7 @@
 //! Estimates what a partial aggregate saves and what it costs, in nanoseconds.
 //!
-//! A join's running filter removes rows without a partner already in the scan of its larger side. It passes a partial aggregate and drops
-//! whole groups there, so it lowers the number of rows but not the rows per group. The filter is lost where the groups become the smaller side.
+//! A join's runtime filter removes unmatched rows already in the scan of its larger side. It passes a partial aggregate and drops whole
+//! groups there, so it lowers the number of rows but not the rows per group. The filter is lost if the groups become the smaller side.
 
 use arrow::datatypes::DataType;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -13,33 +13,33 @@ use super::partial::Partial;
 use crate::estimate::{ROWS_MAX, column_of, contained, damped};
 use crate::{ColumnEstimate, Estimate, Estimator};
 
-/// A row finds its group in an array if it has one or two integer keys with a small range, and otherwise in a hash table.
+/// The cost of finding a row's group in an array, which is possible for one or two integer keys with a small range.
 const DENSE_ROW_NS: f64 = 4.0;
 const HASHED_ROW_NS: f64 = 12.0;
-/// An array with more slots misses the cache as a hash table does.
+/// The most slots of a group array. A larger array misses the cache like a hash table.
 const DENSE_SLOTS_MAX: f64 = 1e6;
-/// A text key is hashed and compared for each row.
+/// The extra cost per row of hashing and comparing a text key.
 const TEXT_KEY_NS: f64 = 12.0;
-/// A new group is stored, merged across partitions and emitted.
+/// The cost of a new group: storing it, merging it across partitions and emitting it.
 const GROUP_NS: f64 = 40.0;
-/// Each node of a call's expression makes one pass over a column.
+/// The cost per row of each node in an aggregate call's expression, which makes one pass over a column.
 const EXPRESSION_NS: f64 = 1.0;
-/// A join looks each row up and copies its columns.
+/// The cost of looking up one row in a join.
 const JOIN_ROW_NS: f64 = 15.0;
 const JOIN_COLUMN_NS: f64 = 5.0;
-/// A row that no running filter removes any more is decoded and passes the operators below the partial aggregate.
+/// The cost of a row that a runtime filter no longer removes: it is decoded and passes the operators below the partial aggregate.
 const UNFILTERED_ROW_NS: f64 = 30.0;
 
-/// With more groups per row, a small error in the distinct counts would leave nothing saved.
+/// The highest ratio of groups to rows for a partial aggregate. Above it, a small error in the distinct counts would cancel the saving.
 const GROUPS_PER_ROW_MAX: f64 = 0.6;
-/// The saving must be so many times the cost: estimates are not better than that.
+/// The factor by which a partial aggregate's saving must exceed its cost, to allow for estimation errors.
 const MARGIN: f64 = 1.5;
 
 /// A plan with the estimate of each node.
 pub(super) struct Estimated<'a> {
     pub(super) plan: &'a LogicalPlan,
     pub(super) inputs: Vec<Estimated<'a>>,
-    /// The most rows that this node or one below it gives.
+    /// The highest estimated row count of this node or any node below it.
     pub(super) rows_max: f64,
     estimate: Estimate,
 }
@@ -57,26 +57,26 @@ impl<'a> Estimated<'a> {
     }
 }
 
-/// The operators above some node, up to the final aggregate, as they run without a partial aggregate.
+/// The cost and runtime filters of the operators between a plan node and the final aggregate, without a partial aggregate.
 #[derive(Clone)]
 pub(super) struct Above {
-    /// A partial aggregate must get at least so many rows.
+    /// The fewest input rows for which a partial aggregate is considered.
     pub(super) rows_min: f64,
-    /// The part of their time that is proportional to the node's rows.
+    /// The time of the operators above that is proportional to the node's row count.
     time_ns: f64,
     filters: Vec<RunningFilter>,
 }
 
 #[derive(Clone)]
 struct RunningFilter {
-    /// The share of rows that pass.
+    /// The fraction of rows that pass the runtime filter.
     selectivity: f64,
     /// Rows of the build side per row of the probe side. The sides swap if the probe side shrinks to this share.
     build_share: f64,
 }
 
 impl Above {
-    /// The final aggregate alone.
+    /// Creates the cost context that consists of the final aggregate alone.
     pub(super) fn new(keys: &[&Expr], calls: &[Expr], input: &Estimated<'_>, rows_min: f64) -> Result<Above> {
         let mut columns = vec![];
         for key in keys {
@@ -85,7 +85,8 @@ impl Above {
         Ok(Above { rows_min, time_ns: input.estimate.rows * row_ns(&columns, calls)?, filters: vec![] })
     }
 
-    /// The operators above the input number `side` of `node`, which is this `join` and gives the columns of `partial`.
+    /// Extends the cost context by `join`, for its input number `side`. `node` is the join with its estimates, and `partial` determines its
+    /// output columns.
     pub(super) fn with_join(&self, join: &Join, node: &Estimated<'_>, side: usize, partial: &Partial) -> Above {
         let (own, other) = (&node.inputs[side], &node.inputs[1 - side]);
         let drops_unmatched = matches!(
@@ -105,12 +106,12 @@ impl Above {
         above
     }
 
-    /// The share of the node's rows that pass the running filters, if the node's estimate shrinks to the share `shrunk`.
+    /// Returns the fraction of the node's rows that pass the runtime filters, if the node's row estimate shrinks to the fraction `shrunk`.
     fn passing(&self, shrunk: f64) -> f64 {
         self.filters.iter().filter(|filter| filter.build_share < shrunk).map(|filter| filter.selectivity).product()
     }
 
-    /// What `partial` saves right above `input`, if it is possible there and clearly pays.
+    /// Returns the nanoseconds saved by placing `partial` directly above `input`, if that is possible and clearly pays off.
     pub(super) fn gain(&self, partial: &Partial, input: &Estimated<'_>) -> Result<Option<f64>> {
         let (schema, rows) = (input.plan.schema(), input.estimate.rows);
         let rows_before = rows * self.passing(1.0);
@@ -130,15 +131,15 @@ impl Above {
     }
 }
 
-/// How many combinations of independent columns, with so many values each, occur in so many rows (Cardenas 1975). Correlated columns have
-/// fewer, so this errs against the partial aggregate.
+/// Estimates how many combinations of independent columns with these distinct counts occur in `rows` rows (Cardenas 1975). Correlated
+/// columns have fewer, so this errs against the partial aggregate.
 fn groups(values: &[f64], rows: f64) -> f64 {
     let combinations = values.iter().product::<f64>().min(ROWS_MAX);
     let occupied = -combinations * (-rows / combinations).exp_m1();
     values.iter().copied().fold(occupied, f64::max)
 }
 
-/// The time in which an aggregate takes up one row.
+/// Estimates the nanoseconds that an aggregate spends on one input row.
 fn row_ns(keys: &[(DataType, ColumnEstimate)], calls: &[Expr]) -> Result<f64> {
     let slots: Option<f64> = keys.iter().map(|(_, key)| Some(integer(key.max.as_ref()?)? - integer(key.min.as_ref()?)? + 1.0)).product();
     let texts = keys.iter().filter(|(ty, _)| !ty.is_primitive() && *ty != DataType::Boolean).count();

@@ -1,6 +1,7 @@
-//! Proves from types alone that an aggregate call fails on no rows.
+//! Proves from types alone that an aggregate call cannot fail on any row.
 //!
-//! [`may_fail`](crate::may_fail) lists what people guard against, and leaves overflows out. This module lists what is safe instead.
+//! [`may_fail`](crate::may_fail) lists the operations that queries guard against, and ignores overflows. This module lists the safe
+//! operations instead.
 
 use arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType};
 use datafusion::common::{DFSchema, Result};
@@ -8,15 +9,15 @@ use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator};
 use quire_walk::Walk;
 
 const DIGITS_MAX: i32 = DECIMAL128_MAX_PRECISION as i32;
-/// The type of a sum has room for so many digits more than its addends have.
+/// The number of digits by which the type of a numeric sum exceeds that of its addends.
 const SUM_DIGITS: i32 = 10;
 
-/// Whether the call, with its argument and its FILTER, has a result for any rows of `schema`.
+/// Whether an aggregate call, including its argument and FILTER, cannot fail on any rows of `schema`.
 pub(super) fn is_infallible(call: &Expr, schema: &DFSchema) -> Result<bool> {
     Ok(!call.exists(|part| Ok(!is_safe(part, schema)?))?)
 }
 
-/// Whether the outermost operation cannot fail.
+/// Whether the outermost operation of an expression cannot fail.
 fn is_safe(expr: &Expr, schema: &DFSchema) -> Result<bool> {
     use Operator::{And, Eq, Gt, GtEq, IsDistinctFrom, IsNotDistinctFrom, Lt, LtEq, Minus, Multiply, NotEq, Or, Plus};
     let has_room = |expr: &Expr, more: i32| -> Result<bool> {
@@ -46,7 +47,7 @@ fn is_safe(expr: &Expr, schema: &DFSchema) -> Result<bool> {
     })
 }
 
-/// How many digits numbers have at most, before and after the point.
+/// The most digits that a numeric type has before and after the decimal point.
 #[derive(Clone, Copy)]
 struct Digits {
     whole: i32,

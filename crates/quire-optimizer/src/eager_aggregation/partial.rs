@@ -12,22 +12,22 @@ use super::infallible::is_infallible;
 use super::split::{Split, arguments, as_states, is_bytewise, is_repeatable, is_state, state, unaliased};
 use crate::shape::name_of;
 
-/// A partial aggregate of the rows of some node.
+/// The group keys and calls of a partial aggregate over some plan node.
 #[derive(Clone)]
 pub(super) struct Partial {
-    /// The node's columns that the operators above it read.
+    /// The group keys: the node's columns that the operators above it read.
     pub(super) keys: BTreeSet<usize>,
     pub(super) calls: Vec<Expr>,
 }
 
 impl Partial {
-    /// The partial aggregate right below the final one, which groups rows of `schema` by `keys`.
+    /// Creates the partial aggregate directly below the final aggregate, which groups rows of `schema` by `keys`.
     pub(super) fn new(keys: &[&Expr], split: &Split, schema: &DFSchema) -> Partial {
         let keys = keys.iter().copied().chain(&split.finals).flat_map(|expr| columns_read(expr, schema)).collect();
         Partial { keys, calls: split.partials.clone() }
     }
 
-    /// The partial aggregate of the input number `side` of `node` that can replace this one of `node` itself.
+    /// Pushes this partial aggregate through `node` to its input number `side`. Returns `None` if that would not be equivalent.
     pub(super) fn below(&self, node: &LogicalPlan, side: usize) -> Result<Option<Partial>> {
         let inputs = node.inputs();
         // The states of another partial aggregate have the same names.
@@ -68,7 +68,8 @@ impl Partial {
         }
     }
 
-    /// Moves below a node that evaluates `conditions`, and whose `output` has the columns of `input` from `offset` on.
+    /// Pushes this partial aggregate below a node that evaluates `conditions`, and whose `output` has the columns of `input` from `offset`
+    /// on.
     fn shifted(&self, output: &DFSchema, input: &DFSchema, offset: usize, conditions: &[&Expr]) -> Result<Option<Partial>> {
         if !conditions.iter().copied().all(is_repeatable) {
             return Ok(None);
@@ -80,7 +81,7 @@ impl Partial {
         Ok(calls.map(|calls| Partial { keys, calls }))
     }
 
-    /// The calls with each column of `schema` replaced by its source; `None` if a column has none.
+    /// Returns the aggregate calls with each column of `schema` replaced by its `source`, or `None` if a column has no source.
     fn calls_reading(&self, schema: &DFSchema, source: &dyn Fn(usize) -> Option<Expr>) -> Result<Option<Vec<Expr>>> {
         let (mut calls, mut is_complete) = (vec![], true);
         for call in &self.calls {
@@ -100,13 +101,14 @@ impl Partial {
         !self.keys.is_empty() && self.keys.iter().all(|key| is_bytewise(schema.field(*key)) && name_of(*key, schema).is_some())
     }
 
-    /// The aggregate itself. Its keys keep their names, by which the running filters of joins pass it.
+    /// Builds the plan node of the partial aggregate over `input`. Its keys keep their names, so that runtime filters of joins can pass it.
     pub(super) fn aggregate(&self, input: &LogicalPlan) -> Result<LogicalPlan> {
         let keys = self.keys.iter().map(|key| Expr::Column(Column::from(input.schema().qualified_field(*key)))).collect();
         Aggregate::try_new(Arc::new(input.clone()), keys, as_states(&self.calls)).map(LogicalPlan::Aggregate)
     }
 
-    /// A node that [`below`](Self::below) has passed, over the grouped `input`. It gives at least the keys and the states.
+    /// Rebuilds a node that [`below`](Self::below) has passed, over the grouped `input`. The result has at least the keys and the partial
+    /// states.
     pub(super) fn rebuilt(&self, node: &LogicalPlan, side: usize, input: LogicalPlan) -> Result<LogicalPlan> {
         let input = Arc::new(input);
         match node {
@@ -127,7 +129,7 @@ impl Partial {
     }
 }
 
-/// The columns of `schema` that an expression reads. It may read others too: states, or the other side of a join.
+/// Returns the columns of `schema` that an expression reads. Its other columns, such as states or the other side of a join, are ignored.
 fn columns_read(expr: &Expr, schema: &DFSchema) -> Vec<usize> {
     expr.column_refs().into_iter().filter_map(|column| schema.maybe_index_of_column(column)).collect()
 }

@@ -12,8 +12,8 @@ use quire_types::SqlType;
 use crate::shape::is_plain;
 use crate::varies;
 
-/// The results of partial and final calls have these names, with a number. The names depend on nothing else, so that equal subqueries
-/// still get equal plans and can be shared.
+/// The name prefix of the results of partial calls. The names depend only on a number, so that equal subqueries still get equal plans and
+/// can be shared.
 const STATE: &str = "quire:partial_";
 const MERGED: &str = "quire:merged_";
 
@@ -21,17 +21,17 @@ pub(super) fn is_state(name: &str) -> bool {
     name.starts_with(STATE)
 }
 
-/// The result of the partial call with this number.
+/// Returns a reference to the result column of the partial call with this number.
 pub(super) fn state(number: usize) -> Expr {
     Expr::Column(Column::from_name(format!("{STATE}{number}")))
 }
 
-/// Partial calls under the names of their states.
+/// Aliases each partial call with the name of its state column.
 pub(crate) fn as_states(calls: &[Expr]) -> Vec<Expr> {
     calls.iter().enumerate().map(|(number, call)| call.clone().alias(format!("{STATE}{number}"))).collect()
 }
 
-/// Whether values of the field are equal only if their bytes are. Floats, numerics of any length, intervals and `citext` are not so.
+/// Whether values of the field are equal only if their bytes are. That is false for floats, unconstrained numerics, intervals and `citext`.
 pub(crate) fn is_bytewise(field: &Field) -> bool {
     use SqlType::{Bool, Bytea, Char, Date, Enum, Int2, Int4, Int8, Numeric, Text, Time, Timestamp, Timestamptz, Uuid, Varchar};
     let Some(ty) = SqlType::of_field(field) else { return false };
@@ -40,7 +40,7 @@ pub(crate) fn is_bytewise(field: &Field) -> bool {
     is_listed && (ty.arrow() == *field.data_type() || *field.data_type() == DataType::Utf8)
 }
 
-/// Whether it does not matter how often an expression is evaluated for equal rows.
+/// Whether an expression returns the same value for equal rows, however often it is evaluated.
 pub(super) fn is_repeatable(expr: &Expr) -> bool {
     is_plain(expr) && !varies(expr)
 }
@@ -52,7 +52,7 @@ pub(crate) fn unaliased(expr: &Expr) -> &Expr {
     }
 }
 
-/// The index of an expression in a list, to which it is added if it is new.
+/// Returns the index of an expression in `list`, appending it if it is new.
 pub(crate) fn interned(list: &mut Vec<Expr>, expr: Expr) -> usize {
     if let Some(index) = list.iter().position(|known| *known == expr) {
         return index;
@@ -65,7 +65,7 @@ pub(crate) fn call_of(function: Arc<AggregateUDF>, argument: Expr) -> Expr {
     Expr::AggregateFunction(AggregateFunction::new_udf(function, vec![argument], false, None, vec![], None))
 }
 
-/// The aggregate's calls, if two steps give exactly the result of one. Each has one argument.
+/// Returns the aggregate's calls if they can be computed in two steps with exactly the same result. Each has one argument.
 pub(crate) fn calls(aggregate: &Aggregate) -> Result<Option<Vec<&AggregateFunction>>> {
     let schema = aggregate.input.schema().as_ref();
     let mut calls = vec![];
@@ -85,12 +85,14 @@ pub(crate) fn calls(aggregate: &Aggregate) -> Result<Option<Vec<&AggregateFuncti
     Ok(aggregate.group_expr.iter().chain(&aggregate.aggr_expr).all(is_repeatable).then_some(calls))
 }
 
-/// What is left to the final step, where it can read both sides of a join. DISTINCT calls always are.
+/// The parts of aggregate calls that are deferred to the final step, where both sides of a join are available. DISTINCT calls are always
+/// deferred.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Late {
-    /// The conditions of FILTER and CASE: `sum(CASE WHEN c THEN x END)` becomes `sum(CASE WHEN c THEN state END)` above `sum(x)`.
+    /// Whether the conditions of FILTER and CASE are deferred: `sum(CASE WHEN c THEN x END)` becomes `sum(CASE WHEN c THEN state END)`
+    /// above `sum(x)`.
     conditions: bool,
-    /// `min`, `max`, `bool_and` and `bool_or`, to which duplicates mean nothing.
+    /// Whether `min`, `max`, `bool_and` and `bool_or`, which ignore duplicates, are deferred to the final step.
     extremes: bool,
 }
 
@@ -103,19 +105,19 @@ impl Late {
     ];
 }
 
-/// The calls of an aggregate in two steps. No list has a call twice.
+/// The calls of an aggregate, split into partial and final calls. Neither list has duplicates.
 #[derive(Default, PartialEq)]
 pub(crate) struct Split {
     pub(crate) partials: Vec<Expr>,
     pub(crate) finals: Vec<Expr>,
     /// For each original call, the index of its final call.
     results: Vec<usize>,
-    /// Whether some final call is an original one.
+    /// Whether some original call was left unsplit in the final step.
     has_whole: bool,
 }
 
 impl Split {
-    /// Splits the result of [`calls`], whose arguments read `schema`.
+    /// Splits the aggregate calls returned by [`calls`], whose arguments read `schema`, into partial and final calls.
     pub(crate) fn new(calls: &[&AggregateFunction], late: Late, schema: &DFSchema) -> Result<Split> {
         let mut split = Split::default();
         for &call in calls {
@@ -170,20 +172,20 @@ impl Split {
         !self.has_whole
     }
 
-    /// The final aggregate.
+    /// Builds the final aggregate, which merges the partial states by `keys`.
     pub(crate) fn grouped(&self, input: LogicalPlan, keys: Vec<Expr>) -> Result<LogicalPlan> {
         let calls = self.finals.iter().enumerate().map(|(number, call)| call.clone().alias(format!("{MERGED}{number}")));
         Aggregate::try_new(Arc::new(input), keys, calls.collect()).map(LogicalPlan::Aggregate)
     }
 
-    /// What the final aggregate gives if it [only merges](Self::only_merges) and each of its groups has one row.
+    /// Builds a projection that replaces the final aggregate, if that [only merges](Self::only_merges) and each of its groups has one row.
     pub(super) fn ungrouped(&self, input: LogicalPlan, keys: &[&Expr]) -> Result<LogicalPlan> {
         let values =
             self.finals.iter().flat_map(arguments).enumerate().map(|(number, value)| value.clone().alias(format!("{MERGED}{number}")));
         Projection::try_new(keys.iter().copied().cloned().chain(values).collect(), Arc::new(input)).map(LogicalPlan::Projection)
     }
 
-    /// Gives the rows of the final step the schema of the `original` aggregate.
+    /// Projects the output of the final step to the schema of the `original` aggregate.
     pub(crate) fn finished(&self, merged: LogicalPlan, original: &Aggregate) -> Result<LogicalPlan> {
         let schema = merged.schema().as_ref();
         let keys = schema.fields().len() - self.finals.len();
@@ -206,7 +208,7 @@ impl Split {
     }
 }
 
-/// The arguments of an aggregate call.
+/// Returns the arguments of an aggregate call.
 pub(super) fn arguments(call: &Expr) -> &[Expr] {
     match call {
         Expr::AggregateFunction(call) => &call.params.args,

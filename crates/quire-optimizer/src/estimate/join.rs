@@ -6,16 +6,15 @@ use datafusion::logical_expr::{Expr, Join};
 
 use super::{ColumnEstimate, Estimate, column_of, damped, predicate};
 
-/// An anti join never takes all rows, whatever the keys' numbers say: that keys are contained is a guess.
+/// The smallest fraction of rows that an anti join is estimated to keep, because key containment is only an assumption.
 const ANTI_LEFT_MIN: f64 = 0.1;
-/// A filter over both sides of which nothing can be said.
+/// The selectivity assumed for a join filter that cannot be analyzed.
 const UNKNOWN_FILTER: f64 = 1.0 / 3.0;
 
-/// How many different values a join's keys have together, given for each key how many it has on the side that has more.
+/// Estimates the combined distinct count of a join's keys. `keys` has each key's distinct count on the side that has more.
 ///
-/// Keys of several columns are correlated: that of a table of parts' suppliers has not parts times suppliers values but as many as the
-/// table has rows. So the product is damped, and not above the rows of the smaller table ([`rows_of_smaller`]), but never below the one
-/// largest key's.
+/// The columns of a composite key are correlated: a table of parts' suppliers has as many keys as rows, not parts times suppliers. So the
+/// product is damped and capped at the rows of the smaller table ([`rows_of_smaller`]), but is never below the largest single key's count.
 pub(crate) fn different_keys(keys: Vec<f64>, rows_of_smaller: f64) -> f64 {
     let largest = keys.iter().copied().fold(1.0, f64::max);
     match keys.len() {
@@ -24,8 +23,8 @@ pub(crate) fn different_keys(keys: Vec<f64>, rows_of_smaller: f64) -> f64 {
     }
 }
 
-/// What the smaller of two tables has of rows whose keys can be on both sides. What was left out of one side alone does not count: the other
-/// side's keys are of all rows.
+/// Estimates how many rows of a join's smaller table have keys that can occur on both sides. A filter on only one side does not count,
+/// because the other side's keys still range over all rows.
 pub(crate) fn rows_of_smaller<'a>(keys: impl Iterator<Item = (&'a ColumnEstimate, &'a ColumnEstimate)>) -> f64 {
     let (mut left, mut right, mut share) = (1.0_f64, 1.0_f64, 1.0);
     for (l, r) in keys {
@@ -37,10 +36,10 @@ pub(crate) fn rows_of_smaller<'a>(keys: impl Iterator<Item = (&'a ColumnEstimate
     left.min(right) * share
 }
 
-/// The share of a semi join's left rows that find a match.
+/// Estimates the fraction of a semi join's left rows that find a match.
 ///
-/// `keys` tells for each key how many values it has left and right; the fewer are contained in the more. `filter` is the share of pairs of
-/// equal keys that pass the join's further condition: a row is out only if all its `right_rows / right keys` partners fail it.
+/// `keys` has each key's distinct counts on the left and the right; the smaller set is assumed to be contained in the larger. `filter` is
+/// the selectivity of the join's further condition. A row is dropped only if all its `right_rows / right keys` partners fail that.
 pub(crate) fn contained(keys: &[(f64, f64)], right_rows: f64, filter: f64) -> f64 {
     let right_keys = different_keys(keys.iter().map(|k| k.1).collect(), right_rows).max(1.0);
     let found = keys.iter().map(|(left, right)| (right / left.max(1.0)).min(1.0)).fold(1.0, f64::min);
@@ -49,18 +48,18 @@ pub(crate) fn contained(keys: &[(f64, f64)], right_rows: f64, filter: f64) -> f6
     if right_rows < 1.0 { found * right_rows } else { found * passed }
 }
 
-/// The share of an anti join's left rows that stay, if a semi join would keep `contained` of them.
+/// Estimates the fraction of left rows that an anti join keeps, given the fraction `contained` that a semi join would keep.
 pub(crate) fn not_contained(contained: f64) -> f64 {
     (1.0 - contained).max(ANTI_LEFT_MIN)
 }
 
-/// One pair of keys: what is known of it on each side.
+/// The column estimates of one join key on its left and right side.
 struct Key {
     left: ColumnEstimate,
     right: ColumnEstimate,
 }
 
-/// What a join gives of inputs that give this.
+/// Estimates the output of a join from the estimates of its inputs.
 pub(super) fn joined(join: &Join, left: Estimate, right: Estimate) -> Estimate {
     let key =
         |(l, r): &(Expr, Expr)| Key { left: column_of(l, join.left.schema(), &left), right: column_of(r, join.right.schema(), &right) };
@@ -79,7 +78,7 @@ pub(super) fn joined(join: &Join, left: Estimate, right: Estimate) -> Estimate {
         JoinType::RightSemi => left_with_keys(right, right_found),
         JoinType::LeftAnti => left_with_keys(left, not_contained(left_found)),
         JoinType::RightAnti => left_with_keys(right, not_contained(right_found)),
-        // The mark is the one column more; the schema's length adds it.
+        // The mark is one more column, which is added later from the schema's length.
         JoinType::LeftMark => left,
         JoinType::RightMark => right,
         JoinType::Inner => both(left, right, inner),
@@ -98,7 +97,7 @@ pub(super) fn joined(join: &Join, left: Estimate, right: Estimate) -> Estimate {
     }
 }
 
-/// Rows of an inner join without its filter.
+/// Estimates the row count of an inner join before its filter.
 fn inner_rows(keys: &[Key], null_equality: NullEquality, left: &Estimate, right: &Estimate) -> f64 {
     let larger = keys.iter().map(|k| k.left.distinct.max(k.right.distinct)).collect();
     let different = different_keys(larger, rows_of_smaller(keys.iter().map(|k| (&k.left, &k.right)))).max(1.0);
@@ -109,7 +108,7 @@ fn inner_rows(keys: &[Key], null_equality: NullEquality, left: &Estimate, right:
     left.rows * right.rows / different * not_null
 }
 
-/// The share of pairs that pass the filter of a join.
+/// Estimates the selectivity of a join's filter on the pairs of rows.
 fn filter_share(join: &Join, left: &Estimate, right: &Estimate) -> f64 {
     let Some(filter) = &join.filter else { return 1.0 };
     let schema: DFSchema = match join.left.schema().join(join.right.schema()) {
@@ -126,14 +125,15 @@ fn left_with_keys(side: Estimate, share: f64) -> Estimate {
     side.thinned(rows)
 }
 
-/// Both sides' columns. A side that gives fewer rows than it had has lost values; rows that occur more often lose none.
+/// Combines the column estimates of both sides of a join with `rows` rows. A side that loses rows loses distinct values; repeated rows lose
+/// none.
 fn both(left: Estimate, right: Estimate, rows: f64) -> Estimate {
     let mut columns = left.thinned(rows).columns;
     columns.extend(right.thinned(rows).columns);
     Estimate { rows, columns }
 }
 
-/// The columns of an outer join's optional side: NULL in `alone` more rows.
+/// Adjusts the null fractions of an outer join's nullable side for `alone` unmatched rows.
 fn with_nulls(mut side: Estimate, alone: f64, matched: f64) -> Estimate {
     let rows = (alone + matched).max(1.0);
     for column in &mut side.columns {

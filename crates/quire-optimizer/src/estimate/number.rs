@@ -2,9 +2,9 @@
 
 use datafusion::common::ScalarValue;
 
-/// A value's place on a line, for interpolation: numbers as they are, points in time in seconds, strings by their first bytes.
+/// Maps a value to a number for interpolation: numbers to themselves, dates and times to seconds, strings by their first bytes.
 ///
-/// Values of different types that SQL can compare are on the same line (a date and a timestamp, a decimal and an integer).
+/// Types that SQL can compare share a scale, such as a date and a timestamp, or a decimal and an integer.
 pub(super) fn number(value: &ScalarValue) -> Option<f64> {
     let number = match value {
         ScalarValue::Boolean(v) => f64::from(u8::from((*v)?)),
@@ -39,7 +39,7 @@ pub(super) fn number(value: &ScalarValue) -> Option<f64> {
     number.is_finite().then_some(number)
 }
 
-/// The first six bytes as a number: as many as a double holds exactly.
+/// Reads the first six bytes as a number, which is as many as a double holds exactly.
 fn first_bytes(bytes: &[u8]) -> f64 {
     (0..6).fold(0.0, |number, index| number * 256.0 + f64::from(bytes.get(index).copied().unwrap_or(0)))
 }

@@ -1,4 +1,4 @@
-//! The share of rows for which a predicate is true.
+//! Selectivity estimates of predicates.
 
 use std::collections::BTreeMap;
 
@@ -11,40 +11,40 @@ use super::number::number;
 use super::{ColumnEstimate, Estimate, share};
 use crate::open_constant::constant;
 
-/// A predicate of which nothing is known; also one end of a range over a column without bounds.
+/// The default selectivity of an unknown predicate, and of a one-sided range on a column without bounds.
 const UNKNOWN: f64 = 1.0 / 3.0;
-/// An expression equal to a value, where the expression's different values are not known.
+/// The selectivity of an equality on an expression whose distinct count is unknown.
 const UNKNOWN_EQUAL: f64 = 0.05;
-/// Both ends of a range over a column without bounds.
+/// The selectivity of a two-sided range on a column without bounds.
 const UNKNOWN_BETWEEN: f64 = 0.1;
 const UNKNOWN_NULL: f64 = 0.05;
-/// LIKE 'x%' and LIKE '%x%'; each further fragment of a pattern takes `LIKE_FRAGMENT` of the rest.
+/// The selectivity of `LIKE 'x%'`. Each further fragment of a pattern multiplies it by `LIKE_FRAGMENT`.
 const LIKE_PREFIX: f64 = 0.05;
 const LIKE_CONTAINS: f64 = 0.1;
 const LIKE_FRAGMENT: f64 = 0.3;
 const SUBQUERY: f64 = 0.5;
 
-/// The share of rows for which several predicates hold, and what is then known of the columns.
+/// The selectivity of a conjunction of predicates, with the value ranges that it leaves each column.
 pub(super) struct Conjunction {
     pub(super) selectivity: f64,
     ranges: BTreeMap<usize, Range>,
 }
 
-/// What predicates leave of one column's values.
+/// The bounds and number of values that predicates leave a column.
 #[derive(Default)]
 struct Range {
     low: Option<(f64, ScalarValue)>,
     high: Option<(f64, ScalarValue)>,
-    /// At most so many different values, by equality or an IN list.
+    /// The most distinct values that an equality or IN list leaves the column.
     values: Option<f64>,
-    /// The share of the non-NULL rows that are within the range.
+    /// The fraction of the column's non-null rows that are within the range.
     share: f64,
 }
 
-/// The share of rows for which all `predicates` hold.
+/// Estimates the selectivity of a conjunction of `predicates`.
 ///
-/// Ranges over one column are put together first, for `a > 5 AND a < 6` is one predicate and not two. What remains is taken as correlated:
-/// the most selective counts whole, the next by its square root, and so on.
+/// Ranges on one column are combined first, since `a > 5 AND a < 6` is one predicate. The rest are assumed to be correlated: the most
+/// selective counts fully, the next by its square root, and so on.
 pub(super) fn conjunction(predicates: &[&Expr], schema: &DFSchema, input: &Estimate) -> Conjunction {
     let mut ranges: BTreeMap<usize, Range> = BTreeMap::new();
     let mut shares = vec![];
@@ -83,7 +83,7 @@ pub(super) fn conjunction(predicates: &[&Expr], schema: &DFSchema, input: &Estim
 }
 
 impl Conjunction {
-    /// Columns that were compared have no NULLs left, and only values within the range.
+    /// Narrows column estimates by the conjunction: a compared column has no NULLs left, and only values within its range.
     pub(super) fn narrow(&self, columns: &mut [ColumnEstimate]) {
         for (index, range) in &self.ranges {
             let Some(column) = columns.get_mut(*index) else { continue };
@@ -117,7 +117,7 @@ fn merge(bound: &mut Bound, with: Bound, tighter: fn(f64, f64) -> f64) {
     }
 }
 
-/// A range over one column whose bounds can be interpolated: its column, low and high end.
+/// Returns the column index and the lower and upper bound of a range predicate on one column, if the bounds can be interpolated.
 fn range(predicate: &Expr, schema: &DFSchema, input: &Estimate) -> Option<(usize, Bound, Bound)> {
     let end = |expr: &Expr| constant(expr).and_then(|value| Some((number(&value)?, value.into_owned())));
     let (index, low, high) = match predicate {
@@ -140,7 +140,7 @@ fn range(predicate: &Expr, schema: &DFSchema, input: &Estimate) -> Option<(usize
     Some((index, low, high))
 }
 
-/// The share of a column's non-NULL rows within `range`.
+/// Estimates the fraction of a column's non-null rows that are within `range`.
 fn within(range: &Range, column: &ColumnEstimate, rows: f64) -> f64 {
     let (low, high) = (range.low.as_ref().map(|l| l.0), range.high.as_ref().map(|h| h.0));
     let bounds = (column.min.as_ref().and_then(number), column.max.as_ref().and_then(number));
@@ -156,12 +156,12 @@ fn within(range: &Range, column: &ColumnEstimate, rows: f64) -> f64 {
     if max > min { share((high - low) / (max - min)).max(least).min(1.0) } else { 1.0 }
 }
 
-/// A share for what statistics say does not exist: they may be older than the rows.
+/// Returns the selectivity of a single row. It is used for values that statistics exclude, because statistics may be stale.
 fn one_row(rows: f64) -> f64 {
     1.0 / rows.max(1.0)
 }
 
-/// A column that a predicate leaves only a few values, and how many.
+/// Returns the column that a predicate restricts to a list of values, and the length of that list.
 fn listed(predicate: &Expr, schema: &DFSchema) -> Option<(usize, f64)> {
     match predicate {
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) => match (column_index(left, schema), column_index(right, schema)) {
@@ -190,7 +190,7 @@ fn listed(predicate: &Expr, schema: &DFSchema) -> Option<(usize, f64)> {
     }
 }
 
-/// The share of rows for which one predicate, not a conjunction's several, holds.
+/// Estimates the selectivity of a single predicate.
 fn one(predicate: &Expr, schema: &DFSchema, input: &Estimate) -> f64 {
     let nested = |expr: &Expr| conjunction(&split_conjunction(expr), schema, input).selectivity;
     let nulls = |expr: &Expr| match column(expr, schema, input) {
@@ -252,7 +252,7 @@ fn one(predicate: &Expr, schema: &DFSchema, input: &Estimate) -> f64 {
     share(selectivity)
 }
 
-/// What a call of `quire_among` or `quire_not_among` looks for, in how many items, and whether it is to be none of them.
+/// Returns the tested value, the list length and the negation flag of a call of `quire_among` or `quire_not_among`.
 fn among(call: &ScalarFunction) -> Option<(&Expr, f64, bool)> {
     let negated = match call.func.name() {
         "quire_among" => false,
@@ -304,7 +304,8 @@ fn like(like: &Like, schema: &DFSchema, input: &Estimate) -> f64 {
     if like.negated { 1.0 - matches } else { matches }
 }
 
-/// The column that an expression is, casts and comparison keys seen through: they keep how many values there are, and their order.
+/// Returns the index of the column that an expression refers to, looking through casts and comparison keys, which preserve distinct counts
+/// and order.
 pub(super) fn column_index(expr: &Expr, schema: &DFSchema) -> Option<usize> {
     match expr {
         Expr::Column(column) => schema.maybe_index_of_column(column),

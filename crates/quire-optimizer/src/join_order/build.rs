@@ -1,4 +1,4 @@
-//! Makes a plan of an order of joins.
+//! Builds a logical plan from a join tree.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use datafusion::logical_expr::{Expr, Filter, Join, LogicalPlan, Projection};
 use super::cluster::{Cluster, ColumnId, Mask, Tree};
 use super::graph::{Class, Graph, is_subset};
 
-/// The plan of `tree`, with the fields of `schema`: the cluster's, in their order and by their names.
+/// Builds the plan of a join tree, projected to the cluster's original `schema`.
 pub(super) fn build(graph: &Graph, tree: &Tree, schema: &DFSchemaRef) -> Result<LogicalPlan> {
     let (mut plan, _) = node(graph, tree)?;
     // Conditions without columns belong to no join.
@@ -28,12 +28,12 @@ pub(super) fn build(graph: &Graph, tree: &Tree, schema: &DFSchemaRef) -> Result<
             false => Expr::Column(column).alias_qualified(qualifier.cloned(), field.name().clone()),
         }
     });
-    // The cluster's rows are the same, and so are the properties that its schema tells of them.
+    // The cluster returns the same rows, so the properties in its schema still hold.
     let projection = Projection::try_new_with_schema(fields.collect(), Arc::new(plan), schema.clone())?;
     Ok(LogicalPlan::Projection(projection))
 }
 
-/// The plan of a tree, and the set that it joins.
+/// Builds the plan of a join subtree, and returns it with the set of relations that it joins.
 fn node(graph: &Graph, tree: &Tree) -> Result<(LogicalPlan, Mask)> {
     match tree {
         Tree::Leaf(leaf) => Ok((graph.cluster.leaves[*leaf].plan.as_ref().clone(), 1 << *leaf)),
@@ -56,7 +56,7 @@ fn node(graph: &Graph, tree: &Tree) -> Result<(LogicalPlan, Mask)> {
     }
 }
 
-/// Joins two plans by all that connects them, the smaller one left: that is the side that is hashed.
+/// Joins two plans on all predicates that connect them, with the smaller one on the left as the build side.
 fn inner(graph: &Graph, a: (LogicalPlan, Mask), b: (LogicalPlan, Mask)) -> Result<(LogicalPlan, Mask)> {
     let a_is_smaller = graph.rows(a.1, true) <= graph.rows(b.1, true);
     let ((left, left_set), (right, right_set)) = if a_is_smaller { (a, b) } else { (b, a) };
@@ -64,7 +64,7 @@ fn inner(graph: &Graph, a: (LogicalPlan, Mask), b: (LogicalPlan, Mask)) -> Resul
     let mut on = vec![];
     let mut filters = vec![];
     let connecting: Vec<&Class> = graph.classes.iter().filter(|c| c.leaves & left_set != 0 && c.leaves & right_set != 0).collect();
-    // Of columns that are equal, those of one leaf: together they may be its key, which says how many rows there can be.
+    // Among equal columns, prefer those of one leaf: together they may be its key, which bounds the row count.
     let shared = |leaf: usize| connecting.iter().filter(|class| class.leaves & (1 << leaf) != 0).count();
     for class in &connecting {
         let member = |side: Mask| {

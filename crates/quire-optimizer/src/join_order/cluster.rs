@@ -1,4 +1,4 @@
-//! Takes a part of a plan apart into relations and the predicates between them.
+//! Decomposes a join cluster into its relations and the predicates between them.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -10,33 +10,33 @@ use datafusion::logical_expr::utils::{can_hash, split_conjunction};
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Join, LogicalPlan, Operator};
 use quire_walk::Walk;
 
-/// Leaves, by their bits. Semi joins' bits come after those of the leaves.
+/// A bit set of a cluster's leaves. The bits of semi joins follow those of the leaves.
 pub(super) type Mask = u64;
 
-/// Relations and semi joins of one cluster: as many as a mask has bits, less two to spare.
+/// The most relations and semi joins in one cluster: the bits of a mask, less two spare.
 const NODES_MAX: usize = 62;
 
-/// A column of a leaf, by position.
+/// A column of a join cluster, identified by its leaf and its position in that leaf.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct ColumnId {
     pub(super) leaf: usize,
     pub(super) field: usize,
 }
 
-/// A cluster, taken apart. All expressions name columns as the leaves do, whatever they were renamed to above.
+/// A join cluster, decomposed into relations and predicates. All expressions use the leaves' column names, regardless of renamings above.
 #[derive(Debug)]
 pub(super) struct Cluster {
     pub(super) leaves: Vec<Leaf>,
     pub(super) semis: Vec<Semi>,
-    /// Equal columns of one type, of two leaves.
+    /// The equalities between columns of two leaves that have the same type.
     pub(super) equalities: Vec<(ColumnId, ColumnId)>,
-    /// Other equalities that a join can hash.
+    /// The remaining equalities that can serve as hash join keys.
     pub(super) pairs: Vec<Pair>,
-    /// All other conditions.
+    /// The conditions that are not join keys.
     pub(super) predicates: Vec<Predicate>,
-    /// The order in which the plan has them.
+    /// The join tree of the original plan.
     pub(super) original: Tree,
-    /// What the cluster gives, field by field.
+    /// The leaf column behind each output field of the cluster.
     pub(super) output: Vec<ColumnId>,
 }
 
@@ -46,7 +46,7 @@ pub(super) struct Leaf {
     pub(super) columns: Vec<Column>,
 }
 
-/// A semi or anti join: a filter of the rows of what is left of it.
+/// A semi or anti join in a cluster, treated as a filter on its left input.
 #[derive(Debug)]
 pub(super) struct Semi {
     pub(super) right: Arc<LogicalPlan>,
@@ -55,7 +55,7 @@ pub(super) struct Semi {
     pub(super) join_type: JoinType,
     pub(super) null_equality: NullEquality,
     pub(super) null_aware: bool,
-    /// The leaves whose columns it reads.
+    /// The set of leaves whose columns the semi join reads.
     pub(super) needs: Mask,
 }
 
@@ -73,25 +73,25 @@ pub(super) struct Predicate {
     pub(super) needs: Mask,
 }
 
-/// An order of joins.
+/// A join order, as a tree over a cluster's leaves.
 #[derive(Clone, Debug)]
 pub(super) enum Tree {
     Leaf(usize),
     Join(Box<Tree>, Box<Tree>),
-    /// The rows of a tree that pass a semi join.
+    /// A subtree filtered by the semi or anti join with this index.
     Semi(Box<Tree>, usize),
 }
 
-/// What a plan's node is to a cluster.
+/// The role of a plan node in a join cluster.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Member {
     /// An inner or cross join.
     Inner,
     /// A semi or anti join: its left input belongs to the cluster, its right one does not.
     Semi,
-    /// A filter or a renaming above a member.
+    /// A filter or renaming above a node of the cluster.
     Through,
-    /// Not a member: one of the relations that a cluster joins.
+    /// One of the relations that the cluster joins, which is not decomposed further.
     Leaf,
 }
 
@@ -102,7 +102,7 @@ pub(super) fn member(plan: &LogicalPlan, through_aliases: bool) -> Member {
     };
     match plan {
         LogicalPlan::Join(join) => match join.join_type {
-            // NULLs that equal each other are not transitive with those that do not.
+            // A join on which NULLs are equal does not combine transitively with ordinary equalities.
             JoinType::Inner if join.null_equality == NullEquality::NullEqualsNothing => Member::Inner,
             JoinType::LeftSemi | JoinType::LeftAnti if !join.on.is_empty() || join.filter.is_some() => Member::Semi,
             _ => Member::Leaf,
@@ -114,7 +114,7 @@ pub(super) fn member(plan: &LogicalPlan, through_aliases: bool) -> Member {
     }
 }
 
-/// The column that a projection's expression only passes on.
+/// Returns the column that a projection item passes through unchanged, possibly under an alias.
 fn renamed(expr: &Expr) -> Option<&Column> {
     match expr {
         Expr::Column(column) => Some(column),
@@ -124,7 +124,7 @@ fn renamed(expr: &Expr) -> Option<&Column> {
 }
 
 impl Cluster {
-    /// None if `plan` is not a cluster, or one whose parts must not be moved.
+    /// Decomposes `plan` into a join cluster. Returns `None` if it is not a cluster, or if its parts must not be moved.
     pub(super) fn collect(plan: &Arc<LogicalPlan>, through_aliases: bool) -> Option<Cluster> {
         let mut collector = Collector { through_aliases, ..Collector::default() };
         let (original, output) = collector.collect(plan)?;
@@ -141,7 +141,7 @@ impl Cluster {
     }
 }
 
-/// Whether a name means one column wherever it is read. A table's own schema is not looked at, for a name may be given without it.
+/// Whether every column name in a cluster is unambiguous. The schema part of a table's name is ignored, because a reference may omit it.
 fn has_unique_names(leaves: &[Leaf], semis: &[Semi]) -> bool {
     let table = |column: &Column| column.relation.as_ref().map(|relation| relation.table().to_owned());
     let columns = || leaves.iter().flat_map(|leaf| &leaf.columns);
@@ -169,16 +169,16 @@ struct Collector {
     predicates: Vec<Predicate>,
 }
 
-/// An expression over leaves' columns, and the leaves that it reads.
+/// An expression rewritten over the leaves' columns, with the set of leaves that it reads.
 struct Resolved {
     expr: Expr,
     needs: Mask,
-    /// The column, if it is nothing but one.
+    /// The leaf column, if the expression is a bare column.
     column: Option<ColumnId>,
 }
 
 impl Collector {
-    /// The order of joins below `plan`, and where its fields come from.
+    /// Collects the joins below `plan`, and returns their tree and the leaf column behind each output field.
     fn collect(&mut self, plan: &Arc<LogicalPlan>) -> Option<(Tree, Vec<ColumnId>)> {
         match (member(plan, self.through_aliases), plan.as_ref()) {
             (Member::Inner, LogicalPlan::Join(join)) => self.inner(join),
@@ -247,7 +247,7 @@ impl Collector {
             }
             None => None,
         };
-        // One that reads nothing of the left side has no place of its own, and what an outer query gives is not ours to move.
+        // A semi join that reads nothing of its left side has no position of its own, and outer references must not move.
         if needs == 0 || !join.right.all_out_ref_exprs().is_empty() {
             return None;
         }
@@ -257,7 +257,7 @@ impl Collector {
         Some((Tree::Semi(Box::new(tree), self.semis.len() - 1), columns))
     }
 
-    /// Notes all conditions of a filter.
+    /// Records each conjunct of a filter as an equality or a general predicate of the cluster.
     fn conditions(&mut self, filter: &Expr, schema: &DFSchema, columns: &[ColumnId]) -> Option<()> {
         for condition in split_conjunction(filter) {
             if let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = condition {
@@ -275,7 +275,7 @@ impl Collector {
         Some(())
     }
 
-    /// Notes an equality of a join's two sides.
+    /// Records an equality between the two sides of a join.
     fn equality(&mut self, left: Resolved, right: Resolved) {
         match (left.column, right.column) {
             (Some(l), Some(r)) if self.is_closable(&left, &right) => self.equalities.push((l, r)),
@@ -287,14 +287,14 @@ impl Collector {
         }
     }
 
-    /// Whether an equality is one of two leaves' columns for which equality is transitive.
+    /// Whether an equality is between columns of two different leaves, of one type whose equality is transitive.
     fn is_closable(&self, left: &Resolved, right: &Resolved) -> bool {
         let (Some(l), Some(r)) = (left.column, right.column) else { return false };
         let data_type = |id: ColumnId| self.leaves[id.leaf].plan.schema().field(id.field).data_type().clone();
         l.leaf != r.leaf && data_type(l) == data_type(r) && is_transitive(&data_type(l))
     }
 
-    /// `expr` over the leaves' columns. None if it must not be moved.
+    /// Rewrites `expr` over the leaves' columns. Returns `None` if it must not be moved.
     fn resolve(&self, expr: &Expr, schema: &DFSchema, columns: &[ColumnId]) -> Option<Resolved> {
         if !movable(expr) {
             return None;
@@ -313,7 +313,7 @@ impl Collector {
         Some(Resolved { expr: self.replace(expr, &replaced)?, needs, column })
     }
 
-    /// A semi join's filter, with the columns of the left side as leaves name them.
+    /// Rewrites a semi join's filter with the leaves' names for its left columns, and returns the leaves that it reads.
     fn resolve_left(&self, expr: &Expr, left: &DFSchema, right: &DFSchema, columns: &[ColumnId]) -> Option<(Expr, Mask)> {
         if !movable(expr) {
             return None;
@@ -346,7 +346,7 @@ impl Collector {
     }
 }
 
-/// Whether an expression means the same wherever its columns are: it gives the same each time, and reads nothing of an outer query.
+/// Whether an expression can be evaluated anywhere its columns are available: it is not volatile and has no outer references.
 fn movable(expr: &Expr) -> bool {
     let fixed = expr.exists(|e| {
         Ok(match e {

@@ -1,4 +1,4 @@
-//! A cluster with numbers: how many rows any set of its relations joins to, and what an order costs.
+//! The join graph of a cluster: row estimates for any set of its relations, and the cost of a join order.
 
 use std::sync::Arc;
 
@@ -11,8 +11,8 @@ use crate::estimate::{ColumnEstimate, ROWS_MAX, column_of, contained, different_
 use crate::rule::equality_groups;
 use crate::{Estimate, Estimator, selectivity};
 
-/// A join costs 1 for each row that it gives (C_out, Cluet and Moerkotte 1995), and a little for each that it reads: a row of the side
-/// that is hashed costs more than one that is looked up.
+/// The cost of each row on a join's build side. An output row costs 1 (C_out, Cluet and Moerkotte 1995), and a probe row less than a build
+/// row.
 const BUILD_COST: f64 = 0.5;
 const PROBE_COST: f64 = 0.1;
 
@@ -21,33 +21,33 @@ const PROBE_COST: f64 = 0.1;
 pub(super) struct Graph {
     pub(super) cluster: Cluster,
     pub(super) classes: Vec<Class>,
-    /// For each leaf, then for each semi join: what it is connected with by a key.
+    /// For each leaf and then each semi join, the set of nodes that a join key connects it to.
     pub(super) neighbors: Vec<Mask>,
     rows: Vec<f64>,
-    /// Rows of the right side of each semi join, and the share of its left rows that pass.
+    /// For each semi join, the row count of its right side and the fraction of left rows that pass.
     semis: Vec<(f64, f64)>,
-    /// For each semi join, where it may stand instead of where it does.
+    /// For each semi join, the other leaves at which it may be applied.
     semi_places: Vec<Places>,
-    /// For each pair of the cluster, the share of the product that passes.
+    /// The selectivity of each of the cluster's hashable expression equalities.
     pairs: Vec<f64>,
     predicates: Vec<f64>,
     corrections: Vec<Correction>,
 }
 
-/// Tables with a column that equals the one key of a semi join: any of them has the rows that it keeps. Not what a sub-query computes: that may
-/// have been given the same filter already.
+/// The base tables with a column equal to a semi join's single key. The semi join can be applied to any of them. Subqueries are excluded,
+/// because they may already have the same filter.
 #[derive(Debug, Default)]
 struct Places {
     columns: Vec<ColumnId>,
     leaves: Mask,
 }
 
-/// Columns that are all equal, at most one of a leaf.
+/// An equivalence class of join columns, with at most one column from each leaf.
 #[derive(Debug)]
 pub(super) struct Class {
     pub(super) members: Vec<ClassMember>,
     pub(super) leaves: Mask,
-    /// The pairs of leaves between which the query itself says so.
+    /// The pairs of leaves between which the query states an equality explicitly.
     stated: Vec<Mask>,
 }
 
@@ -58,7 +58,8 @@ pub(super) struct ClassMember {
     not_null: f64,
 }
 
-/// Two leaves that share several classes have fewer different keys than the classes' values multiplied.
+/// A correction factor for two leaves that share several equivalence classes, whose composite key has fewer values than the product of its
+/// columns' counts.
 #[derive(Debug)]
 struct Correction {
     leaves: Mask,
@@ -66,7 +67,7 @@ struct Correction {
 }
 
 impl Graph {
-    /// Weighs a cluster. Conditions of single leaves move into them.
+    /// Builds the join graph of a cluster with its estimates. Predicates on a single leaf are pushed into that leaf.
     pub(super) fn new(mut cluster: Cluster, estimator: &Estimator) -> Result<Graph> {
         let groups = equality_groups(&cluster.equalities);
         filter_leaves(&mut cluster, &groups)?;
@@ -90,12 +91,12 @@ impl Graph {
         1 << (self.cluster.leaves.len() + semi)
     }
 
-    /// Leaves each of which the semi join can filter, beside those that it reads.
+    /// Returns the leaves to which a semi join may be applied instead of those that it reads.
     pub(super) fn semi_places(&self, semi: usize) -> Mask {
         self.semi_places[semi].leaves
     }
 
-    /// What a semi join compares when it filters the rows of a set.
+    /// Returns the key pairs of a semi join when it is applied to the relations in `set`.
     pub(super) fn semi_on(&self, semi: usize, set: Mask) -> Vec<(Expr, Expr)> {
         let Semi { on, needs, .. } = &self.cluster.semis[semi];
         let other = self.semi_places[semi].columns.iter().find(|column| set & (1 << column.leaf) != 0);
@@ -109,7 +110,8 @@ impl Graph {
         self.semis[semi].0
     }
 
-    /// Rows of a set's join. With `closed`, by all equalities that follow; else only by those that the query states within the set.
+    /// Estimates the row count of the join of `set`. With `closed`, all implied equalities count; otherwise only those that the query
+    /// states within the set.
     pub(super) fn rows(&self, set: Mask, closed: bool) -> f64 {
         let mut rows: f64 = bits(set).filter_map(|bit| self.rows.get(bit)).product();
         for class in &self.classes {
@@ -144,7 +146,7 @@ impl Graph {
         if rows.is_nan() { ROWS_MAX } else { rows.clamp(1.0, ROWS_MAX) }
     }
 
-    /// What joining sides of so many rows costs, if it gives `rows`.
+    /// Returns the cost of a join whose inputs have `left` and `right` rows and whose output has `rows`.
     pub(super) fn join_cost(left: f64, right: f64, rows: f64) -> f64 {
         rows + BUILD_COST * left.min(right) + PROBE_COST * left.max(right)
     }
@@ -161,7 +163,7 @@ impl Graph {
         })
     }
 
-    /// Joins of an order that have no key: by all equalities that follow with `closed`, else by those that the query states.
+    /// Counts the cross joins in a join tree. With `closed`, implied equalities count as keys; otherwise only those that the query states.
     pub(super) fn products(&self, tree: &Tree, closed: bool) -> usize {
         self.count_products(tree, closed).1
     }
@@ -183,12 +185,12 @@ impl Graph {
         }
     }
 
-    /// What an order costs.
+    /// Returns the estimated cost of a join tree.
     pub(super) fn cost(&self, tree: &Tree, closed: bool) -> f64 {
         self.weigh(tree, closed).2
     }
 
-    /// The set that a tree joins, its rows and cost.
+    /// Returns the set of relations that a join tree covers, its estimated row count and its cost.
     fn weigh(&self, tree: &Tree, closed: bool) -> (Mask, f64, f64) {
         match tree {
             Tree::Leaf(leaf) => (1 << *leaf, self.rows(1 << *leaf, closed), 0.0),
@@ -211,7 +213,8 @@ impl Graph {
 }
 
 impl Class {
-    /// By how much the product of a set's leaves is too large: each member but the one with the fewest values picks one value.
+    /// Returns the factor by which this class's equalities reduce the product of the leaves in `set`: the distinct counts of all members
+    /// but the smallest.
     fn divisor(&self, set: Mask, closed: bool) -> f64 {
         let mut left = self.leaves & set;
         let mut divisor = 1.0;
@@ -223,7 +226,7 @@ impl Class {
         divisor
     }
 
-    /// The leaves that the query's own equalities within `set` connect with `first`.
+    /// Returns the leaves that the query's explicit equalities within `set` connect to `first`.
     fn stated_with(&self, first: Mask, set: Mask) -> Mask {
         let mut group = first;
         loop {
@@ -268,7 +271,7 @@ pub(super) fn bits(mut mask: Mask) -> impl Iterator<Item = usize> {
     })
 }
 
-/// Puts conditions of one leaf into it: those that the query has, and that a class's members within the leaf are equal.
+/// Pushes single-leaf predicates into their leaves, including the equalities between a class's members within one leaf.
 fn filter_leaves(cluster: &mut Cluster, groups: &[Vec<ColumnId>]) -> Result<()> {
     let mut conditions: Vec<Vec<Expr>> = vec![vec![]; cluster.leaves.len()];
     let (single, others): (Vec<Predicate>, Vec<Predicate>) =
@@ -313,7 +316,8 @@ fn class(group: &[ColumnId], equalities: &[(ColumnId, ColumnId)], leaves: &[Esti
     Class { members, leaves: mask, stated }
 }
 
-/// For each two leaves that share several classes, by how much multiplying the classes' divisors overdoes it.
+/// Computes the correction factor for each pair of leaves that share several equivalence classes, where multiplying the classes' divisors
+/// underestimates the rows.
 fn corrections<'a>(classes: &[Class], leaves: &'a [Estimate]) -> Vec<Correction> {
     let mut corrections = vec![];
     for (left, left_estimate) in leaves.iter().enumerate() {
@@ -380,7 +384,7 @@ fn neighbors(cluster: &Cluster, classes: &[Class], semi_places: &[Places]) -> Ve
     neighbors
 }
 
-/// Different values of an expression over the leaves.
+/// Estimates the distinct count of an expression over a cluster's leaves.
 fn distinct_of(expr: &Expr, cluster: &Cluster, leaves: &[Estimate]) -> f64 {
     let of_leaf = |(leaf, estimate): (&Leaf, &Estimate)| {
         let schema = leaf.plan.schema();
@@ -390,14 +394,14 @@ fn distinct_of(expr: &Expr, cluster: &Cluster, leaves: &[Estimate]) -> f64 {
     cluster.leaves.iter().zip(leaves).filter_map(of_leaf).fold(1.0, f64::max)
 }
 
-/// Rows of a semi join's right side, and the share of left rows that pass.
+/// Estimates the row count of a semi join's right side, and the fraction of left rows that pass.
 fn semi_share(semi: &Semi, cluster: &Cluster, leaves: &[Estimate], estimator: &Estimator) -> (f64, f64) {
     let right = estimator.estimate(&semi.right);
     let schema = semi.right.schema();
     let keys = semi.on.iter().map(|(l, r)| (distinct_of(l, cluster, leaves), column_of(r, schema, &right).distinct));
     let keys: Vec<(f64, f64)> = keys.collect();
     let filter = match &semi.filter {
-        // Its columns are of both sides: nothing is looked up, shapes alone are weighed.
+        // The filter reads both sides, so it is estimated by its shape alone, without statistics.
         Some(filter) => selectivity(filter, &DFSchema::empty(), &Estimate { rows: right.rows, columns: vec![] }),
         None => 1.0,
     };
@@ -409,7 +413,7 @@ fn semi_share(semi: &Semi, cluster: &Cluster, leaves: &[Estimate], estimator: &E
     (right.rows.max(1.0), share)
 }
 
-/// The share of a product of leaves for which a predicate holds.
+/// Estimates the selectivity of a predicate on the product of the leaves that it reads.
 fn predicate_share(predicate: &Predicate, cluster: &Cluster, leaves: &[Estimate]) -> f64 {
     let mut schema = DFSchema::empty();
     let mut input = Estimate { rows: 1.0, columns: vec![] };

@@ -1,13 +1,14 @@
-//! Looks for the cheapest order.
+//! Searches for the cheapest join order.
 
 use super::cluster::{Mask, Tree};
 use super::graph::{Graph, bits, is_subset};
 
-/// Relations and semi joins for which all orders are looked at: 10 that are all joined with each other have 28 501 pairs of sets to weigh,
-/// a few milliseconds.
+/// The most relations and semi joins for which all join orders are enumerated. A clique of 10 has 28 501 pairs of sets, which takes a few
+/// milliseconds.
 const EXHAUSTIVE_MAX: u32 = 10;
 
-/// The best order: of each connected part by itself, then the products of parts that a condition ties together, then the products of these.
+/// Finds the best join order: first within each connected component, then the cross joins of components that a predicate ties together,
+/// then the remaining cross joins.
 pub(super) fn best(graph: &Graph) -> Tree {
     let cluster = &graph.cluster;
     let ties = (cluster.predicates.iter().map(|predicate| predicate.needs))
@@ -22,7 +23,7 @@ pub(super) fn best(graph: &Graph) -> Tree {
     product(graph, parts).map_or_else(|| cluster.original.clone(), |(_, tree)| tree)
 }
 
-/// Of parts that no key connects: the smallest first, then always the one that leaves the fewest rows.
+/// Orders the cross joins of parts that no key connects: the smallest first, then always the part that leaves the fewest rows.
 fn product(graph: &Graph, mut parts: Vec<(Mask, Tree)>) -> Option<(Mask, Tree)> {
     parts.sort_by(|(a, _), (b, _)| graph.rows(*a, true).total_cmp(&graph.rows(*b, true)).then(a.cmp(b)));
     let (mut set, mut tree) = (!parts.is_empty()).then(|| parts.remove(0))?;
@@ -41,7 +42,7 @@ fn product(graph: &Graph, mut parts: Vec<(Mask, Tree)>) -> Option<(Mask, Tree)> 
     Some((set, tree))
 }
 
-/// Leaves that keys connect, each set with the semi joins that read nothing else.
+/// Returns the connected components of the join graph, each with the semi joins that read only its leaves.
 fn components(graph: &Graph) -> Vec<Mask> {
     let leaves: Mask = (1 << graph.cluster.leaves.len()) - 1;
     let mut left = leaves;
@@ -87,7 +88,7 @@ impl Part {
     }
 }
 
-/// What [`greedy`] may do next, by positions.
+/// A candidate step of [`greedy`]: a join of two parts, or a semi join on one, by their indexes.
 enum Next {
     Join(usize, usize),
     Semi(usize, usize),
@@ -115,7 +116,7 @@ fn greedy(graph: &Graph, whole: Mask) -> Tree {
             }
         }
     }
-    // What keys connect is one tree now.
+    // All parts that keys connect have been merged into one tree.
     let trees = parts.into_iter().map(|part| part.tree);
     trees.reduce(|all, tree| Tree::Join(Box::new(all), Box::new(tree))).expect("there is at least one leaf")
 }
@@ -143,19 +144,19 @@ fn cheapest(graph: &Graph, parts: &[Part], semis: &[usize]) -> Option<Next> {
     cheapest.map(|(_, next)| next)
 }
 
-/// All bushy orders without products, by dynamic programming over connected sets and their connected complements (DPccp, Moerkotte and
-/// Neumann, "Analysis of Two Existing and One New Dynamic Programming Algorithm", VLDB 2006).
+/// Enumerates all bushy join orders without cross joins, by dynamic programming over connected sets and their connected complements (DPccp,
+/// Moerkotte and Neumann, "Analysis of Two Existing and One New Dynamic Programming Algorithm", VLDB 2006).
 ///
-/// A semi join is a node as well, connected with the leaves that it reads: joining a set with it is applying it. So that where it is
-/// applied, first or last, is decided by cost as all else.
+/// A semi join is a node too, connected to the leaves that it reads, and joining a set with it applies it. So its position is also decided
+/// by cost.
 struct Exhaustive<'a> {
     graph: &'a Graph,
-    /// The graph's bits of this part's nodes, in order; masks below are over positions here.
+    /// The graph's bit index of each node in this component. The masks of the search are over positions in this list.
     nodes: Vec<usize>,
     neighbors: Vec<u32>,
-    /// For each node that is a semi join: its number, what it needs, and of what one will do as well.
+    /// For each node that is a semi join: its index, the nodes that it reads, and the alternative nodes of which any one suffices.
     semis: Vec<Option<(usize, u32, u32)>>,
-    /// The best plan of each set that has one.
+    /// The best plan found for each set of nodes, indexed by its mask.
     plans: Vec<Option<Plan>>,
 }
 
@@ -170,7 +171,7 @@ struct Plan {
 enum Step {
     Leaf,
     Join(u32, u32),
-    /// The node of the semi join that is applied last.
+    /// The plan applies the semi join of this node last, to the given set.
     Semi(u32, usize),
 }
 
@@ -205,7 +206,7 @@ impl<'a> Exhaustive<'a> {
         self.tree((1 << self.nodes.len()) - 1)
     }
 
-    /// Weighs one way to make a set.
+    /// Costs the join of the sets `left` and `right`, and records it if it is the cheapest plan for their union so far.
     fn offer(&mut self, left: u32, right: u32) {
         let (input, with, step) = match (self.semi_node(left), self.semi_node(right)) {
             (None, None) => {
@@ -231,7 +232,8 @@ impl<'a> Exhaustive<'a> {
         }
     }
 
-    /// The plan of `input`, what it is filtered by, and the step of filtering it.
+    /// Returns the plan of `input`, the plan of the semi join's right side and the step that applies it, if the semi join can be applied to
+    /// `input`.
     fn semi_step(&self, input: u32, node: usize) -> Option<(Plan, Plan, Step)> {
         let (semi, needs, places) = self.semis[node]?;
         if needs & !input != 0 && places & input == 0 {
@@ -241,7 +243,7 @@ impl<'a> Exhaustive<'a> {
         Some((self.plans[input as usize]?, right, Step::Semi(input, node)))
     }
 
-    /// The node, if a set is one semi join and nothing else.
+    /// Returns the node's index if `set` consists of exactly one semi join.
     fn semi_node(&self, set: u32) -> Option<usize> {
         let node = set.trailing_zeros() as usize;
         (set.count_ones() == 1 && self.semis[node].is_some()).then_some(node)
@@ -260,7 +262,7 @@ impl<'a> Exhaustive<'a> {
         })
     }
 
-    /// All pairs of connected sets that are connected with each other and have no node in common, each pair once.
+    /// Enumerates each pair of disjoint connected sets that are connected to each other, once.
     fn connected_pairs(&self) -> Vec<(u32, u32)> {
         let mut sets = vec![];
         for node in (0..self.nodes.len()).rev() {
@@ -283,7 +285,7 @@ impl<'a> Exhaustive<'a> {
         pairs
     }
 
-    /// All connected sets that are `set` and more nodes, none of them `excluded`.
+    /// Appends to `found` all connected strict supersets of `set` that contain no `excluded` node.
     fn grow(&self, set: u32, excluded: u32, found: &mut Vec<u32>) {
         let around = self.around(set) & !excluded & !set;
         for more in subsets(around) {
@@ -299,12 +301,12 @@ impl<'a> Exhaustive<'a> {
     }
 }
 
-/// The nodes up to and with `node`.
+/// Returns the mask of all nodes up to and including `node`.
 fn up_to(node: usize) -> u32 {
     (2 << node) - 1
 }
 
-/// The subsets of a set without the empty one, smaller numbers first.
+/// Iterates over the non-empty subsets of a bit set, in ascending numeric order.
 fn subsets(set: u32) -> impl Iterator<Item = u32> {
     let mut subset = 0u32;
     std::iter::from_fn(move || {

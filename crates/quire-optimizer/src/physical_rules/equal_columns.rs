@@ -1,8 +1,8 @@
-//! A join's running filter reaches every scan with columns that are equal to its keys, and reaches it in time.
+//! Pushes a join's runtime filter to every scan with columns equal to its keys, and makes sure that it arrives in time.
 //!
-//! DataFusion takes the filter only to the scan that the key comes from, and not past [barriers](crate::barrier). It also starts to read all
-//! collected build sides when the query starts, so that a scan in one of them has ended before the filter of a join above is known. Here such a
-//! build side waits until its own join is asked for rows.
+//! DataFusion pushes the filter only to the scan that the key comes from, and not past [barriers](crate::barrier). It also starts reading
+//! all collected build sides when the query starts, so a scan in one of them ends before the filter of a join above is known. Here such a
+//! build side waits until its own join is polled.
 
 use std::fmt;
 use std::sync::Arc;
@@ -28,7 +28,8 @@ use crate::filter_paths::{BUILD, KeyFilter, at_inputs};
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// The rule. It must run when joins have their filters and the barriers are gone.
+/// The physical rule that pushes joins' runtime filters to all scans of equal columns. It must run after joins have their filters and
+/// barriers are removed.
 #[derive(Debug)]
 pub(super) struct EqualColumns;
 
@@ -51,7 +52,7 @@ impl PhysicalOptimizerRule for EqualColumns {
 }
 
 fn filtered<'a>(plan: &'a Plan, filters: &[KeyFilter<'a>], config: &ConfigOptions) -> Result<Plan> {
-    // Its steps run joins without their filters.
+    // The steps of a recursion run joins without their runtime filters.
     if plan.is::<RecursiveQueryExec>() {
         return Ok(plan.clone());
     }
@@ -67,7 +68,7 @@ fn filtered<'a>(plan: &'a Plan, filters: &[KeyFilter<'a>], config: &ConfigOption
     if inputs.is_empty() { filtered_leaf(plan, filters, config) } else { replace_children_if_necessary(plan.clone(), inputs) }
 }
 
-/// The leaf with those of the filters that it lacks, if it takes filters.
+/// Offers a leaf the runtime filters that it does not have yet, and returns the updated leaf.
 fn filtered_leaf(leaf: &Plan, filters: &[KeyFilter<'_>], config: &ConfigOptions) -> Result<Plan> {
     let schema = leaf.schema();
     let column = |position: &usize| Arc::new(Column::new(schema.field(*position).name(), *position)) as Arc<dyn PhysicalExpr>;
@@ -106,7 +107,7 @@ fn evaluates(node: &Plan, filter: &Arc<dyn PhysicalExpr>) -> Result<bool> {
     Ok(is_found)
 }
 
-/// Executes its input when the first row is asked for.
+/// An operator that delays the execution of its input until the first row is requested.
 #[derive(Debug)]
 struct DeferredExec {
     input: Plan,

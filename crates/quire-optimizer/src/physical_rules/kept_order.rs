@@ -1,8 +1,8 @@
-//! Rows that have an order keep it on their way to the client, a limit or a window, as in PostgreSQL: `SELECT upper(name) FROM sorted_view`,
-//! and `SELECT random() FROM t ORDER BY name`, whose list is computed behind its sort.
+//! Preserves the order of rows on their way to the client, a limit or a window, as PostgreSQL does. Examples are `SELECT upper(name) FROM
+//! sorted_view`, and `SELECT random() FROM t ORDER BY name`, whose select list is computed after the sort.
 //!
-//! DataFusion deals the batches of one partition out to several, to compute faster, and takes them back as they come. And it leaves out a sort
-//! below an operator that does not say that it keeps the order of its rows.
+//! DataFusion spreads the batches of one partition over several for parallelism, and collects them in any order. It also removes a sort
+//! below an operator that does not declare that it preserves order.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ use crate::volatile_expressions::OnceExec;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// The rule that keeps sorts below `unnest` and guards. It must run before orders are required.
+/// The physical rule that keeps sorts below `unnest` and security barriers. It must run before ordering requirements are enforced.
 #[derive(Debug)]
 pub(super) struct KeptSorts;
 
@@ -58,7 +58,7 @@ impl PhysicalOptimizerRule for KeptSorts {
     }
 }
 
-/// The rule that leaves such rows in their one partition. It must run when no more are made.
+/// The physical rule that keeps ordered rows in a single partition. It must run after all repartitioning has been added.
 #[derive(Debug)]
 pub(super) struct KeptOrder;
 
@@ -85,7 +85,7 @@ impl PhysicalOptimizerRule for KeptOrder {
     }
 }
 
-/// The plan, whose rows are not dealt out since they last had an order.
+/// Removes the round-robin repartitioning between the plan's root and the operator that last ordered its rows.
 fn undivided(plan: Plan) -> Result<Transformed<Plan>> {
     let is_dealt =
         plan.downcast_ref::<RepartitionExec>().is_some_and(|dealt| matches!(dealt.partitioning(), Partitioning::RoundRobinBatch(_)));
@@ -104,7 +104,7 @@ fn undivided(plan: Plan) -> Result<Transformed<Plan>> {
     replace_children_if_necessary(plan, inputs).map(Transformed::yes)
 }
 
-/// Whether the rows of its first input come out as they went in, if that has one partition; however many it has, they are the same rows.
+/// Whether an operator preserves the order of a single-partition first input, and returns the same rows for any partitioning.
 fn passes_rows_on(node: &Plan) -> bool {
     let goes_by_others = is_sort(node) || is_window(node) || node.is::<AggregateExec>() || node.is::<RepartitionExec>();
     let says_so = node.maintains_input_order() == [true] && !goes_by_others;

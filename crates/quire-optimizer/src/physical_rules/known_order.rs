@@ -1,28 +1,28 @@
-//! Hides what DataFusion takes for known of the order of an operator's rows, and is not so.
+//! Hides the ordering and equivalence properties that DataFusion infers wrongly.
 //!
-//! Rules leave out sorts, and what is sorted or grouped by, where they hold rows for sorted or a column for constant. Ten times they are wrong:
+//! Rules drop sorts, sort keys and group keys if they believe that rows are sorted or a column is constant. They are wrong in ten cases:
 //!
-//! - A column that is constant in an input of an outer join counts as constant in what the join gives, where it may also be NULL.
-//! - Of a window whose frame has a moving start (`count(*) OVER (ROWS 2 PRECEDING)`), rows count as sorted by the aggregate.
-//! - A column that is constant in the right input of a join is not known for constant in what the join gives; where something needs rows sorted
-//!   by it, the sort that is pushed below the join is left out there, and the plan is refused.
-//! - An input of a union whose columns are equal (`SELECT x AS a, x AS b`) counts as sorted by the first of them when it is sorted by both, and
-//!   the union, which does not know them for equal, then is not sorted by both: the plan is refused.
-//! - A column that is constant in each input of a union is left out of a sort of its partitions. With a limit these tell each other which rows
-//!   come too late, by the keys that are left.
-//! - A column counts as constant behind a condition that leaves it one value between the least and the greatest of what is there by the statistics,
-//!   also where these are estimates; and for a kept plan there may be others the next time, as there may be another condition.
-//! - Of grouping sets (`GROUP BY ROLLUP (x)`), groups count as sorted as the rows are, and as constant where these are, or where the key is a constant;
-//!   keys that have become the same expression count as equal. Each set has NULL for what it lacks.
-//! - Behind a sort with a limit, rows count as sorted by what is computed of its keys (`j <= 1`), until later rules have moved the limit. A window
-//!   whose partitions go by that then fails as it starts.
-//! - What is grouped by is a key of the groups, by the places of its columns. Behind a projection or another grouping, whatever has come to those
-//!   places counts as the key (`SELECT rank() OVER (…), g … GROUP BY g`), and rows that are sorted by it as sorted by anything after it.
-//! - Rows that are sorted by a key count as sorted by the key and other columns when sorts are placed, but not to a window whose partitions go by
-//!   these: it fails as it starts.
+//! - A column that is constant in an input of an outer join counts as constant in the output, where it may also be NULL.
+//! - The output of a window whose frame has a moving start (`count(*) OVER (ROWS 2 PRECEDING)`) counts as sorted by the aggregate.
+//! - A column that is constant in a join's right input is not known to be constant in the output. A sort by it is pushed below the join and
+//!   dropped there, and the plan is rejected.
+//! - A union input with equal columns (`SELECT x AS a, x AS b`) that is sorted by both counts as sorted by the first. The union does not
+//!   know that they are equal, so it is not sorted by both, and the plan is rejected.
+//! - A column that is constant in each input of a union is dropped from the sort of its partitions. With a limit, the partitions then prune
+//!   each other's rows by the remaining keys alone.
+//! - A column counts as constant after a predicate that leaves one value between its statistical minimum and maximum, even if those are
+//!   estimates. A cached plan may also meet other data or another predicate next time.
+//! - The groups of grouping sets (`GROUP BY ROLLUP (x)`) inherit the order and constants of the input and of constant keys, and keys that
+//!   are the same expression count as equal. But each set has NULL for the keys that it lacks.
+//! - After a sort with a limit, rows count as sorted by expressions of its keys (`j <= 1`), until later rules move the limit. A window
+//!   partitioned by such an expression then fails at startup.
+//! - Group keys are a unique key of the groups, recorded by column position. After a projection or another grouping, whatever is at those
+//!   positions counts as the key (`SELECT rank() OVER (…), g … GROUP BY g`), and rows sorted by it count as sorted by any further column.
+//! - Rows sorted by a unique key count as sorted by the key and other columns when sorts are placed, but not for a window partitioned by
+//!   those columns, which fails at startup.
 //!
-//! Such an input of a join, union, grouping, projection or window, such a window, such sets and such a filter get an operator above them of which less is known. It stays in the
-//! plan, since other operators decide by what they know of their input whenever they are made anew.
+//! Each affected input, window, grouping or filter gets a pass-through operator above it that hides the property. That operator stays in
+//! the plan, because other operators recompute their properties from their input whenever they are rebuilt.
 
 use std::fmt;
 use std::sync::Arc;
@@ -52,7 +52,7 @@ use datafusion::physical_plan::{
 };
 use quire_walk::Walk;
 
-/// The rule. It must run before any other that looks at orders.
+/// The physical rule that hides wrongly inferred orders, constants and keys. It must run before any rule that looks at orders.
 #[derive(Debug)]
 pub(super) struct KnownOrder;
 
@@ -74,7 +74,8 @@ impl PhysicalOptimizerRule for KnownOrder {
     }
 }
 
-/// The rule for filters. It must run when they are where they stay, and before orders are required.
+/// The physical rule that hides the constants inferred from filters. It must run after filters have their final positions and before
+/// ordering requirements are enforced.
 #[derive(Debug)]
 pub(super) struct KnownConstants;
 
@@ -101,7 +102,7 @@ impl PhysicalOptimizerRule for KnownConstants {
     }
 }
 
-/// Whether it is a filter with more to it than `column = constant`.
+/// Whether the operator is a filter with a conjunct other than `column = constant`, from which DataFusion may wrongly infer constants.
 fn infers_constants(node: &Arc<dyn ExecutionPlan>) -> bool {
     let is_constant = |condition: &&Arc<dyn PhysicalExpr>| {
         condition.downcast_ref::<BinaryExpr>().is_some_and(|compared| {
@@ -113,7 +114,7 @@ fn infers_constants(node: &Arc<dyn ExecutionPlan>) -> bool {
     node.downcast_ref::<FilterExec>().is_some_and(|filter| !split_conjunction(filter.predicate()).iter().all(is_constant))
 }
 
-/// The node with less known of it, or of its inputs. These have been looked at before.
+/// Hides the wrongly inferred properties of a node or of its inputs. The inputs must already have been processed.
 fn hidden(node: Arc<dyn ExecutionPlan>, orders: Orders) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
     if has_sets(&node) {
         let node = with_inputs_hidden(node, orders)?.data;
@@ -145,13 +146,13 @@ fn with_inputs_hidden(node: Arc<dyn ExecutionPlan>, orders: Orders) -> Result<Tr
     replace_children_if_necessary(node, inputs).map(Transformed::yes)
 }
 
-/// What is to be hidden of an input, if something of that is known.
+/// Returns `hidden` if the input really has a property of that kind.
 fn known_of(input: &Arc<dyn ExecutionPlan>, hidden: Option<Hidden>) -> Option<Hidden> {
     hidden.filter(|hidden| hidden.is_known(input.equivalence_properties()))
 }
 
-/// For each input of a union, a join, a window, a grouping or a projection: what is not to be known of it. Nothing of another node. An outer join may give NULLs
-/// instead of an input's rows.
+/// Returns which properties to hide for each input of a union, join, window, grouping or projection, and nothing for other nodes. An outer
+/// join may return NULLs in place of an input's rows.
 fn to_hide(node: &Arc<dyn ExecutionPlan>, orders: Orders) -> Vec<Option<Hidden>> {
     let join_type = if let Some(join) = node.downcast_ref::<HashJoinExec>() {
         *join.join_type()
@@ -183,12 +184,12 @@ fn to_hide(node: &Arc<dyn ExecutionPlan>, orders: Orders) -> Vec<Option<Hidden>>
     }
 }
 
-/// What a plan has to do with orders.
+/// A summary of how much a plan depends on sort orders.
 #[derive(Clone, Copy)]
 struct Orders {
-    /// Whether an operator needs its input sorted.
+    /// Whether some operator of the plan requires sorted input.
     are_required: bool,
-    /// Such operators, sorts and windows.
+    /// The number of sorts, windows and operators that require sorted input.
     operators: usize,
 }
 
@@ -205,7 +206,8 @@ impl Orders {
     }
 }
 
-/// An input's keys, if `columns` have something else in one of their places. They mislead only where one order is known and another is wanted.
+/// Returns `Hidden::Keys` if `columns` put something else at the position of one of the input's key columns. That misleads only if one
+/// order is known and another is required.
 fn moved_keys<'a>(
     input: &Arc<dyn ExecutionPlan>,
     columns: impl Iterator<Item = &'a Arc<dyn PhysicalExpr>>,
@@ -225,19 +227,20 @@ fn moved_keys<'a>(
 
 type Functions = [Arc<dyn WindowExpr>];
 
-/// A window's functions and its input.
+/// Returns the functions and the input of a window operator, or `None` for any other operator.
 pub(crate) fn window_of(node: &Arc<dyn ExecutionPlan>) -> Option<(&Functions, &Arc<dyn ExecutionPlan>)> {
     let bounded = node.downcast_ref::<BoundedWindowAggExec>().map(|window| (window.window_expr(), window.input()));
     bounded.or_else(|| node.downcast_ref::<WindowAggExec>().map(|window| (window.window_expr(), window.input())))
 }
 
-/// Whether its rows are those of a limit, or some of them.
+/// Whether the plan's rows come from a limit, possibly through filters and projections.
 fn is_limited(plan: &Arc<dyn ExecutionPlan>) -> bool {
     let passes = plan.is::<FilterExec>() || plan.is::<ProjectionExec>();
     plan.is::<GlobalLimitExec>() || plan.fetch().is_some() || passes && plan.children().into_iter().any(is_limited)
 }
 
-/// Of a window with an aggregate over a moving frame that might count as sorted: how many columns come from its input.
+/// Returns the number of input columns of a window that has a monotonic aggregate over a sliding frame, which DataFusion may take for
+/// sorted. Returns `None` for other nodes.
 fn sliding(node: &Arc<dyn ExecutionPlan>) -> Option<usize> {
     let (functions, input) = window_of(node)?;
     functions.iter().any(is_sliding).then(|| input.schema().fields().len())
@@ -248,23 +251,23 @@ fn is_sliding(function: &Arc<dyn WindowExpr>) -> bool {
     sliding.is_some_and(|function| function.get_aggregate_expr().set_monotonicity() != SetMonotonicity::NotMonotonic)
 }
 
-/// What is not to be known.
+/// The kind of plan property that is hidden from optimizer rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) enum Hidden {
-    /// That columns are constant.
+    /// Hides that columns are constant.
     Constants,
-    /// That columns which are not constant are equal.
+    /// Hides that non-constant columns are equal.
     Equalities,
     ConstantsAndEqualities,
-    /// In what order columns are, from this one on.
+    /// Hides the ordering of the columns from this index on.
     From(usize),
-    /// Which columns tell a row.
+    /// Hides which columns form a unique key.
     Keys,
     All,
 }
 
 impl Hidden {
-    /// Whether something of that is known.
+    /// Whether `known` contains a property of the kind to hide.
     fn is_known(self, known: &EquivalenceProperties) -> bool {
         match self {
             Hidden::Constants => !known.constants().is_empty(),
@@ -278,14 +281,14 @@ impl Hidden {
         }
     }
 
-    /// What is known of the rows besides; never their keys.
+    /// Returns the equivalence properties that remain after hiding. Unique keys are always removed.
     fn rest(self, known: &EquivalenceProperties) -> Result<EquivalenceProperties> {
         let is_known = |sorted: &PhysicalSortExpr| match self {
             Hidden::Constants | Hidden::Equalities | Hidden::ConstantsAndEqualities | Hidden::Keys => true,
             Hidden::All => false,
             Hidden::From(first) => collect_columns(&sorted.expr).iter().all(|column| column.index() < first),
         };
-        // Rows that are sorted by several columns are so by the first of them.
+        // Rows sorted by several columns are also sorted by any prefix of them.
         let orders = known.oeq_class().iter().map(|order| order.iter().take_while(|sorted| is_known(sorted)).cloned().collect::<Vec<_>>());
         let mut rest = EquivalenceProperties::new_with_orderings(known.schema().clone(), orders);
         let kept = known.eq_group().iter().filter(|class| match self {
@@ -299,17 +302,17 @@ impl Hidden {
     }
 }
 
-/// Whether what is equal is constant, too.
+/// Whether the members of an equivalence class are constant.
 fn is_constant(known: &EquivalenceProperties, class: &EquivalenceClass) -> bool {
     class.iter().any(|expr| known.eq_group().is_expr_constant(expr).is_some())
 }
 
-/// Whether an operator gives its input's rows, and stands there only to hide what is known of them.
+/// Whether an operator is the pass-through that only hides properties of its input from optimizer rules.
 pub fn is_less_known(plan: &dyn ExecutionPlan) -> bool {
     plan.is::<LessKnownExec>()
 }
 
-/// What the operator hides, if it is such a one.
+/// Returns which properties an operator hides, if it is the property-hiding pass-through.
 pub(crate) fn hidden_by(plan: &dyn ExecutionPlan) -> Option<Hidden> {
     plan.downcast_ref::<LessKnownExec>().map(|less| less.hidden)
 }
@@ -318,7 +321,7 @@ pub(crate) fn hiding(input: Arc<dyn ExecutionPlan>, hidden: Hidden) -> Result<Ar
     Ok(Arc::new(LessKnownExec::new(input, hidden)?))
 }
 
-/// Gives its input's rows.
+/// A pass-through operator that hides some ordering or equivalence properties of its input.
 #[derive(Debug)]
 struct LessKnownExec {
     input: Arc<dyn ExecutionPlan>,
@@ -361,7 +364,8 @@ impl ExecutionPlan for LessKnownExec {
         Ok(TreeNodeRecursion::Continue)
     }
 
-    /// It does, but a sort that is to be below would be left out there. Not for keys, which hold below; and those may be hidden above a query's own sort.
+    /// Claims to preserve order only when hiding keys. Otherwise a sort would be pushed below this operator and dropped there. Keys do hold
+    /// below, and may be hidden above a query's own sort.
     fn maintains_input_order(&self) -> Vec<bool> {
         vec![matches!(self.hidden, Hidden::Keys)]
     }

@@ -1,7 +1,7 @@
-//! Columns that no sort key reads are computed after a query's ORDER BY … LIMIT, for the few rows that are left.
+//! Computes the columns that no sort key reads after a query's ORDER BY … LIMIT, for the few remaining rows.
 //!
-//! The sort keeps the columns that they are computed from. Volatile expressions stay where they are, and so do those that are known to refuse
-//! values, such as divisions and casts: their errors are part of the answer.
+//! The sort carries the columns that they are computed from. Volatile expressions stay where they are, and so do those that can fail, such
+//! as divisions and casts, because their errors are part of the result.
 
 use std::sync::Arc;
 
@@ -28,12 +28,13 @@ use crate::{OptimizerOptions, USER_FUNCTION, is_enclosed};
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// The columns that the sort keeps for later have this name, with their position.
+/// The name prefix of the columns that a sort carries for expressions computed after it.
 const OPERAND: &str = "quire:operand";
-/// Up to this limit, operands may be of any length. They may be far longer than their results, and a sort with a limit does not spill.
+/// The highest LIMIT for which a sort may carry variable-length operands. They may be far longer than their results, and a sort with a
+/// limit does not spill.
 const WIDE_ROWS_MAX: usize = 100;
 
-/// The rule. It must run after projections are pushed down, which would undo it.
+/// The physical rule that computes non-key columns after ORDER BY … LIMIT. It must run after projection pushdown, which would undo it.
 #[derive(Debug)]
 pub(super) struct LateColumns;
 
@@ -54,7 +55,8 @@ impl PhysicalOptimizerRule for LateColumns {
     }
 }
 
-/// Changes a query's last sort only: windows, groupings and joins have been planned by what is known of their inputs' columns.
+/// Defers columns past the query's final sort only, because windows, groupings and joins were planned with the properties of their inputs'
+/// columns.
 fn at_top(plan: &Plan, rows_min: usize) -> Result<Plan> {
     if let Some(sort) = plan.downcast_ref::<SortExec>() {
         return Ok(sorted_first(sort, rows_min)?.unwrap_or_else(|| plan.clone()));
@@ -70,10 +72,11 @@ fn at_top(plan: &Plan, rows_min: usize) -> Result<Plan> {
     replace_children_if_necessary(plan.clone(), inputs)
 }
 
-/// The sort with its late columns above it; `None` if it has none, or drops no more than `rows_min` rows.
+/// Moves the deferrable columns of the projection below a sort above it. Returns `None` if there are none, or if the sort drops at most
+/// `rows_min` rows.
 fn sorted_first(sort: &SortExec, rows_min: usize) -> Result<Option<Plan>> {
     let (Some(limit), Some(projection)) = (sort.fetch(), sort.input().downcast_ref::<ProjectionExec>()) else { return Ok(None) };
-    // A scan drops most rows itself by the sort's running filter, and may have parts of documents ready.
+    // A scan drops most rows itself with the sort's runtime filter, and may have cached parts of documents.
     if projection.input().children().is_empty() {
         return Ok(None);
     }
@@ -110,10 +113,10 @@ fn must_stay(expr: &Arc<dyn PhysicalExpr>) -> bool {
         || expr.downcast_ref::<BinaryExpr>().is_some_and(|binary| matches!(binary.op(), Operator::Divide | Operator::Modulo))
 }
 
-/// A projection in two steps: the first as an operator, and the items of the second.
+/// Splits a projection into an operator for below the sort and the items for above it.
 ///
-/// In the first, the other columns keep their positions, so that the sort's keys hold. A late column gives its position to its first
-/// operand, and further operands are appended.
+/// In the lower projection, the other columns keep their positions, so that the sort keys stay valid. A deferred column gives its position
+/// to its first operand, and further operands are appended.
 fn split(projection: &ProjectionExec, late: &[usize]) -> Result<(Plan, Vec<ProjectionExpr>)> {
     let (input, output) = (projection.input().schema(), projection.schema());
     let mut below: Vec<(ProjectionExpr, FieldRef)> = projection.expr().iter().cloned().zip(output.fields().iter().cloned()).collect();

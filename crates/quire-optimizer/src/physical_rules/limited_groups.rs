@@ -1,7 +1,8 @@
-//! Of groups that are sorted and limited, only as many are kept as are asked for.
+//! Top-k aggregation: of groups that are sorted and limited, only as many are kept as the limit needs.
 //!
-//! DataFusion's operator does that (`GroupedTopKAggregateStream`). Its rule for it, `TopKAggregation`, loses groups: it goes on below the first
-//! grouping that it finds, also past window functions, which need all rows, and it looks for the sorted column by name. This one follows the column.
+//! DataFusion's `GroupedTopKAggregateStream` does that. Its rule `TopKAggregation` loses groups: it continues below the first grouping that
+//! it finds, even past window functions, which need all rows, and it finds the sort column by name. This rule tracks the column by
+//! position.
 
 use std::sync::Arc;
 
@@ -21,10 +22,11 @@ use quire_walk::Walk;
 
 use super::is_less_known;
 
-/// The operator allocates for ten times its limit before a row comes, counts none of it, and cannot spill.
+/// The highest limit for top-k aggregation. The operator allocates ten times its limit up front, does not account for that memory, and
+/// cannot spill.
 const GROUPS_MAX: usize = 10_000;
 
-/// The rule. It must run when sorts are where they stay.
+/// The physical rule that pushes the limit of a sort into the aggregation below it. It must run after sorts have their final positions.
 #[derive(Debug)]
 pub(super) struct LimitedGroups;
 
@@ -42,7 +44,7 @@ impl PhysicalOptimizerRule for LimitedGroups {
     }
 }
 
-/// A sort by one column with a limit, over groups with that limit; `None` for another node.
+/// Pushes the limit of a single-column sort into the aggregation below it. Returns `None` if that does not apply to the node.
 fn limited(node: &Arc<dyn ExecutionPlan>) -> Result<Option<Arc<dyn ExecutionPlan>>> {
     let Some(sort) = node.downcast_ref::<SortExec>() else { return Ok(None) };
     let (Some(limit), [by]) = (sort.fetch().filter(|limit| *limit <= GROUPS_MAX), &sort.expr()[..]) else { return Ok(None) };
@@ -51,7 +53,7 @@ fn limited(node: &Arc<dyn ExecutionPlan>) -> Result<Option<Arc<dyn ExecutionPlan
     replace_children_if_necessary(node.clone(), vec![input]).map(Some)
 }
 
-/// The groups that the operator gives, or that come to it, with a limit, if they are sorted by the column.
+/// Adds the limit to the aggregation at or below `node`, if its groups can be limited in the order of `column`.
 fn with_limit(node: &Arc<dyn ExecutionPlan>, column: usize, order: SortOptions, limit: usize) -> Result<Option<Arc<dyn ExecutionPlan>>> {
     if let Some(groups) = node.downcast_ref::<AggregateExec>() {
         if !is_sorted_by(groups, column, order) {
@@ -59,7 +61,7 @@ fn with_limit(node: &Arc<dyn ExecutionPlan>, column: usize, order: SortOptions, 
         }
         let limited: Arc<dyn ExecutionPlan> =
             Arc::new(groups.with_new_limit_options(Some(LimitOptions::new_with_order(limit, order.descending))));
-        // What is grouped a second time has the same columns the first time.
+        // The partial step has the same columns as the final step.
         return match groups.mode().input_mode() {
             AggregateInputMode::Raw => Ok(Some(limited)),
             AggregateInputMode::Partial => {
@@ -78,13 +80,13 @@ fn with_limit(node: &Arc<dyn ExecutionPlan>, column: usize, order: SortOptions, 
     replace_children_if_necessary(node.clone(), vec![input]).map(Some)
 }
 
-/// Whether the operator gives its input's rows and columns, and nothing that depends on other rows.
+/// Whether the operator returns its input's rows and columns unchanged.
 fn gives_all(node: &Arc<dyn ExecutionPlan>) -> bool {
     node.is::<RepartitionExec>() || is_less_known(node.as_ref()) || (node.is::<CoalescePartitionsExec>() && node.fetch().is_none())
 }
 
-/// Whether the groups can be limited by the column: their one key, or the least or greatest of something, which is sorted the way that it changes
-/// while rows come.
+/// Whether top-k aggregation can order the groups by `column`. It must be their only key, or a `min` or `max` that is sorted in the
+/// direction in which it changes.
 fn is_sorted_by(groups: &AggregateExec, column: usize, order: SortOptions) -> bool {
     let [(key, _)] = groups.group_expr().expr() else { return false };
     let Ok(key_type) = key.data_type(&groups.input().schema()) else { return false };
@@ -96,7 +98,7 @@ fn is_sorted_by(groups: &AggregateExec, column: usize, order: SortOptions) -> bo
         return groups.aggr_expr().is_empty() && column == 0 && topk_types_supported(&key_type, &key_type);
     };
     let Some((value, descending)) = function.get_minmax_desc() else { return false };
-    // A group's value is NULL until one comes that is not.
+    // A group's value is NULL until a non-null value arrives.
     let is_null_first = order.nulls_first && function.expressions().iter().any(|of| of.nullable(&groups.input_schema).unwrap_or(true));
     column == 1 && descending == order.descending && !is_null_first && topk_types_supported(&key_type, value.data_type())
 }

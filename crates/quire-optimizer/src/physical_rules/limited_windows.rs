@@ -1,8 +1,8 @@
-//! Of rows that are sorted for a window and limited behind it, only as many are kept as the window reads.
+//! Pushes a limit past a window into its sort, keeping as many rows as the window reads.
 //!
-//! DataFusion's rule for that, `LimitPushPastWindows`, keeps too few in two cases, in which it is not asked. Of windows above each other that
-//! read later rows it counts the one that reads furthest, not their sum. And it takes it that `lag`, and `lead` with a negative count, read
-//! earlier rows: also `lag` with a negative count, and either over rows that are sorted the other way.
+//! DataFusion's `LimitPushPastWindows` keeps too few rows in two cases, in which it is not run. For stacked windows that read following
+//! rows, it counts the furthest reach instead of the sum. And it assumes that `lag`, and `lead` with a negative count, read earlier rows,
+//! even for `lag` with a negative count or for rows sorted the other way.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use quire_walk::Walk;
 
 use super::PhysicalRule;
 
-/// DataFusion's rule, for the plans that it gets right.
+/// A wrapper that runs DataFusion's `LimitPushPastWindows` only on plans that it handles correctly.
 #[derive(Debug)]
 pub(super) struct LimitedWindows(pub(super) PhysicalRule);
 
@@ -50,7 +50,7 @@ impl PhysicalOptimizerRule for LimitedWindows {
     }
 }
 
-/// What DataFusion believes of a `lag` or `lead` that gives the value of a row which comes later to its operator.
+/// Returns the limit effect that DataFusion assumes for a `lag` or `lead` that reads a following row. Returns `None` for other functions.
 fn shift_onwards(function: &dyn WindowExpr) -> Result<Option<LimitEffect>> {
     let standard = function.as_any().downcast_ref::<StandardWindowExpr>();
     match standard.and_then(|standard| standard.get_standard_func_expr().as_any().downcast_ref::<WindowUDFExpr>()) {

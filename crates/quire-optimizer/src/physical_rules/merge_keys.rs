@@ -1,7 +1,8 @@
-//! Sorted partitions are merged by all that they are sorted by.
+//! Makes merges of sorted partitions use all keys that the partitions are sorted by.
 //!
-//! DataFusion 55.2 (`SortPreservingMergeExec`) takes what a merge gives for sorted as each partition is, also where it merges by the first of
-//! those keys only. So of `(… ORDER BY a LIMIT 10) ORDER BY a, b` it sorts the partitions by both, merges by `a`, and sorts no more.
+//! DataFusion 55.2 (`SortPreservingMergeExec`) assumes that a merge's output has the full order of each partition, even if it merges by
+//! only the first keys. So for `(… ORDER BY a LIMIT 10) ORDER BY a, b` it sorts the partitions by both, merges by `a`, and does not sort
+//! again.
 
 use std::sync::Arc;
 
@@ -12,12 +13,13 @@ use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMerge
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use quire_walk::Walk;
 
-/// A plan whose orders are enforced, with such merges.
+/// Extends each merge in a plan to all keys that its input is sorted by. Ordering requirements must already be enforced.
 pub(super) fn completed(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
     plan.transform_up(|node| Ok(by_all_keys(node.as_ref()).map_or_else(|| Transformed::no(node), Transformed::yes))).data()
 }
 
-/// `None` for other operators, and for a merge that has them.
+/// Rebuilds a merge with the longest order of its input that extends its keys. Returns `None` for other operators and if there is no longer
+/// order.
 fn by_all_keys(node: &dyn ExecutionPlan) -> Option<Arc<dyn ExecutionPlan>> {
     let merge = node.downcast_ref::<SortPreservingMergeExec>()?;
     let known = merge.input().equivalence_properties();

@@ -1,13 +1,13 @@
-//! Filters that an operator sharpens while it runs, for the scans below it: only of kinds that lose no rows.
+//! Allows only those kinds of runtime filters that lose no rows. An operator tightens such a filter while it runs, for the scans below it.
 //!
-//! DataFusion's lose some in three cases:
+//! DataFusion's runtime filters lose rows in three cases:
 //!
-//! - That of `min` and `max` without groups lets a row pass that beats one of them. It leaves out those of expressions, and those that have seen
+//! - The filter of ungrouped `min` and `max` passes a row that beats one of them. It omits those over expressions and those that have seen
 //!   only NULL so far, whose rows are then not read.
-//! - That of a limited sort or a join is put into a scan's terms key by key, from the inside. A key that has another within it
-//!   (`ORDER BY coalesce(a, b), b`) is then not recognized, and reads columns by the places that they have above. And what has been
-//!   made of one key of a sort may be taken for another (`ORDER BY b, a IS NULL`, where the scan has `b` in the place of `a`).
-//! - That of a join by arrays or rows has bounds in which NULL is the greatest item, and compares with them as if it were the least.
+//! - The filter of a limited sort or a join is rewritten into a scan's columns key by key, from the inside. A key that contains another
+//!   (`ORDER BY coalesce(a, b), b`) is then not recognized, and reads columns at their positions above. A rewritten sort key may also be
+//!   mistaken for another (`ORDER BY b, a IS NULL`, where the scan has `b` at the position of `a`).
+//! - The filter of a join on arrays or rows has bounds in which NULL is the greatest item, but compares as if it were the least.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ use quire_walk::Walk;
 
 use super::PhysicalRule;
 
-/// DataFusion's rule that takes them down, without the kinds of which the plan has such a one.
+/// A wrapper around DataFusion's runtime filter pushdown that disables each kind of filter that could lose rows in this plan.
 #[derive(Debug)]
 pub(super) struct RunningFilters(pub(super) PhysicalRule);
 
@@ -52,7 +52,7 @@ impl PhysicalOptimizerRule for RunningFilters {
     }
 }
 
-/// Whether it has nothing but `min` and `max`, and these not all of the same values.
+/// Whether the operator is an ungrouped aggregate of only `min` and `max` calls that do not all have the same argument and filter.
 fn has_unlike_extremes(node: &dyn ExecutionPlan) -> bool {
     let Some(all) = node.downcast_ref::<AggregateExec>().filter(|all| all.group_expr().is_empty()) else { return false };
     let values = || all.aggr_expr().iter().map(|function| function.expressions()).zip(all.filter_expr());
@@ -74,7 +74,7 @@ fn joins_by_arrays(node: &dyn ExecutionPlan) -> bool {
     join.on().iter().any(|(_, probed)| probed.data_type(&join.right().schema()).is_ok_and(|ty| ty.is_nested()))
 }
 
-/// Whether a key is a part of another.
+/// Whether one of the keys is a subexpression of another.
 fn are_nested(keys: Vec<&Arc<dyn PhysicalExpr>>) -> bool {
     fn has_key(expr: &Arc<dyn PhysicalExpr>, keys: &[&Arc<dyn PhysicalExpr>]) -> bool {
         expr.children().into_iter().any(|part| keys.contains(&part) || has_key(part, keys))

@@ -1,9 +1,9 @@
-//! The conditions and keys of joins that sort, which run where a hash join does not fit in memory.
+//! Corrects the filters and keys of sort-merge joins, which run if a hash join does not fit in memory.
 //!
-//! DataFusion 55.2 (`SortMergeJoinExec`) moves a projection into the inputs of such a join, and its condition goes on reading the columns in their
-//! old places. It ignores a condition that reads no column, such as `random() < 0.1` or a subquery's value. And of an outer join it gives
-//! the condition the NULLs that stand for a missing row, and fails where the column is NOT NULL. For IN and EXISTS it cannot compare
-//! a `timestamptz`, a `time`, an array, a range or NaN with one of the batch before.
+//! DataFusion 55.2 (`SortMergeJoinExec`) pushes a projection into the inputs of such a join, while its filter keeps reading the old column
+//! positions. It ignores a filter that reads no column, such as `random() < 0.1` or a subquery's value. In an outer join it passes the
+//! NULLs of a missing row to the filter, and fails if the column is NOT NULL. For IN and EXISTS it cannot compare a `timestamptz`, a
+//! `time`, an array, a range or NaN with a value of the previous batch.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use quire_walk::Walk;
 use super::PhysicalRule;
 use crate::{barrier, ordered_bytes};
 
-/// DataFusion's rule that pushes projections down.
+/// A wrapper around DataFusion's projection pushdown that corrects sort-merge joins and keeps projections out of them.
 #[derive(Debug)]
 pub(super) struct BesideSortingJoins(pub(super) PhysicalRule);
 
@@ -55,10 +55,10 @@ fn mended(node: Arc<dyn ExecutionPlan>, config: &ConfigOptions) -> Result<Transf
     Ok(Transformed::yes(Arc::new(join)))
 }
 
-/// A condition with a column at least, and only with columns that may be NULL.
+/// Rewrites a join filter so that it has at least one column and all its columns are nullable.
 fn with_columns(condition: &JoinFilter, left: &Schema) -> Result<JoinFilter> {
     let (columns, schema) = match condition.column_indices() {
-        // There is one: the key reads it.
+        // The left input has a column, because the key reads one.
         [] => (vec![ColumnIndex { index: 0, side: JoinSide::Left }], Arc::new(left.project(&[0])?)),
         columns => (columns.to_vec(), condition.schema().clone()),
     };
@@ -66,7 +66,7 @@ fn with_columns(condition: &JoinFilter, left: &Schema) -> Result<JoinFilter> {
     Ok(JoinFilter::new(condition.expression().clone(), columns, Arc::new(Schema::new(fields))))
 }
 
-/// A key that is a time, as its number; others of those types as bytes.
+/// Converts a join key to a type that the sort-merge join can compare: times to integers, and floats and nested values to ordered bytes.
 fn comparable(key: &Arc<dyn PhysicalExpr>, schema: &Schema, config: &ConfigOptions) -> Result<Arc<dyn PhysicalExpr>> {
     Ok(match key.data_type(schema)? {
         DataType::Timestamp(_, Some(_)) | DataType::Time64(_) => Arc::new(CastExpr::new(key.clone(), DataType::Int64, None)),

@@ -1,8 +1,8 @@
-//! Plans that DataFusion makes and then refuses to run.
+//! Repairs plans that DataFusion builds and then refuses to run.
 //!
-//! - Of groups without functions a limit says how many are enough (`SELECT DISTINCT … LIMIT 3`). It is put in before sorts are; when the rows come in
-//!   an order then, the operator asks for that of the limit.
-//! - Rows without columns (`row_number() OVER (ORDER BY random())` of a whole table) cannot be sorted. They are in any order already.
+//! - A limit on an aggregation without functions (`SELECT DISTINCT … LIMIT 3`) is added before sorts are placed. If the input then turns
+//!   out to be ordered, the operator demands an order for the limit.
+//! - Rows without columns (`row_number() OVER (ORDER BY random())` over a whole table) cannot be sorted. Any order will do for them.
 
 use std::sync::Arc;
 
@@ -18,7 +18,8 @@ use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use quire_walk::Walk;
 
-/// The rule. It must run when orders stay what they are, and are no longer checked.
+/// The physical rule that replaces operators which DataFusion would refuse to run. It must run after orders are final and have been
+/// checked.
 #[derive(Debug)]
 pub(super) struct Refused;
 
@@ -39,7 +40,7 @@ impl PhysicalOptimizerRule for Refused {
     }
 }
 
-/// What runs instead of the operator; `None` where it runs itself.
+/// Returns a runnable replacement for an operator that DataFusion would refuse, or `None` if the operator runs as it is.
 fn accepted(node: &Arc<dyn ExecutionPlan>) -> Option<Arc<dyn ExecutionPlan>> {
     if let Some(groups) = node.downcast_ref::<AggregateExec>() {
         let is_refused =

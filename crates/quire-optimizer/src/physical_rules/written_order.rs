@@ -1,10 +1,10 @@
-//! DataFusion's last check of a plan, for rows that are sorted by a comparison: `ORDER BY length(name) > 3`.
+//! Replaces DataFusion's final plan check, for rows that are sorted by a comparison: `ORDER BY length(name) > 3`.
 //!
-//! To learn whether rows have an order it works out the range of each part of a key. That of a function has no type, cannot be compared, and
-//! the rows count as unsorted even behind a sort by this very key. Here an order holds if it is written as it is asked for.
+//! To verify an order, DataFusion computes the value range of each part of a key. A function's range has no type and cannot be compared, so
+//! the rows count as unsorted even after a sort by this very key. Here an order holds if its expressions match the requirement literally.
 //!
-//! And it leaves out a sort by what is constant, and then forgets that it is. Rows that are not known to have their order are sorted here,
-//! and those that are not known to be divided by an operator's keys are divided.
+//! DataFusion also drops a sort by a constant, and then forgets that it is constant. So inputs that are not known to have their required
+//! order are sorted here, and those not known to be partitioned by an operator's keys are repartitioned.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use quire_walk::Walk;
 
-/// The rule, in the place of `SanityCheckPlan`.
+/// The physical rule that replaces `SanityCheckPlan`. It adds missing sorts and repartitioning instead of rejecting the plan.
 #[derive(Debug)]
 pub(super) struct WrittenOrder;
 
@@ -43,7 +43,7 @@ impl PhysicalOptimizerRule for WrittenOrder {
     }
 }
 
-/// `None` of an operator that has several inputs, or wants no keys.
+/// Hash-partitions an operator's input by the keys that it requires. Returns `None` if it has several inputs or requires no keys.
 fn divided(node: Arc<dyn ExecutionPlan>) -> Option<Result<Transformed<Arc<dyn ExecutionPlan>>>> {
     let wanted = node.input_distribution_requirements();
     let wanted: Vec<&Distribution> = wanted.per_child_distributions().collect();

@@ -17,7 +17,7 @@ use futures::stream;
 use super::steps::Steps;
 use super::{EqualBy, WorkColumns, readers};
 
-/// Stands for DataFusion's operator, of which it has everything but how it runs.
+/// Quire's operator for WITH RECURSIVE. It wraps DataFusion's operator and replaces only its execution.
 pub(super) struct RecursionExec {
     query: Arc<RecursiveQueryExec>,
     equal_by: EqualBy,
@@ -25,7 +25,8 @@ pub(super) struct RecursionExec {
 }
 
 impl RecursionExec {
-    /// `None` for other operators, and for terms whose columns cannot be told from those of the steps.
+    /// Wraps DataFusion's recursive query operator. Returns `None` for other operators, and if the term's columns cannot be matched to the
+    /// step's.
     pub(super) fn of(node: &Arc<dyn ExecutionPlan>, equal_by: EqualBy) -> Option<RecursionExec> {
         let query = node.downcast_ref::<RecursiveQueryExec>()?;
         let mut found = vec![];

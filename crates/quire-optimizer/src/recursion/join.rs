@@ -23,34 +23,34 @@ use super::{reads_steps, with_rows};
 
 pub(super) struct Join {
     pub(super) input: Box<Node>,
-    /// Batches of the input that were asked for to know their keys.
+    /// Input batches that were read ahead to collect their keys.
     ahead: VecDeque<RecordBatch>,
-    /// Gives the table.
+    /// The plan that produces the joined table.
     kept: Arc<dyn ExecutionPlan>,
     pub(super) table: Option<Table>,
-    /// While only those rows of the table are read that a step needs.
+    /// The state for fetching only the table rows that a step needs, until the whole table is read.
     lookup: Option<Lookup>,
     keys_of_input: Vec<Arc<dyn PhysicalExpr>>,
     keys: Columns,
     filter: Option<JoinFilter>,
     kind: Kind,
-    /// On which side of the join the input stands.
+    /// The side of the join that the recursive input is on.
     side: JoinSide,
     columns: Vec<ColumnIndex>,
     schema: SchemaRef,
     open: Option<Open>,
 }
 
-/// Which of the input's rows a join gives.
+/// The type of a join in a recursive term, from the point of view of its recursive input.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    /// Those that meet a row of the table, with each of these.
+    /// Each input row is returned with each matching table row.
     Inner,
-    /// Likewise, and all others with NULLs.
+    /// Each input row is returned with each matching table row, or with NULLs if none matches.
     Outer,
-    /// Those that meet one, once.
+    /// Each input row that has a match is returned once.
     Semi,
-    /// Those that meet none.
+    /// Each input row that has no match is returned.
     Anti,
 }
 
@@ -66,11 +66,11 @@ impl Kind {
     }
 }
 
-/// A batch of the input, and how far its pairs have been looked at.
+/// An input batch that is being probed against the table, with the progress so far.
 struct Open {
     batch: RecordBatch,
     keys: Option<Rows>,
-    /// By row: where its next pair is to be looked for.
+    /// For each input row, the next table row to compare it with.
     next: Vec<u32>,
     row: usize,
     met: Vec<bool>,
@@ -129,14 +129,14 @@ impl Join {
         }))
     }
 
-    /// Gives up a table that was read for one step.
+    /// Drops the joined table's rows if they were fetched for only one step.
     pub(super) fn forget_rows(&mut self) {
         if self.lookup.is_some() {
             self.table = None;
         }
     }
 
-    /// Reads the table, or what this step needs of it. The tables of the input are there.
+    /// Reads the joined table, or the part that this step needs. The tables of the joins below must already be read.
     pub(super) async fn read_table(&mut self, rows: &mut VecDeque<RecordBatch>, context: &Arc<TaskContext>) -> Result<()> {
         if let Some(mut lookup) = self.lookup.take() {
             while let Some(batch) = self.input.next(rows)? {
@@ -200,7 +200,7 @@ impl Join {
         Ok(Some(arrow::compute::concat_batches(&self.schema, [&pairs, &alone])?))
     }
 
-    /// The pairs that the join's other conditions are true for.
+    /// Returns the row pairs that satisfy the join's filter.
     fn filtered(&self, of_input: UInt32Array, of_table: UInt32Array) -> Result<(UInt32Array, UInt32Array)> {
         let (Some(condition), Some(open), Some(table)) = (&self.filter, &self.open, &self.table) else { return Ok((of_input, of_table)) };
         if of_input.is_empty() {
@@ -215,7 +215,7 @@ impl Join {
 }
 
 impl Open {
-    /// The next rows that meet: numbers in the batch, and in the table.
+    /// Finds the next matching pairs, as row numbers in the input batch and in the table.
     fn pairs(&mut self, table: &Table, once: bool) -> (UInt32Array, UInt32Array) {
         let (mut of_input, mut of_table) = (vec![], vec![]);
         let mut looks = 0;
@@ -236,7 +236,7 @@ impl Open {
             }
             self.next[self.row] = if meets && once { NONE } else { after };
         }
-        // Whose pairs have ended is behind.
+        // Skip the rows that have no more candidates.
         while self.row < self.next.len() && self.next[self.row] == NONE {
             self.row += 1;
         }
@@ -244,7 +244,7 @@ impl Open {
     }
 }
 
-/// Columns of both sides' rows of those numbers.
+/// Builds a batch of join output by gathering the given row numbers from the input batch and the table.
 fn selected(
     schema: &SchemaRef,
     columns: &[ColumnIndex],

@@ -1,7 +1,7 @@
-//! The rows of a large table that a step's keys have: whether an index finds them, only the table's scan knows.
+//! Fetches only those rows of a large table that match a recursion step's keys. Only the table's scan knows whether an index can find them.
 //!
-//! So the first steps ask for their keys' rows, until that has cost as much as to read the whole table; then it is read, and kept for all steps after
-//! that. Whatever the table is like, it takes no more than twice the time of the better way.
+//! So the first steps look up their keys, until that has cost as much as reading the whole table. Then the table is read and kept for all
+//! later steps. This takes at most twice as long as the better of the two strategies.
 
 use std::sync::Arc;
 
@@ -20,23 +20,23 @@ use datafusion::physical_plan::{ExecutionPlan, StatisticsArgs, StatisticsContext
 
 use super::table::values;
 
-/// What it costs to ask a table for some rows, in rows that are read one after the other meanwhile.
+/// The fixed cost of one key lookup in a table, measured in sequentially scanned rows.
 const ASKING_ROWS: usize = 20_000;
-/// Keys that a table is asked for at once: for more of them indexes are no quicker than reading.
+/// The most keys in one table lookup. For more, an index is no faster than a scan.
 const KEYS_MAX: usize = 1024;
-/// What scans call the number of rows that they have looked at.
+/// The name of the scan metric that counts the rows examined.
 const LOOKED_AT: &str = "rows_scanned";
 
 pub(super) struct Lookup {
     table: Arc<dyn ExecutionPlan>,
-    /// Of the input, and the table's column that it equals.
+    /// The join key: the expression over the input, and the table column that it equals.
     key: (Arc<dyn PhysicalExpr>, Column),
     rows: usize,
     spent: usize,
 }
 
 impl Lookup {
-    /// `None` where it cannot pay.
+    /// Creates the lookup state for a joined table. Returns `None` if lookups cannot pay off.
     pub(super) fn of(table: &Arc<dyn ExecutionPlan>, keys: &[(Arc<dyn PhysicalExpr>, Arc<dyn PhysicalExpr>)]) -> Result<Option<Lookup>> {
         let column = |(of_input, of_table): &(Arc<dyn PhysicalExpr>, Arc<dyn PhysicalExpr>)| {
             Some((of_input.clone(), of_table.downcast_ref::<Column>()?.clone()))
@@ -47,7 +47,7 @@ impl Lookup {
         Ok((rows > 2 * ASKING_ROWS).then(|| Lookup { table: table.clone(), key, rows, spent: 0 }))
     }
 
-    /// Gives the table's rows for those of the input; `None` when it is time to read the table.
+    /// Builds a plan that fetches the table rows matching the keys in `input`. Returns `None` when the whole table should be read instead.
     pub(super) fn plan(&mut self, input: &[RecordBatch], config: &ConfigOptions) -> Result<Option<Arc<dyn ExecutionPlan>>> {
         self.spent += ASKING_ROWS;
         if self.spent > self.rows || input.iter().map(RecordBatch::num_rows).sum::<usize>() > KEYS_MAX {
@@ -66,13 +66,13 @@ impl Lookup {
         FilterPushdown::new().optimize(Arc::new(FilterExec::try_new(is_sought, table)?), config).map(Some)
     }
 
-    /// Adds what such a plan has cost.
+    /// Adds the rows that an executed lookup plan scanned to the cost so far.
     pub(super) fn count(&mut self, plan: &Arc<dyn ExecutionPlan>) {
         self.spent += looked_at(plan).unwrap_or(self.rows);
     }
 }
 
-/// A condition on a column above a join may be taken for one on the other side's.
+/// Whether the plan reads a single table. Above a join, a predicate could be applied to the other side's column.
 fn is_one_table(plan: &Arc<dyn ExecutionPlan>) -> bool {
     match plan.children()[..] {
         [] => true,

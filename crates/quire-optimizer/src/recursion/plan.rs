@@ -26,13 +26,13 @@ type Rows = Arc<Mutex<VecDeque<RecordBatch>>>;
 pub(super) struct PlannedTerm {
     plan: Arc<dyn ExecutionPlan>,
     context: Arc<TaskContext>,
-    /// What the step before gave, for the operator that reads it.
+    /// The previous step's rows, for the operator that reads the work table.
     rows: Rows,
     running: Option<SendableRecordBatchStream>,
 }
 
 impl Clone for PlannedTerm {
-    /// One that does not run yet.
+    /// Returns a copy of the term that is not running.
     fn clone(&self) -> PlannedTerm {
         PlannedTerm { plan: self.plan.clone(), context: self.context.clone(), rows: self.rows.clone(), running: None }
     }
@@ -72,7 +72,7 @@ impl PlannedTerm {
     }
 }
 
-/// Gives the rows of the step before.
+/// A batch generator that returns the previous recursion step's rows.
 #[derive(Clone, Debug)]
 struct Reader {
     columns: WorkColumns,

@@ -1,4 +1,4 @@
-//! A recursive term that says of each row what comes of it.
+//! Direct evaluation of a recursive term that processes each row independently.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -23,14 +23,14 @@ use super::{WorkColumns, with_rows};
 use crate::is_less_known;
 
 pub(super) struct RowTerm {
-    /// Of the step before, those that are not yet read.
+    /// The previous step's batches that have not been read yet.
     rows: VecDeque<RecordBatch>,
-    /// Until the step's end; there is none before the first.
+    /// Whether a step has begun and not yet ended.
     is_running: bool,
     top: Node,
 }
 
-/// An operator between the rows of the step before and those of this one.
+/// An operator of a directly evaluated recursive term.
 pub(super) enum Node {
     Rows(WorkColumns),
     Project { input: Box<Node>, exprs: Vec<Arc<dyn PhysicalExpr>>, schema: SchemaRef },
@@ -39,12 +39,12 @@ pub(super) enum Node {
 }
 
 impl RowTerm {
-    /// `None` when the term is of another kind.
+    /// Compiles a recursive term for direct evaluation. Returns `None` if it contains an unsupported operator.
     pub(super) fn of(term: &Arc<dyn ExecutionPlan>, name: &str, rows: &Schema) -> Result<Option<RowTerm>> {
         Ok(Node::of(term, name, rows)?.map(|top| RowTerm { rows: VecDeque::new(), is_running: false, top }))
     }
 
-    /// A step that reads these rows. What the term joins with is read for it, unless that was read for all steps.
+    /// Begins a recursion step over `rows`. Joined tables are read now, unless they are cached for all steps.
     pub(super) async fn begin(&mut self, rows: Vec<RecordBatch>, context: &Arc<TaskContext>) -> Result<()> {
         self.rows = rows.into();
         self.top.forget_rows();
@@ -55,7 +55,7 @@ impl RowTerm {
         Ok(())
     }
 
-    /// Some more rows, or none for now; `None` at the step's end. What it does until then is bounded.
+    /// Returns the step's next batch, which may be empty, or `None` at the end of the step. Each call does a bounded amount of work.
     pub(super) fn next(&mut self) -> Result<Option<RecordBatch>> {
         if !self.is_running {
             return Ok(None);
@@ -90,7 +90,7 @@ impl Node {
         Ok(Join::of(plan, name, rows)?.map(|join| Node::Join(Box::new(join))))
     }
 
-    /// The next join whose table is not read; those of its input are.
+    /// Returns the lowest join whose table has not been read yet.
     fn without_table(&mut self) -> Option<&mut Join> {
         match self {
             Node::Rows(_) => None,
@@ -110,7 +110,7 @@ impl Node {
         }
     }
 
-    /// Gives up what was read for the step before only.
+    /// Drops the joined rows that were fetched only for the previous step.
     fn forget_rows(&mut self) {
         match self {
             Node::Rows(_) => {}
@@ -143,7 +143,7 @@ impl Node {
     }
 }
 
-/// The input of an operator that gives its rows as they are: at most it moves them between partitions, of which there is one here.
+/// Returns the input of an operator that passes rows through unchanged or only repartitions them, which is irrelevant with one partition.
 pub(super) fn passed(plan: &Arc<dyn ExecutionPlan>) -> Option<&Arc<dyn ExecutionPlan>> {
     let moves = plan.is::<CoalescePartitionsExec>() || plan.is::<RepartitionExec>() || plan.is::<CooperativeExec>();
     let passes = moves || is_less_known(plan.as_ref());

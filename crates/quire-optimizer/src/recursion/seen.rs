@@ -1,4 +1,4 @@
-//! The rows that any step has given, for UNION.
+//! The set of rows that all recursion steps have produced, for UNION's duplicate elimination.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ impl Seen {
         Ok(Seen { rows: new_group_values(Arc::new(keys), &GroupOrdering::None)?, equal_by, numbers: vec![], memory: memory.new_empty() })
     }
 
-    /// Without those that were there before. The batch has the columns of `schema`.
+    /// Returns the rows of `batch` that have not been seen before, and remembers them. The batch has the columns of `schema`.
     pub(super) fn new_rows(&mut self, schema: &Schema, batch: RecordBatch) -> Result<RecordBatch> {
         let keys = schema.fields().iter().zip(batch.columns()).map(|(field, column)| (self.equal_by)(field, column));
         let known = self.rows.len();
@@ -40,7 +40,7 @@ impl Seen {
         if self.rows.len() == known + batch.num_rows() {
             return Ok(batch);
         }
-        // New rows have the next numbers, but not in their order: those that have another's hash get theirs last.
+        // New rows get the next numbers, but not in order: rows with a hash collision are numbered last.
         let mut is_given = vec![false; self.rows.len() - known];
         let is_new = |number: &usize| Some(number.checked_sub(known).is_some_and(|new| !std::mem::replace(&mut is_given[new], true)));
         Ok(filter_record_batch(&batch, &self.numbers.iter().map(is_new).collect::<BooleanArray>())?)

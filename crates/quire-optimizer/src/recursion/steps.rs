@@ -1,4 +1,4 @@
-//! One step after the other, until one gives nothing new.
+//! Runs the steps of a recursive query until one produces no new rows.
 
 use std::sync::Arc;
 
@@ -18,32 +18,33 @@ use super::plan::PlannedTerm;
 use super::rows::RowTerm;
 use super::seen::Seen;
 
-/// Rows of a batch: as many as other operators give at once.
+/// The rows per output batch, as in other operators.
 pub(super) const BATCH_ROWS: usize = 8192;
-/// Batches that a term is asked for before others have their turn, and before what small steps gave is passed on: a few milliseconds.
+/// The most batches that a recursive term produces before it yields to other tasks and flushes its buffered output. They take a few
+/// milliseconds.
 const BATCHES_AT_ONCE: usize = 256;
-/// Batches of a step with fewer rows than this on average are joined to one. Otherwise a term that keeps few rows of many would look at as many
-/// batches in each step after that.
+/// The average batch size below which a step's batches are concatenated. A selective term would otherwise process as many small batches in
+/// every later step.
 const SMALL_BATCH_ROWS: usize = BATCH_ROWS / 8;
-/// By what the memory that steps hold is counted: not for each row.
+/// The granularity of a recursion's memory accounting, so that it is not updated for each row.
 pub(super) const MEMORY_STEP_BYTES: usize = 1 << 20;
 
-/// A run of a recursive query.
+/// The state of one execution of a recursive query.
 pub(super) struct Steps {
     schema: SchemaRef,
-    /// Until it ends.
+    /// The stream of the non-recursive term, until it is exhausted.
     first: Option<SendableRecordBatchStream>,
     term: Term,
     seen: Option<Seen>,
-    /// What this step has given until now.
+    /// The batches that the current step has produced so far.
     given: Vec<RecordBatch>,
     given_bytes: usize,
-    /// Of the rows that the term reads.
+    /// The size of the rows that the current step reads.
     read_bytes: usize,
     memory: MemoryReservation,
-    /// Rows on their way out: small steps share a batch.
+    /// The output buffer, in which the rows of small steps are coalesced into one batch.
     out: BatchCoalescer,
-    /// Comes behind the rows that were there before it: who wanted no more than those does not see it.
+    /// An error to return after the rows produced before it, so that a consumer that needs only those rows does not see it.
     error: Option<DataFusionError>,
     is_done: bool,
 }
@@ -113,7 +114,7 @@ impl Steps {
         }
     }
 
-    /// Some batches further.
+    /// Advances the recursion by a bounded number of batches.
     async fn go_on(&mut self) -> Result<()> {
         for _ in 0..BATCHES_AT_ONCE {
             match self.term.next().await? {
@@ -122,7 +123,7 @@ impl Steps {
                     if batch.num_rows() > 0 {
                         self.out.push_batch(batch)?;
                     }
-                    // Operators have taken their time for it.
+                    // A batch from real operators is costly enough to return after each.
                     if self.out.has_completed_batch() || matches!(self.term, Term::Planned(_)) {
                         return Ok(());
                     }
@@ -140,7 +141,7 @@ impl Steps {
         Ok(())
     }
 
-    /// New rows of this step.
+    /// Removes duplicates from a batch if the query is a UNION, and records the remaining rows for the next step.
     fn take_in(&mut self, mut batch: RecordBatch) -> Result<RecordBatch> {
         if let Some(seen) = &mut self.seen {
             batch = seen.new_rows(&self.schema, batch)?;
@@ -158,7 +159,7 @@ impl Steps {
         if bytes == self.memory.size() { Ok(()) } else { self.memory.try_resize(bytes) }
     }
 
-    /// The rows that the next step reads.
+    /// Takes the rows of the finished step as the input of the next.
     fn step(&mut self) -> Result<Vec<RecordBatch>> {
         let mut given = std::mem::take(&mut self.given);
         self.read_bytes = std::mem::take(&mut self.given_bytes);
@@ -173,12 +174,12 @@ impl Steps {
 }
 
 impl Term {
-    /// The next step, which reads these rows.
+    /// Begins the next recursion step, which reads `rows`.
     async fn begin(&mut self, rows: Vec<RecordBatch>) -> Result<()> {
         if let Term::Rows(term, planned) = self {
             match term.begin(rows.clone(), planned.context()).await {
                 Ok(()) => return Ok(()),
-                // Operators know how to do with less.
+                // DataFusion's operators can work with less memory.
                 Err(error) if matches!(error.find_root(), DataFusionError::ResourcesExhausted(_)) => *self = Term::Planned(planned.clone()),
                 Err(error) => return Err(error),
             }
@@ -189,7 +190,7 @@ impl Term {
         }
     }
 
-    /// More of what this step gives.
+    /// Returns the next batch of the current recursion step.
     async fn next(&mut self) -> Result<Option<RecordBatch>> {
         match self {
             Term::Rows(term, _) => term.next(),

@@ -1,4 +1,4 @@
-//! What a recursive term joins with: read once, for all steps.
+//! The table that a recursive term joins with, read once for all steps.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
@@ -15,23 +15,23 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use futures::StreamExt;
 
-/// Stands for no row.
+/// The sentinel row number that means no row.
 pub(super) const NONE: u32 = u32::MAX;
 
 pub(super) struct Table {
     pub(super) rows: RecordBatch,
-    /// Without keys, each row meets all.
+    /// The hash index on the join keys. Without keys, every row matches every input row.
     pub(super) keys: Option<Keys>,
     _memory: MemoryReservation,
 }
 
-/// What rows of the table are looked for by.
+/// The key expressions and null equality by which a joined table is indexed.
 pub(super) struct Columns {
     pub(super) of_table: Vec<Arc<dyn PhysicalExpr>>,
     pub(super) nulls: NullEquality,
 }
 
-/// Where a key's rows are: chains of rows whose keys have the same hash, or nearly.
+/// A chained hash index from join keys to the rows of a table.
 pub(super) struct Keys {
     converter: RowConverter,
     nulls: NullEquality,
@@ -42,7 +42,7 @@ pub(super) struct Keys {
 }
 
 impl Table {
-    /// The rows that a plan gives.
+    /// Executes a plan and materializes its rows as a table, indexed by `keys`.
     pub(super) async fn read(plan: Arc<dyn ExecutionPlan>, keys: &Columns, context: &Arc<TaskContext>) -> Result<Table> {
         let memory = MemoryConsumer::new("RecursionJoin").register(context.memory_pool());
         let schema = plan.schema();
@@ -94,7 +94,7 @@ impl Keys {
         self.hasher.hash_one(key.data()) as usize & (self.first.len() - 1)
     }
 
-    /// Rows with NULL in their key, where that is equal to nothing.
+    /// Returns the null mask of the rows that cannot match because their key contains NULL.
     fn unmatchable(&self, columns: &[ArrayRef]) -> Option<NullBuffer> {
         match self.nulls {
             NullEquality::NullEqualsNull => None,
@@ -104,7 +104,7 @@ impl Keys {
         }
     }
 
-    /// The keys of other rows, and for each the first in the chain where its row is, if it has any.
+    /// Encodes the probe keys in `columns`, and returns them with the first table row of each key's hash chain.
     pub(super) fn sought(&self, columns: &[ArrayRef]) -> Result<(Rows, Vec<u32>)> {
         let keys = self.converter.convert_columns(columns)?;
         let nulls = self.unmatchable(columns);

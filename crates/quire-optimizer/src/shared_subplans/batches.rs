@@ -1,4 +1,4 @@
-//! One partition of what a shared part gives: which batches are kept, and for whom. Pure.
+//! The buffer of one partition of a shared subplan's output: which batches are kept, and for which readers. It does no I/O.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -7,41 +7,42 @@ use arrow::record_batch::RecordBatch;
 use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::SpillFile;
 
-/// Batches made before the fastest reader asks for them: so many that it seldom waits, so few that a LIMIT above wastes little.
+/// How many batches are produced ahead of the fastest reader: enough that it seldom waits, and few enough that a LIMIT above wastes little.
 const AHEAD_BATCHES: usize = 4;
 
-/// A batch, where it is.
+/// A buffered batch of a shared subplan, in memory or in a spill file.
 #[derive(Clone)]
 pub(super) enum Kept {
     Memory {
         batch: RecordBatch,
-        /// Reserved for it.
+        /// The memory reserved for the batch.
         bytes: usize,
     },
-    /// The batch at `place` in a file.
+    /// The batch at index `place` in a spill file.
     File { file: Arc<dyn SpillFile>, place: usize },
 }
 
-/// Where a reader is.
+/// The progress of one reader of a shared subplan's partition.
 #[derive(Clone, Copy)]
 enum Reader {
-    /// It may come later: everything is kept for it.
+    /// The reader has not started yet, so all batches are kept for it.
     Expected,
-    /// The position of the batch that it reads next.
+    /// The reader is active, and reads the batch at this position next.
     At(usize),
     Gone,
 }
 
-/// How it ended.
+/// Whether the production of a shared partition completed or failed.
 enum End {
     Complete,
     Failed(Arc<DataFusionError>),
 }
 
-/// Batches from the first that a reader still needs to the last that was made. Positions count from the first ever made.
+/// The buffered batches of a shared partition, from the first that a reader still needs to the last produced. Positions count from the
+/// first batch ever produced.
 pub(super) struct Batches {
     kept: VecDeque<Kept>,
-    /// Batches before those in `kept`.
+    /// The number of batches that were discarded before those in `kept`.
     dropped: usize,
     readers: Vec<Reader>,
     end: Option<End>,
@@ -52,7 +53,7 @@ impl Batches {
         Batches { kept: VecDeque::new(), dropped: 0, readers: vec![Reader::Expected; readers], end: None }
     }
 
-    /// The reader comes. False when it has been here before.
+    /// Marks a reader as started. Returns false if it had started before.
     pub(super) fn begin(&mut self, reader: usize) -> bool {
         let expected = matches!(self.readers[reader], Reader::Expected);
         if expected {
@@ -61,13 +62,13 @@ impl Batches {
         expected
     }
 
-    /// The reader has what is before `position`. Gives the bytes of memory that are no longer needed.
+    /// Records that a reader has consumed all batches before `position`. Returns the bytes of memory freed.
     pub(super) fn advance(&mut self, reader: usize, position: usize) -> usize {
         self.readers[reader] = Reader::At(position);
         self.drop_read()
     }
 
-    /// The reader wants no more. Gives the bytes of memory that are no longer needed.
+    /// Records that a reader needs no more batches. Returns the bytes of memory freed.
     pub(super) fn leave(&mut self, reader: usize) -> usize {
         self.readers[reader] = Reader::Gone;
         self.drop_read()
@@ -92,17 +93,17 @@ impl Batches {
         freed
     }
 
-    /// Batches made so far.
+    /// Returns the number of batches produced so far.
     fn made(&self) -> usize {
         self.dropped + self.kept.len()
     }
 
-    /// Whether there is an answer for a reader at `position`.
+    /// Whether a reader at `position` can proceed, because its batch exists or the stream has ended.
     pub(super) fn ready(&self, position: usize) -> bool {
         position < self.made() || self.end.is_some()
     }
 
-    /// The batch at `position`, which no reader has left behind; `None` after the last.
+    /// Returns the batch at `position`, which must still be buffered, or `None` after the last batch.
     pub(super) fn at(&self, position: usize) -> Result<Option<Kept>> {
         assert!(position >= self.dropped, "a batch is kept until its last reader has it");
         match (self.kept.get(position - self.dropped), &self.end) {
@@ -112,30 +113,30 @@ impl Batches {
         }
     }
 
-    /// Whether somebody reads now.
+    /// Whether any reader is active.
     pub(super) fn is_read(&self) -> bool {
         self.readers.iter().any(|reader| matches!(reader, Reader::At(_)))
     }
 
-    /// Whether nobody reads, and nobody will.
+    /// Whether all readers have left, so that no more batches will be read.
     pub(super) fn is_abandoned(&self) -> bool {
         self.readers.iter().all(|reader| matches!(reader, Reader::Gone))
     }
 
-    /// Whether the next batch should be made now: a reader is about to need it. One that waits always gets the next, so readers wait
-    /// for each other no more than they would for inputs of their own.
+    /// Whether the next batch should be produced now, because a reader is about to need it. A waiting reader always gets the next batch, so
+    /// readers wait no more than with inputs of their own.
     pub(super) fn is_wanted(&self) -> bool {
         let made = self.made();
         self.readers.iter().any(|reader| matches!(reader, Reader::At(position) if position + AHEAD_BATCHES > made))
     }
 
-    /// Appends a batch. Gives the bytes of memory that are not needed, as when all readers have left.
+    /// Appends a batch to the buffer. Returns the bytes of memory freed, for instance if all readers have left.
     pub(super) fn push(&mut self, kept: Kept) -> usize {
         self.kept.push_back(kept);
         self.drop_read()
     }
 
-    /// Position of the first batch in memory, and the batches in memory: the last ones.
+    /// Returns the position of the first batch in memory, and all batches in memory, which are the latest ones.
     pub(super) fn in_memory(&self) -> (usize, Vec<RecordBatch>) {
         let in_memory = self.kept.iter().filter_map(|kept| match kept {
             Kept::Memory { batch, .. } => Some(batch.clone()),
@@ -145,7 +146,7 @@ impl Batches {
         (self.made() - in_memory.len(), in_memory)
     }
 
-    /// The batches from `first` on are in `file` now, and one more after them. Gives the bytes of memory that are no longer needed.
+    /// Records that the batches from `first` on, and one new batch, were spilled to `file`. Returns the bytes of memory freed.
     pub(super) fn moved(&mut self, first: usize, file: &Arc<dyn SpillFile>) -> usize {
         let mut freed = 0;
         for position in first.max(self.dropped)..self.made() {
@@ -158,7 +159,7 @@ impl Batches {
         freed + self.push(Kept::File { file: file.clone(), place })
     }
 
-    /// Nothing follows. Only the first end counts.
+    /// Marks the stream as complete or failed. Only the first call counts.
     pub(super) fn finish(&mut self, result: Result<()>) {
         if self.end.is_none() {
             self.end = Some(match result {

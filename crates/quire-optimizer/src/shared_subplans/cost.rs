@@ -1,7 +1,7 @@
-//! Whether sharing a join costs more than it saves.
+//! Estimates whether sharing a join costs more than it saves.
 //!
-//! A shared part gives its rows to all places, so the running filters of the joins above cannot enter it. Each place's own copy would scan the
-//! tables again, but join only the rows that its filters leave.
+//! A shared subplan serves all its consumers, so the runtime filters of the joins above cannot enter it. Separate copies would scan the
+//! tables again, but join only the rows that their filters leave.
 
 use std::sync::Arc;
 
@@ -20,15 +20,15 @@ use crate::rule::SCAN_WORK;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// A row that a join gives: a lookup, and a copy of the columns of each side.
+/// The cost of one output row of a join: a lookup, and a copy of the columns of each side.
 const JOINED_WORK: f64 = 3.0;
-/// A scan with conditions is taken to read so many rows for each that it gives: its statistics tell only of the latter.
+/// The number of rows that a filtered scan is assumed to read for each row that it returns. Its statistics cover only the output.
 const READ_PER_ROW: f64 = 20.0;
 
-/// Estimates for the parts of one plan.
+/// The cost model for deciding which subplans of one plan to share.
 pub(super) struct Costs {
     statistics: StatisticsContext,
-    /// A part stays shared unless its copies save more work.
+    /// The least work that separate copies must save for a subplan not to be shared.
     saving_min: f64,
 }
 
@@ -37,7 +37,7 @@ impl Costs {
         Costs { statistics: StatisticsContext::new(), saving_min: batch_rows as f64 }
     }
 
-    /// Whether each place had better run its own copy of a part. `places` has the filters that arrive at each.
+    /// Whether separate copies of a subplan are cheaper than sharing it. `places` has the runtime filters that reach each consumer.
     pub(super) fn is_cheaper_apart(&self, part: &Plan, places: &[Vec<KeyFilter<'_>>]) -> Result<bool> {
         if places.iter().all(Vec::is_empty) || !part.is::<HashJoinExec>() || part.exists(|node| Ok(may_depend_on_order(node)))? {
             return Ok(false);
@@ -55,7 +55,7 @@ impl Costs {
         Ok(self.statistics.compute(plan.as_ref(), &StatisticsArgs::new())?.num_rows.get_value().map_or(0.0, |rows| *rows as f64))
     }
 
-    /// The share of a plan's rows that the most selective of the filters leaves.
+    /// Estimates the fraction of a plan's rows that pass the most selective of the runtime filters.
     fn selectivity(&self, plan: &Plan, filters: &[KeyFilter<'_>]) -> Result<f64> {
         let statistics = self.statistics.compute(plan.as_ref(), &StatisticsArgs::new())?;
         let mut least = 1.0_f64;
@@ -69,7 +69,7 @@ impl Costs {
         Ok(least)
     }
 
-    /// The work of one run with these filters, in the unit of [`SCAN_WORK`].
+    /// Estimates the work of one execution of a plan with these runtime filters, in the unit of [`SCAN_WORK`].
     fn work(&self, plan: &Plan, filters: &[KeyFilter<'_>]) -> Result<f64> {
         let inputs = plan.children();
         if inputs.is_empty() {
@@ -85,7 +85,7 @@ impl Costs {
     }
 }
 
-/// Whether two runs of an operator may give different rows. All places of a WITH query must see the same ones.
+/// Whether two executions of an operator may return different rows. All references to a WITH query must see the same rows.
 fn may_depend_on_order(node: &Plan) -> bool {
     node.fetch().is_some()
         || node.is::<GlobalLimitExec>()

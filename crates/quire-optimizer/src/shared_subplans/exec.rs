@@ -1,4 +1,4 @@
-//! The operator that stands where a shared part is used.
+//! The operator at each use of a shared subplan.
 
 use std::fmt;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 
 use super::run::{Reader, Run};
 
-/// What the places where a shared part is used have in common.
+/// The state that all consumers of one shared subplan have in common.
 pub(super) struct Shared {
     id: usize,
     consumers: AtomicUsize,
@@ -29,8 +29,8 @@ impl Shared {
         Shared { id, consumers: AtomicUsize::new(0), run: Mutex::default() }
     }
 
-    /// The run that a consumer reads a partition of. The first consumer begins one; so does one that has read its partition before,
-    /// because then the plan is executed again.
+    /// Returns the execution from which a consumer reads a partition. The first consumer starts one. So does a consumer that has read its
+    /// partition before, which means that the plan is executed again.
     fn join(&self, exec: &SharedExec, partition: usize, context: &Arc<TaskContext>) -> Arc<Run> {
         let mut run = self.run.lock();
         if let Some(run) = &*run
@@ -46,20 +46,20 @@ impl Shared {
     }
 }
 
-/// One of the places where a shared part is used.
+/// The operator for one consumer of a shared subplan.
 ///
-/// Each has the part as its input, so that rules treat it as they treat any other; but only one of them executes it. Parents push no
-/// filters into it: they are for one place, and the rows are for all.
+/// Each consumer has the subplan as its input, so that rules treat it normally, but only one executes it. No filters are pushed into it,
+/// because a filter belongs to one consumer and the rows are for all.
 pub(super) struct SharedExec {
     shared: Arc<Shared>,
-    /// Its number among the places.
+    /// This consumer's index among the consumers of the shared subplan.
     consumer: usize,
     input: Arc<dyn ExecutionPlan>,
     metrics: ExecutionPlanMetricsSet,
 }
 
 impl SharedExec {
-    /// One more place. All are made before the plan runs.
+    /// Registers a new consumer of a shared subplan. All consumers must be created before the plan runs.
     pub(super) fn new(shared: Arc<Shared>, input: Arc<dyn ExecutionPlan>) -> SharedExec {
         let consumer = shared.consumers.fetch_add(1, Ordering::Relaxed);
         SharedExec { shared, consumer, input, metrics: ExecutionPlanMetricsSet::new() }
@@ -96,7 +96,7 @@ impl ExecutionPlan for SharedExec {
         self.input.schema()
     }
 
-    /// Who runs a plan again and again runs the part for itself: what is kept is of one execution of the whole.
+    /// Returns the unshared input, for a caller that executes the plan repeatedly. Shared rows belong to one execution of the whole plan.
     fn reset_state(self: Arc<Self>) -> Result<Arc<dyn ExecutionPlan>> {
         Ok(self.input.clone())
     }

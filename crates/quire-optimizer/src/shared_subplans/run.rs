@@ -1,4 +1,4 @@
-//! A shared part while it runs: a task for each partition makes batches, and readers take them.
+//! The execution of a shared subplan: one task per partition produces batches, and readers consume them.
 
 use std::sync::Arc;
 
@@ -16,21 +16,21 @@ use tokio::sync::watch;
 
 use super::batches::{Batches, Kept};
 
-/// One execution of a shared part.
+/// One execution of a shared subplan.
 ///
-/// One input makes all partitions: which rows are in which of them may differ from one execution of the same plan to the next.
+/// A single consumer's input produces all partitions, because the distribution of rows over partitions may differ between executions.
 pub(super) struct Run {
-    /// The consumer whose input it is.
+    /// The index of the consumer whose input is executed.
     pub(super) owner: usize,
     input: Arc<dyn ExecutionPlan>,
     context: Arc<TaskContext>,
     partitions: Vec<Arc<Partition>>,
-    /// They end with the run.
+    /// The producer tasks, which are aborted when the execution is dropped.
     tasks: Mutex<Vec<SpawnedTask<()>>>,
 }
 
 impl Run {
-    /// A run for so many consumers. It makes nothing before somebody reads.
+    /// Creates an execution of a shared subplan for `consumers` consumers. Nothing is produced until one of them reads.
     pub(super) fn new(
         id: usize,
         consumers: usize,
@@ -49,14 +49,14 @@ impl Run {
         Run { owner, input: input.clone(), context: context.clone(), partitions, tasks: Mutex::default() }
     }
 
-    /// A consumer comes to read a partition. False when it has been here before.
+    /// Registers a consumer as reading a partition. Returns false if it has read that partition before.
     pub(super) fn begin(&self, consumer: usize, partition: usize) -> bool {
         let mut begun = false;
         self.partitions[partition].batches.send_modify(|batches| begun = batches.begin(consumer));
         begun
     }
 
-    /// Starts all partitions at once: inside the input they may wait for each other.
+    /// Starts the producers of all partitions at once, because they may wait for each other inside the input.
     fn start(&self) {
         let mut tasks = self.tasks.lock();
         if tasks.is_empty() {
@@ -67,21 +67,21 @@ impl Run {
     }
 }
 
-/// One partition of a run.
+/// The buffer and spill state of one partition of a shared subplan's execution.
 struct Partition {
     batches: watch::Sender<Batches>,
-    /// The run's, for batches in memory.
+    /// The execution's memory reservation for buffered batches.
     memory: Arc<MemoryReservation>,
     spill: SpillManager,
 }
 
-/// Waits until `holds`.
+/// Waits until the buffer satisfies `holds`. Returns false if the sender is gone.
 async fn until(receiver: &mut watch::Receiver<Batches>, holds: fn(&Batches) -> bool) -> bool {
     receiver.wait_for(holds).await.is_ok()
 }
 
 impl Partition {
-    /// Changes the batches, and gives back the memory that this frees.
+    /// Applies `change` to the buffered batches, and releases the memory that it frees.
     fn change(&self, change: impl FnOnce(&mut Batches) -> usize) {
         let mut freed = 0;
         self.batches.send_modify(|batches| freed = change(batches));
@@ -89,7 +89,7 @@ impl Partition {
     }
 
     async fn make(self: Arc<Self>, input: Arc<dyn ExecutionPlan>, index: usize, context: Arc<TaskContext>) {
-        // Dropped last: when a panic takes the task away, readers do not wait for ever.
+        // Dropped last, so that readers do not wait forever if the task panics.
         let _ended = Ended(self.clone());
         let result = self.make_all(&input, index, context).await;
         self.batches.send_modify(|batches| batches.finish(result));
@@ -105,7 +105,7 @@ impl Partition {
             }
             let batch = tokio::select! {
                 batch = stream.next() => batch,
-                // Who read has gone; others may come, or never.
+                // All active readers have left. Others may start later, or never.
                 _ = until(&mut receiver, |batches| !batches.is_read()) => continue,
             };
             match batch {
@@ -124,7 +124,7 @@ impl Partition {
             self.change(|batches| batches.push(Kept::Memory { batch, bytes }));
             return Ok(());
         }
-        // No memory for it: it goes to a file, and so does what is in memory already, to have room for the next ones.
+        // Out of memory: spill this batch and those already in memory, to make room for the next ones.
         let (first, mut spilled) = self.batches.borrow().in_memory();
         spilled.push(batch);
         let file = self.spill.spill_record_batch_and_finish(&spilled, "SharedExec")?;
@@ -143,7 +143,7 @@ impl Drop for Ended {
     }
 }
 
-/// A consumer's way through one partition. It leaves when dropped.
+/// A consumer's cursor over one partition of a shared subplan. Dropping it releases the consumer's batches.
 pub(super) struct Reader {
     run: Arc<Run>,
     partition: Arc<Partition>,
@@ -153,7 +153,7 @@ pub(super) struct Reader {
     file: Option<OpenFile>,
 }
 
-/// A file of spilled batches, read up to the batch at `place`.
+/// An open spill file, positioned at the batch with index `place`.
 struct OpenFile {
     file: Arc<dyn SpillFile>,
     place: usize,
@@ -169,14 +169,14 @@ impl OpenFile {
 }
 
 impl Reader {
-    /// For a consumer that has begun.
+    /// Creates the cursor for a consumer that is already registered with the execution.
     pub(super) fn new(run: Arc<Run>, consumer: usize, partition: usize) -> Reader {
         let partition = run.partitions[partition].clone();
         let receiver = partition.batches.subscribe();
         Reader { run, partition, consumer, receiver, position: 0, file: None }
     }
 
-    /// The next batch; `None` after the last.
+    /// Returns the partition's next batch, or `None` after the last.
     pub(super) async fn next(&mut self) -> Result<Option<RecordBatch>> {
         self.run.start();
         let position = self.position;
@@ -200,7 +200,7 @@ impl Reader {
             Some(open) => open,
             None => OpenFile { stream: self.partition.spill.read_spill_as_stream(file.clone(), None)?, file, place: 0 },
         };
-        // Others may have read what is before it from memory.
+        // The earlier batches may have been read from memory.
         while open.place < place {
             open.next().await?;
         }

@@ -1,4 +1,4 @@
-//! Whether two parts of a physical plan compute the same. Names do not count: each copy of a view has its own.
+//! Structural equality of physical subplans. Column names are ignored, because each copy of a view has its own.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ use quire_walk::Walk;
 use super::SameLeaf;
 use crate::physical_rules::known_order::{hidden_by, window_of};
 
-/// Whether both give the same rows. In doubt, no: an operator that is not known here is like no other.
+/// Whether two physical plans return the same rows. An unknown operator is equal to no other.
 pub(super) fn same(a: &Arc<dyn ExecutionPlan>, b: &Arc<dyn ExecutionPlan>, same_leaf: &SameLeaf) -> bool {
     let (inputs_of_a, inputs_of_b) = (a.children(), b.children());
     let partitions = |plan: &Arc<dyn ExecutionPlan>| plan.properties().partitioning.partition_count();
@@ -47,7 +47,7 @@ pub(super) fn same(a: &Arc<dyn ExecutionPlan>, b: &Arc<dyn ExecutionPlan>, same_
         && inputs_of_a.into_iter().zip(inputs_of_b).all(|(a, b)| same(a, b, same_leaf))
 }
 
-/// Whether a plan would give the same if it ran again: no `random()`, no `nextval()`.
+/// Whether a plan is free of volatile calls such as `random()` and `nextval()`, so that a second execution returns the same rows.
 pub(super) fn repeatable(plan: &Arc<dyn ExecutionPlan>) -> bool {
     let of_groups = plan.downcast_ref::<AggregateExec>().into_iter().flat_map(AggregateExec::aggr_expr).map(|function| &**function);
     let of_windows = window_of(plan).into_iter().flat_map(|(functions, _)| functions).filter_map(window_aggregate);
@@ -56,7 +56,7 @@ pub(super) fn repeatable(plan: &Arc<dyn ExecutionPlan>) -> bool {
         && plan.children().into_iter().all(repeatable)
 }
 
-/// What an operator evaluates, but for the dynamic filter that it makes itself: that follows from the rest.
+/// Returns the expressions that an operator evaluates, except the dynamic filter that it produces itself, which follows from the rest.
 fn expressions(plan: &Arc<dyn ExecutionPlan>) -> Option<Vec<Arc<dyn PhysicalExpr>>> {
     let made = plan.dynamic_expressions_produced();
     let mut found: Vec<Arc<dyn PhysicalExpr>> = vec![];
@@ -73,7 +73,7 @@ fn both<'a, T: ExecutionPlan>(a: &'a dyn ExecutionPlan, b: &'a dyn ExecutionPlan
     Some((a.downcast_ref::<T>()?, b.downcast_ref::<T>()?))
 }
 
-/// Two operators without their inputs; that their expressions are the same is known or checked elsewhere, and so is `fetch`.
+/// Whether two operators have the same kind and parameters. Their inputs, expressions and `fetch` are compared elsewhere.
 fn same_operator(a: &dyn ExecutionPlan, b: &dyn ExecutionPlan) -> bool {
     if let Some((a, b)) = both::<AggregateExec>(a, b) {
         return a.mode() == b.mode()
@@ -191,7 +191,7 @@ fn same_exprs(a: &[Arc<dyn PhysicalExpr>], b: &[Arc<dyn PhysicalExpr>]) -> bool 
     pairwise(a, b, same_expr)
 }
 
-/// Columns count by their places.
+/// Whether two expressions are equal, comparing columns by position and not by name.
 fn same_expr(a: &Arc<dyn PhysicalExpr>, b: &Arc<dyn PhysicalExpr>) -> bool {
     let unnamed = |expr: &Arc<dyn PhysicalExpr>| {
         expr.clone().transform_up(|part| match part.downcast_ref::<Column>().map(Column::index) {
