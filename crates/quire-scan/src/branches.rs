@@ -1,5 +1,5 @@
-//! What a CASE can be: the filter of a join that is divided into partitions is a CASE of theirs, by the hash of the keys. Statistics, orders
-//! and lists of keys say something of each branch, and nothing of a hash.
+//! Turns a CASE into the OR of its branches. The runtime filter of a partitioned join is a CASE over the hash of the keys. Statistics,
+//! orders and key lists can be checked against each branch, but not against a hash.
 
 use std::sync::Arc;
 
@@ -8,13 +8,14 @@ use datafusion_expr_common::operator::Operator;
 use datafusion_physical_expr::PhysicalExpr;
 use datafusion_physical_expr::expressions::{BinaryExpr, CaseExpr, Literal, lit};
 
-/// A condition that is true wherever the expression is, and perhaps elsewhere: it has, for each CASE, any of its branches.
+/// Weakens a predicate by replacing each CASE with the OR of its branches. The result is true wherever the original is, and perhaps
+/// elsewhere.
 pub(crate) fn any_branch(expr: &Arc<dyn PhysicalExpr>) -> Arc<dyn PhysicalExpr> {
     if let Some(case) = expr.downcast_ref::<CaseExpr>() {
         let branches = case.when_then_expr().iter().map(|(_, then)| then).chain(case.else_expr());
         return branches.map(any_branch).reduce(|any, branch| combined(Operator::Or, any, branch)).unwrap_or_else(|| expr.clone());
     }
-    // Below anything else, more rows for a part may be fewer for the whole.
+    // Below any other operator, weakening a part could strengthen the whole.
     match expr.downcast_ref::<BinaryExpr>() {
         Some(both) if matches!(both.op(), Operator::And | Operator::Or) => {
             let (left, right) = (any_branch(both.left()), any_branch(both.right()));
@@ -25,7 +26,7 @@ pub(crate) fn any_branch(expr: &Arc<dyn PhysicalExpr>) -> Arc<dyn PhysicalExpr> 
     }
 }
 
-/// AND or OR of two conditions, without constants that do not matter.
+/// Combines two predicates with AND or OR, and folds Boolean constants.
 fn combined(op: Operator, left: Arc<dyn PhysicalExpr>, right: Arc<dyn PhysicalExpr>) -> Arc<dyn PhysicalExpr> {
     let decides = op == Operator::Or;
     match (constant(&left), constant(&right)) {
@@ -71,7 +72,7 @@ mod tests {
         check(both(case(column("a"), column("b"), false)), "c@0 AND (a@0 OR b@0)");
         check(both(case(column("a"), column("b"), true)), "c@0");
         check(both(column("a")), "c@0 AND a@0");
-        // What is not true must not become less.
+        // A CASE under NOT must stay as it is.
         let not = Arc::new(NotExpr::new(case(column("a"), column("b"), false))) as Arc<dyn PhysicalExpr>;
         check(not.clone(), &not.to_string());
     }

@@ -1,8 +1,8 @@
-//! The keys of a join's build side, as bits: what a scan of the other side has to give, and no more.
+//! A bitmap of the keys on a join's build side, with which the probe side's scan drops rows.
 //!
-//! A join tells scans what to leave out by a look into its hash table: two hashes and a cache miss for each row. Where keys are whole numbers
-//! in bounds that the manifest knows, a bit for each number says the same; and of a join by several columns each has its own bits, which
-//! leave few rows for the look.
+//! A join's runtime filter probes its hash table, which costs two hashes and a cache miss per row. If the keys are integers within bounds
+//! that the manifest knows, one bit per value gives the same answer. In a join on several columns each has its own bitmap, which leaves few
+//! rows for the hash table.
 
 use std::fmt;
 use std::sync::OnceLock;
@@ -15,35 +15,38 @@ use quire_vector::Integers;
 
 use crate::morsel::Keys;
 
-/// Numbers between bounds at most: 32 MiB of bits.
+/// The widest key range for which a bitmap is built: 32 MiB of bits.
 const NUMBERS_MAX: u64 = 256 << 20;
-/// So many keys, however few numbers there are.
+/// The number of build keys that is always accepted, however narrow the key range is.
 const KEYS_FREE: usize = 1 << 20;
-/// So few keys have no bits among more than these numbers: the join's filter lists them, and scans look for each.
+/// The most build keys for which no bitmap is built if the range exceeds `NUMBERS_FREE`. The join's filter lists so few keys, and scans
+/// look each one up.
 const KEYS_FEW: usize = 128;
 const NUMBERS_FREE: usize = 1 << 19;
 
-/// Which numbers are keys, for the numbers from `base` on. Filled while the build side is read; nobody is told before all of it has been.
+/// A bitmap of the integer keys on a join's build side, for the values from `base` on. It is filled while the build side is read, and used
+/// only once that is complete.
 pub struct BuildKeys {
     base: i64,
     numbers: usize,
-    /// Bits beyond the numbers are set, a whole word of them at least: it stands for all that is out of bounds.
+    /// The words of the key bitmap. The bits beyond the range are set, at least one whole word, and stand for all out-of-range values.
     words: OnceLock<Vec<AtomicU64>>,
-    /// Keys while they are few.
+    /// The build keys collected while they are too few for a bitmap.
     few: Mutex<Vec<i64>>,
-    /// Keys so far, equal ones counted each time.
+    /// The number of build keys inserted so far, including duplicates.
     keys: AtomicUsize,
-    /// Parts of the build side that are not read to their end.
+    /// The number of build-side partitions that have not been read to their end.
     open: AtomicUsize,
     given_up: AtomicBool,
-    /// Whether a key is below the bounds, and whether one is above them.
+    /// Whether some build key is below the bitmap's range, and whether one is above it.
     has_outside: [AtomicBool; 2],
-    /// The least and the greatest key, if all numbers between them are keys too, as the days of a month are.
+    /// The minimum and maximum key, if every value between them is a key too, like the days of a month.
     gapless: OnceLock<Option<(i128, i128)>>,
 }
 
 impl BuildKeys {
-    /// Keys between two bounds, from so many parts of a build side. `None` when there are too many numbers between.
+    /// Creates an empty key bitmap for the range `min..=max`, to be filled from `parts` build partitions. Returns `None` if the range is
+    /// too wide.
     pub fn between(min: i64, max: i64, parts: usize) -> Option<BuildKeys> {
         let numbers = max.checked_sub(min).and_then(|width| u64::try_from(width).ok())?.checked_add(1)?;
         let keys = BuildKeys {
@@ -60,8 +63,8 @@ impl BuildKeys {
         (numbers <= NUMBERS_MAX).then_some(keys)
     }
 
-    /// Takes the keys of some rows. More keys than numbers would leave out little, and are given up; so they are when there is no memory
-    /// for so many bytes.
+    /// Adds the keys in `column` to the bitmap. The bitmap is abandoned if there are more keys than values in its range, since it would
+    /// drop few rows, or if `has_memory` denies its bytes.
     pub fn insert(&self, column: &ArrayRef, has_memory: impl FnOnce(usize) -> bool) {
         if self.is_given_up() {
             return;
@@ -98,7 +101,7 @@ impl BuildKeys {
         self.set(words, few.drain(..));
     }
 
-    /// What is out of bounds is not asked for.
+    /// Sets the bits of `keys`. For an out-of-range key, only records on which side it lies.
     fn set(&self, words: &[AtomicU64], keys: impl Iterator<Item = i64>) {
         for key in keys {
             let place = place(key, self.base);
@@ -113,32 +116,33 @@ impl BuildKeys {
         }
     }
 
-    /// A part of the build side has been read to its end.
+    /// Records that one partition of the build side has been read to its end.
     pub fn end_of_part(&self) {
         let few = self.few.lock();
-        // Before anybody can see that all are read: so few are left to the filter.
+        // Decide before the keys become visible as complete: so few keys are left to the join's filter.
         if self.open.load(Ordering::Relaxed) == 1 && !few.is_empty() {
             self.give_up();
         }
         self.open.fetch_sub(1, Ordering::AcqRel);
     }
 
-    /// From now on nobody is told anything.
+    /// Abandons the key bitmap, so that scans never use it.
     pub fn give_up(&self) {
         self.given_up.store(true, Ordering::Relaxed);
     }
 
-    /// Whether nobody will be told anything.
+    /// Whether the key bitmap has been abandoned.
     pub fn is_given_up(&self) -> bool {
         self.given_up.load(Ordering::Relaxed)
     }
 
-    /// Whether all keys are there.
+    /// Whether the whole build side has been read and the bitmap is usable.
     pub(crate) fn are_complete(&self) -> bool {
         self.open.load(Ordering::Acquire) == 0 && !self.is_given_up()
     }
 
-    /// Rows whose key is there, and maybe NULLs and keys out of bounds; `None` while that is not known, or for a column of another type.
+    /// Returns the rows of `column` whose value is a build key. NULLs and out-of-range values may be included. Returns `None` if the bitmap
+    /// is incomplete or the column is not an integer.
     pub(crate) fn rows(&self, column: &ArrayRef) -> Option<BooleanBuffer> {
         if !self.are_complete() {
             return None;
@@ -170,7 +174,7 @@ impl BuildKeys {
     }
 }
 
-/// The number of a key's bit; beyond all for one below the base.
+/// Returns the bit index of a key. A key below `base` wraps around to an index beyond the bitmap.
 #[inline]
 fn place(key: i64, base: i64) -> usize {
     key.wrapping_sub(base) as u64 as usize

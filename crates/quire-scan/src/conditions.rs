@@ -1,4 +1,4 @@
-//! The predicates that storage can test.
+//! Translates predicates into the conditions that storage nodes can evaluate.
 
 use std::sync::Arc;
 
@@ -13,7 +13,8 @@ use crate::like::like_of;
 
 type Expr = Arc<dyn PhysicalExpr>;
 
-/// The condition that is true of exactly the same rows, with its column as a position in the table.
+/// Translates a predicate into an exactly equivalent storage condition, with its column as a position in the table. Returns `None` if there
+/// is none.
 pub(crate) fn condition_of(predicate: &Predicate) -> Option<Condition> {
     let [column] = predicate.columns[..] else { return None };
     let (test, values) = test_of(&predicate.expr).filter(|(_, values)| values.len() <= CONDITION_VALUES_MAX)?;
@@ -24,7 +25,7 @@ pub(crate) fn condition_of(predicate: &Predicate) -> Option<Condition> {
     Some(Condition { column, test, values: values.into_iter().map(value).collect::<Option<_>>()? })
 }
 
-/// A test of a column, and what the column is compared with.
+/// Recognizes a test on a single column, and returns its kind and the values that the column is compared with.
 fn test_of(expr: &Expr) -> Option<(Test, Vec<&Expr>)> {
     let (tested, test, values) = if let Some(binary) = expr.downcast_ref::<BinaryExpr>() {
         let test = match binary.op() {
@@ -34,7 +35,7 @@ fn test_of(expr: &Expr) -> Option<(Test, Vec<&Expr>)> {
             Operator::LtEq => Test::Compare(Comparison::LessOrEqual),
             Operator::Gt => Test::Compare(Comparison::Greater),
             Operator::GtEq => Test::Compare(Comparison::GreaterOrEqual),
-            // The planner writes a short IN so.
+            // The planner writes a short IN list as an OR.
             Operator::Or => {
                 let ((test, one), (same, other)) = (test_of(binary.left())?, test_of(binary.right())?);
                 return (test == same).then(|| (test, [one, other].concat()));

@@ -9,41 +9,42 @@ use crate::Tier;
 /// What a scan did, counted while it runs; EXPLAIN ANALYZE and the statement's log event show it.
 #[derive(Debug, Default)]
 pub struct ScanCounters {
-    /// Row groups in the manifest.
+    /// The number of row groups in the table's manifest.
     pub row_groups: AtomicU64,
-    /// Row groups that statistics excluded.
+    /// The number of row groups that statistics excluded.
     pub row_groups_pruned: AtomicU64,
-    /// Segments of which every row group was excluded before the first was read.
+    /// The number of segments whose row groups were all excluded before any was read.
     pub segments_pruned: AtomicU64,
-    /// Row groups of which no row survived the predicates, so that the remaining columns were never read.
+    /// The number of row groups in which no row passed the predicates, so that the remaining columns were not read.
     pub row_groups_filtered: AtomicU64,
-    /// Row groups of which storage sent some rows in place of pages.
+    /// The number of row groups that storage filtered, sending rows instead of pages.
     pub row_groups_pushed: AtomicU64,
-    /// Rows looked at.
+    /// The number of rows that the scan examined.
     pub rows_scanned: AtomicU64,
-    /// Rows that an index found; of their row groups no others are looked at.
+    /// The number of rows that an index found. The other rows of their row groups are not examined.
     pub rows_by_index: AtomicU64,
-    /// Rows that predicates removed.
+    /// The number of rows that predicates removed.
     pub rows_filtered: AtomicU64,
-    /// Rows that came from the delta or the transaction's own writes.
+    /// The number of rows that came from the delta or the transaction's own writes.
     pub rows_delta: AtomicU64,
-    /// Rows of which a predicate was answered from a table, or once for a run of equal numbers; a row counts once for each such predicate.
+    /// The number of rows whose predicate result came from a lookup table, or from a run of equal values. A row counts once for each such
+    /// predicate.
     pub rows_tabulated: AtomicU64,
-    /// Rows of which a predicate was answered by the keys of a join's other side; a row counts once for each such predicate.
+    /// The number of rows that were tested against the key bitmap of a join's build side. A row counts once for each such predicate.
     pub rows_by_keys: AtomicU64,
-    /// Pages from memory.
+    /// The number of pages found in the memory cache.
     pub pages_memory: AtomicU64,
-    /// Pages from this node's disk.
+    /// The number of pages read from this node's disk cache.
     pub pages_disk: AtomicU64,
-    /// Pages from storage.
+    /// The number of pages fetched from storage.
     pub pages_remote: AtomicU64,
-    /// Decoded bytes of the pages that were in memory.
+    /// The decoded size of the pages found in the memory cache.
     pub bytes_memory: AtomicU64,
-    /// Encoded bytes from this node's disk.
+    /// The encoded bytes read from this node's disk cache.
     pub bytes_disk: AtomicU64,
-    /// Encoded bytes from storage.
+    /// The encoded bytes fetched from storage.
     pub bytes_remote: AtomicU64,
-    /// Decoded bytes that were looked at: all of a column that predicates read, of another the share of the rows that are given.
+    /// The decoded bytes examined: the whole of each predicate column, and the returned rows' share of each other column.
     pub bytes_touched: AtomicU64,
 }
 
@@ -52,7 +53,7 @@ impl ScanCounters {
         counter.fetch_add(n as u64, Ordering::Relaxed);
     }
 
-    /// A page was had: `moved` bytes, encoded, or from memory.
+    /// Counts a page read from a cache tier. `moved` is its encoded size; a page from memory counts with its decoded size.
     pub fn page(&self, tier: Tier, moved: u64, page: &dyn Array) {
         match tier {
             Tier::Memory => {
@@ -70,13 +71,13 @@ impl ScanCounters {
         }
     }
 
-    /// Of `rows` rows of some columns, `used` were looked at.
+    /// Adds the share `used / rows` of the columns' size to the bytes examined.
     pub(crate) fn touched<'a>(&self, columns: impl Iterator<Item = &'a ArrayRef>, used: usize, rows: usize) {
         let bytes: usize = columns.map(|column| column.get_buffer_memory_size()).sum();
         Self::add(&self.bytes_touched, (bytes as u64 * used as u64 / rows.max(1) as u64) as usize);
     }
 
-    /// Every counter with the name it is shown under.
+    /// Returns every counter's value with the name that it is shown under.
     pub fn all(&self) -> [(&'static str, u64); 18] {
         let read = |c: &AtomicU64| c.load(Ordering::Relaxed);
         [

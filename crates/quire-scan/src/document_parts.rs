@@ -1,11 +1,11 @@
-//! Parts of documents, as columns that nobody has defined.
+//! Values extracted from JSON documents, cached as virtual columns called parts.
 //!
-//! `data ->> 'kind'` reads a whole document for a few bytes of it. So a source keeps what is taken out of a column's documents as it keeps the pages of
-//! columns: a row group's values are computed once, packed, and forgotten when there is no room. A scan then reads neither documents nor their
-//! text. Where a part cannot be had (it is a cast that fails on some row, or few rows are asked about), what it was made of is evaluated on the rows
-//! that are wanted, as ever. Of the members that a segment has beside its documents, parts are made without these.
+//! `data ->> 'kind'` reads a whole document for a few bytes. So a source caches extracted values like the pages of columns: a row group's
+//! values are computed once, packed, and evicted when memory is short. A scan then reads no documents. If a part is unavailable, because a
+//! cast fails on some row or few rows are needed, its expression is evaluated on the wanted rows as usual. If a segment stores the member
+//! in a column of its own, the part is computed from that column.
 //!
-//! A part has a position like a column's: behind the table's columns and the row id.
+//! A part has a position like a column, after the table's columns and the row id.
 
 use std::sync::Arc;
 
@@ -23,23 +23,23 @@ use quire_types::ColumnId;
 use crate::members::OfMember;
 use crate::{ColumnSource, Predicate, ScanError, ScanSpec};
 
-/// What is taken out of a column's documents.
+/// A virtual column: an expression that extracts a value from the documents of a JSON column.
 #[derive(Clone, Debug)]
 pub struct Part {
-    /// The column's position in the table.
+    /// The position of the document column in the table.
     pub(crate) column: usize,
-    /// What its pages are known by.
+    /// The column id under which the part's pages are cached.
     pub(crate) id: ColumnId,
-    /// Over `schema`, which is that of the column alone.
+    /// The extracting expression, over a `schema` that has only the document column.
     expr: Arc<dyn PhysicalExpr>,
     schema: SchemaRef,
     pub(crate) field: Field,
-    /// How it is had where a segment has the member that it is about beside the documents.
+    /// How to compute the part from a segment's separate column for the document member, if it has one.
     pub(crate) of_member: Option<OfMember>,
 }
 
 impl Part {
-    /// Of each of these documents.
+    /// Evaluates the part's expression on each of the documents.
     pub(crate) fn values(&self, documents: &ArrayRef) -> Result<ArrayRef, ScanError> {
         let documents = unpack(documents, self.schema.field(0).data_type())?;
         let rows = documents.len();
@@ -47,7 +47,8 @@ impl Part {
         Ok(self.expr.evaluate(&batch)?.into_array(rows)?)
     }
 
-    /// What is kept of a row group with these documents: the values, or that there are none, since some document has no such value.
+    /// Computes the page to cache for a row group's documents: the packed values, or a marker that they are unavailable because the
+    /// expression fails on some document.
     pub(crate) fn page(&self, documents: &ArrayRef) -> ArrayRef {
         match self.values(documents) {
             Ok(values) => pack(values),
@@ -56,7 +57,7 @@ impl Part {
     }
 }
 
-/// Whether a page says that there are no values.
+/// Whether a page is the marker that a document part could not be computed.
 pub(crate) fn has_none(page: &ArrayRef) -> bool {
     *page.data_type() == DataType::Null
 }
@@ -66,17 +67,17 @@ impl ScanSpec {
         self.table.columns.len() + 1
     }
 
-    /// The part at a position; `None` for a column.
+    /// Returns the document part at a position, or `None` if the position is a real column.
     pub(crate) fn part(&self, position: usize) -> Option<&Part> {
         self.parts.get(position.checked_sub(self.first_part())?)
     }
 
-    /// What a column or a part is.
+    /// Returns the Arrow field of the column or document part at a position.
     pub(crate) fn field(&self, position: usize) -> &Field {
         self.part(position).map_or_else(|| self.schema.field(position), |part| &part.field)
     }
 
-    /// What plans call it.
+    /// Returns the name that EXPLAIN shows for the column or document part at a position.
     pub fn shown(&self, position: usize) -> String {
         self.part(position).map_or_else(|| self.schema.field(position).name().clone(), |part| part.expr.to_string())
     }
@@ -88,7 +89,7 @@ impl ScanSpec {
         }
     }
 
-    /// An expression over the table's columns with parts in the places of what takes them out of documents.
+    /// Replaces the subexpressions that extract values from documents by references to document parts.
     fn with_parts(&mut self, expr: &Arc<dyn PhysicalExpr>, source: &dyn ColumnSource) -> Result<Transformed<Arc<dyn PhysicalExpr>>> {
         expr.clone().transform_down(|node| {
             Ok(match self.part_of(&node, source)? {
@@ -101,7 +102,8 @@ impl ScanSpec {
         })
     }
 
-    /// The position of the part that an expression is.
+    /// Returns the position of the document part for an expression, registering it if it is new. Returns `None` if the expression is not a
+    /// part.
     fn part_of(&mut self, expr: &Arc<dyn PhysicalExpr>, source: &dyn ColumnSource) -> Result<Option<usize>> {
         if expr.children().is_empty() {
             return Ok(None);
@@ -127,7 +129,7 @@ impl ScanSpec {
         Ok(Some(self.first_part() + place))
     }
 
-    /// A condition that asks for parts where this one asks for documents.
+    /// Rewrites a predicate to read document parts instead of documents. Returns `None` if it has no parts.
     pub(crate) fn by_parts(&mut self, predicate: &Predicate, source: &dyn ColumnSource) -> Result<Option<Predicate>> {
         let table = self.table.clone();
         let is_document = |position: &usize| table.columns.get(*position).is_some_and(|column| column.ty.is_document());
@@ -141,7 +143,7 @@ impl ScanSpec {
         }
         let columns = collect_columns(&taken.data);
         let mut columns = columns.iter().map(|column| self.position(column.name())).collect::<Result<Vec<_>>>()?;
-        // What asks for members need not be true of documents as this one is.
+        // The rewrite to members is valid only if it reads no whole documents any more.
         if by_members.is_some() && columns.iter().any(is_document) {
             return Ok(None);
         }
@@ -152,8 +154,8 @@ impl ScanSpec {
         Ok(Some(predicate.over(expr, columns, schema)))
     }
 
-    /// The same scan for someone who evaluates such expressions over its rows and nothing else, and these expressions over what it gives then.
-    /// `None` if they take nothing out of documents.
+    /// Rewrites the scan to return document parts for a consumer that evaluates only `exprs`, and rewrites `exprs` over the new output.
+    /// Returns `None` if they extract nothing from documents.
     #[allow(clippy::type_complexity)]
     pub fn giving_parts(
         &self,

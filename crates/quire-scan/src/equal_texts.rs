@@ -1,7 +1,7 @@
-//! `column = 'text'` and `column <> 'text'`.
+//! Fast evaluation of `column = 'text'` and `column <> 'text'`.
 //!
-//! Arrow's kernel decides anew for each row how the two are to be compared. A view begins with its text's length and first four bytes, and has
-//! all of a short text: here that is one comparison for each row, and only long texts that begin alike are read.
+//! Arrow's kernel decides for each row how to compare. A string view starts with its length and first four bytes, and holds a short string
+//! inline. So one comparison per row suffices here, and only long strings with the same prefix are read.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use datafusion_expr_common::operator::Operator;
 use datafusion_physical_expr::PhysicalExpr;
 use datafusion_physical_expr::expressions::{BinaryExpr, Column, Literal};
 
-/// The rows for which such a condition is true; `None` for any other.
+/// Evaluates `column = 'text'` or `column <> 'text'` on a batch. Returns `None` for any other predicate.
 pub(crate) fn rows(condition: &Arc<dyn PhysicalExpr>, batch: &RecordBatch) -> Option<BooleanBuffer> {
     let compared = condition.downcast_ref::<BinaryExpr>().filter(|compared| matches!(compared.op(), Operator::Eq | Operator::NotEq))?;
     let ScalarValue::Utf8View(Some(text)) = compared.right().downcast_ref::<Literal>()?.value() else { return None };
@@ -27,7 +27,7 @@ pub(crate) fn rows(condition: &Arc<dyn PhysicalExpr>, batch: &RecordBatch) -> Op
     })
 }
 
-/// Of a NULL it may say either.
+/// Returns the rows that equal `text`. The result for a NULL row is unspecified.
 fn equal(texts: &StringViewArray, text: &str) -> BooleanBuffer {
     let (views, wanted) = (texts.views().as_ref(), make_view(text.as_bytes(), 0, 0));
     if text.len() <= MAX_INLINE_VIEW_LEN as usize {
@@ -51,7 +51,7 @@ mod tests {
     use super::*;
     use crate::mask::truth;
 
-    /// Within a view and not, with beginnings and lengths in common.
+    /// A pattern for inline and long strings that share prefixes and lengths.
     const TEXT: &str = "(|a|abcd|abcdefghij|abcdefghijkl)[aé\\x00]{0,2}";
 
     proptest! {

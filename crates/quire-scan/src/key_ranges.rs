@@ -1,14 +1,14 @@
-//! A scan in the order of the clustering key: the ranges of the key that its streams share out.
+//! Splits a scan into ranges of the clustering key, so that each stream returns its rows in key order.
 //!
-//! Each segment is sorted, and where the row groups of most of them follow each other (bulk loads in order of the key, and what compaction
-//! makes of a table), each begins a range of the key. The streams take the ranges in their order, as they take morsels otherwise; so each
-//! gives its rows in ascending order, and rows with one key are all in one stream. The rows of a key often lie in two row groups. The
-//! last ones of the first belong to the range that begins with the second: they are found by binary search, and nothing is written anew.
+//! Each segment is sorted. Where the row groups of most segments follow each other in key order, as after ordered bulk loads and
+//! compaction, each row group begins a key range. Streams take ranges in order, as they otherwise take morsels. So each stream returns
+//! ascending rows, and all rows of one key are in one stream. A key's rows often span two row groups. The tail of the first then belongs to
+//! the range of the second, and is found by binary search without rewriting anything.
 //!
-//! Other rows are strays: those of segments that were sealed since the last compaction, of the delta, and of the transaction itself. Each
-//! range has its share of them, found by binary search too, which the scan merges with the others ([`crate::scan`]).
+//! All other rows are strays: those of segments sealed since the last compaction, of the delta, and of the transaction itself. Each range
+//! finds its strays by binary search too, and the scan merges them with the rest ([`crate::scan`]).
 //!
-//! Several compute nodes share out whole ranges, too. The segments alone decide where a range begins, so all nodes find the same ranges.
+//! Compute nodes also divide a scan by whole ranges. Only segments decide where a range begins, so all nodes find the same ranges.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -23,29 +23,29 @@ use crate::{ColumnSource, ScanError, ScanSpec};
 #[cfg(test)]
 mod tests;
 
-/// At least so many of the rows lie in order for each stray. A stray costs several times what another row does.
+/// The least ratio of in-order rows to out-of-order (stray) rows for an ordered scan. A stray costs several times as much as another row.
 const IN_ORDER_FOR_STRAY: usize = 4;
-/// Row groups that a range has strays of, at most: a stream holds its range's strays in memory.
+/// The most out-of-order row groups that may overlap one key range. A stream holds its range's stray rows in memory.
 const STRAY_ROW_GROUPS: usize = 64;
 
-/// Ranges of the clustering key's first column, ascending, with the rows of each.
+/// Ascending ranges of the clustering key's first column, with the morsels of each.
 #[derive(Debug)]
 pub struct KeyRanges {
     column: usize,
     row_groups: usize,
-    /// The rows of one range after the other, of each the strays first.
+    /// The morsels of all ranges in order. Within a range, the out-of-order morsels come first.
     morsels: Vec<Morsel>,
     begins: Vec<Begin>,
 }
 
-/// Where a range begins among morsels.
+/// The indexes at which a key range's out-of-order and in-order morsels begin.
 #[derive(Debug)]
 struct Begin {
     strays: usize,
     in_order: usize,
 }
 
-/// Morsels that one stream reads, in their order: first those of strays.
+/// The index ranges of the morsels that one stream reads next: first the out-of-order ones, then the in-order ones.
 #[derive(Debug, Default)]
 pub(crate) struct Taken {
     pub strays: Range<usize>,
@@ -66,14 +66,14 @@ impl Iterator for Taken {
     }
 }
 
-/// A row group, and the least and greatest key in it.
+/// A row group with the minimum and maximum of its clustering key.
 struct RowGroup {
     min: i64,
     max: i64,
     morsel: Morsel,
 }
 
-/// One range: keys from the first on, or all below the next range's in the first one.
+/// One key range: the keys from `from` up to the start of the next range. The first range also has all smaller keys.
 struct KeyRange {
     from: i64,
     strays: Vec<Morsel>,
@@ -81,14 +81,14 @@ struct KeyRange {
 }
 
 impl KeyRanges {
-    /// The column, as a position in the table, by which a scan may give its rows in order: the clustering key's first.
+    /// Returns the position of the first clustering key column, by which a scan can return its rows in order.
     pub fn column_of(table: &TableDef) -> Option<usize> {
         let first = table.clustering.first()?;
         table.columns.iter().position(|column| column.id == *first)
     }
 
-    /// The ranges of what a scan reads. `None` when there are none: when segments are not sorted by the column; when there are many strays;
-    /// when a key may be NULL, or is no whole number, date or time; and with a limit, which takes whatever rows come first.
+    /// Computes the key ranges of a scan. Returns `None` if segments are not sorted by the column, if many rows are out of order, if a key
+    /// may be NULL or is not an integer, date or time, or if the scan has a limit, which takes whichever rows come first.
     pub fn of(spec: &ScanSpec, source: &dyn ColumnSource) -> Result<Option<KeyRanges>, ScanError> {
         let Some(column) = KeyRanges::column_of(&spec.table).filter(|_| spec.limit.is_none() && spec.share.is_none()) else {
             return Ok(None);
@@ -120,22 +120,23 @@ impl KeyRanges {
         Ok(Some(KeyRanges { column, row_groups, begins: begins.collect(), morsels }))
     }
 
-    /// The column that rows are in the order of, as a position in the table.
+    /// Returns the position in the table of the column that the rows are ordered by.
     pub fn column(&self) -> usize {
         self.column
     }
 
-    /// Whether streams can share the ranges out about as evenly as row groups. They cannot when few keys have many rows each.
+    /// Whether there are enough key ranges to balance streams about as well as row groups do. There are not if a few keys have many rows
+    /// each.
     pub fn are_many(&self) -> bool {
         self.begins.len() * 2 >= self.row_groups
     }
 
-    /// The first row groups of those ranges that any node can read, because all their rows are in segments.
+    /// Returns the first row group of each key range that any node can read, because all its rows are in segments.
     pub fn portable(&self) -> HashSet<(SegmentId, usize)> {
         (0..self.begins.len()).filter_map(|number| self.portable_as(&self.range(number))).collect()
     }
 
-    /// The ranges that begin with one of the row groups, and the ranges that no other node can read.
+    /// Selects the key ranges that begin with one of `row_groups`, and those that no other node can read.
     pub fn share(&self, row_groups: &HashSet<(SegmentId, usize)>) -> KeyRanges {
         let (mut morsels, mut begins) = (vec![], vec![]);
         for range in (0..self.begins.len()).map(|number| self.range(number)) {
@@ -148,7 +149,7 @@ impl KeyRanges {
         KeyRanges { column: self.column, row_groups, morsels, begins }
     }
 
-    /// The row group that begins a range; `None` if the range has rows that are in no segment.
+    /// Returns the row group that begins a key range, or `None` if the range has rows outside segments.
     fn portable_as(&self, range: &Taken) -> Option<(SegmentId, usize)> {
         if self.morsels[range.strays.clone()].iter().any(|stray| matches!(stray, Morsel::Rows { .. })) {
             return None;
@@ -163,13 +164,13 @@ impl KeyRanges {
         &self.morsels
     }
 
-    /// How many morsels there are for a row group, on average.
+    /// Returns the average number of morsels per row group, rounded up.
     pub(crate) fn morsels_of_row_group(&self) -> usize {
         let of_segments = self.morsels.iter().filter(|morsel| matches!(morsel, Morsel::RowGroup { .. }));
         of_segments.count().div_ceil(self.row_groups)
     }
 
-    /// Which morsels a range has; none beyond the last range.
+    /// Returns the morsel indexes of the key range with this number. They are empty beyond the last range.
     pub(crate) fn range(&self, number: usize) -> Taken {
         let end = self.morsels.len();
         let Some(begin) = self.begins.get(number) else { return Taken::default() };
@@ -188,7 +189,7 @@ impl RowGroup {
     }
 }
 
-/// `None` unless each of them is sorted by the column and known to be within exact bounds.
+/// Lists the scan's row groups with their key bounds. Returns `None` unless each is sorted by the column and has exact bounds.
 fn row_groups(spec: &ScanSpec, column: ColumnId, source: &dyn ColumnSource) -> Result<Option<Vec<RowGroup>>, ScanError> {
     let mut groups = vec![];
     for segment in spec.segments() {
@@ -204,12 +205,12 @@ fn row_groups(spec: &ScanSpec, column: ColumnId, source: &dyn ColumnSource) -> R
     Ok(Some(groups))
 }
 
-/// The row groups with most rows of which no two have more than one key in common, in their order; and the others. (Weighted interval
-/// scheduling; Kleinberg and Tardos, *Algorithm Design*, 6.1.)
+/// Splits row groups into the ordered sequence with the most rows in which neighbors share at most one key, and the rest. This is weighted
+/// interval scheduling (Kleinberg and Tardos, *Algorithm Design*, 6.1).
 fn follow_each_other(mut groups: Vec<RowGroup>) -> (Vec<RowGroup>, Vec<RowGroup>) {
     groups.sort_by_key(|group| (group.max, group.min));
     let before = |i: usize| groups[..i].partition_point(|other| other.max <= groups[i].min);
-    // Of the first so many row groups: the rows of those that are best taken.
+    // For each prefix of the row groups, the rows of its best selection.
     let mut rows = vec![0];
     for (i, group) in groups.iter().enumerate() {
         rows.push(rows[i].max(rows[before(i)] + group.morsel.rows()));
@@ -225,7 +226,8 @@ fn follow_each_other(mut groups: Vec<RowGroup>) -> (Vec<RowGroup>, Vec<RowGroup>
     groups.into_iter().partition(|_| is_taken.next() == Some(true))
 }
 
-/// The ranges that row groups in order make. All that begin with one key are in one range: they have no other, but for the last of them.
+/// Builds the key ranges of ordered row groups. Row groups that begin with the same key share a range; all but the last of them contain
+/// only that key.
 fn key_ranges(groups: &[RowGroup]) -> Vec<KeyRange> {
     let mut ranges: Vec<KeyRange> = vec![];
     for (i, group) in groups.iter().enumerate() {
@@ -243,13 +245,13 @@ fn key_ranges(groups: &[RowGroup]) -> Vec<KeyRange> {
     ranges
 }
 
-/// Which ranges have keys between two.
+/// Returns the indexes of the key ranges that overlap `min..=max`.
 fn between(ranges: &[KeyRange], min: i64, max: i64) -> Range<usize> {
     let after = |key: i64| ranges.partition_point(|range| range.from <= key);
     after(min).saturating_sub(1)..after(max).max(1)
 }
 
-/// Gives each range the part of a row group that belongs to it; false when one has too many.
+/// Adds the overlapping part of an out-of-order row group to each key range. Returns false if a range gets too many such parts.
 fn add_row_group(ranges: &mut [KeyRange], group: &RowGroup) -> bool {
     let of = between(ranges, group.min, group.max);
     for i in of.clone() {
@@ -263,7 +265,7 @@ fn add_row_group(ranges: &mut [KeyRange], group: &RowGroup) -> bool {
     true
 }
 
-/// Rows that are in no segment, and the order of their keys.
+/// A batch of rows outside segments, with its keys and row positions in sorted order.
 struct Beside<'a> {
     rows: &'a RecordBatch,
     first: RowId,
@@ -271,7 +273,7 @@ struct Beside<'a> {
 }
 
 impl<'a> Beside<'a> {
-    /// `None` when a key is NULL, or no whole number.
+    /// Sorts the keys of a batch. Returns `None` if a key is NULL or not an integer.
     fn of(first: RowId, rows: &'a RecordBatch, column: usize) -> Option<Beside<'a>> {
         let column = rows.column(column);
         let keys = Keys::of(column).filter(|_| column.null_count() == 0)?;
@@ -280,7 +282,7 @@ impl<'a> Beside<'a> {
         Some(Beside { rows, first, keys })
     }
 
-    /// Gives each range its rows.
+    /// Adds the batch's rows to the key ranges that they belong to, as strays.
     fn add_to(&self, ranges: &mut [KeyRange]) {
         let (Some((min, _)), Some((max, _))) = (self.keys.first(), self.keys.last()) else { return };
         let of = between(ranges, *min, *max);
@@ -297,7 +299,7 @@ impl<'a> Beside<'a> {
     }
 }
 
-/// The least and greatest key of a page without NULLs. Bounds that are whole numbers are values of the page; others may be cut.
+/// Returns the minimum and maximum of an integer page without NULLs. Only integer bounds are exact; others may be truncated.
 fn key_bounds(page: &PageMeta) -> Option<(i64, i64)> {
     match (&page.min, &page.max) {
         (Some(Datum::Int(min)), Some(Datum::Int(max))) if page.nulls == 0 => Some((*min, *max)),

@@ -1,16 +1,15 @@
-//! One scan: prune, filter first, then the rest; merge delta, own writes and deletes.
+//! The table scan: prunes, reads the filter columns first and then the rest, and merges the delta, the transaction's own writes and
+//! deletes.
 //!
-//! The scan has no idea where it runs: it asks a [`ColumnSource`] for decoded columns and delta batches, which in
-//! compute is the page cache and beside storage would be the objects themselves. Nor does it know what a query is:
-//! it is given a [`ScanSpec`] — rows, columns wanted, predicates — and gives batches.
+//! The scan does not know where it runs. It gets decoded columns and delta batches from a [`ColumnSource`], which on a compute node is the
+//! page cache. Nor does it know about queries: it takes a [`ScanSpec`] of rows, columns and predicates, and returns batches.
 //!
-//! How data goes through it: a [`Scan`] lists its morsels (row groups, delta batches, own batches); partitions take
-//! morsels from one queue (work sharing); for each, pruning by statistics with the predicates as they are *now* (dynamic filters
-//! sharpen while the query runs), then filter columns, then the mask, then the remaining columns only if rows survive. Where a predicate
-//! compares a column that an index begins with, and the index finds few rows, only these are looked at; likewise where only the
-//! [`FirstRows`] in its order are wanted. Very few rows are read without their whole pages. Where the keys of a
-//! join's other side are known ([`BuildKeys`]), they stand for the join's filter. Who wants rows in the order of the clustering key has
-//! partitions take [`KeyRanges`] instead of morsels. With [`Pushdown`], storage filters the row groups that are in no cache.
+//! A [`Scan`] lists its morsels (row groups, delta batches, own batches), and partitions take them from one shared queue. Each morsel is
+//! pruned by statistics with the current predicates, since runtime filters tighten while the query runs. Then the filter columns are read,
+//! and the remaining columns only if rows survive. If a predicate compares the leading column of an index and the index finds few rows,
+//! only those are examined, and likewise if only the [`FirstRows`] in its order are wanted. Very few rows are read without their whole
+//! pages. The keys of a join's build side ([`BuildKeys`]) replace the join's filter once they are known. For output in clustering key
+//! order, partitions take [`KeyRanges`] instead of morsels. With [`Pushdown`], storage filters the row groups that are in no cache.
 #![forbid(unsafe_code)]
 
 mod source;

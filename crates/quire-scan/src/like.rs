@@ -1,8 +1,8 @@
-//! `LIKE` with a pattern of plain texts between `%`.
+//! Fast `LIKE` for patterns that consist of literal fragments between `%`.
 //!
-//! DataFusion evaluates LIKE by Arrow's kernel, which makes a regular expression of such a pattern anew for each batch, and that finds its states
-//! anew each time. Here the texts between `%` are looked for one after the other, each at its first place behind the last: if that fails, no other
-//! place does. And long strings of a page lie one after the other in memory: the first text is looked for in all of them at once.
+//! Arrow's kernel compiles such a pattern to a regular expression for each batch, and rebuilds its states each time. Here the fragments are
+//! searched for in turn, each at its first occurrence after the previous one: if that fails, no other occurrence can succeed. The long
+//! strings of a page are adjacent in memory, so the first fragment is searched for in all of them at once.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -19,12 +19,12 @@ use datafusion_physical_expr::PhysicalExpr;
 use datafusion_physical_expr::expressions::{LikeExpr, Literal};
 use memchr::memmem::Finder;
 
-/// A view of a string up to this has it within.
+/// The longest string that an Arrow string view stores inline.
 const INLINE_BYTES_MAX: u32 = 12;
-/// Strings with more between them are not looked through at once.
+/// The largest gap in bytes between two strings that are still searched in one pass.
 const GAP_MAX: u32 = 64;
 
-/// The expression with such LIKEs in it done here.
+/// Replaces each LIKE with a suitable constant pattern in an expression by the fast implementation.
 pub(crate) fn with_patterns(expr: Arc<dyn PhysicalExpr>) -> Result<Arc<dyn PhysicalExpr>> {
     let replaced = expr.transform_up(|expr| {
         let pattern = expr.downcast_ref::<LikeExpr>().and_then(Pattern::of);
@@ -36,12 +36,12 @@ pub(crate) fn with_patterns(expr: Arc<dyn PhysicalExpr>) -> Result<Arc<dyn Physi
     Ok(replaced?.data)
 }
 
-/// The LIKE that an expression is, or stands for.
+/// Returns the LIKE expression that `expr` is, or that its fast implementation replaces.
 pub(crate) fn like_of(expr: &Arc<dyn PhysicalExpr>) -> Option<&LikeExpr> {
     expr.downcast_ref::<Matches>().map_or(expr, |matches| &matches.like).downcast_ref()
 }
 
-/// What a string must have: a beginning, texts behind that in their order, and an end behind those.
+/// A compiled LIKE pattern: a prefix, fragments that must follow in order, and a suffix.
 #[derive(Clone, Debug)]
 struct Pattern {
     beginning: Vec<u8>,
@@ -52,7 +52,8 @@ struct Pattern {
 }
 
 impl Pattern {
-    /// Of a pattern with text between two `%`: others are fast as they are. One with other wildcards or escapes is not taken.
+    /// Compiles a constant LIKE pattern that has text between two `%`; simpler patterns are fast already. Returns `None` for patterns with
+    /// `_` or escapes.
     fn of(like: &LikeExpr) -> Option<Pattern> {
         let pattern = like.pattern().downcast_ref::<Literal>()?;
         let (ScalarValue::Utf8View(Some(text)) | ScalarValue::Utf8(Some(text))) = pattern.value() else { return None };
@@ -91,7 +92,7 @@ impl Pattern {
         rows.finish()
     }
 
-    /// Sets the bits of matches among rows that lie one after the other.
+    /// Sets the bits of the matching rows in `from..below`, whose strings are adjacent in one buffer.
     fn look_through(&self, texts: &StringViewArray, from: usize, below: usize, rows: &mut BooleanBufferBuilder) {
         let place = |row: usize| {
             let view = ByteView::from(texts.views()[row]);
@@ -108,7 +109,7 @@ impl Pattern {
                 of_row = place(row);
             }
             if found.start < of_row.start || found.end > of_row.end {
-                // Part of it is between two strings, or it is of both.
+                // The match lies partly in a gap, or spans two strings.
                 at = found.start + 1;
                 continue;
             }
@@ -120,12 +121,12 @@ impl Pattern {
     }
 }
 
-/// What follows the first place of a text in another.
+/// Returns the rest of `text` after the first occurrence of the finder's needle.
 fn behind<'a>(finder: &Finder<'_>, text: &'a [u8]) -> Option<&'a [u8]> {
     finder.find(text).map(|place| &text[place + finder.needle().len()..])
 }
 
-/// The first row behind `row` that does not lie behind the row before it.
+/// Returns the end of the run of rows from `row` on whose strings follow each other in one buffer.
 fn together(texts: &StringViewArray, row: usize) -> usize {
     let view = |row: usize| Some(ByteView::from(*texts.views().get(row)?)).filter(|view| view.length > INLINE_BYTES_MAX);
     let Some(first) = view(row) else { return row + 1 };
@@ -140,7 +141,7 @@ fn together(texts: &StringViewArray, row: usize) -> usize {
     next
 }
 
-/// A LIKE that is done here.
+/// A physical expression that evaluates a LIKE with a compiled pattern.
 #[derive(Debug)]
 struct Matches {
     like: Arc<dyn PhysicalExpr>,
@@ -232,7 +233,7 @@ mod tests {
         rows.as_boolean().clone()
     }
 
-    /// As Arrow's kernel says, of the rows as they lie and of some of them in another order.
+    /// Checks the result against Arrow's kernel, for the rows as stored and for subsets in another order.
     fn check(pattern: &str, texts: &ArrayRef) {
         let backwards = UInt32Array::from_iter_values((0..texts.len() as u32).rev().step_by(2));
         let inner = texts.slice(texts.len() / 3, texts.len() - texts.len() / 3);

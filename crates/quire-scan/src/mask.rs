@@ -15,18 +15,18 @@ use quire_vector::gather;
 use crate::tabulate::{Current, Tabulated};
 use crate::{Predicate, ScanCounters, ScanError, ScanSpec};
 
-/// The costs of a row, in bytes that a vector comparison reads in the same time: to gather one of its columns, to look it up in a join's
-/// keys, and at least to unpack it for DataFusion.
+/// The cost of gathering one column value of a row, in bytes that a vector comparison reads in the same time. The next two are the costs of
+/// a lookup in a join's keys and of unpacking a row for DataFusion.
 const GATHER_COST: usize = 48;
 const KEYS_COST: usize = 14;
 const UNPACKED_COST: usize = 32;
 
-/// Rows after which a predicate is judged.
+/// The number of rows that a predicate sees before its selectivity is judged.
 const JUDGED_AFTER: usize = 65_536;
-/// An optional predicate that keeps more than this share of rows costs more than it saves.
+/// The fraction of rows kept above which an optional predicate costs more than it saves.
 const KEEPS_MOST: f64 = 0.8;
 
-/// What a predicate has done so far in a scan.
+/// The runtime statistics of one predicate in a scan: the rows seen and kept.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     generation: AtomicU64,
@@ -36,13 +36,13 @@ pub(crate) struct Tally {
 }
 
 impl Tally {
-    /// Whether to leave the predicate out from now on.
+    /// Whether an optional predicate keeps so many rows that it should be skipped from now on.
     fn is_useless(&self, predicate: &Predicate) -> bool {
         let seen = self.seen.load(Ordering::Relaxed);
         predicate.is_optional() && seen >= JUDGED_AFTER && self.kept.load(Ordering::Relaxed) as f64 > seen as f64 * KEEPS_MOST
     }
 
-    /// How many rows it has been asked about.
+    /// Returns the number of rows that the predicate has been evaluated on.
     pub(crate) fn seen(&self) -> usize {
         self.seen.load(Ordering::Relaxed)
     }
@@ -52,13 +52,13 @@ impl Tally {
         self.kept.fetch_add(kept, Ordering::Relaxed);
     }
 
-    /// The share of rows that it has left out; a half before it has seen any.
+    /// Returns the fraction of rows that the predicate has dropped, or a half before it has seen any.
     fn dropped_share(&self) -> f64 {
         let seen = self.seen();
         (seen.saturating_sub(self.kept.load(Ordering::Relaxed)) + 1) as f64 / (seen + 2) as f64
     }
 
-    /// Begins again when the predicate is another than before. To be called now and then.
+    /// Resets the statistics if the runtime filter has changed since the last call. It should be called periodically.
     fn look(&self, predicate: &Predicate) {
         if predicate.is_optional() {
             let generation = predicate.generation();
@@ -70,7 +70,7 @@ impl Tally {
     }
 }
 
-/// The rows that are left of a range.
+/// The selection of rows in a range that have passed the predicates so far.
 #[derive(Default)]
 pub(crate) struct Survivors {
     pub(crate) range: Range<usize>,
@@ -78,7 +78,7 @@ pub(crate) struct Survivors {
     form: Form,
 }
 
-/// Rows are counted from the start of the range.
+/// The representation of a row selection: all rows, a bit mask, or positions. Rows count from the start of the range.
 #[derive(Default)]
 enum Form {
     #[default]
@@ -96,7 +96,7 @@ impl Survivors {
         self.count
     }
 
-    /// Their positions from the start of the range; `None` if all rows are left.
+    /// Returns the positions of the selected rows from the start of the range, or `None` if all rows are selected.
     pub(crate) fn positions(&mut self) -> Option<UInt32Array> {
         if let Form::Mask(mask) = &self.form {
             self.form = Form::Positions(quire_vector::positions(mask));
@@ -104,7 +104,8 @@ impl Survivors {
         if let Form::Positions(positions) = &self.form { Some(positions.clone()) } else { None }
     }
 
-    /// `passed` has a bit for each of the positions, or before there are such, for each row of the range.
+    /// Narrows the selection to the rows in `passed`, which has a bit for each selected position or, before there are positions, for each
+    /// row of the range.
     fn keep(&mut self, passed: BooleanBuffer) {
         let mask = match &self.form {
             Form::All => passed,
@@ -129,12 +130,12 @@ struct Step<'a> {
     current: Arc<Current>,
     columns: Vec<ArrayRef>,
     cost: usize,
-    /// The cost of each row that it leaves out.
+    /// The predicate's cost per dropped row, by which predicates are ordered.
     rank: f64,
 }
 
-/// The rows of a range that are not deleted and satisfy every predicate, but for optional predicates that are not worth their cost. A
-/// predicate may fail on rows that other predicates leave out.
+/// Selects the rows of a range that are not deleted and satisfy every predicate. Optional predicates that are not worth their cost are
+/// skipped. An error on a row that another predicate drops is ignored.
 pub(crate) fn select(
     conditions: &[(&Predicate, &Tally)],
     range: Range<usize>,
@@ -174,19 +175,19 @@ pub(crate) fn select(
             Err(_) => failed.push(step),
         }
     }
-    // A row that is deleted, or that another predicate leaves out, is no reason to fail: now only those are asked about that are left.
+    // An error on a deleted or filtered row must not count, so failed predicates are retried on the surviving rows only.
     failed.sort_by_key(|step| step.ordinal);
     failed.into_iter().try_for_each(|step| step.apply(&mut survivors, true, spec, counters))?;
     Ok(survivors)
 }
 
-/// A slice would count its NULLs even if it had all rows.
+/// Slices a column to a range. The whole column is returned as it is, because slicing would recount its NULLs.
 pub(crate) fn rows_of(column: &ArrayRef, range: &Range<usize>) -> ArrayRef {
     if range.len() == column.len() { column.clone() } else { column.slice(range.start, range.len()) }
 }
 
 impl Step<'_> {
-    /// With `gathers`, the predicate sees no other rows than the survivors.
+    /// Applies the predicate to the selection. With `gathers`, it is evaluated on the surviving rows only.
     fn apply(&self, survivors: &mut Survivors, gathers: bool, spec: &ScanSpec, counters: &ScanCounters) -> Result<(), ScanError> {
         if survivors.count == 0 {
             return Ok(());
@@ -224,7 +225,7 @@ impl Step<'_> {
     }
 }
 
-/// True where a predicate's result is true; NULL counts as false.
+/// Converts a predicate's result to a bit mask, with NULL as false.
 pub(crate) fn truth(result: ArrayRef) -> Result<BooleanBuffer, ScanError> {
     let result = as_boolean_array(&result)?;
     Ok(match result.nulls() {

@@ -1,4 +1,4 @@
-//! Parts of documents out of the columns that a segment has beside them.
+//! Computes document parts from the separate columns in which a segment stores recurring document members.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -19,25 +19,25 @@ use quire_types::{ColumnId, Datum, PageMeta, SqlType};
 
 use crate::{ScanError, TakenMember};
 
-/// Whole numbers below this are floats without a loss.
+/// The bound below which integers convert to floats exactly.
 const EXACT_FLOATS_BELOW: i128 = 1 << 53;
 
-/// How a part is had of the member that it is about.
+/// The recipe for computing a document part from the column that stores its member.
 #[derive(Clone, Debug)]
 pub(crate) struct OfMember {
-    /// The column with the documents.
+    /// The id of the document column.
     pub(crate) of: ColumnId,
     pub(crate) path: Vec<String>,
     pub(crate) needs: Told,
     is_cast: bool,
     pub(crate) ascends: bool,
-    /// Over `schema`, which is that of the member's values alone.
+    /// The part's expression, over a `schema` that has only the member's values.
     expr: Arc<dyn PhysicalExpr>,
     schema: SchemaRef,
 }
 
 impl OfMember {
-    /// For an expression over the documents of a column, which alone has this schema.
+    /// Builds the recipe from a part's expression over the document column `of`. `documents` is the schema of that column alone.
     pub(crate) fn new(expr: &Arc<dyn PhysicalExpr>, of: ColumnId, taken: TakenMember, documents: &Schema) -> Result<OfMember> {
         let given = reassign_expr_columns(taken.given_by.clone(), documents)?;
         let field = given.return_field(documents)?.as_ref().clone().with_name("member").with_nullable(true);
@@ -52,10 +52,10 @@ impl OfMember {
         Ok(OfMember { of, path, needs, is_cast, ascends, expr: expr.data, schema: Arc::new(Schema::new(vec![field])) })
     }
 
-    /// The part's values in a row group with these of the member; `None` if they cannot be had so. Packed, as all pages are.
+    /// Computes the part's packed page from a row group's page of the member. Returns `None` if that is not possible.
     pub(crate) fn values(&self, member: &Member, page: &ArrayRef, field: &Field) -> Result<Option<ArrayRef>, ScanError> {
         if self.schema.field(0).data_type() == &DataType::Boolean {
-            // What is asked is whether there is one.
+            // The expression only tests whether the member exists.
             let there = page.nulls().map_or_else(|| BooleanBuffer::new_set(page.len()), |nulls| nulls.inner().clone());
             return Ok(Some(Arc::new(BooleanArray::new(there, None))));
         }
@@ -69,7 +69,7 @@ impl OfMember {
         {
             return Ok(Some(pack(numbers)));
         }
-        // Of texts that repeat each is looked at once.
+        // Evaluate each dictionary entry once.
         let (entries, keys) = match page.as_any_dictionary_opt() {
             Some(dictionary) => (dictionary.values().clone(), Some(dictionary.keys())),
             None => (unpack(page, &member.ty.arrow())?, None),
@@ -83,7 +83,7 @@ impl OfMember {
         Ok(self.expr.evaluate(&batch)?.into_array(members.len())?)
     }
 
-    /// Values as `->>` or `->` gives them.
+    /// Converts a member's stored values to the text that `->>` or `->` returns.
     fn as_given(&self, members: &ArrayRef, member: &Member) -> ArrayRef {
         let mut given = StringViewBuilder::with_capacity(members.len());
         let mut text = String::new();
@@ -104,12 +104,12 @@ impl OfMember {
         Arc::new(given.finish())
     }
 
-    /// Between which values the part is in a row group; `None` when that is not known.
+    /// Returns the lower and upper bound of the part in a row group, derived from the member's bounds, if that is possible.
     pub(crate) fn bounds(&self, member: &Member, page: &PageMeta, field: &Field) -> Option<[ScalarValue; 2]> {
         let is_ordered_alike = match (member.kind, field.data_type()) {
             (_, DataType::BinaryView) => true,
             (Kind::String | Kind::Bool, DataType::Utf8View) | (Kind::Bool, DataType::Boolean) => true,
-            // A number that is none of the type is an error.
+            // A number that does not fit the type is an error.
             (Kind::Number, DataType::Int16 | DataType::Int32 | DataType::Int64) => matches!(member.ty, SqlType::Numeric { .. }),
             (Kind::Number, DataType::Decimal128(..) | DataType::Float32 | DataType::Float64 | DataType::LargeBinary) => true,
             _ => false,
@@ -126,7 +126,7 @@ impl OfMember {
     }
 }
 
-/// Numbers as another type has them, where that is what their text would be cast to.
+/// Casts decimal values directly to `ty`, if that gives the same result as casting their text.
 fn numbers(values: &ArrayRef, scale: i8, ty: &DataType) -> Result<Option<ArrayRef>, ScanError> {
     let is_kept = match ty {
         DataType::Decimal128(_, wanted) => *wanted >= scale,
@@ -142,7 +142,7 @@ fn numbers(values: &ArrayRef, scale: i8, ty: &DataType) -> Result<Option<ArrayRe
         }
         _ => false,
     };
-    // Where one does not fit, the cast of its text says so.
+    // If a value does not fit, the cast of its text reports the error.
     let options = CastOptions { safe: false, ..CastOptions::default() };
     Ok(if is_kept { cast_with_options(values, ty, &options).ok() } else { None })
 }

@@ -1,6 +1,6 @@
-//! Rows that are in no segment, with the indexes that lookups have made of them.
+//! Batches of rows outside segments, with the indexes that lookups have built on them.
 //!
-//! Applications write a row or two at a time. Small batches are joined as in a log-structured merge tree (O'Neil et al., 1996), so that
+//! Applications write a row or two at a time. Small batches are merged as in a log-structured merge tree (O'Neil et al., 1996), so that
 //! there are O(log n) batches and each row is copied O(log n) times.
 
 use std::any::Any;
@@ -15,21 +15,20 @@ use quire_types::{RowId, bytes_of_rows, compact};
 
 use crate::{OWN_BATCH_ROWS, OwnRows};
 
-/// Batches that are joined at once. With more, rows are copied less often, and a lookup searches more batches.
+/// The number of small batches that are merged at once. With more, rows are copied less often, and a lookup searches more batches.
 const JOINED_BATCHES: usize = 6;
-/// The rows of a joined batch. Loads make a segment of more.
+/// The most rows in a merged batch. Loads write more rows than this as a segment.
 const JOINED_ROWS_MAX: usize = 16_384;
-/// The bytes of a joined batch: joining copies a long constant once for each row.
+/// The most bytes in a merged batch. Merging copies a long constant once for each row.
 const JOINED_BYTES_MAX: usize = 4 << 20;
 
-/// A batch that never changes.
+/// An immutable batch of rows in memory, with the indexes that were built on it.
 pub struct MemoryRows {
-    /// The rows.
     pub rows: RecordBatch,
     indexes: OnceLock<Box<KeptIndex>>,
 }
 
-/// A list that only grows, so that it is read without a lock.
+/// A node in an append-only list of cached indexes, which can be read without a lock.
 struct KeptIndex {
     id: u64,
     index: Box<dyn Any + Send + Sync>,
@@ -37,18 +36,18 @@ struct KeptIndex {
 }
 
 impl MemoryRows {
-    /// Rows without an index.
+    /// Wraps a batch that has no indexes yet.
     pub fn new(rows: RecordBatch) -> MemoryRows {
         MemoryRows { rows, indexes: OnceLock::new() }
     }
 
-    /// The index that was kept under an id.
+    /// Returns the index cached under `id`, if there is one of type `T`.
     #[inline]
     pub fn index<T: Any>(&self, id: u64) -> Option<&T> {
         std::iter::successors(self.indexes.get(), |kept| kept.next.get()).find(|kept| kept.id == id)?.index.downcast_ref()
     }
 
-    /// Keeps an index, unless another thread has kept one under this id.
+    /// Caches an index under `id`, unless another thread already has.
     pub fn keep_index(&self, id: u64, index: Box<dyn Any + Send + Sync>) {
         let (mut slot, mut new) = (&self.indexes, Box::new(KeptIndex { id, index, next: OnceLock::new() }));
         while let Err(refused) = slot.set(new) {
@@ -57,7 +56,8 @@ impl MemoryRows {
         }
     }
 
-    /// The last batches of a list as one, and how many they are; `None` unless a join is due. `newest_first` walks the list backward.
+    /// Merges the newest batches of a list into one if a merge is due, and returns how many were merged. `newest_first` walks the list
+    /// backward.
     pub fn joined<'a>(newest_first: impl Iterator<Item = &'a RecordBatch> + Clone) -> Result<Option<(usize, MemoryRows)>, ArrowError> {
         let Some(oldest) = newest_first.clone().nth(JOINED_BATCHES - 1) else { return Ok(None) };
         let last = || newest_first.clone().take(JOINED_BATCHES);
@@ -89,18 +89,18 @@ pub struct OwnBatches {
 }
 
 impl OwnBatches {
-    /// The batches with their indexes.
+    /// Returns the batches with their cached indexes.
     #[inline]
     pub fn as_slice(&self) -> &[Arc<MemoryRows>] {
         self.batches.as_ref().map_or(&[], |batches| batches.as_slice())
     }
 
-    /// The batches, deleted rows included.
+    /// Iterates over the batches, which include deleted rows.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &RecordBatch> + ExactSizeIterator + Clone {
         self.as_slice().iter().map(|batch| &batch.rows)
     }
 
-    /// The number of rows, deleted ones included.
+    /// Returns the number of rows, including deleted ones.
     #[inline]
     pub fn rows(&self) -> usize {
         self.rows
@@ -112,7 +112,7 @@ impl OwnBatches {
         self.as_slice().is_empty()
     }
 
-    /// Adds a batch as it is.
+    /// Appends a batch without merging it.
     pub fn push(&mut self, rows: RecordBatch) {
         self.rows += rows.num_rows();
         self.list().push(Arc::new(MemoryRows::new(rows)));
@@ -125,7 +125,7 @@ impl OwnBatches {
         Some(rows)
     }
 
-    /// Adds a batch, and joins small ones. Rows keep their positions.
+    /// Appends a batch and merges small batches. Rows keep their positions.
     pub fn append(&mut self, rows: RecordBatch) -> Result<(), ArrowError> {
         self.push(rows);
         let list = self.list();
