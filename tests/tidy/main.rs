@@ -3,5 +3,6 @@
 mod dependencies;
 mod documents;
 mod modules;
+mod profile;
 mod repository;
 mod source;
