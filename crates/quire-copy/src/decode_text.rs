@@ -60,7 +60,7 @@ impl TextDecoder {
         Ok(TextDecoder { source: Source::new(options.encoding()?), lines })
     }
 
-    /// Takes a piece of the data. Nothing follows what is complete.
+    /// Decodes the next piece of text or CSV data. `is_complete` says that it is the last.
     pub(crate) fn push(&mut self, data: &[u8], is_complete: bool, rows: &mut Decoded) -> Result<(), CopyError> {
         if self.lines.ended {
             return Ok(());
@@ -101,7 +101,7 @@ impl Lines {
         Ok(())
     }
 
-    /// Decodes the whole lines of `data`; the bytes used.
+    /// Decodes the complete lines of `data`, and returns the number of bytes consumed.
     fn decode(&mut self, data: &[u8], is_complete: bool, rows: &mut Decoded) -> Result<usize, CopyError> {
         let mut used = 0;
         while used < data.len() {
@@ -125,7 +125,7 @@ impl Lines {
         Ok(used)
     }
 
-    /// Decodes a block of lines, and returns their bytes. If a line fails, these are the bytes before it.
+    /// Decodes a block of lines, and returns the number of bytes consumed. If a line fails, these are the bytes before it.
     fn decode_block(&mut self, data: &[u8], rows: &mut Decoded) -> usize {
         // Each of the first lines may be a header.
         let line_end = self.reader.line_end().filter(|_| self.reader.number() >= TITLE_LINES_MAX);
@@ -155,7 +155,7 @@ impl Lines {
         block.start(good)
     }
 
-    /// A line and what follows it.
+    /// Decodes the line in the first `length` bytes of `data`, as the header or as a row.
     fn line(&mut self, data: &[u8], length: usize, rows: &mut Decoded) -> Result<(), CopyError> {
         let line = &data[..length];
         let split = fields(line, &self.dialect, &mut self.fields, &mut self.scratch);
@@ -178,7 +178,7 @@ impl Lines {
         self.row(data, length, rows)
     }
 
-    /// HEADER skipped a title, which does not fill a line, and a row that consists of the columns' names is no data.
+    /// Whether a line is the real header: it consists of the columns' names, and HEADER has skipped a title with missing fields instead.
     fn is_misplaced_header(&self, line: &[u8], rows: &Decoded) -> bool {
         let Some(skipped) = self.names.as_ref().filter(|_| rows.line <= TITLE_LINES_MAX && rows.columns.len() > 1) else { return false };
         let clues = self.clues(rows);
@@ -190,7 +190,7 @@ impl Lines {
         Clues { columns: &rows.columns, dialect: &self.dialect, names: self.names.as_deref(), line: rows.line }
     }
 
-    /// An error of the line at the front of `input`, with what may have caused it.
+    /// Adds a hint at the likely cause to the error of the line at the front of `input`.
     fn explained(&self, mut error: CopyError, rows: &Decoded) -> CopyError {
         let line = self.input[..].split(|byte| matches!(byte, b'\n' | b'\r')).next().unwrap_or_default();
         if line.contains(&0) {
@@ -204,7 +204,7 @@ impl Lines {
         error
     }
 
-    /// HEADER MATCH.
+    /// Checks that the header line has the columns' names, for HEADER MATCH.
     fn check_header(&self, line: &[u8], rows: &Decoded) -> Result<(), CopyError> {
         let message = if self.fields.len() != rows.columns.len() {
             Some(format!("wrong number of fields in header line: got {}, expected {}", self.fields.len(), rows.columns.len()))
@@ -221,7 +221,7 @@ impl Lines {
         message.map_or(Ok(()), |message| Err(rows.at_line(ValueError::new(sqlstate::BAD_COPY_FILE_FORMAT, message), Some(line))))
     }
 
-    /// Appends a row.
+    /// Parses the fields of a split line, and appends them to the columns as a row.
     fn row(&self, data: &[u8], length: usize, rows: &mut Decoded) -> Result<(), CopyError> {
         let line = &data[..length];
         if self.fields.len() > rows.columns.len() {
@@ -242,7 +242,7 @@ impl Lines {
                 continue;
             };
             let Ok(text) = std::str::from_utf8(bytes) else {
-                // Of the line, unless an escape made it.
+                // The error shows bytes of the line, unless an escape produced the invalid ones.
                 let (bad, shown) = if std::str::from_utf8(line).is_ok() { (bytes, Some(line)) } else { (data, None) };
                 return Err(rows.at_line(invalid_utf8(bad), shown));
             };
@@ -255,7 +255,7 @@ impl Lines {
     }
 }
 
-/// 22021 for the first bytes that are no UTF-8, with as many as the first of them promises.
+/// Builds the error 22021 for the first invalid UTF-8 sequence in `bytes`, showing as many bytes as its first byte announces.
 pub(crate) fn invalid_utf8(bytes: &[u8]) -> ValueError {
     let bad = std::str::from_utf8(bytes).map_or_else(|error| &bytes[error.valid_up_to()..], |_| &[]);
     let promised = match bad.first() {

@@ -1,4 +1,4 @@
-//! Columns to CopyData messages.
+//! Encodes Arrow columns as CopyData messages.
 
 use arrow::array::{Array, ArrayRef};
 use arrow::datatypes::{DataType, Field, Schema};
@@ -17,22 +17,22 @@ use crate::encode_parquet::ParquetEncoder;
 use crate::options::{CopyFormat, CopyOptions, Dialect, Header, positions};
 use crate::source::UTF8_MARK;
 
-/// The type of a CopyData message.
+/// The type byte of a CopyData message.
 const COPY_DATA: u8 = b'd';
-/// A reader stops at a line that has only this.
+/// The end-of-data marker: a reader of COPY data stops at a line that has only this.
 const END_OF_DATA: &[u8] = b"\\.";
 
-/// Some of what COPY TO STDOUT sends.
+/// One part of the output of COPY TO STDOUT.
 pub struct CopyPart {
     /// Whole CopyData messages, a row each, as clients expect them.
     pub messages: Vec<u8>,
-    /// The size of their bodies.
+    /// The total size of the messages' bodies, without their headers.
     pub data_bytes: usize,
-    /// The rows that the encoder has consumed.
+    /// The number of rows that the encoder has consumed for this part.
     pub rows: usize,
 }
 
-/// Encodes batches of one schema.
+/// Encodes batches of one schema in a format of COPY TO.
 pub struct CopyEncoder {
     format: CopyFormat,
     dialect: Dialect,
@@ -44,9 +44,9 @@ pub struct CopyEncoder {
     time_context: TimeContext<'static>,
     parquet: Option<Box<ParquetEncoder>>,
     style: Style,
-    /// What the client wants, unless it is UTF-8.
+    /// The encoding that the client wants, or `None` for UTF-8.
     encoding: Option<Encoding>,
-    /// Nothing has been written yet.
+    /// Whether nothing has been written yet.
     begins: bool,
 }
 
@@ -77,7 +77,7 @@ impl CopyEncoder {
         })
     }
 
-    /// The line of the columns' names, if it is asked for.
+    /// Encodes the line with the columns' names. The part is empty without the HEADER option.
     pub fn header(&mut self) -> Result<CopyPart, SqlError> {
         let mut out = Output::default();
         if self.header {
@@ -93,7 +93,7 @@ impl CopyEncoder {
         Ok(part(out, usize::from(self.header), 0))
     }
 
-    /// The first rows of a batch, as many as fill a part.
+    /// Encodes the first rows of a batch, as many as fill one part.
     pub fn encode(&mut self, batch: &RecordBatch) -> Result<CopyPart, SqlError> {
         cancel::check()?;
         let rows = batch.num_rows();
@@ -116,7 +116,7 @@ impl CopyEncoder {
         Ok(part(out, row, row))
     }
 
-    /// A row in binary format.
+    /// Writes one row in the binary format.
     fn tuple(&mut self, printers: &[Printer<'_>], row: usize, out: &mut Output) -> Result<(), SqlError> {
         let body = self.begin_binary(out);
         out.put((printers.len() as i16).to_be_bytes());
@@ -130,7 +130,7 @@ impl CopyEncoder {
         Ok(out.end_message(body)?)
     }
 
-    /// A row in text or CSV format. Each value is written in place, and written again if it may need quotes or escapes.
+    /// Writes one row in the text or CSV format. Each value is written in place, and rewritten if it may need quotes or escapes.
     fn line(&mut self, printers: &[Printer<'_>], row: usize, out: &mut Output) -> Result<(), SqlError> {
         let body = out.begin_message(COPY_DATA);
         for (i, printer) in printers.iter().enumerate() {
@@ -154,17 +154,17 @@ impl CopyEncoder {
         self.end_line(body, out)
     }
 
-    /// False only if [`CopyEncoder::field`] would leave the value at `start` as it is, FORCE_QUOTE aside.
+    /// Whether the value written from `start` on may need quotes or escapes, FORCE_QUOTE aside.
     fn may_be_special(&self, start: usize, out: &mut Output) -> bool {
         let (dialect, length) = (&self.dialect, out.end() - start);
         let may_be_reserved = dialect.csv && (length == dialect.null.len() || (self.names.len() == 1 && length == END_OF_DATA.len()));
         self.begins || may_be_reserved || out.has_control_or(start, [dialect.delimiter, if dialect.csv { dialect.quote } else { b'\\' }])
     }
 
-    /// Each row on a line, as `row_to_json` writes it.
+    /// Encodes a batch as JSON Lines: each row as `row_to_json` writes it.
     fn objects(&mut self, batch: &RecordBatch) -> Result<CopyPart, SqlError> {
         let column = |(values, ty): (&ArrayRef, &SqlType)| {
-            // Rows come as their parts, and objects as their names.
+            // Composite values arrive as their fields, and object identifiers as their names.
             let is_converted = matches!(ty.element().unwrap_or(*ty), SqlType::Composite(_) | SqlType::Reg(_));
             let field = if is_converted { Field::new("", DataType::Null, true) } else { ty.field("", true) };
             as_json(values, &field.with_data_type(values.data_type().clone()), &self.time_context).map_err(datafusion_error)
@@ -182,7 +182,7 @@ impl CopyEncoder {
         Ok(part(out, batch.num_rows(), batch.num_rows()))
     }
 
-    /// What comes last.
+    /// Encodes the end of the data: the binary trailer, or the rest of a Parquet file.
     pub fn finish(&mut self) -> Result<CopyPart, SqlError> {
         if let Some(parquet) = self.parquet.take() {
             return pieces(&parquet.finish()?, 0);
@@ -196,8 +196,8 @@ impl CopyEncoder {
         Ok(part(out, usize::from(has_trailer), 0))
     }
 
-    /// Begins a message, and returns the position of its body. The signature goes with the first row, or with the end when there is none, as
-    /// PostgreSQL sends it: clients rely on a row a message.
+    /// Begins a message of binary COPY, and returns the position of its body. As in PostgreSQL, the signature goes with the first row, or
+    /// with the trailer if there is none: clients rely on one row in each message.
     fn begin_binary(&mut self, out: &mut Output) -> usize {
         let body = out.begin_message(COPY_DATA);
         if std::mem::take(&mut self.begins) {
@@ -207,7 +207,7 @@ impl CopyEncoder {
         body
     }
 
-    /// Ends the line that begins at `body`, and brings it to the client's encoding.
+    /// Ends the line that begins at `body`, and converts it to the client's encoding.
     fn end_line(&mut self, body: usize, out: &mut Output) -> Result<(), SqlError> {
         self.begins = false;
         out.put(*b"\n");
@@ -226,7 +226,7 @@ impl CopyEncoder {
     /// Appends a value with the quotes or escapes that it needs.
     fn field(&self, value: &[u8], column: usize, force_quote: bool, out: &mut Vec<u8>) {
         let dialect = &self.dialect;
-        // At the very beginning it would be taken for a mark, and not for a part of the value.
+        // At the very beginning it would be taken for a byte order mark, and not for a part of the value.
         let is_mark = self.begins && column == 0 && value.starts_with(UTF8_MARK);
         if dialect.csv {
             let special = |b: &u8| *b == dialect.delimiter || *b == dialect.quote || *b == b'\n' || *b == b'\r';
@@ -271,7 +271,7 @@ fn numerals_are_plain(dialect: &Dialect) -> bool {
     ![dialect.delimiter, dialect.quote].iter().chain(dialect.null.first()).any(in_numerals)
 }
 
-/// Bytes of a file as messages that are small enough for any client.
+/// Splits the bytes of a file into CopyData messages that are small enough for any client.
 fn pieces(bytes: &[u8], rows: usize) -> Result<CopyPart, SqlError> {
     const PIECE_BYTES: usize = 256 << 10;
     let count = bytes.len().div_ceil(PIECE_BYTES);

@@ -17,7 +17,7 @@ use quire_table::indexes::unique_key::arrow_error;
 use quire_types::{ROW_GROUP_ROWS, SqlType, list_items};
 use quire_values::{Arrays, write_binary, write_text};
 
-/// A row group is in memory until it is whole.
+/// The memory at which the Parquet writer flushes a row group, which it buffers until then.
 const ROW_GROUP_BYTES: usize = 64 << 20;
 
 pub(crate) struct ParquetEncoder {
@@ -51,7 +51,7 @@ impl ParquetEncoder {
         Ok(ParquetEncoder { writer: writer().map_err(parquet_error)?, schema, types: types.to_vec() })
     }
 
-    /// Takes rows, and returns the bytes that are ready.
+    /// Encodes rows as Parquet, and returns the bytes of the file that are ready.
     pub(crate) fn encode(&mut self, rows: &RecordBatch) -> Result<Vec<u8>, SqlError> {
         let columns = rows.columns().iter().zip(&self.types).map(|(values, ty)| in_file(values, *ty)).collect::<Result<_, _>>()?;
         self.writer.write(&RecordBatch::try_new(self.schema.clone(), columns).map_err(arrow_error)?).map_err(parquet_error)?;
@@ -61,7 +61,7 @@ impl ParquetEncoder {
         Ok(std::mem::take(self.writer.inner_mut()))
     }
 
-    /// The rest of the file.
+    /// Finishes the Parquet file, and returns its remaining bytes.
     pub(crate) fn finish(self) -> Result<Vec<u8>, SqlError> {
         self.writer.into_inner().map_err(parquet_error)
     }
@@ -78,7 +78,7 @@ fn file_type(ty: SqlType) -> DataType {
     }
 }
 
-/// A field with the logical types that Arrow has no word for.
+/// Adds the logical types UUID and JSON, which Arrow cannot express, to a field of the Parquet schema.
 fn annotated(field: &TypePtr, ty: SqlType) -> Result<TypePtr, ParquetError> {
     let logical = match ty.element().unwrap_or(ty) {
         SqlType::Uuid => LogicalType::Uuid,

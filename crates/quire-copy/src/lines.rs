@@ -1,4 +1,5 @@
-//! Where lines end. The end of the first says how all are written, as in PostgreSQL: data that mixes newlines and carriage returns is refused.
+//! Finds the ends of lines in COPY data. As in PostgreSQL, the first line's ending applies to all: data that mixes newlines and carriage
+//! returns is rejected.
 
 use memchr::{memchr, memchr_iter, memchr2, memchr3};
 use quire_error::sqlstate;
@@ -6,7 +7,7 @@ use quire_values::ValueError;
 
 use crate::options::Dialect;
 
-/// What ends a line.
+/// A style of line ending.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
     Newline,
@@ -14,27 +15,27 @@ enum End {
     ReturnNewline,
 }
 
-/// A line, at the front of the data.
+/// The extent of the line at the front of the data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Line {
-    /// Its bytes, without its end.
+    /// The line's length in bytes, without its ending.
     pub(crate) length: usize,
-    /// Those with it.
+    /// The offset of the next line: this line's length with its ending.
     pub(crate) next: usize,
-    /// `\.` ended it, and the data with it.
+    /// Whether the marker `\.` has ended this line and the data.
     pub(crate) is_last: bool,
 }
 
-/// Finds lines in data that comes in pieces.
+/// Finds the lines of text or CSV data that arrives in pieces.
 pub(crate) struct LineReader {
     csv: bool,
     quote: u8,
     escape: u8,
-    /// Not known before the first line has ended.
+    /// The style of line ending, or `None` until the first line has ended.
     end: Option<End>,
-    /// Lines begun, with those within quotes.
+    /// The number of lines begun so far, including line breaks within quotes.
     number: u64,
-    /// Of the line that has begun: what was looked at already, and whether that ends within quotes. None before it begins.
+    /// For an incomplete line: how many bytes were already scanned, and whether they end within quotes. `None` between lines.
     begun: Option<(usize, bool)>,
 }
 
@@ -43,12 +44,12 @@ impl LineReader {
         LineReader { csv: dialect.csv, quote: dialect.quote, escape: dialect.escape, end: None, number: 0, begun: None }
     }
 
-    /// The number of the last line begun, from 1.
+    /// Returns the number of the last line begun, counting from 1.
     pub(crate) fn number(&self) -> u64 {
         self.number.max(1)
     }
 
-    /// The bytes that end each line; `None` before the first has ended, and in the middle of a line.
+    /// Returns the bytes that end each line; `None` before the first line has ended, and in the middle of a line.
     pub(crate) fn line_end(&self) -> Option<&'static [u8]> {
         Some(match self.end.filter(|_| self.begun.is_none())? {
             End::Newline => b"\n".as_slice(),
@@ -62,7 +63,8 @@ impl LineReader {
         self.number += lines as u64;
     }
 
-    /// The line that begins at `data[0]`; `None` when more data is needed, of which `data` is then the beginning. Nothing follows what is complete.
+    /// Finds the line at the front of `data`. Returns `None` if more data is needed; the next call must then pass the same bytes and more.
+    /// `is_complete` says that no more will come.
     pub(crate) fn next(&mut self, data: &[u8], is_complete: bool) -> Result<Option<Line>, ValueError> {
         let (mut at, mut quoted) = self.begun.take().unwrap_or_else(|| {
             self.number += 1;
@@ -131,7 +133,8 @@ impl LineReader {
         Line { length, next: length + bytes, is_last: false }
     }
 
-    /// After the quote that ends the quoted part that `data[at]` is in; or, when it has not come, where to go on looking for it.
+    /// Returns the offset after the quote that closes the quoted part at `at`. If that has not arrived, returns as an error the offset at
+    /// which to resume.
     fn quoted_end(&mut self, data: &[u8], mut at: usize) -> Result<usize, usize> {
         let from = at;
         let end = loop {
@@ -147,7 +150,7 @@ impl LineReader {
             match data.get(at) {
                 Some(next) if *next == self.quote || *next == self.escape => at += 1,
                 Some(_) => {}
-                // What follows says whether it is one.
+                // The next byte decides whether this is an escape.
                 None => break Err(at - 1),
             }
         };
@@ -201,7 +204,7 @@ mod tests {
     use super::LineReader;
     use crate::options::{CopyFormat, CopyOptions, Dialect};
 
-    /// The lines of data that comes in pieces of `cut` bytes, with their numbers; or what is wrong with it.
+    /// Describes the numbered lines found in data that arrives in pieces of `cut` bytes, or the error.
     fn lines(options: &CopyOptions, data: &str, cut: usize) -> String {
         let mut reader = LineReader::new(&Dialect::new(options).unwrap());
         let (mut out, mut come, mut rest) = (String::new(), 0, data.as_bytes());

@@ -1,18 +1,18 @@
-//! What a COPY statement says of its format, and errors in what it reads.
+//! The format options of a COPY statement, and errors in the data that it reads.
 
 use quire_error::{SqlError, sqlstate};
 use quire_types::ColumnDef;
 use quire_values::ValueError;
 use quire_values::encodings::Encoding;
 
-/// How rows are written.
+/// The data format of a COPY statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CopyFormat {
-    /// Tab-separated, backslash escapes.
+    /// PostgreSQL's text format: tab-separated, with backslash escapes.
     Text,
-    /// Comma-separated, quotes.
+    /// CSV: comma-separated, with quotes.
     Csv,
-    /// Postgres' own.
+    /// PostgreSQL's binary format.
     Binary,
     /// One JSON object on each line.
     Json,
@@ -21,24 +21,24 @@ pub enum CopyFormat {
 }
 
 impl CopyFormat {
-    /// Whether clients must leave the data's bytes alone.
+    /// Whether the format is binary, so that clients must not convert its bytes.
     pub fn is_binary(self) -> bool {
         matches!(self, CopyFormat::Binary | CopyFormat::Parquet)
     }
 }
 
-/// What becomes of a first line with names.
+/// COPY's HEADER option: how a first line with column names is treated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Header {
-    /// There is none.
+    /// The data has no header line.
     Absent,
-    /// Written, or skipped.
+    /// A header line is written on output, and skipped on input.
     Present,
-    /// Its names must be those of the columns.
+    /// The names in the header line must match the columns.
     Match,
 }
 
-/// What a COPY statement said; `None` where it said nothing.
+/// The options of a COPY statement. A field is `None` or empty if the statement omits the option.
 #[derive(Clone, Debug)]
 pub struct CopyOptions {
     pub format: CopyFormat,
@@ -51,7 +51,7 @@ pub struct CopyOptions {
     pub force_not_null: Vec<String>,
     pub force_null: Vec<String>,
     pub encoding: Option<String>,
-    /// The statement lists columns, so a format with names may have others.
+    /// Whether other columns in JSON or Parquet data are skipped, which they are if the statement lists its columns.
     pub skips_other_columns: bool,
 }
 
@@ -72,14 +72,14 @@ impl CopyOptions {
         }
     }
 
-    /// What ENCODING names.
+    /// Returns the encoding that the ENCODING option names, if given. Fails for an unknown name.
     pub fn encoding(&self) -> Result<Option<Encoding>, SqlError> {
         let invalid = || SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "argument to option \"encoding\" must be a valid encoding name");
         self.encoding.as_deref().map(|name| Encoding::named(name).ok_or_else(invalid)).transpose()
     }
 }
 
-/// The bytes that matter, checked.
+/// The validated delimiter, null string, quote and escape of the text or CSV format.
 #[derive(Clone, Debug)]
 pub(crate) struct Dialect {
     pub(crate) csv: bool,
@@ -136,11 +136,11 @@ impl Dialect {
     }
 }
 
-/// A line that cannot be read, with where it is.
+/// An error in COPY data, with its location.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CopyError {
     pub error: ValueError,
-    /// `COPY t, line 3, column b: "x"`
+    /// The error's location, as in `COPY t, line 3, column b: "x"`.
     pub context: String,
 }
 
@@ -150,7 +150,7 @@ impl From<CopyError> for SqlError {
     }
 }
 
-/// Positions of named columns among those copied; 42703 for one that is not there.
+/// Returns for each copied column whether `names` lists it or has `*`. Fails with 42703 for a name that is no column.
 pub(crate) fn positions(names: &[String], columns: &[ColumnDef]) -> Result<Vec<bool>, SqlError> {
     for name in names.iter().filter(|n| *n != "*") {
         if !columns.iter().any(|c| c.name == *name) {

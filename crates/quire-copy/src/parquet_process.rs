@@ -1,6 +1,6 @@
-//! A user's Parquet file is decoded by a child process, which sends Arrow batches back.
+//! Decodes a user's Parquet file in a child process, which sends Arrow batches back.
 //!
-//! The library allocates and recurses as far as a file says, so a damaged file may end the process that reads it.
+//! The library allocates and recurses as far as a file says, so a damaged file may crash the process that reads it.
 
 use std::fs::File;
 use std::io::Read;
@@ -14,7 +14,8 @@ use quire_error::sqlstate;
 use quire_types::ColumnDef;
 use quire_values::ValueError;
 
-/// The first argument with which the program must call [`crate::read_parquet`]. The others are names of columns.
+/// The first argument of the child process that reads Parquet. Given it, the program must call [`crate::read_parquet`] with the other
+/// arguments, which are column names.
 pub const READ_PARQUET: &str = "--read-parquet-for-copy";
 
 pub(crate) struct ParquetProcess {
@@ -33,7 +34,7 @@ fn process_error(error: std::io::Error) -> ValueError {
 }
 
 impl ParquetProcess {
-    /// Reads the columns of these names, in any case; all columns if none is named.
+    /// Starts a child process that reads the named columns of a Parquet file, ignoring case; all columns if none is named.
     pub(crate) fn start(file: &File, columns: &[ColumnDef]) -> Result<ParquetProcess, ValueError> {
         // An upgrade may have replaced the program's file.
         let program = if cfg!(target_os = "linux") { "/proc/self/exe".into() } else { std::env::current_exe().map_err(process_error)? };
@@ -59,7 +60,7 @@ impl ParquetProcess {
 }
 
 impl KilledOnDrop {
-    /// What the child has said, if it is the cause of an error in its output.
+    /// Kills the child process, and returns its own error if it has one, otherwise the error in reading its output.
     fn cause(&mut self, error: ArrowError) -> ValueError {
         self.0.kill().map_err(process_error).and_then(|()| self.wait()).err().unwrap_or_else(|| invalid(error))
     }

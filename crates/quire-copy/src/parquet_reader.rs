@@ -1,4 +1,4 @@
-//! What the child of `parquet_process` does: a Parquet file on standard input becomes Arrow batches on standard output.
+//! The child process of `parquet_process`: converts a Parquet file on standard input to Arrow batches on standard output.
 
 use std::fs::File;
 use std::io::{stdin, stdout};
@@ -21,17 +21,19 @@ use quire_types::compact;
 
 use crate::parquet_values::INTERVAL_BYTES;
 
-/// Groups within each other. The node recurses through as many.
+/// The deepest nesting of groups that a Parquet schema may have. The compute node recurses through as many levels.
 const LEVELS_MAX: usize = 48;
-/// Rows of a batch, and about its bytes.
+/// The most rows of a batch that is read from Parquet, and (below) its approximate size in bytes.
 const BATCH_ROWS: i64 = 8192;
 const BATCH_BYTES: i64 = 8 << 20;
-/// Texts are sent as codes if the file has them in at most this many bytes a row before compression. A text without a code takes at least four.
+/// Texts are sent dictionary-encoded if the file has them in at most this many bytes a row before compression. A plain text takes at least
+/// four.
 const CODED_ROW_BYTES_MAX: i64 = 2;
-/// Of an error, which may quote the file. The node reads it last, so it must fit into a pipe.
+/// The most characters of the child's error message, which may quote the file. The compute node reads it last, so it must fit into a pipe.
 const MESSAGE_CHARS_MAX: usize = 500;
 
-/// Sends the columns whose names in lower case are given; all columns if none is.
+/// Reads a Parquet file from standard input, and writes the columns with these lower-case names (all if none is given) to standard output
+/// as Arrow batches.
 pub fn read_parquet(names: &[String]) -> Result<(), String> {
     send(names).map_err(|error| {
         let message = if let ParquetError::General(message) = error { message } else { error.to_string() };
@@ -74,15 +76,16 @@ fn counted_rows(footer: &ParquetMetaData) -> i64 {
     footer.row_groups().iter().fold(0, |sum: i64, group| sum.saturating_add(group.num_rows()))
 }
 
-/// The footer with the number of rows that its row groups have. The library makes no batch longer than that number, which some writers
-/// leave at zero. The number is at least one, so that rows are noticed which no row group counts.
+/// Returns the footer with its row count set to the sum of its row groups. Some writers leave it at zero, and the library makes no batch
+/// longer. The count is at least one, so that uncounted rows are noticed.
 fn recounted(footer: &ParquetMetaData) -> Arc<ParquetMetaData> {
     let (file, rows) = (footer.file_metadata(), counted_rows(footer).max(1));
     let file = FileMetaData::new(file.version(), rows, None, file.key_value_metadata().cloned(), file.schema_descr_ptr(), None);
     Arc::new(ParquetMetaData::new(file, footer.row_groups().to_vec()))
 }
 
-/// The rows that may be sent at once. The node copies a text for each code, and a small file must not fill its memory that way.
+/// Splits a batch into row ranges whose dictionary texts expand to about [`BATCH_BYTES`]. The compute node copies a text for each code, and
+/// a small file must not fill its memory.
 fn parts(batch: &RecordBatch) -> Vec<Range<usize>> {
     let mut row_bytes = vec![0; batch.num_rows()];
     for coded in batch.columns().iter().filter_map(|column| column.as_dictionary_opt::<Int32Type>()) {
@@ -110,7 +113,7 @@ fn footer(file: &File) -> Result<Bytes, ParquetError> {
     file.get_bytes(end - length, length as usize)
 }
 
-/// How the file is read, so that no value loses anything.
+/// Reads a Parquet file's metadata, and chooses Arrow types in which no value loses information.
 fn metadata(file: &File) -> Result<ArrowReaderMetadata, ParquetError> {
     let written = ParquetMetaDataReader::decode_schema(&footer(file)?)?;
     let has_intervals = written.columns().iter().any(|leaf| leaf.converted_type() == ConvertedType::INTERVAL);
@@ -128,7 +131,7 @@ fn metadata(file: &File) -> Result<ArrowReaderMetadata, ParquetError> {
     ArrowReaderMetadata::try_new(recounted(plain.metadata()), ArrowReaderOptions::new().with_schema(Arc::new(Schema::new(fields))))
 }
 
-/// A column in the form that is the cheapest to send and to check. `leaf` is its position among the file's leaves.
+/// Returns a column's field in the type that is cheapest to send and to check. `leaf` is its position among the file's leaf columns.
 fn narrowed(field: FieldRef, leaf: usize, file: &ParquetMetaData) -> FieldRef {
     let all_chunks =
         |has: fn(&ColumnChunkMetaData) -> bool| file.row_groups().iter().all(|group| group.columns().get(leaf).is_some_and(has));
@@ -152,7 +155,7 @@ fn is_coded(chunk: &ColumnChunkMetaData) -> bool {
     chunk.dictionary_page_offset().is_some() && chunk.uncompressed_size() / CODED_ROW_BYTES_MAX <= chunk.num_values()
 }
 
-/// The schema with intervals as their bytes: the library would drop their months.
+/// Returns a Parquet schema with intervals as raw bytes, since the library would drop their months.
 fn with_plain_intervals(ty: &TypePtr, level: usize) -> Result<TypePtr, ParquetError> {
     Ok(match ty.as_ref() {
         _ if level > LEVELS_MAX => return Err(ParquetError::General(format!("its schema has more than {LEVELS_MAX} levels"))),
@@ -168,7 +171,8 @@ fn with_plain_intervals(ty: &TypePtr, level: usize) -> Result<TypePtr, ParquetEr
     })
 }
 
-/// A field without dictionaries, with texts as Quire keeps them, and with Spark's timestamps in a unit that reaches the year 9999.
+/// Returns a field without dictionaries, with texts in Quire's Arrow type, and with Spark's timestamps in a unit that reaches the year
+/// 9999.
 fn wanted(field: &FieldRef, leaves: &mut std::slice::Iter<'_, ColumnDescPtr>) -> FieldRef {
     let data_type = match field.data_type() {
         DataType::List(item) | DataType::LargeList(item) | DataType::FixedSizeList(item, _) => DataType::List(wanted(item, leaves)),

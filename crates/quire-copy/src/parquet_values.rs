@@ -1,4 +1,5 @@
-//! Values of a user's Parquet file as values of a column. They are checked first, since a file may hold what no SQL value is.
+//! Converts the values of a user's Parquet file to a column's type. They are validated first, since a file may contain values that SQL does
+//! not allow.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use quire_types::json::quoted;
 use quire_types::{ColumnDef, SqlType, list_items};
 use quire_values::{Arrays, DAY_MICROS, TimeContext, ValueError, coerce};
 
-/// Months, days and milliseconds.
+/// The size of a Parquet interval: months, days and milliseconds.
 pub(crate) const INTERVAL_BYTES: i32 = 12;
 const UUID_BYTES: i32 = 16;
 /// PostgreSQL's first and last date, in days since 1970.
@@ -32,10 +33,11 @@ fn strict(values: &dyn Array, to: &DataType) -> Result<ArrayRef, ValueError> {
     cast_with_options(values, to, &CastOptions { safe: false, ..CastOptions::default() }).map_err(unfit)
 }
 
-/// Converts as an assignment does. What is nested, and no list for an array, is taken as JSON.
+/// Converts Parquet values to a column's type as an assignment does. Nested values other than lists for an array column are converted
+/// through JSON.
 pub(crate) fn assigned(values: &ArrayRef, to: &ColumnDef, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     if let Some(coded) = values.as_dictionary_opt::<Int32Type>() {
-        // An entry that the column refuses is an error only if a row has it, which the way through all rows finds out.
+        // A dictionary entry that the column rejects is an error only if a row uses it, which the conversion of all rows finds out.
         if (1..values.len()).contains(&coded.values().len())
             && to.ty.arrow() == DataType::Utf8View
             && let Ok(entries) = assigned(coded.values(), to, time_context)
@@ -60,7 +62,7 @@ pub(crate) fn assigned(values: &ArrayRef, to: &ColumnDef, time_context: &TimeCon
     coerce(values.clone(), &Field::new("", values.data_type().clone(), true), to, "", time_context)
 }
 
-/// Whether a type with a length has nothing to cut off these texts, which have no zero byte.
+/// Whether texts without zero bytes fit a `char(n)` or `varchar(n)` without any trimming.
 fn fit_as_they_are(texts: &StringViewArray, ty: SqlType) -> bool {
     match ty {
         SqlType::Varchar(Some(length)) => texts.lengths().all(|bytes| bytes <= length),
@@ -79,7 +81,7 @@ fn all_within<T: Copy + Into<i64>>(numbers: &[T], range: RangeInclusive<i64>) ->
     !is_outside
 }
 
-/// The values in the Arrow type that Quire has for them.
+/// Validates scalar Parquet values, and converts them to the Arrow type that Quire uses for them.
 fn scalars(values: &ArrayRef, to: SqlType) -> Result<ArrayRef, ValueError> {
     match values.data_type() {
         DataType::Null => Ok(values.clone()),
@@ -130,7 +132,7 @@ fn uuid(mut bytes: &[u8]) -> String {
     format!("{:08x}-{:04x}-{:04x}-{:04x}-{:012x}", bytes.get_u32(), bytes.get_u16(), bytes.get_u16(), bytes.get_u16(), bytes.get_uint(6))
 }
 
-/// 22003 or 22008 for a value beyond its type's range. The largest number is infinity, as it is to DuckDB.
+/// Fails with 22003 or 22008 for a value beyond its type's range. The largest date or timestamp means infinity, as in DuckDB.
 fn in_range(values: ArrayRef, ty: SqlType) -> Result<ArrayRef, ValueError> {
     let (range, infinity) = match ty {
         SqlType::Numeric { precision, .. } => {
@@ -151,7 +153,7 @@ fn in_range(values: ArrayRef, ty: SqlType) -> Result<ArrayRef, ValueError> {
     strict(&checked, &ty.arrow())
 }
 
-/// What a type's input function takes for nested values.
+/// Converts nested values, through JSON, to the text that the input function of the type `to` accepts.
 fn by_json(values: &ArrayRef, to: SqlType, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let field = Arc::new(Field::new("", values.data_type().clone(), true));
     let options = EncoderOptions::default().with_explicit_nulls(true).with_encoder_factory(Arc::new(AsInSql));
@@ -173,11 +175,12 @@ fn encoded(encoder: &mut NullableEncoder<'_>, row: usize) -> String {
     String::from_utf8_lossy(&json).into_owned()
 }
 
-/// Writes scalars as `to_json` does, and maps with keys of any type. The library would make NaN a null, and refuse such maps.
+/// A JSON encoder factory that writes scalars as `to_json` does, and maps with keys of any type. Arrow's own would make NaN a null, and
+/// reject such maps.
 #[derive(Debug)]
 struct AsInSql;
 
-/// JSON texts, by row.
+/// A JSON encoder that returns a precomputed text for each row.
 struct Texts(Vec<Option<String>>);
 
 impl Encoder for Texts {

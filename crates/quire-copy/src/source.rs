@@ -4,19 +4,19 @@ use quire_error::sqlstate;
 use quire_values::ValueError;
 use quire_values::encodings::{Decoder, Encoding};
 
-/// Bytes of the longest mark, which is that of Parquet.
+/// The longest prefix by which a file's kind is recognized: that of Parquet.
 const MARK_BYTES_MAX: usize = 5;
 pub(crate) const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
 pub(crate) const UNMARKED_UTF16: &str = "The data seems to be UTF-16 without a byte order mark: save it as UTF-8.";
 
-/// Brings text that comes in pieces to UTF-8.
+/// Converts COPY's text to UTF-8 as it arrives in pieces.
 pub(crate) struct Source {
     declared: Option<Encoding>,
-    /// The beginning, until there is enough of it to see a mark.
+    /// The first bytes of the data, buffered until there are enough to recognize a byte order mark.
     beginning: Option<Vec<u8>>,
-    /// For what is not UTF-8.
+    /// The decoder for data that is not UTF-8.
     decoder: Option<Decoder>,
-    /// It is UTF-16 by its mark, and whether a line of it has ended.
+    /// Whether a byte order mark has shown the data to be UTF-16.
     is_utf16: bool,
     has_lines: bool,
     text: Vec<u8>,
@@ -27,7 +27,7 @@ impl Source {
         Source { declared, beginning: Some(vec![]), decoder: None, is_utf16: false, has_lines: false, text: vec![] }
     }
 
-    /// The text of the next piece, as far as its characters are whole. Nothing follows what is complete.
+    /// Converts the next piece of data to UTF-8, as far as its characters are complete. `is_complete` says that it is the last piece.
     pub(crate) fn read<'a>(&'a mut self, data: &'a [u8], is_complete: bool) -> Result<&'a [u8], ValueError> {
         if let Some(mut beginning) = self.beginning.take() {
             beginning.extend_from_slice(data);
@@ -66,7 +66,7 @@ impl Source {
         Ok(&self.text)
     }
 
-    /// Sees what the data is by its beginning; the bytes of its mark.
+    /// Detects the data's encoding from its first bytes, and returns the length of its byte order mark.
     fn recognize(&mut self, beginning: &[u8]) -> Result<usize, ValueError> {
         if let Some(declared) = self.declared.take_if(|declared| !declared.is_utf8()) {
             if beginning.starts_with(UTF8_MARK) {

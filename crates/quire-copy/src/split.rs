@@ -1,4 +1,4 @@
-//! Lines to fields. The common case — no quote, no backslash — is two vectorized searches a line and copies nothing.
+//! Splits lines into fields. The common case, without quotes or backslashes, takes two vectorized searches a line and copies nothing.
 
 use memchr::{memchr, memchr2};
 
@@ -7,16 +7,15 @@ use crate::options::Dialect;
 /// One field of a line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Field {
-    /// NULL.
     Null,
-    /// As it stands in the line.
+    /// A field without quotes or escapes, as a range of the line.
     Plain(std::ops::Range<usize>),
-    /// Without its quotes or escapes, in the scratch buffer.
+    /// A field whose quotes or escapes were removed, as a range of the scratch buffer.
     Decoded(std::ops::Range<usize>),
 }
 
 impl Field {
-    /// What it says; `None` for NULL.
+    /// Returns the field's value, or `None` for null.
     pub(crate) fn bytes<'a>(&self, line: &'a [u8], scratch: &'a [u8]) -> Option<&'a [u8]> {
         match self {
             Field::Null => None,
@@ -26,7 +25,7 @@ impl Field {
     }
 }
 
-/// Splits a line into its fields; those that are decoded are in `scratch`.
+/// Splits a line into fields. Fields with quotes or escapes are decoded into `scratch`.
 pub(crate) fn fields(line: &[u8], dialect: &Dialect, out: &mut Vec<Field>, scratch: &mut Vec<u8>) -> Result<(), &'static str> {
     out.clear();
     scratch.clear();
@@ -66,7 +65,7 @@ fn text_fields(line: &[u8], dialect: &Dialect, out: &mut Vec<Field>, scratch: &m
     }
 }
 
-/// Backslash sequences of the text format.
+/// Decodes the backslash sequences of COPY's text format, and appends the result to `out`.
 fn unescape(mut text: &[u8], out: &mut Vec<u8>) {
     while let Some(at) = memchr(b'\\', text) {
         out.extend_from_slice(&text[..at]);
@@ -116,7 +115,7 @@ fn csv_fields(line: &[u8], dialect: &Dialect, out: &mut Vec<Field>, scratch: &mu
     }
 }
 
-/// A field with a quote somewhere in it; where the next one begins.
+/// Decodes a CSV field that contains a quote. Returns the offset of the next field, or `None` at the end of the line.
 fn quoted_field(
     line: &[u8],
     start: usize,

@@ -142,10 +142,10 @@ fn binary_data_may_lack_the_mark_of_its_end_and_nothing_else() {
     }
 }
 
-/// No block has a line that comes byte by byte.
+/// Data that arrives byte by byte is never split as a block, so it serves as the reference.
 #[test]
 fn blocks_give_the_rows_and_the_first_error_that_single_lines_give() {
-    // Each type with values that it takes, and with others.
+    // Each type with valid values, and with invalid or unusual ones.
     let kinds = [
         (SqlType::Varchar(Some(4)), "a;;ab ;éééé;\"a\";\"\";\\N;a\"b\";\"\"\"\";abcd  ", "abcde;\\.;\"a;a\0;\"a\nb\";\"a,b\";a\\"),
         (SqlType::Int2, "0;-0;7;-32768;32767;007;+1; 2", "32768;-;1.0;;\\N;\"5\";1,2;1\t2"),

@@ -7,13 +7,14 @@ use quire_error::{SqlError, sqlstate};
 use quire_types::{DatabaseId, LogTime, Lsn, SqlType};
 use quire_values::{DAY_MICROS, TimeContext, parse_text, write_timestamp_in};
 
-/// Before a number that is no time.
+/// The word that marks a value of `quire.as_of` as an LSN and not a time.
 const LSN: &str = "lsn";
 
-/// The "database" of the locks that stand for exported snapshots. No database has this id, so no function of SQL can take such a lock.
+/// The database id of the locks that stand for exported snapshots. No database has this id, so no SQL function can take such a lock.
 pub const SNAPSHOT_LOCKS: DatabaseId = DatabaseId(u32::MAX);
 
-/// What the setting says, as it is kept: `lsn` and a number, or a time that is the same in every zone. Empty is now.
+/// Normalizes a value of `quire.as_of` to `lsn` and a number, or a time in UTC. The empty string means now. Returns `None` if the value is
+/// invalid.
 pub(crate) fn normalized(text: &str, time_context: &TimeContext<'_>) -> Option<String> {
     let text = text.trim();
     if text.is_empty() {
@@ -29,12 +30,12 @@ pub(crate) fn normalized(text: &str, time_context: &TimeContext<'_>) -> Option<S
     }
 }
 
-/// The point that a kept value stands for; `None` is now.
+/// Returns the earlier point that a normalized value of `quire.as_of` stands for, or `None` for now.
 pub(crate) fn point(kept: &str) -> Option<PastPoint> {
     read(kept, &TimeContext::new("UTC", 0))
 }
 
-/// The point of a clause AS OF: a value of the setting, or a negative interval that counts from `now`, in microseconds since 1970.
+/// Parses the argument of AS OF: a value of `quire.as_of`, or a negative interval relative to `now`, which is in microseconds since 1970.
 pub fn of_clause(text: &str, time_context: &TimeContext<'_>, now: i64) -> Result<PastPoint, SqlError> {
     let ago = || {
         let interval = parse_text(SqlType::Interval, text, time_context).ok()?.as_primitive_opt::<IntervalMonthDayNanoType>()?.value(0);
@@ -49,23 +50,23 @@ pub fn of_clause(text: &str, time_context: &TimeContext<'_>, now: i64) -> Result
     read(text.trim(), time_context).or_else(ago).ok_or_else(invalid)
 }
 
-/// What `pg_export_snapshot` calls the point.
+/// Returns the snapshot identifier that `pg_export_snapshot` gives an LSN.
 pub fn exported(lsn: Lsn) -> String {
     format!("{:08X}-{:08X}-1", lsn.0 >> 32, lsn.0 & u64::from(u32::MAX))
 }
 
-/// The LSN that such a name stands for; 22023 for another text.
+/// Parses an exported snapshot identifier to its LSN. Fails with 22023 for any other text.
 pub fn imported(name: &str) -> Result<Lsn, SqlError> {
     let lsn = u64::from_str_radix(&name.strip_suffix("-1").unwrap_or_default().replace('-', ""), 16).ok().map(Lsn);
     lsn.filter(|lsn| exported(*lsn) == name).ok_or_else(|| invalid_snapshot(name))
 }
 
-/// 22023.
+/// Builds the error 22023 for an invalid snapshot identifier.
 pub fn invalid_snapshot(name: &str) -> SqlError {
     SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid snapshot identifier: \"{name}\""))
 }
 
-/// The value of the setting for an LSN.
+/// Returns the value of `quire.as_of` that stands for an LSN.
 pub fn setting(lsn: Lsn) -> String {
     format!("{LSN} {lsn}")
 }

@@ -1,6 +1,7 @@
 //! The parameters of PostgreSQL's extensions and procedural languages. Their names have a dot, as those of a client's own parameters do.
 
-/// How the names begin: those of PostgreSQL 15 to 18. The parameters that Quire implements are in the table of [`super::parameters`].
+/// The prefixes of the parameters of the extensions of PostgreSQL 15 to 18. The parameters that Quire implements are in the table of
+/// [`super::parameters`].
 const PREFIXES: &[&str] = &[
     "auth_delay.",
     "auto_explain.",
@@ -20,7 +21,7 @@ const PREFIXES: &[&str] = &[
     "sepgsql.",
 ];
 
-/// Whether a name, in any case, belongs to an extension.
+/// Whether a parameter's name belongs to one of PostgreSQL's extensions, ignoring case.
 pub(crate) fn is_of_extension(name: &str) -> bool {
     PREFIXES.iter().any(|prefix| name.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix)))
 }
@@ -32,7 +33,7 @@ const THRESHOLDS: [(&str, [&str; 2]); 3] = [
     ("pg_trgm.strict_word_similarity_threshold", ["<<%", "%>>"]),
 ];
 
-/// The values of pg_trgm's thresholds. They are kept as bits, because they are part of the key of a cached plan.
+/// The values of pg_trgm's thresholds. They are stored as bits, because they are part of the key of a cached plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct TrigramThresholds([u64; THRESHOLDS.len()]);
 
@@ -41,7 +42,7 @@ impl TrigramThresholds {
         TrigramThresholds(THRESHOLDS.map(|(name, _)| value_of(name).to_bits()))
     }
 
-    /// The least similarity for which an operator is true; `None` for an operator that has no threshold.
+    /// Returns the least similarity for which a pg_trgm operator is true, or `None` for an operator without a threshold.
     pub fn of_operator(self, operator: &str) -> Option<f64> {
         THRESHOLDS.iter().position(|(_, operators)| operators.contains(&operator)).map(|at| f64::from_bits(self.0[at]))
     }

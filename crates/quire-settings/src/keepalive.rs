@@ -2,21 +2,21 @@
 
 use std::time::Duration;
 
-/// `tcp_keepalives_idle`, `_interval`, `_count` and `tcp_user_timeout`.
+/// A socket's TCP keep-alive settings: `tcp_keepalives_idle`, `_interval`, `_count` and `tcp_user_timeout`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Keepalive {
-    /// After so much silence the client is asked.
+    /// The idle time after which the first keep-alive probe is sent to the client.
     pub idle: Duration,
-    /// Without an answer, again after so long.
+    /// The time between unanswered keep-alive probes.
     pub interval: Duration,
-    /// Questions without an answer after which it is gone.
+    /// The number of unanswered keep-alive probes after which the connection is closed.
     pub count: u32,
-    /// How long data that was sent may go without a sign that it has arrived; zero for as long as the system waits.
+    /// How long sent data may stay unacknowledged before the connection is closed; zero for the system's default.
     pub user_timeout: Duration,
 }
 
 impl Keepalive {
-    /// A parameter's value, as SHOW gives it.
+    /// Returns the value of a TCP keep-alive parameter as SHOW prints it, or `None` for another parameter.
     pub fn value(&self, parameter: &str) -> Option<String> {
         Some(match parameter {
             "tcp_keepalives_idle" => self.idle.as_secs().to_string(),
@@ -27,7 +27,7 @@ impl Keepalive {
         })
     }
 
-    /// What parameters say whose values `get` gives.
+    /// Builds keep-alive settings from the run-time parameters, whose values `get` returns.
     pub(crate) fn new(get: impl Fn(&str) -> Option<u64>) -> Keepalive {
         let number = |parameter| get(parameter).unwrap_or_default();
         Keepalive {

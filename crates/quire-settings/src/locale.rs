@@ -9,19 +9,19 @@ use quire_types::{COLLATION_SETTING, Collation, DatabaseDef, ICU_LOCALE_SETTING}
 /// The locale of a database that was made without one.
 const DEFAULT: &str = "C.UTF-8";
 
-/// What a locale decides.
+/// A locale category that CREATE DATABASE can set.
 #[derive(Clone, Copy)]
 pub enum Category {
-    /// LC_COLLATE
+    /// LC_COLLATE: the order of strings.
     Collate,
-    /// LC_CTYPE
+    /// LC_CTYPE: the classification of characters.
     Ctype,
 }
 
 impl Category {
     pub const ALL: [Category; 2] = [Category::Collate, Category::Ctype];
 
-    /// The name of the option of CREATE DATABASE, and of the run-time parameter.
+    /// Returns the category's name as an option of CREATE DATABASE and as a run-time parameter.
     pub fn name(self) -> &'static str {
         match self {
             Category::Collate => "lc_collate",
@@ -36,12 +36,12 @@ impl Category {
         }
     }
 
-    /// The locale that a database reports.
+    /// Returns the locale that a database reports for this category.
     pub fn of(self, database: &DatabaseDef) -> &str {
         database.setting(self.stored_name()).unwrap_or(DEFAULT)
     }
 
-    /// Gives a new database a locale. An unknown locale becomes the default one.
+    /// Sets a new database's locale for this category. An unknown locale leaves the default.
     pub fn set(self, database: &mut DatabaseDef, locale: &str) {
         let is_c = locale.eq_ignore_ascii_case("C") || locale.eq_ignore_ascii_case("POSIX");
         if is_c || language_tag(locale).is_some_and(|tag| !tag.is_empty()) {
@@ -50,7 +50,7 @@ impl Category {
     }
 }
 
-/// The language tag for a locale of libc, such as `de_DE.UTF-8`; empty for the order of bytes, and `None` for an unknown locale.
+/// Returns the language tag for a libc locale such as `de_DE.UTF-8`: empty for byte order, and `None` for an unknown locale.
 pub fn language_tag(locale: &str) -> Option<String> {
     let known = Collation::builtin(&locale.split(['.', '@']).next()?.replace('-', "_"))?;
     (!known.is_icu).then(|| known.locale.to_string())
@@ -84,7 +84,7 @@ pub fn is_stored_name(name: &str) -> bool {
         .any(|stored| stored.eq_ignore_ascii_case(name))
 }
 
-/// What ALTER DATABASE … SET has set.
+/// Returns the settings that ALTER DATABASE … SET has stored, without those that hold the locale.
 pub fn other_settings(database: &DatabaseDef) -> impl Iterator<Item = &(String, String)> {
     database.settings.iter().filter(|(name, _)| !is_stored_name(name))
 }

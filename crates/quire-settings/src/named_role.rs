@@ -1,14 +1,14 @@
-//! A role as a run-time parameter holds it. SHOW gives the name that was written, and rights go by the id that the name had then.
+//! A role as the value of a run-time parameter. SHOW prints the name that was written, and privileges follow the id that the name had then.
 
 use quire_types::RoleId;
 
-/// Stands between the name and the id in a parameter's value. No name contains it.
+/// The character between a role's name and its id in a parameter's value. No name contains it.
 const SEPARATOR: char = '\0';
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NamedRole {
     pub name: String,
-    /// `None` until the name has been looked up.
+    /// The role's id, or `None` until the name has been looked up.
     pub id: Option<RoleId>,
 }
 
@@ -23,12 +23,12 @@ impl NamedRole {
     }
 }
 
-/// The name and the id in a value of `role` or `session_authorization`.
+/// Splits a value of `role` or `session_authorization` into the role's name and id.
 pub(crate) fn split_value(value: &str) -> (&str, Option<RoleId>) {
     value.split_once(SEPARATOR).map_or((value, None), |(name, id)| (name, id.parse().ok().map(RoleId)))
 }
 
-/// Adds an id to a value that has only a name. The id is a part of the value, so whatever restores the value restores the id too.
+/// Appends a role's id to a parameter value that has only its name. Restoring the value then restores the id too.
 pub(crate) fn add_id(value: &mut String, id: RoleId) {
     *value = format!("{}{SEPARATOR}{id}", split_value(value).0);
 }

@@ -7,30 +7,30 @@ use quire_values::encodings::Encoding;
 
 pub(crate) const INT_MAX: i64 = i32::MAX as i64;
 
-/// A parameter that exists.
+/// The definition of a run-time parameter: its name, default, allowed values and who may set it.
 pub struct Parameter {
-    /// In small letters.
+    /// The parameter's name in lower case.
     pub name: &'static str,
     pub default: &'static str,
-    /// Told to the client when it changes (ParameterStatus).
+    /// Whether the client is told of changes, by a ParameterStatus message.
     pub(crate) reported: bool,
     pub kind: Kind,
     pub context: Context,
-    /// What a value does in Quire.
+    /// Whether Quire implements the parameter, ignores it, or accepts only its default.
     pub support: Support,
-    /// What it does, in a sentence; for an ignored parameter, what it does in PostgreSQL, as the end of a sentence. Empty for the parameters
-    /// that come from PostgreSQL's table.
+    /// The parameter's description, as a sentence. For an ignored parameter, the end of a sentence on what it does in PostgreSQL. Empty for
+    /// the parameters from PostgreSQL's table.
     pub about: &'static str,
 }
 
-/// What the value of a parameter does in Quire.
+/// How far Quire supports a run-time parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Support {
-    /// The value has its effect, or the parameter is about something that does not exist here and nobody needs a notice of that.
+    /// The value takes effect, or concerns something that Quire lacks and that needs no notice.
     Implemented,
     /// The parameter tunes something that Quire does not have. A client that sets it gets a notice.
     Ignored,
-    /// Other values than the default ask for a behaviour that Quire does not have, and are refused.
+    /// Only the default is accepted, since other values ask for a behaviour that Quire does not have.
     DefaultOnly,
 }
 
@@ -65,55 +65,55 @@ impl Context {
     }
 }
 
-/// What values a parameter takes.
+/// The type of a run-time parameter's values.
 pub enum Kind {
-    /// Of printable characters, and not long: it comes back in logs and views.
+    /// A short text of printable characters, since it appears in logs and views.
     Name,
     /// Any text.
     Text,
     /// The name of a role, which is looked up by each statement.
     Role,
-    /// on, off and their spellings.
+    /// A boolean: `on`, `off` or one of their other spellings.
     Bool,
-    /// A whole number between two, in a unit.
+    /// An integer between a minimum and a maximum, in a unit.
     Int(i64, i64, Unit),
-    /// A number between two, in a unit.
+    /// A floating-point number between a minimum and a maximum, in a unit.
     Real(f64, f64, Unit),
-    /// One of these.
+    /// One of a fixed list of words.
     OneOf(&'static [&'static str]),
-    /// A form of dates, an order of their parts, or both.
+    /// A date output format, an order of day, month and year, or both.
     DateStyle,
-    /// What text the client sends and gets.
+    /// The name of a client encoding.
     Encoding,
     TimeZone,
-    /// An earlier point of the database.
+    /// An earlier point of the database: a time or an LSN.
     Point,
-    /// Names of schemas.
+    /// A comma-separated list of schema names.
     Schemas,
-    /// Off; this says why not, where it is to be on.
+    /// A boolean that must stay off. Holds the error message for an attempt to turn it on.
     Off(&'static str),
-    /// Cannot be set.
+    /// A parameter that cannot be set.
     ReadOnly,
 }
 
-/// What a number counts.
+/// The unit of a numeric run-time parameter.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Unit {
     None,
     Bytes,
     Kilobytes,
     Megabytes,
-    /// Of eight kilobytes.
+    /// Pages of eight kilobytes.
     Pages,
     Milliseconds,
     Seconds,
     Minutes,
-    /// Of milliseconds or seconds, and shown as a bare number.
+    /// A unit that is accepted on input, but that SHOW does not print.
     Bare(&'static Unit),
 }
 
 impl Parameter {
-    /// As the client wants it spelled.
+    /// Returns the parameter's name in the capitalization that clients expect, such as `DateStyle`.
     pub fn shown_name(&self) -> &'static str {
         match self.name {
             "datestyle" => "DateStyle",
@@ -123,17 +123,17 @@ impl Parameter {
         }
     }
 
-    /// 22023.
+    /// Builds the error 22023 for an invalid value of this parameter.
     pub(crate) fn invalid(&self, value: &str) -> SqlError {
         SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid value for parameter \"{}\": \"{value}\"", self.shown_name()))
     }
 
-    /// Whether it is a list, which SET takes with commas.
+    /// Whether the parameter is a list, which SET accepts with commas.
     pub fn is_list(&self) -> bool {
         matches!(self.kind, Kind::Schemas | Kind::DateStyle)
     }
 
-    /// 55P02 if the parameter's context lets no session change it.
+    /// Fails with 55P02 if the parameter's context lets no session change it.
     pub fn check_changeable(&self) -> Result<(), SqlError> {
         let why = match self.context {
             Context::Superuser | Context::User => return Ok(()),
@@ -145,8 +145,8 @@ impl Parameter {
         Err(SqlError::new(sqlstate::CANT_CHANGE_RUNTIME_PARAM, format!("parameter \"{}\" {why}", self.name)))
     }
 
-    /// A value as it is kept: numbers in the parameter's unit, words as they are spelled here. 22023 for one that it does not take. Those that
-    /// depend on the session (`datestyle`) are read there.
+    /// Validates and normalizes a parameter's value: numbers in its unit, words in their canonical spelling. Fails with 22023 for an
+    /// invalid value. Values that depend on the session (`datestyle`) are validated there.
     pub fn check(&self, value: &str) -> Result<String, SqlError> {
         let value = self.normalized(value)?;
         if self.support == Support::DefaultOnly && !value.eq_ignore_ascii_case(self.default) {
@@ -199,7 +199,7 @@ impl Parameter {
         }
     }
 
-    /// `on` or `off`, for any of their spellings.
+    /// Normalizes any spelling of a boolean to `on` or `off`.
     fn switch(&self, value: &str) -> Result<&'static str, SqlError> {
         match parse_boolean(value.trim()) {
             Some(true) => Ok("on"),
@@ -219,7 +219,7 @@ impl Parameter {
         ))
     }
 
-    /// A number with or without a unit, in the parameter's unit.
+    /// Parses a number with an optional unit, and converts it to the parameter's unit.
     fn in_unit(&self, value: &str, unit: Unit) -> Result<f64, SqlError> {
         let text = value.trim();
         let digits = text.find(|c: char| !(c.is_ascii_digit() || matches!(c, '.' | '-' | '+'))).unwrap_or(text.len());
@@ -249,7 +249,7 @@ impl Parameter {
         Ok(encoding.name().to_string())
     }
 
-    /// A value that was checked, as SHOW prints it: numbers in their largest whole unit.
+    /// Formats a normalized value as SHOW prints it: numbers in their largest whole unit.
     pub fn shown(&self, value: String) -> String {
         let (Kind::Int(.., unit) | Kind::Real(.., unit)) = &self.kind else { return value };
         let Some(number) = value.parse::<f64>().ok().filter(|number| *number > 0.0 && !matches!(unit, Unit::Bare(_))) else { return value };
@@ -257,7 +257,7 @@ impl Parameter {
         counts.find(|(_, count)| count.fract() == 0.0).map_or(value, |(name, count)| format!("{count}{name}"))
     }
 
-    /// What it does, as `pg_settings` says it.
+    /// Returns the parameter's description for `pg_settings`.
     pub fn description(&self) -> String {
         match self.support {
             Support::Implemented => self.about.to_string(),
@@ -267,12 +267,12 @@ impl Parameter {
         }
     }
 
-    /// As SHOW prints it.
+    /// Returns the parameter's default as SHOW prints it.
     pub fn shown_default(&self) -> String {
         self.shown(self.default.to_string())
     }
 
-    /// What values it takes, for people.
+    /// Describes the parameter's allowed values in words.
     pub fn values(&self) -> String {
         match &self.kind {
             _ if self.context == Context::Postmaster => "cannot be set".into(),
@@ -300,7 +300,7 @@ impl Parameter {
         }
     }
 
-    /// As `pg_settings` calls it.
+    /// Returns the parameter's type for `pg_settings.vartype`.
     pub fn vartype(&self) -> &'static str {
         match self.kind {
             Kind::Bool | Kind::Off(_) => "bool",
@@ -319,7 +319,7 @@ impl Parameter {
         }
     }
 
-    /// What a bare number counts, as `pg_settings` names it.
+    /// Returns the parameter's unit for `pg_settings.unit`, if it has one.
     pub fn unit(&self) -> Option<&'static str> {
         match &self.kind {
             Kind::Int(.., unit) | Kind::Real(.., unit) => Some(unit.name()).filter(|name| !name.is_empty()),
@@ -365,7 +365,7 @@ impl Unit {
         }
     }
 
-    /// Units that a value may be in, from the largest, and how many of this one they are.
+    /// Returns the units in which a value may be written, largest first, each with its size in this unit.
     fn sizes(self) -> &'static [(&'static str, f64)] {
         match self {
             Unit::None => &[],
@@ -390,13 +390,13 @@ impl Unit {
     }
 }
 
-/// At most 63 bytes, and a question mark for each that is not printable ASCII.
+/// Truncates a value to 63 bytes, and replaces each byte that is not printable ASCII with a question mark.
 fn printable(value: &str) -> String {
     let bytes = value.bytes().take(63);
     bytes.map(|byte| if (b' '..=b'~').contains(&byte) { char::from(byte) } else { '?' }).collect()
 }
 
-/// The names of a list, folded where they have no quotes; `None` when it is no list.
+/// Parses a comma-separated list of identifiers, folding unquoted ones to lower case. Returns `None` for invalid syntax.
 pub(crate) fn names_in(list: &str) -> Option<Vec<String>> {
     let mut names = vec![];
     let mut rest = list.trim();
@@ -432,5 +432,5 @@ pub(crate) fn names_in(list: &str) -> Option<Vec<String>> {
     }
 }
 
-/// The parameter that names a configuration of text search.
+/// The name of the parameter for the default text search configuration.
 pub const TEXT_SEARCH_CONFIG: &str = "default_text_search_config";

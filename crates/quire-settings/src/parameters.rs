@@ -224,12 +224,12 @@ const fn for_superusers(name: &'static str, default: &'static str, kind: Kind, a
     Parameter { context: Context::Superuser, ..p(name, default, kind, about) }
 }
 
-/// A parameter that describes the compute node.
+/// Defines a parameter that describes the compute node and that no session can set.
 const fn of_server(name: &'static str, default: &'static str, kind: Kind, about: &'static str) -> Parameter {
     Parameter { context: Context::Postmaster, ..p(name, default, kind, about) }
 }
 
-/// A parameter that every role may set and that makes no difference.
+/// Defines a parameter that every role may set and that has no effect.
 const fn inert(name: &'static str, default: &'static str, kind: Kind, about: &'static str) -> Parameter {
     Parameter { support: Support::Ignored, ..p(name, default, kind, about) }
 }
@@ -244,19 +244,19 @@ pub fn all() -> Vec<&'static Parameter> {
     all
 }
 
-/// By its name, in letters of any size.
+/// Looks up a run-time parameter by its name, ignoring case.
 pub fn parameter(name: &str) -> Option<&'static Parameter> {
     let name = name.to_lowercase();
     let name = if name == "time zone" { "timezone" } else { &name };
     PARAMETERS.iter().find(|p| p.name == name).or_else(|| postgres_parameters::find(name))
 }
 
-/// The parameter of that name, if only superusers may set it.
+/// Looks up a run-time parameter by its name, and returns it if only superusers may set it.
 pub fn superusers_parameter(name: &str) -> Option<&'static Parameter> {
     parameter(name).filter(|parameter| matches!(parameter.context, Context::Superuser | Context::SuperuserBackend))
 }
 
-/// 42704.
+/// Builds the error 42704 for an unknown run-time parameter.
 pub(crate) fn unknown(name: &str) -> SqlError {
     SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("unrecognized configuration parameter \"{name}\""))
 }

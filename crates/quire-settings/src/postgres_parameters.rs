@@ -59,14 +59,14 @@ const DEFAULT_ONLY: &[&str] = &[
     "zero_damaged_pages",
 ];
 
-/// Parameters that PostgreSQL's `pg_settings` leaves out, in the form of the table.
+/// The parameters that PostgreSQL's `pg_settings` omits, in the format of `postgres_parameters.txt`.
 const UNLISTED_ROWS: &str = "seed|user|string|unavailable||||\nssl_renegotiation_limit|user|integer|0||0|0|";
 
 /// Parameters that `pg_settings` and SHOW ALL leave out. pg_dump sets `restrict_nonsystem_relation_kind` if `pg_settings` lists it, and
 /// PostgreSQL 15.0, the version that Quire reports, does not list it either.
 pub(crate) const UNLISTED: &[&str] = &["restrict_nonsystem_relation_kind", "seed", "ssl_renegotiation_limit"];
 
-/// All parameters of PostgreSQL, sorted by name. The table is read at its first use, which most sessions never make.
+/// Returns all parameters of PostgreSQL, sorted by name. The table is parsed at its first use, which most sessions never make.
 pub(crate) fn all() -> &'static [Parameter] {
     static ALL: LazyLock<Vec<Parameter>> = LazyLock::new(|| {
         let rows = include_str!("postgres_parameters.txt").lines().filter(|row| !row.starts_with('#')).chain(UNLISTED_ROWS.lines());
@@ -77,7 +77,7 @@ pub(crate) fn all() -> &'static [Parameter] {
     &ALL
 }
 
-/// The parameter with a name in lower case.
+/// Looks up one of PostgreSQL's parameters by its lower-case name.
 pub(crate) fn find(name: &str) -> Option<&'static Parameter> {
     all().binary_search_by_key(&name, |parameter| parameter.name).ok().map(|at| &all()[at])
 }

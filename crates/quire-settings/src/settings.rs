@@ -30,78 +30,78 @@ use crate::parameters::{PARAMETERS, all, parameter, unknown};
 use crate::time_zone;
 use crate::transaction_modes::Modes;
 
-/// A session's parameters.
+/// The values of a session's run-time parameters.
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
     values: BTreeMap<&'static str, String>,
-    /// What the startup message said: RESET goes back to it.
+    /// The values that the session started with, to which RESET returns.
     begun: BTreeMap<&'static str, String>,
-    /// SET of a name with a dot that is not ours: kept, as Postgres keeps it.
+    /// The values of custom parameters, whose names have a dot. They are only stored, as in PostgreSQL.
     custom: BTreeMap<String, String>,
     changed: Vec<&'static str>,
-    /// What SET LOCAL replaced: put back when the transaction ends.
+    /// The values that SET LOCAL has replaced, to be restored when the transaction ends.
     local: BTreeMap<String, Option<String>>,
-    /// Of parameters that were set and make no difference.
+    /// Pending notices for the client, such as that a parameter has no effect.
     notices: Vec<Notice>,
-    /// What the transaction is that the statement under way is in.
+    /// The isolation level and other modes of the current transaction, if one is open.
     modes: Option<Modes>,
     user: String,
-    /// The id of `user`.
+    /// The id of the role that has logged in.
     login: Option<RoleId>,
     /// The role that runs a security-restricted operation with these settings.
     owner: Option<NamedRole>,
     /// The present name of the current role, if that role has been renamed.
     renamed: Option<NamedRole>,
-    /// The roles that were superusers when the session took them. Only `is_superuser` goes by this set; no right does.
+    /// The roles that were superusers when the session assumed them. Only the parameter `is_superuser` uses this set; no privilege does.
     superusers: BTreeSet<RoleId>,
-    /// What the system has chosen for the client's socket.
+    /// The operating system's default keep-alive settings for the client's socket.
     keepalive: Keepalive,
     /// Values that describe the session's node and database, and that no statement changes.
     fixed: Option<Arc<[(&'static str, String)]>>,
     /// The bytes in the session's spill files. All copies of the settings share the counter.
     spilled: Arc<AtomicU64>,
-    /// Worked out when it is first asked for, and again after a parameter has changed.
+    /// A cache of the parsed values, computed on first use and cleared when a parameter changes.
     in_force: OnceLock<Arc<InForce>>,
 }
 
-/// What every statement asks of the parameters.
+/// The parsed values of the run-time parameters that every statement reads.
 #[derive(Debug)]
 pub struct InForce {
     pub planning: Arc<Planning>,
     pub distribute: Distribute,
-    /// `statement_timeout`, when set.
+    /// The value of `statement_timeout`, or `None` for no limit.
     pub statement_timeout: Option<Duration>,
-    /// `lock_timeout`, when set.
+    /// The value of `lock_timeout`, or `None` for no limit.
     pub lock_timeout: Option<Duration>,
     pub deadlock_timeout: Duration,
     pub temp_file_limit: Arc<TempFileLimit>,
-    /// `idle_session_timeout`, when set, and `idle_in_transaction_session_timeout`.
+    /// The value of `idle_session_timeout`, or `None` for no limit.
     pub idle_timeout: Option<Duration>,
     pub idle_in_transaction_timeout: Option<Duration>,
-    /// What a transaction begins as.
+    /// The isolation level of new transactions.
     pub isolation: Isolation,
-    /// READ UNCOMMITTED, which runs as READ COMMITTED.
+    /// Whether new transactions are READ UNCOMMITTED, which runs as READ COMMITTED.
     pub uncommitted: bool,
     pub read_only: bool,
-    /// `quire.as_of`, when set.
+    /// The earlier point that transactions read, if `quire.as_of` is set.
     pub as_of: Option<PastPoint>,
     pub deferrable: bool,
     pub keepalive: Keepalive,
-    /// `client_encoding`; `None` where text goes over the wire as it is kept.
+    /// The client's encoding, or `None` if text needs no conversion.
     pub encoding: Option<Arc<Encoding>>,
-    /// Not with `plan_cache_mode = force_custom_plan`.
+    /// Whether plans are cached, which they are unless `plan_cache_mode` is `force_custom_plan`.
     pub keeps_plans: bool,
-    /// `quire.row_programs`.
+    /// Whether statements on few rows run as row programs (`quire.row_programs`).
     pub row_programs: bool,
-    /// Off: a statement whose rows policies would choose fails.
+    /// The value of `row_security`. If false, a statement fails where a policy would filter its rows.
     pub row_security: bool,
-    /// `quire.ordered_sequences`.
+    /// Whether sequences return values in order across compute nodes (`quire.ordered_sequences`).
     pub ordered_sequences: bool,
-    /// `session_replication_role` is `replica`.
+    /// Whether `session_replication_role` is `replica`.
     pub is_replica: bool,
-    /// SET SESSION AUTHORIZATION, when it has changed the session's user.
+    /// The session's user, if SET SESSION AUTHORIZATION has changed it.
     pub session_authorization: Option<NamedRole>,
-    /// SET ROLE, when there is one.
+    /// The role chosen by SET ROLE, if any.
     pub role: Option<NamedRole>,
     /// The role that runs a security-restricted operation.
     pub owner: Option<RoleId>,
@@ -109,30 +109,30 @@ pub struct InForce {
     pub user: NamedRole,
 }
 
-/// What plans depend on: one that was made for a session holds for others where this is the same.
+/// The run-time parameters that plans depend on. Sessions with equal values can share cached plans.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub struct Planning {
-    /// As Arrow reads it.
+    /// The session's time zone, in the form that Arrow parses.
     pub time_zone: Arc<str>,
-    /// Constants are read and written while planning.
+    /// The styles of dates, intervals and numbers, in which planning parses and prints constants.
     pub style: Style,
-    /// Schemas of the search path, in order; `"$user"` stands for the role's name.
+    /// The schemas of the search path in order, with `"$user"` replaced by the role's name.
     pub search_path: Arc<[String]>,
-    /// `default_text_search_config`, as it was written.
+    /// The value of `default_text_search_config`, as it was written.
     pub text_search_config: Arc<str>,
     pub optimizer: OptimizerOptions,
-    /// `quire.target_partitions`, when set.
+    /// The number of partitions of a query, if `quire.target_partitions` is set.
     pub target_partitions: Option<usize>,
-    /// `quire.batch_rows`.
+    /// The number of rows that an operator takes at once (`quire.batch_rows`).
     pub batch_rows: Option<ConfigNonZeroUsize>,
-    /// `quire.hash_joins`.
+    /// Whether joins may be hash joins (`quire.hash_joins`).
     pub hash_joins: bool,
-    /// `quire.pushdown`.
+    /// When storage filters rows instead of sending pages (`quire.pushdown`).
     pub pushdown: Pushdown,
     pub trigram_thresholds: TrigramThresholds,
 }
 
-/// The values of `quire.distribute`.
+/// When a query runs on all compute nodes of its group: the values of `quire.distribute`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Distribute {
     Auto,
@@ -140,7 +140,7 @@ pub enum Distribute {
     Always,
 }
 
-/// The parameters of a session that moves to another node.
+/// The serialized run-time parameters of a session that moves to another node.
 #[derive(Default, serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 pub struct SettingsState {
@@ -150,26 +150,26 @@ pub struct SettingsState {
     /// The ids of the roles that the parameters of [`IDENTITY`] name in `values`, and in `begun`.
     role_ids: RoleIds,
     begun_role_ids: RoleIds,
-    /// Whether the node has checked the right to each parameter of superusers. Earlier versions have not.
+    /// Whether the sending node has checked the privilege for each superuser-only parameter. Earlier versions did not.
     is_checked: bool,
 }
 
 type RoleIds = [Option<RoleId>; IDENTITY.len()];
 
-/// The parameter that chooses a group of compute nodes.
+/// The name of the parameter that chooses a group of compute nodes.
 pub const GROUP: &str = "quire.group";
 
-/// The parameter that follows those of [`IDENTITY`].
+/// The name of the read-only parameter that shows whether the role in [`IDENTITY`] is a superuser.
 pub const IS_SUPERUSER: &str = "is_superuser";
 
-/// Parameters that say who the session is.
+/// The names of the parameters that determine the session's user and role.
 pub const IDENTITY: [&str; 2] = ["session_authorization", "role"];
 
-/// A session's parameters, where functions (`current_setting`, `set_config`) find them too.
+/// A session's run-time parameters, shared with functions such as `current_setting` and `set_config`.
 pub type SharedSettings = Arc<parking_lot::Mutex<Settings>>;
 
 impl Settings {
-    /// With the values that describe a session's socket, node and database.
+    /// Adds the fixed parameter values that describe a session's socket, node and database.
     pub fn of_session(self, options: &SessionOptions, database: &DatabaseDef) -> Settings {
         let on = if options.offers_tls { "on" } else { "off" };
         let node = [("ssl", on.to_string()), ("max_connections", options.connections_max.to_string()), (GROUP, options.group.clone())];
@@ -181,12 +181,12 @@ impl Settings {
         Settings { keepalive: options.keepalive, fixed: Some(fixed), login, in_force: OnceLock::new(), ..self }
     }
 
-    /// A copy for a security-restricted operation, in which the current role is `owner` and cannot be changed.
+    /// Returns a copy of the settings for a security-restricted operation, in which the current role is `owner` and cannot be changed.
     pub fn restricted(&self, owner: NamedRole) -> Settings {
         Settings { owner: Some(owner), notices: vec![], in_force: OnceLock::new(), ..self.clone() }
     }
 
-    /// Gives an id to each role that the parameters of [`IDENTITY`] know only by its name, and notes which roles are superusers.
+    /// Looks up the ids of the roles that the parameters of [`IDENTITY`] know only by name, and records which roles are superusers.
     pub fn bind_roles(&mut self, access: &Access) {
         for name in IDENTITY {
             for value in self.values.get_mut(name).into_iter().chain(self.begun.get_mut(name)) {
@@ -207,14 +207,15 @@ impl Settings {
         }
     }
 
-    /// `is_superuser`. As in PostgreSQL, it describes the role of SET ROLE or else the session's user, also within a SECURITY DEFINER function.
+    /// Returns the value of `is_superuser`. As in PostgreSQL, it describes the role of SET ROLE or else the session's user, also within a
+    /// SECURITY DEFINER function.
     pub fn is_superuser(&self) -> bool {
         let InForce { role, session_authorization, .. } = self.in_force().as_ref();
         let id = role.as_ref().or(session_authorization.as_ref()).map_or(Some(self.login.unwrap_or(FIRST_ROLE.0)), |role| role.id);
         id.is_some_and(|id| id == FIRST_ROLE.0 || self.superusers.contains(&id))
     }
 
-    /// The current role has been renamed.
+    /// Records the new name of the current role after it has been renamed.
     pub fn note_rename(&mut self, role: NamedRole) {
         (self.renamed, self.in_force) = (Some(role), OnceLock::new());
     }
@@ -223,7 +224,7 @@ impl Settings {
         self.fixed.as_ref()?.iter().find(|(fixed, _)| *fixed == name).map(|(_, value)| value.clone())
     }
 
-    /// The value, numbers in the parameter's unit.
+    /// Returns a parameter's value, with numbers in the parameter's unit. Fails with 42704 for an unknown name.
     pub fn get(&self, name: &str) -> Result<String, SqlError> {
         let Some(parameter) = parameter(name) else {
             return self.custom.get(&name.to_lowercase()).cloned().ok_or_else(|| unknown(name));
@@ -238,12 +239,12 @@ impl Settings {
         Ok(value.unwrap_or_else(|| parameter.default.to_string()))
     }
 
-    /// Whether the transaction under way may change nothing.
+    /// Whether the current transaction is read-only.
     pub fn only_reads(&self) -> bool {
         self.in_force().as_of.is_some() || self.modes.as_ref().map_or(self.in_force().read_only, |modes| modes.read_only)
     }
 
-    /// Of the transaction under way, or of one that would begin now.
+    /// Returns a mode, such as `transaction_isolation`, of the current transaction or of one that would begin now.
     fn mode(&self, name: &str) -> String {
         match &self.modes {
             Some(modes) => modes.get(name),
@@ -251,13 +252,13 @@ impl Settings {
         }
     }
 
-    /// The value as SHOW prints it: numbers in their largest whole unit.
+    /// Returns a parameter's value as SHOW prints it: numbers in their largest whole unit.
     pub fn shown(&self, name: &str) -> Result<String, SqlError> {
         let value = self.get(name)?;
         Ok(parameter(name).map_or_else(|| value.clone(), |parameter| parameter.shown(value.clone())))
     }
 
-    /// What every statement asks for.
+    /// Returns the parsed values of the parameters that every statement reads. They are cached until a parameter changes.
     pub fn in_force(&self) -> &Arc<InForce> {
         self.in_force.get_or_init(|| {
             let planning = Planning {
@@ -330,7 +331,7 @@ impl Settings {
         self.renamed.clone().filter(|renamed| renamed.id == role.id).unwrap_or(role)
     }
 
-    /// 42501 for a change of the role within a security-restricted operation.
+    /// Fails with 42501 for a change of the role within a security-restricted operation.
     fn check_unrestricted(&self, parameter: &Parameter) -> Result<(), SqlError> {
         match self.owner.is_some() && IDENTITY.contains(&parameter.name) {
             true => Err(SqlError::new(
@@ -341,7 +342,7 @@ impl Settings {
         }
     }
 
-    /// How values are read and written.
+    /// Returns the styles in which dates, intervals, floats and bytea are parsed and printed.
     fn style(&self) -> Style {
         let value = |name| self.get(name).unwrap_or_default();
         let style = Style::default();
@@ -364,7 +365,7 @@ impl Settings {
         self.in_force().planning.search_path.clone()
     }
 
-    /// Whether `client_min_messages` lets a message through.
+    /// Whether `client_min_messages` lets a message of this severity reach the client.
     pub fn tells(&self, severity: &str) -> bool {
         const LEVELS: [&str; 4] = ["log", "notice", "warning", "error"];
         let rank = |level: &str| LEVELS.iter().position(|l| *l == level).unwrap_or(0);
@@ -373,7 +374,7 @@ impl Settings {
         severity == "INFO" || rank(&severity.to_lowercase()) >= rank(&least)
     }
 
-    /// What the transaction is that runs statements from now on; `None` for none.
+    /// Sets the modes of the transaction that runs statements from now on, or `None` outside a transaction.
     pub fn share_modes(&mut self, modes: Option<Modes>) {
         self.modes = modes;
     }
@@ -382,7 +383,7 @@ impl Settings {
         self.modes.as_ref()
     }
 
-    /// SET LOCAL: like [`Settings::set`], until [`Settings::end_local`].
+    /// Implements SET LOCAL: sets a parameter until [`Settings::end_local`] is called.
     pub fn set_local(&mut self, name: &str, value: &str) -> Result<(), SqlError> {
         let key = parameter(name).map_or_else(|| name.to_lowercase(), |p| p.name.to_string());
         let before = match parameter(name) {
@@ -395,7 +396,7 @@ impl Settings {
         Ok(())
     }
 
-    /// SET LOCAL name TO DEFAULT.
+    /// Implements SET LOCAL name TO DEFAULT.
     pub fn reset_local(&mut self, name: &str) -> Result<(), SqlError> {
         let parameter = parameter(name).ok_or_else(|| unknown(name))?;
         let known = self.local.get(parameter.name).cloned();
@@ -405,7 +406,8 @@ impl Settings {
         Ok(())
     }
 
-    /// The transaction is over: what SET LOCAL replaced comes back. A name that it made stays, and says nothing.
+    /// Restores the values that SET LOCAL has replaced, at the end of a transaction. A custom parameter that it created stays, with an
+    /// empty value.
     pub fn end_local(&mut self) {
         for (key, before) in std::mem::take(&mut self.local) {
             match parameter(&key) {
@@ -415,7 +417,7 @@ impl Settings {
         }
     }
 
-    /// A function that has run with a parameter of its own is over: that one is as it was.
+    /// Restores one parameter to its value in `before`, after a function that had its own SET clause for it.
     pub fn take_back(&mut self, name: &str, before: &Settings) {
         let key = parameter(name).map_or_else(|| name.to_lowercase(), |parameter| parameter.name.to_string());
         match (parameter(name), before.custom.get(&key)) {
@@ -428,7 +430,7 @@ impl Settings {
         }
     }
 
-    /// Whether all parameters have the same values.
+    /// Whether all parameters have the same values in both settings.
     pub fn sets_same(&self, other: &Settings) -> bool {
         self.values == other.values && self.custom == other.custom
     }
@@ -447,7 +449,7 @@ impl Settings {
         }
     }
 
-    /// Whether the parameters are still in this state.
+    /// Whether the parameters still have the values in a serialized state.
     pub fn is_in(&self, state: &SettingsState) -> bool {
         let values = self.values.iter().map(|(name, value)| (*name, without_id(name, value)));
         self.custom == state.custom
@@ -455,7 +457,7 @@ impl Settings {
             && role_ids(&self.values) == state.role_ids
     }
 
-    /// Takes the parameters that the session had on another node. 42704 for one that this version lacks.
+    /// Adopts the parameters that the session had on another node. Fails with 42704 for one that this version lacks.
     pub fn adopt(&mut self, state: &SettingsState, is_superuser: bool) -> Result<(), SqlError> {
         let at_login = std::mem::take(&mut self.begun);
         let known = |(name, value): (&String, &String)| Ok((parameter(name).ok_or_else(|| unknown(name))?.name, value.clone()));
@@ -472,7 +474,7 @@ impl Settings {
         if state.is_checked { Ok(()) } else { self.check_adopted(&at_login, is_superuser) }
     }
 
-    /// ROLLBACK: everything as it was, with a ParameterStatus for what differs.
+    /// Restores all parameters to `before` for a rollback, and queues a ParameterStatus message for each reported value that changes.
     pub fn restore(&mut self, before: Settings) {
         for parameter in PARAMETERS.iter().filter(|parameter| parameter.reported) {
             if self.values.get(parameter.name) != before.values.get(parameter.name) {
@@ -483,7 +485,7 @@ impl Settings {
         *self = Settings { changed, notices, ..before };
     }
 
-    /// Sets a parameter. 42704 for an unknown one, 22023 for a bad value, 55P02 for one that cannot be set.
+    /// Sets a parameter. Fails with 42704 if it is unknown, 22023 for a bad value, and 55P02 if it cannot be set.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), SqlError> {
         let Some(parameter) = parameter(name) else {
             let name = custom_name(name)?;
@@ -502,7 +504,7 @@ impl Settings {
     fn assign(&mut self, parameter: &'static Parameter, value: &str) -> Result<(), SqlError> {
         let mut value = parameter.check(value)?;
         if matches!(parameter.kind, Kind::DateStyle) {
-            // What it does not name stays as it is.
+            // The part of the style that the value does not name stays as it is.
             value = self.style().with_dates(&value).ok_or_else(|| parameter.invalid(&value))?.shown_dates();
         }
         if matches!(parameter.kind, Kind::Point) {
@@ -511,7 +513,7 @@ impl Settings {
             value = as_of::normalized(&value, &time_context).ok_or_else(|| parameter.invalid(&value))?;
         }
         if parameter.name.starts_with("transaction_") && parameter.name != "transaction_timeout" {
-            // It is the transaction's: outside a block, of one that ends at once.
+            // The mode belongs to the transaction. Outside a block that ends at once.
             return self.modes.as_mut().map_or(Ok(()), |modes| modes.set_by_function(parameter.name, &value));
         }
         if parameter.support == Support::Ignored && value != parameter.default {
@@ -532,15 +534,15 @@ impl Settings {
         self.tell_once(Notice { severity: "WARNING", code, message, detail: None, hint: None });
     }
 
-    /// Adds a notice, unless the statement has given it already: a statement may run again.
+    /// Queues a notice for the client, unless it is already queued: a statement may run again.
     pub fn tell_once(&mut self, notice: Notice) {
         if self.tells(notice.severity) && self.notices.iter().all(|told| told.message != notice.message) {
             self.notices.push(notice);
         }
     }
 
-    /// Answers a role that may not set a parameter: 42501. For a parameter of an extension the answer is a warning, as in PostgreSQL before
-    /// the extension is loaded, and the caller leaves the parameter as it is.
+    /// Denies a role the change of a parameter with 42501. For an extension's parameter it only warns, as PostgreSQL does before the
+    /// extension is loaded, and the caller leaves the parameter unchanged.
     pub fn deny(&mut self, parameter: &Parameter) -> Result<(), SqlError> {
         let message = format!("permission denied to set parameter \"{}\"", parameter.name);
         if !is_of_extension(parameter.name) {
@@ -550,23 +552,23 @@ impl Settings {
         Ok(())
     }
 
-    /// What a function has to say beside its result.
+    /// Queues a warning for the client, unless `client_min_messages` suppresses it.
     pub fn warn(&mut self, message: String) {
         if self.tells("WARNING") {
             self.notices.push(Notice { severity: "WARNING", code: sqlstate::WARNING, message, detail: None, hint: None });
         }
     }
 
-    /// What RESET would make of it.
+    /// Returns the value that RESET would give a parameter.
     pub fn reset_value(&self, parameter: &Parameter) -> String {
         let begun = self.begun.get(parameter.name).map(|value| without_id(parameter.name, value).to_string());
         begun.or_else(|| self.fixed(parameter.name)).unwrap_or_else(|| parameter.default.to_string())
     }
 
-    /// RESET name, or everything for `None`: as it was when the session began.
+    /// Implements RESET: restores one parameter, or all for `None`, to the value that the session started with.
     pub fn reset(&mut self, name: Option<&str>) -> Result<(), SqlError> {
         let Some(name) = name else {
-            // Who it is, RESET ALL leaves as it is.
+            // RESET ALL leaves the session's user and role unchanged.
             let set = self.values.keys().chain(self.begun.keys()).filter(|name| !IDENTITY.contains(name));
             let set: Vec<&'static str> =
                 set.copied().filter(|name| parameter(name).is_some_and(|p| p.check_changeable().is_ok())).collect();
@@ -614,13 +616,13 @@ impl Settings {
         }
     }
 
-    /// ParameterStatus messages for a new session.
+    /// Returns the names and values for the ParameterStatus messages of a new session.
     pub fn reported(&self) -> Vec<(String, String)> {
         let reported = PARAMETERS.iter().filter(|p| p.reported);
         reported.filter_map(|p| Some((p.shown_name().to_string(), self.get(p.name).ok()?))).collect()
     }
 
-    /// ParameterStatus messages that have become due.
+    /// Takes the names and values of the reported parameters that have changed, for ParameterStatus messages.
     pub fn take_changes(&mut self) -> Vec<(String, String)> {
         let changed = std::mem::take(&mut self.changed);
         changed.into_iter().filter_map(|name| Some((display_name(name), self.get(name).ok()?))).collect()
@@ -630,17 +632,17 @@ impl Settings {
         std::mem::take(&mut self.notices)
     }
 
-    /// The parameters that users have made up, with their values.
+    /// Returns the custom parameters that users have defined, with their values.
     pub fn custom(&self) -> &BTreeMap<String, String> {
         &self.custom
     }
 
-    /// Every parameter, for SHOW ALL.
+    /// Returns the name and value of every parameter, for SHOW ALL.
     pub fn all(&self) -> Vec<(String, String)> {
         all().iter().filter_map(|p| Some((p.shown_name().to_string(), self.shown(p.name).ok()?))).collect()
     }
 
-    /// `"$user"` stands for the role's name.
+    /// Parses the search path into schema names, with `"$user"` replaced by the current role's name.
     fn schemas(&self) -> Vec<String> {
         let mut path = names_in(&self.get("search_path").unwrap_or_default()).unwrap_or_default();
         let user = self.current_role().name;
@@ -649,7 +651,7 @@ impl Settings {
         path
     }
 
-    /// Which optimizer rules run: all, but for those that were switched off.
+    /// Returns the optimizer's options: every rule is on unless its parameter switches it off.
     fn optimizer_options(&self) -> OptimizerOptions {
         let on = |name: &str| self.values.get(name).is_none_or(|value| value == "on");
         let mut options = OptimizerOptions::default();
@@ -670,20 +672,20 @@ impl Settings {
         options
     }
 
-    /// In how many partitions queries run, when that is set: `0` leaves it to the node.
+    /// Returns `quire.target_partitions`, or `None` for 0, which leaves the choice to the node.
     fn target_partitions(&self) -> Option<usize> {
         let partitions: usize = self.get("quire.target_partitions").ok()?.parse().ok()?;
         (partitions > 0).then_some(partitions)
     }
 
-    /// A time-out, when set.
+    /// Returns the value of a timeout parameter, or `None` if it is 0.
     fn duration(&self, name: &str) -> Option<Duration> {
         let milliseconds: u64 = self.get(name).ok()?.parse().ok()?;
         (milliseconds > 0).then(|| Duration::from_millis(milliseconds))
     }
 }
 
-/// A parameter's value as clients and other versions know it.
+/// Returns a parameter's value without the role id that is appended internally, as clients and other versions expect it.
 fn without_id<'a>(name: &str, value: &'a str) -> &'a str {
     if IDENTITY.contains(&name) { split_value(value).0 } else { value }
 }
@@ -700,12 +702,12 @@ pub(crate) fn isolation_of(name: &str) -> Isolation {
     }
 }
 
-/// The name to show for one of the parameters; others keep theirs.
+/// Returns a parameter's name in the capitalization that clients expect. Unknown names are returned unchanged.
 pub fn display_name(name: &str) -> String {
     parameter(name).map_or_else(|| name.to_string(), |p| p.shown_name().to_string())
 }
 
-/// A name of the client's own: identifiers with dots between them, the first of which is not ours.
+/// Validates and lowercases the name of a custom parameter: identifiers separated by dots, of which the first is not `quire`.
 fn custom_name(name: &str) -> Result<String, SqlError> {
     let lower = name.to_lowercase();
     if !lower.contains('.') || lower.starts_with("quire.") {
