@@ -5,11 +5,11 @@ use arrow::datatypes::IntervalMonthDayNanoType;
 use quire_types::SqlType;
 use quire_values::{TimeContext, is_posix_zone, parse_text};
 
-/// An offset is less than a week, as in PostgreSQL.
+/// The largest offset of a time zone: just under a week, as in PostgreSQL.
 const OFFSET_SECONDS_MAX: f64 = 7.0 * 24.0 * 3600.0 - 1.0;
 
-/// A time zone as `SHOW timezone` gives it: a name as it is spelled in the database, a POSIX zone in upper case, and hours or an interval east of
-/// UTC in POSIX form. `None` when there is no such zone.
+/// Normalizes a time zone as `SHOW timezone` prints it: a name in the tz database's spelling, a POSIX zone in upper case, and hours or an
+/// interval east of UTC in POSIX form. Returns `None` for an unknown zone.
 pub(crate) fn named(value: &str) -> Option<String> {
     if let Some(seconds) = value.parse::<f64>().ok().map(|hours| hours * 3600.0).or_else(|| interval_seconds(value)) {
         return of_offset(seconds);
@@ -18,7 +18,7 @@ pub(crate) fn named(value: &str) -> Option<String> {
     found.map(|tz| tz.name().to_string()).or_else(|| Some(value.to_ascii_uppercase()).filter(|zone| is_posix_zone(zone)))
 }
 
-/// The seconds of `interval '2 hours'`, which may have neither months nor days.
+/// Parses a value such as `interval '2 hours'` to seconds. The interval may have neither months nor days.
 fn interval_seconds(value: &str) -> Option<f64> {
     let (word, quoted) = value.split_once('\'')?;
     let text = quoted.strip_suffix('\'').filter(|_| word.trim_end().eq_ignore_ascii_case("interval"))?;
@@ -37,10 +37,10 @@ fn of_offset(seconds_east: f64) -> Option<String> {
     Some(format!("<{east}{digits}>{west}{digits}"))
 }
 
-/// Other names of UTC. Plans are better, and shared, where it has one.
+/// Other names of UTC. They are replaced by `UTC`, so that plans are better and can be shared.
 const UTC: [&str; 7] = ["Etc/UCT", "Etc/UTC", "Etc/Universal", "Etc/Zulu", "UCT", "Universal", "Zulu"];
 
-/// A zone that [`named`] gave, as Arrow types carry it and the functions read it. Only Quire's functions know the POSIX form.
+/// Converts a zone that [`named`] has normalized to the form that Arrow types carry. Only Quire's functions understand the POSIX form.
 pub(crate) fn arrow_name(zone: &str) -> String {
     match zone {
         _ if UTC.contains(&zone) => "UTC".to_string(),

@@ -1,7 +1,7 @@
-//! What a transaction is, as the settings that tell it: `transaction_isolation` and its kind.
+//! A transaction's modes as run-time parameters: `transaction_isolation`, `transaction_read_only` and `transaction_deferrable`.
 //!
-//! They are of the transaction, not of the session: they begin as `default_transaction_…`, end with it, and go back with a savepoint. The session
-//! shares them before each statement with the functions that read settings; what a function makes of them, the session takes up before the next one.
+//! They belong to the transaction, not to the session: they start as `default_transaction_…`, end with it, and roll back with a savepoint.
+//! Before each statement the session shares them with the functions that read settings, and adopts what a function has changed.
 
 use quire_error::{SqlError, sqlstate};
 use quire_types::Isolation;
@@ -9,12 +9,12 @@ use quire_types::Isolation;
 #[derive(Clone, Debug)]
 pub struct Modes {
     pub isolation: Isolation,
-    /// READ UNCOMMITTED was asked for, which is READ COMMITTED here.
+    /// Whether READ UNCOMMITTED was requested, which runs as READ COMMITTED.
     pub uncommitted: bool,
     pub read_only: bool,
-    /// It never waits here, and is only told.
+    /// Whether the transaction is DEFERRABLE. This is only reported: such a transaction never waits in Quire.
     pub deferrable: bool,
-    /// `set_config` made it read-only.
+    /// Whether `set_config` has made the transaction read-only.
     is_changed: bool,
 }
 
@@ -23,7 +23,7 @@ impl Modes {
         Modes { isolation, uncommitted, read_only, deferrable, is_changed: false }
     }
 
-    /// The value of one of them.
+    /// Returns the value of `transaction_isolation`, `transaction_read_only` or `transaction_deferrable`.
     pub fn get(&self, name: &str) -> String {
         let switch = |is_on: bool| if is_on { "on" } else { "off" };
         match (name, self.isolation) {
@@ -37,7 +37,7 @@ impl Modes {
         .to_string()
     }
 
-    /// `set_config` is called by a query, and a query is too late for all but more strictness. 25001.
+    /// Sets a transaction mode for `set_config`. A query is already running then, so any change but to read-only fails with 25001.
     pub(crate) fn set_by_function(&mut self, name: &str, value: &str) -> Result<(), SqlError> {
         let message = match name {
             _ if self.get(name) == value => return Ok(()),

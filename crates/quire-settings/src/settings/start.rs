@@ -14,7 +14,7 @@ use crate::parameters::{PARAMETERS, parameter, superusers_parameter};
 use crate::stored_settings::{Entry, entries};
 
 impl Settings {
-    /// The defaults with these entries of a startup message. The caller checks the right to set them.
+    /// Creates settings from the defaults and the entries of a startup message. The caller checks the privilege to set them.
     pub fn new(user: &str, startup: &[Entry]) -> Result<Settings, SqlError> {
         let mut settings = Settings { user: user.to_string(), ..Settings::default() };
         for (name, value) in startup.iter().flat_map(assignments) {
@@ -23,7 +23,8 @@ impl Settings {
         Ok(settings.started())
     }
 
-    /// The settings of ALTER DATABASE, then those of ALTER ROLE, then the client's. 42501 if the client sets a parameter without the right.
+    /// Creates a session's settings from those of ALTER DATABASE, then ALTER ROLE, then the client's startup message. Fails with 42501 if
+    /// the client sets a parameter without the privilege.
     pub fn at_login(options: &SessionOptions, database: Option<&DatabaseDef>, catalog: &Catalog) -> Result<Settings, SqlError> {
         let mut settings = Settings { user: options.user.clone(), ..Settings::default() };
         let is_superuser = options.is_superuser();
@@ -46,14 +47,15 @@ impl Settings {
         Ok(settings.started())
     }
 
-    /// The defaults with entries that roles and databases have stored.
+    /// Creates settings from the defaults and the entries that roles and databases have stored.
     pub fn of_stored(stored: &[Entry]) -> Result<Settings, SqlError> {
         let mut settings = Settings::default();
         settings.start_with_stored(stored, false)?;
         Ok(settings.started())
     }
 
-    /// `is_superusers`: the role is a superuser, or the database belongs to one, so that no other role can have stored an entry.
+    /// Applies stored settings, but skips with a warning the superuser-only ones that no superuser is known to have stored. `is_superusers`
+    /// says that the role or the database's owner is a superuser, so no other role can have stored an entry.
     fn start_with_stored(&mut self, stored: &[Entry], is_superusers: bool) -> Result<(), SqlError> {
         for (entry, is_vouched) in entries(stored) {
             for (name, value) in assignments(entry) {
@@ -74,7 +76,7 @@ impl Settings {
         if !is_of_extension(name) {
             return outcome;
         }
-        // The statement that has stored the value has said if the parameter has no effect.
+        // The statement that stored the value has already warned if the parameter has no effect.
         self.notices.truncate(told);
         if let Err(error) = outcome {
             self.warn_once(error.code, error.message.clone());
@@ -82,7 +84,7 @@ impl Settings {
         Ok(())
     }
 
-    /// Sets a parameter by `set`, unless it is one that can be set only when a connection starts.
+    /// Sets a parameter at connection start: through `set`, or directly if it may be set only at that time.
     fn set_at_start(&mut self, name: &str, value: &str, set: Setter) -> Result<(), SqlError> {
         match parameter(name).filter(|parameter| matches!(parameter.context, Context::Backend | Context::SuperuserBackend)) {
             Some(parameter) => self.assign(parameter, value),
@@ -90,15 +92,15 @@ impl Settings {
         }
     }
 
-    /// The present values become those that RESET goes back to.
+    /// Makes the current values the ones that RESET returns to.
     fn started(mut self) -> Settings {
         self.changed.clear();
         self.begun = self.values.clone();
         self
     }
 
-    /// Corrects the settings of a session that comes from a node of an earlier version. That node has kept the parameters of extensions among
-    /// the client's own, and has not checked all rights: a role that is no superuser gets the values of a login at this node.
+    /// Corrects the settings of a session that has moved from a node of an earlier version. That node stored extensions' parameters as
+    /// custom ones, and did not check all privileges: a role that is no superuser gets the values of a login at this node.
     pub(super) fn check_adopted(&mut self, at_login: &BTreeMap<&'static str, String>, is_superuser: bool) -> Result<(), SqlError> {
         for parameter in PARAMETERS {
             let is_denied = parameter.context == Context::Superuser && !is_superuser;
@@ -135,7 +137,7 @@ fn unchecked(parameter: &Parameter) -> Notice {
     }
 }
 
-/// The parameters that an entry of a startup message sets, with their values.
+/// Returns the parameters that an entry of a startup message sets, with their values.
 pub fn assignments((name, value): &Entry) -> Vec<Entry> {
     match name.as_str() {
         "options" => startup_options(value),
@@ -145,7 +147,7 @@ pub fn assignments((name, value): &Entry) -> Vec<Entry> {
     }
 }
 
-/// `-c name=value` and `--name=value` of the startup packet's `options`, in which a backslash stands before a blank that belongs to a value.
+/// Parses `-c name=value` and `--name=value` in the startup packet's `options`. A backslash escapes a space within a value.
 fn startup_options(options: &str) -> Vec<(String, String)> {
     let mut words = vec![String::new()];
     let mut chars = options.chars();

@@ -3,31 +3,31 @@
 pub(crate) use quire_binder::names::{TEMP_ALIAS, TEMP_SCHEMA};
 use quire_types::SchemaId;
 
-/// What the planner calls every session's database, and what the first one is called.
+/// The name of the first database, which the planner also uses for every session's database.
 pub(crate) const DATABASE: &str = quire_types::FIRST_DATABASE.1;
 
-/// The extension that every database of PostgreSQL has from the start.
+/// The name of the extension that every PostgreSQL database has from the start.
 pub(crate) const PLPGSQL: &str = "plpgsql";
 
-/// Extensions that bring ways to index, which are definitions here.
+/// The names of the extensions that add ways to index, which in Quire are only definitions.
 pub(crate) const BTREE_GIN: &str = "btree_gin";
 pub(crate) const BTREE_GIST: &str = "btree_gist";
 pub(crate) const BLOOM: &str = "bloom";
-/// The extension that brings classes of operators for indexes of trigrams.
+/// The name of the extension with operator classes for trigram indexes.
 pub(crate) const PG_TRGM: &str = "pg_trgm";
-/// The extension of paths in trees, which has classes too.
+/// The name of the extension for paths in trees, which also has operator classes.
 pub(crate) const LTREE: &str = "ltree";
-/// An extension, and the trigger function that it brings.
+/// The name of the extension `moddatetime`, and of its trigger function.
 pub(crate) const MODDATETIME: &str = "moddatetime";
 
-/// An extension of which functions and types are built in.
+/// An extension whose functions and types are built into Quire.
 pub(crate) struct Extension {
     pub(crate) name: &'static str,
     pub(crate) version: &'static str,
     pub(crate) comment: &'static str,
 }
 
-/// New ones come last: their oids follow from their places.
+/// All built-in extensions. Add new ones at the end, since their oids follow from their positions.
 pub(crate) const EXTENSIONS: [Extension; 15] = [
     Extension { name: PLPGSQL, version: "1.0", comment: "PL/pgSQL procedural language" },
     Extension { name: "pgcrypto", version: "1.3", comment: "cryptographic functions" },
@@ -54,12 +54,12 @@ pub(crate) fn extension(name: &str) -> Option<&'static Extension> {
     EXTENSIONS.iter().find(|extension| extension.name == name)
 }
 
-/// Whose the system's own relations are: the first role's.
+/// The oid of the role that owns the system relations: the bootstrap role.
 pub(crate) const OWNER: u32 = quire_types::FIRST_ROLE.0.0;
 
 pub(crate) const PG_CATALOG: SchemaId = SchemaId(11);
 
 pub(crate) const INFORMATION_SCHEMA: SchemaId = SchemaId(13_960);
-/// The schemas that every database has. There is nothing in `pg_toast`.
+/// The system schemas that every database has. `pg_toast` is always empty.
 pub(crate) const SYSTEM_SCHEMAS: [(SchemaId, &str); 3] =
     [(SchemaId(99), "pg_toast"), (PG_CATALOG, "pg_catalog"), (INFORMATION_SCHEMA, "information_schema")];

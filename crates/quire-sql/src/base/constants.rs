@@ -12,10 +12,10 @@ use quire_values::{Field, Fields, TimeContext};
 
 use crate::SqlError;
 
-/// A longer number goes through the input function, which knows the limits of `numeric`.
+/// The longest numeric literal that is read without the input function, which knows the limits of `numeric`.
 const PLAIN_DIGITS_MAX: usize = 40;
 
-/// Reads the most common literals without an input function. `None` leaves the text, and its errors, to [`read`].
+/// Converts the most common literals to constants without an input function. Returns `None` if the text must go through [`read`].
 pub(crate) fn read_plain(text: &str, ty: Type) -> Option<Constant> {
     match ty.plain() {
         Type::TEXT | Type::VARCHAR | Type::BPCHAR | Type::UNKNOWN if !text.contains('\0') => Some(Constant::Text(text.into())),
@@ -34,7 +34,7 @@ fn is_plain_decimal(text: &str) -> bool {
     text.len() <= PLAIN_DIGITS_MAX && are_digits(whole) && are_digits(fraction) && (whole == "0" || !whole.starts_with('0'))
 }
 
-/// Reads a literal by its type's input function.
+/// Converts a literal to a constant with its type's input function.
 pub(crate) fn read(text: &str, ty: Type, catalog: &Arc<Catalog>, time_context: &TimeContext<'_>) -> Result<Constant, SqlError> {
     let held = ty.plain().sql_type(catalog);
     let held =
@@ -50,7 +50,7 @@ pub(crate) fn read(text: &str, ty: Type, catalog: &Arc<Catalog>, time_context: &
     Ok(of_value(&value, held, catalog))
 }
 
-/// The fields of the type say what the numbers in the text count.
+/// Parses an interval literal. The type's fields, such as DAY TO SECOND, decide what the numbers in the text mean.
 fn read_interval(text: &str, ty: Type) -> Result<Constant, SqlError> {
     const FIELDS: [Field; 6] = [Field::Year, Field::Month, Field::Day, Field::Hour, Field::Minute, Field::Second];
     let fields = ty.interval_fields().map(|(first, last)| Fields { first: FIELDS[first as usize], last: FIELDS[last as usize] });
@@ -71,11 +71,11 @@ pub(crate) fn is_transient(text: &str, held: SqlType) -> bool {
     }
 }
 
-/// The first value of an array as a constant.
+/// Converts the first value of an array to a constant of the bound tree.
 pub(crate) fn of_value(value: &ArrayRef, held: SqlType, catalog: &Arc<Catalog>) -> Constant {
     match value.data_type() {
         _ if value.is_null(0) => Constant::Null,
-        // A stored row has places for dropped attributes, and a literal has none.
+        // A stored composite value has slots for dropped attributes, and a literal has none.
         _ if matches!(held.element().unwrap_or(held), SqlType::Composite(_)) => {
             Constant::Text(quire_values::shown_text(value, 0, held, &TimeContext::unknown().with_types_of(catalog.clone())).into())
         }
@@ -94,7 +94,7 @@ pub(crate) fn of_value(value: &ArrayRef, held: SqlType, catalog: &Arc<Catalog>) 
     }
 }
 
-/// A constant as an array of one value. `time_context` has to know the users' types that the constant needs.
+/// Converts a constant to an array of one value. `time_context` must know the user-defined types that the constant needs.
 pub(crate) fn to_value(constant: &Constant, held: SqlType, time_context: &TimeContext<'_>) -> Result<ArrayRef, SqlError> {
     Ok(match constant {
         Constant::Null => arrow::array::new_null_array(&held.arrow(), 1),
@@ -104,7 +104,7 @@ pub(crate) fn to_value(constant: &Constant, held: SqlType, time_context: &TimeCo
     })
 }
 
-/// A constant's text as a session shows it.
+/// Formats a constant as text in a session's styles and time zone.
 pub(crate) fn show(constant: &Constant, ty: Type, catalog: &Arc<Catalog>, time_context: &TimeContext<'_>) -> Result<String, SqlError> {
     let held = ty.sql_type(catalog).unwrap_or(SqlType::Text);
     let value = to_value(constant, held, &TimeContext::unknown().with_types_of(catalog.clone()))?;

@@ -1,4 +1,4 @@
-//! Errors of the layers below, in Postgres' terms.
+//! Converts the errors of the storage client and the log's verdicts on commits to PostgreSQL's errors.
 
 use quire_client::ClientError;
 use quire_error::sqlstate;
@@ -6,7 +6,7 @@ use quire_types::{Outcome, TableDef};
 
 use crate::SqlError;
 
-/// Storage cannot be reached, or refused.
+/// Converts an error of the storage client to an SQL error.
 pub(crate) fn client_error(error: ClientError) -> SqlError {
     let message = error.to_string();
     match error {
@@ -25,14 +25,14 @@ pub(crate) fn client_error(error: ClientError) -> SqlError {
     }
 }
 
-/// With a large letter and a full stop.
+/// Capitalizes a text and ends it with a full stop.
 fn sentence(text: &str) -> String {
     let mut letters = text.chars();
     let first = letters.next().map(|first| first.to_uppercase().to_string()).unwrap_or_default();
     format!("{first}{}.", letters.as_str())
 }
 
-/// What the log said to a transaction that it did not commit.
+/// Converts the log's reason for not committing a transaction to an SQL error.
 pub(crate) fn outcome_error(outcome: &Outcome, tables: impl Fn(quire_types::TableId) -> Option<std::sync::Arc<TableDef>>) -> SqlError {
     let retry = "The transaction might succeed if retried.";
     let name = |id| tables(id).map_or_else(|| "?".to_string(), |t| t.name.clone());
@@ -67,7 +67,7 @@ pub(crate) fn outcome_error(outcome: &Outcome, tables: impl Fn(quire_types::Tabl
     }
 }
 
-/// True when a fresh snapshot may help.
+/// Whether an error is a serialization failure, so that a retry on a fresh snapshot may succeed.
 pub(crate) fn is_retryable(error: &SqlError) -> bool {
     error.code == sqlstate::SERIALIZATION_FAILURE
 }

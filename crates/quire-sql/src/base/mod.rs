@@ -1,4 +1,4 @@
-//! Errors, settings, cancelling, and the types of what a statement gives. Uses no other room.
+//! The types of results and parameters, constants, passwords, and storage's errors. Uses no other folder.
 
 pub(crate) mod builtin;
 pub(crate) mod constants;

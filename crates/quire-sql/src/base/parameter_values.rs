@@ -7,12 +7,12 @@ use crate::base::row_value::RowValue;
 use crate::base::wire_type::WireType;
 
 impl WireType {
-    /// A value from its text.
+    /// Parses a parameter's text without Arrow. Returns `None` if the type's input function is needed.
     pub fn read_plain_text(self, text: &str) -> Option<RowValue> {
         RowValue::parse_plain(text, self.stored())
     }
 
-    /// A value from its binary form, in which a text is UTF-8.
+    /// Decodes a parameter's binary form without Arrow, with text in UTF-8. Returns `None` if the type's input function is needed.
     pub fn read_plain_binary(self, bytes: &[u8]) -> Option<RowValue> {
         Some(match self.stored() {
             SqlType::Int2 => RowValue::Int(i16::from_be_bytes(bytes.try_into().ok()?).into()),
@@ -24,14 +24,14 @@ impl WireType {
         })
     }
 
-    /// The one value that an input function has read. A `regclass` and its kind may still be a name.
+    /// Converts the one-row result of an input function to a row value. A value of `regclass` or a similar type may still be a name.
     pub fn value_of(self, array: &ArrayRef) -> RowValue {
         let is_name = names_objects(self.stored()) && array.data_type().is_string();
         RowValue::from_array(array, 0, if is_name { SqlType::Text } else { self.stored() })
     }
 }
 
-/// Whether a type is `regclass` or of its kind, or an array of such a type.
+/// Whether a type is an object identifier type such as `regclass`, or an array of one.
 pub(crate) fn names_objects(ty: SqlType) -> bool {
     matches!(ty.element().unwrap_or(ty), SqlType::Reg(_))
 }

@@ -1,4 +1,4 @@
-//! What is kept of a password: PostgreSQL's verifier of SCRAM-SHA-256 (RFC 5802 and 7677), with which nobody can log in.
+//! Password storage: PostgreSQL's SCRAM-SHA-256 verifier (RFC 5802 and 7677), which is not enough to log in.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -7,28 +7,28 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quire_kit::random;
 use ring::{digest, hmac, pbkdf2};
 
-/// What a verifier begins with.
+/// The prefix of a SCRAM verifier's text form.
 const PREFIX: &str = "SCRAM-SHA-256$";
-/// As PostgreSQL: each costs a client time, and one who guesses passwords, too.
+/// The number of PBKDF2 iterations for new passwords, as in PostgreSQL. Each costs time for a client and for an attacker who guesses.
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(4096).expect("4096 is not 0");
 const SALT_BYTES: usize = 16;
 
-/// What SHA-256 gives.
+/// A SHA-256 digest, used as a key in SCRAM.
 pub type Key = [u8; digest::SHA256_OUTPUT_LEN];
 
-/// What is known of a password: enough to tell whether a client has it.
+/// A SCRAM-SHA-256 verifier: enough to check that a client knows a password, without storing the password.
 pub struct Verifier {
-    /// How often the password is hashed.
+    /// The number of times that the password is hashed.
     pub iterations: NonZeroU32,
-    /// What it is hashed with.
+    /// The salt with which the password is hashed.
     pub salt: Vec<u8>,
-    /// What a client's proof is checked by.
+    /// The key against which a client's proof is checked.
     pub stored_key: Key,
-    /// What the server proves itself with.
+    /// The key with which the server proves itself to the client.
     pub server_key: Key,
 }
 
-/// Nothing of it belongs into a log.
+/// Prints no fields, since a verifier must not appear in logs.
 impl fmt::Debug for Verifier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Verifier")
@@ -36,7 +36,7 @@ impl fmt::Debug for Verifier {
 }
 
 impl Verifier {
-    /// Of a password, or of the text of a verifier.
+    /// Creates a verifier from a plain password with a random salt, or parses the text of an existing verifier.
     pub fn of(secret: &[u8]) -> Result<Verifier, String> {
         if secret.is_empty() {
             return Err("the password is empty".into());
@@ -50,7 +50,7 @@ impl Verifier {
         Ok(Verifier::derive(secret, salt, ITERATIONS))
     }
 
-    /// `SCRAM-SHA-256$iterations:salt$StoredKey:ServerKey`, as in PostgreSQL's `pg_authid`.
+    /// Parses `SCRAM-SHA-256$iterations:salt$StoredKey:ServerKey`, as in PostgreSQL's `pg_authid`.
     pub fn parse(text: &str) -> Option<Verifier> {
         let (iterations, rest) = text.strip_prefix(PREFIX)?.split_once(':')?;
         let (salt, keys) = rest.split_once('$')?;
@@ -64,13 +64,13 @@ impl Verifier {
         })
     }
 
-    /// The text that [`Verifier::parse`] reads.
+    /// Formats the verifier as the text that [`Verifier::parse`] reads.
     pub fn text(&self) -> String {
         let [salt, stored, server] = [self.salt.as_slice(), &self.stored_key, &self.server_key].map(|bytes| BASE64_STANDARD.encode(bytes));
         format!("{PREFIX}{}:{salt}${stored}:{server}", self.iterations)
     }
 
-    /// Of a password, hashed so often with this salt.
+    /// Derives the verifier of a password with the given salt and number of iterations.
     pub fn derive(password: &[u8], salt: Vec<u8>, iterations: NonZeroU32) -> Verifier {
         // What cannot be normalized is taken as it is, as by PostgreSQL and its clients.
         let normal = std::str::from_utf8(password).ok().and_then(|text| stringprep::saslprep(text).ok());
@@ -80,7 +80,8 @@ impl Verifier {
         Verifier { iterations, salt, stored_key: hash(&sign(&salted, b"Client Key")), server_key: sign(&salted, b"Server Key") }
     }
 
-    /// What a role that does not exist is asked with, so that it looks as if it did: its salt is the same each time. No password fits.
+    /// Returns a mock verifier for a role that does not exist, so that it appears to exist: its salt is the same each time. No password
+    /// matches it.
     pub fn mock(&self, role: &str) -> Verifier {
         let secret = sign(&self.server_key, b"salts of roles that do not exist");
         let mut salt = vec![0; self.salt.len()];
@@ -89,14 +90,14 @@ impl Verifier {
     }
 }
 
-/// SHA-256.
+/// Returns the SHA-256 digest of some bytes.
 pub fn hash(bytes: &[u8]) -> Key {
     let mut key: Key = [0; _];
     key.copy_from_slice(digest::digest(&digest::SHA256, bytes).as_ref());
     key
 }
 
-/// HMAC-SHA-256.
+/// Returns the HMAC-SHA-256 of a text.
 pub fn sign(key: &[u8], text: &[u8]) -> Key {
     let mut signature: Key = [0; _];
     signature.copy_from_slice(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text).as_ref());

@@ -1,4 +1,4 @@
-//! What a statement gives: rows with their columns, notices, data for the client.
+//! The results of statements: rows with their columns, and the output of COPY.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -18,25 +18,24 @@ use crate::base::row_value::RowValue;
 use crate::base::value_rows::ValueRows;
 use crate::base::wire_type::WireType;
 
-/// What is said of a prepared statement that would now give other columns.
+/// The error message for a prepared statement whose result columns would now differ.
 pub const CHANGED_RESULT: &str = "cached plan must not change result type";
 
 /// One column of a result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OutputColumn {
-    /// Its name as Postgres would name it.
+    /// The column's name, as PostgreSQL would choose it.
     pub name: String,
-    /// Its type.
     pub ty: WireType,
-    /// oid of the table it comes from, 0 when it is computed.
+    /// The oid of the table that the column comes from, or 0 if it is computed.
     pub table_oid: u32,
-    /// Its number in that table from 1, or 0.
+    /// The column's number in its source table, counting from 1, or 0 if it is computed.
     pub column_number: i16,
-    /// Its collation, unless that is the database's.
+    /// The column's collation, or `None` for the database's default.
     pub collation: Option<quire_types::Collation>,
 }
 
-/// What clients are told of a result's columns. As in PostgreSQL, a domain appears as its base type.
+/// Describes a result's columns for clients. As in PostgreSQL, a domain appears as its base type.
 pub(crate) fn output_columns(columns: &[Column], catalog: &Catalog) -> Arc<Vec<OutputColumn>> {
     let output = |column: &Column| {
         let (table_oid, column_number) = column.origin.unwrap_or_default();
@@ -47,13 +46,14 @@ pub(crate) fn output_columns(columns: &[Column], catalog: &Catalog) -> Arc<Vec<O
 }
 
 impl OutputColumn {
-    /// Whether values of `regclass` or its kind may be in it.
+    /// Whether the column may contain values of an object identifier type such as `regclass`.
     pub(crate) fn may_name_objects(&self) -> bool {
         let ty = self.ty.stored();
         matches!(ty.element().unwrap_or(ty), SqlType::Reg(_) | SqlType::Composite(_))
     }
 
-    /// Its values as a format wants them: those of `regclass` and its kind are names in text, and oids in binary.
+    /// Converts a column's values for the text or binary format: values of `regclass` and similar types are names in text, and oids in
+    /// binary.
     fn in_format(&self, values: &ArrayRef, is_binary: bool, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
         let (ty, is_named) = (self.ty.stored(), values.data_type().is_string());
         let field = |ty: SqlType| ty.field("", true).with_data_type(values.data_type().clone());
@@ -76,25 +76,24 @@ impl OutputColumn {
     }
 }
 
-/// A result with rows.
+/// A statement's result as a stream of row batches.
 pub struct Rows {
-    /// Columns; batches of the stream have exactly these, converted to the Arrow types that [`WireType`] documents.
+    /// The result's columns. The stream's batches have exactly these, in the Arrow types that [`WireType`] documents.
     pub columns: Arc<Vec<OutputColumn>>,
-    /// How values are written where the client wants text.
+    /// The styles in which values are printed in the text format.
     pub style: Style,
-    /// The rows. Ends with an error when the statement fails or is cancelled; tell the session by [`crate::session::connection::Session::fail`].
+    /// The result's rows. The stream ends with an error when the statement fails or is cancelled; report that with
+    /// [`crate::session::connection::Session::fail`].
     pub stream: BoxStream<'static, Result<RecordBatch, SqlError>>,
-    /// First word of the command tag; the door appends the number of rows: `SELECT 5`, `INSERT 0 5`, `FETCH 5`. For tags without a
-    /// count (`SHOW`, `EXPLAIN`) see `counted`.
+    /// The beginning of the command tag. quire-pg appends the number of rows if `counted`: `SELECT 5`, `INSERT 0 5`, `FETCH 5`, but `SHOW`.
     pub tag: &'static str,
-    /// Whether the tag carries the number of rows.
+    /// Whether the command tag includes the number of rows.
     pub counted: bool,
     pub(crate) run: Run,
 }
 
-/// A result whose rows are all there.
+/// A statement's result whose rows are all in memory as values.
 pub struct ValueResult {
-    /// Columns.
     pub columns: Arc<Vec<OutputColumn>>,
     pub(crate) rows: ValueRows,
     /// First word of the command tag. The number of rows follows it.
@@ -108,26 +107,26 @@ impl ValueResult {
     }
 }
 
-/// How a result's rows come.
+/// How the rows of a streamed result are delivered.
 #[derive(Default)]
 pub(crate) struct Run {
-    /// They are there, and few: to write them out takes no time.
+    /// Whether the rows are already computed and so few that serializing them takes negligible time.
     pub(crate) is_at_hand: bool,
-    /// From a BINARY cursor.
+    /// Whether the rows come from a BINARY cursor.
     pub(crate) is_binary: bool,
-    /// Who knows the names of things, if a column may need them.
+    /// The context that converts between oids and object names, if a column may need that.
     pub(crate) time_context: Option<Box<TimeContext<'static>>>,
-    /// Of the statement that gives them.
+    /// The lifetime of the statement that produces the rows, through which it is cancelled.
     pub(crate) lifetime: Option<Lifetime>,
 }
 
 impl Rows {
-    /// Whether they go in binary to a client that has not said how it wants them.
+    /// Whether the rows are sent in binary when the client has not chosen a format, as from a BINARY cursor.
     pub fn is_binary(&self) -> bool {
         self.run.is_binary
     }
 
-    /// The same rows for one who writes each column in binary, or else in text.
+    /// Converts the rows for output in which each column is binary or text, as `are_binary` says.
     pub fn in_formats(mut self, are_binary: &[bool]) -> Rows {
         let Some(time_context) = self.run.time_context.take() else { return self };
         let (columns, are_binary) = (self.columns.clone(), are_binary.to_vec());
@@ -140,8 +139,8 @@ impl Rows {
         Rows { stream: self.stream.map(move |batch| batch.and_then(&converted)).boxed(), ..self }
     }
 
-    /// What `make` makes of the rows, and it does so where statements run. Ends with 57014 when the statement is stopped, whether or not it
-    /// takes notice.
+    /// Transforms the stream of rows with `make`, on the threads that run statements. The result ends with 57014 when the statement is
+    /// cancelled, whether or not the statement notices.
     pub fn made_into<T: Send + 'static>(
         self,
         make: impl FnOnce(BoxStream<'static, Result<RecordBatch, SqlError>>) -> BoxStream<'static, Result<T, SqlError>>,
@@ -155,13 +154,13 @@ impl Rows {
     }
 }
 
-/// COPY TO STDOUT.
+/// The result of COPY TO STDOUT: a stream of CopyData messages.
 pub struct CopyOut {
-    /// True for the binary format.
+    /// Whether the data is in a binary format.
     pub binary: bool,
-    /// Columns.
+    /// The number of columns that are copied.
     pub columns: usize,
-    /// Header and trailer included.
+    /// The data in parts, including header and trailer.
     pub stream: BoxStream<'static, Result<CopyPart, SqlError>>,
     /// Rows sent so far; after the stream's end, the number in the tag `COPY n`.
     pub rows: Arc<AtomicU64>,

@@ -11,23 +11,23 @@ use crate::base::result::{OutputColumn, ValueResult};
 use crate::base::row_value::RowValue;
 use crate::base::wire_values::as_shown;
 
-/// So many bytes are read or written in some ten microseconds.
+/// The most bytes of values that count as small: they are read or written in some ten microseconds.
 const SMALL_BYTES_MAX: usize = 64 << 10;
 
-/// Whether values are few and short enough for the threads that serve.
+/// Whether values are small enough to be processed on the threads that serve connections.
 pub(crate) fn are_small(values: &[RowValue]) -> bool {
     let bytes = |value: &RowValue| size_of::<i64>() + value.heap_bytes();
     values.iter().map(bytes).sum::<usize>() <= SMALL_BYTES_MAX
 }
 
 impl ValueResult {
-    /// Whether a [`RowPrinter`] can write the columns: it knows no catalog.
+    /// Whether a [`RowPrinter`], which has no catalog, can write all columns of the result.
     pub(crate) fn is_printable(&self) -> bool {
         !self.columns.iter().any(|column| matches!(column.ty.stored(), SqlType::Array(_) | SqlType::Composite(_) | SqlType::Reg(_)))
     }
 }
 
-/// The columns of a result, and how the client wants them.
+/// Serializes the rows of a small result in the text or binary format that the client wants for each column.
 pub struct RowPrinter<'a> {
     pub(crate) columns: &'a [OutputColumn],
     pub(crate) are_binary: &'a [bool],
@@ -35,7 +35,7 @@ pub struct RowPrinter<'a> {
 }
 
 impl RowPrinter<'_> {
-    /// Appends the values of a row, each behind its length.
+    /// Appends the values of a row to `out`, each preceded by its length.
     pub fn write(&self, row: &[RowValue], out: &mut Vec<u8>) -> Result<(), SqlError> {
         for ((value, column), is_binary) in row.iter().zip(self.columns).zip(self.are_binary) {
             out.extend_from_slice(&(-1_i32).to_be_bytes());

@@ -1,3 +1,3 @@
-//! One value of a row, outside of any array. It is defined beside the kernels that compute with it.
+//! A single value of a row, outside of any array. quire-values defines it.
 
 pub use quire_values::RowValue;

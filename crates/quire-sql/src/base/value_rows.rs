@@ -2,7 +2,7 @@
 
 use crate::base::row_value::RowValue;
 
-/// Rows of equal width. The width may be 0.
+/// Rows of values, all of equal width, in one allocation. The width may be 0.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ValueRows {
     values: Vec<RowValue>,
@@ -11,7 +11,7 @@ pub(crate) struct ValueRows {
 }
 
 impl ValueRows {
-    /// No rows yet.
+    /// Creates an empty list of rows of `width` values each.
     #[inline]
     pub(crate) fn new(width: usize) -> ValueRows {
         ValueRows { values: vec![], width, len: 0 }
@@ -35,7 +35,7 @@ impl ValueRows {
         &self.values[at * self.width..][..self.width]
     }
 
-    /// The row at a position, to change it.
+    /// Returns the row at a position, for modification.
     #[inline]
     pub(crate) fn row_mut(&mut self, at: usize) -> &mut [RowValue] {
         &mut self.values[at * self.width..][..self.width]

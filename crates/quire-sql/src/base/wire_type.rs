@@ -1,22 +1,22 @@
-//! The types of result columns and parameters, as clients are told them.
+//! The types of result columns and parameters, as they are reported to clients.
 
 use quire_binder::Type;
 use quire_types::{Catalog, SqlType};
 
 /// Types that have four bytes on the wire, as `oid` has.
 const LIKE_OID: [Type; 2] = [Type::XID, Type::CID];
-/// Quire holds these types as texts and lacks their binary formats, so clients are told `text`.
+/// The types that are reported to clients as `text`, because Quire stores them as text and lacks their binary formats.
 const ANNOUNCED_AS_TEXT: [Type; 3] = [Type::PG_LSN, Type::PG_SNAPSHOT, Type::TXID_SNAPSHOT];
 
 /// The type of a result column or parameter.
 ///
-/// The Arrow column has exactly the type of [`WireType::stored`], with two exceptions. Rows in a result are structs, whose fields carry
-/// their SQL types. A `regclass` and its kind may be a name.
+/// The Arrow column has exactly the type of [`WireType::stored`], with two exceptions. Composite values in a result are structs, whose
+/// fields carry their SQL types. A value of `regclass` or a similar type may be a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct WireType {
-    /// The type that the binder knows.
+    /// The type as the binder has resolved it.
     pub(crate) bound: Type,
-    /// The oid that clients are told.
+    /// The type oid that is reported to clients.
     pub oid: u32,
     /// The oid in the header of a binary array; 0 if the type is no array.
     pub element_oid: u32,
@@ -39,18 +39,18 @@ impl WireType {
         WireType { bound: ty, oid: ty.oid, element_oid: element.map_or(0, |element| element.oid), stored }
     }
 
-    /// The type of the values in a table's column.
+    /// Returns the wire type for the values of a table column of the type `stored`.
     pub fn of(stored: SqlType) -> WireType {
         let bound = Type::of(stored);
         WireType { bound, oid: bound.oid, element_oid: stored.element().map_or(0, quire_values::oid_of), stored }
     }
 
-    /// How the values are held.
+    /// Returns the SQL type in which the values are represented.
     pub fn stored(self) -> SqlType {
         self.stored
     }
 
-    /// PostgreSQL's `typmod`.
+    /// Returns the type modifier, PostgreSQL's `typmod`.
     pub fn modifier(self) -> i32 {
         if self.bound.is(Type::RECORD) || self.element_oid == Type::RECORD.oid { -1 } else { self.bound.modifier }
     }

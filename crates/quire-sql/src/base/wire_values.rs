@@ -24,12 +24,12 @@ pub(crate) fn to_wire(batch: &RecordBatch, columns: &[OutputColumn], time_contex
     RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), arrays, &options).map_err(|e| SqlError::internal(e.to_string()))
 }
 
-/// One column of a result. Rows become structs, and a `timestamptz` gets the zone of `time_context`.
+/// Converts one column of a result for output. Composite values become structs, and a `timestamptz` gets the zone of `time_context`.
 pub(crate) fn as_shown(array: &ArrayRef, ty: SqlType, time_context: &TimeContext<'_>) -> Result<ArrayRef, SqlError> {
     let scalar = ty.element().unwrap_or(ty);
     match scalar {
         _ if *array.data_type() == DataType::Null => return as_shown(&new_null_array(&ty.arrow(), array.len()), ty, time_context),
-        // Nobody knows the fields of such a row.
+        // The fields of such a row are unknown.
         SqlType::Composite(TypeId::RECORD) if *array.data_type() == ty.arrow() => return Ok(array.clone()),
         // The binary format names the domains of attributes, which only a row that is read from its stored text knows.
         SqlType::Composite(id) if id.is_defined() => {
@@ -54,7 +54,7 @@ pub(crate) fn as_shown(array: &ArrayRef, ty: SqlType, time_context: &TimeContext
     Ok(Arc::new(ListArray::try_new(field, offsets, items, nulls).map_err(cast_error)?))
 }
 
-/// Values of a type as a table's column would hold them. Anonymous rows stay structs.
+/// Converts values to the representation that a table's column of their type would have. Anonymous records stay structs.
 pub(crate) fn as_stored(array: &ArrayRef, ty: SqlType, time_context: &TimeContext<'_>) -> Result<ArrayRef, SqlError> {
     if *array.data_type() == ty.arrow() || ty.element().unwrap_or(ty) == SqlType::Composite(TypeId::RECORD) {
         return Ok(array.clone());
@@ -62,7 +62,7 @@ pub(crate) fn as_stored(array: &ArrayRef, ty: SqlType, time_context: &TimeContex
     Ok(quire_values::coerce(array.clone(), &field_of(array, ty), &ColumnDef::new(ColumnId(0), "value", ty), "", time_context)?)
 }
 
-/// The field of values that have this SQL type, whatever their representation.
+/// Returns an Arrow field that has the SQL type `ty` and the array's actual data type.
 pub(crate) fn field_of(array: &ArrayRef, ty: SqlType) -> Field {
     ty.field("", true).with_data_type(array.data_type().clone())
 }

@@ -8,7 +8,7 @@ use quire_types::{Catalog, FunctionBody, FunctionDef, SchemaId, TableId, ViewDef
 use crate::names::materialized_views::{owner, query_of, relation_of};
 use crate::names::sequence_defaults::sequences_of;
 
-/// Views that read the relation themselves.
+/// Returns the views that read a relation directly.
 pub(crate) fn direct_views(catalog: &Catalog, of: TableId) -> Vec<Arc<ViewDef>> {
     catalog.views.values().filter(|v| v.reads.iter().any(|r| r.id == of)).cloned().collect()
 }
@@ -43,7 +43,7 @@ pub(crate) fn dependent_views(catalog: &Catalog, of: &BTreeSet<TableId>) -> Vec<
     }
 }
 
-/// What is to be dropped: one thing by its name, several as PostgreSQL calls them.
+/// Describes the objects of a DROP for a message: one by its kind and name, several as `desired object(s)`.
 pub(crate) fn described_all(catalog: &Catalog, path: &[String], ids: impl IntoIterator<Item = TableId>) -> String {
     let mut ids = ids.into_iter();
     match (ids.next(), ids.next()) {
@@ -52,7 +52,7 @@ pub(crate) fn described_all(catalog: &Catalog, path: &[String], ids: impl IntoIt
     }
 }
 
-/// `table item`, `view shop.names`: as messages name it, with the schema when it is not searched.
+/// Describes a relation for a message, as in `table item` or `view shop.names`. The schema is shown if it is not in the search path.
 pub(crate) fn described(catalog: &Catalog, path: &[String], id: TableId) -> String {
     let named = |kind: &str, schema: SchemaId, name: &str| {
         let schema = catalog.schemas.get(&schema).map(|s| s.name.clone()).unwrap_or_default();

@@ -6,7 +6,7 @@ use quire_values::sql_type_of_oid;
 
 const TYPES: [SqlType; 5] = [SqlType::Citext, SqlType::Hstore, SqlType::Ltree, SqlType::Lquery, SqlType::Ltxtquery];
 
-/// The extension that brings a type or its elements.
+/// Returns the extension that provides a type or its element type, if any.
 pub(crate) fn extension_of(ty: SqlType) -> Option<&'static str> {
     Type::of(ty).extension()
 }
@@ -27,7 +27,7 @@ pub(crate) fn of_type(catalog: &Catalog, ty: SqlType) -> Option<(SqlType, Schema
     Some((known, catalog.extension(extension_of(known)?)?))
 }
 
-/// Whether the search path finds the type of an extension; `None` for other types.
+/// Whether the search path finds the extension's type with this oid; `None` for other types.
 pub(crate) fn is_visible(catalog: &Catalog, path: &[String], oid: i64) -> Option<bool> {
     let (_, place) = of_type(catalog, sql_type_of_oid(u32::try_from(oid).ok()?)?)?;
     Some(path.iter().filter_map(|schema| catalog.schema_by_name(schema)).any(|schema| schema.id == place))

@@ -16,10 +16,10 @@ use crate::SqlError;
 use crate::names::function_calls;
 use crate::names::resolver::Resolver;
 
-/// Declarations name these types by their oids, although columns can have them too.
+/// The types that function declarations store by oid, although columns can have them too.
 const BY_OID: [Type; 3] = [Type::VOID, Type::NAME, Type::OID];
 
-/// What a function's declaration means by a type. 42704.
+/// Resolves a type in a function's declaration. Fails with 42704 for an unknown type.
 pub(crate) fn function_type(syntax: &TypeSyntax, resolver: &Resolver<'_>) -> Result<FunctionType, SqlError> {
     let ty = match &syntax.ty {
         NamedType::OfColumn(name) => type_of_column(name, resolver)?,
@@ -28,7 +28,7 @@ pub(crate) fn function_type(syntax: &TypeSyntax, resolver: &Resolver<'_>) -> Res
     Ok(declared_as(ty, resolver.catalog))
 }
 
-/// A type as the catalog has it for a function, which knows no modifiers.
+/// Converts a type to the form in which the catalog stores it for a function, without modifiers.
 fn declared_as(ty: Type, catalog: &Catalog) -> FunctionType {
     let Some(held) = ty.base(catalog).plain().sql_type(catalog) else { return FunctionType::System(ty.oid) };
     let is_held_as_itself = Type::of(held).is(ty) || !ty.is_builtin() || ty.is(Type::BPCHAR_ARRAY);
@@ -39,19 +39,19 @@ fn declared_as(ty: Type, catalog: &Catalog) -> FunctionType {
     }
 }
 
-/// Whether a function came with a range: it makes values of it or of its multirange.
+/// Whether a function is a constructor that was created with a range type, for the range or its multirange.
 pub(crate) fn makes_ranges(function: &FunctionDef) -> bool {
     let FunctionBody::Text(body) = &function.body else { return false };
     let is_constructor = RANGE_CONSTRUCTORS.contains(&body.as_str()) || MULTIRANGE_CONSTRUCTORS.contains(&body.as_str());
     function.language == "internal" && is_constructor
 }
 
-/// A type without its length or digits.
+/// Returns a type without its length or precision.
 pub(crate) fn without_length(ty: SqlType) -> SqlType {
     Type::of(ty).plain().sql_type(&NO_DEFINITIONS).filter(|_| Type::of(ty).is_builtin()).unwrap_or(ty)
 }
 
-/// `t.a%TYPE`
+/// Resolves `t.a%TYPE` to the type of that column.
 pub(crate) fn type_of_column(name: &ObjectName, resolver: &Resolver<'_>) -> Result<Type, SqlError> {
     let mut relation = name.clone();
     let column = relation.0.pop().and_then(|part| part.as_ident().map(fold)).unwrap_or_default();
@@ -64,14 +64,14 @@ pub(crate) fn type_of_column(name: &ObjectName, resolver: &Resolver<'_>) -> Resu
     found.ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{column}\" of relation \"{shown}\" does not exist")))
 }
 
-/// `t%ROWTYPE`
+/// Resolves `t%ROWTYPE` to the row type of that relation or composite type.
 pub(crate) fn type_of_rows(name: &ObjectName, resolver: &Resolver<'_>) -> Result<Type, SqlError> {
     let relation = resolver.find_table(name)?.map(|table| table.id).or(resolver.find_view(name)?.map(|view| view.id));
     let id = relation.map(TypeId::of_rows).or(resolver.find_type(name)?.map(|ty| ty.id));
     id.map(|id| Type::new(id.0)).ok_or_else(|| resolver.missing(name))
 }
 
-/// How values of a declared type are held.
+/// Returns the SQL type in which values of a function's declared type are represented.
 pub(crate) fn value_type(ty: FunctionType) -> SqlType {
     match ty {
         FunctionType::Value(ty, _) => ty,
@@ -79,10 +79,10 @@ pub(crate) fn value_type(ty: FunctionType) -> SqlType {
     }
 }
 
-/// Suffices for built-in types.
+/// An empty catalog, which is enough to resolve built-in types.
 static NO_DEFINITIONS: LazyLock<Catalog> = LazyLock::new(Catalog::default);
 
-/// The name of a type that only a call decides: `"any"`, `anyelement` and their kind.
+/// Returns the name of a polymorphic type such as `"any"` or `anyelement`, or `None` for other types.
 fn polymorphic_name(ty: FunctionType) -> Option<&'static str> {
     let FunctionType::System(oid) = ty else { return None };
     type_info(oid).map(|info| info.name).filter(|name| name.starts_with("any"))
@@ -92,7 +92,7 @@ pub(crate) fn is_polymorphic(ty: FunctionType) -> bool {
     polymorphic_name(ty).is_some()
 }
 
-/// 42P13 for a result whose type no argument decides.
+/// Fails with 42P13 if a function has a polymorphic result whose type no argument determines.
 pub(crate) fn check_result(function: &FunctionDef) -> Result<(), SqlError> {
     let results = function.results().map(|result| result.ty).chain([function.returns]);
     for name in results.filter_map(polymorphic_name).filter(|name| *name != "any") {
@@ -114,7 +114,7 @@ pub(crate) fn check_result(function: &FunctionDef) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// A function with the types of a call in the places of its polymorphic types. `columns` are those of its OUT arguments, if it
+/// Returns a function with its polymorphic types replaced by the types of a call. `columns` are the types of its OUT arguments, if it
 /// returns a record.
 pub(crate) fn instantiated(
     function: &Arc<FunctionDef>,
@@ -152,14 +152,14 @@ pub(crate) fn shown_type(catalog: &Catalog, path: &[String], ty: FunctionType) -
     Type::of_function(ty).visible_name(catalog, path)
 }
 
-/// `f(integer, text)`
+/// Formats a function's name and argument types for messages, as in `f(integer,text)`.
 pub(crate) fn signature(catalog: &Catalog, path: &[String], function: &FunctionDef) -> String {
     let types: Vec<String> = function.given().map(|argument| shown_type(catalog, path, argument.ty)).collect();
     format!("{}({})", function_calls::shown_name(catalog, path, function), types.join(","))
 }
 
 impl Resolver<'_> {
-    /// Functions of that name in the first schema that has some which `passes`.
+    /// Returns the functions with this name that satisfy `passes`, from the first schema that has any.
     pub(crate) fn functions(&self, name: &ObjectName, passes: impl Fn(&FunctionDef) -> bool) -> Result<Vec<Arc<FunctionDef>>, SqlError> {
         if self.catalog.functions.0.is_empty() {
             return Ok(vec![]);
@@ -172,7 +172,7 @@ impl Resolver<'_> {
         Ok(self.schemas(schema.as_deref()).iter().find_map(of_schema).unwrap_or_default())
     }
 
-    /// The routine that a statement names, if there is one. 42725 for one of several, 42809 for one of another kind.
+    /// Finds the routine that a statement names. Fails with 42725 if several match, and with 42809 if it is of another kind.
     pub(crate) fn find_routine(&self, routine: &RoutineName) -> Result<Option<Arc<FunctionDef>>, SqlError> {
         let Some(arguments) = &routine.arguments else {
             let found = self.functions(&routine.name, |function| is_of(routine.kind, function))?;
@@ -193,7 +193,7 @@ impl Resolver<'_> {
         let signature = types(false)?;
         let mut found = self.functions(&routine.name, |function| function.signature() == signature)?;
         if found.is_empty() {
-            // Of a procedure the OUT ones may be listed, too.
+            // A procedure's OUT arguments may be listed too.
             let all = types(true)?;
             let listed = |function: &FunctionDef| function.arguments.iter().map(|argument| argument.ty).eq(all.iter().copied());
             found = self.functions(&routine.name, |function| function.is_procedure() && listed(function))?;
@@ -217,7 +217,7 @@ fn is_of(kind: RoutineKind, function: &FunctionDef) -> bool {
     }
 }
 
-/// A routine as a statement names it: `f(integer, text)`.
+/// Formats a routine as a statement has named it, as in `f(integer, text)`.
 pub(crate) fn signature_of(resolver: &Resolver<'_>, routine: &RoutineName) -> Result<String, SqlError> {
     let name = match split(&routine.name)? {
         (Some(schema), name) => format!("{schema}.{name}"),
@@ -228,7 +228,7 @@ pub(crate) fn signature_of(resolver: &Resolver<'_>, routine: &RoutineName) -> Re
     Ok(format!("{name}({})", types.collect::<Result<Vec<_>, SqlError>>()?.join(", ")))
 }
 
-/// 42883; 0A000 for one of PostgreSQL's own.
+/// Builds the error for a routine that was not found: 42883, or 0A000 if it is a built-in one.
 pub(crate) fn missing_routine(resolver: &Resolver<'_>, routine: &RoutineName) -> SqlError {
     let kind = routine.kind.name();
     let is_builtin = |(schema, name): &(Option<String>, String)| {

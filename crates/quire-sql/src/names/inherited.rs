@@ -1,16 +1,16 @@
-//! Columns, constraints and indexes that tables have in common with those above them. A partition's are found by what they say: nothing else
-//! ties them together, so that nothing can come apart.
+//! Matches the columns, constraints and indexes that tables share with their parents. A partition's are matched by content: no stored link
+//! ties them together, so none can become stale.
 
 use std::sync::Arc;
 
 use quire_types::{Catalog, ColumnId, ConstraintDef, ConstraintKind, IndexForm, TableDef, TableId};
 
-/// Columns of a table as another has them, which has columns of the same names.
+/// Maps columns of the table `from` to the columns with the same names in the table `to`.
 pub(crate) fn columns_in(columns: &[ColumnId], from: &TableDef, to: &TableDef) -> Option<Vec<ColumnId>> {
     columns.iter().map(|id| Some(to.columns[to.column_index(&from.column(*id)?.name)?].id)).collect()
 }
 
-/// What a constraint of a table says, of the columns of another.
+/// Translates a constraint of the table `from` to the columns with the same names in the table `to`.
 pub(crate) fn kind_in(kind: &ConstraintKind, from: &TableDef, to: &TableDef) -> Option<ConstraintKind> {
     let mapped = |columns: &[ColumnId]| columns_in(columns, from, to);
     Some(match kind {
@@ -35,7 +35,7 @@ pub(crate) fn kind_in(kind: &ConstraintKind, from: &TableDef, to: &TableDef) -> 
     })
 }
 
-/// For each constraint and index of a table the one that a child has for it, by ordinals.
+/// Returns, for each constraint and index of a table, the ordinal of the matching one in a child.
 pub(crate) fn constraints_below(table: &TableDef, child: &TableDef) -> Vec<Option<usize>> {
     let mut taken = vec![false; child.constraints.len()];
     let mut find = |constraint: &ConstraintDef| {
@@ -53,7 +53,7 @@ pub(crate) fn constraints_below(table: &TableDef, child: &TableDef) -> Vec<Optio
     table.constraints.iter().map(&mut find).collect()
 }
 
-/// The constraint or index that a table somewhere below has for one of a table above.
+/// Returns the ordinal of the constraint or index in a descendant partition that matches a table's constraint `ordinal`.
 pub(crate) fn constraint_below(catalog: &Catalog, table: &TableDef, ordinal: usize, below: &Arc<TableDef>) -> Option<usize> {
     if table.id == below.id {
         return Some(ordinal);
@@ -63,14 +63,14 @@ pub(crate) fn constraint_below(catalog: &Catalog, table: &TableDef, ordinal: usi
     constraints_below(parent, below).get(own).copied().flatten()
 }
 
-/// The constraint or index of the table above for which a partition has one, with that table.
+/// Returns a partition's parent, and the ordinal of the parent's constraint or index that matches the partition's `ordinal`.
 pub(crate) fn constraint_above<'a>(catalog: &'a Catalog, table: &'a TableDef, ordinal: usize) -> Option<(&'a Arc<TableDef>, usize)> {
     let parent = catalog.parents(table).next().filter(|_| table.is_partition())?;
     let above = constraints_below(parent, table).iter().position(|below| *below == Some(ordinal))?;
     Some((parent, above))
 }
 
-/// The tables that hold the rows of a table, each with what certain columns are there.
+/// Returns the tables that store a table's rows, itself or its partitions, each with its ids for the given columns.
 pub(crate) fn holders(catalog: &Catalog, table: &Arc<TableDef>, columns: &[ColumnId]) -> Vec<(Arc<TableDef>, Vec<ColumnId>)> {
     if !table.is_partitioned() {
         return vec![(table.clone(), columns.to_vec())];
@@ -79,7 +79,7 @@ pub(crate) fn holders(catalog: &Catalog, table: &Arc<TableDef>, columns: &[Colum
     catalog.with_rows(table).into_iter().filter_map(of).collect()
 }
 
-/// The tables by which foreign keys point at rows of this one: itself, and of a partition those above it.
+/// Returns the tables through which foreign keys can reference this table's rows: itself and, for a partition, its ancestors.
 pub(crate) fn referenced_with(catalog: &Catalog, table: &TableDef) -> Vec<TableId> {
     let above = catalog.ancestors(table).into_iter().filter(|_| table.is_partition());
     above.map(|above| above.id).chain([table.id]).collect()

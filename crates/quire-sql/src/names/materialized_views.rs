@@ -1,4 +1,4 @@
-//! Materialized views: a table has the rows, and beside it a view that nobody sees has the query.
+//! Materialized views: a table stores the rows, and a hidden view stores the query.
 
 use std::sync::Arc;
 
@@ -9,22 +9,22 @@ pub(crate) fn relation_of(view: &ViewDef) -> TableId {
     owner(view).unwrap_or(view.id)
 }
 
-/// The table that has the rows of the query, when the view is a materialized one's.
+/// Returns the table that stores the rows, if the view holds the query of a materialized view.
 pub(crate) fn owner(view: &ViewDef) -> Option<TableId> {
     view.rows_in()
 }
 
-/// The view with the query of a table, which is a materialized view then.
+/// Returns the hidden view with a table's query, if the table is a materialized view.
 pub(crate) fn query_of(catalog: &Catalog, table: TableId) -> Option<&Arc<ViewDef>> {
     catalog.views.values().find(|view| owner(view) == Some(table))
 }
 
-/// The views that users know as such.
+/// Returns the ordinary views, without the hidden views of materialized views.
 pub(crate) fn plain_views(catalog: &Catalog) -> impl Iterator<Item = &Arc<ViewDef>> {
     catalog.views.values().filter(|view| owner(view).is_none())
 }
 
-/// The tables that are no materialized views.
+/// Returns the tables that are not materialized views.
 pub(crate) fn plain_tables(catalog: &Catalog) -> impl Iterator<Item = &Arc<TableDef>> {
     let materialized: Vec<TableId> = catalog.views.values().filter_map(|view| owner(view)).collect();
     catalog.tables.values().filter(move |table| !materialized.contains(&table.id))

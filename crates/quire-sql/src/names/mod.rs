@@ -1,4 +1,4 @@
-//! The objects that DDL names, and what it needs of them. The binder resolves the names of queries and changes.
+//! Resolves the objects that DDL names, and the privileges that it needs on them. The binder resolves the names in queries and DML.
 
 pub(crate) mod dependencies;
 pub(crate) mod extension_types;

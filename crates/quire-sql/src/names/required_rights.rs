@@ -21,22 +21,22 @@ fn ownership(relation: TableId) -> Privilege {
     Privilege::whole(RightsTarget::Relation(relation), Rights::OWNERSHIP)
 }
 
-/// What a statement needs apart from its queries. A missing object is reported when the statement runs. COMMENT and statements on sequences
-/// ask by themselves, once they know their object.
+/// Returns the privileges that a statement needs apart from its queries. A missing object is reported when the statement runs. COMMENT and
+/// statements on sequences check their own privileges, once they know their object.
 pub(crate) fn of_statement(statement: &Statement, resolver: &Resolver<'_>) -> Result<Vec<Privilege>, SqlError> {
     let table = |name: &ObjectName| resolver.find_table(name);
     let mut privileges = vec![];
     match statement {
         Statement::Explain { statement, .. } => return of_statement(statement, resolver),
         Statement::Truncate(truncate) => {
-            // CASCADE asks by itself for the tables that it adds.
+            // CASCADE checks the tables that it adds by itself.
             for target in &truncate.table_names {
                 privileges.extend(table(&target.name)?.map(|table| Privilege::whole(RightsTarget::Relation(table.id), Rights::TRUNCATE)));
             }
         }
         Statement::CreateTable(create) => privileges = of_create_table(create, resolver)?,
         Statement::CreateView(create) => {
-            // A view over a temporary relation is temporary itself, so CREATE VIEW asks for its schema once its query is bound.
+            // A view over a temporary relation is temporary itself, so CREATE VIEW checks its schema once its query is bound.
             privileges.extend(creation(&create.name, create.temporary, resolver).filter(|_| create.materialized || create.temporary));
             privileges.extend(resolver.find_view(&create.name)?.filter(|_| create.or_replace).map(|view| ownership(view.id)));
         }
@@ -65,25 +65,25 @@ pub(crate) fn of_statement(statement: &Statement, resolver: &Resolver<'_>) -> Re
             privileges.extend(schemas.map(|schema| Privilege::whole(RightsTarget::Schema(schema.id), Rights::OWNERSHIP)));
         }
         Statement::CreateType { name, .. } => privileges.extend(creation(name, false, resolver)),
-        // They ask by themselves.
+        // DROP TYPE checks its own privileges.
         Statement::Drop { object_type: ObjectType::Type, .. } => {}
         Statement::Drop { names, .. } => {
             for name in names {
                 privileges.extend(owned_relation(name, resolver)?);
             }
         }
-        // They look at names, do nothing yet, or ask by themselves.
+        // Other statements only look up names, do nothing yet, or check their own privileges.
         _ => {}
     }
     Ok(privileges)
 }
 
-/// What a statement needs that the parser does not know. Most ask by themselves.
+/// Returns the privileges needed by a statement that Quire parses itself. Most such statements check their own.
 pub(crate) fn of_pg(statement: &PgStatement, resolver: &Resolver<'_>) -> Result<Vec<Privilege>, SqlError> {
     let mut privileges = vec![];
     match statement {
         PgStatement::Copy(copy) => {
-            // What it gives asks for itself.
+            // The query of COPY TO checks its own privileges.
             if let (true, CopySubject::Table { name, columns }) = (copy.is_in(), &copy.what)
                 && let Some(table) = resolver.find_table(name)?
             {
@@ -118,12 +118,12 @@ fn relation(name: &ObjectName, resolver: &Resolver<'_>) -> Result<Option<RightsT
     Ok(found.map(RightsTarget::Relation))
 }
 
-/// To be the owner of it: of an index, that of its table.
+/// Returns the privilege of owning the named relation or, for an index, its table.
 fn owned_relation(name: &ObjectName, resolver: &Resolver<'_>) -> Result<Option<Privilege>, SqlError> {
     Ok(relation(name, resolver)?.map(|on| Privilege::whole(on, Rights::OWNERSHIP)))
 }
 
-/// To make something in the schema that a name says.
+/// Returns the privilege needed to create an object with this name: CREATE on its schema, or TEMPORARY on the database.
 pub(crate) fn creation(name: &ObjectName, temporary: bool, resolver: &Resolver<'_>) -> Option<Privilege> {
     let (schema, _) = split(name).ok()?;
     let target = resolver.target_schema(schema.as_deref()).ok();
@@ -164,7 +164,7 @@ fn column_references(column: &ColumnDef, resolver: &Resolver<'_>) -> Result<Vec<
     Ok(privileges)
 }
 
-/// To point a foreign key at a table's columns.
+/// Returns the REFERENCES privilege that a foreign key needs on the referenced columns.
 fn reference(key: &ForeignKeyConstraint, resolver: &Resolver<'_>) -> Result<Option<Privilege>, SqlError> {
     let Some(table) = resolver.find_table(&key.foreign_table)? else { return Ok(None) };
     let mut columns: Vec<String> = referenced_and_set(key).0.iter().map(fold).collect();
@@ -178,21 +178,21 @@ fn reference(key: &ForeignKeyConstraint, resolver: &Resolver<'_>) -> Result<Opti
     Ok(Some(listed(&table, &columns, Rights::REFERENCES)))
 }
 
-/// A right on columns that a statement lists; on all when it lists none.
+/// Returns a privilege on the listed columns of a table, or on all columns if none is listed.
 fn listed(table: &TableDef, columns: &[String], right: Rights) -> Privilege {
     let named = table.columns.iter().filter(|column| columns.is_empty() || columns.contains(&column.name));
     let columns = Columns::Each(named.map(|column| column.id).collect());
     Privilege { role: None, on: RightsTarget::Relation(table.id), any_of: right, columns }
 }
 
-/// The sequences that columns take values from which a statement does not list.
+/// Returns the privileges needed on the sequences in the defaults of the columns that a statement omits.
 fn default_sequences(table: &TableDef, listed: &[String]) -> Vec<Privilege> {
     let left = table.columns.iter().filter(|column| !listed.is_empty() && !listed.contains(&column.name));
     let sequences = left.filter_map(|column| column.default.as_deref()).flat_map(sequences_of);
     sequences.map(|id| Privilege::whole(RightsTarget::Relation(id), Rights::USAGE | Rights::UPDATE)).collect()
 }
 
-/// 42501 for a system catalog that only superusers may read; `None` for the others.
+/// Returns the error 42501 if `name` is a system catalog that only superusers may read.
 pub(crate) fn secrets_refusal(name: &str) -> Option<SqlError> {
     let kind = match name {
         "pg_authid" => "table",

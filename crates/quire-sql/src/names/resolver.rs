@@ -11,7 +11,7 @@ use sqlparser::ast::ObjectName;
 use crate::SqlError;
 use crate::names::materialized_views;
 
-/// Where unqualified names are looked up and made.
+/// Resolves the names of objects in a catalog through a search path.
 #[derive(Clone, Debug)]
 pub(crate) struct Resolver<'a> {
     pub(crate) catalog: &'a Catalog,
@@ -19,7 +19,7 @@ pub(crate) struct Resolver<'a> {
 }
 
 impl Resolver<'_> {
-    /// The schema that a new object goes to.
+    /// Returns the schema in which a new object is created: the named one, or the first existing one in the search path.
     pub(crate) fn target_schema(&self, schema: Option<&str>) -> Result<Arc<SchemaDef>, SqlError> {
         match schema {
             Some(name @ ("pg_catalog" | "information_schema")) => {
@@ -37,12 +37,12 @@ impl Resolver<'_> {
         }
     }
 
-    /// The names of collations and of the objects of text search.
+    /// Returns the resolver for the names of collations and text search objects.
     pub(crate) fn text_names(&self) -> TextNames<'_> {
         TextNames { catalog: self.catalog, path: self.search_path }
     }
 
-    /// The collation that COLLATE gives values of a type; `None` for the database's.
+    /// Resolves the collation that COLLATE names for a type. Returns `None` for the database's default.
     pub(crate) fn collation(&self, name: &ObjectName, ty: SqlType) -> Result<Option<Collation>, SqlError> {
         let collation = self.text_names().collation(name)?;
         if !ty.is_collatable() {
@@ -60,7 +60,7 @@ impl Resolver<'_> {
         ids.iter().filter_map(|id| self.catalog.schemas.get(id).cloned()).collect()
     }
 
-    /// The table of that name, if there is one, or the materialized view.
+    /// Finds the table or materialized view with this name.
     pub(crate) fn find_table(&self, name: &ObjectName) -> Result<Option<Arc<TableDef>>, SqlError> {
         let (schema, name) = split(name)?;
         Ok(self.schemas(schema.as_deref()).iter().find_map(|s| self.catalog.table_by_name(s.id, &name)).cloned())
@@ -85,7 +85,7 @@ impl Resolver<'_> {
         Ok(self.schemas(schema.as_deref()).iter().find_map(|s| self.catalog.types.named(s.id, &name)).cloned())
     }
 
-    /// What of any kind has that name, if there is something.
+    /// Finds the relation of any kind with this name: a table, view, sequence or index.
     pub(crate) fn find_relation(&self, name: &ObjectName) -> Result<Option<Relation>, SqlError> {
         let (schema, name) = split(name)?;
         let of_schema = |schema: &Arc<SchemaDef>| {
@@ -107,7 +107,7 @@ impl Resolver<'_> {
         }
     }
 
-    /// 42P01, or 3F000 when even the schema is not there, as statements say it that define something.
+    /// Builds the error for a relation that DDL does not find: 42P01, or 3F000 if its schema does not exist.
     pub(crate) fn missing(&self, name: &ObjectName) -> SqlError {
         match self.missing_schema(name) {
             Some(schema) => SqlError::new(sqlstate::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist")),
@@ -115,14 +115,14 @@ impl Resolver<'_> {
         }
     }
 
-    /// The schema that a name has, when there is none of that name.
+    /// Returns the schema of a qualified name, if no such schema exists.
     pub(crate) fn missing_schema(&self, name: &ObjectName) -> Option<String> {
         let schema = split(name).ok()?.0?;
         let known = ["pg_catalog", "information_schema"].contains(&schema.as_str()) || self.catalog.schema_by_name(&schema).is_some();
         (!known).then_some(schema)
     }
 
-    /// The table of that name; 42P01, or 42809 when it is a view.
+    /// Finds the table with this name. Fails with 42P01 if there is none, and with 42809 if it is a view.
     pub(crate) fn table(&self, name: &ObjectName) -> Result<Arc<TableDef>, SqlError> {
         match self.find_table(name)?.map(|table| self.table_or_materialized_view(table)) {
             Some(Relation::Table(table)) => return Ok(table),
@@ -138,10 +138,10 @@ impl Resolver<'_> {
     }
 }
 
-/// What a name in the namespace of relations stands for.
+/// A relation of any kind, as found by its name.
 pub(crate) enum Relation {
     Table(Arc<TableDef>),
-    /// The table with its rows.
+    /// A materialized view, as the table that stores its rows.
     MaterializedView(Arc<TableDef>),
     View(Arc<ViewDef>),
     Sequence(Arc<SequenceDef>),
@@ -150,7 +150,7 @@ pub(crate) enum Relation {
 }
 
 impl Relation {
-    /// `table`, and what it is when there are several: `tables`.
+    /// Returns the relation's kind for messages, in the singular and the plural: `table` and `tables`.
     pub(crate) fn kind(&self) -> (&'static str, &'static str) {
         match self {
             Relation::Table(_) => ("table", "tables"),
@@ -161,7 +161,7 @@ impl Relation {
         }
     }
 
-    /// 42809 for a DROP of something else than what it is.
+    /// Builds the error 42809 for a DROP that names this relation as another kind of object.
     pub(crate) fn not_dropped_as(&self, wanted: &str, name: &ObjectName) -> SqlError {
         let (kind, _) = self.kind();
         let article = if kind == "index" { "an" } else { "a" };

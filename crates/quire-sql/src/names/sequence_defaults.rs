@@ -9,7 +9,7 @@ use sqlparser::ast::ObjectName;
 use crate::SqlError;
 use crate::names::resolver::Resolver;
 
-/// The sequence that a name stands for. 42P01, 42809.
+/// Finds the sequence that a name in a string stands for. Fails with 42P01 if there is none, and with 42809 for another kind of relation.
 pub(crate) fn sequence_named(name: &str, catalog: &Catalog, path: &[String]) -> Result<Arc<SequenceDef>, SqlError> {
     let resolver = Resolver { catalog, search_path: path };
     let parsed = object_name(name)?;
@@ -22,12 +22,12 @@ pub(crate) fn sequence_named(name: &str, catalog: &Catalog, path: &[String]) -> 
     Err(missing_relation(&parsed))
 }
 
-/// 42809.
+/// Builds the error 42809 for a relation that is not a sequence.
 pub(crate) fn not_a_sequence(name: &ObjectName) -> SqlError {
     not_a("a sequence", name)
 }
 
-/// A DEFAULT that takes the next value of a sequence, as it is kept.
+/// Returns the stored text of a DEFAULT that takes the next value of a sequence.
 pub(crate) fn sequence_default(sequence: TableId) -> String {
     format!("nextval({sequence})")
 }

@@ -8,7 +8,7 @@ use quire_types::{SchemaId, SequenceDef, SequencePosition, SqlType, TableId};
 use crate::SqlError;
 use crate::base::oids::new_oid;
 
-/// A new sequence. Without AS it has the type given.
+/// Builds the definition of a new sequence. `ty` is its type unless the options have AS.
 pub(crate) fn create(options: &SequenceOptions, schema: SchemaId, name: String, ty: SqlType) -> Result<SequenceDef, SqlError> {
     let fresh = SequenceDef {
         id: TableId(new_oid()),
@@ -37,12 +37,12 @@ pub(crate) fn create(options: &SequenceOptions, schema: SchemaId, name: String, 
     Ok(sequence)
 }
 
-/// An existing sequence with the options changed; the epoch is the next one.
+/// Returns a sequence's definition with the options of ALTER SEQUENCE applied, and its epoch incremented.
 pub(crate) fn alter(given: &SequenceOptions, old: &SequenceDef) -> Result<SequenceDef, SqlError> {
     let mut options = given.clone();
     let mut sequence = old.clone();
     if let Some(ty) = declared_type(given)? {
-        // Bounds that were the old type's are the new one's.
+        // Bounds that were the old type's limits become the new type's limits.
         let (low, high) = type_bounds(old.ty)?;
         sequence.ty = ty;
         if old.max == high {
@@ -73,7 +73,7 @@ fn declared_type(options: &SequenceOptions) -> Result<Option<SqlType>, SqlError>
     }
 }
 
-/// Increment, bounds, cache and cycle, checked.
+/// Applies and validates a sequence's bounds, cache and cycle options, and validates its increment.
 fn bounded(options: &SequenceOptions, mut sequence: SequenceDef) -> Result<SequenceDef, SqlError> {
     let refuse = |message: String| Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message));
     let (low, high) = type_bounds(sequence.ty)?;

@@ -1,4 +1,4 @@
-//! Folds lists of arguments by the functions of a user's aggregate.
+//! Computes a user-defined aggregate by folding lists of arguments with its functions.
 
 use std::sync::Arc;
 
@@ -14,13 +14,13 @@ use crate::base::wire_values::as_stored;
 use crate::names::functions::{instantiated, value_type};
 use crate::names::user_function::{Calls, FunctionCall, internal};
 
-/// The functions of an aggregate, with the types of one call.
+/// The transition and final functions of a user-defined aggregate, with the types of one call.
 pub(crate) struct Fold {
     pub(crate) transition: Arc<FunctionDef>,
     finish: Option<Arc<FunctionDef>>,
     state: SqlType,
     initial: Option<String>,
-    /// Each item of a list is a row that begins with the arguments. Otherwise the item is the only argument.
+    /// Whether each item of a list is a composite value that begins with the arguments. Otherwise the item is the only argument.
     gathers_rows: bool,
 }
 
@@ -54,7 +54,7 @@ impl Fold {
         })
     }
 
-    /// The aggregate's value for each list. All lists take their next items at once.
+    /// Computes the aggregate's value for each list of inputs. Each call of the transition function advances all lists by one item.
     pub(crate) fn run(
         &self,
         lists: &ArrayRef,

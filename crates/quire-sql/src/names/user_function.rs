@@ -1,7 +1,7 @@
-//! Who runs the users' functions that a session's expressions call.
+//! Dispatches the calls of user-defined functions in a session's expressions.
 //!
-//! While a statement runs that may change something, the session does: it has the transaction, and serves calls between the rows.
-//! Otherwise a session apart runs them, which only reads.
+//! While a statement runs that may write, its session runs them: it has the transaction, and serves calls between rows. Otherwise a
+//! separate read-only session runs them.
 
 use std::sync::Arc;
 
@@ -18,17 +18,17 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::SqlError;
 
-/// Rows of arguments for a function.
+/// A call of a user-defined function for a batch of rows.
 pub(crate) struct FunctionCall {
     pub(crate) function: Arc<FunctionDef>,
-    /// Of the types that the function declares.
+    /// The argument columns, in the types that the function declares.
     pub(crate) arguments: Vec<ArrayRef>,
-    /// What it gives, a row for each.
+    /// The Arrow field of the function's result, which has one value for each row.
     pub(crate) gives: FieldRef,
     pub(crate) rows: usize,
 }
 
-/// A call that waits for its answer.
+/// A queued function call, with the channel for its result.
 pub(crate) struct Waiting {
     pub(crate) call: FunctionCall,
     pub(crate) answer: oneshot::Sender<Result<ArrayRef, SqlError>>,
@@ -41,7 +41,7 @@ pub(crate) trait ReadOnlyRunner: Send + Sync {
     fn call(self: Arc<Self>, call: FunctionCall) -> BoxFuture<'static, Result<ArrayRef, SqlError>>;
 }
 
-/// Who runs functions for a session's expressions.
+/// Routes a session's calls of user-defined functions: to the running statement, or to a read-only runner.
 #[derive(Default)]
 pub(crate) struct Calls {
     served: Mutex<Option<mpsc::UnboundedSender<Waiting>>>,
@@ -49,7 +49,7 @@ pub(crate) struct Calls {
 }
 
 impl Calls {
-    /// Calls come in here from now on, until what this gives is dropped.
+    /// Routes the calls of volatile functions to the returned queue, until that is dropped.
     pub(crate) fn serve(self: &Arc<Self>) -> Served {
         let (sender, calls) = mpsc::unbounded_channel();
         let before = self.served.lock().replace(sender);
@@ -90,7 +90,7 @@ impl Calls {
     }
 }
 
-/// Calls that wait.
+/// The queue of function calls that a statement serves. Dropping it restores the previous queue.
 pub(crate) struct Served {
     pub(crate) calls: mpsc::UnboundedReceiver<Waiting>,
     all: Arc<Calls>,

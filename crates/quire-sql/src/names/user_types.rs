@@ -10,7 +10,7 @@ use crate::SqlError;
 use crate::names::function_calls;
 use crate::postgres::oids::schema_name;
 
-/// What a column of a domain begins with: the domain's default, or that of the nearest that it is over.
+/// Returns a domain's default, or else the default of its nearest base domain that has one.
 pub(crate) fn domain_default(types: &UserTypes, id: TypeId) -> Option<String> {
     types.domains(id).iter().rev().find_map(|ty| ty.domain()?.default.clone())
 }
@@ -20,7 +20,7 @@ pub(crate) fn shown(catalog: &Catalog, path: &[String], ty: &TypeDef) -> String 
     Type::new(ty.id.0).visible_name(catalog, path)
 }
 
-/// 42704.
+/// Builds the error 42704 for a type that does not exist.
 pub(crate) fn missing_type(name: &ObjectName) -> SqlError {
     let shown = match split(name) {
         Ok((Some(schema), name)) => format!("{schema}.{name}"),
@@ -30,7 +30,7 @@ pub(crate) fn missing_type(name: &ObjectName) -> SqlError {
     SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("type \"{shown}\" does not exist"))
 }
 
-/// A text with the names of types where it has their ids.
+/// Replaces the ids of user-defined types and functions in a text with their names.
 pub(crate) fn named(catalog: &Catalog, path: &[String], text: String) -> String {
     let text = function_calls::named(catalog, path, text);
     let text = match catalog.types.0.is_empty() {
@@ -40,7 +40,7 @@ pub(crate) fn named(catalog: &Catalog, path: &[String], text: String) -> String 
     row_types_named_in(&text, |id| catalog.attributes(id).map(|_| Type::new(id.0).visible_name(catalog, path))).unwrap_or(text)
 }
 
-/// An error in the words of its user, who knows types by their names.
+/// Replaces the ids of user-defined types, functions and the schema in an error with their names.
 pub(crate) fn named_error(catalog: &Catalog, path: &[String], mut error: SqlError) -> SqlError {
     let ErrorFields { message, detail, hint, .. } = &mut *error;
     for text in [Some(message), detail.as_mut(), hint.as_mut()].into_iter().flatten() {

@@ -1,4 +1,4 @@
-//! Types by oid and name, and how they are written.
+//! Looks up built-in types by oid and name, and formats type names.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -11,7 +11,7 @@ use quire_types::Catalog;
 
 use crate::postgres::{fixed_rows, relations};
 
-/// What the catalogs say of a type.
+/// The properties of a built-in type, from its row of `pg_type`.
 pub(crate) struct TypeInfo {
     pub(crate) oid: i64,
     pub(crate) name: String,
@@ -23,7 +23,7 @@ pub(crate) struct TypeInfo {
     element: i64,
 }
 
-/// The types that are always there.
+/// All built-in types, read from the fixed rows of `pg_type`.
 static TYPES: LazyLock<Vec<TypeInfo>> = LazyLock::new(|| {
     let batch = relations::find("pg_catalog", "pg_type").and_then(|r| fixed_rows::batch(r).ok().flatten());
     batch.as_ref().and_then(read).unwrap_or_default()
@@ -60,7 +60,7 @@ pub(crate) fn by_name(name: &str) -> Option<&'static TypeInfo> {
     BY_NAME.get(name).copied()
 }
 
-/// `format_type`. A modifier of `None` is one that was not given, -1 one that says nothing.
+/// Implements `format_type`. A modifier of `None` means that none was given, and -1 that the type has none.
 pub(crate) fn format_type(catalog: &Catalog, path: &[String], oid: i64, modifier: Option<i32>) -> String {
     let ty = Type::new(oid as u32);
     // The binder does not know the types of the catalogs' own rows.

@@ -23,26 +23,26 @@ const TABLES: &[(&str, &str)] = tables! {
     pg_opfamily pg_proc pg_range pg_tablespace pg_ts_config pg_ts_dict pg_ts_parser pg_ts_template pg_type
 };
 
-/// The fields of a table's header, and then those of each row.
+/// Returns the fields of a fixed catalog table's header line, and then those of each row.
 fn lines(table: &str) -> impl Iterator<Item = std::str::Split<'static, char>> + use<> {
     let text = TABLES.iter().find(|(name, _)| *name == table).map_or("", |(_, text)| *text);
     let later = if table == "pg_proc" { include_str!("rows/later_functions.tsv") } else { "" };
     text.lines().skip(1).chain(later.lines().skip(1)).map(|line| line.split('\t'))
 }
 
-/// The texts of one column; none if the table lacks the column.
+/// Returns the texts in one column of a fixed catalog table; none if the table lacks the column.
 pub(crate) fn texts(table: &str, column: &str) -> impl Iterator<Item = &'static str> + use<> {
     let mut lines = lines(table);
     let place = lines.next().and_then(|mut header| header.position(|name| name == column));
     lines.filter_map(move |mut fields| fields.nth(place?))
 }
 
-/// Each row's oid, with its text in a column.
+/// Returns each row's oid and its text in one column of a fixed catalog table.
 pub(crate) fn by_oid(table: &str, column: &str) -> impl Iterator<Item = (i64, &'static str)> + use<> {
     texts(table, "oid").map(|oid| oid.parse().expect("the script writes oids as numbers")).zip(texts(table, column))
 }
 
-/// A relation's fixed rows, if it has any.
+/// Returns a system relation's fixed rows as a cached batch, if it has any.
 pub(crate) fn batch(relation: &'static Relation) -> Result<Option<RecordBatch>> {
     static CACHE: LazyLock<Mutex<HashMap<&'static str, RecordBatch>>> = LazyLock::new(Mutex::default);
     if let Some(batch) = CACHE.lock().get(relation.name) {

@@ -6,20 +6,20 @@ use quire_types::{Catalog, DatabaseId, FIRST_DATABASE, SchemaId, TableDef, Table
 use crate::base::builtin::SYSTEM_SCHEMAS;
 use crate::postgres::relations;
 
-/// A database.
+/// Returns the oid of a database.
 pub(crate) fn database_oid(id: DatabaseId) -> i64 {
     if id == FIRST_DATABASE.0 { FIRST_DATABASE_OID } else { id.0.into() }
 }
 
-/// The database with this oid, if one may have it.
+/// Returns the database id that an oid stands for, if it is in range.
 pub(crate) fn database_of_oid(oid: i64) -> Option<DatabaseId> {
     if oid == FIRST_DATABASE_OID { Some(FIRST_DATABASE.0) } else { u32::try_from(oid).ok().map(DatabaseId) }
 }
 
-/// The last below those of what users make.
+/// The oid of the first database: the last one below those of user-defined objects.
 const FIRST_DATABASE_OID: i64 = 16_383;
 
-/// An index, be it a constraint's or not.
+/// Returns the oid of a table's index, whether or not it belongs to a constraint.
 pub(crate) fn index_oid(table: &TableDef, ordinal: usize) -> i64 {
     derived(table.id.0, ordinal, 1)
 }
@@ -32,47 +32,47 @@ pub(crate) fn default_oid(table: &TableDef, column: usize) -> i64 {
     derived(table.id.0, column, 3)
 }
 
-/// The rule that gives a view's rows.
+/// Returns the oid of the rewrite rule that defines a view.
 pub(crate) fn rule_oid(view: u32) -> i64 {
     derived(view, 0, 5)
 }
 
-/// A label of an enum.
+/// Returns the oid of an enum's label.
 pub(crate) fn label_oid(ty: TypeId, place: usize) -> i64 {
     derived(ty.0, place, 6)
 }
 
-/// A CHECK of a domain.
+/// Returns the oid of a domain's CHECK constraint.
 pub(crate) fn domain_check_oid(ty: TypeId, ordinal: usize) -> i64 {
     derived(ty.0, ordinal, 7)
 }
 
-/// What `pg_class` has for a composite type.
+/// Returns the oid of a composite type's row in `pg_class`.
 pub(crate) fn composite_class_oid(ty: TypeId) -> i64 {
     derived(ty.0, 0, 9)
 }
 
-/// An extension, by its place among those that are built in.
+/// Returns the oid of an extension, given its position among the built-in extensions.
 pub(crate) fn extension_oid(place: usize) -> i64 {
     derived(0, place, 8)
 }
 
-/// The type of a relation's rows (`pg_class.reltype`).
+/// Returns the oid of a relation's row type (`pg_class.reltype`).
 pub(crate) fn row_type_oid(relation: u32) -> i64 {
     TypeId::of_rows(TableId(relation)).0.into()
 }
 
-/// Set in no id that is handed out.
+/// The bit that is set in all derived oids, and in no allocated id.
 const ABOVE_IDS: u32 = 1 << 31;
 
-/// oids of things that have no id of their own: stable while the definition that they are part of is. The kinds 4 and 10 are relations' row types
-/// and the arrays of these, which `quire_types` derives.
+/// Derives the oid of an object without an id of its own, stable while the definition that contains it is. The kinds 4 and 10 are
+/// relations' row types and their arrays, which `quire_types` derives.
 fn derived(relation: u32, ordinal: usize, kind: u32) -> i64 {
     let mixed = relation ^ (ordinal as u32).wrapping_mul(0x9E37_79B1) ^ kind.wrapping_mul(0x85EB_CA6B);
     i64::from(mixed | ABOVE_IDS)
 }
 
-/// A system relation by its bare name.
+/// Returns the oid of the relation of `pg_catalog` with this unqualified name.
 pub(crate) fn system_class_oid(name: &str) -> Option<i64> {
     relations::find("pg_catalog", name).map(|r| r.oid)
 }

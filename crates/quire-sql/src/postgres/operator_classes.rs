@@ -18,10 +18,10 @@ const ANY_ENUM: i64 = 3500;
 const ANY_RANGE: i64 = 3831;
 const ANY_MULTIRANGE: i64 = 4537;
 const RECORD: i64 = 2249;
-/// That of an extension, which has no fixed one in PostgreSQL.
+/// The oid of the access method `bloom`, which as part of an extension has no fixed oid in PostgreSQL.
 const BLOOM_METHOD: i64 = 13_969;
 const TSVECTOR: i64 = 3614;
-/// `ltree` and its arrays.
+/// The oids of `ltree` and (below) of its array type.
 const PATH: i64 = 14_000;
 const PATHS: i64 = 14_001;
 
@@ -36,7 +36,7 @@ pub(crate) struct OperatorClass {
 static ALL: LazyLock<Vec<OperatorClass>> =
     LazyLock::new(|| read().unwrap_or_default().into_iter().chain(OF_EXTENSIONS.iter().flat_map(|(name, _)| of_extension(name))).collect());
 
-/// Classes that extensions bring: their names, methods and types of values.
+/// The operator classes of each extension: their names, access methods and input types.
 const OF_EXTENSIONS: [(&str, &[(&str, IndexMethod, i64)]); 3] = [
     (PG_TRGM, &[("gin_trgm_ops", IndexMethod::Gin, TEXT), ("gist_trgm_ops", IndexMethod::Gist, TEXT)]),
     (
@@ -80,13 +80,14 @@ const OF_EXTENSIONS: [(&str, &[(&str, IndexMethod, i64)]); 3] = [
     ),
 ];
 
-/// Classes of extensions have no fixed oids in PostgreSQL. Here they have these, and behind each class's half its family's.
+/// The first oid of the operator classes of extensions, which have no fixed oids in PostgreSQL. Their families' oids follow after
+/// [`CLASSES_MAX`].
 const FIRST_OF_EXTENSIONS: i64 = 13_800;
 
-/// Classes that have an oid of this range at most.
+/// The number of oids that are reserved for the operator classes of extensions.
 const CLASSES_MAX: i64 = 64;
 
-/// What an extension brings.
+/// Returns the operator classes that an extension provides.
 pub(crate) fn of_extension(name: &str) -> Vec<OperatorClass> {
     let numbered =
         (FIRST_OF_EXTENSIONS..).zip(OF_EXTENSIONS.iter().flat_map(|(of, classes)| classes.iter().map(move |class| (*of, class))));
@@ -108,13 +109,13 @@ impl OperatorClass {
         self.input == compared_as(ty) || self.input == PATHS && ty.element() == Some(SqlType::Ltree)
     }
 
-    /// The extension that brings it, if one does.
+    /// Returns the extension that provides this operator class, if any.
     pub(crate) fn extension(&self) -> Option<&'static str> {
         let at = usize::try_from(self.oid - FIRST_OF_EXTENSIONS).ok()?;
         OF_EXTENSIONS.iter().flat_map(|(name, classes)| classes.iter().map(|_| *name)).nth(at)
     }
 
-    /// The oid of the family of a class that an extension brings: it has one of its own.
+    /// Returns the oid of the operator family of an extension's class. Each such class has its own family.
     pub(crate) fn own_family(&self) -> i64 {
         self.oid + CLASSES_MAX
     }
@@ -137,7 +138,7 @@ fn read() -> Option<Vec<OperatorClass>> {
     Some((0..batch.num_rows()).map(class).collect())
 }
 
-/// `pg_operator.oid` of an operator between two values of a type; 0 where a class of an extension has it.
+/// Returns the oid of a built-in operator between two values of a type, or 0 if only an extension's class has it.
 pub(crate) fn operator_oid(name: &str, ty: SqlType) -> i64 {
     operator_between(name, ty, ty).unwrap_or_default()
 }
@@ -147,7 +148,8 @@ pub(crate) fn operator_between(name: &str, left: SqlType, right: SqlType) -> Opt
     builtins::operator(name, &[left, right].map(|ty| Type::new(compared_as(ty) as u32))).map(|operator| operator.oid.into())
 }
 
-/// The type whose operators serve one: a varchar is compared as text, a network as an address, and all arrays alike, as all enums, ranges and rows are.
+/// Returns the oid of the type whose operators compare `ty`: `text` for `varchar`, `inet` for `cidr`, and a pseudo-type for arrays, enums,
+/// ranges and composites.
 fn compared_as(ty: SqlType) -> i64 {
     match ty {
         SqlType::Varchar(_) => TEXT,
@@ -164,7 +166,7 @@ fn compared_as(ty: SqlType) -> i64 {
     }
 }
 
-/// `pg_am.oid`.
+/// Returns the oid of an index access method in `pg_am`.
 pub(crate) fn method_oid(method: IndexMethod) -> i64 {
     match method {
         IndexMethod::Btree => 403,
@@ -177,7 +179,7 @@ pub(crate) fn method_oid(method: IndexMethod) -> i64 {
     }
 }
 
-/// `pg_am.amname`.
+/// Returns the name of an index access method in `pg_am`.
 pub(crate) fn method_name(method: IndexMethod) -> &'static str {
     match method {
         IndexMethod::Btree => "btree",
@@ -190,12 +192,12 @@ pub(crate) fn method_name(method: IndexMethod) -> &'static str {
     }
 }
 
-/// The class that a type has when none is named.
+/// Returns the default operator class of a type for an access method.
 pub(crate) fn default_class(method: i64, ty: SqlType) -> Option<&'static OperatorClass> {
     ALL.iter().find(|class| class.is_default && class.method == method && class.takes(ty))
 }
 
-/// The class of a name, and whether it takes the type.
+/// Returns the operator class with this name for an access method, and whether it accepts the type.
 pub(crate) fn class_named(method: i64, name: &str, ty: SqlType) -> Option<(&'static OperatorClass, bool)> {
     let class = ALL.iter().find(|class| class.method == method && class.name == name)?;
     Some((class, class.takes(ty)))

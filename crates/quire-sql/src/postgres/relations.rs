@@ -12,21 +12,22 @@ pub(crate) struct Relation {
     pub(crate) schema: &'static str,
     pub(crate) name: &'static str,
     pub(crate) oid: i64,
-    /// `r` or `v`, as in `pg_class.relkind`.
+    /// The relation's kind as in `pg_class.relkind`: `r` or `v`.
     pub(crate) kind: &'static str,
     pub(crate) columns: Vec<Column>,
 }
 
-/// One of its columns.
+/// A column of a system relation.
 pub(crate) struct Column {
     pub(crate) name: &'static str,
-    /// The name in `pg_type`.
+    /// The name of the column's type in `pg_type`.
     pub(crate) ty: &'static str,
     pub(crate) not_null: bool,
 }
 
 impl Column {
-    /// The binder has no types for the catalogs' own rows. One column is an array of those, and it is always NULL.
+    /// Returns the column's type for the binder, which lacks the row types of catalogs. The one column that is an array of such rows is
+    /// always null, and gets `text[]`.
     pub(crate) fn sql_type(&self) -> Type {
         builtins::type_named(self.ty).map_or(Type::TEXT_ARRAY, |info| info.ty)
     }
