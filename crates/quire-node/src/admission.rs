@@ -1,7 +1,8 @@
-//! Admission: a few large queries run at once, and the others wait in the order in which they came.
+//! Admission control: a few large queries run at once, and the others wait in order of arrival.
 //!
-//! A query holds its place only while it computes. One that waits for a lock, sleeps, or waits for its client to fetch rows leaves the place
-//! to the next in the queue, and goes on beside that one later. So the queue closes no cycle of waits, with locks or through a client.
+//! A query holds its slot only while it computes. One that waits for a lock, sleeps, or waits for its client to fetch rows yields the slot
+//! to the next in the queue, and later continues beside that query. So the queue never closes a cycle of waits, with locks or through a
+//! client.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,20 +16,20 @@ use tokio::sync::Notify;
 
 use crate::open_sessions::{OpenSession, Wait};
 
-/// A query whose rows nobody has fetched for so long leaves its place.
+/// A large query yields its admission slot when its client has fetched no rows for this long.
 const REST_MAX: Duration = Duration::from_secs(1);
-/// The same where the next query needs the memory that this one holds: a slow client gets more time to finish.
+/// How long an idle large query keeps its slot if the next query needs its memory: a slow client gets more time to finish.
 const REST_WITH_MEMORY_MAX: Duration = Duration::from_secs(10);
-/// How often waiters look whether a query has begun to rest or to wait.
+/// How often queued queries check whether a running query has become idle or has begun to wait.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// The queue of a node.
+/// A node's admission queue, which limits how many large queries run at once.
 pub struct Admission {
     places: usize,
     memory: Arc<dyn MemoryPool>,
     queue: Mutex<Queue>,
     changed: Notify,
-    /// Queries of any size that have begun, and those that have ended.
+    /// The number of queries of any size that have begun.
     begun: AtomicU64,
     ended: AtomicU64,
 }
@@ -39,12 +40,12 @@ struct Queue {
     running: Vec<Arc<Applicant>>,
 }
 
-/// A query that waits or runs.
+/// A large query that is queued or running.
 struct Applicant {
     session: Option<Arc<OpenSession>>,
-    /// No other large query computes beside it.
+    /// Whether the query must run without any other large query computing.
     is_alone: bool,
-    /// Since when nobody has asked for its rows.
+    /// Since when the query has been waiting for its client to fetch rows.
     rests_since: Mutex<Option<Instant>>,
 }
 
@@ -63,13 +64,13 @@ impl Applicant {
     }
 }
 
-/// A place in the queue, and then among the running queries, until it is dropped.
+/// A query's place in the admission queue, and then among the running queries, until it is dropped.
 pub struct Ticket {
     admission: Arc<Admission>,
     applicant: Arc<Applicant>,
 }
 
-/// Counts a query of any size as running, until it is dropped.
+/// A guard that counts a query of any size as running, until it is dropped.
 pub struct Presence {
     admission: Arc<Admission>,
     number: u64,
@@ -83,7 +84,7 @@ impl Admission {
         Admission { places, memory, queue: Mutex::new(queue), changed: Notify::new(), begun: 0.into(), ended: 0.into() }
     }
 
-    /// How many large queries have been admitted, and how many wait.
+    /// Returns the numbers of admitted and of queued large queries.
     pub fn counts(&self) -> (usize, usize) {
         let queue = self.queue.lock();
         (queue.running.len(), queue.waiting.len())
@@ -94,12 +95,12 @@ impl Admission {
         Presence { admission: self.clone(), number, began_alone: self.ended.load(Ordering::Relaxed) >= number }
     }
 
-    /// A place, if one is free and nobody waits.
+    /// Admits a large query at once if a slot is free and no other query is queued.
     pub fn try_admit(self: &Arc<Self>, session: Option<Arc<OpenSession>>) -> Option<Ticket> {
         Some(self.enqueue(session, false)).filter(Ticket::enter)
     }
 
-    /// Waits for a place. A query that is to run alone has had its turn before, so it goes to the front.
+    /// Waits until a large query is admitted. A query that must run alone has been admitted before, so it goes to the front.
     pub async fn admit(self: &Arc<Self>, session: Option<Arc<OpenSession>>, is_alone: bool) -> Ticket {
         let (ticket, began) = (self.enqueue(session.clone(), is_alone), clock::now());
         let mut shown = None;
@@ -125,7 +126,7 @@ impl Admission {
         Ticket { admission: self.clone(), applicant }
     }
 
-    /// Half of the memory that queries may have.
+    /// Returns half of the memory limit for queries.
     pub fn half_memory(&self) -> usize {
         match self.memory.memory_limit() {
             MemoryLimit::Finite(limit) => limit / 2,
@@ -142,7 +143,7 @@ impl Queue {
 }
 
 impl Ticket {
-    /// Moves from the queue to the running queries, if it may.
+    /// Moves the query from the queue to the running queries if it may run now, and returns whether it did.
     fn enter(&self) -> bool {
         let (admission, own) = (&self.admission, &self.applicant);
         let needs_all = own.is_alone || admission.memory.reserved() > admission.half_memory();
@@ -151,7 +152,7 @@ impl Ticket {
         let computing: Vec<_> = queue.running.iter().filter(|other| other.computes(rest_max)).collect();
         let has_room = computing.len() < if needs_all { 1 } else { admission.places } && !computing.iter().any(|other| other.is_alone);
         let is_first = queue.waiting.front().is_some_and(|first| Arc::ptr_eq(first, own));
-        // A query within a query that has a place works on that place.
+        // A query nested in an admitted query of the same session shares its slot.
         let enters = has_room && is_first || computing.iter().any(|other| other.shares_session(own));
         if enters {
             queue.waiting.retain(|other| !Arc::ptr_eq(other, own));
@@ -163,7 +164,7 @@ impl Ticket {
         enters
     }
 
-    /// Says whether the query waits for somebody to ask for its next rows.
+    /// Records whether the query is waiting for its client to fetch the next rows.
     pub fn note_rest(&self, rests: bool) {
         *self.applicant.rests_since.lock() = rests.then(clock::now);
     }
@@ -186,7 +187,7 @@ impl Drop for Ticket {
 }
 
 impl Presence {
-    /// Whether another query has run at any time beside this one.
+    /// Whether another query has run at any time while this one was running.
     pub fn had_company(&self) -> bool {
         !self.began_alone || self.admission.begun.load(Ordering::Relaxed) != self.number + 1
     }

@@ -1,6 +1,6 @@
-//! How a statement is stopped: by a cancel request, by its time-out, with its client.
+//! Stops a statement on a cancel request, a timeout, or the loss of its client.
 //!
-//! Its client is answered where it waits, on the threads that serve. What works for the statement is told, and ends as soon as it looks.
+//! The client gets its error at once, on the threads that serve connections. The statement's work is signalled, and ends at its next check.
 
 use std::future::Future;
 use std::pin::pin;
@@ -18,48 +18,48 @@ use quire_kit::clock::Instant;
 use quire_kit::task::JoinHandle;
 use quire_kit::{Shutdown, clock, threads};
 
-/// For so long a statement that is stopped waits for what becomes of its transaction.
+/// How long a cancelled statement waits for the outcome of a commit that is already under way.
 const OUTCOME_PATIENCE: Duration = Duration::from_millis(900);
 
-/// Cancels what a session is doing, from elsewhere. Cheap to clone.
+/// A handle by which other tasks cancel a session's statement. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct CancelHandle {
     running: Arc<Mutex<Stop>>,
-    /// See [`CancelHandle::stops_also`].
+    /// The signal that interrupts the client's current request: see [`CancelHandle::stops_also`].
     request: Arc<Mutex<Shutdown>>,
     timer: Arc<Mutex<Timer>>,
 }
 
 impl CancelHandle {
-    /// The running statement, if any, ends with 57014 — in planning, in execution or while its rows are being sent.
+    /// Cancels the running statement, if any, with 57014: in planning, in execution or while its rows are being sent.
     pub fn cancel(&self) {
         self.interrupt();
         self.running.lock().stop();
     }
 
-    /// What the client's request listens to beside its statement: it may be for rows of an older one, or a COPY that waits for data.
+    /// Registers a signal that a cancel also triggers, for a request that fetches rows of an older statement or waits for COPY data.
     pub fn stops_also(&self, request: Shutdown) {
         *self.request.lock() = request;
     }
 
-    /// Stops that, and not the statement.
+    /// Interrupts the client's current request without cancelling the statement.
     pub fn interrupt(&self) {
         self.request.lock().trigger();
     }
 
-    /// Whether the running statement's transaction is on its way to the log.
+    /// Whether the running statement's commit is on its way to the log.
     pub(crate) fn commits(&self) -> bool {
         self.running.lock().commits()
     }
 
-    /// The running statement's transaction is on its way to the log, from where nothing calls it back.
+    /// Marks the running statement's commit as on its way to the log, where it can no longer be cancelled, until the guard is dropped.
     pub fn committing(&self) -> Committing {
         let stop = self.running.lock().clone();
         stop.0.commits.store(true, Ordering::Relaxed);
         Committing(stop)
     }
 
-    /// Begins the next statement.
+    /// Begins the next statement, with a fresh cancellation signal and an optional timeout.
     pub fn renew(&self, timeout: Option<Duration>) -> Lifetime {
         let stop = Stop::default();
         *self.running.lock() = stop.clone();
@@ -67,21 +67,21 @@ impl CancelHandle {
     }
 }
 
-/// What one statement listens to. Cheap to clone.
+/// The cancellation signal of one statement. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Stop(Arc<Listened>);
 
 struct Listened {
-    /// For those that wait.
+    /// The cancellation signal for tasks that await it.
     stopped: Shutdown,
-    /// For those that compute.
+    /// The cancellation flag that computations poll.
     cancel: Cancel,
     is_overdue: AtomicBool,
-    /// Its transaction is on its way to the log.
+    /// Whether the statement's commit is on its way to the log.
     commits: AtomicBool,
 }
 
-/// While this lives, what a statement was stopped for does not say what became of its transaction.
+/// A guard for a commit under way. While it lives, cancelling the statement does not mean that the transaction was rolled back.
 pub struct Committing(Stop);
 
 impl Drop for Committing {
@@ -96,7 +96,7 @@ pub(crate) fn unknown_outcome() -> SqlError {
 }
 
 impl Default for Stop {
-    /// Not stopped yet. It is with whatever the thread works for.
+    /// Creates an untriggered signal, which is also cancelled with the work that the current thread is running.
     fn default() -> Stop {
         let cancel = cancel::current().map_or_else(Cancel::new, |around| around.child());
         Stop(Arc::new(Listened { stopped: Shutdown::new(), cancel, is_overdue: AtomicBool::new(false), commits: AtomicBool::new(false) }))
@@ -109,7 +109,7 @@ impl Stop {
         self.0.cancel.cancel();
     }
 
-    /// Completes when the statement is to stop, with the error that says why.
+    /// Completes when the statement is cancelled or times out, with the error that says which.
     pub(crate) async fn stopped(&self) -> SqlError {
         self.0.stopped.triggered().await;
         self.reason()
@@ -130,14 +130,14 @@ impl Stop {
 /// The deadlines of a session's statements. One task sleeps for many statements in turn, since nearly all end long before their deadlines.
 #[derive(Default)]
 struct Timer {
-    /// Suspended portals have theirs beside that of the running statement.
+    /// The deadlines of the running statement and of suspended portals, each with its cancellation signal.
     deadlines: Vec<(Instant, Stop)>,
-    /// The task, and when it wakes.
+    /// The task that sleeps until the next deadline, and the time at which it wakes.
     task: Option<(JoinHandle<()>, Instant)>,
 }
 
 impl Timer {
-    /// Makes sure that a task looks at the deadlines by then. `shared` is this timer.
+    /// Ensures that a task checks the deadlines no later than `then`. `shared` is this timer.
     fn wake_by(&mut self, then: Instant, shared: &Arc<Mutex<Timer>>) {
         if self.task.as_ref().is_some_and(|(_, wakes)| *wakes <= then) {
             return;
@@ -178,7 +178,7 @@ impl Drop for Timer {
     }
 }
 
-/// A statement's time, which runs until this is dropped.
+/// A statement's registered timeout, which is removed when this is dropped.
 struct TimeOut(Arc<Mutex<Timer>>, Stop);
 
 impl TimeOut {
@@ -199,7 +199,7 @@ impl Drop for TimeOut {
     }
 }
 
-/// For how long a statement may run: until it has ended, is stopped, or is out of time.
+/// A running statement's cancellation signal and timeout.
 #[derive(Default)]
 pub struct Lifetime {
     stop: Stop,
@@ -207,7 +207,7 @@ pub struct Lifetime {
 }
 
 impl Lifetime {
-    /// The work, or why it was to stop.
+    /// Runs a statement's work until it completes or the statement is cancelled. A commit under way gets a short time to finish.
     pub async fn run<T>(&self, work: impl Future<Output = Result<T, SqlError>>) -> Result<T, SqlError> {
         let mut work = pin!(self.stop.0.cancel.during(work));
         let done = tokio::select! {
@@ -222,13 +222,14 @@ impl Lifetime {
                 },
             },
         };
-        // What has seen that it is to stop cannot say why.
+        // Work that has noticed the cancellation does not know its cause.
         done.map_err(
             |error| if error.code == sqlstate::QUERY_CANCELED && self.stop.0.stopped.is_triggered() { self.stop.reason() } else { error },
         )
     }
 
-    /// What a stream gives, made on the threads for statements unless it is at hand; it ends with an error when the statement is stopped.
+    /// Wraps a statement's result stream so that it ends with an error on cancellation. Unless `is_at_hand`, its items are computed on the
+    /// threads for statements.
     pub fn give<T: Send + 'static>(
         self,
         items: BoxStream<'static, Result<T, SqlError>>,
@@ -243,7 +244,7 @@ impl Lifetime {
         let mut running = Some((items, self));
         stream::poll_fn(move |context| {
             let Some((items, lifetime)) = &mut running else { return Poll::Ready(None) };
-            // To look costs less than to begin waiting, and most items are there.
+            // Checking costs less than registering a waker, and most items are ready.
             let item = match lifetime.stop.0.stopped.is_triggered() {
                 true => Some(Err(lifetime.stop.reason())),
                 false => match items.poll_next_unpin(context) {

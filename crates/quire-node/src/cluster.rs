@@ -17,19 +17,19 @@ use crate::open_sessions::{OpenSession, OpenSessions};
 use crate::profiles::Profile;
 use crate::statement_totals::Total;
 
-/// The asking node has checked the rights of the role that asks.
+/// A request between nodes about sessions or statements. The sending node has checked the privileges of the requesting role.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Question {
-    /// All sessions, or the one with this pid.
+    /// Lists all sessions, or the session with this pid.
     Sessions(Option<i32>),
-    /// `pg_cancel_backend`.
+    /// Cancels the statement of the session with this pid, for `pg_cancel_backend`.
     Cancel(i32),
-    /// `pg_terminate_backend`.
+    /// Terminates the session with this pid, for `pg_terminate_backend`.
     Terminate(i32),
     /// A client's cancel request: a pid and its secret.
     CancelRequest(i32, Vec<u8>),
     Totals,
-    /// `pg_stat_statements_reset`.
+    /// Resets the statement statistics of a database, role and statement shape, for `pg_stat_statements_reset`.
     ResetTotals(Option<DatabaseId>, Option<RoleId>, Option<i64>),
     Profiles,
 }
@@ -42,16 +42,16 @@ pub struct Answer {
     pub profiles: Vec<Profile>,
 }
 
-/// A session at one moment. Times are microseconds since 1970.
+/// A snapshot of a session's activity. Times are microseconds since 1970.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SeenSession {
     pub pid: i32,
     pub node: String,
     pub group: String,
-    /// Read it by [`SeenSession::role`].
+    /// The id of the role that has logged in. Read it through [`SeenSession::role`].
     role: Option<RoleId>,
-    /// The role's name at the login.
+    /// The name that the session's role had at login.
     pub user: String,
     pub database: String,
     pub application: String,
@@ -64,13 +64,14 @@ pub struct SeenSession {
     pub statement_began: Option<i64>,
     pub state: String,
     pub state_since: i64,
-    /// `wait_event_type` and `wait_event`.
+    /// The `wait_event_type` and `wait_event` of a waiting session.
     pub wait: Option<(String, String)>,
     pub text: String,
 }
 
 impl SeenSession {
-    /// The role that has logged in. A node of an earlier version tells only its name: `None` if no role has that name now.
+    /// Returns the role that has logged in. A node of an earlier version sends only its name, so this is `None` if no role has that name
+    /// now.
     pub fn role(&self, access: &Access) -> Option<RoleId> {
         self.role.or_else(|| Some(access.role_named(&self.user)?.id))
     }
@@ -101,7 +102,7 @@ impl SeenSession {
 }
 
 impl OpenSessions {
-    /// This node's answer.
+    /// Executes a request about sessions or statements on this node.
     pub fn answer(&self, question: &Question) -> Answer {
         let mut answer = Answer::default();
         match question {
@@ -125,7 +126,8 @@ impl OpenSessions {
         answer
     }
 
-    /// The answers of all nodes as one. `warn` gets a sentence for each node that does not answer.
+    /// Sends a request to all nodes, including this one, and merges their answers. `warn` gets a message for each node that does not
+    /// answer.
     pub async fn ask_all(&self, question: &Question, warn: impl Fn(String)) -> Answer {
         let mut all = self.answer(question);
         let Some(peers) = &self.peers else { return all };

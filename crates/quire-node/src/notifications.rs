@@ -1,7 +1,7 @@
-//! Notifications: who listens to which channels on this compute node, and what has come for them.
+//! LISTEN and NOTIFY on a compute node: the channels of each session, and the notifications waiting for it.
 //!
-//! NOTIFY goes into the log with its transaction. Once that has committed, storage tells each compute node where somebody listens
-//! (`quire_client::Listening`): one stream for all its sessions, in the order of the commits. A session's client is told when it is idle.
+//! NOTIFY goes into the log with its transaction. After the commit, storage sends it to each compute node that has listeners
+//! (`quire_client::Listening`): one stream for all its sessions, in commit order. A session's client receives it when the session is idle.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -14,39 +14,40 @@ use quire_kit::{clock, threads};
 use quire_types::{DatabaseId, Lsn, Notification};
 use tokio::sync::{Notify, watch};
 
-/// Notifications that wait for one client, in bytes. One that takes none for so long ends, instead of the node.
+/// The most bytes of notifications that are queued for one client. Beyond that its session ends, so that the node does not run out of
+/// memory.
 const WAITING_BYTES_MAX: usize = 64 << 20;
-/// A session that listens to what it says hears it with the answer to its COMMIT, unless that takes longer: then a moment later.
+/// How long a COMMIT waits so that a listening session gets its own notifications with the reply. Slower ones arrive afterwards.
 const OWN_MAX: Duration = Duration::from_secs(1);
 
-/// What a transaction says of channels.
+/// A LISTEN or UNLISTEN command, which takes effect when its transaction commits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Said {
-    /// LISTEN
+    /// LISTEN on a channel.
     Listen(String),
-    /// UNLISTEN
+    /// UNLISTEN of a channel.
     Unlisten(String),
-    /// UNLISTEN *
+    /// UNLISTEN of all channels.
     UnlistenAll,
 }
 
-/// The sessions of a compute node that listen.
+/// The sessions of a compute node that listen for notifications.
 #[derive(Default)]
 pub struct Listeners {
     state: Mutex<Listened>,
-    /// What was told up to here has been put into inboxes.
+    /// The LSN up to which notifications have been delivered to inboxes.
     heard: watch::Sender<Lsn>,
 }
 
 #[derive(Default)]
 struct Listened {
     inboxes: Vec<Weak<Inbox>>,
-    /// A task listens to storage, for as long as there is somebody to tell.
+    /// Whether a task receives notifications from storage. It runs as long as any session listens.
     is_open: bool,
 }
 
 impl Listeners {
-    /// From the client's last snapshot on, this session is told what it listens to.
+    /// Registers a session's inbox for the notifications from the storage client's last snapshot on.
     pub fn enter(self: &Arc<Self>, client: &StorageClient, inbox: &Arc<Inbox>) -> Result<(), Missed> {
         let mut state = self.state.lock();
         if !state.is_open {
@@ -61,7 +62,7 @@ impl Listeners {
         Ok(())
     }
 
-    /// Puts notifications where somebody listens; false when nobody does, and the task is over.
+    /// Delivers a commit's notifications to the listening sessions. Returns false when none listens any more, which ends the task.
     fn deliver(&self, lsn: Lsn, notifications: &[Notification]) -> bool {
         let mut state = self.state.lock();
         state.inboxes.retain(|inbox| inbox.upgrade().is_some_and(|inbox| inbox.put(lsn, notifications)));
@@ -70,7 +71,7 @@ impl Listeners {
         state.is_open
     }
 
-    /// Nobody can be sure any more to have heard everything.
+    /// Ends all listening sessions, because they may have missed notifications.
     fn end(&self, missed: &Missed) {
         let mut state = self.state.lock();
         let inboxes: Vec<Arc<Inbox>> = std::mem::take(&mut state.inboxes).iter().filter_map(Weak::upgrade).collect();
@@ -79,7 +80,7 @@ impl Listeners {
         inboxes.iter().for_each(|inbox| inbox.end("terminating connection because notifications may have been missed"));
     }
 
-    /// Completes when what a commit has told is in the inboxes, or has taken too long.
+    /// Waits until the notifications of the commit at `lsn` are in the inboxes, for at most [`OWN_MAX`].
     pub async fn heard(&self, lsn: Lsn) {
         let mut heard = self.heard.subscribe();
         let _late = clock::timeout(OWN_MAX, heard.wait_for(|heard| *heard >= lsn)).await;
@@ -96,7 +97,7 @@ async fn hear(listeners: Arc<Listeners>, mut listening: Listening) {
     }
 }
 
-/// What a session listens to, and what has come for its client.
+/// A session's notification channels, and the notifications that wait for its client.
 #[derive(Default)]
 pub struct Inbox {
     state: Mutex<Waiting>,
@@ -105,9 +106,9 @@ pub struct Inbox {
 
 #[derive(Default)]
 struct Waiting {
-    /// Each with the snapshot after which it counts.
+    /// The channels that the session listens on, each with the LSN after which its notifications count.
     channels: BTreeMap<String, Lsn>,
-    /// A transaction is about to commit that says something of channels.
+    /// Whether a transaction with LISTEN or UNLISTEN is about to commit.
     is_changing: bool,
     notifications: Vec<Notification>,
     bytes: usize,
@@ -116,18 +117,18 @@ struct Waiting {
 }
 
 impl Waiting {
-    /// Without what came for channels that are not listened to any more.
+    /// Drops the queued notifications of channels that the session no longer listens on.
     fn tidy(&mut self) {
         self.notifications.retain(|told| self.channels.contains_key(&told.channel));
         self.bytes = self.notifications.iter().map(Notification::bytes).sum();
     }
 }
 
-/// The channels as they were before a transaction that says something of them.
+/// A session's channels as they were before a transaction with LISTEN or UNLISTEN.
 pub struct Before(BTreeMap<String, Lsn>);
 
 impl Inbox {
-    /// Completes when there is something for the client.
+    /// Completes when a notification or an error is waiting for the client.
     pub async fn arrived(&self) {
         loop {
             let arrived = self.arrived.notified();
@@ -143,7 +144,7 @@ impl Inbox {
         !state.notifications.is_empty() || state.end.is_some()
     }
 
-    /// What has come, in order; an error when the session must end.
+    /// Takes the queued notifications in order. Fails if the session must end.
     pub fn take(&self) -> Result<Vec<Notification>, SqlError> {
         let mut state = self.state.lock();
         state.bytes = 0;
@@ -157,7 +158,7 @@ impl Inbox {
         !self.state.lock().channels.is_empty()
     }
 
-    /// Channels, by their names.
+    /// Returns the names of the channels that the session listens on.
     pub fn channels(&self) -> Vec<String> {
         self.state.lock().channels.keys().cloned().collect()
     }
@@ -167,7 +168,8 @@ impl Inbox {
         told.iter().any(|told| state.channels.contains_key(&told.channel))
     }
 
-    /// The transaction that says this is about to commit. What it tells itself, and others after `since`, is for its new channels, too.
+    /// Provisionally applies a transaction's LISTEN commands before its commit, so that its own notifications and all after `since` are
+    /// received. Returns the previous channels.
     pub fn begin(&self, database: DatabaseId, said: &[Said], since: Lsn) -> Before {
         let mut state = self.state.lock();
         state.database = database;
@@ -181,7 +183,7 @@ impl Inbox {
         before
     }
 
-    /// It has committed, or has not.
+    /// Applies a transaction's LISTEN and UNLISTEN commands if it has committed, and otherwise restores the previous channels.
     pub fn settle(&self, before: Before, said: &[Said], committed: bool) {
         let mut state = self.state.lock();
         let Before(mut channels) = before;
@@ -202,14 +204,14 @@ impl Inbox {
         state.tidy();
     }
 
-    /// UNLISTEN * of a session that is in no transaction.
+    /// Stops listening on all channels, for a session that is in no transaction.
     pub fn unlisten_all(&self) {
         let mut state = self.state.lock();
         state.channels.clear();
         state.tidy();
     }
 
-    /// Takes what is for it; false when it does not listen any more.
+    /// Queues the notifications on the session's channels. Returns false if the session no longer listens.
     fn put(&self, lsn: Lsn, notifications: &[Notification]) -> bool {
         let mut state = self.state.lock();
         for told in notifications {

@@ -1,7 +1,7 @@
-//! The sessions of a compute node: what each of them does, for `pg_stat_activity`, and how others cancel its statement or end it.
+//! The sessions of a compute node: their activity, for `pg_stat_activity`, and how other sessions cancel or terminate them.
 //!
-//! A session says what it does in a place of its own, which nobody else waits for but who looks at it: the list is locked only where sessions
-//! open, end, and are looked for.
+//! Each session records its activity under its own lock, which only observers contend for. The list is locked only to open, close or look
+//! up a session.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -26,22 +26,23 @@ use crate::profiles::Profiles;
 use crate::progress::Progress;
 use crate::statement_totals::StatementTotals;
 
-/// Bytes of a statement's text that are shown: PostgreSQL's `track_activity_query_size` of 1 KiB, in which a zero ends the text.
+/// The most bytes of a statement's text that are shown: PostgreSQL's `track_activity_query_size` of 1 KiB, less the terminating zero.
 const SHOWN_BYTES_MAX: usize = 1023;
-/// A text up to this length is kept as it is, which takes no time; of a longer one, what is shown. Its session may be idle for long.
+/// The longest statement text that a session's activity shares without copying. Of a longer one only the shown part is stored, since the
+/// session may stay idle for long.
 const KEPT_BYTES_MAX: usize = 4 << 10;
-/// A commit that is on its way when its session is to end may take so long, and is looked at so often.
+/// How long the termination of a session waits for a commit that is under way.
 const COMMIT_PATIENCE: Duration = Duration::from_secs(1);
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
-/// All of them, by their process ids.
+/// The registry of a node's open sessions by process id, with the node's statement statistics.
 pub struct OpenSessions {
-    /// When the node started.
+    /// When the node started, in microseconds since 1970.
     pub since: i64,
     by_pid: Mutex<BTreeMap<i32, Arc<OpenSession>>>,
     /// On a proxy: the signals that end the sessions which it relays.
     pub relayed: Mutex<BTreeMap<i32, Shutdown>>,
-    /// What their statements have cost, and those of sessions that have ended.
+    /// The statistics of the statements of all sessions, including those that have ended.
     pub statements: StatementTotals,
     pub profiles: Profiles,
     pub counters: Counters,
@@ -51,17 +52,17 @@ pub struct OpenSessions {
     pub peers: Option<Arc<Peers>>,
 }
 
-/// What the node's statements have come to since its start.
+/// The counts and total time of a node's statements since its start.
 #[derive(Default)]
 pub struct Counters {
     pub statements: AtomicU64,
     pub errors: AtomicU64,
     pub microseconds: AtomicU64,
-    /// When the last statement ended that was no health check.
+    /// When the last statement other than a health check ended.
     pub last_work: AtomicI64,
 }
 
-/// What the queries of a session's statement have cost beside their plans' own figures.
+/// The costs of a statement's queries that their plans' metrics do not include, such as time in the queue.
 #[derive(Default)]
 pub struct Costs {
     pub queued: Duration,
@@ -84,14 +85,14 @@ impl OpenSessions {
         OpenSessions { since: now(), by_pid, relayed, statements, profiles, counters, node, peers }
     }
 
-    /// Adds one, for as long as what this gives is there.
+    /// Registers a session, until the returned guard is dropped.
     pub fn enter(self: &Arc<Self>, session: OpenSession) -> Entered {
         let session = Arc::new(session);
         self.by_pid.lock().insert(session.pid, session.clone());
         Entered { all: self.clone(), session }
     }
 
-    /// One that is not on the list: it is a part of one that is.
+    /// Wraps a session without listing it, because it is a part of a listed session.
     pub fn beside(self: &Arc<Self>, session: OpenSession) -> Entered {
         Entered { all: self.clone(), session: Arc::new(session) }
     }
@@ -100,39 +101,39 @@ impl OpenSessions {
         self.by_pid.lock().get(&pid).cloned()
     }
 
-    /// As they are now.
+    /// Returns all sessions that are open now.
     pub fn all(&self) -> Vec<Arc<OpenSession>> {
         self.by_pid.lock().values().cloned().collect()
     }
 }
 
-/// One of them, as others see it.
+/// An open session as other sessions see it: its identity, its activity, and the means to cancel it.
 pub struct OpenSession {
     pub pid: i32,
-    /// The role that has logged in, and the name that it had then.
+    /// The id of the role that has logged in. `user` is the name that it had then.
     pub role: Option<RoleId>,
     pub user: String,
     pub database: String,
     pub client: Option<SocketAddr>,
-    /// The address that the client has connected to.
+    /// The local address that the client has connected to.
     pub local: Option<SocketAddr>,
     pub encryption: Option<Encryption>,
-    /// In microseconds since 1970, as all times here.
+    /// When the session began, in microseconds since 1970.
     pub began: i64,
     pub group: String,
     pub proxy: Option<String>,
     pub is_monitor: bool,
     pub costs: Mutex<Costs>,
-    /// Tells of each cancel, also while no statement runs.
+    /// Signals each cancel of the session, also while no statement runs.
     pub cancels: Notify,
     secret: Vec<u8>,
-    /// What keeps it on this node, beside a transaction.
+    /// The reason, other than a transaction, why the session cannot move to another node.
     pin: Mutex<Option<&'static str>>,
     settings: SharedSettings,
     cancel: CancelHandle,
     is_to_end: Shutdown,
     doing: Mutex<Doing>,
-    /// What its statement says that it waits for.
+    /// What the session's running statement is waiting for, if anything.
     waits_for: Mutex<Option<Wait>>,
     progress: Mutex<Weak<Progress>>,
 }
@@ -142,18 +143,18 @@ pub struct OpenSession {
 pub enum Wait {
     Client,
     AdvisoryLock,
-    /// The transaction that has locked a row or a key.
+    /// Waits for the transaction that has locked a row or a key.
     Row,
     Table,
-    /// A majority of the storage nodes.
+    /// Waits for a majority of the storage nodes to acknowledge a commit.
     Commit,
     Sleep,
-    /// A place among the large queries.
+    /// Waits in the admission queue for large queries.
     Admission,
 }
 
 impl Wait {
-    /// PostgreSQL's `wait_event_type` and `wait_event` for the like.
+    /// Returns PostgreSQL's `wait_event_type` and `wait_event` for this kind of wait.
     pub fn names(self) -> (&'static str, &'static str) {
         match self {
             Wait::Client => ("Client", "ClientRead"),
@@ -167,7 +168,7 @@ impl Wait {
     }
 }
 
-/// A session waits for as long as this is there.
+/// A guard that shows a session as waiting, until it is dropped.
 pub struct Waiting(Arc<OpenSession>);
 
 impl Drop for Waiting {
@@ -176,19 +177,19 @@ impl Drop for Waiting {
     }
 }
 
-/// What a session does, or did last.
+/// A session's current or last activity, for `pg_stat_activity`.
 #[derive(Clone, Default)]
 pub struct Doing {
     pub state: State,
-    /// When it came to that.
+    /// When the session entered its current state, in microseconds since 1970.
     pub since: i64,
     text: SourceText,
     pub statement_began: Option<i64>,
-    /// `None` outside of transactions.
+    /// When the current transaction began; `None` outside of transactions.
     pub transaction_began: Option<i64>,
-    /// When the oldest of its cursors was declared. Those WITH HOLD outlive their transaction.
+    /// When the session's oldest cursor was declared. Cursors WITH HOLD outlive their transaction.
     cursors_since: Option<i64>,
-    /// The earliest point of the database that it reads as it was.
+    /// The earliest past point of the database that the session reads, if any.
     pub as_of: Option<Lsn>,
 }
 
@@ -203,7 +204,7 @@ pub enum State {
 }
 
 impl State {
-    /// Its name in `pg_stat_activity`.
+    /// Returns the state's name in `pg_stat_activity`.
     pub fn name(self) -> &'static str {
         match self {
             State::Idle => "idle",
@@ -215,12 +216,12 @@ impl State {
 }
 
 impl Doing {
-    /// Since when it may need what was committed; `None` while it has nothing to read.
+    /// Returns when the session's transaction or oldest cursor began, or `None` if it holds no snapshot.
     pub fn reads_since(&self) -> Option<i64> {
         self.transaction_began.into_iter().chain(self.cursors_since).min()
     }
 
-    /// The text of its last statement, as far as that is shown.
+    /// Returns the text of the session's last statement, truncated as it is shown.
     pub fn text(&self) -> &str {
         beginning(&self.text)
     }
@@ -231,7 +232,7 @@ fn beginning(text: &str) -> &str {
     &text[..end.unwrap_or_default()]
 }
 
-/// Now, in microseconds since 1970.
+/// Returns the current time in microseconds since 1970.
 pub fn now() -> i64 {
     i64::try_from(clock::wall().as_micros()).unwrap_or(i64::MAX)
 }
@@ -264,7 +265,7 @@ impl OpenSession {
         }
     }
 
-    /// It runs a statement from now on: in a transaction that begins with it, unless it is in a block.
+    /// Records that the session starts a statement. A transaction begins with it, unless the session is in a block.
     pub fn runs(&self, text: &SourceText, now: i64, is_in_block: bool) {
         // A statement that was cancelled may not have noticed yet, on its thread.
         *self.waits_for.lock() = None;
@@ -278,13 +279,13 @@ impl OpenSession {
         *doing = Doing { state: State::Active, since: now, text, statement_began: Some(now), transaction_began, cursors_since, as_of };
     }
 
-    /// It reads the database as it was, until it rests.
+    /// Records that the session reads the database as of `lsn`, until its transaction and cursors end.
     pub fn reads_as_of(&self, lsn: Lsn) {
         let mut doing = self.doing.lock();
         doing.as_of = Some(doing.as_of.map_or(lsn, |earliest| earliest.min(lsn)));
     }
 
-    /// It waits for its client from now on, with cursors that were declared since then.
+    /// Records that the session is now idle in `state`. `cursors_since` is when its oldest open cursor was declared.
     pub fn rests(&self, state: State, cursors_since: Option<i64>) {
         let now = now();
         let mut doing = self.doing.lock();
@@ -300,13 +301,13 @@ impl OpenSession {
         self.doing.lock().clone()
     }
 
-    /// Says what its statement waits for.
+    /// Records what the session's statement waits for, until the returned guard is dropped.
     pub fn waits_for(self: Arc<Self>, wait: Wait) -> Waiting {
         *self.waits_for.lock() = Some(wait);
         Waiting(self)
     }
 
-    /// `None` while it works.
+    /// Returns what the session is waiting for, or `None` while it works.
     pub fn wait(&self) -> Option<Wait> {
         if self.doing.lock().state != State::Active {
             return Some(Wait::Client);
@@ -314,7 +315,7 @@ impl OpenSession {
         self.cancel.commits().then_some(Wait::Commit).or(*self.waits_for.lock())
     }
 
-    /// Shows how far its statement has come.
+    /// Publishes the progress of the session's statement for the progress views.
     pub fn show(&self, progress: &Arc<Progress>) {
         *self.progress.lock() = Arc::downgrade(progress);
     }
@@ -327,7 +328,7 @@ impl OpenSession {
         self.settings.lock().get("application_name").unwrap_or_default()
     }
 
-    /// The running statement, if any, ends with 57014.
+    /// Cancels the session's running statement, if any, with 57014.
     pub fn cancel(&self) {
         self.cancel.cancel();
         self.cancels.notify_waiters();
@@ -341,7 +342,7 @@ impl OpenSession {
         *self.pin.lock() = pin;
     }
 
-    /// Why it cannot move to another node now.
+    /// Returns why the session cannot move to another node now, or `None` if it can.
     pub fn pinned_by(&self) -> Option<&'static str> {
         if self.proxy.is_none() {
             return Some("direct connection");
@@ -350,14 +351,15 @@ impl OpenSession {
         pin.or_else(|| (self.doing.lock().state != State::Idle).then_some("transaction"))
     }
 
-    /// It ends, whatever it does.
+    /// Signals the session to terminate, whatever it is doing.
     pub fn end(&self) {
         self.is_to_end.trigger();
         // A COPY that waits for its client listens to nothing else.
         self.cancel.interrupt();
     }
 
-    /// Completes when it is to end, with what its client is told. A commit that is on its way comes first, and there is time to tell of it.
+    /// Completes when the session must terminate, with the error for its client. A commit under way first gets time to finish and be
+    /// reported.
     pub async fn is_to_end(&self) -> SqlError {
         self.is_to_end.triggered().await;
         let began = clock::now();
@@ -373,24 +375,24 @@ impl OpenSession {
     }
 }
 
-/// 57P01.
+/// Builds the error 57P01 for a session that an administrator has terminated.
 pub fn terminated() -> SqlError {
     SqlError::new(sqlstate::ADMIN_SHUTDOWN, "terminating connection due to administrator command")
 }
 
-/// A session's place in the list.
+/// A session's entry in the node's registry, which is removed when this is dropped.
 pub struct Entered {
     all: Arc<OpenSessions>,
     session: Arc<OpenSession>,
 }
 
 impl Entered {
-    /// For who outlives the session.
+    /// Returns a shared handle to the session, for callers that may outlive it.
     pub fn shared(&self) -> Arc<OpenSession> {
         self.session.clone()
     }
 
-    /// Takes it off the list.
+    /// Removes the session from the node's registry.
     pub fn leave(&self) {
         let mut by_pid = self.all.by_pid.lock();
         if by_pid.get(&self.session.pid).is_some_and(|listed| Arc::ptr_eq(listed, &self.session)) {

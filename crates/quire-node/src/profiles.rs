@@ -10,10 +10,11 @@ use quire_table::scan_exec::ScanExec;
 use quire_types::{DatabaseId, RoleId};
 use serde::{Deserialize, Serialize};
 
-/// A query that takes less is not worth the microseconds that its profile takes.
+/// The duration from which a query gets a profile. A faster one is not worth the microseconds that profiling takes.
 pub const SLOW_MILLISECONDS: f64 = 100.0;
 const PROFILES_MAX: usize = 100;
-/// Operators of a profile: more than a person reads. Parsers of JSON take about 128 levels, and an operator is two.
+/// The most operators in a profile: more than a person reads. The depth is limited too, since JSON parsers accept about 128 levels and an
+/// operator takes two.
 const OPERATORS_MAX: usize = 500;
 const DEPTH_MAX: usize = 60;
 
@@ -29,25 +30,26 @@ pub struct Profile {
     pub database: DatabaseId,
     pub role: RoleId,
     pub shape_id: i64,
-    /// Without its constants.
+    /// The statement's text without its constants.
     pub text: String,
-    /// Microseconds since 1970.
+    /// When the query ended, in microseconds since 1970.
     pub ended: i64,
     pub milliseconds: f64,
     pub queued_milliseconds: f64,
     pub rows: u64,
-    /// Known of large queries only.
+    /// The query's peak memory, which is known only for large queries.
     pub peak_bytes: Option<u64>,
     pub spilled_bytes: u64,
     pub bytes_memory: u64,
     pub bytes_disk: u64,
     pub bytes_remote: u64,
-    /// An [`Operator`] as JSON.
+    /// The executed plan, as the JSON of its root [`Operator`].
     pub plan: String,
 }
 
 impl Profile {
-    /// The profile for a role from which rows are hidden: the operators' names and tables, and the figures that the client saw anyway.
+    /// Returns the profile for a role from which rows are hidden: only the operators' names and tables, and the figures that the client saw
+    /// anyway.
     pub fn without_figures(self) -> Profile {
         // A plan that cannot be read is shown as an empty one.
         let root: Operator = serde_json::from_str(&self.plan).unwrap_or_default();
@@ -56,19 +58,19 @@ impl Profile {
     }
 }
 
-/// It is read back only by [`Profile::without_figures`], and so without its figures.
+/// An operator in a query's profile, with its metrics. Deserializing omits the metrics, which [`Profile::without_figures`] relies on.
 #[derive(Default, Serialize, Deserialize)]
 struct Operator {
     name: String,
     table: Option<String>,
     #[serde(skip_deserializing)]
     rows: Option<usize>,
-    /// Of all its partitions together, without the time of its inputs.
+    /// The operator's compute time in milliseconds over all partitions, without that of its inputs.
     #[serde(skip_deserializing)]
     ms: f64,
     #[serde(skip_deserializing)]
     spilled_bytes: usize,
-    /// Of a stage of a distributed query: what each node did.
+    /// The figures of each node's task, if the operator is a stage of a distributed query.
     #[serde(skip_deserializing, skip_serializing_if = "Vec::is_empty")]
     nodes: Vec<TaskFigures>,
     inputs: Vec<Operator>,
@@ -102,7 +104,7 @@ impl Operator {
 }
 
 impl Profiles {
-    /// Adds a profile, with an id and with the plan that has run.
+    /// Stores a query's profile, with a new id and the metrics of its executed plan.
     pub fn add(&self, profile: Profile, plan: &Arc<dyn ExecutionPlan>) {
         let root = Operator::of(plan, 0, &mut { OPERATORS_MAX });
         let plan = serde_json::to_string(&root).expect("an operator is plain data");

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use quire_table::scan_exec::rows_scanned;
 use quire_types::TableId;
 
-/// What is under way.
+/// The kind of command whose progress is reported.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Work {
     CopyFrom,
@@ -31,19 +31,19 @@ impl Work {
 pub struct Done {
     pub bytes: u64,
     pub rows: u64,
-    /// By the WHERE of a COPY.
+    /// The number of rows that the WHERE of a COPY has excluded.
     pub rows_excluded: u64,
 }
 
-/// It is shown for as long as who does the work keeps it.
+/// The progress of a COPY or CREATE INDEX. It is visible as long as the running statement holds it.
 pub struct Progress {
     pub work: Work,
-    /// `None` for a COPY of a query.
+    /// The table that the command works on; `None` for a COPY of a query.
     pub table: Option<TableId>,
-    /// 0 when nobody knows.
+    /// The expected number of rows, or 0 if it is unknown.
     pub rows_expected: u64,
     done: Mutex<Done>,
-    /// The query whose scans count the rows, where the work is that.
+    /// The query whose scanned rows count as the rows done, if the command runs one.
     query: Mutex<Option<Arc<dyn ExecutionPlan>>>,
 }
 
@@ -58,7 +58,7 @@ impl Progress {
             Done { bytes: done.bytes + more.bytes, rows: done.rows + more.rows, rows_excluded: done.rows_excluded + more.rows_excluded };
     }
 
-    /// From now on the rows that a query has looked at are those that are done.
+    /// Makes the rows that a query has scanned count as the rows done.
     pub fn follow(&self, query: Arc<dyn ExecutionPlan>) {
         *self.query.lock() = Some(query);
     }

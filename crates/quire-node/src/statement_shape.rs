@@ -6,22 +6,22 @@ use std::sync::Arc;
 use quire_syntax::source_text::{SourceText, WeakSourceText};
 use xxhash_rust::xxh3::Xxh3;
 
-/// Bytes of the text that are kept; the rest still tells shapes apart.
+/// The most bytes of a normalized statement text that are stored. The rest still goes into its id.
 const TEXT_BYTES_MAX: usize = 4 << 10;
-/// Shapes that a session keeps: the statements of a usual transaction.
+/// The number of statement shapes that a session caches: the statements of a typical transaction.
 const SHAPES_MAX: usize = 8;
 
-/// The same for statements that differ in constants only.
+/// A normalized statement. It is equal for statements that differ only in constants, whitespace and comments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shape {
-    /// The same on every node, and after a restart.
+    /// A hash of the normalized text, which is the same on every node and after a restart.
     pub id: i64,
-    /// With `$1` for the first constant, and so on.
+    /// The normalized text, with `$1` for the first constant, and so on.
     pub text: Arc<str>,
 }
 
 impl Shape {
-    /// Of a text that parses.
+    /// Normalizes the text of a statement that has been parsed successfully.
     pub fn of(sql: &str) -> Shape {
         let room = || String::with_capacity(sql.len().min(TEXT_BYTES_MAX));
         let mut shape = Writer { text: room(), unhashed: room(), hash: Xxh3::new(), constants: 0, blank: false };
@@ -37,10 +37,10 @@ impl Shape {
     }
 }
 
-/// The shapes of a session's last statements. Those that are prepared come again, and their shapes need not be found again.
+/// A cache of the shapes of a session's last statements, so that prepared statements are not normalized again.
 #[derive(Default)]
 pub struct LastShapes {
-    /// The latest first.
+    /// The cached texts and their shapes, most recent first.
     known: Vec<(WeakSourceText, Shape)>,
 }
 
@@ -63,17 +63,17 @@ impl LastShapes {
 enum Piece {
     Blank,
     Constant,
-    /// A word or a sign, as it is.
+    /// A word or a symbol, which is copied unchanged.
     Plain,
 }
 
 struct Writer {
     text: String,
-    /// The latest pieces: each is too short to be hashed by itself.
+    /// The output that is not hashed yet. Pieces are buffered, since each is too short to hash by itself.
     unhashed: String,
     hash: Xxh3,
     constants: usize,
-    /// A blank is due before the next piece.
+    /// Whether a space must be written before the next piece.
     blank: bool,
 }
 
@@ -106,7 +106,7 @@ impl Writer {
     }
 }
 
-/// What a text begins with, and its length in bytes. `before` is what stands before it, which tells `a1` from `1`.
+/// Returns the kind and byte length of the token at the front of `text`. `before` is the preceding byte, which tells `a1` from `1`.
 fn piece(text: &str, first: char, before: Option<u8>) -> (Piece, usize) {
     let up_to = |found: Option<usize>| found.unwrap_or(text.len());
     let within = |from: usize, end: &str| up_to(text.get(from..).and_then(|rest| rest.find(end)).map(|at| from + at + end.len()));
@@ -135,7 +135,8 @@ fn piece(text: &str, first: char, before: Option<u8>) -> (Piece, usize) {
     }
 }
 
-/// The end of a string that begins at a quote; a quote in it is written twice, or behind a backslash.
+/// Returns the end of the string literal whose opening quote is at `at`. A quote within is doubled, or follows a backslash if
+/// `backslashes`.
 fn quoted(text: &str, at: usize, backslashes: bool) -> usize {
     let bytes = text.as_bytes();
     let mut end = at + 1;

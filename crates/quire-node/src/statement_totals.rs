@@ -11,21 +11,21 @@ use serde::{Deserialize, Serialize};
 use crate::statement_shape::Shape;
 use crate::work::Work;
 
-/// Totals that are kept, as by PostgreSQL's `pg_stat_statements.max`.
+/// The most statement statistics entries that a node stores, as with PostgreSQL's `pg_stat_statements.max`.
 const TOTALS_MAX: usize = 5_000;
-/// When there are more, so many of those with the fewest calls go at once.
+/// The number of least-called entries that are evicted at once when the statement statistics are full.
 const TOTALS_DROPPED: usize = TOTALS_MAX / 20;
 
 /// The database that a statement ran in, and the role that it ran as.
 type Who = (DatabaseId, RoleId);
 
-/// All of a node.
+/// A node's statement statistics, for `pg_stat_statements`.
 #[derive(Default)]
 pub struct StatementTotals {
     by_shape: Mutex<HashMap<(Who, i64), Total>>,
 }
 
-/// All statements of one shape that ran in one database as one role.
+/// The statistics of all statements of one shape that ran in one database as one role.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Total {
@@ -33,27 +33,27 @@ pub struct Total {
     pub role: RoleId,
     pub shape_id: i64,
     pub text: String,
-    /// Those that have succeeded. Rows, times and pages are theirs.
+    /// The number of successful executions. Rows, times and pages count only those.
     pub calls: u64,
     pub errors: u64,
-    /// Of the errors, those with 40001.
+    /// The number of errors that were serialization failures (40001).
     pub serialization_failures: u64,
-    /// Milliseconds in the queue of large queries.
+    /// The total milliseconds spent in the admission queue.
     pub queued: f64,
     pub rows: u64,
-    /// Milliseconds.
+    /// The total execution time in milliseconds.
     pub sum: f64,
     pub min: f64,
     pub max: f64,
     pub mean: f64,
-    /// The sum of the squares of the differences from the mean (Welford's).
+    /// The sum of the squared differences of execution times from their mean, for Welford's algorithm.
     squares: f64,
     pub pages_memory: u64,
     pub pages_read: u64,
 }
 
 impl Total {
-    /// The standard deviation of their times.
+    /// Returns the standard deviation of the execution times.
     pub fn deviation(&self) -> f64 {
         (self.squares / self.calls.max(1) as f64).sqrt()
     }
@@ -97,7 +97,7 @@ impl Total {
     }
 }
 
-/// The totals of several nodes, one for each shape, database and role.
+/// Merges the statement statistics of several nodes into one entry for each shape, database and role.
 pub fn merged(totals: Vec<Total>) -> Vec<Total> {
     let mut by_shape: HashMap<(Who, i64), Total> = HashMap::new();
     for total in totals {
@@ -116,7 +116,7 @@ impl StatementTotals {
         }
     }
 
-    /// Adds to the total of a shape.
+    /// Updates the statistics entry for a shape, database and role with `add`, creating it if needed.
     pub fn add(&self, who: Who, shape: &Shape, add: impl FnOnce(&mut Total)) {
         let mut totals = self.by_shape.lock();
         if let Some(total) = totals.get_mut(&(who, shape.id)) {
@@ -139,12 +139,12 @@ impl StatementTotals {
         totals.insert((who, shape.id), total);
     }
 
-    /// As they are now.
+    /// Returns a copy of all statement statistics entries.
     pub fn all(&self) -> Vec<Total> {
         self.by_shape.lock().values().cloned().collect()
     }
 
-    /// Begins anew: for all, or for those that are given.
+    /// Removes the statement statistics that match the given database, role and shape. `None` matches all.
     pub fn reset(&self, database: Option<DatabaseId>, role: Option<RoleId>, shape: Option<i64>) {
         let is_meant = |total: &Total| {
             database.is_none_or(|database| database == total.database)

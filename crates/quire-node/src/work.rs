@@ -1,11 +1,11 @@
 //! Counters of a statement's scans and retries.
 
-/// What a session's last statement did below SQL.
+/// The counts of rows, pages, bytes and retries of a session's last statement.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Work {
-    /// Snapshots it was tried on again after losing to another transaction.
+    /// The number of times that the statement was retried on a new snapshot after a conflict.
     pub retries: u64,
-    /// Rows that its scans looked at.
+    /// The number of rows that the statement's scans examined.
     pub rows_scanned: u64,
     /// Pages found decoded in memory.
     pub pages_memory: u64,
