@@ -150,7 +150,7 @@ impl FromIterator<RecordBatch> for OwnBatches {
 }
 
 impl OwnRows {
-    /// Each batch with the id of its first row. The ids of the other rows follow without a gap.
+    /// Iterates over the transaction's own batches, each with the id of its first row. The other rows' ids follow without a gap.
     pub fn numbered_batches(&self) -> impl Iterator<Item = (RowId, &RecordBatch)> {
         self.batches.iter().scan(OWN_BATCH_ROWS + self.used_up, |next, batch| {
             let first = RowId(*next);
@@ -159,7 +159,7 @@ impl OwnRows {
         })
     }
 
-    /// The batches without their deleted rows. None is empty.
+    /// Returns the transaction's own batches without their deleted rows, omitting batches that become empty.
     pub fn live_batches(&self) -> Result<Vec<RecordBatch>, ArrowError> {
         let mut batches = vec![];
         for (first, batch) in self.numbered_batches().filter(|(_, batch)| batch.num_rows() > 0) {

@@ -1,4 +1,4 @@
-//! The units of work that partitions share out.
+//! Morsels: the units of work that a scan's partitions take from a shared queue.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -11,42 +11,42 @@ use quire_types::{RowId, RowIds, RowSet, SegmentMeta};
 
 use crate::ScanError;
 
-/// One unit: a row group or a part of one, or rows in memory.
+/// A scan's unit of work: a row group or part of one, or a batch of rows in memory.
 #[derive(Clone, Debug)]
 pub(crate) enum Morsel {
     /// Rows of a row group of a segment.
     RowGroup {
-        /// The segment.
+        /// The segment that contains the row group.
         segment: Arc<SegmentMeta>,
-        /// Its row group.
+        /// The index of the row group in its segment.
         row_group: usize,
-        /// Rows of the segment before it.
+        /// The number of the segment's rows before this row group.
         first_row: u64,
-        /// Which of its rows.
+        /// The key range of the row group that the morsel covers.
         part: Part,
     },
-    /// Delta rows or the transaction's own.
+    /// A batch of delta rows or of the transaction's own rows.
     Rows {
-        /// The batch.
+        /// The batch of rows in memory.
         rows: RecordBatch,
-        /// The id of its first row; those of the others follow.
+        /// The row id of the batch's first row. The others follow consecutively.
         first: RowId,
-        /// Which of its rows, and in which order; `None`: all as they are.
+        /// The positions of the rows to read, in order, or `None` for all rows as stored.
         positions: Option<UInt32Array>,
     },
 }
 
-/// Rows of a row group in which a key ascends. The parts of a row group are one after the other.
+/// A key range within a row group that is sorted by the key. The ranges of one row group are adjacent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Part {
-    /// Those whose key is this or above; `None` in the first part.
+    /// The inclusive lower bound of the key, or `None` in the row group's first range.
     pub from: Option<i64>,
-    /// Of them those whose key is below this; `None` in the last.
+    /// The exclusive upper bound of the key, or `None` in the row group's last range.
     pub below: Option<i64>,
 }
 
 impl Morsel {
-    /// The row groups of a segment.
+    /// Returns one morsel for each row group of a segment.
     pub(crate) fn row_groups(segment: &Arc<SegmentMeta>) -> impl Iterator<Item = Morsel> + '_ {
         let mut first_row = 0;
         segment.row_groups.iter().enumerate().map(move |(row_group, meta)| {
@@ -56,7 +56,7 @@ impl Morsel {
         })
     }
 
-    /// How many rows there are to read, at most.
+    /// Returns an upper bound on the number of rows in the morsel.
     pub(crate) fn rows(&self) -> usize {
         match self {
             Morsel::RowGroup { segment, row_group, .. } => segment.row_groups[*row_group].rows as usize,
@@ -64,22 +64,22 @@ impl Morsel {
         }
     }
 
-    /// Whether it is a row group, or the first part of one.
+    /// Whether the morsel is a whole row group or the first part of one.
     pub(crate) fn begins_row_group(&self) -> bool {
         matches!(self, Morsel::RowGroup { part, .. } if part.is_first())
     }
 }
 
 impl Part {
-    /// All rows, whether a key ascends or not.
+    /// The range that covers all rows of a row group, whether or not it is sorted.
     pub(crate) const ALL: Part = Part { from: None, below: None };
 
-    /// Whether it is the only part of its row group or the first: what is counted by row groups is counted with it.
+    /// Whether this is the first or only range of its row group. Counters of row groups are updated only for that range.
     pub(crate) fn is_first(self) -> bool {
         self.from.is_none()
     }
 
-    /// The positions of its rows in a row group with these keys.
+    /// Returns the positions of the range's rows in a row group with these sorted keys.
     pub(crate) fn positions(self, keys: &ArrayRef) -> Result<Range<usize>, ScanError> {
         if self == Part::ALL {
             return Ok(0..keys.len());
@@ -90,7 +90,7 @@ impl Part {
     }
 }
 
-/// The values of a column whose bounds are whole numbers.
+/// The values of an integer, date or time column, as a slice of their native width.
 pub(crate) enum Keys<'a> {
     Small(&'a [i16]),
     Medium(&'a [i32]),
@@ -98,7 +98,7 @@ pub(crate) enum Keys<'a> {
 }
 
 impl<'a> Keys<'a> {
-    /// `None` when they are of another type. NULLs are not told apart.
+    /// Views a column as integers, or returns `None` for other types. NULLs are not distinguished.
     pub(crate) fn of(column: &'a ArrayRef) -> Option<Keys<'a>> {
         Some(match column.data_type() {
             DataType::Int16 => Keys::Small(column.as_primitive::<Int16Type>().values()),
@@ -111,13 +111,13 @@ impl<'a> Keys<'a> {
         })
     }
 
-    /// The same, of a column that is known to be of such a type.
+    /// Views a clustering key column as integers, and fails if it has another type.
     pub(crate) fn known(column: &'a ArrayRef) -> Result<Keys<'a>, ScanError> {
         let wrong = || ScanError::Decode { what: "the clustering key".into(), reason: format!("its type is {}", column.data_type()) };
         Keys::of(column).ok_or_else(wrong)
     }
 
-    /// As numbers of one width.
+    /// Returns the keys as 64-bit integers.
     pub(crate) fn widened(&self) -> Cow<'a, [i64]> {
         match self {
             Keys::Small(keys) => keys.iter().map(|key| i64::from(*key)).collect(),
@@ -126,7 +126,7 @@ impl<'a> Keys<'a> {
         }
     }
 
-    /// How many of ascending keys are below a number.
+    /// Counts the keys that are less than `number`. The keys must be ascending.
     fn below(&self, number: i64) -> usize {
         match self {
             Keys::Small(keys) => keys.partition_point(|key| i64::from(*key) < number),

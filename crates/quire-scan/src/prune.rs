@@ -1,4 +1,4 @@
-//! Which row groups a predicate excludes, by the manifest's bounds.
+//! Pruning: which row groups a predicate excludes, by the bounds in the manifest.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -20,13 +20,13 @@ use crate::branches::any_branch;
 use crate::seek::{constant, partition_point};
 use crate::spec::is_dynamic;
 
-/// DataFusion's pruning says nothing of a longer list.
+/// The longest IN list that DataFusion's pruning handles.
 const LISTED_MAX: usize = 20;
 
-/// Segments whose bounds an estimate looks at, evenly spread over the table.
+/// The most segments whose bounds are sampled for an estimate, evenly spread over the table.
 const SAMPLED_SEGMENTS_MAX: usize = 256;
 
-/// An estimate of the share of a scan's rows, 0 to 1, in row groups that the filters do not exclude by their bounds.
+/// Estimates the fraction of a scan's rows, from 0 to 1, in row groups that the filters do not prune by their bounds.
 pub fn unpruned_share(spec: &ScanSpec, filters: &[Arc<dyn PhysicalExpr>]) -> Result<f64> {
     let fixed = conjunction_opt(filters.iter().filter(|filter| !is_dynamic(filter)).cloned());
     let Some(pruning) = fixed.map(|fixed| Pruning::of(&fixed, &spec.schema)).transpose()?.flatten() else { return Ok(1.0) };
@@ -37,18 +37,19 @@ pub fn unpruned_share(spec: &ScanSpec, filters: &[Arc<dyn PhysicalExpr>]) -> Res
     Ok(verdicts.filter_map(|(rows, survives)| survives.then_some(rows)).sum::<f64>() / rows.sum::<f64>().max(1.0))
 }
 
-/// What a predicate says of bounds.
+/// A predicate prepared for pruning row groups by their bounds.
 pub(crate) struct Pruning {
     predicate: Option<Arc<PruningPredicate>>,
     lists: Vec<Listed>,
 }
 
 impl Pruning {
-    /// Of a predicate over the table's schema, with dynamic filters as they are now; `None` when it says nothing.
+    /// Prepares a predicate over the table's schema for pruning, with the current values of runtime filters. Returns `None` if it cannot
+    /// prune anything.
     pub(crate) fn of(predicate: &Arc<dyn PhysicalExpr>, schema: &SchemaRef) -> Result<Option<Pruning>> {
         let conjuncts = split_conjunction(predicate);
         let lists: Vec<Listed> = conjuncts.iter().filter_map(|conjunct| Listed::of(conjunct, schema)).collect();
-        // Only of joins' filters: a branch of somebody else's CASE may fail on numbers that its condition keeps from it.
+        // Only for joins' filters: a branch of a user's CASE may fail on values that its condition excludes.
         let now = conjuncts.into_iter().map(|conjunct| match is_dynamic(conjunct) {
             true => snapshot_physical_expr(conjunct.clone()).map(|now| any_branch(&now)),
             false => Ok(conjunct.clone()),
@@ -58,7 +59,7 @@ impl Pruning {
         Ok((predicate.is_some() || !lists.is_empty()).then_some(Pruning { predicate, lists }))
     }
 
-    /// For each row group of the segments: false when no row of it can satisfy the predicate.
+    /// Returns, for each row group of the segments, whether any of its rows may satisfy the predicate.
     pub(crate) fn surviving_row_groups(&self, table: &TableDef, schema: &SchemaRef, segments: &[&SegmentMeta]) -> Vec<bool> {
         let statistics = SegmentStatistics { table, schema, segments };
         let of_predicate = self.predicate.iter().map(|predicate| predicate.prune(&statistics));
@@ -66,7 +67,7 @@ impl Pruning {
         for verdict in of_predicate.chain(self.lists.iter().map(|listed| listed.prune(&statistics))) {
             match verdict {
                 Ok(verdict) => surviving.iter_mut().zip(verdict).for_each(|(survives, admitted)| *survives &= admitted),
-                // It may fail on bounds (a cast that overflows) of row groups whose rows another condition leaves out.
+                // Evaluation may fail on the bounds of a row group that another predicate excludes, for example in a cast that overflows.
                 Err(error) => tracing::debug!(%error, table = table.name, "bounds say nothing"),
             }
         }
@@ -74,7 +75,7 @@ impl Pruning {
     }
 }
 
-/// A column, and the values of a long IN list, ascending.
+/// A long IN list, for pruning: the column and its sorted values.
 struct Listed {
     column: Column,
     values: ArrayRef,
@@ -91,7 +92,7 @@ impl Listed {
         Some(Listed { column: Column::new_unqualified(name), values: sort(&values, None).ok()? })
     }
 
-    /// For each row group, whether one of the values is within its bounds.
+    /// Returns, for each row group, whether one of the list's values is within its bounds.
     fn prune(&self, statistics: &SegmentStatistics<'_>) -> Result<Vec<bool>> {
         let Some((min, max)) = statistics.min_values(&self.column).zip(statistics.max_values(&self.column)) else { return Ok(vec![]) };
         let (to_min, to_max) = (
@@ -113,10 +114,10 @@ struct SegmentStatistics<'a> {
 }
 
 impl SegmentStatistics<'_> {
-    /// A column's page in each row group; `None` in segments that lack the column.
+    /// Iterates over a column's page metadata in each row group, with `None` in segments that lack the column.
     fn pages(&self, column: &Column) -> Option<impl Iterator<Item = Option<&PageMeta>>> {
         let index = self.schema.index_of(&column.name).ok()?;
-        // Behind the table's own columns there is the row id.
+        // The row id follows the table's own columns.
         let id = self.table.columns.get(index).map_or(ROW_ID_COLUMN, |column| column.id);
         Some(self.segments.iter().flat_map(move |segment| {
             let ordinal = segment.column_ordinal(id);
@@ -124,7 +125,7 @@ impl SegmentStatistics<'_> {
         }))
     }
 
-    /// The first and the last row id of each row group of one segment, where they follow each other.
+    /// Returns the row id range of each row group of a single segment, if `column` is the row id and the ids are consecutive.
     fn implicit_ids(&self, column: &Column) -> Option<Vec<RangeInclusive<i64>>> {
         let [segment] = self.segments else { return None };
         let RowIds::Base(first) = segment.row_ids else { return None };
@@ -181,7 +182,7 @@ impl PruningStatistics for SegmentStatistics<'_> {
     }
 }
 
-/// A bound as a scalar of the column's type; a NULL scalar when there is no bound; `None` for types that have none.
+/// Converts a page bound to a scalar of the column's type, which is NULL if there is no bound. Returns `None` for types without bounds.
 pub fn datum_scalar(datum: Option<&Datum>, data_type: &DataType) -> Option<ScalarValue> {
     let Some(datum) = datum else { return ScalarValue::try_from(data_type).ok() };
     Some(match (datum, data_type) {

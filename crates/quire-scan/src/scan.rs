@@ -1,4 +1,4 @@
-//! Taking morsels, reading them, giving batches.
+//! The scan itself: takes morsels, reads and filters them, and returns batches.
 
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::ops::Range;
@@ -48,63 +48,63 @@ use prefetch::Ahead;
 use pushdown::Pushed;
 use unordered_rows::Strays;
 
-/// Strays that a stream keeps when a range ends, at most, to give them with the next one's rows.
+/// The most out-of-order rows that a stream keeps at the end of a key range, to merge them with the next range's rows.
 const STRAYS_KEPT: usize = 1 << 16;
 
-/// A scan under way, shared by its partitions.
+/// The state of a running table scan, shared by its partitions.
 pub struct Scan {
     spec: ScanSpec,
     source: Arc<dyn ColumnSource>,
     counters: Arc<ScanCounters>,
     output: SchemaRef,
-    /// All predicates as one expression over the table's schema, for statistics.
+    /// The conjunction of all predicates over the table's schema, for pruning by statistics.
     pruning: Option<Arc<dyn PhysicalExpr>>,
-    /// Whether `pruning` sharpens while the query runs.
+    /// Whether the pruning predicate contains a runtime filter, which tightens while the query runs.
     dynamic: bool,
-    /// Table columns that predicates read.
+    /// The table columns that predicates read.
     filter_columns: Vec<usize>,
-    /// Table columns that are wanted and no predicate reads.
+    /// The table columns that are returned and that no predicate reads.
     payload_columns: Vec<usize>,
-    /// Whether the row id is wanted, and whether predicates ask for it.
+    /// Whether the row id is an output column.
     row_ids: bool,
     row_ids_filter: bool,
-    /// Rows that are not to be seen.
+    /// The ids of deleted rows, which the scan must skip.
     deleted: RowSet,
     morsels: Vec<Morsel>,
-    /// The next morsel to take, or the next range of the key.
+    /// The index of the next morsel to hand out, or of the next key range in an ordered scan.
     next: AtomicUsize,
     ahead: Ahead,
     pushed: Option<Pushed>,
-    /// Pages that this scan has moved and counted: segment, row group and position of the column. Who reads one that was prefetched finds it
-    /// in memory, but that is not where it came from.
+    /// The pages that this scan has fetched and counted, by segment, row group and column position. A prefetched page must not be counted
+    /// again as a memory hit.
     moved: Mutex<HashSet<(SegmentId, usize, usize)>>,
     read_row_groups: AtomicUsize,
     survived_row_groups: AtomicUsize,
     pruned: Mutex<Pruned>,
-    /// Whether predicates read a column that an index begins with.
+    /// Whether a predicate reads the leading column of an index.
     indexed: bool,
-    /// What to look for in such columns, and the generation of `pruning` that says so.
+    /// The cached index searches derived from the predicates, with the generation of `pruning` that they reflect.
     seeks: Mutex<Option<(u64, Arc<Vec<Seek>>)>>,
-    /// What finds rows by computed keys and by terms.
+    /// The searches in expression indexes and term indexes that can find the scan's rows.
     finders: Vec<Arc<dyn RowFinder>>,
-    /// Whether indexes have left too many rows of a row group to read them one by one.
+    /// Whether the last index search left too many rows of a row group to read them individually.
     has_found_many: AtomicBool,
-    /// The rows of all segments.
+    /// The number of rows in all segments of the table.
     table_rows: u64,
-    /// The first index that has found rows.
+    /// The name of the first index that found rows for the scan.
     index_used: OnceLock<String>,
-    /// Where only the first rows are wanted: a value that enough rows have been found up to.
+    /// In a top-k scan, the sort key value up to which enough rows have been found.
     last_wanted: Mutex<Option<ScalarValue>>,
-    /// For each predicate.
+    /// The runtime statistics of each predicate.
     tallies: Vec<Tally>,
-    /// For each predicate, what asks for parts of documents in its place.
+    /// For each predicate, its equivalent over document parts, if it has one.
     by_parts: Vec<Option<ByParts>>,
-    /// Columns that are not read where there are pages of certain parts.
+    /// The document columns that need not be read if the listed parts are available.
     spared: HashMap<usize, Vec<crate::Part>>,
-    /// What conditions say of such parts' bounds.
+    /// The pruning of row groups by the bounds of document members.
     member_bounds: Option<MemberBounds>,
     rows_given: AtomicUsize,
-    /// Streams that have been made, and those that are still read.
+    /// The number of partition streams that have been created.
     streams: AtomicUsize,
     readers: AtomicUsize,
 }
@@ -117,19 +117,19 @@ impl Drop for Scan {
     }
 }
 
-/// The verdicts of pruning, kept until a dynamic filter changes.
+/// The cached results of pruning, valid until a runtime filter changes.
 #[derive(Default)]
 struct Pruned {
-    /// The generation of the filter, and what it says of bounds; nothing before anybody asked.
+    /// The generation of the filter and its pruning predicate, or `None` before the first use.
     predicate: Option<(u64, Option<Pruning>)>,
-    /// Row groups that survive, by segment id.
+    /// For each segment, which of its row groups survive pruning.
     verdicts: HashMap<SegmentId, Arc<Vec<bool>>>,
-    /// Segments of which nothing survived, and which have been counted.
+    /// The fully pruned segments that have already been counted.
     counted: HashSet<SegmentId>,
 }
 
 impl Scan {
-    /// Lists the work. `pruning` are the same predicates as in the spec, over the table's whole schema. `finders` search
+    /// Creates a scan and lists its morsels. `pruning` has the spec's predicates over the table's whole schema, and `finders` search
     /// computed indexes for them.
     pub fn new(
         mut spec: ScanSpec,
@@ -194,7 +194,7 @@ impl Scan {
         }))
     }
 
-    /// One partition's batches. Every morsel is given to exactly one of the streams made from a scan, and so is every range of the key.
+    /// Creates the stream of one partition's batches. Each morsel, or key range, goes to exactly one of the scan's streams.
     pub fn partition(self: &Arc<Self>, output: Output) -> impl Stream<Item = Result<RecordBatch, ScanError>> + Send + use<> {
         let coalescer = BatchCoalescer::new(self.output.clone(), self.spec.batch_rows);
         self.readers.fetch_add(1, Ordering::Relaxed);
@@ -214,7 +214,7 @@ impl Scan {
         stream::try_unfold(reader, |mut reader| async move { Ok(reader.next().await?.map(|batch| (batch, reader))) }).fuse()
     }
 
-    /// Morsels that nobody has taken, to be read by one stream; none when all are taken.
+    /// Takes the next morsel or key range for one stream. The result is empty when all are taken.
     fn take(&self) -> Taken {
         let next = self.next.fetch_add(1, Ordering::Relaxed);
         match &self.spec.ordered {
@@ -223,7 +223,7 @@ impl Scan {
         }
     }
 
-    /// Whether it has been read, and is not any more: prefetching stops.
+    /// Whether all streams of a started scan have been dropped, so that prefetching stops.
     fn is_over(&self) -> bool {
         self.streams.load(Ordering::Relaxed) > 0 && self.readers.load(Ordering::Relaxed) == 0
     }
@@ -232,7 +232,7 @@ impl Scan {
         &self.spec.table.columns[index]
     }
 
-    /// True when statistics exclude the row group, with dynamic filters as they are now.
+    /// Whether statistics exclude the row group, with the current values of runtime filters.
     fn is_pruned(&self, segment: &SegmentMeta, row_group: usize) -> Result<bool, ScanError> {
         let of_members = self.member_bounds.as_ref().map_or(Ok(false), |bounds| bounds.exclude(self.source.as_ref(), segment, row_group));
         Ok(of_members? || self.is_pruned_by_columns(segment, row_group)?)
@@ -259,7 +259,7 @@ impl Scan {
         Ok(!survives)
     }
 
-    /// Counts a page, once for all who wait for the same read of it.
+    /// Counts a page read, once for all tasks that wait for the same read.
     fn count(&self, place: (SegmentId, usize, usize), tier: Tier, bytes: u64, page: &ArrayRef) {
         let mut moved = self.moved.lock();
         let counted = if tier == Tier::Memory { moved.contains(&place) } else { !moved.insert(place) };
@@ -269,7 +269,7 @@ impl Scan {
         }
     }
 
-    /// Reads columns, those that are in `into` already excepted.
+    /// Reads columns of a row group into `into`, except those that are already there.
     async fn read_columns(
         &self,
         segment: &Arc<SegmentMeta>,
@@ -298,7 +298,7 @@ impl Scan {
         Ok(())
     }
 
-    /// The ids of a row group's rows.
+    /// Returns the row ids of a row group.
     async fn all_ids(&self, segment: &Arc<SegmentMeta>, row_group: usize, first_row: u64) -> Result<ArrayRef, ScanError> {
         match implicit_first(segment, first_row) {
             Some(first) => Ok(consecutive_ids(first, segment.row_groups[row_group].rows as usize)),
@@ -306,7 +306,7 @@ impl Scan {
         }
     }
 
-    /// The positions of a part's rows. The key's column is in `columns` then, if it had to be read.
+    /// Returns the row positions that a key range covers in a row group. If the key column has to be read, it is added to `columns`.
     async fn positions(
         &self,
         segment: &Arc<SegmentMeta>,
@@ -322,8 +322,8 @@ impl Scan {
     }
 }
 
-/// Which of some rows of a row group are not deleted; `None` when none is. `first_row` is how many rows of the segment are before the row
-/// group.
+/// Returns a mask of the rows in a range of a row group that are not deleted, or `None` if none is deleted. `first_row` is the number of
+/// the segment's rows before the row group.
 pub async fn undeleted_rows(
     segment: &Arc<SegmentMeta>,
     row_group: usize,
@@ -344,7 +344,7 @@ pub async fn undeleted_rows(
     })
 }
 
-/// What there is to read.
+/// Lists the morsels of a scan that need not return its rows in order.
 fn all_morsels(spec: &ScanSpec) -> Vec<Morsel> {
     let is_in_share = |morsel: &Morsel| match (morsel, &spec.share) {
         (Morsel::RowGroup { segment, row_group, .. }, Some(share)) => {
@@ -361,24 +361,25 @@ fn all_morsels(spec: &ScanSpec) -> Vec<Morsel> {
     morsels
 }
 
-/// The ids of `rows` rows from `first` on, as a column.
+/// Builds a column of `rows` consecutive row ids, starting at `first`.
 fn consecutive_ids(first: RowId, rows: usize) -> ArrayRef {
     Arc::new(Int64Array::from_iter_values((first.0..first.0 + rows as u64).map(|id| id as i64)))
 }
 
-/// One partition's state between batches.
+/// The state of one partition's stream of a scan.
 struct Reader {
     scan: Arc<Scan>,
-    /// Morsels that it has taken and not begun to read.
+    /// The morsels that this stream has taken and not yet started.
     taken: Taken,
-    /// In order of the key: what is merged with the rows of the coalescer.
+    /// In an ordered scan, the out-of-order rows that are merged into the output.
     strays: Option<Strays>,
-    /// Whether the rows that are read are strays.
+    /// Whether the current morsel consists of out-of-order rows.
     at_strays: bool,
     output: Output,
     pending: VecDeque<Pending>,
     coalescer: BatchCoalescer,
-    /// Batches to be given. Those without columns (`count(*)`) come here at once: a coalescer cannot hold them.
+    /// The batches that are ready to be returned. Batches without columns (`count(*)`) come here directly, because a coalescer cannot hold
+    /// them.
     ready: VecDeque<RecordBatch>,
     done: bool,
 }
@@ -405,7 +406,7 @@ impl Reader {
             }
             if self.taken.is_empty() {
                 self.taken = self.scan.take();
-                // What is left of the strays comes before all that has been taken now.
+                // The remaining strays sort before all rows of the range just taken.
                 if self.strays.as_ref().is_some_and(|strays| strays.len() > STRAYS_KEPT) {
                     self.finish()?;
                 }
@@ -428,7 +429,7 @@ impl Reader {
         }
     }
 
-    /// Makes batches that are full ready.
+    /// Moves the coalescer's completed batches to the output queue.
     fn collect(&mut self) -> Result<(), ScanError> {
         while let Some(batch) = self.coalescer.next_completed_batch() {
             self.merge(batch)?;
@@ -436,7 +437,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Makes a batch ready, with the strays that belong among its rows.
+    /// Queues a batch for output, merged with the out-of-order rows that belong among its rows.
     fn merge(&mut self, batch: RecordBatch) -> Result<(), ScanError> {
         match self.strays.as_mut().filter(|strays| strays.len() > 0) {
             None => self.ready.push_back(batch),
@@ -448,7 +449,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Makes all rows ready that have been read.
+    /// Flushes all buffered rows to the output queue.
     fn finish(&mut self) -> Result<(), ScanError> {
         self.coalescer.finish_buffered_batch()?;
         self.collect()?;
@@ -459,14 +460,14 @@ impl Reader {
         Ok(())
     }
 
-    /// In batches that are not too large.
+    /// Queues rows for output, split into batches of at most the batch size.
     fn make_ready(&mut self, batch: &RecordBatch) {
         let rows = batch.num_rows();
         let step = rows.div_ceil(rows.div_ceil(self.scan.spec.batch_rows).max(1)).max(1);
         self.ready.extend((0..rows).step_by(step).map(|begin| batch.slice(begin, step.min(rows - begin))));
     }
 
-    /// Cuts a batch at the limit shared by all partitions.
+    /// Truncates a batch to the limit that all partitions share.
     fn limited(&mut self, batch: RecordBatch) -> Option<RecordBatch> {
         let Some(limit) = self.scan.spec.limit else { return Some(batch) };
         let before = self.scan.rows_given.fetch_add(batch.num_rows(), Ordering::Relaxed);
@@ -536,7 +537,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Evaluates the predicates. The mask is of just these rows.
+    /// Evaluates the predicates on a range of rows. `undeleted` has one bit for each row of that range.
     fn select(
         &self,
         rows: Range<usize>,
@@ -546,7 +547,7 @@ impl Reader {
         select(&self.scan.conditions(columns), rows, undeleted, columns, &self.scan.spec, &self.scan.counters)
     }
 
-    /// Rows that are in no segment: all of a batch, or those at some positions.
+    /// Filters and outputs a batch of rows outside segments: all of them, or those at `positions`.
     fn rows(&mut self, batch: &RecordBatch, first: RowId, positions: Option<&UInt32Array>) -> Result<(), ScanError> {
         let scan = self.scan.clone();
         let rows = positions.map_or(batch.num_rows(), Array::len);

@@ -1,7 +1,7 @@
-//! What predicates say of columns that indexes begin with: which values to look for.
+//! Derives from predicates which values to search for in the leading columns of indexes.
 //!
-//! An index only narrows: every predicate is evaluated on the rows that are found. So what is looked for may be more than what
-//! the predicates leave, and never less.
+//! An index only narrows the rows, and every predicate is still evaluated on them. So a search may find more rows than match, but never
+//! fewer.
 
 use std::cmp::Ordering;
 use std::ops::{self, Range};
@@ -19,16 +19,16 @@ use quire_types::{Datum, PageMeta, SqlType, TableDef};
 
 use crate::{ScanError, datum_scalar};
 
-/// Values that are looked for one by one. For more of them the search costs as much as looking at all rows of a row group.
+/// The most values that are looked up in an index one by one. For more, the search costs as much as scanning the row group.
 const VALUES_MAX: usize = 1024;
-/// Values of a dynamic filter that are looked for in a column that rows are not sorted by.
+/// The most values of a runtime filter that are looked up in a column that the rows are not sorted by.
 const DYNAMIC_VALUES_MAX: usize = 16;
-/// For so many values few rows are expected. For more, pages are asked for ahead.
+/// The most searched values for which few matching rows are expected. For more, pages are prefetched.
 const FEW_VALUES_MAX: usize = 4;
-/// A range is looked for in an index when it is at most this share of what a page's bounds span.
+/// The largest share of a page's value range that a range predicate may cover for an index to be used.
 const RANGE_SHARE_MAX: f64 = 0.25;
 
-/// A column that an index begins with, and the values that predicates leave it.
+/// An index search: the index's leading column, and the values that predicates allow in it.
 #[derive(Debug)]
 pub(crate) struct Seek {
     /// The column's position in the table.
@@ -36,24 +36,24 @@ pub(crate) struct Seek {
     pub(crate) index: String,
     wanted: Wanted,
 
-    /// Whether it is looked for only where rows lie in the column's order.
+    /// Whether the search is used only in row groups that are sorted by the column.
     pub(crate) only_where_sorted: bool,
 }
 
-/// What an index is asked for. Values have the column's type, and none is NULL.
+/// The values or range to search for in an index. Values have the column's type, and none is NULL.
 #[derive(Debug)]
 pub enum Sought {
-    /// Any of these values.
+    /// Matches any of these values.
     Values(ArrayRef),
-    /// The values between a lower and an upper bound.
+    /// Matches the values between a lower and an upper bound.
     Between(ops::Bound<ArrayRef>, ops::Bound<ArrayRef>),
 }
 
 #[derive(Debug)]
 enum Wanted {
-    /// Any of these.
+    /// Matches any of these values.
     Values(ArrayRef),
-    /// What lies between; one of the two is there.
+    /// Matches a range of values. At least one of the bounds is present.
     Range { low: Option<Bound>, high: Option<Bound> },
 }
 
@@ -64,12 +64,12 @@ struct Bound {
 }
 
 impl Seek {
-    /// Whether it looks for some values, and not for all between two.
+    /// Whether the search is for a list of values rather than a range.
     pub(crate) fn is_for_values(&self) -> bool {
         matches!(self.wanted, Wanted::Values(_))
     }
 
-    /// Whether it looks for a few values, or for a range with two ends.
+    /// Whether the search is for a few values, or for a range with both bounds.
     pub(crate) fn is_narrow(&self) -> bool {
         match &self.wanted {
             Wanted::Values(values) => values.len() <= FEW_VALUES_MAX,
@@ -90,14 +90,14 @@ impl Seek {
     }
 }
 
-/// The indexes in whose order a scan with these filters can look for rows.
+/// Returns the names of the indexes that a scan with these filters can search.
 pub fn indexes_for(filters: &[Arc<dyn PhysicalExpr>], table: &TableDef) -> Vec<String> {
     let conjuncts: Vec<_> = filters.iter().flat_map(split_conjunction).collect();
     Seek::of(&conjuncts, table).into_iter().map(|seek| seek.index).collect()
 }
 
 impl Seek {
-    /// What a conjunction says, by columns; single values before ranges.
+    /// Derives one index search for each indexed column that the conjuncts restrict. Searches for values come before those for ranges.
     pub(crate) fn of(conjuncts: &[&Arc<dyn PhysicalExpr>], table: &TableDef) -> Vec<Seek> {
         let mut seeks: Vec<Seek> = vec![];
         for (_, index, columns) in table.indexes() {
@@ -114,9 +114,9 @@ impl Seek {
         seeks
     }
 
-    /// With what dynamic filters say at the moment: `now` is the conjunction with them as constants, `fixed` what it says without them.
-    /// What they say alone is as much as the other side of a join happens to be. Ranges are left to statistics, and long lists to
-    /// the filter, unless rows lie in their order.
+    /// Chooses among the searches `now`, which include the current runtime filters, given the searches `fixed` without them. A runtime
+    /// filter is only as selective as the join's other side happens to be. So its ranges are left to pruning, and its long lists are used
+    /// only where rows are sorted by the column.
     pub(crate) fn with_dynamic(now: Vec<Seek>, fixed: &[Seek]) -> Vec<Seek> {
         let seeks = now.into_iter().filter_map(|mut seek| {
             if fixed.iter().any(|fixed| fixed.column == seek.column) {
@@ -129,7 +129,7 @@ impl Seek {
         seeks.collect()
     }
 
-    /// Whether it is worth while to look for it in a page with these bounds, as if its values were spread evenly.
+    /// Whether the search is selective enough in a page with these bounds, assuming evenly distributed values.
     pub(crate) fn may_be_few(&self, page: &PageMeta, data_type: &DataType) -> bool {
         let Wanted::Range { low, high } = &self.wanted else { return true };
         let place = |datum: &Datum| datum_scalar(Some(datum), data_type).as_ref().and_then(number);
@@ -139,14 +139,14 @@ impl Seek {
                 Some((low, high)) => high.min(max) - low.max(min) < (max - min) * RANGE_SHARE_MAX,
                 None => false,
             },
-            // Text, say: whoever gives both ends means a small part.
+            // For text and similar types, assume that a range with both bounds is small.
             None => low.is_some() && high.is_some(),
         }
     }
 }
 
 impl Sought {
-    /// The positions of such values among ascending ones without NULLs; `None` when there are more than `most`.
+    /// Finds the positions of the searched values in an ascending array without NULLs. Returns `None` if there are more than `most`.
     pub(crate) fn among_sorted(&self, values: &ArrayRef, most: usize) -> Result<Option<Vec<u32>>, ScanError> {
         let rows = values.len();
         let mut ranges: Vec<Range<usize>> = vec![];
@@ -190,7 +190,7 @@ impl Sought {
     }
 }
 
-/// The first of so many rows for which `is_before` is false. It is true for all rows before that one.
+/// Binary search: returns the first index below `rows` for which `is_before` is false. It must be true for all earlier indexes.
 pub(crate) fn partition_point(rows: usize, is_before: impl Fn(usize) -> bool) -> usize {
     let (mut low, mut high) = (0, rows);
     while low < high {
@@ -231,7 +231,7 @@ impl Wanted {
 }
 
 impl Bound {
-    /// Takes the place of a bound that leaves more.
+    /// Replaces the `known` bound by this one if this one is tighter.
     fn tighten(self, known: &mut Option<Bound>, tighter: Ordering) {
         if known.as_ref().is_none_or(|known| self.value.partial_cmp(&known.value) == Some(tighter)) {
             *known = Some(self);
@@ -239,12 +239,13 @@ impl Bound {
     }
 }
 
-/// Types whose values an index compares just as predicates do. Zero has two signs as a float, and an interval many forms.
+/// Whether an index compares values of the type exactly as predicates do. It does not for floats, whose zero has two signs, or intervals,
+/// which have many equal forms.
 pub(crate) fn is_searched(ty: SqlType) -> bool {
     !matches!(ty, SqlType::Float4 | SqlType::Float8 | SqlType::Interval | SqlType::Array(_) | SqlType::Composite(_)) && !ty.has_own_order()
 }
 
-/// The values of which an expression says that the column is one: `=`, IN, OR of these, and AND with anything. No NULL is among them.
+/// Returns the non-null values to which an expression restricts the column, through `=`, IN, OR of those, or AND with anything.
 fn values_of(expr: &Arc<dyn PhysicalExpr>, column: &str, data_type: &DataType) -> Option<Vec<ScalarValue>> {
     if let Some(list) = expr.downcast_ref::<InListExpr>() {
         if list.negated() || list.len() > VALUES_MAX || !is_column(list.expr(), column) {
@@ -271,7 +272,7 @@ fn values_of(expr: &Arc<dyn PhysicalExpr>, column: &str, data_type: &DataType) -
     }
 }
 
-/// How an expression compares the column with a constant; the column is on the left.
+/// Returns the operator and the constant of a comparison of the column with a constant, normalized to have the column on the left.
 fn comparison(expr: &Arc<dyn PhysicalExpr>, column: &str, data_type: &DataType) -> Option<(Operator, ScalarValue)> {
     let binary = expr.downcast_ref::<BinaryExpr>()?;
     let (op, value) = match (is_column(binary.left(), column), is_column(binary.right(), column)) {
@@ -286,7 +287,7 @@ fn is_column(expr: &Arc<dyn PhysicalExpr>, name: &str) -> bool {
     expr.downcast_ref::<Column>().is_some_and(|column| column.name() == name)
 }
 
-/// A literal of the column's type, or NULL.
+/// Returns the value of a literal, or of a cast of one, if it is NULL or of the column's type.
 pub(crate) fn constant(expr: &Arc<dyn PhysicalExpr>, data_type: &DataType) -> Option<ScalarValue> {
     let value = match expr.downcast_ref::<CastExpr>() {
         Some(cast) => cast.expr().downcast_ref::<Literal>()?.value().cast_to(cast.cast_type()).ok()?,
@@ -295,13 +296,13 @@ pub(crate) fn constant(expr: &Arc<dyn PhysicalExpr>, data_type: &DataType) -> Op
     let is_text = matches!(value, ScalarValue::Utf8(_) | ScalarValue::LargeUtf8(_));
     match value.data_type() == *data_type || value.is_null() {
         true => Some(value),
-        // The same text, kept otherwise.
+        // The same string in another Arrow representation.
         false if is_text && *data_type == DataType::Utf8View => value.cast_to(data_type).ok(),
         false => None,
     }
 }
 
-/// Where a value lies on a line; decimals of one scale.
+/// Converts an integer, date, time or decimal to a float for interpolation. Decimals are not rescaled.
 fn number(value: &ScalarValue) -> Option<f64> {
     match value {
         ScalarValue::Int16(value) => value.map(f64::from),

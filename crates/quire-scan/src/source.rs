@@ -15,79 +15,79 @@ use quire_types::{ColumnDef, ColumnId, PageError, PageId, RowFilter, SegmentMeta
 
 use crate::{ScanCounters, Sought};
 
-/// Where a column's page was found.
+/// The cache tier in which a column's page was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tier {
-    /// Decoded, in memory.
+    /// The page was in memory, already decoded.
     Memory,
-    /// Encoded, on this node's disk.
+    /// The page was on this node's disk, encoded.
     Disk,
-    /// Fetched from another node.
+    /// The page was fetched from another node.
     Remote,
 }
 
-/// What a node has had of a page.
+/// How a node has used a page so far, which decides between pushdown and reading the page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PageUse {
-    /// Nothing.
+    /// The node has not read any of the page.
     New,
-    /// Storage has sent some of its rows.
+    /// Storage has sent some of the page's rows through pushdown.
     Filtered,
-    /// It is in a cache.
+    /// The page is in one of the node's caches.
     Cached,
 }
 
 /// Storage's answer to a [`RowFilter`].
 pub enum Filtered {
-    /// The rows.
+    /// The rows that match the filter.
     Rows {
-        /// Their positions in the row group.
+        /// The positions of the matching rows in the row group.
         positions: UInt32Array,
-        /// The filter's columns; none if there is no row.
+        /// The requested columns of the matching rows. Empty if no row matches.
         columns: Vec<ArrayRef>,
-        /// What came over the network.
+        /// The size of the reply on the network.
         moved_bytes: u64,
     },
-    /// The filter leaves too many rows.
+    /// Too many rows match the filter for pushdown to pay off.
     TooMany,
     /// Storage has not filtered the row group.
     Declined,
 }
 
-/// Why a scan stopped.
+/// An error of a table scan.
 #[derive(Debug, thiserror::Error)]
 pub enum ScanError {
-    /// A page cannot be had.
+    /// A page could not be read.
     #[error(transparent)]
     Page(#[from] PageError),
-    /// The delta cannot be had.
+    /// The table's delta rows could not be read.
     #[error("cannot read delta rows of table {table}: {reason}")]
     Delta {
         /// The table's name.
         table: String,
-        /// Why.
+        /// The reason why the delta rows could not be read.
         reason: String,
     },
-    /// What the table's segments are like cannot be had.
+    /// The descriptions of the table's segments could not be read.
     #[error("cannot read the manifest of table {table}: {reason}")]
     Manifest {
         /// The table's name.
         table: String,
-        /// Why.
+        /// The reason why the manifest could not be read.
         reason: String,
     },
-    /// Rows of the snapshot's delta have been sealed, truncated or dropped, and are kept no longer.
+    /// The snapshot's delta rows have been sealed, truncated or dropped, and are no longer retained.
     #[error("rows of table {table} as of this snapshot are kept no longer")]
     SnapshotTooOld {
         /// The table's name.
         table: String,
     },
-    /// What was read does not decode.
+    /// A page or batch could not be decoded.
     #[error("cannot decode {what}: {reason}")]
     Decode {
-        /// The page or batch.
+        /// A description of the page or batch that failed to decode.
         what: String,
-        /// Why.
+        /// The decoder's error message.
         reason: String,
     },
     /// A predicate failed on a value (an overflow, say).
@@ -98,125 +98,127 @@ pub enum ScanError {
     Arrow(#[from] ArrowError),
 }
 
-/// Finds rows by something that is computed of them, which an index is over.
+/// A search in an index over computed values, such as an expression index or a term index.
 #[async_trait]
 pub trait RowFinder: Send + Sync {
-    /// The index's name.
+    /// Returns the name of the index that is searched.
     fn index(&self) -> &str;
 
-    /// The positions of a row group's rows that predicates can leave, ascending, deleted rows among them; `None` when the index does not
-    /// tell, or when the rows are too many.
+    /// Returns the ascending positions of a row group's rows that may match, including deleted rows. Returns `None` if the index cannot
+    /// tell or finds too many.
     async fn positions(&self, search: IndexSearch<'_>) -> Result<Option<Vec<u32>>, ScanError>;
 }
 
-/// A row group in which a scan looks for few rows.
+/// The parameters of an index search in one row group.
 #[derive(Clone, Copy)]
 pub struct IndexSearch<'a> {
-    /// The table.
+    /// The definition of the scanned table.
     pub table: &'a Arc<TableDef>,
-    /// The rows of all its segments.
+    /// The number of rows in all segments of the table.
     pub table_rows: u64,
-    /// One of these.
+    /// The segment that contains the row group.
     pub segment: &'a Arc<SegmentMeta>,
-    /// The row group to look in.
+    /// The index of the row group to search, within its segment.
     pub row_group: usize,
-    /// If more rows are found, it is quicker to look at all.
+    /// The most rows that the search may return. For more, scanning the row group is faster.
     pub most: usize,
-    /// Where pages and their parts are counted.
+    /// The counters that record the pages and strips read for the search.
     pub counters: &'a ScanCounters,
 }
 
-/// What an expression needs of documents if that is one member of theirs.
+/// A description of an expression that reads only a single member of a JSON document.
 #[derive(Clone, Debug)]
 pub struct TakenMember {
-    /// The keys that lead to the member.
+    /// The keys that lead from the document's root to the member.
     pub path: Vec<String>,
-    /// How much must be known of it.
+    /// How completely a segment's member column must represent the member for the expression to use it.
     pub needs: Told,
-    /// What gives the member itself, as text or as `jsonb`: the expression or a part of it. Nothing else in the expression needs the document.
+    /// The subexpression that extracts the member, as text or as `jsonb`. Nothing else in the expression reads the document.
     pub given_by: Arc<dyn PhysicalExpr>,
-    /// Whether the expression is a cast of that to another type, and nothing else.
+    /// Whether the expression is just a cast of the extracted member to another type.
     pub is_cast: bool,
-    /// Whether the expression gives something greater for greater members, or the same, if they are of one kind and it has an order like theirs.
+    /// Whether the expression is monotonic in the member, provided that the members are of one kind and its result type orders like them.
     pub ascends: bool,
 }
 
-/// Decoded columns and delta rows, from wherever they are. Columns may be packed ([`quire_segment::decode_packed`]), row ids are not.
+/// A scan's source of decoded columns, row ids and index searches. Columns may be packed ([`quire_segment::decode_packed`]); row ids are
+/// not.
 #[async_trait]
 pub trait ColumnSource: Send + Sync + 'static {
-    /// The whole column of one row group, if it is in memory already.
+    /// Returns a row group's whole column if it is already in memory.
     fn resident(&self, segment: &SegmentMeta, row_group: usize, column: &ColumnDef) -> Option<ArrayRef>;
 
-    /// Whether a column of a row group is not on this node, and takes so long to come that a scan asks for more than it knows it will read.
+    /// Whether a row group's column must be fetched from another node, with a latency that justifies speculative prefetching.
     fn is_far(&self, _segment: &SegmentMeta, _row_group: usize, _column: &ColumnDef) -> bool {
         false
     }
 
-    /// The whole column of one row group; a column the segment does not have is all its `missing`.
-    /// `bytes` is what moved between tiers for it, 0 from memory.
+    /// Reads a row group's whole column, and returns it with its cache tier and the bytes transferred, which are 0 from memory. A column
+    /// that the segment lacks is filled with its `missing` value.
     async fn column(&self, segment: &Arc<SegmentMeta>, row_group: usize, column: &ColumnDef) -> Result<(ArrayRef, Tier, u64), ScanError>;
 
-    /// What this node has had of a page.
+    /// Returns whether this node has cached a page, received some of its rows, or never used it.
     fn page_use(&self, _page: PageId) -> PageUse {
         PageUse::Cached
     }
 
-    /// Has storage filter a row group.
+    /// Asks storage to filter a row group and send the matching rows.
     async fn filtered(&self, _filter: &RowFilter) -> Filtered {
         Filtered::Declined
     }
 
-    /// Row ids of one row group that keeps them in the hidden column, as Int64.
+    /// Reads the row ids of a row group that stores them in the hidden column, as Int64.
     async fn row_ids(&self, segment: &Arc<SegmentMeta>, row_group: usize) -> Result<ArrayRef, ScanError>;
 
-    /// Like [`RowFinder::positions`], by an index that begins with the column at a position of the table.
+    /// Searches an index whose leading column is at this position of the table, and returns row positions like [`RowFinder::positions`].
     async fn find(&self, _search: IndexSearch<'_>, _column: usize, _sought: &Sought) -> Result<Option<Vec<u32>>, ScanError> {
         Ok(None)
     }
 
-    /// The positions of the first `search.most` rows in an order of such a column, in that order; `None` when no index tells.
+    /// Returns the positions of a row group's first `search.most` rows in the order of an indexed column, or `None` if no index can tell.
     async fn leading(&self, _search: IndexSearch<'_>, _column: usize, _order: SortOptions) -> Result<Option<Vec<u32>>, ScanError> {
         Ok(None)
     }
 
-    /// Whether [`ColumnSource::few_rows`] gives rows.
+    /// Whether the source can read single rows without their pages, through [`ColumnSource::few_rows`].
     fn has_strips(&self) -> bool {
         false
     }
 
-    /// Some rows of columns, without the whole pages that they are in; `None` when there are only whole pages. The column after the
-    /// table's last is the hidden one with row ids.
+    /// Reads some rows of columns without their whole pages. Returns `None` if only whole pages are available. The position after the
+    /// table's last column means the row id.
     async fn few_rows(&self, _search: IndexSearch<'_>, _columns: &[usize], _positions: &[u32]) -> Result<Option<Vec<ArrayRef>>, ScanError> {
         Ok(None)
     }
 
-    /// What pages are known by that are kept of what an expression takes out of a column's documents, and how it does; `None` when nobody keeps such.
+    /// Returns the id under which the values that `expr` extracts from a document column are cached, and the member that it reads. Returns
+    /// `None` if the source does not cache them.
     fn part(&self, _column: &ColumnDef, _expr: &Arc<dyn PhysicalExpr>) -> Option<(ColumnId, Option<TakenMember>)> {
         None
     }
 
-    /// A condition on members of documents that is true of the same rows as this one, wherever what it takes out of them can be had.
+    /// Rewrites a predicate on documents as an equivalent one on their members, valid wherever those members can be extracted.
     fn by_members(&self, _condition: &Arc<dyn PhysicalExpr>, _schema: &Schema) -> Result<Option<Arc<dyn PhysicalExpr>>, DataFusionError> {
         Ok(None)
     }
 
-    /// The column of a segment that has what a column's documents have under some keys; `None` when there is none.
+    /// Returns the segment's separate column for the document member at `path` of column `of`, if it has one.
     fn member(&self, _segment: &SegmentMeta, _of: ColumnId, _path: &[String]) -> Result<Option<Member>, ScanError> {
         Ok(None)
     }
 
-    /// Such a page of a row group, if it is there.
+    /// Returns the cached page of a document part for a row group, if there is one.
     fn kept(&self, _segment: &SegmentMeta, _row_group: usize, _part: ColumnId) -> Option<ArrayRef> {
         None
     }
 
-    /// Keeps such a page for as long as there is room.
+    /// Caches the page of a document part for as long as there is room.
     fn keep(&self, _segment: &SegmentMeta, _row_group: usize, _part: ColumnId, _page: ArrayRef) {}
 
-    /// A scan is over; `index` is the first that found rows for it.
+    /// Reports the counters of a finished scan. `index` is the first index that found rows for it.
     fn scanned(&self, _table: &TableDef, _index: Option<&str>, _counters: &ScanCounters) {}
 
-    /// The column that the rows of each of a segment's row groups ascend by, NULLs last; `None` when nobody says.
+    /// Returns the column by which each of a segment's row groups is sorted, ascending with NULLs last, or `None` if that is unknown.
     fn sorted_by(&self, _segment: &SegmentMeta) -> Result<Option<ColumnId>, ScanError> {
         Ok(None)
     }

@@ -22,104 +22,107 @@ use crate::{BuildKeys, FirstRows, KeyRanges, OwnBatches, Part};
 /// Rows that the session's own transaction has written and not committed.
 #[derive(Clone, Debug, Default)]
 pub struct OwnRows {
-    /// TRUNCATE: nothing of the committed rows is visible.
+    /// Whether the transaction has truncated the table, so that no committed row is visible.
     pub truncated: bool,
-    /// Batches in the table's schema.
+    /// The uncommitted batches, in the table's schema.
     pub batches: OwnBatches,
-    /// How many row ids the transaction has used up before those of `batches`. No id is used twice.
+    /// The number of row ids that the transaction used before those of `batches`. No id is used twice.
     pub used_up: u64,
-    /// Segments already uploaded, not yet in the manifest. Their row ids begin at [`OWN_SEGMENT_ROWS`].
+    /// The transaction's segments that are uploaded but not yet in the manifest. Their row ids begin at [`OWN_SEGMENT_ROWS`].
     pub segments: Vec<Arc<SegmentMeta>>,
-    /// Committed rows, and rows of `segments` and `batches`, that the transaction has deleted.
+    /// The ids of the rows that the transaction has deleted, whether committed or its own.
     pub deleted: RowSet,
 }
 
-/// Row ids of the transaction's own segments until the log hands out real ones.
+/// The first temporary row id of a transaction's own segments, used until the log assigns real ids.
 pub const OWN_SEGMENT_ROWS: u64 = 1 << 61;
-/// Row ids of the transaction's own batches, counted over all of them and those before ([`OwnRows::used_up`]).
+/// The first temporary row id of a transaction's own batches. Ids count on over all its batches, including earlier ones
+/// ([`OwnRows::used_up`]).
 pub const OWN_BATCH_ROWS: u64 = 1 << 62;
 
-/// The row id as a column: Int64, never NULL.
+/// Returns the Arrow field of the row id column: Int64, never NULL.
 pub fn row_id_field() -> Field {
     Field::new(quire_types::ROW_ID_FIELD, DataType::Int64, false)
 }
 
-/// What to scan and how.
+/// The specification of a table scan: its rows, output columns, predicates and options.
 #[derive(Clone, Debug)]
 pub struct ScanSpec {
-    /// The table.
+    /// The definition of the scanned table.
     pub table: Arc<TableDef>,
-    /// Its Arrow schema, [`TableDef::arrow_schema`]; for statements that delete rows, with [`row_id_field`] after the columns.
+    /// The table's Arrow schema, [`TableDef::arrow_schema`]. For statements that delete rows, [`row_id_field`] follows the columns.
     pub schema: SchemaRef,
-    /// Its committed rows.
+    /// The table's committed rows in the snapshot.
     pub view: Arc<TableView>,
-    /// The rows of its delta, in the table's schema, each batch with the id of its first row; the others follow without gap.
+    /// The table's delta batches in its schema, each with the id of its first row. The other rows' ids follow without a gap.
     pub delta: Vec<(RowId, RecordBatch)>,
-    /// The transaction's own rows.
+    /// The uncommitted changes of the scanning transaction.
     pub own: OwnRows,
-    /// Columns wanted, as positions in the table, in output order. The position after the last column is the row id, when `schema` has it;
-    /// those behind it are `parts`.
+    /// The output columns, as positions in the table. The position after the last column is the row id, if `schema` has it, and later
+    /// positions are `parts`.
     pub projection: Vec<usize>,
-    /// What is taken out of documents.
+    /// The virtual columns that are extracted from JSON documents.
     pub parts: Vec<Part>,
-    /// What every row given must satisfy.
+    /// The predicates that every returned row must satisfy.
     pub predicates: Vec<Predicate>,
-    /// Rows in a batch, at most.
+    /// The most rows in an output batch.
     pub batch_rows: usize,
-    /// Stop after so many rows.
+    /// The number of rows after which the scan stops.
     pub limit: Option<usize>,
-    /// Whether costly conditions on a number are answered from tables, or once for a run of equal numbers. Answers are the same.
+    /// Whether costly predicates on an integer column are answered from lookup tables, or once for a run of equal values. The results are
+    /// the same.
     pub tabulated: bool,
-    /// The ranges of this scan's key, when each stream is to give its rows in ascending order of it, and no two streams rows with the
-    /// same.
+    /// If set, the key ranges by which each stream returns its rows in ascending key order, with no key in two streams.
     pub ordered: Option<Arc<KeyRanges>>,
-    /// When rows that come after so many others in the order of a column need not be given. Never with `ordered` or `limit`.
+    /// If set, the scan needs only the first rows in the order of an indexed column. Never combined with `ordered` or `limit`.
     pub first: Option<FirstRows>,
-    /// Likewise for storage, which needs no index for it. The column is a position in the table.
+    /// If set, storage needs to send only the first rows in the order of a column, which needs no index. The column is a position in the
+    /// table.
     pub top: Option<TopRows>,
-    /// Whether storage filters row groups.
+    /// The policy for letting storage filter row groups.
     pub pushdown: Pushdown,
-    /// The row groups of `view` that this node reads, by their segments and ordinals, when other nodes read the rest. With `ordered`, they
-    /// stand for the ranges that they begin: see [`KeyRanges::share`].
+    /// In a distributed scan, the row groups of `view` that this node reads, by segment and ordinal. With `ordered`, each stands for the
+    /// key range that it begins: see [`KeyRanges::share`].
     pub share: Option<Arc<HashSet<(SegmentId, usize)>>>,
 }
 
-/// When storage filters a row group, in place of sending its pages.
+/// The policy for when storage filters a row group instead of sending its pages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Pushdown {
-    /// Never.
+    /// Storage never filters; the scan always reads pages.
     #[default]
     Off,
-    /// When the pages are large and wanted for the first time, for as long as few rows are left.
+    /// Storage filters large pages that are needed for the first time, for as long as few rows match.
     Auto,
-    /// Whenever it can.
+    /// Storage filters whenever it can.
     Always,
 }
 
-/// What the names of users' functions begin with in a plan.
+/// The prefix of the names of user-defined functions in a plan.
 const USER_FUNCTION: &str = "function:";
 
-/// One conjunct, evaluated on the columns it names and no others.
+/// One conjunct of a scan's filter, evaluated on only the columns that it reads.
 #[derive(Clone, Debug)]
 pub struct Predicate {
-    /// The expression; its columns are positions in `columns`.
+    /// The predicate's expression. Its column indexes refer to `columns`.
     pub expr: Arc<dyn PhysicalExpr>,
-    /// Positions in the table.
+    /// The positions in the table of the columns that the predicate reads.
     pub columns: Vec<usize>,
-    /// The schema of just those columns.
+    /// The schema of just the columns that the predicate reads.
     pub schema: SchemaRef,
-    /// What says the same, or part of it, in less time.
+    /// The bitmap of a join's build keys, which answers all or part of the predicate faster.
     keys: Option<Arc<BuildKeys>>,
     cost: u32,
-    /// A join or a TopK made it, which looks at each row again: it may be left out.
+    /// Whether the predicate is the runtime filter of a join or TopK. That operator checks each row again, so the scan may skip the
+    /// predicate.
     dynamic: bool,
-    /// Whether it calls a user's function, which may not end on a row that is left out: it may call itself. Such a predicate comes last, and
-    /// sees only the rows that are left.
+    /// Whether the predicate calls a user-defined function, which may not terminate on a filtered row, for example by recursion. Such a
+    /// predicate is evaluated last, on the surviving rows only.
     pub(crate) calls_user_function: bool,
 }
 
 impl Predicate {
-    /// Takes an expression over (some order of) the table's columns, by name.
+    /// Creates a predicate from an expression over the table's columns, which are matched by name.
     pub fn new(expr: Arc<dyn PhysicalExpr>, table: &Schema) -> Result<Predicate> {
         let mut columns = collect_columns(&expr).iter().map(|c| table.index_of(c.name())).collect::<Result<Vec<_>, _>>()?;
         columns.sort_unstable();
@@ -128,7 +131,7 @@ impl Predicate {
         let expr = reassign_expr_columns(expr, &schema)?;
         let dynamic = is_dynamic(&expr);
         let expr = match dynamic {
-            // Bounds of arrays have another order there than the rows here, where NULL is the last item.
+            // The filter's bounds order arrays differently from the comparison here, in which NULL is the last item.
             true if schema.fields().iter().any(|field| field.data_type().is_nested()) => lit(true),
             true => expr,
             false => with_patterns(expr)?,
@@ -140,37 +143,38 @@ impl Predicate {
         Ok(Predicate { cost, expr, columns, schema, dynamic, calls_user_function, keys: None })
     }
 
-    /// The keys that the other side of the join has that made it, for a condition on one column.
+    /// Attaches the build keys of the join that produced this single-column runtime filter.
     pub fn with_keys(self, keys: Arc<BuildKeys>) -> Predicate {
         Predicate { keys: Some(keys), ..self }
     }
 
-    /// That a column is one of these keys, where another predicate says so, too, and of other columns.
+    /// Creates an optional predicate that a column is among a join's build keys, for a join whose own runtime filter covers several
+    /// columns.
     pub fn of_keys(column: usize, keys: Arc<BuildKeys>, table: &Schema) -> Result<Predicate> {
         let all = Predicate::new(Arc::new(Column::new(table.field(column).name(), column)), table)?;
         Ok(Predicate { expr: lit(true), dynamic: true, keys: Some(keys), ..all })
     }
 
-    /// The same condition by other columns.
+    /// Returns a copy of the predicate with an equivalent expression over other columns.
     pub(crate) fn over(&self, expr: Arc<dyn PhysicalExpr>, columns: Vec<usize>, schema: SchemaRef) -> Predicate {
         Predicate { expr, columns, schema, ..self.clone() }
     }
 
-    /// Whether the keys of a join are known, and answer in its place.
+    /// Whether the join's build keys are complete and can answer in place of the predicate.
     pub(crate) fn has_keys(&self) -> bool {
         self.keys.as_ref().is_some_and(|keys| keys.are_complete())
     }
 
-    /// The rows that keys leave, when they are known.
+    /// Evaluates the predicate with the join's key bitmap. Returns `None` while the keys are unknown.
     pub(crate) fn rows_by_keys(&self, columns: &[ArrayRef]) -> Option<BooleanBuffer> {
         let column = columns.first()?;
         let rows = self.keys.as_ref()?.rows(column)?;
         let Some(nulls) = column.nulls().filter(|nulls| nulls.null_count() > 0) else { return Some(rows) };
-        // A filter that fails is asked instead, and says so.
+        // If the filter fails on NULL, it is evaluated normally instead and reports the error.
         Some(if self.keeps_null(column.data_type()).ok()? { &rows | &!nulls.inner() } else { &rows & nulls.inner() })
     }
 
-    /// Some joins want rows without a key.
+    /// Whether the predicate is true for a NULL key, as it is for some joins.
     fn keeps_null(&self, data_type: &DataType) -> Result<bool> {
         let null = RecordBatch::try_new(self.schema.clone(), vec![new_null_array(data_type, 1)])?;
         let kept = self.expr.evaluate(&null)?.into_array(1)?;
@@ -178,24 +182,25 @@ impl Predicate {
         Ok(kept.is_valid(0) && kept.value(0))
     }
 
-    /// Another when it becomes another.
+    /// Returns a number that changes whenever the predicate's runtime filter or keys change.
     pub(crate) fn generation(&self) -> u64 {
         snapshot_generation(&self.expr) * 2 + u64::from(self.has_keys())
     }
 
-    /// Whether rows may be given that do not satisfy it.
+    /// Whether the scan may skip the predicate and return rows that do not satisfy it.
     pub(crate) fn is_optional(&self) -> bool {
         self.dynamic
     }
 
-    /// Cheap ones first: narrow fixed-width columns before strings, static before dynamic.
+    /// Returns the predicate's relative cost, for ordering: narrow fixed-width columns before strings, and static before dynamic.
     pub(crate) fn cost(&self) -> u32 {
         self.cost
     }
 }
 
 impl ScanSpec {
-    /// Between which numbers segments have a column's values, and how many rows they have; `None` when nobody knows.
+    /// Returns the minimum and maximum of an integer column over all segments, and their row count. Returns `None` if the bounds are
+    /// unknown.
     pub fn bounds(&self, column: usize) -> Option<(i64, i64, u64)> {
         let column = self.table.columns.get(column)?.id;
         let (mut bounds, mut rows): (Option<(i64, i64)>, u64) = (None, 0);
@@ -214,24 +219,24 @@ impl ScanSpec {
         bounds.map(|(min, max)| (min, max, rows))
     }
 
-    /// The output column that rows are in the order of.
+    /// Returns the output column by which an ordered scan's rows are sorted.
     pub fn ordered_by(&self) -> Option<usize> {
         let key = self.ordered.as_ref()?.column();
         self.projection.iter().position(|&index| index == key)
     }
 
-    /// The segments that are read.
+    /// Iterates over the segments that the scan reads, committed and uncommitted.
     pub(crate) fn segments(&self) -> impl Iterator<Item = &Arc<SegmentMeta>> {
         let committed = self.view.segments.iter().filter(|_| !self.own.truncated);
         committed.chain(&self.own.segments)
     }
 
-    /// The rows that are read and in no segment, each batch with the id of its first row; the others follow without gap.
+    /// Iterates over the scan's batches outside segments, each with the id of its first row. The other rows' ids follow without a gap.
     pub(crate) fn rows(&self) -> impl Iterator<Item = (RowId, &RecordBatch)> {
         self.delta.iter().map(|(first, rows)| (*first, rows)).chain(self.own.numbered_batches())
     }
 
-    /// The schema of the batches given.
+    /// Returns the schema of the scan's output batches.
     pub fn output_schema(&self) -> Result<SchemaRef> {
         if self.parts.is_empty() {
             return Ok(Arc::new(self.schema.project(&self.projection)?));
@@ -240,7 +245,7 @@ impl ScanSpec {
     }
 }
 
-/// True when the expression sharpens while the query runs (a join's or TopK's filter).
+/// Whether the expression contains the runtime filter of a join or TopK, which tightens while the query runs.
 pub(crate) fn is_dynamic(expr: &Arc<dyn PhysicalExpr>) -> bool {
     DynamicFilterTracking::classify(expr).contains_dynamic_filter()
 }

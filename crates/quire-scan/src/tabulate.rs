@@ -1,9 +1,9 @@
-//! Costly conditions on one column of whole numbers: those that joins make (a look into a hash table, a list of keys) take longer for each row
-//! than all else that a scan does.
+//! Memoizes costly predicates on one integer column. Those that joins produce, a hash table lookup or a key list, take longer per row than
+//! all else that a scan does.
 //!
-//! Such a condition is a function of a number. Where the column has fewer different numbers than rows, its answers are kept in a table, a bit
-//! for each number, which is filled a block at a time when somebody first asks. Where equal numbers follow each other, as in a clustering key, the
-//! first of each run is asked for all.
+//! Such a predicate is a function of one number. If the column has fewer distinct values than rows, the results are kept in a lookup table
+//! with one bit per value, filled a block at a time on first use. If equal values are adjacent, as in a clustering key, the predicate is
+//! evaluated once per run.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -23,23 +23,23 @@ use crate::mask::truth;
 use crate::packed_test::PackedTest;
 use crate::{Predicate, ScanCounters, ScanError, ScanSpec, equal_texts};
 
-/// Numbers whose answers are worked out at once.
+/// The number of lookup table entries that are computed at once.
 const BLOCK: usize = 4096;
-/// Numbers in a table at most: 8 MiB of bits.
+/// The most values in a predicate's lookup table: 8 MiB of bits.
 const NUMBERS_MAX: u64 = 64 << 20;
-/// A table this small is worth it for any number of rows.
+/// The size up to which a lookup table pays off for any number of rows.
 const NUMBERS_FREE: u64 = 65_536;
 
-/// Lists that are looked into one after the other.
+/// The most IN lists of a partitioned join's filter that are searched one after the other.
 const LISTS_MAX: usize = 8;
 
-/// How a scan evaluates one of its predicates.
+/// A cache of the current form in which a scan evaluates one predicate.
 #[derive(Debug, Default)]
 pub(crate) struct Tabulated {
     current: Mutex<Option<Arc<Current>>>,
 }
 
-/// The predicate as it is at present.
+/// A predicate in its current generation, with its lookup table and its test on packed columns, if it has them.
 #[derive(Debug)]
 pub(crate) struct Current {
     generation: u64,
@@ -49,18 +49,18 @@ pub(crate) struct Current {
     pub(crate) packed: Option<PackedTest>,
 }
 
-/// Answers for the numbers from `base` on.
+/// A lookup table of a predicate's results for the integers from `base` on.
 #[derive(Debug)]
 struct Table {
     base: i64,
     numbers: usize,
-    /// Of each block, whether its answers are there.
+    /// For each block of the lookup table, whether its results have been computed.
     ready: Vec<AtomicBool>,
     answers: Vec<AtomicU64>,
 }
 
 impl Tabulated {
-    /// The predicate's present form: one for as long as it does not change.
+    /// Returns the predicate's current form, which is cached until its runtime filter changes.
     pub(crate) fn current(&self, predicate: &Predicate, spec: &ScanSpec) -> Result<Arc<Current>, ScanError> {
         let generation = if predicate.is_optional() { snapshot_generation(&predicate.expr) } else { 0 };
         let mut held = self.current.lock();
@@ -77,7 +77,8 @@ impl Tabulated {
     }
 }
 
-/// A dynamic filter's present form. To look in the lists of a few partitions costs less than to find out which list it is.
+/// Returns the current expression of a runtime filter. For a few partitions, searching all their lists is cheaper than computing which one
+/// applies.
 fn at_present(predicate: &Predicate) -> Result<Arc<dyn PhysicalExpr>, ScanError> {
     let now = snapshot_physical_expr(predicate.expr.clone())?;
     let any = any_branch(&now);
@@ -96,7 +97,7 @@ fn is_of_a_number(predicate: &Predicate) -> bool {
     fields.len() == 1 && number(fields[0].data_type())
 }
 
-/// Whether it is more than comparisons, and the same whenever it is asked.
+/// Whether an expression is deterministic and does more than simple comparisons.
 fn is_costly(expr: &Arc<dyn PhysicalExpr>) -> Result<bool, ScanError> {
     Ok(!is_volatile(expr) && is_any(expr, |node| !is_cheap(node))?)
 }
@@ -110,13 +111,13 @@ fn is_cheap(node: &Arc<dyn PhysicalExpr>) -> bool {
         || node.is::<IsNotNullExpr>()
 }
 
-/// Whether any node of an expression is such a one.
+/// Whether any node of an expression passes the test `such`.
 fn is_any(expr: &Arc<dyn PhysicalExpr>, such: impl Fn(&Arc<dyn PhysicalExpr>) -> bool) -> Result<bool, ScanError> {
     expr.exists(|node| Ok(such(node))).map_err(ScanError::from)
 }
 
 impl Current {
-    /// The rows of a batch of the predicate's columns for which it is true. `counters` learn of those that were not asked one by one.
+    /// Evaluates the predicate on a batch of its columns. Rows answered by a lookup table or by runs are added to `counters`.
     pub(crate) fn evaluate(&self, predicate: &Predicate, batch: &RecordBatch, counters: &ScanCounters) -> Result<BooleanBuffer, ScanError> {
         let answered = match batch.columns() {
             [column] if self.costly && column.null_count() == 0 => match column.data_type() {
@@ -152,7 +153,7 @@ impl Current {
         }
     }
 
-    /// `None` when equal numbers do not follow each other.
+    /// Evaluates the predicate once for each run of equal values. Returns `None` if the runs are too short.
     fn by_runs<T: ArrowPrimitiveType>(&self, predicate: &Predicate, values: &[T::Native]) -> Result<Option<BooleanBuffer>, ScanError> {
         let changes = values.windows(2).filter(|pair| pair[0] != pair[1]).count();
         if (changes + 1) * 2 > values.len() {
@@ -178,7 +179,7 @@ impl Current {
 }
 
 impl Table {
-    /// An empty table for the numbers that segments have in the column, if they are few beside their rows.
+    /// Creates an empty lookup table for the column's value range in the segments, if that range is small compared to their rows.
     fn over(predicate: &Predicate, spec: &ScanSpec) -> Option<Table> {
         let (min, max, rows) = spec.bounds(*predicate.columns.first()?)?;
         let numbers = max.checked_sub(min).and_then(|width| u64::try_from(width).ok())?.checked_add(1)?;
@@ -191,8 +192,8 @@ impl Table {
         Some(Table { base: min, numbers, ready, answers })
     }
 
-    /// `None` when a number is not in the table (delta rows may have others than segments), or when there is no answer for a number of
-    /// its block, which need not be one that a row has: then rows are asked for one by one.
+    /// Evaluates the predicate through the lookup table. Returns `None`, so that rows are evaluated singly, if a value is outside the table
+    /// (as in delta rows) or the predicate fails for any value of its block.
     fn look_up<T>(&self, current: &Current, predicate: &Predicate, values: &[T::Native]) -> Option<BooleanBuffer>
     where
         T: ArrowPrimitiveType,
@@ -213,7 +214,7 @@ impl Table {
         (!missing).then_some(rows)
     }
 
-    /// Works out the answers of a block. Two may do so at once: they find the same.
+    /// Computes one block of the lookup table. Two threads may do so at once, with the same result.
     fn fill<T>(&self, current: &Current, predicate: &Predicate, block: usize) -> Result<(), ScanError>
     where
         T: ArrowPrimitiveType,

@@ -1,4 +1,4 @@
-//! Row groups in which an index finds the few rows that predicates can leave.
+//! Reads row groups through an index that finds the few rows that can match the predicates.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,14 +19,14 @@ use crate::morsel::{implicit_first, may_have_deletes};
 use crate::seek::Seek;
 use crate::{IndexSearch, Pushdown, ScanCounters, ScanError};
 
-/// Found rows are few when they are at most one in so many. Taking rows one by one costs several times as much as comparing
-/// them in a row, so for more of them all are looked at.
+/// An index is used if it finds at most one in this many rows of a row group. Gathering single rows costs several times as much as
+/// comparing them sequentially.
 pub(super) const ROWS_PER_FOUND: usize = 32;
-/// So many rows of a row group are read without their whole pages. More would need most of a page's strips.
+/// The most rows of a row group that are read without their whole pages. More would need most of a page's strips.
 const SINGLE_ROWS_MAX: usize = 64;
 
 impl Scan {
-    /// What the predicates look for in columns that indexes begin with, with dynamic filters as they are now.
+    /// Returns the index searches that the predicates allow, with the current values of runtime filters.
     pub(super) fn seeks(&self) -> Result<Arc<Vec<Seek>>, ScanError> {
         let Some(predicate) = self.pruning.as_ref().filter(|_| self.indexed) else { return Ok(Arc::default()) };
         let generation = if self.dynamic { snapshot_generation(predicate) } else { 0 };
@@ -51,7 +51,7 @@ impl Scan {
         IndexSearch { table: &self.spec.table, table_rows: self.table_rows, segment, row_group, most, counters: &self.counters }
     }
 
-    /// Whether an index is likely to find so few rows in a row group that its pages are not worth asking for.
+    /// Whether an index is likely to find so few rows in a row group that its pages are not worth requesting.
     pub(super) fn expects_few_rows(&self, segment: &SegmentMeta, row_group: usize) -> Result<bool, ScanError> {
         if self.has_found_many.load(Ordering::Relaxed) || self.spec.pushdown == Pushdown::Always || !self.source.has_strips() {
             return Ok(false);
@@ -60,22 +60,23 @@ impl Scan {
         Ok(!self.finders.is_empty() || self.indexed && self.seeks()?.iter().any(is_narrow))
     }
 
-    /// False also for a column that came later than the segment, and so is one value in it.
+    /// Whether an index search is likely to be selective in a row group. False for a column added after the segment was written, which has
+    /// one value there.
     fn may_find_few(&self, seek: &Seek, segment: &SegmentMeta, row_group: usize) -> bool {
         let column = self.column(seek.column);
         let page = segment.column_ordinal(column.id).map(|ordinal| &segment.row_groups[row_group].pages[ordinal]);
         page.is_some_and(|page| seek.may_be_few(page, &column.ty.arrow()))
     }
 
-    /// Whether the rows of a row group ascend by a column, which has no NULL there.
+    /// Whether a row group is sorted by a column and has no NULL in it.
     pub(super) fn is_sorted_by(&self, segment: &SegmentMeta, row_group: usize, column: usize) -> Result<bool, ScanError> {
         let id = self.column(column).id;
         let has_no_null = segment.column_ordinal(id).is_some_and(|ordinal| segment.row_groups[row_group].pages[ordinal].nulls == 0);
         Ok(has_no_null && self.source.sorted_by(segment)? == Some(id))
     }
 
-    /// The positions of a row group's rows that predicates can leave, deleted rows among them; `None` when no index tells, or when they
-    /// are many. Columns that were read for it are in `columns` then.
+    /// Uses an index to find the positions of a row group's rows that may match, including deleted rows. Returns `None` if no index applies
+    /// or too many rows match. Columns read for the search are added to `columns`.
     pub(super) async fn find_by_index(
         &self,
         segment: &Arc<SegmentMeta>,
@@ -128,7 +129,7 @@ impl Scan {
         if *values.data_type() == column.ty.arrow() { sought.among_sorted(&values, most) } else { Ok(None) }
     }
 
-    /// Some rows of the `wanted` columns. Pages that are read whole for them are in `pages` then.
+    /// Reads the `wanted` columns at the given positions of a row group. Pages that are read whole are added to `pages`.
     pub(super) async fn rows_at(
         &self,
         search: IndexSearch<'_>,
@@ -149,7 +150,7 @@ impl Scan {
         Ok(wanted.iter().map(|index| take(&pages[index], positions, None)).collect::<Result<_, _>>()?)
     }
 
-    /// The row ids at some positions of a row group.
+    /// Returns the row ids at the given positions of a row group.
     pub(super) async fn ids_at(
         &self,
         segment: &Arc<SegmentMeta>,
@@ -175,7 +176,7 @@ impl Scan {
         }
     }
 
-    /// The positions whose rows are not deleted.
+    /// Removes the positions of deleted rows from `positions`.
     async fn undeleted_at(
         &self,
         segment: &Arc<SegmentMeta>,
@@ -193,25 +194,26 @@ impl Scan {
     }
 }
 
-/// Some rows of a row group, and which of them satisfy every predicate.
+/// The candidate rows that an index found in a row group, with those that satisfy every predicate.
 pub(super) struct Chosen {
-    /// How many were looked at, deleted ones among them.
+    /// The number of candidate rows, including deleted ones.
     found: usize,
     positions: UInt32Array,
-    /// Columns of just these rows.
+    /// The columns read so far, gathered for the candidate rows only.
     taken: HashMap<usize, ArrayRef>,
     survivors: Survivors,
 }
 
 impl Chosen {
-    /// How many satisfy them.
+    /// Returns the number of candidate rows that satisfy every predicate.
     pub(super) fn left(&self) -> usize {
         self.survivors.count()
     }
 }
 
 impl Reader {
-    /// Evaluates the predicates on the rows at some positions of a row group: its number, and how many rows of the segment are before it.
+    /// Evaluates the predicates on the rows at the given positions of a row group. `first_row` is the number of the segment's rows before
+    /// it.
     pub(super) async fn choose(
         &mut self,
         segment: &Arc<SegmentMeta>,
@@ -238,7 +240,8 @@ impl Reader {
         Ok(Chosen { found, positions, taken, survivors })
     }
 
-    /// Gives those that satisfy them. What is counted by row groups is counted with the first part of one.
+    /// Reads the remaining columns of the candidates that satisfy the predicates, and outputs them. Row group counters are updated only if
+    /// `is_first_part`.
     pub(super) async fn give_chosen(
         &mut self,
         segment: &Arc<SegmentMeta>,

@@ -1,4 +1,4 @@
-//! Reading what conditions and results need of a row group: parts of documents where there are such, else columns.
+//! Reads what predicates and output need of a row group: document parts where they are available, otherwise columns.
 
 #[cfg(test)]
 mod tests;
@@ -15,10 +15,10 @@ use crate::document_parts::{Part, has_none};
 use crate::mask::Tally;
 use crate::{Predicate, ScanError, ScanSpec, Tier};
 
-/// A part is computed for a whole row group if at least one row in so many is asked about.
+/// A document part is computed for a whole row group if at least one in this many rows needs it.
 const ROWS_PER_ASKED: usize = 4;
 
-/// A predicate that asks for parts of documents.
+/// A predicate rewritten to read document parts, with its runtime statistics.
 pub(super) struct ByParts {
     pub(super) predicate: Predicate,
     tally: Tally,
@@ -30,7 +30,7 @@ impl ByParts {
     }
 }
 
-/// Columns that are read for nothing but some parts.
+/// Returns the document columns that the scan needs only for parts, each with those parts.
 pub(super) fn spared(spec: &ScanSpec, by_parts: &[Option<ByParts>]) -> HashMap<usize, Vec<Part>> {
     let mut spared: HashMap<usize, Vec<Part>> = HashMap::new();
     for part in &spec.parts {
@@ -45,13 +45,13 @@ pub(super) fn spared(spec: &ScanSpec, by_parts: &[Option<ByParts>]) -> HashMap<u
     spared
 }
 
-/// A member's column of a segment, with a number that no column of the table has.
+/// Returns the definition of a document member's column, with a number that no table column has.
 fn numbered(member: &Member) -> (usize, ColumnDef) {
     (member.column.0 as usize, ColumnDef::new(member.column, "", member.ty))
 }
 
 impl Scan {
-    /// The predicates in the form for which there are columns, with what they have done in it.
+    /// Returns each predicate with its statistics, in its form over document parts if `columns` has those parts.
     pub(super) fn conditions(&self, columns: &HashMap<usize, ArrayRef>) -> Vec<(&Predicate, &Tally)> {
         let plain = self.spec.predicates.iter().zip(&self.tallies);
         let chosen = plain.zip(&self.by_parts).map(|(plain, by_parts)| match by_parts {
@@ -61,14 +61,14 @@ impl Scan {
         chosen.collect()
     }
 
-    /// Whether a predicate is asked about most rows, and not only about the few that those before it leave.
+    /// Whether the predicate at index `at` sees a large share of the rows, and not only the few that earlier predicates leave.
     fn is_asked_often(&self, at: usize) -> bool {
         let asked = |at: usize| self.tallies[at].seen() + self.by_parts[at].as_ref().map_or(0, |by_parts| by_parts.tally.seen());
         at == 0 || (asked(0) > 0 && asked(at) * ROWS_PER_ASKED >= asked(0))
     }
 
-    /// What is read of a row group in the place of a column of documents, with the numbers by which its pages are counted: nothing, where all that is
-    /// taken out of the documents is kept. `None` if they are needed.
+    /// Returns the member columns to read in place of a document column, with the numbers under which their pages are counted. The list is
+    /// empty if all parts are cached. Returns `None` if the documents are needed.
     pub(super) fn members_instead(&self, segment: &SegmentMeta, row_group: usize, column: usize) -> Option<Vec<(usize, ColumnDef)>> {
         let mut members = vec![];
         for part in self.spared.get(&column)? {
@@ -81,14 +81,14 @@ impl Scan {
         Some(members)
     }
 
-    /// The column of a segment that a part can be made of in a row group.
+    /// Returns the segment's member column from which a document part can be computed in this row group, if there is one.
     fn member(&self, segment: &SegmentMeta, row_group: usize, part: &Part) -> Result<Option<Member>, ScanError> {
         let Some(taken) = &part.of_member else { return Ok(None) };
         let member = self.source.member(segment, taken.of, &taken.path)?;
         Ok(member.filter(|member| member.told.get(row_group).is_some_and(|told| *told >= taken.needs)))
     }
 
-    /// A part made of such a column; `None` if there is none, or the part cannot be had of it.
+    /// Computes a document part from its member column and caches it. Returns `None` if there is no such column or the computation fails.
     async fn of_member(&self, segment: &Arc<SegmentMeta>, row_group: usize, part: &Part) -> Result<Option<ArrayRef>, ScanError> {
         let (Some(taken), Some(member)) = (&part.of_member, self.member(segment, row_group, part)?) else { return Ok(None) };
         let (number, column) = numbered(&member);
@@ -105,7 +105,7 @@ impl Scan {
         Ok(values)
     }
 
-    /// Reads what the predicates ask for.
+    /// Reads the columns and document parts that the predicates need.
     pub(super) async fn read_filters(
         &self,
         segment: &Arc<SegmentMeta>,
@@ -129,7 +129,7 @@ impl Scan {
         self.read_columns(segment, row_group, &plain.into_iter().collect::<Vec<_>>(), columns).await
     }
 
-    /// Reads what is wanted of the rows that are left.
+    /// Reads the output columns and document parts of a row group in which `left` rows passed the predicates.
     pub(super) async fn read_results(
         &self,
         segment: &Arc<SegmentMeta>,
@@ -155,7 +155,8 @@ impl Scan {
         self.read_columns(segment, row_group, &plain, columns).await
     }
 
-    /// Reads those of some columns that are parts; false if one is not to be had. What nobody keeps is computed if that is `worth_it`.
+    /// Reads the document parts among `positions`, and returns false if one is unavailable. A part that is not cached is computed only if
+    /// that is `worth_it`.
     async fn read_parts(
         &self,
         segment: &Arc<SegmentMeta>,

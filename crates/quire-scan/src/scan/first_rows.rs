@@ -1,7 +1,7 @@
-//! ORDER BY … LIMIT by an index: of each row group only the rows are looked at that come first in the index.
+//! ORDER BY … LIMIT through an index: only the rows that come first in the index are read from each row group.
 //!
-//! The scan still gives rows in no order, and more than were asked for; the sort above it chooses. What it leaves out are rows that come
-//! strictly after so many others, so ties are the sort's to break.
+//! The scan still returns rows in any order, and more than the limit; the sort above it chooses. It omits only rows that sort strictly
+//! after enough others, so the sort still breaks ties.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,37 +18,38 @@ use crate::morsel::Morsel;
 use crate::seek::{is_searched, partition_point};
 use crate::{IndexSearch, ScanCounters, ScanError, ScanSpec, datum_scalar};
 
-/// Where predicates leave too few of the first rows, so many times as many are tried.
+/// The factor by which more leading rows are tried when the predicates leave too few.
 const GROWTH: usize = 4;
 
-/// That only the first rows in the order of a column are wanted.
+/// A hint to a scan that only the first rows in the order of an indexed column are needed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FirstRows {
-    /// The index that begins with the column.
+    /// The name of the index whose leading column is the sort column.
     pub index: String,
-    /// The column's position in the table.
+    /// The sort column's position in the table.
     pub column: usize,
-    /// Its direction, and where NULLs are.
+    /// The sort direction and the placement of NULLs.
     pub options: SortOptions,
-    /// How many, those of an OFFSET included.
+    /// The number of rows needed, including those that an OFFSET skips.
     pub rows: usize,
 }
 
 impl FirstRows {
-    /// `None` when no index begins with the column.
+    /// Creates the top-k hint for a sort column. Returns `None` if no index begins with the column.
     pub fn of(table: &TableDef, column: usize, options: SortOptions, rows: usize) -> Option<FirstRows> {
         let def = table.columns.get(column).filter(|def| is_searched(def.ty) && rows > 0)?;
         let (_, index, _) = table.indexes().find(|(_, _, columns)| columns.first() == Some(&def.id))?;
         Some(FirstRows { index: index.to_string(), column, options, rows })
     }
 
-    /// Puts the row groups first whose bounds promise most: the sooner enough rows are known, the more are not read.
+    /// Sorts the row groups so that those with the most promising bounds come first. The sooner enough rows are found, the more row groups
+    /// are skipped.
     pub(super) fn arrange(&self, morsels: &mut [Morsel], spec: &ScanSpec) {
         let lead = |morsel: &Morsel| match morsel {
             Morsel::RowGroup { segment, row_group, .. } => self.lead(segment, *row_group, spec),
             Morsel::Rows { .. } => None,
         };
-        // Rows in memory stay behind them.
+        // Batches in memory stay after the row groups.
         let row_groups = morsels.partition_point(|morsel| matches!(morsel, Morsel::RowGroup { .. }));
         let morsels = &mut morsels[..row_groups];
         let mut led: Vec<_> = morsels.iter().map(|morsel| (lead(morsel), morsel.clone())).collect();
@@ -59,7 +60,7 @@ impl FirstRows {
         morsels.iter_mut().zip(led).for_each(|(place, (_, morsel))| *place = morsel);
     }
 
-    /// What no value of a row group comes before; `None` when its bounds do not tell.
+    /// Returns the bound that no value of a row group sorts before, or `None` if it is unknown.
     fn lead(&self, segment: &SegmentMeta, row_group: usize, spec: &ScanSpec) -> Option<ScalarValue> {
         let column = &spec.table.columns[self.column];
         let page = &segment.row_groups[row_group].pages[segment.column_ordinal(column.id)?];
@@ -80,7 +81,7 @@ impl FirstRows {
     }
 }
 
-/// The first rows of a row group, in the order that is asked for.
+/// The positions and sort key values of a row group's first rows in the requested order.
 struct Leading {
     positions: UInt32Array,
     values: ArrayRef,
@@ -88,7 +89,7 @@ struct Leading {
 }
 
 impl Leading {
-    /// How many of them do not come after a value.
+    /// Counts the leading rows that do not sort after `value`.
     fn up_to(&self, value: &ScalarValue) -> Result<usize, ScanError> {
         let compare = make_comparator(&self.values, &value.to_array()?, self.options)?;
         Ok(partition_point(self.values.len(), |row| compare(row, 0).is_le()))
@@ -96,7 +97,8 @@ impl Leading {
 }
 
 impl Scan {
-    /// The first `search.most` rows, which are fewer than the row group has; `None` when no index tells.
+    /// Finds the first `search.most` rows of a row group in the requested order; the row group must have more. Returns `None` if no index
+    /// can tell.
     async fn leading(
         &self,
         first: &FirstRows,
@@ -117,7 +119,8 @@ impl Scan {
 }
 
 impl Reader {
-    /// Gives those rows of a row group that may be among the first. False, and none was given, where that takes a look at all of them.
+    /// Outputs the rows of a row group that may be among the top rows. Returns false, without any output, if that needs a scan of all its
+    /// rows.
     pub(super) async fn first_rows(
         &mut self,
         first: &FirstRows,
@@ -136,13 +139,13 @@ impl Reader {
             return Ok(true);
         }
         let most = group.rows as usize / ROWS_PER_FOUND;
-        // The rows that are read beyond those that are tried show where the ties of the last one end.
+        // Rows beyond those tried are read to find where the last one's ties end.
         let (mut tried, mut beyond) = (first.rows, first.rows);
         while tried <= most {
             let read = (tried + beyond).min(most + 1);
             let search = IndexSearch { most: read, ..scan.search(segment, row_group) };
             let Some(leading) = scan.leading(first, search, columns).await? else { break };
-            // Anew each time: once another partition has found enough rows, the sort's own filter leaves none of the later ones.
+            // Read again each time: once another partition has found enough rows, the sort's own filter drops all later ones.
             let last = scan.last_wanted.lock().clone();
             let wanted = last.map_or(Ok(read), |last| leading.up_to(&last))?;
             let bound = ScalarValue::try_from_array(&leading.values, tried - 1)?;

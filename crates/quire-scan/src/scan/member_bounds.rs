@@ -1,4 +1,4 @@
-//! Which row groups conditions on parts of documents exclude, by the bounds of the columns that segments have beside the documents.
+//! Prunes row groups for predicates on document parts, by the bounds of the member columns that segments store beside the documents.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -19,16 +19,16 @@ use crate::document_parts::Part;
 use crate::members::OfMember;
 use crate::{ColumnSource, ScanError, ScanSpec};
 
-/// What conditions on parts say of bounds.
+/// The predicates on document parts, prepared for pruning by the bounds of member columns.
 pub(super) struct MemberBounds {
     predicate: Arc<PruningPredicate>,
     parts: Vec<Part>,
-    /// Row groups that survive, by segment.
+    /// For each segment, which of its row groups survive pruning.
     verdicts: Mutex<HashMap<SegmentId, Arc<Vec<bool>>>>,
 }
 
 impl MemberBounds {
-    /// `None` when they say nothing.
+    /// Prepares a scan's predicates on document parts for pruning. Returns `None` if they cannot prune anything.
     pub(super) fn of(spec: &ScanSpec, by_parts: &[Option<ByParts>]) -> Result<Option<MemberBounds>, ScanError> {
         let parts: Vec<Part> = spec.parts.iter().filter(|part| part.of_member.is_some()).cloned().collect();
         let conditions = by_parts.iter().flatten().map(|by_parts| by_parts.predicate.expr.clone());
@@ -43,7 +43,7 @@ impl MemberBounds {
         Ok(predicate.map(|predicate| MemberBounds { predicate, parts, verdicts: Mutex::default() }))
     }
 
-    /// Whether no row of a row group satisfies the conditions.
+    /// Whether the members' bounds prove that no row of a row group satisfies the predicates.
     pub(super) fn exclude(&self, source: &dyn ColumnSource, segment: &SegmentMeta, row_group: usize) -> Result<bool, ScanError> {
         if let Some(verdict) = self.verdicts.lock().get(&segment.id) {
             return Ok(!verdict[row_group]);
@@ -78,7 +78,8 @@ impl Statistics<'_> {
         self.members.iter().find(|(part, _, _)| part.field.name() == &column.name)
     }
 
-    /// The pages of a member's column, where they tell enough of it.
+    /// Iterates over the page metadata of a member's column, with `None` for row groups in which it does not describe the member fully
+    /// enough.
     fn pages<'a>(&'a self, taken: &'a OfMember, member: &'a Member) -> Option<impl Iterator<Item = Option<&'a PageMeta>>> {
         let ordinal = self.segment.column_ordinal(member.column)?;
         let pages = self.segment.row_groups.iter().map(move |group| &group.pages[ordinal]);
@@ -111,7 +112,7 @@ impl PruningStatistics for Statistics<'_> {
 
     fn null_counts(&self, column: &Column) -> Option<ArrayRef> {
         let (_, taken, member) = self.find(column)?;
-        // What ascends with a member is NULL where there is none, and nowhere else.
+        // A part that is monotonic in its member is NULL exactly where the member is.
         let nulls = self.pages(taken, member)?.map(|page| page.filter(|_| taken.ascends).map(|page| u64::from(page.nulls)));
         Some(Arc::new(nulls.collect::<UInt64Array>()))
     }

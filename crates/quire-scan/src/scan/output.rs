@@ -14,23 +14,23 @@ use super::Reader;
 use crate::ScanError;
 use crate::mask::{Survivors, rows_of};
 
-/// A batch that has less than this fraction of the usual rows is put together with others, which copies it once more.
+/// A batch with fewer than the batch size divided by this number of rows is coalesced with others, which copies it once more.
 const SMALL_BATCH_DIVISOR: usize = 4;
 
-/// The form in which a scan gives columns.
+/// The representation in which a scan returns its columns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// In their types.
+    /// Columns have their declared Arrow types.
     Unpacked,
-    /// In their types or as pages have them ([`quire_segment::pack`]), which may differ from batch to batch.
+    /// Columns have their declared types or the packed form of their pages ([`quire_segment::pack`]), which may differ from batch to batch.
     Packed,
 }
 
-/// Rows that have survived and are in no batch yet.
+/// The rows of a morsel that passed the predicates and are not in an output batch yet.
 pub(super) struct Pending {
     columns: HashMap<usize, ArrayRef>,
     positions: Option<UInt32Array>,
-    /// Counted among the survivors.
+    /// The range of surviving rows that is still to be output, counted among the survivors.
     rest: Range<usize>,
 }
 
@@ -44,7 +44,7 @@ impl Reader {
         }
     }
 
-    /// Makes the next batch of the rows. They are divided evenly, so that the last batch is not small.
+    /// Outputs the next batch of the pending rows. They are divided evenly, so that the last batch is not small.
     pub(super) fn give_batch(&mut self, mut pending: Pending) -> Result<(), ScanError> {
         let batch_rows = self.scan.spec.batch_rows;
         let rows = pending.rest.len().div_ceil(pending.rest.len().div_ceil(batch_rows));
@@ -66,7 +66,7 @@ impl Reader {
         self.merge(batch)
     }
 
-    /// The first so many of the pending rows.
+    /// Builds a batch of the next `rows` pending rows.
     fn batch(&self, pending: &Pending, rows: usize, output: Output) -> Result<RecordBatch, ScanError> {
         let (spec, start, mut schema) = (&self.scan.spec, pending.rest.start, self.scan.output.clone());
         let positions = pending.positions.as_ref().map(|positions| positions.slice(start, rows));
@@ -91,8 +91,8 @@ impl Reader {
     }
 }
 
-/// Copies texts out of their page if its survivors, of which they are a sample, use less than half of it: an operator that keeps the texts
-/// would keep the page.
+/// Copies strings out of their page if the surviving rows, of which `column` is a sample, use less than half of it. An operator that keeps
+/// the strings would otherwise keep the whole page.
 fn without_waste(column: ArrayRef, survivors: usize) -> ArrayRef {
     let is_wasteful = |used: usize| 2 * used * survivors < column.get_buffer_memory_size() * column.len();
     match (column.as_string_view_opt(), column.as_binary_view_opt()) {

@@ -11,44 +11,46 @@ use crate::seek::Seek;
 use crate::spec::is_dynamic;
 use crate::{ScanError, Tier};
 
-/// Row groups ahead of the one being read whose pages are requested already. Two partitions times eight columns times four row groups of
-/// 0.3 MB is 20 MB in flight: the bandwidth-delay product of a 10 Gbit/s link at 16 ms.
+/// The number of row groups prefetched ahead of the current one. Two partitions times eight columns times four row groups of 0.3 MB is 20
+/// MB in flight: the bandwidth-delay product of a 10 Gbit/s link at 16 ms.
 const PREFETCH_ROW_GROUPS: usize = 4;
-/// The same once pages have come from storage, which may be waiting for an object store: at 20 ms for a request, and 2 ms of work for a row
-/// group, so many are under way. Of small pages more: to ask for them costs little, and to wait for them as much as for large ones. Two
-/// processors decode 300 MB/s; in the 25 ms that a page takes to come that is so many bytes.
+/// The number of row groups prefetched once pages come from storage, which may wait for an object store: 20 ms for a request, against 2 ms
+/// of work for a row group. More are prefetched if pages are small, since they cost little to request and as long to wait for.
+/// `PREFETCH_FAR_BYTES` is what two processors decode, at 300 MB/s, in the 25 ms that a page takes to arrive.
 const PREFETCH_FAR_ROW_GROUPS: usize = 16;
 const PREFETCH_FAR_BYTES: usize = 8 << 20;
-/// At most so many times as many, however small: what comes long before it is read may be gone from memory again by then.
+/// The largest factor by which small pages extend the prefetch distance. A page that arrives long before it is read may be evicted by then.
 const PREFETCH_SMALL_TIMES: usize = 4;
-/// Of what is requested before anybody asks for rows: a filter that is known later may leave it out.
+/// The most bytes prefetched before any rows are requested. A runtime filter that arrives later may make them needless.
 const BEGIN_BYTES: usize = 1 << 20;
-/// Remaining columns are prefetched too while at least this share of row groups turned out to have survivors.
+/// The fraction of row groups with surviving rows from which non-predicate columns are prefetched too.
 const PREFETCH_PAYLOAD_ABOVE: f64 = 0.5;
-/// A page of so many bytes is requested with the columns of predicates, whether it will be wanted or not: it takes less time than to ask
-/// again.
+/// The largest page that is prefetched with the predicate columns whether or not it will be needed. That takes less time than a second
+/// request.
 const SMALL_PAGE_BYTES: u32 = 128 << 10;
 const SMALL_FAR_PAGE_BYTES: u32 = 512 << 10;
-/// The row groups' bounds of a column are on average so much of its whole range: few row groups are without a value of any set, then.
+/// The average share of a column's whole range that its row groups' bounds must cover for it to count as unclustered, so that a set of
+/// values prunes few row groups.
 const SPREAD_ABOVE: f64 = 0.5;
 
-/// How far a scan has asked.
+/// The progress of a scan's prefetching.
 #[derive(Default)]
 pub(super) struct Ahead {
     /// Whether the first pages have been requested.
     begun: AtomicBool,
-    /// The morsel that was begun last and its successor; 0 before the first one, when nobody may look beyond what a scan begins with.
+    /// One past the index of the last morsel that was started. It is 0 before the first, while prefetching must not go beyond the initial
+    /// pages.
     reached: AtomicUsize,
-    /// How far columns of predicates have been requested, and the others.
+    /// The index of the morsel up to which predicate columns have been requested. `payload` is the same for the other columns.
     filters: AtomicUsize,
     payload: AtomicUsize,
-    /// Bytes of pages that have been requested and have not come.
+    /// The bytes of pages that were requested and have not arrived.
     in_flight: AtomicUsize,
 }
 
 impl Scan {
-    /// Requests what will be read first, before anybody asks for rows: a join reads one side after the other, and would wait for storage with
-    /// each of them. Of pages that are in memory it only sees that they are.
+    /// Prefetches the scan's first pages before any rows are requested. A join reads one side after the other, and would otherwise wait for
+    /// storage on each. Cached pages are only checked for.
     pub fn begin(self: &Arc<Self>) -> Result<(), ScanError> {
         if self.ahead.begun.swap(true, Ordering::Relaxed) {
             return Ok(());
@@ -75,13 +77,13 @@ impl Scan {
         Ok(())
     }
 
-    /// Requests pages of the morsel `at`, which is read now, and of those that will be read next.
+    /// Prefetches the pages of morsel `at`, which is being read, and of the next morsels.
     pub(super) fn look_ahead(self: &Arc<Self>, at: usize) -> Result<(), ScanError> {
         self.ahead.reached.fetch_max(at + 1, Ordering::Relaxed);
         let is_far = self.is_far(at);
         let (row_groups, bytes) = if is_far { (PREFETCH_FAR_ROW_GROUPS, PREFETCH_FAR_BYTES) } else { (PREFETCH_ROW_GROUPS, 0) };
         let ahead = self.morsels_of(row_groups);
-        // near by, this one's pages are read as soon as they would be requested
+        // If pages are local, the current morsel's are read as soon as they would be requested.
         let from = if is_far { at } else { at + 1 };
         self.advance(&self.ahead.filters, from, ahead, bytes, &self.filter_columns)?;
         let (read, survived) = (self.read_row_groups.load(Ordering::Relaxed), self.survived_row_groups.load(Ordering::Relaxed));
@@ -92,7 +94,7 @@ impl Scan {
         Ok(())
     }
 
-    /// A page has come from far away: there is room for more to be under way.
+    /// Continues prefetching after a page has arrived and made room for more.
     fn go_on(self: &Arc<Self>) -> Result<(), ScanError> {
         match self.ahead.reached.load(Ordering::Relaxed).checked_sub(1) {
             Some(at) => self.look_ahead(at),
@@ -100,12 +102,12 @@ impl Scan {
         }
     }
 
-    /// So many row groups, in morsels: in order of the key, most row groups are two or more.
+    /// Converts a number of row groups to a number of morsels. In an ordered scan, most row groups are two or more morsels.
     fn morsels_of(&self, row_groups: usize) -> usize {
         row_groups * self.spec.ordered.as_ref().map_or(1, |ranges| ranges.morsels_of_row_group())
     }
 
-    /// How many morsels may be ahead: about those that a limit needs, if none of their rows is left out.
+    /// Returns the most morsels to prefetch: about as many as the limit needs, if the scan has a limit and no predicates.
     fn enough(&self) -> usize {
         match self.spec.limit {
             Some(limit) if self.spec.predicates.is_empty() => self.morsels_of((limit / ROW_GROUP_ROWS + 1).max(PREFETCH_ROW_GROUPS)),
@@ -113,7 +115,7 @@ impl Scan {
         }
     }
 
-    /// Whether pages are being moved from far away: one has come, or one of morsel `at` would have to.
+    /// Whether the scan reads remote pages: one has already arrived, or morsel `at` needs one.
     fn is_far(&self, at: usize) -> bool {
         if self.counters.bytes_remote.load(Ordering::Relaxed) > 0 {
             return true;
@@ -123,22 +125,22 @@ impl Scan {
         columns.any(|column| self.source.is_far(segment, *row_group, self.column(*column)))
     }
 
-    /// Whether most row groups that bounds do not leave out will have a row that is wanted, before anything is known: they do, unless few
-    /// values are looked for, or few rows.
+    /// Guesses, before anything is read, whether most unpruned row groups contain a wanted row. They do unless the scan looks for few
+    /// values or few rows.
     fn will_want_most(&self) -> Result<bool, ScanError> {
         let few = !self.finders.is_empty() || self.seeks()?.iter().any(Seek::is_for_values);
         Ok((self.spec.limit.is_none() || self.spec.predicates.is_empty()) && !few)
     }
 
-    /// Whether what bounds do not leave out now will be read, whatever dynamic filters come to say: their columns' values are everywhere.
+    /// Whether runtime filters are unlikely to prune any more row groups, because their columns' values are spread over all of them.
     fn will_read_all(&self) -> bool {
         let dynamic = self.spec.predicates.iter().filter(|predicate| is_dynamic(&predicate.expr));
         dynamic.flat_map(|predicate| &predicate.columns).all(|column| self.is_spread(*column))
     }
 
-    /// Whether the row groups' bounds of a column overlap so much that a set of values leaves none of them out.
+    /// Whether the row groups' bounds of a column overlap so much that a set of values prunes none of them.
     fn is_spread(&self, column: usize) -> bool {
-        // Row ids are in few row groups each.
+        // Row ids are clustered: each is within the bounds of few row groups.
         let Some(id) = self.spec.table.columns.get(column).map(|column| column.id) else { return false };
         let (mut row_groups, mut widths, mut lowest, mut highest) = (0, 0., f64::INFINITY, f64::NEG_INFINITY);
         for segment in self.spec.segments() {
@@ -153,8 +155,8 @@ impl Scan {
         widths >= (highest - lowest) * f64::from(row_groups) * SPREAD_ABOVE
     }
 
-    /// Requests columns of the next morsels from `from`, and of those up to `ahead` and some more while no more than so many bytes are under
-    /// way. What `done` says has been requested is not requested again.
+    /// Prefetches `columns` of the next morsels from `from` on, and of about `ahead` morsels while fewer than `bytes` are in flight. `done`
+    /// tracks how far they have been requested.
     fn advance(self: &Arc<Self>, done: &AtomicUsize, from: usize, ahead: usize, bytes: usize, columns: &[usize]) -> Result<(), ScanError> {
         loop {
             let last = done.load(Ordering::Relaxed);
@@ -170,7 +172,7 @@ impl Scan {
         }
     }
 
-    /// Requests pages of at most so many bytes that are not in memory, or has storage filter them.
+    /// Prefetches a morsel's uncached pages of at most `bytes_max` bytes, or pushes its filter down to storage.
     fn request(self: &Arc<Self>, morsel: &Morsel, columns: &[usize], bytes_max: u32) -> Result<(), ScanError> {
         let Morsel::RowGroup { segment, row_group, .. } = morsel else { return Ok(()) };
         let is_absent = |index: &usize| self.source.resident(segment, *row_group, self.column(*index)).is_none();
@@ -184,7 +186,7 @@ impl Scan {
         self.request_pages(morsel, &columns.iter().copied().filter(|index| !late.contains(index)).collect::<Vec<_>>(), bytes_max)
     }
 
-    /// Requests the pages of a row group that storage has not filtered after all.
+    /// Prefetches the pages of a row group for which pushdown was declined.
     pub(super) fn prefetch_instead(self: &Arc<Self>, morsel: &Morsel) {
         if let Err(error) = self.request_pages(morsel, &[self.filter_columns.as_slice(), &self.payload_columns].concat(), u32::MAX) {
             tracing::debug!(%error, "prefetch failed");
@@ -195,7 +197,7 @@ impl Scan {
         let Morsel::RowGroup { segment, row_group, part, .. } = morsel else { return Ok(()) };
         let bytes_of = |column: &ColumnDef| segment.page_read(*row_group, column.id).map_or(0, |read| read.length);
         let is_resident = |column: &ColumnDef| self.source.resident(segment, *row_group, column).is_some();
-        // With the numbers by which pages are counted.
+        // Each column comes with the number under which its pages are counted.
         let mut missing: Vec<(usize, ColumnDef)> = vec![];
         for &index in columns.iter().filter(|index| !is_resident(self.column(**index))) {
             match self.members_instead(segment, *row_group, index) {
@@ -204,7 +206,7 @@ impl Scan {
             }
         }
         missing.retain(|(_, column)| bytes_of(column) <= bytes_max);
-        // Statistics are asked last: mostly nothing is missing.
+        // Pruning is checked last, because usually no page is missing.
         if missing.is_empty() || !part.is_first() || self.is_pruned(segment, *row_group)? {
             return Ok(());
         }
@@ -236,7 +238,7 @@ impl Scan {
     }
 }
 
-/// A page that has been requested ahead and has not come.
+/// A guard that counts a prefetched page's bytes as in flight until it is dropped.
 struct UnderWay {
     scan: Arc<Scan>,
     bytes: usize,
@@ -255,7 +257,7 @@ impl Drop for UnderWay {
     }
 }
 
-/// Of what has distances.
+/// Converts a numeric page bound to a float. Returns `None` for other types.
 fn number(datum: &Datum) -> Option<f64> {
     match datum {
         Datum::Int(value) => Some(*value as f64),

@@ -1,7 +1,7 @@
-//! Pushdown: of pages that are in no cache of this node, storage sends only the rows that the scan wants.
+//! Pushdown: for pages that are in no cache of this node, storage sends only the rows that the scan needs.
 //!
-//! Storage either tests the conditions that it knows, or is told the positions of the rows that the scan has left. The scan evaluates all
-//! predicates itself in any case. A page that is wanted a second time is read whole, so that the caches fill.
+//! Storage either evaluates the conditions that it supports, or is given the positions of the rows that passed here. The scan evaluates all
+//! predicates itself in any case. A page that is needed a second time is read whole, so that the caches fill.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -23,30 +23,31 @@ use crate::mask::Survivors;
 use crate::morsel::{Morsel, may_have_deletes};
 use crate::{Filtered, PageUse, Pushdown, ScanCounters, ScanError, ScanSpec};
 
-/// Rows are few while they are at most one in so many. A row by itself takes several times the bytes that it has in a page.
+/// Pushdown is used while at most one in this many rows matches. A single row takes several times the bytes that it has in a page.
 const ROWS_PER_FOUND: usize = 16;
-/// Fewer bytes of pages are not worth a request of another kind.
+/// The fewest bytes of uncached pages for which pushdown is worth a separate request.
 const PAGE_BYTES_MIN: u64 = 128 << 10;
 
-/// Rows that storage has sent: their positions, and columns by their positions in the table.
+/// The rows that storage returned: their positions in the row group, and their columns by position in the table.
 pub(super) type Found = (UInt32Array, HashMap<usize, ArrayRef>);
 type Answer = Shared<BoxFuture<'static, Option<Found>>>;
 
-/// What a scan asks storage to test.
+/// The conditions that a scan pushes down to storage, and the state of its requests.
 pub(super) struct Pushed {
-    /// Their columns are positions in the table, as that of `top` is.
+    /// The conditions for storage to evaluate. Their columns, like that of `top`, are positions in the table.
     conditions: Vec<Condition>,
     top: Option<TopRows>,
-    /// Too many rows were left of a row group, and the others are probably alike.
+    /// Whether pushdown was abandoned because too many rows of a row group matched, and the others are probably alike.
     is_given_up: AtomicBool,
-    /// The row groups that have been decided on; `None` if pages are read, or once the answer is taken.
+    /// The pending answer for each row group that has been decided on. `None` if its pages are read instead, or once the answer is taken.
     answers: Mutex<HashMap<(SegmentId, usize), Option<Answer>>>,
-    /// The late columns of row groups. They are decided once: this scan's own request is no second use of their pages.
+    /// For each row group, the columns to fetch only for surviving rows. They are decided once, so that this scan's own request does not
+    /// count as a second use of their pages.
     late: Mutex<HashMap<(SegmentId, usize), Vec<usize>>>,
 }
 
 impl Pushed {
-    /// `None` for a scan that reads only pages.
+    /// Prepares pushdown for a scan. Returns `None` for a scan that reads only pages.
     pub(super) fn of(spec: &ScanSpec) -> Option<Pushed> {
         if spec.pushdown == Pushdown::Off || spec.ordered.is_some() || !spec.parts.is_empty() {
             return None;
@@ -54,7 +55,7 @@ impl Pushed {
         let required = spec.predicates.iter().filter(|predicate| !predicate.is_optional());
         let conditions: Vec<Condition> = required.clone().filter_map(condition_of).take(CONDITIONS_MAX).collect();
         let is_stored = |column: usize| column < spec.table.columns.len();
-        // Which rows are the first is known only after all conditions.
+        // The top rows can be chosen only after all conditions are applied.
         let are_all = conditions.len() == required.count() && conditions.iter().all(|condition| is_stored(condition.column));
         let top = spec.top.filter(|top| are_all && is_stored(top.column) && is_selectable(spec.schema.field(top.column).data_type()));
         let conditions = conditions.into_iter().filter(|condition| is_stored(condition.column)).collect();
@@ -72,7 +73,7 @@ impl Scan {
         if self.spec.pushdown == Pushdown::Always { rows } else { rows / ROWS_PER_FOUND }
     }
 
-    /// Those of some columns that storage should send rows of; none if their pages had better be read.
+    /// Returns those of `columns` for which storage should send rows. The result is empty if reading their pages is better.
     fn columns_to_push(&self, segment: &SegmentMeta, row_group: usize, columns: &[usize]) -> Vec<usize> {
         let read = |index: &usize| segment.page_read(row_group, self.column(*index).id);
         let stored = columns.iter().copied().filter(|index| read(index).is_some());
@@ -86,7 +87,7 @@ impl Scan {
         if are_new && bytes >= PAGE_BYTES_MIN { absent } else { vec![] }
     }
 
-    /// The columns that no predicate reads, and whose pages are not to be prefetched: few of their rows will be asked for.
+    /// Returns the non-predicate columns whose pages should not be prefetched, because only their few surviving rows will be requested.
     pub(super) fn late_columns(&self, segment: &SegmentMeta, row_group: usize) -> Vec<usize> {
         let Some(pushed) = self.pushing().filter(|_| !self.filter_columns.is_empty()) else { return vec![] };
         let decide = || self.columns_to_push(segment, row_group, &self.payload_columns);
@@ -112,7 +113,7 @@ impl Scan {
         answer.is_some()
     }
 
-    /// The rows that storage has left of the row group, if it has filtered it.
+    /// Waits for the rows that storage returned for a row group. Returns `None` if storage did not filter it.
     pub(super) async fn pushed_rows(self: &Arc<Self>, morsel: &Morsel) -> Option<Found> {
         let Morsel::RowGroup { segment, row_group, .. } = morsel else { return None };
         let pushed = self.pushed.as_ref().filter(|_| self.is_pushed(morsel))?;
@@ -120,12 +121,13 @@ impl Scan {
         answer??.await
     }
 
-    /// The columns to ask for, and the selection over them.
+    /// Returns the columns to request from storage for a row group, and the selection over them. Returns `None` if pushdown is not
+    /// worthwhile.
     fn selection(&self, segment: &SegmentMeta, row_group: usize) -> Option<(Vec<usize>, Selection)> {
         let pushed = self.pushing()?;
         let mut columns = self.columns_to_push(segment, row_group, &[self.filter_columns.as_slice(), &self.payload_columns].concat());
         let tested = Selection::Where(pushed.conditions.clone(), pushed.top).columns();
-        // With the tested pages at hand, the scan finds the rows itself.
+        // If the tested pages are cached, the scan finds the rows itself.
         let is_needed = pushed.top.is_some() || tested.iter().any(|index| columns.contains(index));
         if columns.is_empty() || !is_needed || tested.iter().any(|index| segment.column_ordinal(self.column(*index).id).is_none()) {
             return None;
@@ -167,7 +169,7 @@ impl Scan {
         self.pushed.iter().for_each(|pushed| pushed.is_given_up.store(true, Ordering::Relaxed));
     }
 
-    /// Of the rows that the predicates have left, the columns that no predicate reads, if storage sends them.
+    /// Fetches the non-predicate columns of the surviving rows from storage. Returns `None` if storage does not send them.
     pub(super) async fn late_rows(&self, segment: &SegmentMeta, row_group: usize, survivors: &mut Survivors) -> Option<Found> {
         let columns = Some(self.late_columns(segment, row_group)).filter(|columns| !columns.is_empty())?;
         if survivors.count() > self.rows_max(segment, row_group) {
@@ -182,7 +184,7 @@ impl Scan {
         self.ask(segment, row_group, columns, Selection::At(positions)).await
     }
 
-    /// Adds those of the `wanted` columns that found rows lack, and their ids. `pages` are those that have been read.
+    /// Adds the missing `wanted` columns and the row ids to the rows that storage returned. `pages` holds the pages read so far.
     async fn complete(
         &self,
         (segment, row_group, first_row): (&Arc<SegmentMeta>, usize, u64),
@@ -204,7 +206,7 @@ impl Scan {
 }
 
 impl Reader {
-    /// Gives those of the rows that storage has left which are not deleted and satisfy all predicates.
+    /// Outputs those rows returned by storage that are not deleted and satisfy all predicates.
     pub(super) async fn give_pushed(&mut self, place: (&Arc<SegmentMeta>, usize, u64), mut found: Found) -> Result<(), ScanError> {
         let (scan, mut survivors) = (self.scan.clone(), Survivors::default());
         if !found.0.is_empty() {
@@ -222,7 +224,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Gives the rows of [`Scan::late_rows`].
+    /// Completes and outputs the rows fetched by [`Scan::late_rows`].
     pub(super) async fn give_late(
         &mut self,
         place: (&Arc<SegmentMeta>, usize, u64),

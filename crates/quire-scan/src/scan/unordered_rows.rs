@@ -1,7 +1,7 @@
-//! Strays of a scan in order: rows that lie elsewhere, merged with those that lie in order.
+//! Merges the out-of-order rows (strays) of an ordered scan with the rows that are stored in key order.
 //!
-//! A stream has those of the range that it reads in memory, sorted by the key, before it reads the others. Each batch of these is then given
-//! with the strays whose keys are below its last one between its rows. Strays are few, so most of the work is a copy of the batch.
+//! A stream reads the strays of its key range into memory and sorts them before it reads the other rows. Each batch is then merged with the
+//! strays whose keys are below its last key. Strays are few, so most of the work is a copy of the batch.
 
 use std::ops::Range;
 
@@ -15,37 +15,37 @@ use quire_types::compact;
 use crate::ScanError;
 use crate::morsel::Keys;
 
-/// The strays of one stream that have been read and not given.
+/// The out-of-order rows of one stream that have been read and not yet returned.
 pub(super) struct Strays {
-    /// The key's column in the output.
+    /// The position of the key column in the output.
     key: usize,
-    /// What has been read since `rows` were sorted.
+    /// The batches read since `rows` was last sorted.
     read: Vec<RecordBatch>,
-    /// By their key.
+    /// The out-of-order rows, sorted by key.
     rows: RecordBatch,
     keys: Vec<i64>,
-    /// How many of them have been given.
+    /// The number of sorted rows that have already been returned.
     given: usize,
 }
 
 impl Strays {
-    /// None yet, of batches like this one.
+    /// Creates an empty buffer for out-of-order rows with the schema of `empty`.
     pub(super) fn new(key: usize, empty: RecordBatch) -> Strays {
         Strays { key, read: vec![], rows: empty, keys: vec![], given: 0 }
     }
 
-    /// Takes rows of a range that has not been given from.
+    /// Adds out-of-order rows of a key range from which nothing has been returned yet.
     pub(super) fn push(&mut self, rows: &RecordBatch) -> Result<(), ScanError> {
         self.read.push(compact(rows)?);
         Ok(())
     }
 
-    /// How many there are.
+    /// Returns the number of buffered rows.
     pub(super) fn len(&self) -> usize {
         self.keys.len() - self.given + self.read.iter().map(RecordBatch::num_rows).sum::<usize>()
     }
 
-    /// The rows of a batch, in order, together with the strays whose keys are below the last one's.
+    /// Merges a sorted batch with the buffered rows whose keys are below its last key.
     pub(super) fn merged_with(&mut self, batch: &RecordBatch) -> Result<RecordBatch, ScanError> {
         self.sort()?;
         let keys = Keys::known(batch.column(self.key))?.widened();
@@ -61,8 +61,8 @@ impl Strays {
         Ok(RecordBatch::try_new(batch.schema(), columns.collect::<Result<_, _>>()?)?)
     }
 
-    /// The rows of a batch with these keys, and the strays before `end`, by their keys: a stray comes behind rows with
-    /// its own.
+    /// Computes the runs that interleave a batch with these keys and the buffered rows before `end`. A buffered row follows the batch's
+    /// rows with the same key.
     fn runs(&self, keys: &[i64], end: usize) -> Vec<Run> {
         let mut runs = Vec::with_capacity(2 * (end - self.given) + 1);
         let mut next = self.given;
@@ -83,7 +83,7 @@ impl Strays {
         runs
     }
 
-    /// All that are left, in their order.
+    /// Takes all remaining buffered rows, in key order.
     pub(super) fn rest(&mut self) -> Result<RecordBatch, ScanError> {
         self.sort()?;
         let rest = self.rows.slice(self.given, self.keys.len() - self.given);
@@ -91,7 +91,7 @@ impl Strays {
         Ok(rest)
     }
 
-    /// Those that were read among those that are sorted. The sort finds the ascending runs that they come in.
+    /// Sorts the newly read rows into the sorted ones. The sort exploits the ascending runs that they arrive in.
     fn sort(&mut self) -> Result<(), ScanError> {
         if self.read.is_empty() {
             return Ok(());
@@ -109,17 +109,17 @@ impl Strays {
     }
 }
 
-/// Where a run's rows are.
+/// The source index of a run that comes from the ordered batch.
 const BATCH: usize = 0;
 const STRAYS: usize = 1;
 
-/// Rows that lie one after the other, and are given so.
+/// A range of consecutive rows from one of two merged sources.
 struct Run {
     of: usize,
     rows: Range<usize>,
 }
 
-/// How many of ascending keys, which begin with such ones, are not above a bound. Mostly few: so the search begins at the first.
+/// Counts the ascending `keys` that are at most `bound`. There are usually few, so the search gallops from the start.
 fn not_above(keys: &[i64], bound: i64) -> usize {
     let mut reach = 8;
     while reach < keys.len() && keys[reach - 1] <= bound {
@@ -132,7 +132,7 @@ fn not_above(keys: &[i64], bound: i64) -> usize {
     }
 }
 
-/// A column of the runs' rows. Most runs are of a few rows: values of one width are copied without more ado.
+/// Builds a column from runs of two source columns. Most runs are short, so fixed-width values without NULLs are copied directly.
 fn spliced(sources: [&ArrayRef; 2], runs: &[Run], rows: usize) -> Result<ArrayRef, ArrowError> {
     let data = sources.map(|source| source.to_data());
     let data_type = data[BATCH].data_type();
