@@ -26,17 +26,17 @@ use datafusion::physical_plan::aggregates::{AggregateExec, AggregateInputMode};
 use datafusion::physical_plan::projection::{ProjectionExec, ProjectionExpr};
 use quire_walk::Walk;
 
-/// The most digits of a numeric.
+/// The largest precision of a 128-bit numeric.
 const PRECISION_MAX: u8 = 38;
-/// A power of ten of more digits does not fit into 64 bits.
+/// The largest exponent of a power of ten that fits into 64 bits.
 const SCALING_DIGITS_MAX: i8 = 18;
 
-/// Puts [`NarrowDecimals`] where projections and aggregates calculate with numerics.
+/// Rewrites numeric arithmetic in projections and aggregates to [`NarrowDecimals`], which uses 64 bits where the values fit.
 pub fn with_narrow_decimals(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
     Ok(plan.transform_up(|node| Ok(changed(&node)?.map_or_else(|| Transformed::no(node), Transformed::yes)))?.data)
 }
 
-/// The operation that an expression is, or stands for.
+/// Returns the binary expression that `expr` is, or that its 64-bit replacement wraps.
 pub(crate) fn binary_of(expr: &Arc<dyn PhysicalExpr>) -> Option<&BinaryExpr> {
     expr.downcast_ref::<NarrowDecimals>().map(|narrow| narrow.binary.as_ref()).or(expr.downcast_ref())
 }
@@ -90,7 +90,7 @@ fn narrowed(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Result<Transformed
     })
 }
 
-/// `left op right` of numerics.
+/// A sum, difference or product of numerics that uses 64-bit arithmetic if a batch's values fit.
 #[derive(Debug, Clone, Eq)]
 struct NarrowDecimals {
     binary: Arc<BinaryExpr>,
@@ -99,7 +99,7 @@ struct NarrowDecimals {
     scale: i8,
 }
 
-/// What is done, with the powers of ten that bring both sides to one scale.
+/// A numeric operation, with the powers of ten that bring both operands to the same scale.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Operation {
     Add(i64, i64),
@@ -108,7 +108,7 @@ enum Operation {
 }
 
 impl NarrowDecimals {
-    /// `None` for anything but these operations on numerics.
+    /// Wraps a sum, difference or product of numerics. Returns `None` for any other expression.
     fn of(binary: &BinaryExpr, schema: &Schema) -> Option<NarrowDecimals> {
         let (left, right) = (binary.left().data_type(schema).ok()?, binary.right().data_type(schema).ok()?);
         let (DataType::Decimal128(p1, s1), DataType::Decimal128(p2, s2)) = (left, right) else { return None };
@@ -126,7 +126,7 @@ impl NarrowDecimals {
         same.then(|| NarrowDecimals { binary: Arc::new(binary.clone()), operation, precision, scale })
     }
 
-    /// `None` when a value is too wide, or both sides are constants.
+    /// Computes the operation on 64-bit operands. Returns `None` if a value is too wide or both operands are constants.
     fn narrow(&self, left: &ColumnarValue, right: &ColumnarValue) -> Option<ArrayRef> {
         let (left, right) = (Side::of(left)?, Side::of(right)?);
         let values = match self.operation {
@@ -142,13 +142,13 @@ impl NarrowDecimals {
     }
 }
 
-/// A product of two 64-bit numbers has no more than 128 bits.
+/// Multiplies two 64-bit numbers into 128 bits, which cannot overflow.
 #[inline]
 fn scaled(value: i64, by: i64) -> i128 {
     i128::from(value) * i128::from(by)
 }
 
-/// One side of an operation.
+/// An operand of a numeric operation: a column or a constant.
 enum Side<'a> {
     Column(&'a Decimal128Array),
     Constant(i64),
@@ -171,7 +171,7 @@ impl<'a> Side<'a> {
     }
 }
 
-/// Applies `operation` row by row. The loops have no branch: whether all values fit is found out on the way.
+/// Applies `operation` row by row, or returns `None` if a value exceeds 64 bits. The loops are branch-free and check the width on the way.
 fn combine(left: &Side, right: &Side, operation: impl Fn(i64, i64) -> i128) -> Option<Vec<i128>> {
     let mut too_wide = 0i128;
     let mut narrow = |value: i128| {
@@ -202,7 +202,7 @@ impl Hash for NarrowDecimals {
 }
 
 impl fmt::Display for NarrowDecimals {
-    /// Marked, so that EXPLAIN tells where it is.
+    /// Formats the expression as `narrow(…)`, so that EXPLAIN shows where 64-bit arithmetic is used.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "narrow({})", self.binary)
     }
@@ -271,7 +271,7 @@ mod tests {
     }
 
     proptest! {
-        /// The same as DataFusion's own expression gives, errors included.
+        /// Checks that results and errors equal those of DataFusion's own expression.
         #[test]
         fn results_are_those_of_the_wide_type(
             rows in prop::collection::vec((value(), value()), 1..20),

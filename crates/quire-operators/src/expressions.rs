@@ -29,19 +29,19 @@ use quire_walk::Walk;
 
 use arithmetic::Term;
 
-/// What the names of users' functions begin with in a plan.
+/// The prefix of the names of user-defined functions in a plan.
 const USER_FUNCTION: &str = "function:";
 
 type Expr = Arc<dyn PhysicalExpr>;
 
-/// A column of the input, or an expression.
+/// The id of an input column or an expression in an aggregation's expression graph.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct NodeId(usize);
 
 pub(crate) struct Expressions {
-    /// The input's columns come first.
+    /// The nodes of the expression graph, beginning with the input's columns.
     nodes: Vec<Node>,
-    /// The columns that new expressions read, and their nodes.
+    /// The schema of the columns that newly added expressions read. `columns` has their nodes.
     schema: SchemaRef,
     columns: Vec<NodeId>,
     known: HashMap<Expr, NodeId>,
@@ -54,26 +54,27 @@ struct Node {
     term: Option<Term>,
 }
 
-/// An expression over a batch of only the columns that it reads.
+/// An expression that DataFusion evaluates on a batch of only the columns that it reads.
 struct Call {
     expr: Expr,
     schema: SchemaRef,
     inputs: Vec<NodeId>,
-    /// Whether it must see each row and no other value: it is volatile, or calls a user's function, which may not end or may print.
+    /// Whether the expression must be evaluated per row rather than per dictionary entry: it is volatile, or calls a user-defined function,
+    /// which may not terminate or may have output.
     needs_rows: bool,
-    /// The last dictionary, and the results for its entries unless one of them failed.
+    /// The last dictionary seen, with the cached results for its entries unless one of them failed.
     of_entries: RefCell<Option<(ArrayRef, Option<ArrayRef>)>>,
 }
 
 impl Expressions {
-    /// No expressions yet. Without `narrows`, all arithmetic is DataFusion's.
+    /// Creates an empty expression graph over `schema`. Without `narrows`, no arithmetic is done in 64 bits.
     pub(crate) fn over(schema: SchemaRef, narrows: bool) -> Expressions {
         let nodes: Vec<Node> =
             schema.fields().iter().map(|field| Node { data_type: field.data_type().clone(), call: None, term: None }).collect();
         Expressions { columns: (0..nodes.len()).map(NodeId).collect(), nodes, schema, known: HashMap::new(), narrows }
     }
 
-    /// From now on, new expressions read the projection's columns.
+    /// Adds a projection to the graph, so that expressions added later read its output columns.
     pub(crate) fn project(&mut self, projection: &ProjectionExec) -> Result<()> {
         self.columns = projection.expr().iter().map(|column| self.add(&column.expr)).collect::<Result<_>>()?;
         self.schema = projection.schema();
@@ -85,7 +86,7 @@ impl Expressions {
         self.columns[index]
     }
 
-    /// Whether a column is the input's, and no expression of a projection.
+    /// Whether a column comes straight from the input and is not computed by a projection.
     pub(crate) fn is_input(&self, column: &Column) -> bool {
         self.nodes[self.column(column.index()).0].call.is_none()
     }
@@ -125,13 +126,13 @@ impl Expressions {
         Ok(node)
     }
 
-    /// The values for a batch of the input.
+    /// Returns the lazily computed values of all nodes for one input batch.
     pub(crate) fn of<'a>(&'a self, batch: &'a RecordBatch) -> Values<'a> {
         Values { nodes: &self.nodes, batch, forms: vec![Forms::default(); self.nodes.len()], zeros: OnceCell::new() }
     }
 }
 
-/// The values of the nodes for one batch, each computed when it is first asked for.
+/// The values of an expression graph's nodes for one batch, each computed on first use.
 pub(crate) struct Values<'a> {
     nodes: &'a [Node],
     batch: &'a RecordBatch,
@@ -159,7 +160,7 @@ impl Values<'_> {
         self.batch.num_rows()
     }
 
-    /// A node's values, maybe packed.
+    /// Returns a node's values, possibly in packed form.
     pub(crate) fn packed(&self, node: NodeId) -> Result<&ArrayRef> {
         let Node { call: Some(call), data_type, .. } = &self.nodes[node.0] else { return Ok(self.batch.column(node.0)) };
         once(&self.forms[node.0].packed, || {
@@ -175,7 +176,7 @@ impl Values<'_> {
         })
     }
 
-    /// A node's values in its type.
+    /// Returns a node's values, unpacked to its declared type.
     pub(crate) fn array(&self, node: NodeId) -> Result<&ArrayRef> {
         once(&self.forms[node.0].unpacked, || Ok(unpack(self.packed(node)?, &self.nodes[node.0].data_type)?))
     }
@@ -184,7 +185,7 @@ impl Values<'_> {
         nodes.iter().map(|node| self.array(*node).cloned()).collect()
     }
 
-    /// A node's values in 64 bits, if they are numbers that fit.
+    /// Returns a node's values as 64-bit integers, if they are numbers that fit.
     pub(crate) fn numbers(&self, node: NodeId) -> Result<Option<&Numbers>> {
         match self.calculated(node)? {
             None => once(&self.forms[node.0].narrowed, || Ok(Numbers::of(self.packed(node)?))).map(Option::as_ref),
@@ -199,7 +200,7 @@ impl Values<'_> {
         })
     }
 
-    /// The rows for which a condition is true.
+    /// Returns the mask of the rows for which a Boolean node is true.
     pub(crate) fn mask(&self, node: NodeId) -> Result<BooleanBuffer> {
         let results = as_boolean_array(self.array(node)?)?;
         Ok(results.nulls().map_or_else(|| results.values().clone(), |nulls| results.values() & nulls.inner()))
@@ -216,7 +217,8 @@ impl Call {
         self.expr.evaluate(&RecordBatch::try_new_with_options(self.schema.clone(), columns, &options)?)?.into_array(rows)
     }
 
-    /// `None` without a dictionary, and if an entry fails, which no row need have. Texts keep the codes of the column.
+    /// Evaluates the expression once per dictionary entry. Returns `None` without a dictionary, or if an entry fails, since no row may use
+    /// that entry. Text results keep the column's codes.
     fn by_entries(&self, column: &ArrayRef) -> Result<Option<ArrayRef>> {
         let texts = column.as_any_dictionary_opt().filter(|_| !self.needs_rows && column.null_count() == 0);
         let Some(texts) = texts else { return Ok(None) };

@@ -10,7 +10,7 @@ use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream};
 use parking_lot::Mutex;
 
-/// An operator of one partition, which can be executed once.
+/// Wraps a stream as an operator with one partition, which can be executed once.
 pub(crate) fn given_rows(rows: SendableRecordBatchStream) -> Result<Arc<dyn ExecutionPlan>> {
     let schema = rows.schema();
     let begun = Arc::new(Begun { schema: schema.clone(), rows: Mutex::new(Some(rows)) });

@@ -1,12 +1,13 @@
 //! Aggregation: which of DataFusion's operators are replaced, and by what.
 //!
-//! - Without keys, or over rows in the order of the keys, a group is a run of rows ([`runs`]).
-//! - Otherwise each partition groups its rows in a table that fits the processor's cache ([`partial`], [`table`]), or finds their groups in an
-//!   array by dictionary codes and dense integers ([`codes`]). Full tables are divided into buckets by their hashes, and each bucket is merged
-//!   by itself ([`buckets`]). Grouping sets are computed from the groups of all keys ([`sets`]).
+//! - Without keys, or over rows sorted by the keys, a group is a run of rows ([`runs`]).
+//! - Otherwise each partition groups its rows in a table that fits the processor's cache ([`partial`], [`table`]), or finds their groups in
+//!   an array by dictionary codes and dense integers ([`codes`]). Full tables are divided into buckets by their hashes, and each bucket is
+//!   merged separately ([`buckets`]). Grouping sets are computed from the groups of all keys ([`sets`]).
 //!
-//! A plan keeps its shape, but not all of its operators run: a first step evaluates the projections below it and reads a scan's packed
-//! columns, and a second step on the same node takes the first step's groups with their hashes, past the exchange between the two.
+//! A plan keeps its shape, but not all of its operators run. A partial step evaluates the projections below it and reads a scan's packed
+//! columns. A final step on the same node takes the partial step's groups with their hashes directly, bypassing the exchange between the
+//! two.
 
 mod aggregation;
 mod buckets;
@@ -44,31 +45,32 @@ use quire_walk::Walk;
 
 use aggregation::{Aggregation, Batches};
 
-/// Starts a partition of a scan whose columns may be packed; `None` for any other operator.
+/// A callback that executes a scan partition with packed output columns. It returns `None` for any other operator.
 pub type PackedRows = fn(&dyn ExecutionPlan, usize) -> Option<Result<SendableRecordBatchStream>>;
 
-/// The session's switches, and what only the engine knows.
+/// The session's switches for Quire's aggregation operators, and callbacks into the engine.
 #[derive(Clone, Copy, Debug)]
 pub struct GroupingOptions {
-    /// Whether groups are told by runs and by codes.
+    /// Whether groups may be identified by runs and by dictionary or integer codes, without hashing.
     pub direct: bool,
-    /// Whether hash aggregations are replaced.
+    /// Whether DataFusion's hash aggregations are replaced by Quire's.
     pub hashed: bool,
     /// Whether arithmetic is done in 64 bits.
     pub narrow: bool,
     pub packed_rows: PackedRows,
-    /// Whether an operator gives the batches of its one input as they are.
+    /// A callback that tells whether an operator passes its single input's batches through unchanged.
     pub is_marker: fn(&dyn ExecutionPlan) -> bool,
-    /// The error of a sum that outgrows 128 bits.
+    /// A callback that builds the error for a sum that overflows 128 bits.
     pub overflow: fn() -> DataFusionError,
 }
 
-/// The plan with our aggregations. It must be finished: the optimizer's rules know only the operator that is replaced.
+/// Replaces DataFusion's aggregations in a plan by Quire's. The plan must be fully optimized, because the rules know only DataFusion's
+/// operator.
 pub fn with_groupings(plan: Arc<dyn ExecutionPlan>, options: GroupingOptions) -> Result<Arc<dyn ExecutionPlan>> {
     plan.transform_up(|node| GroupingExec::in_place_of(node, options)).data()
 }
 
-/// What an operator groups by and computes, whether it is DataFusion's or stands for that.
+/// Returns the `AggregateExec` that an operator is, or that it replaces.
 pub fn aggregate_of(plan: &dyn ExecutionPlan) -> Option<&AggregateExec> {
     plan.downcast_ref::<GroupingExec>().map_or(plan, |grouping| grouping.aggregate.as_ref()).downcast_ref()
 }
@@ -80,7 +82,7 @@ enum Kind {
 }
 
 impl Kind {
-    /// `None` where DataFusion's operator stays.
+    /// Chooses the algorithm for an aggregation, or returns `None` if DataFusion's operator stays.
     fn of(aggregate: &AggregateExec, options: GroupingOptions) -> Result<Option<Kind>> {
         let (keys, functions) = (aggregate.group_expr(), aggregate.aggr_expr());
         let is_raw = aggregate.mode().input_mode() == AggregateInputMode::Raw;
@@ -117,10 +119,11 @@ impl Kind {
 struct GroupingExec {
     kind: Kind,
     options: GroupingOptions,
-    /// The operator whose place it takes.
+    /// The DataFusion aggregation that this operator replaces.
     aggregate: Arc<dyn ExecutionPlan>,
     metrics: ExecutionPlanMetricsSet,
-    /// Of a second step that runs its first step: the partitions that have not been executed, once one has.
+    /// For a final step that runs its partial step itself: the output streams of the partitions not yet executed, created when the first
+    /// is.
     outputs: Mutex<Vec<Option<Batches>>>,
 }
 
@@ -145,7 +148,7 @@ impl GroupingExec {
         Aggregation::new(self.definition().clone(), self.options, self.metrics.clone(), context.clone()).map(Arc::new)
     }
 
-    /// The first step, if nothing but an exchange by all keys is between it and this step.
+    /// Returns the partial step below this final step, if only a hash exchange on all keys lies between them.
     fn first_step(&self) -> Option<&GroupingExec> {
         let unmarked = |plan| aggregation::unmarked(plan, self.options);
         let (last, keys) = (self.definition(), self.definition().group_expr().input_exprs());
@@ -218,7 +221,7 @@ impl ExecutionPlan for GroupingExec {
         self.aggregate.children()
     }
 
-    /// Over rows in another order, it may be of another kind.
+    /// Rebuilds the aggregation over new inputs and chooses its algorithm again, since their order may differ.
     fn with_new_children(self: Arc<Self>, children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
         GroupingExec::in_place_of(replace_children_if_necessary(self.aggregate.clone(), children)?, self.options).data()
     }

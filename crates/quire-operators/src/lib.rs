@@ -1,9 +1,9 @@
-//! Operators that run in the place of DataFusion's, where ours are quicker: aggregations, windows and sorts.
+//! Faster replacements for DataFusion's aggregation, window and sort operators.
 //!
-//! They are chosen when a plan is finished, on the node that runs it. So the optimizer's rules, cached plans and the tasks of distributed
-//! queries know only DataFusion's operators. Each operator gives the rows of the one that it replaces, in the same partitions, and a property
-//! test compares the two. Each counts its memory; an aggregation or sort that is refused memory hands its rows to DataFusion's, which spills.
-//! A window spills by itself.
+//! They are chosen when a plan is finished, on the node that runs it. So optimizer rules, cached plans and the tasks of distributed queries
+//! know only DataFusion's operators. Each operator returns the rows of the one that it replaces, in the same partitions, and a property
+//! test compares the two. Each accounts for its memory. An aggregation or sort that is denied memory hands its rows to DataFusion's
+//! operator, which spills. A window spills by itself.
 #![forbid(unsafe_code)]
 
 mod decimals;

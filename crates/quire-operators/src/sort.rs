@@ -1,7 +1,7 @@
-//! A sort in memory: it encodes the keys as bytes (`keys`), sorts the numbers of all rows once (`order`), and gathers each row once.
-//! Ties keep the order of the input.
+//! An in-memory sort: it encodes the keys as bytes (`keys`), sorts the row numbers once (`order`), and gathers each row once. Ties keep
+//! their input order.
 //!
-//! When memory is refused, DataFusion's `SortExec` gets the rows that are held and the rest, and spills. It gives ties in any order.
+//! If memory is denied, DataFusion's `SortExec` gets the buffered rows and the rest, and spills. It returns ties in any order.
 
 pub(crate) mod keys;
 mod order;
@@ -27,14 +27,15 @@ use quire_types::{bytes_of_rows, compact};
 use keys::{Encoder, Keys};
 use order::{Entry, PIECE_ROWS_MAX, PIECES_MAX, SORTED_AT_ONCE_MAX, Sorter};
 
-/// What runs in place of a `SortExec`.
+/// Quire's in-memory sort, which runs in place of a `SortExec`.
 #[derive(Clone, Debug)]
 pub struct Sort {
     order: LexOrdering,
 }
 
 impl Sort {
-    /// `None` for other operators, for a sort with a limit or by arrays or rows, and for one whose input is sorted already.
+    /// Creates the replacement for a `SortExec`. Returns `None` for other operators, for a sort with a limit or by arrays or rows, and if
+    /// the input is already sorted.
     pub fn of(operator: &dyn ExecutionPlan) -> Result<Option<Sort>> {
         let Some(sort) = operator.downcast_ref::<SortExec>().filter(|sort| sort.fetch().is_none()) else { return Ok(None) };
         let (order, input) = (sort.expr(), sort.input());
@@ -43,7 +44,7 @@ impl Sort {
         Ok(is_supported.then(|| Sort { order: order.clone() }))
     }
 
-    /// The sorted rows of one partition of the operator's input.
+    /// Sorts one partition of the operator's input.
     pub fn run(
         &self,
         input: SendableRecordBatchStream,
@@ -95,24 +96,24 @@ async fn sorted(
     Ok(held.into_rows(sorter.into_entries(), context.session_config().batch_size()))
 }
 
-/// The rows that a sort has taken.
+/// The rows that a sort has buffered, with their encoded keys and memory reservations.
 struct Held {
     schema: SchemaRef,
     encoder: Encoder,
     batches: Vec<RecordBatch>,
-    /// The keys of the batches. A long batch has several pieces.
+    /// The encoded sort keys of the batches. A long batch has several chunks.
     pieces: Vec<Keys>,
-    /// The batch and the row at which each piece begins.
+    /// The batch and row at which each chunk of keys begins.
     origins: Vec<(usize, usize)>,
     buffers: RecordBatchMemoryCounter,
     reserved: MemoryReservation,
-    /// The memory without which DataFusion's sort cannot begin. If that sort is not needed, this covers the sorter's scratch space.
+    /// The memory reserved so that DataFusion's spilling sort can take over. If it is not needed, this covers the sorter's scratch space.
     headroom: MemoryReservation,
     metrics: BaselineMetrics,
 }
 
 impl Held {
-    /// Keeps the batch, and tells whether the rows can still be sorted in memory.
+    /// Buffers a batch, and returns whether the rows can still be sorted in memory.
     fn push(&mut self, batch: RecordBatch, context: &TaskContext) -> Result<bool> {
         let _timer = self.metrics.elapsed_compute().timer();
         self.batches.push(batch.clone());
@@ -174,7 +175,8 @@ impl Held {
     }
 }
 
-/// Copies the texts of rows that use less than half of their buffers. An operator above would count these buffers with each batch.
+/// Compacts a batch whose rows use less than half of their string buffers. An operator above would otherwise count those buffers with each
+/// batch.
 pub(crate) fn unshared(batch: RecordBatch) -> Result<RecordBatch> {
     Ok(if 2 * bytes_of_rows(&batch) < get_record_batch_memory_size(&batch) { compact(&batch)? } else { batch })
 }

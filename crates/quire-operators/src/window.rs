@@ -41,12 +41,12 @@ use partitions::ByPartition;
 use spill::Spill;
 pub use top::Top;
 
-/// A window keeps so many bytes of rows for as long as the memory pool grants them: a few batches, which is all that short frames need.
+/// The bytes of rows that a window keeps in memory whenever the pool grants them: a few batches, which is all that short frames need.
 const SHORT_BACKLOG_BYTES: usize = 16 << 20;
-/// In a small pool, a short backlog is at most one of so many bytes.
+/// The divisor of the memory pool's size that caps a window's short backlog in a small pool.
 const SHORT_BACKLOG_ONE_IN: usize = 8;
 
-/// What runs in place of a `WindowAggExec` or a `BoundedWindowAggExec`.
+/// Quire's window operator, which runs in place of a `WindowAggExec` or a `BoundedWindowAggExec`.
 #[derive(Clone, Debug)]
 pub struct Window {
     schema: SchemaRef,
@@ -57,9 +57,9 @@ pub struct Window {
 }
 
 impl Window {
-    /// `None` unless the operator is a window over sorted rows. A `BoundedWindowAggExec` with a call that is not supported also stays,
-    /// since that operator holds only the call's frame, and ours would hold a partition.
-    /// `sum_overflow` makes the error of a sum that outgrows 128 bits.
+    /// Creates the replacement for a window operator over sorted rows, or returns `None`. A `BoundedWindowAggExec` with an unsupported call
+    /// is not replaced, since it holds only the call's frame and the replacement would hold a partition. `sum_overflow` builds the error
+    /// for a sum that overflows 128 bits.
     pub fn of(operator: &dyn ExecutionPlan, sum_overflow: fn() -> DataFusionError) -> Option<Window> {
         let (functions, input, sorted_by) = match operator.downcast_ref::<BoundedWindowAggExec>() {
             Some(window) if window.input_order_mode != InputOrderMode::Sorted => return None,
@@ -83,7 +83,7 @@ impl Window {
         Some(Window { schema: operator.schema(), partition_by: partition_by.to_vec(), order_by: order_by.to_vec(), calls, sum_overflow })
     }
 
-    /// The rows of one partition of the operator's input, with the results of the functions.
+    /// Computes the window functions for one partition of the input, and appends their results to its rows.
     pub fn run(
         &self,
         input: SendableRecordBatchStream,
@@ -110,7 +110,7 @@ impl Window {
     }
 }
 
-/// What a call carries from one batch to the next.
+/// The state that a window function call carries from one batch to the next.
 #[derive(Default)]
 struct State {
     arguments: Backlog,
@@ -122,11 +122,11 @@ struct State {
 
 struct Running {
     window: Window,
-    /// `None` once the input has ended.
+    /// The input stream, or `None` once it has ended.
     input: Option<SendableRecordBatchStream>,
     boundaries: Boundaries,
     states: Vec<State>,
-    /// The rows that are not emitted yet.
+    /// The input rows that have not been emitted yet.
     waiting: Backlog,
     emitted: usize,
     reserved: MemoryReservation,
@@ -154,7 +154,8 @@ impl Running {
         }
     }
 
-    /// A long backlog leaves half of the memory pool to other operators, some of which cannot spill. After a spill the backlog stays short.
+    /// Reserves memory for the buffered rows, or spills them. A long backlog leaves half of the pool to other operators, some of which
+    /// cannot spill. After a spill the backlog stays short.
     fn reserve_or_spill(&mut self) -> Result<()> {
         let states = self.states.iter().map(|state| state.accumulator.size() + state.growing.size() + state.by_partition.size());
         let fixed = self.boundaries.size() + states.sum::<usize>();
@@ -187,7 +188,7 @@ impl Running {
         Ok(())
     }
 
-    /// The next rows whose frames are complete.
+    /// Takes the next buffered rows whose frames are complete.
     fn take_ready(&mut self) -> Result<Option<RecordBatch>> {
         let complete = self.window.calls.iter().map(|call| self.boundaries.complete_rows(call.frame)).min();
         let Some((complete, batch_end)) = complete.zip(self.waiting.first_end()) else { return Ok(None) };

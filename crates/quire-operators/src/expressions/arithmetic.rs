@@ -1,4 +1,4 @@
-//! The expressions over integers and numerics that are calculated in 64 bits, where a batch's bounds rule out every overflow.
+//! Evaluates integer and numeric expressions in 64 bits, where a batch's bounds rule out every overflow.
 
 use arrow::buffer::NullBuffer;
 use arrow::datatypes::DataType;
@@ -11,7 +11,7 @@ use quire_vector::{Numbers, Operation};
 use super::{Expr, Expressions, NodeId, Values, once};
 use crate::decimals::binary_of;
 
-/// Levels of an expression that are taken apart. Each level has a copy of the levels below it.
+/// The most levels of an expression that are decomposed into terms. Each level holds a copy of the levels below it.
 pub(super) const DEPTH_MAX: usize = 10;
 
 pub(super) enum Term {
@@ -22,10 +22,10 @@ pub(super) enum Term {
     Choice(NodeId, NodeId, Option<NodeId>),
 }
 
-/// A node, and the power of ten that brings it to the result's scale.
+/// An operand node, with the power of ten that brings it to the result's scale.
 pub(super) struct Scaled(NodeId, i64);
 
-/// A type's scale and greatest value; `None` if it is no exact number.
+/// Returns the scale and greatest value of an integer or numeric type, or `None` for other types.
 fn scale_and_max(data_type: &DataType) -> Option<(i8, i64)> {
     match data_type {
         DataType::Int16 => Some((0, i16::MAX.into())),
@@ -58,7 +58,7 @@ fn constant(value: &ScalarValue) -> Option<Term> {
 }
 
 impl Expressions {
-    /// `None` for any other expression.
+    /// Translates a literal, cast, arithmetic operation or simple CASE into a 64-bit term. Returns `None` for any other expression.
     pub(super) fn term(&mut self, expr: &Expr, data_type: &DataType, depth: usize) -> Result<Option<Term>> {
         let Some((scale, _)) = scale_and_max(data_type) else { return Ok(None) };
         if let Some(literal) = expr.downcast_ref::<Literal>() {
@@ -78,7 +78,7 @@ impl Expressions {
         Ok(self.at_scale(scale, operation, &nodes))
     }
 
-    /// A cast or an operation; `None` if it rounds.
+    /// Builds the term of a cast or an operation at the result's `scale`. Returns `None` if it would need rounding.
     fn at_scale(&self, scale: i8, operation: Option<Operation>, nodes: &[NodeId]) -> Option<Term> {
         let scale_of = |node: NodeId| Some(i32::from(scale_and_max(self.data_type(node))?.0));
         let scaled = |node: NodeId, scale: i32| Some(Scaled(node, 10_i64.checked_pow((scale - scale_of(node)?).try_into().ok()?)?));
@@ -93,7 +93,7 @@ impl Expressions {
         })
     }
 
-    /// Whether an expression is calculated without any call.
+    /// Whether an expression consists only of columns and 64-bit terms, without any function call.
     fn cannot_fail(&self, expr: &Expr) -> bool {
         let has_term = self.known.get(expr).is_some_and(|node| self.nodes[node.0].term.is_some());
         expr.is::<Column>() || has_term && expr.children().into_iter().all(|operand| self.cannot_fail(operand))
@@ -101,7 +101,7 @@ impl Expressions {
 }
 
 impl Values<'_> {
-    /// The result of a node's term; `None` if it has no term, or if a value may be outside of 64 bits or of the node's type.
+    /// Evaluates a node's 64-bit term. Returns `None` if it has none, or if a value may exceed 64 bits or the node's type.
     pub(super) fn calculated(&self, node: NodeId) -> Result<Option<&Numbers>> {
         let Some(term) = &self.nodes[node.0].term else { return Ok(None) };
         let calculate = || {
@@ -123,7 +123,8 @@ impl Values<'_> {
         once(&self.forms[node.0].calculated, calculate).map(Option::as_ref)
     }
 
-    /// An operand whose term does not fit is not evaluated by itself: CASE may keep it from the rows on which it fails.
+    /// Returns an operand's 64-bit values. If its term does not fit, it is not evaluated by itself, because a CASE may guard the rows on
+    /// which it fails.
     fn operand(&self, node: NodeId) -> Result<Option<Numbers>> {
         Ok(if self.nodes[node.0].term.is_some() { self.calculated(node)? } else { self.numbers(node)? }.cloned())
     }

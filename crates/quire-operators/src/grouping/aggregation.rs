@@ -22,10 +22,10 @@ use super::functions::Functions;
 use super::table::Table;
 use crate::expressions::{Expressions, NodeId};
 
-/// Projections that an aggregation evaluates itself, at most: each is a level of calls on the stack.
+/// The most projections that an aggregation evaluates itself. Each adds a level of calls on the stack.
 const PROJECTIONS_MAX: usize = 4;
 
-/// Batches of any number of rows.
+/// A stream of batches of any size.
 pub(super) type Batches = BoxStream<'static, Result<RecordBatch>>;
 
 pub(super) struct Aggregation {
@@ -35,11 +35,11 @@ pub(super) struct Aggregation {
     pub(super) metrics: ExecutionPlanMetricsSet,
     pub(super) time: Time,
     pub(super) batch_rows: usize,
-    /// The keys, and then the states of the functions.
+    /// The schema of partial results: the keys, followed by the states of the aggregate functions.
     pub(super) states: SchemaRef,
 }
 
-/// What is computed of each batch.
+/// The expressions, group keys and aggregate functions that are evaluated for each batch.
 pub(super) struct Accumulators {
     pub(super) expressions: Expressions,
     pub(super) keys: Vec<NodeId>,
@@ -57,7 +57,7 @@ pub(super) fn state_schema(aggregate: &AggregateExec) -> Result<SchemaRef> {
     Ok(Arc::new(Schema::new(fields)))
 }
 
-/// The first operator from this one down that does something.
+/// Skips pass-through operators and returns the first operator at or below `plan` that does real work.
 pub(super) fn unmarked(mut plan: &Arc<dyn ExecutionPlan>, options: GroupingOptions) -> &Arc<dyn ExecutionPlan> {
     while (options.is_marker)(plan.as_ref()) {
         plan = plan.children()[0];
@@ -76,10 +76,10 @@ impl Aggregation {
         Ok(Aggregation { states: state_schema(&definition)?, definition, options, context, metrics, time, batch_rows })
     }
 
-    /// Starts a partition of the input.
+    /// Executes one partition of the input, and returns its stream with fresh accumulators.
     pub(super) fn input(&self, partition: usize) -> Result<(SendableRecordBatchStream, Accumulators)> {
         let (mut input, mut projections) = (unmarked(self.definition.input(), self.options), vec![]);
-        // By `Any`, since a wrapper that runs something else may pass for its projection.
+        // Downcast through `Any`, because a wrapper that runs something else may pass for its projection.
         while let Some(projection) = (input.as_ref() as &dyn Any).downcast_ref::<ProjectionExec>()
             && projections.len() < PROJECTIONS_MAX
             && !projection.expr().iter().any(|column| is_volatile(&column.expr))
@@ -96,7 +96,7 @@ impl Aggregation {
         Ok((rows, Accumulators { expressions, keys, functions }))
     }
 
-    /// Merges the states of groups that have some of the keys in common.
+    /// Creates a merger for the partial states of groups that agree in the key columns `keys`.
     pub(super) fn merger(&self, keys: &[usize]) -> Result<Merger> {
         let mut expressions = Expressions::over(self.states.clone(), false);
         let functions = Functions::of(self, AggregateInputMode::Partial, &mut expressions)?;
@@ -110,7 +110,7 @@ impl Aggregation {
 }
 
 impl Accumulators {
-    /// An empty table for the keys.
+    /// Creates an empty hash table for the group keys.
     pub(super) fn table(&self) -> Table {
         Table::new(self.keys.iter().map(|key| self.expressions.data_type(*key).clone()).collect())
     }
@@ -136,7 +136,7 @@ impl Merger {
         self.table.len()
     }
 
-    /// Takes the keys of all groups, and then their states or values.
+    /// Takes all groups out of the merger, as their key columns followed by their states or final values.
     pub(super) fn take(&mut self, mode: AggregateOutputMode) -> Result<Vec<ArrayRef>> {
         Ok([self.table.take()?.0, self.accumulators.functions.take(EmitTo::All, mode)?].concat())
     }

@@ -1,5 +1,5 @@
-//! The second step of a hash aggregation. Groups are sorted into buckets by their hashes, and each bucket is merged in a table that fits the
-//! processor's cache. When memory runs short, the groups go to disk ([`spill`]).
+//! The final step of a hash aggregation. Groups are distributed into buckets by their hashes, and each bucket is merged in a table that
+//! fits the processor's cache. When memory runs short, the groups go to disk ([`spill`]).
 
 mod spill;
 
@@ -23,18 +23,18 @@ use super::partial::{GroupStream, Groups, Reason};
 use crate::sort::check_cancelled;
 use spill::Spill;
 
-/// Buckets of all partitions together: ten million groups are merged 40,000 at a time.
+/// The number of hash buckets over all partitions. Ten million groups are merged 40,000 at a time.
 const BUCKETS: usize = 256;
-/// Small buckets are merged together until they have so many batches of groups.
+/// The fewest batches of groups that are merged at once. Smaller buckets are merged together.
 const MERGED_BATCHES_MIN: usize = 2;
 
-/// Lets other tasks run, and ends a cancelled statement.
+/// Yields to other tasks, and fails if the statement was cancelled.
 pub(super) async fn pause() -> Result<()> {
     tokio::task::yield_now().await;
     check_cancelled()
 }
 
-/// The final groups of one partition's groups.
+/// Merges one partition's partial groups into final groups.
 pub(super) fn merged(step: Arc<Aggregation>, mut input: GroupStream) -> Batches {
     Box::pin(try_stream! {
         let buckets = Buckets::new(step, 1);
@@ -52,8 +52,8 @@ pub(super) fn merged(step: Arc<Aggregation>, mut input: GroupStream) -> Batches 
     })
 }
 
-/// The final groups of all partitions' groups, in so many partitions. The inputs run as tasks from when the first output is read, and are
-/// stopped when all outputs are dropped.
+/// Merges the partial groups of all inputs into `count` output partitions. The inputs start as tasks when the first output is read, and
+/// stop when all outputs are dropped.
 pub(super) fn exchanged(step: &Arc<Aggregation>, inputs: Vec<GroupStream>, count: usize) -> Vec<Batches> {
     let buckets = Arc::new(Buckets::new(step.clone(), count));
     let filling = async move {
@@ -86,7 +86,7 @@ struct Partition {
     spill: Option<Spill>,
 }
 
-/// What one table had for a partition, in the order of the buckets.
+/// The groups of one flushed table that belong to one output partition, sorted by bucket.
 struct Piece {
     batch: RecordBatch,
     hashes: Vec<u64>,
@@ -103,7 +103,7 @@ impl Buckets {
     fn add(&self, groups: &Groups) -> Result<()> {
         let _timer = self.step.time.timer();
         let (order, starts) = self.sorted(&groups.hashes);
-        // A quarter of the memory is left for the tables of both steps, and for the operators above.
+        // Leave a quarter of the memory for the tables of both steps, and for the operators above.
         let pool = self.step.context.memory_pool();
         let is_short = || matches!(pool.memory_limit(), MemoryLimit::Finite(limit) if pool.reserved() > limit / 4 * 3);
         let mut spills = groups.reason == Reason::NoMemory;
@@ -130,7 +130,8 @@ impl Buckets {
         Ok(())
     }
 
-    /// The rows in the order of their buckets, and where each bucket starts. A hash's partition is its remainder, as in DataFusion's exchange.
+    /// Returns the row numbers sorted by bucket, and where each bucket starts. A row's partition is its hash modulo the partition count, as
+    /// in DataFusion's exchange.
     fn sorted(&self, hashes: &[u64]) -> (UInt32Array, Vec<usize>) {
         let (count, per_partition) = (self.partitions.len() as u64, self.per_partition as u64);
         let (reciprocal, mut starts, mut buckets) =
@@ -150,7 +151,7 @@ impl Buckets {
         (order.into(), starts)
     }
 
-    /// Takes a partition, when all groups have been added.
+    /// Takes one partition's buckets and streams their final groups. All groups must have been added.
     fn merged(&self, number: usize) -> Batches {
         let (step, count, mut held) = (self.step.clone(), self.per_partition, self.partitions[number].lock());
         let mut partition = Partition { pieces: std::mem::take(&mut held.pieces), memory: held.memory.take(), spill: held.spill.take() };
@@ -180,7 +181,7 @@ impl Buckets {
     }
 }
 
-/// Some rows of a column, with texts in the same order, so that a bucket's texts lie together.
+/// Gathers rows of a column and compacts its strings in the new order, so that a bucket's strings are adjacent.
 fn copied(column: &ArrayRef, rows: &UInt32Array) -> Result<ArrayRef> {
     let taken = quire_vector::gather(column, rows)?;
     Ok(match (taken.as_string_view_opt(), taken.as_binary_view_opt()) {
@@ -195,7 +196,7 @@ impl Partition {
         self.pieces.iter().map(|piece| piece.starts[buckets.end] - piece.starts[buckets.start]).sum()
     }
 
-    /// The final groups of some buckets; `None` if they do not fit in memory.
+    /// Merges a range of buckets into final groups. Returns `None` if they do not fit in memory.
     fn merge(
         &self,
         step: &Aggregation,
@@ -220,7 +221,7 @@ impl Partition {
         Ok(Some(RecordBatch::try_new(step.definition.schema(), merger.take(AggregateOutputMode::Final)?)?))
     }
 
-    /// Writes the groups from a bucket on to disk, and frees all.
+    /// Spills the groups from `bucket` on to disk, and frees the partition's memory.
     fn spill(&mut self, step: &Aggregation, bucket: usize) -> Result<()> {
         let spill = self.spill.take().map_or_else(|| Spill::new(step), Ok)?;
         let spill = self.spill.insert(spill);

@@ -1,7 +1,7 @@
-//! Groups by dictionary codes and dense integers: the keys of a row are the digits of one code, and an array has the group of each code.
+//! Grouping by dictionary codes and dense integers: a row's keys are the digits of one code, and an array maps each code to its group.
 //!
-//! The array is a cache in front of the hash table, which is asked once for each code. So the array can be dropped at any time: when a page
-//! has another dictionary, or a number is out of its range.
+//! The array is a cache in front of the hash table, which is consulted once for each code. So the array can be dropped at any time, for
+//! instance when a page has another dictionary or a number is out of range.
 
 use std::sync::Arc;
 
@@ -14,26 +14,26 @@ use quire_vector::Numbers;
 use super::table::{Table, hashes};
 use crate::expressions::{NodeId, Values};
 
-/// Entries of the array: 8 MiB.
+/// The most entries of the array that maps codes to groups: 8 MiB.
 const CODES_MAX: u128 = 1 << 21;
-/// With a dictionary, the array serves only the 131,072 rows of a row group.
+/// The most entries of the code array if a key has a dictionary. The array then serves only the 131,072 rows of one row group.
 const DICTIONARY_CODES_MAX: u128 = 1 << 16;
-/// To clear an entry costs about this fraction of a lookup in the hash table.
+/// The most code array entries per input row. Clearing this many entries costs about as much as one hash table lookup.
 const CODES_PER_ROW: u128 = 32;
-/// Marks a code for which the hash table is about to be asked.
+/// The marker for a code whose group is about to be looked up in the hash table.
 const ASKED: u32 = u32::MAX;
 
 #[derive(Default)]
 pub(super) struct Codes {
     digits: Vec<Digit>,
-    /// For each code its group plus one, or 0.
+    /// For each code, its group number plus one, or 0 if the group is unknown.
     groups: Vec<u32>,
     rows: usize,
-    /// Whether the integers alone have too many combinations, or memory is short.
+    /// Whether grouping by codes is abandoned, because the integer keys alone have too many combinations or memory is short.
     is_hopeless: bool,
 }
 
-/// The numbers that a key may have, beside NULL.
+/// The value range of one key within the combined group code, not counting NULL.
 struct Digit {
     min: i64,
     max: i64,
@@ -45,7 +45,7 @@ impl Digit {
         u128::from(self.max.abs_diff(self.min)) + 2
     }
 
-    /// Makes the digit cover a batch's key, and returns whether it has changed.
+    /// Extends the key's range to cover a batch's values or dictionary, and returns whether it has changed.
     fn cover(&mut self, numbers: &Numbers, dictionary: Option<&ArrayRef>) -> bool {
         if let Some(entries) = dictionary {
             let is_known = self.dictionary.as_ref().is_some_and(|known| Arc::ptr_eq(known, entries));
@@ -65,7 +65,7 @@ impl Digit {
 }
 
 impl Codes {
-    /// The group of each row; `None` if the batch's keys make no small codes.
+    /// Returns the group of each row, found through its code. Returns `None` if the batch's keys do not form small codes.
     pub(super) fn find_or_insert(&mut self, values: &Values<'_>, keys: &[NodeId], table: &mut Table) -> Result<Option<Vec<usize>>> {
         let Some(codes) = self.codes(values, keys)? else { return Ok(None) };
         let (known, mut groups, mut missed) = (self.groups.as_mut_slice(), vec![0; codes.len()], vec![]);
@@ -126,17 +126,17 @@ impl Codes {
         Ok(Some(codes))
     }
 
-    /// How many groups the array may find.
+    /// Returns the number of entries in the code array.
     pub(super) fn capacity(&self) -> usize {
         self.groups.len()
     }
 
-    /// To be called when the table's groups are taken.
+    /// Clears the code array. It must be called when the hash table's groups are taken.
     pub(super) fn forget(&mut self) {
         self.groups = vec![];
     }
 
-    /// Frees the array for good.
+    /// Frees the code array and stops grouping by codes.
     pub(super) fn give_up(&mut self) {
         self.is_hopeless = true;
         self.forget();

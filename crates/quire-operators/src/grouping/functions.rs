@@ -14,10 +14,11 @@ use super::aggregation::Aggregation;
 use super::totals::{Totals, is_total};
 use crate::expressions::{Expressions, NodeId, Values};
 
-/// Aggregates of all groups. Equal sums and counts share an accumulator: averages of columns without NULLs all count rows.
+/// The accumulators of an aggregation's functions, for all groups. Equal sums and counts share one, such as the row counts of averages over
+/// non-null columns.
 pub(super) struct Functions {
     accumulated: Vec<Accumulated>,
-    /// For each function.
+    /// For each aggregate function, the index of its accumulator.
     places: Vec<usize>,
     mode: AggregateInputMode,
 }
@@ -29,15 +30,15 @@ struct Accumulated {
 }
 
 enum Accumulator {
-    /// Adds up its argument, which may be the state of a count.
+    /// Sums the argument, which may be the partial state of a count.
     Sum(Totals),
-    /// Adds 1 for each row in which no argument is NULL.
+    /// Counts the rows in which no argument is NULL.
     Count(Totals),
     Other(Box<dyn GroupsAccumulator>),
 }
 
 impl Functions {
-    /// The accumulators for rows or for states. Their arguments are added to the expressions.
+    /// Creates the accumulators for raw rows or partial states, and adds their arguments to `expressions`.
     pub(super) fn of(step: &Aggregation, mode: AggregateInputMode, expressions: &mut Expressions) -> Result<Functions> {
         let (aggregate, is_raw) = (&step.definition, mode == AggregateInputMode::Raw);
         let (schema, mut states) = (aggregate.input().schema(), aggregate.group_expr().num_group_exprs()..);
@@ -46,7 +47,7 @@ impl Functions {
             let counts = is_raw && is_total(function) && function.fun().name() == "count";
             let arguments: Vec<NodeId> = if is_raw {
                 let mut arguments = function.expressions();
-                // An expression may fail, which is to be known.
+                // A computed argument must still be evaluated, because it may fail.
                 arguments.retain(|of| {
                     let is_plain = of.is::<Literal>() || of.downcast_ref::<Column>().is_some_and(|column| expressions.is_input(column));
                     !(counts && is_plain && matches!(of.nullable(&schema), Ok(false)))
@@ -72,7 +73,7 @@ impl Functions {
         Ok(Functions { accumulated, places, mode })
     }
 
-    /// Adds a batch's rows to their groups, of which there are `count` by now. Each new group has a row in the batch.
+    /// Accumulates a batch's rows into their `groups`. `count` is the total number of groups, and each new group has a row in the batch.
     pub(super) fn update(&mut self, values: &Values<'_>, groups: &[usize], count: usize) -> Result<()> {
         for Accumulated { accumulator, arguments, filter } in &mut self.accumulated {
             let filter = filter.map(|filter| values.mask(filter)).transpose()?;
@@ -97,7 +98,7 @@ impl Functions {
         Ok(())
     }
 
-    /// Takes the states or the values of groups.
+    /// Takes the partial states or final values of the groups selected by `emit`.
     pub(super) fn take(&mut self, emit: EmitTo, mode: AggregateOutputMode) -> Result<Vec<ArrayRef>> {
         let columns = self.accumulated.iter_mut().map(|one| match &mut one.accumulator {
             Accumulator::Sum(totals) | Accumulator::Count(totals) => Ok(vec![totals.take(emit)?]),
@@ -117,12 +118,12 @@ impl Functions {
     }
 }
 
-/// Whether one accumulator serves all groups of a function, over rows as they come.
+/// Whether an aggregate function has one accumulator for all groups and takes rows in any order.
 pub(super) fn is_grouped(function: &AggregateFunctionExpr) -> bool {
     !function.is_distinct() && function.order_bys().is_empty() && function.groups_accumulator_supported()
 }
 
-/// Whether a function keeps a number or two of each group, whatever the rows and their order.
+/// Whether an aggregate function keeps only a number or two for each group, whatever the rows and their order.
 pub(super) fn is_small(function: &AggregateFunctionExpr) -> bool {
     match function.fun().name() {
         "count" | "sum" | "avg" | "bool_and" | "bool_or" | "bit_and" | "bit_or" | "bit_xor" => true,

@@ -1,4 +1,4 @@
-//! The keys of a hash table's groups, a column each.
+//! Columnar storage for the group keys of a hash table.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use arrow::compute::{cast, take};
 use arrow::datatypes::{ArrowNativeType, BinaryViewType, ByteViewType, DataType, StringViewType};
 use datafusion::common::Result;
 
-/// Whether values have one width, and are equal just when their bits are: floats have two zeros.
+/// Whether a type has a fixed width and its values are equal exactly when their bits are. Floats have two zeros, so they do not qualify.
 pub(super) fn is_fixed(data_type: &DataType) -> bool {
     use DataType::{Date32, Decimal64, Decimal128, Time64, Timestamp};
     data_type.is_integer() || matches!(data_type, Date32 | Time64(_) | Timestamp(..) | Decimal64(..) | Decimal128(..))
@@ -18,7 +18,7 @@ pub(super) fn is_key(data_type: &DataType) -> bool {
     stored_type(data_type).is_some()
 }
 
-/// The type in which keys of a type are stored.
+/// Returns the type in which group keys of a type are stored, or `None` if it is unsupported.
 pub(super) fn stored_type(data_type: &DataType) -> Option<DataType> {
     match data_type {
         DataType::Boolean => Some(DataType::Int8),
@@ -28,7 +28,7 @@ pub(super) fn stored_type(data_type: &DataType) -> Option<DataType> {
     }
 }
 
-/// Keys to or from their stored type.
+/// Casts group keys to or from their stored type.
 pub(super) fn converted(keys: &ArrayRef, data_type: &DataType) -> Result<ArrayRef> {
     Ok(match data_type {
         _ if keys.data_type() == data_type => keys.clone(),
@@ -37,7 +37,7 @@ pub(super) fn converted(keys: &ArrayRef, data_type: &DataType) -> Result<ArrayRe
     })
 }
 
-/// An empty column of a stored type.
+/// Creates an empty key column for a stored type.
 pub(super) fn of_type(data_type: &DataType) -> Box<dyn KeyColumn> {
     match (data_type, data_type.primitive_width()) {
         (DataType::Utf8View, _) => {
@@ -55,10 +55,11 @@ pub(super) fn of_type(data_type: &DataType) -> Box<dyn KeyColumn> {
 }
 
 pub(super) trait KeyColumn: Send {
-    /// Adds a group for each of these rows.
+    /// Appends the keys at `rows`, each as a new group.
     fn append(&mut self, keys: &ArrayRef, rows: &[u32]);
 
-    /// Adds to `unequal` those of these rows whose key is not their group's. `groups` has an entry for each row of the batch.
+    /// Appends to `unequal` those of `rows` whose key differs from their candidate group's. `groups` has an entry for each row of the
+    /// batch.
     fn compare(&self, keys: &ArrayRef, rows: &[u32], groups: &[usize], unequal: &mut Vec<u32>);
 
     /// Takes the keys of all groups.
@@ -70,7 +71,7 @@ pub(super) trait KeyColumn: Send {
 struct Fixed<T> {
     data_type: DataType,
     values: Vec<T>,
-    /// Ends after the last NULL.
+    /// The null flag of each group's key, up to the last NULL.
     is_null: Vec<bool>,
 }
 
@@ -125,17 +126,17 @@ impl<T: ArrowNativeType> KeyColumn for Fixed<T> {
     }
 }
 
-/// Texts or bytes. They are copied, so that groups do not keep their input's pages.
+/// A key column of strings or bytes. They are copied, so that groups do not keep their input's pages alive.
 struct Views<T: ByteViewType> {
     heads: Vec<u128>,
     has_long: bool,
     values: GenericByteViewBuilder<T>,
 }
 
-/// The head of NULL: no view of an empty value has such bits.
+/// The inline prefix that stands for a NULL key. No view of an empty value has these bits.
 const NULL_HEAD: u128 = 1 << 127;
 
-/// What a view has of its value: all of a short value, and the length and first four bytes of a long one.
+/// Returns the comparable part of a string view: all of a short value, or the length and first four bytes of a long one.
 #[inline]
 fn head(views: &[u128], nulls: Option<&NullBuffer>, row: usize) -> u128 {
     match views[row] {

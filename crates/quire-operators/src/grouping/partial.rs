@@ -1,4 +1,4 @@
-//! The first step of a hash aggregation: a partition's rows are grouped in a small table, whose groups are given on whenever it is full.
+//! The partial step of a hash aggregation: a partition's rows are grouped in a small table, which is flushed whenever it is full.
 
 use std::sync::Arc;
 
@@ -18,32 +18,34 @@ use super::codes::Codes;
 use super::sets;
 use super::table::{Table, hashes};
 
-/// A table is full with so many batches of groups. With one batch more, its slots fill a cache of 1 MiB.
+/// The number of batches of groups at which a partial table is full. With one batch more, its slots fill a cache of 1 MiB.
 const TABLE_BATCHES: usize = 15;
-/// If a full table has a group for more than this share of its rows, the next few tables make each row a group without a search.
+/// The ratio of groups to rows above which a full table counts as not reducing. The next few tables then make each row a group without a
+/// lookup.
 const UNREDUCED_SHARE: f64 = 0.8;
 const UNSEARCHED_TABLES: usize = 7;
-/// When each group has been given so often, the table grows to hold all groups. So memory grows with the groups, and not with the rows.
+/// The average number of times that a group may be flushed before the table grows to hold all groups. Memory then grows with the groups,
+/// not with the rows.
 const REPEATS_MAX: usize = 4;
-/// The repeats are counted for one hash in so many.
+/// The sampling rate for counting repeated groups: one in this many hashes.
 const HASHES_PER_SAMPLE: usize = 256;
-/// A larger table would keep too few bits of each hash.
+/// The most groups in a partial table. A larger table would keep too few bits of each hash.
 const GROUPS_MAX: usize = 1 << 24;
 
-/// Keys and states of groups, of which other parts may come before and after.
+/// A batch of partial groups with their hashes. Other batches may have more states for the same groups.
 pub(super) struct Groups {
     pub(super) batch: RecordBatch,
     pub(super) hashes: Vec<u64>,
     pub(super) reason: Reason,
 }
 
-/// Why groups are given.
+/// The reason why a partial aggregation flushed its groups.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reason {
     FullTable,
     NoMemory,
     EndOfInput,
-    /// The input has ended, these are all its groups, and no step follows: the batch has values in place of states.
+    /// The input has ended, the batch has all its groups, and no final step follows. The batch has final values instead of states.
     Finished,
 }
 
@@ -85,18 +87,18 @@ struct Partial {
     table: Table,
     codes: Codes,
     memory: MemoryReservation,
-    /// Since the table was empty.
+    /// The number of rows added since the table was last flushed.
     rows: usize,
     groups_max: usize,
-    /// Tables that are still to be filled without a search.
+    /// The number of tables still to be filled without looking up existing groups.
     unsearched: usize,
-    /// The sampled hashes of the groups that were given, and how often such a hash was given.
+    /// The distinct sampled hashes of the flushed groups. `sampled` counts them with repeats.
     sample: HashSet<u64>,
     sampled: usize,
 }
 
 impl Partial {
-    /// Adds rows, and says whether the groups are to be taken now.
+    /// Aggregates a batch into the table, and returns the reason if the table must be flushed now.
     fn add(&mut self, batch: &RecordBatch) -> Result<Option<Reason>> {
         let (_timer, rows) = (self.step.time.timer(), batch.num_rows());
         if rows == 0 {
@@ -143,7 +145,7 @@ impl Partial {
         Ok(Groups { batch: RecordBatch::try_new(schema, columns)?, hashes, reason })
     }
 
-    /// Decides by a full table's hashes how the next table is filled.
+    /// Adapts to a full table's hashes: decides whether the next table skips lookups or grows.
     fn adapt(&mut self, hashes: &[u64]) {
         let is_unreduced = hashes.len() as f64 > UNREDUCED_SHARE * self.rows as f64;
         self.unsearched = self.unsearched.checked_sub(1).unwrap_or(if is_unreduced { UNSEARCHED_TABLES } else { 0 });

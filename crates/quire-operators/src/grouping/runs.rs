@@ -1,4 +1,5 @@
-//! Groups that come one after the other: a row is compared with the one before, a column at a time. Without keys, all rows are one run.
+//! Streaming aggregation of consecutive groups: each row is compared with the previous one, a column at a time. Without keys, all rows are
+//! one run.
 
 use std::sync::Arc;
 
@@ -15,12 +16,12 @@ use futures::TryStreamExt;
 
 use super::aggregation::{Accumulators, Aggregation, Batches};
 
-/// The groups of a partition. Only a batch or two of them are in memory.
+/// Aggregates a partition whose groups are consecutive. Only a batch or two of groups are in memory.
 pub(super) fn grouped(step: Arc<Aggregation>, partition: usize) -> Result<Batches> {
     let (mut input, accumulators) = step.input(partition)?;
     let mut runs = Runs { keys: vec![vec![]; accumulators.keys.len()], accumulators, groups: vec![], count: 0, step: step.clone() };
     Ok(Box::pin(try_stream! {
-        // The first groups are given soon, since nobody may want more. The last group may go on.
+        // The first groups are emitted early, since a LIMIT may need no more. The last group may continue in the next batch.
         let mut ready_above = 1;
         while let Some(batch) = input.try_next().await? {
             runs.add(&batch)?;
@@ -37,7 +38,7 @@ pub(super) fn grouped(step: Arc<Aggregation>, partition: usize) -> Result<Batche
     }))
 }
 
-/// Counts are 0, and sums are NULL.
+/// Builds the result of an aggregation without keys over no rows: counts are 0, and sums are NULL.
 fn of_no_rows(step: &Aggregation) -> Result<RecordBatch> {
     let values =
         step.definition.aggr_expr().iter().map(|function| ScalarValue::to_array(&function.default_value(function.field().data_type())?));
@@ -47,7 +48,7 @@ fn of_no_rows(step: &Aggregation) -> Result<RecordBatch> {
 struct Runs {
     step: Arc<Aggregation>,
     accumulators: Accumulators,
-    /// For each key the groups' values, in pieces.
+    /// For each key column, the groups' key values, in chunks.
     keys: Vec<Vec<ArrayRef>>,
     count: usize,
     /// The group of each row of the last batch.
@@ -81,7 +82,7 @@ impl Runs {
         self.accumulators.functions.update(&values, &self.groups, self.count)
     }
 
-    /// The rows with which a group begins.
+    /// Returns the mask of the rows at which a new group begins.
     fn starts(&self, keys: &[ArrayRef], rows: usize) -> Result<BooleanBuffer> {
         let (mut first, mut others) = (self.count == 0, BooleanBuffer::new_unset(rows - 1));
         for (pieces, key) in self.keys.iter().zip(keys) {
@@ -96,7 +97,7 @@ impl Runs {
         Ok(starts.finish())
     }
 
-    /// Takes the first so many groups.
+    /// Takes the first `count` groups as an output batch.
     fn take(&mut self, count: usize) -> Result<RecordBatch> {
         let (_timer, mut columns) = (self.step.time.timer(), vec![]);
         self.count -= count;

@@ -17,7 +17,7 @@ use super::buckets::pause;
 use super::partial::{GroupStream, Groups, Reason};
 use super::table::hashes;
 
-/// The column that says of which set a group is, for groups of all keys; `None` for an aggregation without sets.
+/// Builds a zero-filled grouping set id column for the groups of all keys. Returns `None` for an aggregation without grouping sets.
 pub(super) fn unset_id(step: &Aggregation, rows: usize) -> Result<Option<ArrayRef>> {
     let keys = step.definition.group_expr();
     (!keys.is_single()).then(|| ScalarValue::new_zero(step.states.field(keys.expr().len()).data_type())?.to_array_of_size(rows)).transpose()
@@ -28,7 +28,7 @@ struct Set {
     id: ScalarValue,
 }
 
-/// The groups of all sets, from the groups of all keys.
+/// Computes the groups of all grouping sets from the groups of all keys.
 pub(super) fn expanded(step: Arc<Aggregation>, mut input: GroupStream) -> GroupStream {
     Box::pin(try_stream! {
         let (sets, mut has_rows) = (sets(&step)?, false);
@@ -43,7 +43,7 @@ pub(super) fn expanded(step: Arc<Aggregation>, mut input: GroupStream) -> GroupS
                 yield with_hashes(&step, batch, finest.reason)?;
             }
         }
-        // The set without keys has a group even then, which DataFusion's operator gives.
+        // The empty grouping set has a group even without rows, which DataFusion's operator produces.
         if !has_rows {
             let empty = Arc::new(EmptyExec::new(step.definition.input().schema()));
             let plan = replace_children_if_necessary(Arc::new(step.definition.clone()), vec![empty])?;
@@ -55,7 +55,7 @@ pub(super) fn expanded(step: Arc<Aggregation>, mut input: GroupStream) -> GroupS
     })
 }
 
-/// The sets with DataFusion's ids, the finest first.
+/// Returns the grouping sets with DataFusion's ids, the finest first.
 fn sets(step: &Aggregation) -> Result<Vec<Set>> {
     let keys = step.definition.group_expr();
     let constants = vec![(lit(0), String::new()); keys.expr().len()];

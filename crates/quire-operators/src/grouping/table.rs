@@ -11,10 +11,10 @@ use datafusion::physical_plan::repartition::REPARTITION_RANDOM_STATE;
 
 use super::key_columns::{self, KeyColumn, converted, stored_type};
 
-/// A slot has 32 bits, for its group and for at least two bits of the hash.
+/// The most slots in a group hash table. A slot has 32 bits, for its group number and at least two bits of the hash.
 const SLOTS_MAX: usize = 1 << 30;
 
-/// The hashes by which DataFusion's exchange divides rows. So our partitions are the ones that the operators above rely on.
+/// Hashes group keys as DataFusion's exchange does, so that the output has the partitioning that the operators above rely on.
 pub(super) fn hashes(keys: &[ArrayRef], rows: usize) -> Result<Vec<u64>> {
     let mut hashes = vec![0; rows];
     create_hashes(keys, REPARTITION_RANDOM_STATE.random_state(), &mut hashes)?;
@@ -22,17 +22,18 @@ pub(super) fn hashes(keys: &[ArrayRef], rows: usize) -> Result<Vec<u64>> {
 }
 
 pub(super) struct Table {
-    /// A power of two of them, at most half in use, with linear probing. The bits that could index a slot have its group plus one, and the
-    /// others are of the hash; 0 is a free slot.
+    /// The hash table's slots: a power of two, at most half full, with linear probing. The index bits of a slot hold its group number plus
+    /// one, and the others part of the hash. 0 marks a free slot.
     slots: Vec<u32>,
-    /// Of each group.
+    /// The hash of each group.
     hashes: Vec<u64>,
     columns: Vec<Box<dyn KeyColumn>>,
     types: Vec<DataType>,
     stored_types: Vec<DataType>,
 }
 
-/// A hash's first slot, and its bits in a slot. The hashes of a bucket have their highest and lowest bits in common, so they are mixed again.
+/// Returns a hash's first slot and the tag bits stored in a slot. The hashes of a bucket share their highest and lowest bits, so they are
+/// mixed again.
 #[inline]
 fn slot_and_tag(hash: u64, mask: usize) -> (usize, u32) {
     ((hash.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 34) as usize & mask, (hash >> 16) as u32 & !(mask as u32))
@@ -60,7 +61,7 @@ impl Table {
         keys.iter().zip(&self.stored_types).map(|(key, data_type)| converted(key, data_type)).collect()
     }
 
-    /// The group of each row.
+    /// Returns the group number of each row, adding a group for each new key.
     pub(super) fn find_or_insert(&mut self, keys: &[ArrayRef], hashes: &[u64]) -> Result<Vec<usize>> {
         self.reserve(hashes.len())?;
         let (keys, mut groups, mut unequal) = (self.stored(keys)?, vec![0; hashes.len()], vec![]);
@@ -79,7 +80,7 @@ impl Table {
         Ok(groups)
     }
 
-    /// Gives each row the first group with its tag, or a new group. Returns the rows that got a new group, and the other rows.
+    /// Assigns each row the first group with its tag, or a new group. Returns the rows that got a new group, and the other rows.
     fn candidates(&mut self, hashes: &[u64], groups: &mut [usize]) -> (Vec<u32>, Vec<u32>) {
         let (slots, first) = (self.slots.as_mut_slice(), self.hashes.len());
         let mask = slots.len() - 1;
@@ -125,7 +126,7 @@ impl Table {
         self.columns.iter_mut().zip(keys).for_each(|(column, key)| column.append(key, &[row]));
     }
 
-    /// Makes each row a new group, without a look at the others. Until the groups are taken, no row may be looked for.
+    /// Adds each row as a new group without a lookup. No lookup is allowed until the groups are taken.
     pub(super) fn append(&mut self, keys: &[ArrayRef], hashes: &[u64]) -> Result<Vec<usize>> {
         let (keys, rows, first) = (self.stored(keys)?, Vec::from_iter(0..hashes.len() as u32), self.len());
         self.columns.iter_mut().zip(&keys).for_each(|(column, key)| column.append(key, &rows));

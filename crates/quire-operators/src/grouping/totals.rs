@@ -11,7 +11,7 @@ use datafusion::logical_expr::EmitTo;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use quire_vector::Numbers;
 
-/// Whether a function is such a total. Its state is its value.
+/// Whether an aggregate function is a plain count, or a sum of integers or numerics. Its partial state equals its value.
 pub(super) fn is_total(function: &AggregateFunctionExpr) -> bool {
     matches!(function.fun().name(), "sum" | "count")
         && matches!(function.field().data_type(), DataType::Int64 | DataType::Decimal128(..))
@@ -19,14 +19,14 @@ pub(super) fn is_total(function: &AggregateFunctionExpr) -> bool {
         && function.order_bys().is_empty()
 }
 
-/// A group's total is the sum of its narrow and its wide part.
+/// The count or sum of each group, held as a 64-bit part plus a 128-bit part.
 pub(super) struct Totals {
     narrow: Vec<i64>,
-    /// No narrow part is further from zero.
+    /// An upper bound on the absolute value of every 64-bit part.
     reach: u128,
-    /// Empty until it is needed.
+    /// The 128-bit part of each group's total. Empty until it is needed.
     wide: Vec<i128>,
-    /// Whether a group has had a value; `None` while all groups have.
+    /// For each group, whether it has had a non-null value. `None` while all groups have.
     seen: Option<Vec<bool>>,
     is_count: bool,
     data_type: DataType,
@@ -63,7 +63,7 @@ impl Totals {
         Ok(())
     }
 
-    /// Adds numerics of 128 bits, those that are valid in `counted`.
+    /// Adds 128-bit numerics to their groups' totals, skipping the rows that are null in `counted`.
     pub(super) fn add_wide(&mut self, values: &ArrayRef, counted: Option<&NullBuffer>, groups: &[usize], count: usize) -> Result<()> {
         let nulls = NullBuffer::union(values.nulls(), counted);
         self.grow(nulls.as_ref(), groups, count);
@@ -78,7 +78,7 @@ impl Totals {
         Ok(())
     }
 
-    /// Makes room for the groups, and notes which of them get a value.
+    /// Makes room for `count` groups, and records which of them get a non-null value.
     fn grow(&mut self, nulls: Option<&NullBuffer>, groups: &[usize], count: usize) {
         if !self.is_count && (nulls.is_some() && count > self.narrow.len() || self.seen.is_some()) {
             let seen = self.seen.get_or_insert_with(|| vec![true; self.narrow.len()]);
@@ -91,7 +91,7 @@ impl Totals {
         self.narrow.resize(count, 0);
     }
 
-    /// Moves the narrow parts into the wide parts.
+    /// Adds each group's 64-bit part to its 128-bit part, and resets it.
     fn carry(&mut self) -> Result<()> {
         self.wide.resize(self.narrow.len(), 0);
         for (wide, narrow) in self.wide.iter_mut().zip(&mut self.narrow) {

@@ -10,17 +10,18 @@ use datafusion::common::Result;
 use datafusion::physical_expr::{PhysicalExpr, PhysicalSortExpr};
 use quire_types::bytes_of;
 
-/// The keys of a batch are encoded before they are counted, and views of one long text would each become a copy of it.
+/// The most bytes of sort keys encoded for one batch. Keys are encoded before their memory is counted, and each view of one long string
+/// becomes a copy.
 const ENCODED_BYTES_MAX: usize = 16 << 20;
 
-/// Whether the values are no arrays or rows. DataFusion's operators disagree on how the NULLs within those compare.
+/// Whether an expression's type is neither an array nor a row. DataFusion's operators disagree on how NULLs within those compare.
 pub(crate) fn is_flat(value: &Arc<dyn PhysicalExpr>, schema: &Schema) -> bool {
     value.data_type(schema).is_ok_and(|ty| !ty.is_nested())
 }
 
 pub(crate) struct Encoder {
     order: Vec<PhysicalSortExpr>,
-    /// The first batch gives it its types.
+    /// The converter to Arrow's row format, created from the types of the first batch.
     converter: Option<RowConverter>,
 }
 
@@ -29,7 +30,7 @@ impl Encoder {
         Encoder { order, converter: None }
     }
 
-    /// `None` if the keys are too long.
+    /// Encodes a batch's sort keys as comparable bytes. Returns `None` if the keys are too long.
     pub(crate) fn encode(&mut self, batch: &RecordBatch) -> Result<Option<Keys>> {
         if self.order.is_empty() {
             return Ok(Some(Keys { offsets: OffsetBuffer::new_zeroed(batch.num_rows()), bytes: Vec::<u8>::new().into() }));
@@ -52,7 +53,7 @@ impl Encoder {
     }
 }
 
-/// The keys of consecutive rows.
+/// The encoded sort keys of consecutive rows.
 pub(crate) struct Keys {
     offsets: OffsetBuffer<i32>,
     bytes: ScalarBuffer<u8>,
@@ -72,7 +73,7 @@ impl Keys {
         &self.bytes[self.offsets[row] as usize..self.offsets[row + 1] as usize]
     }
 
-    /// Up to `count` bytes of a key from `depth` on, fewer than 16, as the high bytes of a number whose other bytes are zero.
+    /// Returns up to `count` bytes, fewer than 16, of a row's key from offset `depth`, as the high bytes of a zero-padded number.
     #[inline]
     pub(super) fn word(&self, row: usize, depth: usize, count: usize) -> u128 {
         let start = self.offsets[row] as usize + depth;

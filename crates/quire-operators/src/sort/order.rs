@@ -7,25 +7,26 @@ use datafusion::common::Result;
 use super::check_cancelled;
 use super::keys::Keys;
 
-/// From the high bits to the low ones: a word of a row's key, the number of the row's piece, and the row's number in that piece.
+/// A sort entry. From the high bits to the low: a word of the row's key, the number of the row's chunk, and the row's number in that chunk.
 pub(super) type Entry = u128;
 
 const WORD_BYTES: usize = 12;
 const POSITION_BITS: u32 = 32;
-/// A batch of the usual size is one piece.
+/// The most rows in one chunk of sort keys. A batch of the usual size is one chunk.
 pub(super) const PIECE_ROWS_MAX: usize = 8192;
-/// An entry can number so many pieces.
+/// The most chunks of keys that a sort entry can address.
 pub(super) const PIECES_MAX: usize = (1 << POSITION_BITS) / PIECE_ROWS_MAX;
-/// The standard library's sort cannot be cancelled. For so many entries it takes some tens of milliseconds, and 8 MiB of scratch space.
+/// The most entries passed to the standard library's sort, which cannot be cancelled. They take some tens of milliseconds and 8 MiB of
+/// scratch space.
 pub(super) const SORTED_AT_ONCE_MAX: usize = 1 << 19;
-/// A pass over so many entries takes some milliseconds. The sorter then checks for cancellation, and pauses if it is between two tasks.
+/// The number of entries, a few milliseconds of work, after which the sorter checks for cancellation and yields if it is between two tasks.
 const STEP_ENTRIES: usize = 1 << 18;
-/// A shorter common prefix is not worth the pass that finds it.
+/// The shortest common key prefix that is worth the pass that finds it.
 const SKIPPED_BYTES_MIN: usize = 4;
-/// The median of so many entries is near the median of all.
+/// The number of entries sampled to choose a pivot near the median.
 const SAMPLES: usize = 63;
 
-/// The piece of an entry's row, and the row's number in it.
+/// Returns the chunk of a sort entry's row, and the row's number in that chunk.
 #[inline]
 pub(super) fn position(entry: Entry) -> (usize, usize) {
     let number = entry as u32 as usize;
@@ -37,26 +38,27 @@ fn word(entry: Entry) -> u128 {
     entry >> POSITION_BITS
 }
 
-/// What remains to be done with a range of entries.
+/// The next step for a range of sort entries.
 enum Task {
-    /// The entries are in input order and their keys agree in `depth` bytes. They need their next words, and a sort by these.
+    /// Load the next key word of entries that are in input order and agree in their first `depth` bytes, and sort by it.
     Refine { depth: usize },
-    /// The entries have their words and are in any order.
+    /// Sort entries that have their key words loaded and are in any order.
     Sort,
-    /// The entries are sorted by words that end at `depth`. Each run of equal words needs refining.
+    /// Find the runs of equal words among entries sorted up to byte `depth`. Each run needs refining.
     FindTies { depth: usize },
 }
 
 pub(super) struct Sorter {
     pieces: Vec<Keys>,
     entries: Vec<Entry>,
-    /// The last task is the next.
+    /// The stack of pending sort steps. The last runs next.
     tasks: Vec<(Task, Range<usize>)>,
     at_once_max: usize,
 }
 
 impl Sorter {
-    /// A range of more than `at_once_max` entries, which is at least two, is partitioned before it is sorted.
+    /// Creates a sorter for the encoded keys. A range of more than `at_once_max` entries, which must be at least two, is partitioned before
+    /// it is sorted.
     pub(super) fn new(pieces: Vec<Keys>, at_once_max: usize) -> Result<Sorter> {
         let mut entries = Vec::with_capacity(pieces.iter().map(Keys::rows).sum());
         for (piece, keys) in pieces.iter().enumerate() {
@@ -69,7 +71,7 @@ impl Sorter {
         Ok(Sorter { pieces, entries, tasks, at_once_max })
     }
 
-    /// Does some of the work, and tells whether the entries are sorted.
+    /// Does a bounded amount of sorting, and returns whether the entries are sorted.
     pub(super) fn advance(&mut self) -> Result<bool> {
         check_cancelled()?;
         let mut passed = 0;
@@ -117,7 +119,8 @@ impl Sorter {
         Ok(())
     }
 
-    /// A depth, `depth` or more, up to which all keys agree. `None` if that is their end: no key continues another, so they are equal.
+    /// Skips the bytes from `depth` on that all the entries' keys share, and returns the new depth. Returns `None` if the keys end there:
+    /// no key is a prefix of another, so they are equal.
     fn skip_common(&self, entries: &[Entry], depth: usize) -> Result<Option<usize>> {
         let first = self.key(entries[0]);
         if first.len() <= depth {
@@ -141,7 +144,7 @@ impl Sorter {
         Ok(Some(depth + common.len()).filter(|depth| *depth < first.len()))
     }
 
-    /// A step of quicksort. No two entries are equal, so neither side is empty.
+    /// Partitions a range around a sampled pivot, as in quicksort. No two entries are equal, so neither side is empty.
     fn partition(&mut self, range: Range<usize>) -> Result<()> {
         let entries = &mut self.entries[range.clone()];
         let mut samples: Vec<Entry> = entries.iter().step_by(entries.len().div_ceil(SAMPLES)).copied().collect();
@@ -158,7 +161,7 @@ impl Sorter {
         Ok(())
     }
 
-    /// Finds the first run only, so that few tasks wait.
+    /// Schedules the refinement of the first run of equal words in a range. Only one run is found at a time, so that few tasks are pending.
     fn find_ties(&mut self, range: Range<usize>, depth: usize) {
         let (entries, mut end) = (&self.entries[..range.end], range.start + 1);
         while end < entries.len() && word(entries[end - 1]) != word(entries[end]) {

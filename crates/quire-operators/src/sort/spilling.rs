@@ -1,4 +1,4 @@
-//! DataFusion's sort, which spills, over a stream that has begun already.
+//! Falls back to DataFusion's spilling sort for a stream that has already started.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use datafusion::physical_plan::metrics::ExecutionPlanMetricsSet;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream};
 
-/// The sort's own metrics become part of `metrics`.
+/// Sorts a stream with DataFusion's spilling sort, whose metrics are added to `metrics`.
 pub(super) fn sorted(
     rows: SendableRecordBatchStream,
     order: LexOrdering,

@@ -21,7 +21,7 @@ pub(super) enum Aggregate {
     Max,
 }
 
-/// The bytes of a value, if the type is stored and ordered as signed integers.
+/// Returns the width in bytes of a type that is stored and ordered as a signed integer.
 pub(super) fn integer_width(ty: &DataType) -> Option<usize> {
     match ty {
         DataType::Int16 => Some(2),
@@ -34,13 +34,14 @@ pub(super) fn integer_width(ty: &DataType) -> Option<usize> {
 
 #[derive(Default)]
 pub(super) struct Accumulator {
-    /// The rows that have entered and not left.
+    /// The rows that are currently in the frame.
     rows: Range<usize>,
-    /// How many of these rows are not NULL.
+    /// The number of non-null values in the frame.
     count: usize,
-    /// Their sum, or their extreme if the frame's start does not move.
+    /// The sum of the frame's values, or their minimum or maximum if the frame's start is fixed.
     value: i128,
-    /// If the start moves: each row, with its value, that beats all later rows. The first of them has the extreme.
+    /// The monotonic queue for a sliding `min` or `max`: each row, with its value, that beats all later rows. The first has the frame's
+    /// extreme.
     candidates: VecDeque<(usize, i128)>,
     entering: Reader,
     leaving: Reader,
@@ -52,7 +53,7 @@ impl Accumulator {
             + (self.entering.values.capacity() + self.leaving.values.capacity()) * size_of::<i128>()
     }
 
-    /// The results of the next rows, of the type `ty`.
+    /// Computes the aggregate over the frame of each row in `places`, as an array of type `ty`.
     pub(super) fn evaluate(
         &mut self,
         aggregate: Aggregate,
@@ -97,7 +98,7 @@ impl Accumulator {
         narrowed(results, valid, ty)
     }
 
-    /// `None` if the sum overflows.
+    /// Adds a value that enters the frame. Returns `None` if the sum overflows.
     #[inline]
     fn enter(&mut self, aggregate: Aggregate, slides: bool, row: usize, value: i128) -> Option<()> {
         let replaces = |other: i128| if aggregate == Aggregate::Min { value <= other } else { value >= other };
@@ -116,7 +117,7 @@ impl Accumulator {
         Some(())
     }
 
-    /// `None` if the sum overflows.
+    /// Removes a value that leaves the frame. Returns `None` if the sum overflows.
     #[inline]
     fn leave(&mut self, aggregate: Aggregate, row: usize, value: i128) -> Option<()> {
         self.count -= 1;
@@ -129,7 +130,7 @@ impl Accumulator {
     }
 }
 
-/// Reads an argument forwards, and widens one batch at a time.
+/// A forward cursor over a window function's argument, which widens one batch at a time to 128 bits.
 #[derive(Default)]
 struct Reader {
     rows: Range<usize>,

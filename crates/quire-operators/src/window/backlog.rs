@@ -11,7 +11,7 @@ use super::spill::{Spill, SpilledBatch};
 
 #[derive(Default)]
 pub(super) struct Backlog {
-    /// The spilled chunks come before those in memory.
+    /// The buffered batches in row order. Spilled batches come before those in memory.
     chunks: VecDeque<Chunk>,
     received: usize,
     bytes_in_memory: usize,
@@ -41,12 +41,12 @@ impl Backlog {
         self.bytes_in_memory
     }
 
-    /// The row after the first batch, unless the backlog is empty.
+    /// Returns the number of the row after the first buffered batch, or `None` if the backlog is empty.
     pub(super) fn first_end(&self) -> Option<usize> {
         self.chunks.front().map(|chunk| chunk.rows.end)
     }
 
-    /// The batch that has `row`, and the numbers of that batch's rows.
+    /// Returns the batch that contains `row`, with the range of its row numbers. A spilled batch is read back.
     pub(super) fn batch_of(&mut self, row: usize) -> Result<(Range<usize>, &RecordBatch)> {
         let Chunk { rows, stored } = &self.chunks[self.chunks.partition_point(|chunk| chunk.rows.end <= row)];
         assert!(rows.start <= row, "a frame reaches a row that was released");
@@ -63,7 +63,7 @@ impl Backlog {
         Ok((rows.clone(), batch))
     }
 
-    /// The first of the `wanted` rows, as far as one batch has them.
+    /// Returns the longest prefix of the `wanted` rows that lies in a single batch.
     pub(super) fn first_of(&mut self, wanted: Range<usize>) -> Result<RecordBatch> {
         let (rows, batch) = self.batch_of(wanted.start)?;
         Ok(batch.slice(wanted.start - rows.start, wanted.end.min(rows.end) - wanted.start))
@@ -85,7 +85,7 @@ impl Backlog {
         }
     }
 
-    /// Moves all batches out of memory.
+    /// Spills all buffered batches to disk.
     pub(super) fn spill(&mut self, spill: &mut Spill) -> Result<()> {
         let spilled = self.chunks.partition_point(|chunk| matches!(chunk.stored, Stored::File(_)));
         for chunk in self.chunks.range_mut(spilled..) {

@@ -1,7 +1,7 @@
-//! Which of DataFusion's window expressions are supported, and what they compute.
+//! Recognizes the supported window expressions of DataFusion, and describes what they compute.
 //!
 //! DataFusion 55.2 has no accessors for a call's FILTER, its IGNORE NULLS, and whether it is reversed. These are the last fields of its
-//! `Debug` text. A call whose text ends in any other way than expected stays DataFusion's, and so does one whose type is an error.
+//! `Debug` text. A call whose text ends unexpectedly is left to DataFusion, and so is one whose type is an error.
 
 use std::sync::Arc;
 
@@ -25,29 +25,29 @@ use super::values::Pick;
 pub(super) enum Function {
     Ranking(Ranking),
     Share(Share),
-    /// A value of the frame, or the one value of `default` if the frame lacks it. `lag` and `lead` have a frame of one row.
+    /// A function that picks one value of the frame, or `default` if the frame lacks that row. `lag` and `lead` have a frame of one row.
     Value {
         pick: Pick,
         default: ArrayRef,
     },
-    /// An aggregate of integers, with the type of its result.
+    /// A count, sum, minimum or maximum of integer-like values, with its result type.
     Aggregate(Aggregate, DataType),
-    /// Any other aggregate, over frames that begin with the partition.
+    /// An aggregate that DataFusion's accumulator computes, over frames that start at the partition's first row.
     Growing(Arc<AggregateFunctionExpr>),
-    /// A call that DataFusion evaluates for each partition.
+    /// A window call that DataFusion evaluates on one whole partition at a time.
     ByPartition(Arc<dyn WindowExpr>),
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct Call {
     pub(super) function: Function,
-    /// `None` if the function reads no values.
+    /// The argument expressions, or `None` if the function reads no values.
     arguments: Option<Vec<Arc<dyn PhysicalExpr>>>,
     pub(super) frame: Frame,
 }
 
 impl Call {
-    /// `None` unless the call can be computed without having a partition in memory.
+    /// Recognizes a window call that can be computed without holding a partition in memory. Returns `None` for any other.
     pub(super) fn of(expr: &dyn WindowExpr, input: &Schema) -> Option<Call> {
         let Some(standard) = expr.as_any().downcast_ref::<StandardWindowExpr>() else { return aggregate(expr, input) };
         let call = standard.get_standard_func_expr().as_any().downcast_ref::<WindowUDFExpr>()?;
@@ -65,7 +65,8 @@ impl Call {
         Some(Call { function, arguments: None, frame })
     }
 
-    /// Any call. Its arguments are the columns of the input, with NULL in place of each column that the call does not read.
+    /// Wraps any window call for evaluation on whole partitions. Its arguments are the input's columns, with NULL in place of those that it
+    /// does not read.
     pub(super) fn by_partition(expr: &Arc<dyn WindowExpr>, input: &Schema) -> Call {
         let (arguments, keys) = (expr.expressions(), expr.order_by().iter().map(|key| &key.expr));
         let read: Vec<usize> = arguments.iter().chain(keys).flat_map(collect_columns).map(|column| column.index()).collect();
@@ -84,7 +85,7 @@ impl Call {
         ) || [self.frame.start, self.frame.end].contains(&Bound::Peers)
     }
 
-    /// The values of the arguments for a batch of the input. An argument that is a column keeps its field.
+    /// Evaluates the call's arguments on an input batch. An argument that is a column keeps its field.
     pub(super) fn arguments(&self, batch: &RecordBatch) -> Result<Option<RecordBatch>> {
         let Some(arguments) = &self.arguments else { return Ok(None) };
         let (mut fields, mut columns) = (vec![], vec![]);

@@ -1,4 +1,4 @@
-//! Where the partitions, peer groups and frames of sorted rows begin and end. Rows are numbered through all batches.
+//! Finds the boundaries of partitions, peer groups and frames in sorted rows. Rows are numbered across all batches.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -11,12 +11,12 @@ use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{WindowFrame, WindowFrameBound, WindowFrameUnits};
 use datafusion::physical_expr::PhysicalExpr;
 
-/// Where a frame begins or ends.
+/// The start or end of a window frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bound {
     Partition,
     Peers,
-    /// So many rows after the current row, or before it if the number is negative.
+    /// An offset in rows from the current row. A negative offset means preceding rows.
     Rows(isize),
 }
 
@@ -29,7 +29,7 @@ pub(super) struct Frame {
 impl Frame {
     pub(super) const PARTITION: Frame = Frame { start: Bound::Partition, end: Bound::Partition };
 
-    /// `None` for RANGE and GROUPS with a distance, and for a frame that ends before it begins.
+    /// Converts DataFusion's window frame. Returns `None` for RANGE and GROUPS with an offset, and for a frame that ends before it begins.
     pub(super) fn of(frame: &WindowFrame) -> Option<Frame> {
         let rows = |distance: &ScalarValue| match (frame.units, distance) {
             (WindowFrameUnits::Rows, ScalarValue::UInt64(Some(rows))) => isize::try_from(*rows).ok(),
@@ -53,7 +53,7 @@ impl Frame {
         Frame { start: Bound::Rows(distance), end: Bound::Rows(distance) }
     }
 
-    /// The rows in a row's frame. Neither end moves back from one row to the next.
+    /// Returns the range of rows in a row's frame. Neither end moves back from one row to the next.
     #[inline]
     pub(super) fn rows(self, place: &Place) -> Range<usize> {
         let Place { row, partition, peers } = place;
@@ -71,7 +71,7 @@ impl Frame {
     }
 }
 
-/// A row with its partition and its peers, as far as these have been received.
+/// A row's number with the ranges of its partition and its peer group, as far as they have been received.
 pub(super) struct Place {
     pub(super) row: usize,
     pub(super) partition: Range<usize>,
@@ -90,7 +90,7 @@ impl Boundaries {
         Boundaries { partitions: runs(partition_by), peers: runs(order_by), received: 0 }
     }
 
-    /// Takes note of the next batch, which is not empty.
+    /// Records the partition and peer boundaries in the next batch, which must not be empty.
     pub(super) fn push(&mut self, batch: &RecordBatch) -> Result<()> {
         let others = batch.num_rows() - 1;
         // These tell whether the first row and each other row differ from the row before. A new partition begins new peers, too.
@@ -118,7 +118,7 @@ impl Boundaries {
         Ok(())
     }
 
-    /// How many rows have a frame to which no later batch can add.
+    /// Returns the number of rows whose frames no later batch can extend.
     pub(super) fn complete_rows(&self, frame: Frame) -> usize {
         match frame.end {
             Bound::Partition => self.partitions.last_start(),
@@ -127,7 +127,7 @@ impl Boundaries {
         }
     }
 
-    /// The places of the next rows. The caller asks for each row once, in order.
+    /// Returns the partition and peer group of each of the next rows. The caller must ask for each row once, in order.
     pub(super) fn places(&mut self, rows: Range<usize>) -> Vec<Place> {
         let mut places = Vec::with_capacity(rows.len());
         let (mut partition, mut peers) = (0..0, 0..0);
@@ -148,12 +148,12 @@ impl Boundaries {
     }
 }
 
-/// Runs of rows with equal keys.
+/// The boundaries between runs of rows with equal keys.
 struct Runs {
     keys: Vec<Arc<dyn PhysicalExpr>>,
     /// The keys of the last row that was received.
     last_keys: Vec<ArrayRef>,
-    /// Where the run of the last row that was placed begins.
+    /// The first row of the current run.
     start: usize,
     later_starts: VecDeque<usize>,
 }
@@ -163,7 +163,7 @@ impl Runs {
         self.later_starts.back().copied().unwrap_or(self.start)
     }
 
-    /// The run of a row that is in the current run or begins the next.
+    /// Returns the run that contains `row`, which must be in the current run or begin the next.
     #[inline]
     fn advance(&mut self, row: usize, received: usize) -> Range<usize> {
         if self.later_starts.front() == Some(&row) {

@@ -1,4 +1,5 @@
-//! Any aggregate over frames that begin with the partition. Rows only enter such frames, so DataFusion's accumulator takes each row once.
+//! Any aggregate over frames that start at the partition's first row. Such frames only grow, so DataFusion's accumulator takes each row
+//! once.
 
 use arrow::array::{ArrayRef, UInt32Array};
 use arrow::compute::take;
@@ -16,7 +17,7 @@ use crate::sort::check_cancelled;
 pub(super) struct Growing {
     /// The accumulator of the current partition, and its result so far.
     current: Option<(Box<dyn Accumulator>, ScalarValue)>,
-    /// The next row to enter.
+    /// The number of the next row to add to the accumulator.
     entered: usize,
 }
 
@@ -25,7 +26,7 @@ impl Growing {
         self.current.as_ref().map_or(0, |(accumulator, _)| accumulator.size())
     }
 
-    /// The results of the next rows. `reserved` grows with an accumulator that takes many batches for one frame.
+    /// Computes the aggregate for each row in `places`. `reserved` grows with the accumulator if one frame spans many batches.
     pub(super) fn evaluate(
         &mut self,
         aggregate: &AggregateFunctionExpr,

@@ -13,7 +13,7 @@ use super::backlog::Backlog;
 use super::frames::Place;
 use crate::sort::check_cancelled;
 
-/// A partition is in memory twice while its batches are joined, or while its results are made.
+/// The number of copies of a partition that are in memory while its batches are concatenated or its results are computed.
 const COPIES: usize = 2;
 
 #[derive(Default)]
@@ -28,7 +28,8 @@ impl ByPartition {
         self.bytes
     }
 
-    /// The results of the next rows, whose partitions are complete. `arguments` has the columns of the window's input.
+    /// Computes the call's results for the rows in `places`, whose partitions must be complete. `arguments` has the columns of the window's
+    /// input.
     pub(super) fn evaluate(
         &mut self,
         call: &dyn WindowExpr,

@@ -1,4 +1,4 @@
-//! The functions whose result follows from a row's place in its partition.
+//! The ranking functions, whose results follow from a row's position in its partition.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ pub(super) enum Ranking {
     DenseRank,
 }
 
-/// A function that needs the number of rows of the partition.
+/// A ranking function that needs the partition's row count.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Share {
     PercentRank,
@@ -22,7 +22,7 @@ pub(super) enum Share {
     Tile(usize),
 }
 
-/// `rank` is the result of the previous row.
+/// Computes `row_number`, `rank` or `dense_rank` for each row in `places`. `rank` carries the previous row's result.
 pub(super) fn ranks(ranking: Ranking, places: &[Place], rank: &mut usize) -> ArrayRef {
     let mut ranks = Vec::with_capacity(places.len());
     for Place { row, partition, peers } in places {
@@ -48,7 +48,7 @@ pub(super) fn shares(share: Share, places: &[Place]) -> ArrayRef {
     }
 }
 
-/// The row's group, from 0. Each of the first groups has one of the rows that are left over.
+/// Returns a row's zero-based `ntile` group. The first groups each get one of the leftover rows.
 fn tile(place: &Place, groups: usize) -> usize {
     let (row, rows) = (place.row - place.partition.start, place.partition.len());
     let (size, larger) = (rows / groups, rows % groups);

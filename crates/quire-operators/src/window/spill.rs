@@ -16,7 +16,8 @@ use quire_types::compact;
 
 use crate::sort::check_cancelled;
 
-/// A file takes no more batches beyond this size. A moving frame then frees the disk as it goes, and 100 GiB need only 400 open files.
+/// The size at which a window's spill file is closed. A moving frame then frees disk space as it goes, and 100 GiB need only 400 open
+/// files.
 const FILE_BYTES: u64 = 256 << 20;
 
 pub(super) struct Spill {

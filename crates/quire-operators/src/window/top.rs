@@ -24,16 +24,16 @@ use super::rankings::Ranking;
 use crate::sort::keys::Encoder;
 use crate::sort::{check_cancelled, unshared};
 
-/// Pruning is judged each time that so many rows have passed. That bounds its cost to some milliseconds where groups are small.
+/// The number of rows after which top-k pruning is judged again. It bounds the cost to some milliseconds where groups are small.
 const TRIAL_ROWS: usize = 1 << 16;
-/// Pruning goes on if it drops one of so many rows. The share grows as the groups fill.
+/// Top-k pruning continues if it drops at least one in this many rows. The share grows as the groups fill.
 const DROPPED_ONE_IN: usize = 8;
-/// All partitions together take at most one of so many bytes of the memory pool, since the sorts need it more.
+/// The divisor of the memory pool's size that caps top-k pruning over all partitions, since the sorts need the memory more.
 const MEMORY_ONE_IN: usize = 32;
-/// A group or a key takes about so much beside its bytes, with the spare room of tables and heaps.
+/// The approximate memory overhead of a group or key beyond its bytes, including the spare capacity of tables and heaps.
 const OVERHEAD_BYTES: usize = 96;
 
-/// A filter for the unsorted input of a window.
+/// A filter on a window's unsorted input that drops rows which cannot be among the top rows of their partition.
 #[derive(Clone, Debug)]
 pub struct Top {
     partition_by: Vec<PhysicalSortExpr>,
@@ -42,8 +42,8 @@ pub struct Top {
 }
 
 impl Top {
-    /// The filter for a window whose rows are wanted only where `column` is at most `count`. `None` unless that column is a rank or a
-    /// row number, and all functions are rankings: others may read the rows that are dropped, or fail on them.
+    /// Creates the top-k filter for a window whose rows are needed only where `column` is at most `count`. Returns `None` unless that
+    /// column is a rank or row number and all functions are rankings. Others may read the dropped rows, or fail on them.
     pub fn of(window: &Window, column: usize, count: usize) -> Option<Top> {
         let call = window.calls.get(column.checked_sub(window.schema.fields().len() - window.calls.len())?)?;
         let partition_by: Vec<_> = window.partition_by.iter().cloned().map(PhysicalSortExpr::new_default).collect();
@@ -55,7 +55,7 @@ impl Top {
         can_prune.then(|| Top { partition_by, order_by: window.order_by.clone(), count })
     }
 
-    /// The rows that may be among the top rows, in the order of the input.
+    /// Filters a stream down to the rows that may be among the top rows of their partition, in input order.
     pub fn run(
         &self,
         input: SendableRecordBatchStream,
@@ -96,11 +96,11 @@ struct Pruner {
     partition_by: Encoder,
     order_by: Encoder,
     count: usize,
-    /// The index of each group in `best`.
+    /// Maps each group's encoded key to its index in `best`.
     groups: HashMap<Vec<u8>, usize>,
-    /// The `count` least keys of each group.
+    /// For each group, a heap of its `count` smallest sort keys.
     best: Vec<BinaryHeap<Vec<u8>>>,
-    /// The rows of the current trial, and how many of them were dropped.
+    /// The number of rows seen in the current trial of pruning.
     tried: usize,
     dropped: usize,
     bytes_max: usize,
@@ -108,7 +108,7 @@ struct Pruner {
 }
 
 impl Pruner {
-    /// Which rows of the batch are kept. `None` if pruning is to stop.
+    /// Returns the mask of the batch's rows to keep, or `None` if pruning should stop.
     fn kept(&mut self, batch: &RecordBatch) -> Result<Option<BooleanArray>> {
         check_cancelled()?;
         if self.tried >= TRIAL_ROWS && std::mem::take(&mut self.dropped) * DROPPED_ONE_IN < std::mem::take(&mut self.tried) {
@@ -146,7 +146,7 @@ impl Pruner {
         self.best.len() - 1
     }
 
-    /// Takes note of a key, and tells whether it is among the best of its group so far, or ties with one of them.
+    /// Offers a sort key to its group's heap, and returns whether it is among the best so far or ties with one of them.
     fn offer(&mut self, group: usize, key: &[u8], bytes: &mut usize) -> bool {
         let best = &mut self.best[group];
         if best.len() < self.count {

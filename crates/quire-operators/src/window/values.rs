@@ -10,12 +10,12 @@ use crate::sort::unshared;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Pick {
-    /// The row that follows so many rows of the frame.
+    /// Picks the row at this zero-based offset from the start of the frame.
     After(usize),
     Last,
 }
 
-/// The picked value of each row's frame, or the one value of `default` if the frame has no such row.
+/// Returns the picked value of each row's frame, or the single value of `default` if the frame has no such row.
 pub(super) fn picked(pick: Pick, default: &ArrayRef, frame: Frame, places: &[Place], arguments: &mut Backlog) -> Result<ArrayRef> {
     let mut sources = vec![default.clone()];
     let (mut picks, mut source_rows) = (Vec::with_capacity(places.len()), 0..0);

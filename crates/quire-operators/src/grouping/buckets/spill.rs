@@ -34,7 +34,7 @@ impl Spill {
         (self.writer)(Some(states)).map(drop)
     }
 
-    /// The final groups.
+    /// Merges the spilled states with DataFusion's final aggregation, and streams the final groups.
     pub(super) fn merged(mut self, step: &Aggregation) -> Result<SendableRecordBatchStream> {
         let aggregate = &step.definition;
         let Some(file) = (self.writer)(None)? else { return Ok(Box::pin(EmptyRecordBatchStream::new(aggregate.schema()))) };
