@@ -1,5 +1,5 @@
-//! Checks of the library's calls before the library sees them. It allocates by their numbers, and would run any plan, also one that reads
-//! or writes this node's files.
+//! Validates incoming calls before `datafusion-distributed` sees them. The library allocates by the numbers in a call, and would run any
+//! plan, including one that reads or writes this node's files.
 
 use datafusion_distributed::TaskKey;
 use datafusion_proto::protobuf::partitioning::PartitionMethod;
@@ -14,15 +14,15 @@ use tonic::Status;
 use tonic::body::Body;
 use uuid::Uuid;
 
-/// A task's plan, most of which is the deleted rows of its tables.
+/// The size limit of a message with a task's plan, most of which is the deleted rows of its tables.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 256 << 20;
-/// The largest `quire.target_partitions`, and the most nodes of a query.
+/// The largest allowed `quire.target_partitions`.
 pub(crate) const PARTITIONS_MAX: usize = 1024;
 pub(crate) const NODES_MAX: usize = 256;
-/// Before a message of gRPC: a flag and its length.
+/// The size of a gRPC message header: a flag and the length.
 const HEAD_BYTES: usize = 5;
 
-/// The parts of the library's messages that are checked.
+/// The fields of the library's coordinator message that are validated.
 #[derive(Clone, PartialEq, Message)]
 struct FromCoordinator {
     #[prost(message, optional, tag = "1")]
@@ -75,8 +75,8 @@ struct Shuffle {
     partitioning: Bytes,
 }
 
-/// The same request, if its first message is a task that [our codec](crate::codec) decodes, or a call for rows within the limits.
-/// The key is that of the task which the request brings.
+/// Validates a request's first message and returns the request intact, with the key of the task that it carries, if any. The message must
+/// be a task that [our codec](crate::codec) decodes, or a call for rows within the limits.
 pub(crate) async fn checked(request: Request<Body>, brings_task: bool) -> Result<(Request<Body>, Option<TaskKey>), Status> {
     let malformed = || Status::invalid_argument("a malformed call of a task");
     let (head, mut body) = request.into_parts();
@@ -124,7 +124,7 @@ fn hash_partitions(partitioning: &Partitioning) -> Option<u64> {
     }
 }
 
-/// Whether an operator of a task may have so many partitions.
+/// Whether `count` is an allowed number of partitions for an operator of a task.
 pub(crate) fn is_partition_count(count: u64) -> bool {
     (1..=(PARTITIONS_MAX * NODES_MAX) as u64).contains(&count)
 }

@@ -1,4 +1,4 @@
-//! Calls to the tasks of a query: in the process for this node's, and to the peer port for another node's.
+//! Channels to the tasks of a query: in-process for this node's tasks, and through the peer port for another node's.
 
 use std::sync::Weak;
 use std::sync::atomic::Ordering;
@@ -32,16 +32,16 @@ pub(crate) const VERSION_HEADER: &str = "quire-version";
 pub(crate) const QUERY_HEADER: &str = "quire-query";
 pub(crate) const SETTINGS_HEADER: &str = "quire-settings";
 
-/// All that a node needs to call another, which may have joined too recently to be in its list. It is secret, like the token in it.
+/// Builds the URL by which a node can be called, even by a node that does not list it yet. The URL contains the node's token and is secret.
 pub(crate) fn url_of(peer: &Peer) -> Result<Url> {
     let url = Url::parse(&format!("quire://{}@{}/{}", peer.token, peer.address, peer.id));
     url.map_err(|error| internal_datafusion_err!("the address {} of a node is wrong: {error}", peer.address))
 }
 
-/// Finds the channel to a node.
+/// Resolves a node's URL to a channel for a query's tasks.
 pub(crate) struct Channels {
     pub(crate) work: Weak<Work>,
-    /// Set for the calls that start tasks.
+    /// The query's progress tracker, set only on the coordinator, which starts tasks.
     pub(crate) coordinator: Option<Arc<Progress>>,
 }
 
@@ -71,7 +71,7 @@ impl Channel {
         self.work.upgrade().ok_or_else(|| internal_datafusion_err!("the query is over"))
     }
 
-    /// A client of the other node, and the headers of a call about a task.
+    /// Returns a client for the remote node, and the headers for a call about `task`.
     fn remote(&self, work: &Work, task: TaskKey) -> Result<(Box<dyn WorkerChannel>, HeaderMap)> {
         let channel = work.node.peers.task_channel(self.node, &self.address).map_err(DataFusionError::Execution)?;
         let query = format!("{:x}", task.query_id.as_u128());
@@ -88,7 +88,7 @@ impl Channel {
         messages: BoxStream<'static, CoordinatorToWorkerMsg>,
         context: &Arc<TaskContext>,
     ) -> Result<Messages> {
-        // Our tasks have no feeds of work, so no message need wake them to say that the feeds have ended.
+        // Our tasks have no work feeds, so they need not be woken by the message that the feeds have ended.
         let messages = messages.filter(|message| std::future::ready(!matches!(message, CoordinatorToWorkerMsg::WorkUnitEos))).boxed();
         let work = self.work()?;
         if self.node == work.node.own.id {
@@ -108,7 +108,7 @@ impl Channel {
 
 #[async_trait]
 impl WorkerChannel for Channel {
-    /// The library would look at this call's errors only after the last row. They go to the coordinator instead, at once.
+    /// Starts a task on the node. Errors go to the coordinator at once, because the library would check them only after the last row.
     async fn coordinator_channel(
         &mut self,
         _: HeaderMap,
@@ -152,7 +152,7 @@ impl WorkerChannel for Channel {
         let failed = move |error: DataFusionError| DataFusionError::from(Failure::of_call(node, &error));
         let (mut client, headers) = self.remote(&work, request.task_key).map_err(failed)?;
         let ExecuteTaskRequest { task_key, target_partition_start: start, target_partition_end: end, producer_head } = request;
-        // Operators of the coordinator, a merge for instance, may wait for one partition while another fills the buffer of their common call.
+        // The coordinator's operators, such as a merge, may wait for one partition while another fills the buffer of a shared call.
         let reads_all = matches!(producer_head, ProducerHead::BroadcastExec { .. })
             || DistributedTaskContext::from_ctx(context).task_count > 1
             || work.coalesced.contains(&task_key.stage_id);

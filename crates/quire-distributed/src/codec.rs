@@ -1,7 +1,7 @@
-//! A task's plan as bytes.
+//! Serialization of a task's plan.
 //!
-//! The library's own encoding names a function by its name alone, and drops the metadata of fields, in which our SQL types are. So the
-//! library is given one opaque operator, [`TaskExec`], and this codec encodes the plan within it.
+//! The library's own encoding identifies a function by its name alone, and drops field metadata, which holds our SQL types. So the library
+//! is given one opaque operator, [`TaskExec`], and this codec encodes the plan within it.
 
 use std::fmt;
 
@@ -32,7 +32,7 @@ use crate::semi_joins::{AgreedExec, NumberedExec, PartialJoinExec};
 use crate::task::TaskExec;
 use crate::{Arc, Expr, Node, Plan};
 
-/// The first byte of an operator that DataFusion does not know.
+/// The tag byte of an encoded task. Each operator that DataFusion does not know starts with such a tag.
 const TASK: u8 = 0;
 const OF_LIBRARY: u8 = 1;
 const MARKER: u8 = 2;
@@ -40,17 +40,17 @@ const SCAN: u8 = 3;
 const NUMBERED: u8 = 4;
 const AGREED: u8 = 5;
 
-/// An expression whose field has metadata. Its inputs are a call's arguments, or the literal or cast without that metadata.
+/// The encoding of an expression whose field has metadata. Its inputs are a call's arguments, or the literal or cast without that metadata.
 #[derive(Clone, PartialEq, prost::Message)]
 struct TypedExpr {
     #[prost(message, optional, tag = "1")]
     field: Option<protobuf::Field>,
-    /// Empty unless it is a call.
+    /// The function's name, or empty if the expression is not a call.
     #[prost(string, tag = "2")]
     function: String,
     #[prost(uint32, tag = "3")]
     ordinal: u32,
-    /// The call is of a [`Typed`] function with these arguments.
+    /// The argument fields of the call, if it is of a [`Typed`] function.
     #[prost(message, optional, tag = "4")]
     pinned: Option<protobuf::Schema>,
 }
@@ -183,7 +183,7 @@ impl PhysicalProtoConverterExtension for Codec {
     }
 }
 
-/// The operators of the [allow-list](crate::portable), as their receiver sees them.
+/// Whether a received operator is on the [allow-list](crate::portable) of operators that may run remotely.
 fn is_listed(operator: &PhysicalPlanType) -> bool {
     use PhysicalPlanType as Operator;
     match operator {
@@ -205,7 +205,7 @@ fn typed(field: &Field, expr: TypedExpr, inputs: Vec<PhysicalExprNode>) -> Resul
     Ok(PhysicalExprNode { expr_id: None, expr_type: Some(ExprType::Extension(extension)) })
 }
 
-/// A plan is encoded when it starts, which is after its scalar subqueries have ended.
+/// Returns the value of a scalar subquery. A plan is encoded when it starts, which is after its scalar subqueries have finished.
 fn value_of(subquery: &Expr) -> Result<ScalarValue> {
     match subquery.evaluate(&RecordBatch::new_empty(Arc::new(Schema::empty())))? {
         ColumnarValue::Scalar(value) => Ok(value),

@@ -1,4 +1,4 @@
-//! A distributed query as an operator of its coordinator: it starts the tasks, and runs the plan for one node if they fail early.
+//! The coordinator's operator for a distributed query. It starts the tasks, and falls back to the single-node plan if they fail early.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -27,32 +27,32 @@ use crate::task::Report;
 use crate::work::{Lease, Work, library_config};
 use crate::{Arc, Expr, Node, Plan};
 
-/// The plan for one node that a distributed plan was made beside; any other plan itself.
+/// Returns the single-node fallback of a distributed plan, or the plan itself if it is not distributed.
 pub fn local_plan(plan: &Plan) -> &Plan {
     plan.downcast_ref::<CoordinatorExec>().map_or(plan, |coordinator| &coordinator.0.local)
 }
 
-/// A plan in stages.
+/// A distributed query: its staged plan, its nodes, and its single-node fallback.
 pub(crate) struct Query {
     pub(crate) node: Arc<Node>,
-    /// The coordinator first. A stage's tasks are in this order.
+    /// The nodes that run the query, the coordinator first. A stage's tasks are in this order.
     pub(crate) team: Vec<Peer>,
     pub(crate) stages: Plan,
-    /// The library's ids of the query and of its scalar subqueries.
+    /// The ids under which the library knows the query and its scalar subqueries.
     pub(crate) ids: Vec<u128>,
-    /// The stages whose reader takes rows of all partitions as they come.
+    /// The numbers of the stages whose consumer takes rows from all partitions as they arrive.
     pub(crate) coalesced: Vec<usize>,
     pub(crate) local: Plan,
     pub(crate) progress: Arc<Progress>,
 }
 
-/// What the coordinator hears of its tasks.
+/// The reports and failures that a query's coordinator has received from its tasks.
 #[derive(Default)]
 pub(crate) struct Progress {
-    /// By stage and task.
+    /// The tasks' reports, by stage and task number.
     pub(crate) reports: Mutex<HashMap<(usize, usize), Report>>,
     pub(crate) has_run_locally: AtomicBool,
-    /// The number of the stage that gives the query's rows, and whether it has given all.
+    /// The number of the stage that returns the query's rows.
     pub(crate) last_stage: usize,
     pub(crate) is_complete: AtomicBool,
     failure: OnceLock<Failure>,
@@ -68,7 +68,7 @@ impl Progress {
         self.reports.lock().insert((task.stage_id, task.task_number), report);
     }
 
-    /// A node that is lost after the last row costs only its figures.
+    /// Records a task's failure, unless the query has returned its last row. A node lost after that costs only its metrics.
     pub(crate) fn note_failure(&self, failure: Failure) {
         if !self.is_complete.load(Ordering::Acquire) {
             self.failure.get_or_init(|| failure);
@@ -82,12 +82,12 @@ impl Progress {
     }
 }
 
-/// One execution.
+/// The state of one execution of a distributed query.
 struct Run {
     query: Arc<Query>,
     context: Arc<TaskContext>,
     rows: SendableRecordBatchStream,
-    /// `None` once the plan for one node runs.
+    /// The lease that keeps the query's tasks running, or `None` once the single-node plan has taken over.
     lease: Option<Lease>,
     has_given_rows: bool,
 }
@@ -133,7 +133,7 @@ impl Run {
                 tracing::info!(node = name(*refusing), reason, "a compute node has refused a task");
                 Some("refused")
             }
-            // The plan for one node can wait for memory, and has joins that spill to fall back on.
+            // The single-node plan can wait for memory, and can fall back on joins that spill.
             Failure::Sql { code, .. } => (code == sqlstate::OUT_OF_MEMORY).then_some("memory"),
         };
         let Some(cause) = cause.filter(|_| !self.has_given_rows) else { return Err(sql_error(failure.into_sql(name))) };
@@ -145,7 +145,7 @@ impl Run {
     }
 }
 
-/// The nodes of a team, in the order of their tasks.
+/// The URLs of a query's nodes, in the order of their tasks.
 struct Routes(Vec<Url>);
 
 impl RouteTasksHandler for Routes {
@@ -154,7 +154,8 @@ impl RouteTasksHandler for Routes {
     }
 }
 
-/// The operator. It has one partition, and shows no inputs: see [`shown_plan`](crate::shown_plan).
+/// The operator that runs a distributed query on its coordinator. It has one partition and exposes no inputs: see
+/// [`shown_plan`](crate::shown_plan).
 pub(crate) struct CoordinatorExec(pub(crate) Arc<Query>);
 
 impl fmt::Debug for CoordinatorExec {

@@ -1,4 +1,5 @@
-//! A plan is cut into stages. The library finds the places; this file says which operators may run on all nodes, and divides the scans.
+//! Cuts a plan into stages. The library finds the boundaries; this file decides which operators may run on all nodes, and divides the
+//! scans.
 
 use std::fmt;
 use std::sync::OnceLock;
@@ -36,20 +37,22 @@ use crate::semi_joins::{PartialJoinExec, with_partial_joins};
 use crate::work::library_config;
 use crate::{Arc, Expr, Node, Plan, expected_rows, owners};
 
-/// So few groups are merged on the coordinator, which saves a stage.
+/// The most estimated groups that are merged on the coordinator, which saves a stage.
 const FEW_GROUPS: usize = 1024;
 
-/// What came of cutting a plan.
+/// The result of cutting a plan into distributed stages.
 pub enum Cut {
-    /// An operator that runs it on the team.
+    /// The plan is distributed, and this operator runs it on the query's nodes.
     Distributed(Plan),
-    /// No stage would have more than one task. The first operator or function that runs only on the coordinator, if that is the cause.
+    /// The plan stays on one node, because no stage would have more than one task. Holds the first operator or function that cannot run
+    /// remotely, if that is the cause.
     Local(Option<String>),
 }
 
 impl Node {
-    /// Cuts a plan that has at least two partitions and has not passed the rules for one run. `local` is the same query for this node alone. A
-    /// scan of fewer than `rows_min` rows is no reason for a stage to use the whole team.
+    /// Cuts a plan into stages for the nodes in `team`. The plan must have at least two partitions and not yet have passed the
+    /// per-execution rules. `local` is the same query for this node alone. A scan of fewer than `rows_min` rows does not make its stage use
+    /// all nodes.
     pub async fn cut(self: &Arc<Self>, plan: Plan, local: Plan, team: Vec<Peer>, rows_min: u64, config: &SessionConfig) -> Result<Cut> {
         // DataFusion encodes limits in 32 bits, and the library copies them into the stages below.
         let limit = |operator: &Plan| {
@@ -88,15 +91,15 @@ impl Node {
 struct Cutter<'a> {
     node: &'a Node,
     config: SessionConfig,
-    /// How many stages have a number.
+    /// The number of stages numbered so far.
     stages: usize,
-    /// Of the plans that use other nodes.
+    /// The ids of the query's plans that use other nodes.
     ids: Vec<u128>,
     coalesced: Vec<usize>,
 }
 
 impl Cutter<'_> {
-    /// Each scalar subquery is a query of its own. They run first, and their values travel as constants.
+    /// Cuts a plan and each of its scalar subqueries as separate queries. The subqueries run first, and their values are sent as constants.
     fn with_subqueries(&mut self, plan: Plan) -> BoxFuture<'_, Result<Plan>> {
         async move {
             let mut waiting = vec![];
@@ -116,7 +119,8 @@ impl Cutter<'_> {
         .boxed()
     }
 
-    /// The last stage is a task, too, so that all operators pass the rules for one run in the same way.
+    /// Cuts one plan into numbered stages. The last stage is a task too, so that all operators pass the per-execution rules in the same
+    /// way.
     async fn staged(&mut self, plan: Plan) -> Result<Plan> {
         let plan = with_partial_joins(with_pins(&plan, true)?)?;
         let plan = if plan.output_partitioning().partition_count() > 1 { Arc::new(CoalescePartitionsExec::new(plan)) } else { plan };
@@ -140,7 +144,7 @@ impl Cutter<'_> {
     }
 }
 
-/// The plan without the operators that wait for scalar subqueries. They are added to `waiting`, from the top down.
+/// Removes the operators that wait for scalar subqueries from a plan, and appends them to `waiting` from the top down.
 fn without_subqueries(plan: &Plan, waiting: &mut Vec<Plan>) -> Result<Plan> {
     if let Some(operator) = plan.downcast_ref::<ScalarSubqueryExec>() {
         waiting.push(plan.clone());
@@ -150,7 +154,8 @@ fn without_subqueries(plan: &Plan, waiting: &mut Vec<Plan>) -> Result<Plan> {
     replace_children_if_necessary(plan.clone(), inputs)
 }
 
-/// The rows of UNION ALL come query by query, which only one node can see to. `is_ordered` says that the order of the plan's rows shows.
+/// Pins each UNION ALL whose row order is visible to the coordinator, since only a single node returns its branches in order. `is_ordered`
+/// says whether the order of the plan's rows is visible.
 fn with_pins(plan: &Plan, is_ordered: bool) -> Result<Plan> {
     let inputs = plan.children();
     let streams = inputs.len() == 1 && !(plan.is::<AggregateExec>() || plan.is::<SortExec>() || plan.is::<RepartitionExec>());
@@ -162,18 +167,19 @@ fn with_pins(plan: &Plan, is_ordered: bool) -> Result<Plan> {
     Ok(if is_ordered && plan.is::<UnionExec>() { Arc::new(OrderedUnionExec { input }) } else { input })
 }
 
-/// The input of an operator that was only needed for the cut. Within a stage a broadcast has one reader, and would keep all its rows in vain.
+/// Returns the plan behind an operator that was needed only for cutting stages. Within a stage a broadcast has one reader, and would buffer
+/// its rows in vain.
 pub(crate) fn stands_for(operator: &Plan) -> Option<&Plan> {
     let is_passed = operator.is::<OrderedUnionExec>() || operator.is::<BroadcastExec>();
     operator.downcast_ref::<PartialJoinExec>().map(|partial| &partial.0).or_else(|| is_passed.then(|| operator.children()[0]))
 }
 
-/// A stage's plan without such operators.
+/// Removes from a stage's plan the operators that were needed only for cutting stages.
 pub(crate) fn as_it_runs(plan: Plan) -> Result<Plan> {
     Ok(plan.transform_up(|operator| Ok(stands_for(&operator).cloned().map_or(Transformed::no(operator), Transformed::yes)))?.data)
 }
 
-/// Keeps its stage on the coordinator, like every operator that is not on the allow-list.
+/// A pass-through operator above an ordered UNION ALL. It is not on the allow-list, so its stage stays on the coordinator.
 #[derive(Debug)]
 struct OrderedUnionExec {
     input: Plan,
@@ -209,7 +215,7 @@ impl ExecutionPlan for OrderedUnionExec {
     }
 }
 
-/// The library cuts only what a planner hands it.
+/// A query planner that returns a prebuilt physical plan, because the library cuts only plans that come from a planner.
 #[derive(Debug)]
 struct Given(Plan);
 
@@ -220,7 +226,7 @@ impl QueryPlanner for Given {
     }
 }
 
-/// Tells the library how many tasks an operator may have, and what each reads.
+/// The handler that tells the library how many tasks an operator may have, and which row groups each reads.
 #[derive(Clone)]
 struct Tasks {
     node: Arc<Node>,

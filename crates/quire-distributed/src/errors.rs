@@ -1,4 +1,4 @@
-//! Errors on their way from a task to the coordinator. The library keeps only an error's text, so the text is JSON.
+//! Errors on their way from a task to the coordinator. The library keeps only an error's text, so the error is encoded in it as JSON.
 
 use datafusion::common::DataFusionError;
 use quire_error::{SqlError, sqlstate};
@@ -7,25 +7,25 @@ use serde::{Deserialize, Serialize};
 
 const MARK: &str = "quire:";
 
-/// Why a task has failed.
+/// The reason why a task of a distributed query failed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Failure {
-    /// For a reason that the query would have met on one node, too.
+    /// An SQL error that the query would also have raised on a single node.
     Sql { code: String, message: String, detail: Option<String>, hint: Option<String>, context: Option<String> },
-    /// A node did not answer, or takes no tasks.
+    /// A node did not answer, or does not accept tasks.
     Lost { node: u64, reason: String },
-    /// A node could not make sense of its task.
+    /// A node rejected its task, for example because it could not decode it.
     Refused { node: u64, reason: String },
 }
 
 impl Failure {
-    /// The failure that an error carries.
+    /// Decodes the task failure that an error carries, if any.
     pub(crate) fn of(error: &DataFusionError) -> Option<Failure> {
         let DataFusionError::Execution(text) = error.find_root() else { return None };
         serde_json::from_str(text.strip_prefix(MARK)?).ok()
     }
 
-    /// The error of a call to a node.
+    /// Classifies the error of a call to a node as a task failure.
     pub(crate) fn of_call(node: u64, error: &DataFusionError) -> Failure {
         Failure::of(error).unwrap_or_else(|| match error.find_root() {
             DataFusionError::ResourcesExhausted(reason) => {
@@ -36,7 +36,7 @@ impl Failure {
         })
     }
 
-    /// As the client is told it. `name` gives a node's.
+    /// Converts a task failure to the SQL error for the client. `name` returns a node's name from its id.
     pub(crate) fn into_sql(self, name: impl Fn(u64) -> String) -> SqlError {
         match self {
             Failure::Sql { code, message, detail, hint, context } => {

@@ -1,12 +1,12 @@
-//! One query on several compute nodes, by `datafusion-distributed`.
+//! Distributed queries: one query on several compute nodes, using `datafusion-distributed` ("the library").
 //!
-//! The session's node is the query's coordinator. It cuts a plan into stages at the places where rows change partitions ([`Node::cut`]). A
-//! stage has one task, on the coordinator, or one task on each node of the team. A task on the coordinator is never encoded: so the
-//! coordinator reads the rows that are in no segment, and runs each operator that cannot travel. Each node applies the optimizer's last rules
-//! to its own tasks.
+//! The session's node is the query's coordinator. It cuts a plan into stages where rows change partitions ([`Node::cut`]). A stage has
+//! either one task, on the coordinator, or one task on each node of the team. A task on the coordinator is never serialized, so the
+//! coordinator reads the rows that are in no segment, and runs each operator that cannot be sent. Each node applies the optimizer's last
+//! rules to its own tasks.
 //!
-//! The crate knows no SQL and no table: a [`Host`] divides and encodes scans. It never repeats a task. When a node is lost before the first
-//! row, the plan for one node runs instead.
+//! The crate knows neither SQL nor tables: a [`Host`] divides and encodes scans. It never retries a task. If a node is lost before the
+//! first row, the single-node plan runs instead.
 #![forbid(unsafe_code)]
 
 use std::sync::Arc;
@@ -56,7 +56,7 @@ pub use shown::{StageExec, TaskFigures, shown_plan};
 type Plan = Arc<dyn datafusion::physical_plan::ExecutionPlan>;
 type Expr = Arc<dyn datafusion::physical_expr::PhysicalExpr>;
 
-/// The planner's estimate of an operator's rows.
+/// Returns the planner's estimate of an operator's row count.
 fn expected_rows(plan: &Plan) -> Option<usize> {
     StatisticsContext::new().compute(plan.as_ref(), &StatisticsArgs::new()).ok()?.num_rows.get_value().copied()
 }

@@ -1,4 +1,4 @@
-//! A compute node as one of several that run a query.
+//! A compute node's state for running distributed queries.
 
 use std::collections::HashMap;
 use std::sync::Weak;
@@ -17,22 +17,22 @@ use crate::portable::Registry;
 use crate::work::Work;
 use crate::{Arc, Host};
 
-/// A node that has failed a query gets no tasks for so long. By then the list of nodes has dropped a node that is dead.
+/// How long a node that failed a query gets no tasks. By then a dead node has been dropped from the node list.
 const AVOIDED_FOR: Duration = Duration::from_secs(10);
 
-/// What all queries of a node share.
+/// The state that all distributed queries on a compute node share.
 pub struct Node {
     pub(crate) host: Box<dyn Host>,
     pub(crate) peers: Arc<Peers>,
-    /// This node, as it was at its start.
+    /// This node's entry in the node list, as of its start.
     pub(crate) own: Peer,
-    /// What another node must have in common with this one to give it tasks.
+    /// The version and function fingerprint that another node must share to exchange tasks with this one.
     pub(crate) version: String,
     pub(crate) runtime: Arc<RuntimeEnv>,
     pub(crate) functions: Registry,
-    /// By the ids of queries.
+    /// The running tasks of each query on this node, by query id.
     pub(crate) works: Mutex<HashMap<u128, Weak<Work>>>,
-    /// How many queries of other nodes have tasks here.
+    /// The number of open calls by which other coordinators run tasks on this node.
     pub(crate) guests: watch::Sender<usize>,
     pub(crate) stopped: Shutdown,
     known: watch::Receiver<Arc<[Peer]>>,
@@ -40,7 +40,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Tasks count their memory in the pool of `runtime`.
+    /// Creates a node's state for distributed queries. Tasks account for their memory in the pool of `runtime`.
     pub fn new(host: impl Host, peers: Arc<Peers>, runtime: Arc<RuntimeEnv>, functions: &Functions) -> Arc<Node> {
         let functions = Registry::new(functions);
         Arc::new(Node {
@@ -58,12 +58,12 @@ impl Node {
         })
     }
 
-    /// Whether the group has another node that could take tasks. Every query asks.
+    /// Whether the compute group has another node that could take tasks. It is called for every query.
     pub fn has_team(&self) -> bool {
         self.known.borrow().iter().any(|peer| self.is_mate(peer))
     }
 
-    /// The nodes that a query may use now, this one first.
+    /// Returns the nodes that a distributed query may use now, this one first.
     pub fn team(&self) -> Vec<Peer> {
         let mut avoided = self.avoided.lock();
         avoided.retain(|_, since| clock::since(*since) < AVOIDED_FOR);
@@ -72,7 +72,7 @@ impl Node {
         std::iter::once(self.peers.own()).chain(others.cloned()).take(NODES_MAX).collect()
     }
 
-    /// Proxies have no group.
+    /// Whether `peer` is another node of this group and version that is not draining. Proxies have no group.
     fn is_mate(&self, peer: &Peer) -> bool {
         let own = &self.own;
         peer.id != own.id && !peer.is_draining && !own.group.is_empty() && peer.group == own.group && peer.version == own.version
@@ -82,12 +82,13 @@ impl Node {
         self.avoided.lock().insert(peer, clock::now());
     }
 
-    /// Completes when no query of another node has a task here.
+    /// Waits until no query of another node has a task on this node.
     pub async fn has_no_guests(&self) {
         self.guests.subscribe().wait_for(|guests| *guests == 0).await.expect("the sender is a part of the node");
     }
 
-    /// Fails the tasks that are left. It must come before the node's threads end: the rows of a task whose thread has ended would look complete.
+    /// Fails the remaining tasks. It must be called before the node's threads end, or the output of an interrupted task would look
+    /// complete.
     pub fn stop(&self) {
         self.stopped.trigger();
     }

@@ -1,7 +1,7 @@
-//! Which node reads which row group: rendezvous hashing, with a bound on each node's rows.
+//! Assigns row groups to nodes by rendezvous hashing, with a bound on each node's rows.
 //!
-//! The same nodes get the same row groups from any coordinator, so their caches add up, and a node that joins or leaves moves little more than
-//! its own share.
+//! The same nodes get the same row groups from any coordinator, so their caches add up, and a node that joins or leaves moves little more
+//! than its own share.
 
 use std::cmp::Reverse;
 
@@ -9,10 +9,10 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::RowGroup;
 
-/// No node gets more than so many percent of the mean, while another has room: a stage takes as long as its slowest task.
+/// The most rows that a node is assigned while another has room, in percent of the mean. A stage takes as long as its slowest task.
 const LOAD_PERCENT_MAX: u64 = 102;
 
-/// The row groups of each node, in the order of their names as given.
+/// Assigns row groups to the named nodes, and returns each node's share in the order of `names`.
 pub(crate) fn shares(row_groups: &[RowGroup], names: &[String]) -> Vec<Vec<RowGroup>> {
     let seeds: Vec<u64> = names.iter().map(|name| xxh3_64(name.as_bytes())).collect();
     let all: u64 = row_groups.iter().map(|group| u64::from(group.rows)).sum();

@@ -19,10 +19,10 @@ use crate::channels::{QUERY_HEADER, TOKEN_HEADER, VERSION_HEADER};
 use crate::work::Work;
 use crate::{Arc, Node, waiting_tasks};
 
-/// The call that brings a task, and stays open while the query runs.
+/// The gRPC path of the call that delivers a task and stays open while the query runs.
 const COORDINATOR_CALL: &str = "/worker.WorkerService/CoordinatorChannel";
 
-/// The service.
+/// The gRPC service on the peer port that accepts tasks from other nodes and streams their rows.
 #[derive(Clone)]
 pub struct TaskPort(pub Arc<Node>);
 
@@ -60,7 +60,8 @@ impl TaskPort {
     }
 }
 
-/// The library answers on the threads that work. Its answer fails, and never just ends, once the query is over or the node stops.
+/// Passes a validated request to the library on the statement threads. Once the query is over or the node stops, the response fails instead
+/// of just ending.
 async fn answer(work: Arc<Work>, request: Request<Body>) -> Result<Response<Body>, Infallible> {
     let lease = (request.uri().path() == COORDINATOR_CALL).then(|| work.lease(true));
     let (request, task) = match checked(request, lease.is_some()).await {

@@ -1,4 +1,4 @@
-//! The allow-list: which operators, expressions and functions mean the same on another node.
+//! The allow-list of operators, expressions and functions that mean the same on another node.
 //!
 //! Another node has this program's functions and the session's [settings](crate::settings). It has neither the session nor its catalog.
 
@@ -34,10 +34,11 @@ use quire_types::SqlType;
 use crate::semi_joins::{AgreedExec, NumberedExec, PartialJoinExec};
 use crate::{Arc, Expr, Plan};
 
-/// Protobuf decodes a hundred levels of messages, and each operator and each level of an expression takes two.
+/// The deepest expression that may be sent to another node. Protobuf decodes a hundred levels of messages, and each operator and expression
+/// level takes two.
 const EXPRESSION_DEPTH_MAX: usize = 24;
 
-/// The functions that every node has. One travels as its name and its ordinal among those of that name.
+/// The functions that every node has. A function is sent as its name and its ordinal among the functions of that name.
 pub(crate) struct Registry {
     scalar: HashMap<String, Vec<Arc<ScalarUDF>>>,
     aggregate: HashMap<String, Vec<Arc<AggregateUDF>>>,
@@ -62,7 +63,7 @@ impl Registry {
         registry
     }
 
-    /// Differs between two builds that would take an ordinal for different functions.
+    /// Returns a hash of the registry, which differs between two builds that would map an ordinal to different functions.
     pub(crate) fn fingerprint(&self) -> u64 {
         let scalar = self.scalar.iter().map(|(name, all)| (name, all.len()));
         let all = scalar.chain(self.aggregate.iter().map(|(name, all)| (name, all.len())));
@@ -86,7 +87,8 @@ impl Registry {
         self.aggregate.get(name)?.get(ordinal).cloned()
     }
 
-    /// What keeps an operator on the coordinator, in words. `scanned` is the schema of its table if it is a scan.
+    /// Describes what keeps an operator from running on another node, if anything. `scanned` is the table's schema if the operator is a
+    /// scan.
     pub(crate) fn obstacle(&self, plan: &Plan, scanned: Option<&Schema>) -> Result<Option<String>> {
         if scanned.is_none() && !is_listed(plan.as_ref()) {
             return Ok(Some(format!("the operator {}", plan.name().trim_end_matches("Exec"))));
@@ -119,7 +121,8 @@ impl Registry {
         Ok(found)
     }
 
-    /// `of_catalog` names the columns that no function may get.
+    /// Describes what keeps an expression from running on another node, if anything. `of_catalog` names the columns that no function may
+    /// take as an argument.
     fn obstacle_in(&self, expr: &Expr, of_catalog: &HashSet<&str>, is_argument: bool) -> Option<String> {
         let call = expr.downcast_ref::<ScalarFunctionExpr>();
         if let Some(call) = call.filter(|call| self.scalar_ordinal(call.fun()).is_none()) {
@@ -163,7 +166,8 @@ fn is_listed(plan: &dyn ExecutionPlan) -> bool {
         || Marker::of(plan).is_some()
 }
 
-/// Whether a column has metadata that does not follow from its expression, from which alone another node makes the column.
+/// Whether a projection has a column whose type metadata does not follow from its expression. Another node rebuilds the column from the
+/// expression alone.
 fn has_own_types(projection: &ProjectionExec) -> bool {
     let (input, output) = (projection.input().schema(), projection.schema());
     let mut columns = projection.expr().iter().zip(output.fields());
@@ -176,7 +180,8 @@ fn is_deeper_than(expr: &Expr, depth: usize) -> bool {
     depth.checked_sub(1).is_none_or(|below| expr.children().into_iter().any(|part| is_deeper_than(part, below)))
 }
 
-/// A shuffle keeps no order, and the library encodes its keys without our functions.
+/// Whether the operator is a hash exchange of sorted rows or on computed keys. A shuffle keeps no order, and the library encodes its keys
+/// without our functions.
 fn is_special_exchange(plan: &Plan) -> bool {
     match plan.downcast_ref::<RepartitionExec>().map(RepartitionExec::partitioning) {
         Some(Partitioning::Hash(keys, _)) => plan.output_ordering().is_some() || !keys.iter().all(|key| key.is::<Column>()),
@@ -201,7 +206,7 @@ fn is_listed_expression(expr: &Expr) -> bool {
         || expr.is::<DynamicFilterPhysicalExpr>()
 }
 
-/// Whether functions may ask the catalog about values of the field.
+/// Whether functions may need the catalog to process values of the field.
 fn needs_catalog(field: &Field) -> bool {
     let is_of_catalog =
         |ty: SqlType| ty.of_user().is_some() || matches!(ty.element().unwrap_or(ty), SqlType::Composite(_) | SqlType::Reg(_));

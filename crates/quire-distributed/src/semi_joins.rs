@@ -1,8 +1,8 @@
-//! Semi and anti joins that give rows of their small side, without a shuffle of their large side.
+//! Distributed semi and anti joins that return rows of their small side, without shuffling their large side.
 //!
-//! The library would shuffle both sides, because whether a row has a match is known only over all nodes. Here the small side is numbered
-//! and broadcast, each task joins it with its own share of the large side, and the tasks' results meet by those numbers: a row of a semi join
-//! needs one task to give it, a row of an anti join needs all.
+//! The library would shuffle both sides, because whether a row has a match is known only across all nodes. Here the small side is numbered
+//! and broadcast, each task joins it with its own share of the large side, and the results are combined by row number. A semi join keeps a
+//! row that any task returns, and an anti join one that all tasks return.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -34,9 +34,9 @@ use serde::{Deserialize, Serialize};
 use crate::{Arc, Expr, Plan, expected_rows};
 
 const NUMBER: &str = "quire_row_number";
-/// A row's number begins with its task's.
+/// The bit position of the task's index within a row's number.
 const TASK_SHIFT: u32 = 48;
-/// Each task builds the whole small side, which pays only if the other side is so many times as large.
+/// The least ratio of a semi join's large side to its small side for a broadcast to pay off, since each task builds the whole small side.
 const LARGER_TIMES: usize = 4;
 
 pub(crate) fn with_partial_joins(plan: Plan) -> Result<Plan> {
@@ -80,13 +80,13 @@ fn in_two_steps(join: &HashJoinExec) -> Result<Plan> {
     Ok(Arc::new(AgreedExec::new(votes, Agreement { needs_all: *join.join_type() == JoinType::LeftAnti, projection })?))
 }
 
-/// Properties that say no more than how many partitions there are.
+/// Builds plan properties that declare only the input's number of partitions.
 fn plain_properties(schema: SchemaRef, input: &Plan) -> Arc<PlanProperties> {
     let partitions = Partitioning::UnknownPartitioning(input.output_partitioning().partition_count());
     Arc::new(PlanProperties::new(EquivalenceProperties::new(schema), partitions, input.pipeline_behavior(), input.boundedness()))
 }
 
-/// Adds a last column that tells each row from all others of its stage.
+/// An operator that appends a column with a row number that is unique within its stage.
 #[derive(Debug)]
 pub(crate) struct NumberedExec {
     input: Plan,
@@ -140,7 +140,7 @@ impl ExecutionPlan for NumberedExec {
     }
 }
 
-/// A join that the library is not to know as one. Tasks run the join itself.
+/// A wrapper that hides a join from the library's stage planner. Tasks run the wrapped join itself.
 #[derive(Debug)]
 pub(crate) struct PartialJoinExec(pub(crate) Plan);
 
@@ -176,14 +176,15 @@ impl ExecutionPlan for PartialJoinExec {
     }
 }
 
-/// When the tasks of a partial join agree on a row, and which of its columns are given.
+/// The rule for combining the tasks of a broadcast semi or anti join: whether any or all must return a row, and which columns are kept.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Agreement {
     needs_all: bool,
     projection: Vec<usize>,
 }
 
-/// Gives each numbered row once that enough tasks have given.
+/// An operator that combines the tasks of a broadcast semi or anti join: it returns each numbered row once, when enough tasks have returned
+/// it.
 #[derive(Debug)]
 pub(crate) struct AgreedExec {
     input: Plan,
@@ -203,7 +204,7 @@ impl AgreedExec {
     }
 }
 
-/// How many tasks run the join below: one, unless its rows come from another stage.
+/// Returns the number of tasks that run the join below `plan`: one, unless its rows come from another stage.
 fn voters(plan: &Plan) -> usize {
     match (plan.as_network_boundary(), &plan.children()[..]) {
         (Some(boundary), _) => boundary.input_stage().task_count(),

@@ -1,4 +1,4 @@
-//! What a task needs of its session's settings.
+//! The session settings that are sent with a task.
 
 use datafusion::common::{Result, internal_datafusion_err};
 use datafusion::config::{ConfigOptions, ExtensionOptions};
@@ -11,19 +11,19 @@ use serde::{Deserialize, Serialize};
 
 use crate::calls::PARTITIONS_MAX;
 
-/// The largest `quire.batch_rows`.
+/// The largest allowed `quire.batch_rows`.
 const BATCH_ROWS_MAX: usize = 8192;
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Settings {
     time_zone: Option<String>,
     style: Style,
-    /// When the transaction began: `'now'` and `'today'` are read by it.
+    /// The transaction's start time, from which `'now'` and `'today'` are parsed.
     began: Option<i64>,
     batch_rows: usize,
     partitions: usize,
     rules_off: Vec<String>,
-    /// `temp_file_limit` in bytes.
+    /// The session's `temp_file_limit`, in bytes.
     temp_file_limit: Option<u64>,
 }
 
@@ -44,7 +44,7 @@ impl Settings {
         HeaderValue::from_bytes(&text).map_err(|error| internal_datafusion_err!("settings cannot be sent: {error}"))
     }
 
-    /// Puts the settings into a task's options. Returns the limit of the query's spill files, if it has one.
+    /// Applies the settings in a request header to a task's options. Returns the size limit of the query's spill files, if it has one.
     pub(crate) fn apply(header: Option<&HeaderValue>, options: &mut ConfigOptions) -> Result<Option<u64>> {
         let settings = serde_json::from_slice(header.map_or(&[][..], HeaderValue::as_bytes));
         let Settings { time_zone, style, began, batch_rows, partitions, rules_off, temp_file_limit } =

@@ -1,4 +1,5 @@
-//! A distributed plan as EXPLAIN and profiles show it: its operators with the sums of all tasks, and each stage with the figures of each node.
+//! A distributed plan as EXPLAIN and profiles show it: operators with their metrics summed over all tasks, and stages with the metrics of
+//! each node.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -20,7 +21,7 @@ use crate::task::{OperatorReport, Report, kind};
 use crate::work::without_head;
 use crate::{Arc, Expr, Plan};
 
-/// The plan that has run or will run, to be looked at and not executed. A plan that is not distributed is itself.
+/// Returns a distributed plan with its stages and metrics, for display only. Any other plan is returned unchanged.
 pub fn shown_plan(plan: &Plan) -> Plan {
     let Some(CoordinatorExec(query)) = plan.downcast_ref() else { return plan.clone() };
     if query.progress.has_run_locally.load(Ordering::Relaxed) {
@@ -33,20 +34,20 @@ pub fn shown_plan(plan: &Plan) -> Plan {
     })
 }
 
-/// What one node did for a stage.
+/// The metrics of one node's task in a stage.
 #[derive(Clone, Debug, Serialize)]
 pub struct TaskFigures {
-    /// The node's name.
+    /// The name of the node that ran the task.
     pub node: String,
-    /// The rows that it gave.
+    /// The number of rows that the task returned.
     pub rows: u64,
-    /// The processor time of its operators.
+    /// The processor time of the task's operators, in milliseconds.
     pub ms: f64,
-    /// The bytes of those rows.
+    /// The size of the rows that the task returned.
     pub bytes: u64,
 }
 
-/// By kind, the reports of a stage's operators that have not been shown, the next one last; one list for each task.
+/// The operator reports of a stage that are not yet matched to an operator, by operator kind and then by task. The next report is last.
 type Unmatched<'a> = HashMap<&'a str, Vec<Vec<&'a OperatorReport>>>;
 
 struct Shown<'a> {
@@ -55,7 +56,8 @@ struct Shown<'a> {
 }
 
 impl<'a> Shown<'a> {
-    /// The rules for one run add and wrap operators, but those of one kind stay in their order.
+    /// Attaches the tasks' summed metrics to an operator and its inputs. The per-execution rules add and wrap operators, but those of one
+    /// kind keep their order.
     fn operator(&self, plan: &Plan, unmatched: &mut Unmatched<'a>) -> Result<Plan> {
         if let Some(inner) = stands_for(plan).or_else(|| plan.is::<DistributedExec>().then(|| plan.children()[0])) {
             return self.operator(inner, unmatched);
@@ -106,16 +108,16 @@ fn summed<'a>(reports: impl Iterator<Item = &'a OperatorReport>) -> MetricsSet {
     set.clone_inner()
 }
 
-/// A stage, with its operators as its input.
+/// A display-only operator for one stage of a distributed plan, with the stage's operators as its input.
 #[derive(Clone, Debug)]
 pub struct StageExec {
-    /// How its rows reach the next stage: `Gather`, `Broadcast` or `Shuffle`.
+    /// How the stage's rows reach the next stage: `Gather`, `Broadcast` or `Shuffle`.
     pub exchange: &'static str,
-    /// Stages that are read have lower numbers.
+    /// The stage's number, which is higher than those of the stages that it reads.
     pub number: usize,
-    /// The names of the nodes that run it.
+    /// The names of the nodes that run the stage.
     pub nodes: Vec<String>,
-    /// Empty before it has run.
+    /// The metrics of each of the stage's tasks. Empty before the stage has run.
     pub tasks: Vec<TaskFigures>,
     input: Plan,
     properties: Arc<PlanProperties>,
@@ -164,7 +166,7 @@ impl ExecutionPlan for StageExec {
     }
 }
 
-/// An operator with the metrics of its copies in all tasks. To whoever looks for a kind of operator, it is the operator itself.
+/// A display-only wrapper that gives an operator the metrics of its copies in all tasks. It downcasts to the wrapped operator.
 #[derive(Debug)]
 struct MeasuredExec {
     operator: Plan,

@@ -1,4 +1,5 @@
-//! The top of a task's operators: it hides them from the library, turns their errors into [`Failure`]s, and reports what they did.
+//! The root operator of a task. It hides the task's operators from the library, turns their errors into [`Failure`]s, and reports their
+//! metrics.
 
 use std::fmt;
 use std::panic::AssertUnwindSafe;
@@ -23,21 +24,21 @@ use serde::{Deserialize, Serialize};
 use crate::errors::Failure;
 use crate::{Arc, Expr, Node, Plan};
 
-/// The label of the one metric that a task has.
+/// The label of a task's only metric, whose value is the task's report.
 const REPORT: &str = "quire_report";
 
-/// What a task did.
+/// The metrics that a task reports to its coordinator.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Report {
     pub(crate) rows: u64,
     pub(crate) bytes: u64,
-    /// From the top down.
+    /// The metrics of the task's operators, from the top down.
     pub(crate) operators: Vec<OperatorReport>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct OperatorReport {
-    /// See [`kind`].
+    /// The operator's name, as [`kind`] returns it.
     pub(crate) kind: String,
     pub(crate) rows: Option<usize>,
     pub(crate) nanoseconds: usize,
@@ -46,13 +47,13 @@ pub(crate) struct OperatorReport {
     pub(crate) counts: Vec<(String, usize)>,
 }
 
-/// An operator's name as it was before the rules for one run.
+/// Returns an operator's name as it was before the per-execution rules replaced it.
 pub(crate) fn kind(plan: &dyn ExecutionPlan) -> &str {
     aggregate_of(plan).map_or(plan.name(), |aggregate| aggregate.name())
 }
 
 impl Report {
-    /// The report among the metrics that the library has sent.
+    /// Extracts a task's report from the metrics that the library delivered.
     pub(crate) fn among(metrics: &TaskMetrics) -> Option<Report> {
         let mut labels = metrics.pre_order_plan_metrics.iter().flat_map(MetricsSet::iter).flat_map(|metric| metric.labels());
         serde_json::from_str(labels.find(|label| label.name() == REPORT)?.value()).ok()
@@ -78,7 +79,7 @@ impl Report {
 pub(crate) struct TaskExec {
     plan: Plan,
     node: Arc<Node>,
-    /// The rows that it has given, and their bytes.
+    /// The number of rows and of bytes that the task has returned.
     given: Arc<[AtomicU64; 2]>,
     is_broadcast: bool,
 }
@@ -88,7 +89,7 @@ impl TaskExec {
         Arc::new(TaskExec { plan, node, given: Arc::default(), is_broadcast: false })
     }
 
-    /// The top of a task whose rows go to every node.
+    /// Creates the root operator of a task whose rows are broadcast to every node.
     pub(crate) fn of_broadcast(plan: Plan, node: Arc<Node>) -> Plan {
         Arc::new(TaskExec { plan, node, given: Arc::default(), is_broadcast: true })
     }
@@ -98,7 +99,8 @@ impl TaskExec {
     }
 }
 
-/// The library keeps a broadcast's batches until the query ends. It counts their whole buffers, and does not look at the memory limit.
+/// Compacts a batch for a broadcast and checks that it fits in memory. The library keeps a broadcast's batches until the query ends, counts
+/// their whole buffers, and ignores the memory limit.
 fn to_broadcast(mut batch: RecordBatch, room: &MemoryReservation) -> Result<RecordBatch> {
     // A slice of a page, or of all groups of an aggregate.
     if batch.get_array_memory_size() > 2 * bytes_of_rows(&batch) {

@@ -13,10 +13,10 @@ use url::Url;
 
 use crate::work::Work;
 
-/// A tenth of the library's time, which leaves room for a busy node.
+/// The interval at which a waiting task is renewed: a tenth of the library's ten-minute expiry, which leaves room for a busy node.
 const RENEW_EVERY: Duration = Duration::from_secs(60);
 
-/// Renews a task, which the worker has just taken, until the query is over.
+/// Renews a newly accepted task periodically until the query is over, so that the library does not forget it.
 pub(crate) fn keep(work: &Work, task: TaskKey) {
     let (worker, over) = (work.worker.clone(), work.over.clone());
     threads::serve("renew a task", async move {

@@ -1,7 +1,7 @@
 //! The tasks of one query on one node.
 //!
-//! Each query has a worker of the library to itself. A worker keeps ended tasks, with their hash tables, until later tasks push them out; this
-//! way they go with the query.
+//! Each query has its own worker of the library. A worker keeps finished tasks, with their hash tables, until later tasks evict them. With
+//! a worker per query, they are freed with the query.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{OnceLock, Weak};
@@ -26,27 +26,29 @@ use crate::settings::Settings;
 use crate::task::TaskExec;
 use crate::{Arc, Node, Plan};
 
-/// Received rows that wait for their operator, for each call that brings them.
+/// The most bytes of received rows buffered for their operator, for each call that delivers them.
 const BUFFERED_BYTES_MAX: usize = 4 << 20;
 
 pub(crate) struct Work {
     pub(crate) node: Arc<Node>,
     pub(crate) worker: Worker,
-    /// For operators that compute; `over` is for those that wait.
+    /// Cancels the query's operators that are computing. `over` signals those that are waiting.
     pub(crate) cancel: Cancel,
     pub(crate) over: Shutdown,
-    /// See [`Query::coalesced`](crate::coordinator::Query::coalesced); known only to the coordinator.
+    /// The stages whose consumer takes rows from all partitions as they arrive: see
+    /// [`Query::coalesced`](crate::coordinator::Query::coalesced). Only the coordinator knows them.
     pub(crate) coalesced: Vec<usize>,
     leases: AtomicUsize,
 }
 
-/// Keeps a query's tasks going: the query's result on its coordinator, and on other nodes each open call from the coordinator.
+/// A guard that keeps a query's tasks running. On the coordinator the query's result holds one, and on other nodes each open call from the
+/// coordinator.
 pub(crate) struct Lease {
     pub(crate) work: Arc<Work>,
     is_guest: bool,
 }
 
-/// How the library plans and runs our queries.
+/// Returns the configuration of `datafusion-distributed` for Quire's queries.
 pub(crate) fn library_config() -> DistributedConfig {
     let mut config = DistributedConfig::default();
     // Every node reads its row groups of each table of a union.
@@ -58,7 +60,7 @@ pub(crate) fn library_config() -> DistributedConfig {
 }
 
 impl Work {
-    /// `session` is the context of a query that this node coordinates.
+    /// Creates the state for one query's tasks on this node. `session` is set if this node coordinates the query.
     pub(crate) fn new(node: &Arc<Node>, session: Option<Arc<TaskContext>>, coalesced: Vec<usize>) -> Arc<Work> {
         let runtime = session.as_ref().map_or_else(|| node.runtime.clone(), |session| session.runtime_env());
         Arc::new_cyclic(|work| Work {
@@ -72,7 +74,7 @@ impl Work {
         })
     }
 
-    /// The work of a query. A call for a task's rows may come before the task.
+    /// Returns the state of a query's tasks on this node, creating it if needed. A call for a task's rows may arrive before the task.
     pub(crate) fn of_query(node: &Arc<Node>, query: u128) -> Arc<Work> {
         let mut works = node.works.lock();
         works.get(&query).and_then(Weak::upgrade).unwrap_or_else(|| {
@@ -83,7 +85,7 @@ impl Work {
         })
     }
 
-    /// Lets other nodes call for rows of the coordinator's own tasks.
+    /// Registers the coordinator's own tasks under these query ids, so that other nodes can request their rows.
     pub(crate) fn list(self: &Arc<Self>, queries: &[u128]) {
         let mut works = self.node.works.lock();
         works.retain(|_, work| work.strong_count() > 0);
@@ -114,7 +116,7 @@ impl Drop for Lease {
     }
 }
 
-/// Makes the state that a task runs in.
+/// Builds the DataFusion session state in which a task runs.
 struct Sessions {
     node: Arc<Node>,
     work: Weak<Work>,
@@ -125,7 +127,8 @@ struct Sessions {
 
 #[async_trait::async_trait]
 impl WorkerSessionBuilder for Sessions {
-    /// The library's own state is left aside: it refers to its worker, which would then never be dropped.
+    /// Builds a task's session state. The library's own state is not used, because it refers to its worker, which would then never be
+    /// dropped.
     async fn build_session_state(&self, WorkerQueryContext { mut builder, headers }: WorkerQueryContext) -> Result<SessionState> {
         let mut config = match &self.session {
             Some(session) => session.session_config().clone(),
@@ -150,7 +153,7 @@ impl WorkerSessionBuilder for Sessions {
     }
 }
 
-/// Applies the rules for one run to a task.
+/// The handler that applies the per-execution optimizer rules to a task's plan.
 struct Finish(Arc<Node>);
 
 impl WorkerPlanRewriteHandler for Finish {
@@ -161,7 +164,8 @@ impl WorkerPlanRewriteHandler for Finish {
     }
 }
 
-/// A stage's plan without the operator that hands its rows out. The library puts a new one on each task when rows are first asked for.
+/// Returns a stage's plan without its top shuffle or broadcast operator. The library adds a new one to each task when rows are first
+/// requested.
 pub(crate) fn without_head(stage: &Plan) -> &Plan {
     let shuffles = stage.downcast_ref::<RepartitionExec>().is_some_and(|head| matches!(head.partitioning(), Partitioning::Hash(..)));
     if shuffles || stage.is::<BroadcastExec>() { stage.children()[0] } else { stage }
