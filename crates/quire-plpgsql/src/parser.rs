@@ -16,7 +16,7 @@ use quire_error::sqlstate;
 use crate::error::{Error, Sqlstate};
 use crate::keywords::is_reserved;
 use crate::scanner::{Kind, Token, tokens};
-use crate::scope::{Means, Scope, VariableId};
+use crate::scope::{Binding, Scope, VariableId};
 use crate::tree::{Block, Case, Condition, Conflict, Function, Handler, Handlers, Signature, Statement, Step, Variable};
 use crate::value::{CollationSource, Scalar, Type};
 
@@ -253,7 +253,7 @@ impl Parser<'_> {
         Ok(Some(label.into()))
     }
 
-    fn deeper(&mut self) -> Result<(), Error> {
+    fn enter_nesting(&mut self) -> Result<(), Error> {
         self.depth += 1;
         match self.depth > DEPTH_MAX {
             true => {
@@ -271,8 +271,8 @@ impl Parser<'_> {
 
     /// Parses a block whose optional label has already been consumed.
     fn block_after(&mut self, label: Option<Arc<str>>) -> Result<Block, Error> {
-        self.deeper()?;
-        self.scope = self.scope.with(label.as_deref(), Means::Block);
+        self.enter_nesting()?;
+        self.scope = self.scope.with(label.as_deref(), Binding::Block);
         let variables = if self.word("declare") { self.declarations()? } else { vec![] };
         self.expect_word("begin")?;
         let body = self.statements(&["exception", "end"])?;
@@ -415,7 +415,7 @@ impl Parser<'_> {
 
     fn conditional(&mut self) -> Result<Step, Error> {
         self.at += 1;
-        self.deeper()?;
+        self.enter_nesting()?;
         let mut branches = vec![];
         loop {
             let condition = self.expression_until(&["then"], "THEN")?.0;
@@ -435,7 +435,7 @@ impl Parser<'_> {
     fn case(&mut self) -> Result<Step, Error> {
         let line = self.line(self.start());
         self.at += 1;
-        self.deeper()?;
+        self.enter_nesting()?;
         let value = match self.is_word("when") {
             true => None,
             false => {
@@ -477,7 +477,7 @@ impl Parser<'_> {
                         let message = format!("there is no label \"{label}\" attached to any block or loop enclosing this statement");
                         return Err(Error::syntax(message).at(at));
                     }
-                    Some(Means::Block) if !is_exit => {
+                    Some(Binding::Block) if !is_exit => {
                         return Err(Error::syntax(format!("block label \"{label}\" cannot be used in CONTINUE")).at(at));
                     }
                     Some(_) => Some(Arc::from(label)),

@@ -1,6 +1,6 @@
 //! The interpreter.
 //!
-//! Statements that need no await run as plain calls ([`Frame::quickly`]). Only a statement that must await, and the statements that enclose
+//! Statements that need no await run as plain calls ([`Frame::run_sync`]). Only a statement that must await, and the statements that enclose
 //! it, become futures. So a counting loop does not allocate in each iteration.
 
 mod control;
@@ -19,7 +19,7 @@ use quire_types::SqlType;
 
 use crate::error::Error;
 use crate::host::Host;
-use crate::tree::{Function, Kind, Special, Statement, Step};
+use crate::tree::{Function, Kind, Statement, Step, TriggerVariable};
 use crate::value::{Datum, RowType, Type, Value};
 
 /// The number of statements that the interpreter runs before it yields to other tasks. They take well under a millisecond.
@@ -144,7 +144,7 @@ impl<'f> Frame<'f, '_> {
         }
         self.values[function.found.0] = Value::bool(false);
         if let Some(trigger) = call.trigger {
-            self.tell(trigger);
+            self.set_trigger_variables(trigger);
         }
         Ok(())
     }
@@ -160,22 +160,22 @@ impl<'f> Frame<'f, '_> {
         finished.map_err(|error| self.located(error, None, Some("while casting return value to function's return type")))
     }
 
-    fn tell(&mut self, trigger: &TriggerCall<'_>) {
+    fn set_trigger_variables(&mut self, trigger: &TriggerCall<'_>) {
         // A missing NEW or OLD is NULL, but still has the table's row type.
         let no_row = || Value::null(SqlType::Composite(trigger.rows.id));
         for (what, id) in &self.function.special {
             self.values[id.0] = match what {
-                Special::New => trigger.new.clone().unwrap_or_else(no_row),
-                Special::Old => trigger.old.clone().unwrap_or_else(no_row),
-                Special::Name => Value::text(trigger.name),
-                Special::When => Value::text(trigger.when),
-                Special::Level => Value::text(trigger.level),
-                Special::Operation | Special::Event | Special::Tag => Value::text(trigger.operation),
-                Special::RelationId => Value::int8(trigger.relation),
-                Special::RelationName | Special::TableName => Value::text(trigger.table),
-                Special::SchemaName => Value::text(trigger.schema),
-                Special::ArgumentCount => Value::int4(trigger.argument_count),
-                Special::Arguments => trigger.arguments.clone(),
+                TriggerVariable::New => trigger.new.clone().unwrap_or_else(no_row),
+                TriggerVariable::Old => trigger.old.clone().unwrap_or_else(no_row),
+                TriggerVariable::Name => Value::text(trigger.name),
+                TriggerVariable::When => Value::text(trigger.when),
+                TriggerVariable::Level => Value::text(trigger.level),
+                TriggerVariable::Operation | TriggerVariable::Event | TriggerVariable::Tag => Value::text(trigger.operation),
+                TriggerVariable::RelationId => Value::int8(trigger.relation),
+                TriggerVariable::RelationName | TriggerVariable::TableName => Value::text(trigger.table),
+                TriggerVariable::SchemaName => Value::text(trigger.schema),
+                TriggerVariable::ArgumentCount => Value::int4(trigger.argument_count),
+                TriggerVariable::Arguments => trigger.arguments.clone(),
             };
         }
     }
@@ -227,19 +227,19 @@ impl<'f> Frame<'f, '_> {
     /// Executes a list of statements in order.
     async fn body(&mut self, statements: &'f [Statement]) -> Result<Flow, Error> {
         let mut rest = vec![];
-        let flow = self.quickly(statements, &mut rest)?;
+        let flow = self.run_sync(statements, &mut rest)?;
         if self.steps >= STEPS_AT_ONCE {
             self.steps = 0;
             self.host.pause().await;
         }
-        if rest.is_empty() { Ok(flow) } else { self.slowly(rest).await }
+        if rest.is_empty() { Ok(flow) } else { self.run_async(rest).await }
     }
 
     /// Executes statements synchronously until one must await. Pushes the remaining statement lists to `rest`, innermost first.
-    fn quickly(&mut self, statements: &'f [Statement], rest: &mut Vec<&'f [Statement]>) -> Result<Flow, Error> {
+    fn run_sync(&mut self, statements: &'f [Statement], rest: &mut Vec<&'f [Statement]>) -> Result<Flow, Error> {
         for (at, statement) in statements.iter().enumerate() {
             self.steps += 1;
-            let flow = match self.quick(&statement.step, rest) {
+            let flow = match self.try_step_sync(&statement.step, rest) {
                 Ok(Some(flow)) => flow,
                 Ok(None) => {
                     rest.push(&statements[at..]);
@@ -259,13 +259,13 @@ impl<'f> Frame<'f, '_> {
     }
 
     /// Executes one statement synchronously. Returns `None` if the statement must await.
-    fn quick(&mut self, step: &'f Step, rest: &mut Vec<&'f [Statement]>) -> Result<Option<Flow>, Error> {
+    fn try_step_sync(&mut self, step: &'f Step, rest: &mut Vec<&'f [Statement]>) -> Result<Option<Flow>, Error> {
         match step {
             Step::Assign { place, parts, value } if parts.is_empty() => Ok(self.assign_quickly(place, value)?.then_some(Flow::Next)),
             Step::If { branches, otherwise } => {
                 for (at, (condition, body)) in branches.iter().enumerate() {
                     match self.computed_truth(condition)? {
-                        Some(true) => return self.quickly(body, rest).map(Some),
+                        Some(true) => return self.run_sync(body, rest).map(Some),
                         Some(false) => {}
                         None => {
                             self.next_branch = at;
@@ -273,7 +273,7 @@ impl<'f> Frame<'f, '_> {
                         }
                     }
                 }
-                self.quickly(otherwise, rest).map(Some)
+                self.run_sync(otherwise, rest).map(Some)
             }
             Step::Exit { is_exit, label, when } => {
                 let Some(is_taken) = when.as_ref().map_or(Ok(Some(true)), |when| self.computed_truth(when))? else { return Ok(None) };
@@ -294,8 +294,8 @@ impl<'f> Frame<'f, '_> {
         }
     }
 
-    /// Executes, asynchronously, the statement lists that [`Frame::quickly`] has left over.
-    fn slowly<'s>(&'s mut self, mut rest: Vec<&'f [Statement]>) -> Pinned<'s, Flow>
+    /// Executes, asynchronously, the statement lists that [`Frame::run_sync`] has left over.
+    fn run_async<'s>(&'s mut self, mut rest: Vec<&'f [Statement]>) -> Pinned<'s, Flow>
     where
         'f: 's,
     {
@@ -309,7 +309,7 @@ impl<'f> Frame<'f, '_> {
                     return Ok(flow);
                 }
                 let mut more = vec![];
-                let flow = self.quickly(others, &mut more)?;
+                let flow = self.run_sync(others, &mut more)?;
                 if flow != Flow::Next {
                     return Ok(flow);
                 }

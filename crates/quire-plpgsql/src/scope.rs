@@ -27,12 +27,12 @@ pub(crate) struct Scope(Option<Arc<Item>>);
 #[derive(Debug)]
 struct Item {
     name: Option<Arc<str>>,
-    means: Means,
+    means: Binding,
     outer: Scope,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Means {
+pub(crate) enum Binding {
     /// The start of a block, with the block's label as its name. The block's variables follow.
     Block,
     /// The start of a loop, with the loop's label as its name.
@@ -42,9 +42,9 @@ pub(crate) enum Means {
     Row(VariableId),
 }
 
-impl Means {
+impl Binding {
     fn is_label(self) -> bool {
-        matches!(self, Means::Block | Means::Loop)
+        matches!(self, Binding::Block | Binding::Loop)
     }
 }
 
@@ -59,7 +59,7 @@ impl Drop for Item {
 }
 
 impl Scope {
-    pub(crate) fn with(&self, name: Option<&str>, means: Means) -> Scope {
+    pub(crate) fn with(&self, name: Option<&str>, means: Binding) -> Scope {
         Scope(Some(Arc::new(Item { name: name.map(Arc::from), means, outer: self.clone() })))
     }
 
@@ -119,10 +119,10 @@ impl Scope {
                 continue;
             }
             match (item.means, rest.first()) {
-                (Means::Scalar(variable) | Means::Row(variable), None) => {
+                (Binding::Scalar(variable) | Binding::Row(variable), None) => {
                     return Some(Reference { variable, field: None, names: 1 });
                 }
-                (Means::Row(variable), Some(field)) => {
+                (Binding::Row(variable), Some(field)) => {
                     return Some(Reference { variable, field: Some(Arc::from(*field)), names: 2 });
                 }
                 _ => {}
@@ -137,12 +137,12 @@ impl Scope {
     }
 
     /// Returns whether the nearest label with this name marks a block or a loop, or `None` if there is no such label.
-    pub(crate) fn label(&self, name: &str) -> Option<Means> {
+    pub(crate) fn label(&self, name: &str) -> Option<Binding> {
         self.items().find(|item| item.means.is_label() && item.name.as_deref() == Some(name)).map(|item| item.means)
     }
 
     pub(crate) fn is_in_loop(&self) -> bool {
-        self.items().any(|item| item.means == Means::Loop)
+        self.items().any(|item| item.means == Binding::Loop)
     }
 
     /// Returns the scope that encloses the innermost block or loop.

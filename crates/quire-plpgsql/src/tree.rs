@@ -77,12 +77,12 @@ pub enum Mode {
 
 impl Mode {
     /// Whether the caller passes a value for an argument of this mode.
-    pub fn is_given(self) -> bool {
+    pub fn is_input(self) -> bool {
         matches!(self, Mode::In | Mode::InOut | Mode::Variadic)
     }
 
     /// Whether an argument of this mode is part of the function's result.
-    pub fn is_returned(self) -> bool {
+    pub fn is_output(self) -> bool {
         matches!(self, Mode::Out | Mode::InOut | Mode::Table)
     }
 }
@@ -112,7 +112,7 @@ pub struct Function {
     pub(crate) returned: Vec<VariableId>,
     pub(crate) found: VariableId,
     /// The trigger variables that the function body uses.
-    pub(crate) special: Vec<(Special, VariableId)>,
+    pub(crate) special: Vec<(TriggerVariable, VariableId)>,
     pub(crate) conflict: Conflict,
     pub(crate) prints_strict_parameters: bool,
     pub(crate) body: Block,
@@ -121,13 +121,13 @@ pub struct Function {
 impl Function {
     /// Whether the function body uses TG_ARGV.
     pub fn reads_trigger_arguments(&self) -> bool {
-        self.special.iter().any(|(what, _)| *what == Special::Arguments)
+        self.special.iter().any(|(what, _)| *what == TriggerVariable::Arguments)
     }
 }
 
 /// The implicit variables of trigger functions: NEW, OLD and the TG_ variables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Special {
+pub(crate) enum TriggerVariable {
     New,
     Old,
     Name,

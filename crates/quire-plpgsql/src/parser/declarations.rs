@@ -9,8 +9,8 @@ use super::{Parser, Sql};
 use crate::error::Error;
 use crate::keywords::is_reserved;
 use crate::scanner::Kind as TokenKind;
-use crate::scope::{Means, VariableId};
-use crate::tree::{Cursor, Expression, Kind, Special, Variable};
+use crate::scope::{Binding, VariableId};
+use crate::tree::{Cursor, Expression, Kind, TriggerVariable, Variable};
 use crate::value::{CollationSource, Scalar, Type};
 
 impl Parser<'_> {
@@ -24,15 +24,15 @@ impl Parser<'_> {
     }
 
     fn name_variable(&mut self, name: &str, id: VariableId, is_row: bool) {
-        self.scope = self.scope.with(Some(name), if is_row { Means::Row(id) } else { Means::Scalar(id) });
+        self.scope = self.scope.with(Some(name), if is_row { Binding::Row(id) } else { Binding::Scalar(id) });
     }
 
     /// Declares the implicit variables: the arguments, by name and by number, FOUND, and the trigger variables. Returns the input
     /// arguments, FOUND and the trigger variables.
-    pub(super) fn arguments(&mut self) -> Result<(Vec<VariableId>, VariableId, Vec<(Special, VariableId)>), Error> {
+    pub(super) fn arguments(&mut self) -> Result<(Vec<VariableId>, VariableId, Vec<(TriggerVariable, VariableId)>), Error> {
         let function =
             self.signature.name.split('(').next().map(|name| name.rsplit('.').next().unwrap_or(name).trim_matches('"').to_string());
-        self.scope = self.scope.with(function.as_deref(), Means::Block);
+        self.scope = self.scope.with(function.as_deref(), Binding::Block);
         let mut given = vec![];
         for (at, argument) in self.signature.arguments.iter().enumerate() {
             let number = format!("${}", at + 1);
@@ -47,10 +47,10 @@ impl Parser<'_> {
                 self.variables[id.0].name = Arc::from(name.as_str());
                 self.name_variable(name, id, argument.ty.is_row());
             }
-            if argument.mode.is_given() {
+            if argument.mode.is_input() {
                 given.push(id);
             }
-            if argument.mode.is_returned() {
+            if argument.mode.is_output() {
                 self.returned.push(id);
             }
         }
@@ -59,22 +59,24 @@ impl Parser<'_> {
         }
         let scalar = |ty: SqlType| Type::Scalar(Scalar::of(ty));
         let mut special = vec![];
-        let told: &[(&str, Special, Type)] = match self.signature.kind {
+        let told: &[(&str, TriggerVariable, Type)] = match self.signature.kind {
             Kind::Trigger => &[
-                ("new", Special::New, Type::Record),
-                ("old", Special::Old, Type::Record),
-                ("tg_name", Special::Name, scalar(SqlType::Text)),
-                ("tg_when", Special::When, scalar(SqlType::Text)),
-                ("tg_level", Special::Level, scalar(SqlType::Text)),
-                ("tg_op", Special::Operation, scalar(SqlType::Text)),
-                ("tg_relid", Special::RelationId, scalar(SqlType::Int8)),
-                ("tg_relname", Special::RelationName, scalar(SqlType::Text)),
-                ("tg_table_name", Special::TableName, scalar(SqlType::Text)),
-                ("tg_table_schema", Special::SchemaName, scalar(SqlType::Text)),
-                ("tg_nargs", Special::ArgumentCount, scalar(SqlType::Int4)),
-                ("tg_argv", Special::Arguments, scalar(SqlType::Text.array())),
+                ("new", TriggerVariable::New, Type::Record),
+                ("old", TriggerVariable::Old, Type::Record),
+                ("tg_name", TriggerVariable::Name, scalar(SqlType::Text)),
+                ("tg_when", TriggerVariable::When, scalar(SqlType::Text)),
+                ("tg_level", TriggerVariable::Level, scalar(SqlType::Text)),
+                ("tg_op", TriggerVariable::Operation, scalar(SqlType::Text)),
+                ("tg_relid", TriggerVariable::RelationId, scalar(SqlType::Int8)),
+                ("tg_relname", TriggerVariable::RelationName, scalar(SqlType::Text)),
+                ("tg_table_name", TriggerVariable::TableName, scalar(SqlType::Text)),
+                ("tg_table_schema", TriggerVariable::SchemaName, scalar(SqlType::Text)),
+                ("tg_nargs", TriggerVariable::ArgumentCount, scalar(SqlType::Int4)),
+                ("tg_argv", TriggerVariable::Arguments, scalar(SqlType::Text.array())),
             ],
-            Kind::EventTrigger => &[("tg_event", Special::Event, scalar(SqlType::Text)), ("tg_tag", Special::Tag, scalar(SqlType::Text))],
+            Kind::EventTrigger => {
+                &[("tg_event", TriggerVariable::Event, scalar(SqlType::Text)), ("tg_tag", TriggerVariable::Tag, scalar(SqlType::Text))]
+            }
             _ => &[],
         };
         for (name, what, ty) in told {
@@ -257,7 +259,7 @@ impl Parser<'_> {
 
     /// Parses the rest of a cursor declaration: `c CURSOR (a integer) FOR query`.
     fn cursor(&mut self, name: &str, scroll: Option<bool>, line: usize) -> Result<(), Error> {
-        self.scope = self.scope.with(Some(name), Means::Block);
+        self.scope = self.scope.with(Some(name), Binding::Block);
         let mut arguments = vec![];
         if self.sign("(") {
             loop {

@@ -8,7 +8,7 @@ use quire_types::SqlType;
 use super::{Parser, Sql};
 use crate::error::Error;
 use crate::scanner::Kind;
-use crate::scope::Means;
+use crate::scope::Binding;
 use crate::tree::{ForInteger, Source, Statement, Step, Target};
 use crate::value::{Scalar, Type};
 
@@ -23,8 +23,8 @@ struct Loop {
 impl Parser<'_> {
     /// Parses a loop whose optional label has already been consumed.
     pub(super) fn loop_after(&mut self, label: Option<Arc<str>>) -> Result<Step, Error> {
-        self.deeper()?;
-        self.scope = self.scope.with(label.as_deref(), Means::Loop);
+        self.enter_nesting()?;
+        self.scope = self.scope.with(label.as_deref(), Binding::Loop);
         let step = if self.word("loop") {
             Step::Loop { body: self.loop_body(label.as_deref())?, label }
         } else if self.word("while") {

@@ -11,18 +11,18 @@ use crate::tree::{Block, Case, Condition, Expression, ForInteger, Handler, Sourc
 use crate::value::{Datum, Type, Value};
 
 /// Whether a loop repeats or ends after one run of its body.
-enum Turn {
+enum LoopAction {
     Again,
     Leave(Flow),
 }
 
-fn turn(flow: Flow, label: Option<&str>) -> Turn {
+fn turn(flow: Flow, label: Option<&str>) -> LoopAction {
     match flow {
-        Flow::Next | Flow::Continue(None) => Turn::Again,
-        Flow::Exit(None) => Turn::Leave(Flow::Next),
-        Flow::Continue(Some(named)) if Some(&*named) == label => Turn::Again,
-        Flow::Exit(Some(named)) if Some(&*named) == label => Turn::Leave(Flow::Next),
-        other => Turn::Leave(other),
+        Flow::Next | Flow::Continue(None) => LoopAction::Again,
+        Flow::Exit(None) => LoopAction::Leave(Flow::Next),
+        Flow::Continue(Some(named)) if Some(&*named) == label => LoopAction::Again,
+        Flow::Exit(Some(named)) if Some(&*named) == label => LoopAction::Leave(Flow::Next),
+        other => LoopAction::Leave(other),
     }
 }
 
@@ -133,7 +133,7 @@ impl<'f> Frame<'f, '_> {
         loop {
             // An iteration counts as a step, so that an empty loop can be cancelled.
             self.steps += 1;
-            if let Turn::Leave(flow) = turn(self.body(body).await?, label) {
+            if let LoopAction::Leave(flow) = turn(self.body(body).await?, label) {
                 return Ok(flow);
             }
         }
@@ -147,7 +147,7 @@ impl<'f> Frame<'f, '_> {
     ) -> Result<Flow, Error> {
         while self.is_true(condition).await? {
             self.steps += 1;
-            if let Turn::Leave(flow) = turn(self.body(body).await?, label) {
+            if let LoopAction::Leave(flow) = turn(self.body(body).await?, label) {
                 return Ok(flow);
             }
         }
@@ -179,7 +179,7 @@ impl<'f> Frame<'f, '_> {
             has_run = true;
             self.steps += 1;
             self.values[integers.variable.0] = Value::int4(at);
-            if let Turn::Leave(flow) = turn(self.body(&integers.body).await?, integers.label.as_deref()) {
+            if let LoopAction::Leave(flow) = turn(self.body(&integers.body).await?, integers.label.as_deref()) {
                 left = flow;
                 break;
             }
@@ -207,12 +207,12 @@ impl<'f> Frame<'f, '_> {
                 let prepared = self.prepared(query)?;
                 let (host, sql) = self.with_arguments(prepared);
                 let rows = host.rows(sql).await;
-                (rows.map_err(|error| super::evaluate::shown_in(error, query))?, None)
+                (rows.map_err(|error| super::evaluate::with_sql_context(error, query))?, None)
             }
             Source::Text { text, using } => {
-                let (text, values) = self.put_together(text, using).await?;
+                let (text, values) = self.dynamic_sql(text, using).await?;
                 let rows = self.host.rows(Query::Text(&text, &values)).await;
-                (rows.map_err(|error| super::evaluate::shown_in_text(error, &text))?, None)
+                (rows.map_err(|error| super::evaluate::with_dynamic_sql_context(error, &text))?, None)
             }
             Source::Cursor { variable, .. } => {
                 let name = self.open_cursor(*variable, None, source).await?;
@@ -231,7 +231,7 @@ impl<'f> Frame<'f, '_> {
                 has_run = true;
                 self.steps += 1;
                 self.store_row(target, &columns, Some(row))?;
-                if let Turn::Leave(flow) = turn(self.body(body).await?, label) {
+                if let LoopAction::Leave(flow) = turn(self.body(body).await?, label) {
                     left = flow;
                     break 'all;
                 }
@@ -293,7 +293,7 @@ impl<'f> Frame<'f, '_> {
                     self.store_row(target, &Columns::default(), Some(values))?;
                 }
             }
-            if let Turn::Leave(flow) = turn(self.body(body).await?, label) {
+            if let LoopAction::Leave(flow) = turn(self.body(body).await?, label) {
                 left = flow;
                 break;
             }

@@ -3,7 +3,7 @@
 use quire_error::sqlstate;
 use quire_types::SqlType;
 
-use super::evaluate::{shown_in, shown_in_text};
+use super::evaluate::{with_dynamic_sql_context, with_sql_context};
 use super::{Flow, Frame};
 use crate::error::Error;
 use crate::host::Direction;
@@ -20,7 +20,7 @@ impl<'f> Frame<'f, '_> {
 
     /// Returns the name of the open cursor that a variable refers to. Fails with 22004 if the variable is NULL, and with 34000 if the
     /// cursor is not open.
-    fn open_one(&self, id: VariableId) -> Result<String, Error> {
+    fn open_cursor_name(&self, id: VariableId) -> Result<String, Error> {
         let variable = &self.function.variables[id.0].name;
         let name = self
             .cursor_name(id)
@@ -45,9 +45,9 @@ impl<'f> Frame<'f, '_> {
         let (query, scroll) = match source {
             Source::Query(query) => (query, scroll),
             Source::Text { text, using } => {
-                let (text, values) = self.put_together(text, using).await?;
+                let (text, values) = self.dynamic_sql(text, using).await?;
                 let opened = self.host.open(name.as_deref(), Query::Text(&text, &values), scroll).await;
-                return self.named(id, opened.map_err(|error| shown_in_text(error, &text))?);
+                return self.named(id, opened.map_err(|error| with_dynamic_sql_context(error, &text))?);
             }
             Source::Cursor { variable, arguments } => {
                 let bound = self.function.variables[variable.0].cursor.as_ref();
@@ -62,7 +62,7 @@ impl<'f> Frame<'f, '_> {
         let prepared = self.prepared(query)?;
         let (host, sql) = self.with_arguments(prepared);
         let opened = host.open(name.as_deref(), sql, scroll).await;
-        self.named(id, opened.map_err(|error| shown_in(error, query))?)
+        self.named(id, opened.map_err(|error| with_sql_context(error, query))?)
     }
 
     fn named(&mut self, id: VariableId, name: String) -> Result<String, Error> {
@@ -77,7 +77,7 @@ impl<'f> Frame<'f, '_> {
         count: Option<&'f Expression>,
         into: Option<&'f Target>,
     ) -> Result<Flow, Error> {
-        let name = self.open_one(cursor)?;
+        let name = self.open_cursor_name(cursor)?;
         let direction = match count {
             None => direction,
             Some(count) => {
@@ -104,7 +104,7 @@ impl<'f> Frame<'f, '_> {
     }
 
     pub(super) async fn close(&mut self, cursor: VariableId) -> Result<Flow, Error> {
-        let name = self.open_one(cursor)?;
+        let name = self.open_cursor_name(cursor)?;
         self.host.close(&name)?;
         Ok(Flow::Next)
     }

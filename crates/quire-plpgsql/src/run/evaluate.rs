@@ -41,7 +41,7 @@ impl<'f> Frame<'f, '_> {
         }
         let list = list.and_then(|list| prepared.references.iter().position(|reference| reference.variable == list));
         let (host, query) = self.with_arguments(prepared);
-        let computed = host.compute(&query, list).map_err(|error| of_sql(error, expression))?;
+        let computed = host.compute(&query, list).map_err(|error| expression_error(error, expression))?;
         prepared.needs_query.store(matches!(computed, Computed::NeedsQuery), Ordering::Relaxed);
         Ok(computed)
     }
@@ -94,7 +94,7 @@ impl<'f> Frame<'f, '_> {
         let is_variable = matches!(&named[..], [(name, _)] if name.join(".").eq_ignore_ascii_case(expression.text.trim()));
         let (mentions, references) = named.into_iter().map(|(name, reference)| (self.mention(name, &reference), reference)).unzip();
         let plan = self.host.prepare(&expression.text, expression.kind, mentions, self.function.conflict);
-        let plan = plan.map_err(|error| shown_in(error, expression))?;
+        let plan = plan.map_err(|error| with_sql_context(error, expression))?;
         Ok(expression.prepared.get_or_init(|| Prepared { references, plan, is_variable, needs_query: false.into() }))
     }
 
@@ -125,7 +125,7 @@ impl<'f> Frame<'f, '_> {
     pub(super) async fn query(&mut self, expression: &'f Expression, rows_max: usize) -> Result<Outcome, Error> {
         let prepared = self.prepared(expression)?;
         let (host, query) = self.with_arguments(prepared);
-        host.run(query, rows_max).await.map_err(|error| of_sql(error, expression))
+        host.run(query, rows_max).await.map_err(|error| expression_error(error, expression))
     }
 }
 
@@ -140,9 +140,9 @@ fn only_value(outcome: Outcome) -> Result<Value, Error> {
 /// Adds the failing SQL to an error from the host, except for a run-time error of a simple expression, where PostgreSQL does not show the
 /// SQL.
 #[cold]
-fn of_sql(error: Error, expression: &Expression) -> Error {
+fn expression_error(error: Error, expression: &Expression) -> Error {
     let is_plain = expression.kind == Sql::Expression && !has_query(&expression.text) && !expression.is_constant();
-    if is_plain && error.inner.is_none() && !error.code.as_str().starts_with("42") { error } else { shown_in(error, expression) }
+    if is_plain && error.inner.is_none() && !error.code.as_str().starts_with("42") { error } else { with_sql_context(error, expression) }
 }
 
 /// Whether an expression's text contains the word SELECT or FROM, and so is not a simple expression.
@@ -152,7 +152,7 @@ fn has_query(text: &str) -> bool {
 }
 
 /// Adds the failing embedded SQL to an error: as the internal query if the error has a position in it, and otherwise as a CONTEXT line.
-pub(super) fn shown_in(mut error: Error, expression: &Expression) -> Error {
+pub(super) fn with_sql_context(mut error: Error, expression: &Expression) -> Error {
     let (text, before) = match &expression.assignment {
         Some((text, before)) => (text.as_str(), text[..*before].chars().count()),
         None => (expression.text.as_str(), 0),
@@ -173,6 +173,6 @@ pub(super) fn shown_in(mut error: Error, expression: &Expression) -> Error {
 }
 
 /// Adds the text of failing dynamic SQL to an error's CONTEXT, unless the error already has an internal query.
-pub(super) fn shown_in_text(error: Error, text: &str) -> Error {
+pub(super) fn with_dynamic_sql_context(error: Error, text: &str) -> Error {
     if error.inner.is_some() { error } else { error.with_context(format!("SQL statement \"{text}\"")) }
 }

@@ -3,7 +3,7 @@
 use quire_error::sqlstate;
 use quire_types::SqlType;
 
-use super::evaluate::{shown_in, shown_in_text};
+use super::evaluate::{with_dynamic_sql_context, with_sql_context};
 use super::{Flow, Frame};
 use crate::error::Error;
 use crate::host::Outcome;
@@ -14,7 +14,7 @@ use crate::value::{Datum, Type, Value};
 
 impl<'f> Frame<'f, '_> {
     /// Evaluates the query text and the USING parameters of dynamic SQL.
-    pub(super) async fn put_together(&mut self, text: &'f Expression, using: &'f [Expression]) -> Result<(String, Vec<Value>), Error> {
+    pub(super) async fn dynamic_sql(&mut self, text: &'f Expression, using: &'f [Expression]) -> Result<(String, Vec<Value>), Error> {
         let text = self.text(text).await?;
         let text = text.ok_or_else(|| Error::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "query string argument of EXECUTE is null"))?;
         let mut values = vec![];
@@ -40,7 +40,7 @@ impl<'f> Frame<'f, '_> {
         match into {
             Some(into) => {
                 let parameters = self.named_parameters(statement)?;
-                self.keep_row(into, outcome, changes_rows, parameters)?;
+                self.store_into(into, outcome, changes_rows, parameters)?;
             }
             None if outcome.columns.is_some() => {
                 let error = Error::syntax("query has no destination for result data");
@@ -77,7 +77,7 @@ impl<'f> Frame<'f, '_> {
     }
 
     /// Stores a statement's first row in the INTO target. Fails if STRICT or a data-modifying statement gets the wrong number of rows.
-    fn keep_row(&mut self, into: &'f Into, outcome: Outcome, changes_rows: bool, parameters: Option<String>) -> Result<(), Error> {
+    fn store_into(&mut self, into: &'f Into, outcome: Outcome, changes_rows: bool, parameters: Option<String>) -> Result<(), Error> {
         let with_parameters = |error: Error| match parameters {
             Some(parameters) => error.with_detail(format!("parameters: {parameters}")),
             None => error,
@@ -96,16 +96,16 @@ impl<'f> Frame<'f, '_> {
     }
 
     pub(super) async fn execute(&mut self, text: &'f Expression, into: Option<&'f Into>, using: &'f [Expression]) -> Result<Flow, Error> {
-        let (text, values) = self.put_together(text, using).await?;
+        let (text, values) = self.dynamic_sql(text, using).await?;
         let shown = match (into, self.function.prints_strict_parameters) {
             (Some(_), true) => self.listed(values.iter().enumerate().map(|(at, value)| (format!("${}", at + 1), value.clone())))?,
             _ => None,
         };
         let outcome = self.host.run(Query::Text(&text, &values), rows_wanted(into, false)).await;
-        let outcome = outcome.map_err(|error| shown_in_text(error, &text))?;
+        let outcome = outcome.map_err(|error| with_dynamic_sql_context(error, &text))?;
         self.row_count = outcome.count;
         if let Some(into) = into {
-            self.keep_row(into, outcome, false, shown)?;
+            self.store_into(into, outcome, false, shown)?;
         }
         Ok(Flow::Next)
     }
@@ -169,15 +169,15 @@ impl<'f> Frame<'f, '_> {
     pub(super) async fn return_query(&mut self, source: &'f Source) -> Result<Flow, Error> {
         let mut rows = match source {
             Source::Text { text, using } => {
-                let (text, values) = self.put_together(text, using).await?;
+                let (text, values) = self.dynamic_sql(text, using).await?;
                 let rows = self.host.rows(Query::Text(&text, &values)).await;
-                rows.map_err(|error| shown_in_text(error, &text))?
+                rows.map_err(|error| with_dynamic_sql_context(error, &text))?
             }
             Source::Query(query) => {
                 let prepared = self.prepared(query)?;
                 let (host, sql) = self.with_arguments(prepared);
                 let rows = host.rows(sql).await;
-                rows.map_err(|error| shown_in(error, query))?
+                rows.map_err(|error| with_sql_context(error, query))?
             }
             Source::Cursor { .. } => return Err(Error::new(sqlstate::INTERNAL_ERROR, "RETURN QUERY has no cursor")),
         };
@@ -195,7 +195,7 @@ impl<'f> Frame<'f, '_> {
                 count += 1;
                 let value = match (&self.function.returns, row.len()) {
                     (Type::Scalar(_), 1) => row.into_iter().next().unwrap_or(Value::null(SqlType::Text)),
-                    (Type::Row(ty), _) => self.shaped(ty, row)?,
+                    (Type::Row(ty), _) => self.coerce_row(ty, row)?,
                     _ => Value::record_of(&columns, row),
                 };
                 self.add(value)?;

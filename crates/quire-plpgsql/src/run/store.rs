@@ -6,7 +6,7 @@ use quire_error::sqlstate;
 use quire_types::{SqlType, TypeId};
 use quire_values::RowValue;
 
-use super::evaluate::shown_in;
+use super::evaluate::with_sql_context;
 use super::{Flow, Frame};
 use crate::error::Error;
 use crate::host::{Columns, Computed, Part};
@@ -16,7 +16,7 @@ use crate::tree::{Expression, Place, Subscript, Target};
 use crate::value::{Datum, RowType, Scalar, Type, Value};
 
 /// The change in memory use, in bytes, that triggers a report to the host. Small assignments thus do not call the host each time.
-const TOLD_EVERY: usize = 64 << 10;
+const REPORT_STEP_BYTES: usize = 64 << 10;
 
 /// Returns the initial value of a variable: a NULL of its type.
 #[inline]
@@ -63,7 +63,7 @@ impl<'f> Frame<'f, '_> {
     #[inline]
     pub(super) fn count_memory(&mut self, added: usize, freed: usize) -> Result<(), Error> {
         self.held = (self.held + added).saturating_sub(freed);
-        if self.held.abs_diff(self.told) < TOLD_EVERY {
+        if self.held.abs_diff(self.told) < REPORT_STEP_BYTES {
             return Ok(());
         }
         self.told = self.held;
@@ -100,14 +100,14 @@ impl<'f> Frame<'f, '_> {
             (_, Datum::Single(_)) => Err(no_composite()),
             (_, Datum::Null) => Ok(unset(ty)),
             (Type::Row(row), Datum::Row(given)) if given.ty.as_ref() != Some(row) => {
-                self.shaped(row, given.fields.iter().map(|(_, value)| value.clone()).collect())
+                self.coerce_row(row, given.fields.iter().map(|(_, value)| value.clone()).collect())
             }
             _ => Ok(value),
         }
     }
 
     /// Builds a row of the type `ty` from values. Missing fields become NULL, and surplus values are dropped.
-    pub(super) fn shaped(&mut self, ty: &Arc<RowType>, mut values: Vec<Value>) -> Result<Value, Error> {
+    pub(super) fn coerce_row(&mut self, ty: &Arc<RowType>, mut values: Vec<Value>) -> Result<Value, Error> {
         values.resize(ty.fields.len(), Value::null(SqlType::Text));
         for (value, (_, scalar)) in values.iter_mut().zip(&ty.fields).filter(|(value, (_, to))| to.has_own_cast || value.ty != to.ty) {
             *value = self.cast_scalar(value.clone(), scalar)?;
@@ -166,7 +166,7 @@ impl<'f> Frame<'f, '_> {
             }
             Target::Row(id) => {
                 let value = match &self.function.variables[id.0].ty {
-                    Type::Row(ty) => self.shaped(ty, row)?,
+                    Type::Row(ty) => self.coerce_row(ty, row)?,
                     _ => Value::record_of(columns, row),
                 };
                 self.keep(*id, value)
@@ -259,7 +259,7 @@ fn in_assignment(mut error: Error, expression: &Expression) -> Error {
         error.inner = Some((expression.text.clone(), 1));
     }
     if expression.is_constant() || matches!(error.code.as_str(), sqlstate::UNDEFINED_COLUMN | sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE) {
-        shown_in(error, expression)
+        with_sql_context(error, expression)
     } else {
         error
     }
