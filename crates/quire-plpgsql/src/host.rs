@@ -196,7 +196,7 @@ pub trait Host: Send {
     fn checks_asserts(&self) -> bool;
 
     /// Reports how many bytes the function's variables and result rows now use. Fails with 53200 if that exceeds the memory limit.
-    fn holds(&mut self, bytes: usize) -> Result<(), Error>;
+    fn report_memory(&mut self, bytes: usize) -> Result<(), Error>;
 
     /// Yields to other tasks. The future never completes if the statement has been cancelled.
     fn pause(&mut self) -> BoxFuture<'_, ()>;

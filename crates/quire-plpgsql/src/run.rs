@@ -88,8 +88,8 @@ pub async fn run(host: &mut dyn Host, function: &Function, call: Call<'_>) -> Re
         result: None,
         errors: vec![],
         steps: 0,
-        held: 0,
-        told: 0,
+        held_bytes: 0,
+        reported_bytes: 0,
         is_located: false,
     };
     frame.enter(call)?;
@@ -128,9 +128,9 @@ struct Frame<'f, 'h> {
     /// The number of statements executed since the interpreter last yielded.
     steps: u32,
     /// The bytes of memory that variables and result rows use.
-    held: usize,
+    held_bytes: usize,
     /// The memory use, in bytes, that was last reported to the host.
-    told: usize,
+    reported_bytes: usize,
     /// Whether the error being propagated already has this function's CONTEXT line.
     is_located: bool,
 }

@@ -62,12 +62,12 @@ impl<'f> Frame<'f, '_> {
     /// Updates the function's memory use, and reports it to the host once it has changed enough.
     #[inline]
     pub(super) fn count_memory(&mut self, added: usize, freed: usize) -> Result<(), Error> {
-        self.held = (self.held + added).saturating_sub(freed);
-        if self.held.abs_diff(self.told) < REPORT_STEP_BYTES {
+        self.held_bytes = (self.held_bytes + added).saturating_sub(freed);
+        if self.held_bytes.abs_diff(self.reported_bytes) < REPORT_STEP_BYTES {
             return Ok(());
         }
-        self.told = self.held;
-        self.host.holds(self.held)
+        self.reported_bytes = self.held_bytes;
+        self.host.report_memory(self.held_bytes)
     }
 
     /// Casts a value to a type that is not a domain.

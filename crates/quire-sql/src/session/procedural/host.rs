@@ -289,7 +289,7 @@ impl Host for SessionHost<'_> {
         self.session.statement.settings.lock().get("plpgsql.check_asserts").is_ok_and(|value| value == "on")
     }
 
-    fn holds(&mut self, bytes: usize) -> Result<(), Error> {
+    fn report_memory(&mut self, bytes: usize) -> Result<(), Error> {
         let bytes = bytes + self.noticed;
         self.memory().try_resize(bytes).map_err(|error| inner(datafusion_error(error)))
     }
