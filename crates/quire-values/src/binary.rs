@@ -121,13 +121,13 @@ pub(crate) fn exactly<const N: usize>(bytes: &[u8]) -> Result<[u8; N], ValueErro
 }
 
 /// Creates the error for a binary value that ends too early (08P01).
-pub(crate) fn cut_off() -> ValueError {
+pub(crate) fn truncated_error() -> ValueError {
     ValueError::new(sqlstate::PROTOCOL_VIOLATION, "insufficient data left in message")
 }
 
 fn wrong_length(is_short: bool) -> ValueError {
     match is_short {
-        true => cut_off(),
+        true => truncated_error(),
         false => ValueError::new(sqlstate::INVALID_BINARY_REPRESENTATION, "incorrect binary data format"),
     }
 }

@@ -166,7 +166,7 @@ impl ColumnBuilder {
                     time_context.check_label(id, text)?;
                 }
                 let kept = match ty {
-                    SqlType::Composite(id) => records::kept_of_text(id, text, time_context)?.into(),
+                    SqlType::Composite(id) => records::stored_from_text(id, text, time_context)?.into(),
                     _ => stored_text(ty, text)?,
                 };
                 self.long_bytes += kept.len();
@@ -377,7 +377,7 @@ fn stored_text(ty: SqlType, text: &str) -> Result<Cow<'_, str>, ValueError> {
 /// Decodes the binary form of a text-based or composite value into its stored text.
 fn text_of_binary<'a>(ty: SqlType, bytes: &'a [u8], time_context: &TimeContext<'_>) -> Result<Cow<'a, str>, ValueError> {
     if let SqlType::Composite(id) = ty {
-        return records::kept_of_binary(id, bytes, time_context).map(Into::into);
+        return records::stored_from_binary(id, bytes, time_context).map(Into::into);
     }
     let bytes = versioned(ty, bytes)?;
     let text = std::str::from_utf8(bytes).map_err(|e| invalid_utf8(bytes, e.valid_up_to()))?;

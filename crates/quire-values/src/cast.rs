@@ -103,7 +103,7 @@ pub(crate) fn can_cast(from: SqlType, to: SqlType) -> bool {
     a == b && !matches!((from, to), (SqlType::Multirange(_), SqlType::Range(_)))
         || a == Family::Text
         || b == Family::Text
-        || matches!((a, b), (Family::Figure(a), Family::Figure(b)) if geometry::becomes(a, b))
+        || matches!((a, b), (Family::Figure(a), Family::Figure(b)) if geometry::has_cast(a, b))
         || matches!((a, b), (Family::Composite(one), Family::Composite(other)) if one == TypeId::RECORD || other == TypeId::RECORD)
         || matches!(
             (a, b),

@@ -20,7 +20,7 @@ mod write;
 mod zones;
 
 pub use offsets::{Offsets, unknown_zone};
-use read::{Moment, Said};
+use read::{Moment, ParsedDateTime};
 pub(crate) use write::write_fraction;
 pub use write::{write_date, write_time, write_timestamp, write_timestamp_in};
 pub use zones::is_posix_zone;
@@ -50,7 +50,7 @@ pub struct TimeContext<'a> {
     /// The resolver between OIDs and object names. `None` outside a session.
     objects: Option<Arc<dyn ObjectNames>>,
     /// Whether the text being parsed is a stored form that Quire wrote, and not user input.
-    is_at_rest: bool,
+    is_stored_form: bool,
     /// A counter of the reads of the current time and of object names, which make a result unfit for caching.
     asked: Option<&'a AtomicU64>,
 }
@@ -58,7 +58,7 @@ pub struct TimeContext<'a> {
 impl<'a> TimeContext<'a> {
     /// Creates a context with a time zone, the current time and the default style.
     pub fn new(zone: impl Into<Cow<'a, str>>, now: i64) -> TimeContext<'a> {
-        TimeContext { zone: zone.into(), now, style: Style::default(), catalog: None, objects: None, is_at_rest: false, asked: None }
+        TimeContext { zone: zone.into(), now, style: Style::default(), catalog: None, objects: None, is_stored_form: false, asked: None }
     }
 
     /// Returns the context with a session's output style.
@@ -90,12 +90,12 @@ impl<'a> TimeContext<'a> {
     }
 
     /// Returns the context for the stored form of nested values: UTC and the default style.
-    pub fn at_rest(self) -> TimeContext<'a> {
-        TimeContext { zone: "UTC".into(), style: Style::default(), is_at_rest: true, ..self }
+    pub fn for_stored_form(self) -> TimeContext<'a> {
+        TimeContext { zone: "UTC".into(), style: Style::default(), is_stored_form: true, ..self }
     }
 
-    pub(crate) fn is_at_rest(&self) -> bool {
-        self.is_at_rest
+    pub(crate) fn is_stored_form(&self) -> bool {
+        self.is_stored_form
     }
 
     /// Returns a context that increments `asked` whenever a result depends on the current time or on object names.
@@ -196,7 +196,7 @@ pub(crate) fn days_in_month(year: i64, month: u32) -> u32 {
 
 /// The reason why a text is not a valid date or time.
 #[derive(Debug, PartialEq)]
-enum Wrong {
+enum DateTimeError {
     Format,
     /// A date or time field is out of range.
     Field,
@@ -208,18 +208,18 @@ enum Wrong {
     Zone(String),
 }
 
-impl Wrong {
+impl DateTimeError {
     fn of(self, ty: SqlType, text: &str) -> ValueError {
         match self {
-            Wrong::Format => ValueError::invalid(ty, text),
-            Wrong::Field => field_range(text),
-            Wrong::MonthOrDay => {
+            DateTimeError::Format => ValueError::invalid(ty, text),
+            DateTimeError::Field => field_range(text),
+            DateTimeError::MonthOrDay => {
                 ValueError { hint: Some("Perhaps you need a different \"datestyle\" setting.".into()), ..field_range(text) }
             }
-            Wrong::Offset => {
+            DateTimeError::Offset => {
                 ValueError::new(sqlstate::INVALID_TIME_ZONE_DISPLACEMENT_VALUE, format!("time zone displacement out of range: \"{text}\""))
             }
-            Wrong::Zone(name) => ValueError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("time zone \"{name}\" not recognized")),
+            DateTimeError::Zone(name) => ValueError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("time zone \"{name}\" not recognized")),
         }
     }
 }
@@ -274,10 +274,10 @@ pub(crate) fn parse_date(text: &str, time_context: &TimeContext<'_>) -> Result<i
     }
     let out_of_range = || ValueError::new(sqlstate::DATETIME_FIELD_OVERFLOW, format!("date out of range: \"{text}\""));
     match read::read_moment(text, time_context).map_err(|wrong| wrong.of(SqlType::Date, text))? {
-        Said::Epoch => Ok(0),
-        Said::Infinity => Ok(DATE_INFINITY),
-        Said::MinusInfinity => Ok(DATE_MINUS_INFINITY),
-        Said::Moment(Moment { days, .. }) => {
+        ParsedDateTime::Epoch => Ok(0),
+        ParsedDateTime::Infinity => Ok(DATE_INFINITY),
+        ParsedDateTime::MinusInfinity => Ok(DATE_MINUS_INFINITY),
+        ParsedDateTime::Moment(Moment { days, .. }) => {
             let days = days.filter(|days| (FIRST_DAY..DAYS_END).contains(days)).ok_or_else(out_of_range)?;
             i32::try_from(days).map_err(|_| out_of_range())
         }
@@ -288,14 +288,14 @@ pub(crate) fn parse_date(text: &str, time_context: &TimeContext<'_>) -> Result<i
 /// none. A `timestamp` ignores any zone.
 pub(crate) fn parse_timestamp(text: &str, ty: SqlType, time_context: &TimeContext<'_>) -> Result<i64, ValueError> {
     let said = match iso_moment(text) {
-        Some((days, time)) => Said::Moment(Moment { days: Some(days), time, east: None }),
+        Some((days, time)) => ParsedDateTime::Moment(Moment { days: Some(days), time, east: None }),
         None => read::read_moment(text, time_context).map_err(|wrong| wrong.of(ty, text))?,
     };
     let (days, time, east) = match said {
-        Said::Epoch => return Ok(0),
-        Said::Infinity => return Ok(i64::MAX),
-        Said::MinusInfinity => return Ok(i64::MIN),
-        Said::Moment(Moment { days, time, east }) => (days, time, east),
+        ParsedDateTime::Epoch => return Ok(0),
+        ParsedDateTime::Infinity => return Ok(i64::MAX),
+        ParsedDateTime::MinusInfinity => return Ok(i64::MIN),
+        ParsedDateTime::Moment(Moment { days, time, east }) => (days, time, east),
     };
     let out_of_range = || ValueError::new(sqlstate::DATETIME_FIELD_OVERFLOW, format!("timestamp out of range: \"{text}\""));
     // The earliest timestamp is in UTC. West of UTC it falls on the day before.

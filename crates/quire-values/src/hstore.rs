@@ -67,7 +67,7 @@ fn read(text: &str) -> Result<Vec<Pair>, ValueError> {
         let (value, is_quoted) = reader.word(true)?.ok_or_else(ended)?;
         let is_null = !is_quoted && value.eq_ignore_ascii_case("null");
         pairs.push((key, (!is_null).then_some(value)));
-        match reader.next_solid() {
+        match reader.next_non_blank() {
             None => break,
             Some(',') => {}
             Some(_) => return Err(reader.unexpected()),
@@ -88,7 +88,7 @@ impl Reader<'_> {
         Some(next)
     }
 
-    fn next_solid(&mut self) -> Option<char> {
+    fn next_non_blank(&mut self) -> Option<char> {
         loop {
             match self.next() {
                 Some(c) if is_space(c) => {}
@@ -104,7 +104,7 @@ impl Reader<'_> {
     }
 
     fn arrow(&mut self) -> Result<(), ValueError> {
-        for (expected, next) in [('=', Self::next_solid as fn(&mut Self) -> Option<char>), ('>', Self::next)] {
+        for (expected, next) in [('=', Self::next_non_blank as fn(&mut Self) -> Option<char>), ('>', Self::next)] {
             match next(self) {
                 Some(c) if c == expected => {}
                 Some(_) => return Err(self.unexpected()),
@@ -118,7 +118,7 @@ impl Reader<'_> {
     fn word(&mut self, is_value: bool) -> Result<Option<(String, bool)>, ValueError> {
         let ends = if is_value { ',' } else { '=' };
         let mut word = String::new();
-        match self.next_solid() {
+        match self.next_non_blank() {
             None => return Ok(None),
             Some('"') => loop {
                 match self.next().ok_or_else(ended)? {

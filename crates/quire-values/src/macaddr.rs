@@ -77,7 +77,7 @@ pub(crate) fn between(array: &ArrayRef, to: SqlType) -> Result<ArrayRef, ValueEr
         match (value, to) {
             (None, _) => out.append_null(),
             (Some(&[a, b, c, 0xFF, 0xFE, d, e, f]), SqlType::Macaddr) => out.append_fixed(&[a, b, c, d, e, f]),
-            (Some(bytes), SqlType::Macaddr) if bytes.len() > 6 => return Err(no_older()),
+            (Some(bytes), SqlType::Macaddr) if bytes.len() > 6 => return Err(not_convertible_error()),
             (Some(bytes), SqlType::Macaddr) => out.append_fixed(bytes),
             (Some(bytes), _) => out.append_fixed(&read_macaddr8(bytes)?),
         }
@@ -85,7 +85,7 @@ pub(crate) fn between(array: &ArrayRef, to: SqlType) -> Result<ArrayRef, ValueEr
     Ok(out.finish())
 }
 
-fn no_older() -> ValueError {
+fn not_convertible_error() -> ValueError {
     let mut error = ValueError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "macaddr8 data out of range to convert to macaddr");
     let hint = "Only addresses that have FF and FE as values in the 4th and 5th bytes from the left, for example xx:xx:xx:ff:fe:xx:xx:xx, are eligible to be converted from macaddr8 to macaddr.";
     error.hint = Some(hint.into());

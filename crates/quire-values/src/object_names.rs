@@ -43,7 +43,7 @@ impl TimeContext<'_> {
     /// The output function of `regclass` and similar types. The stored form of a nested value has numbers, since names may change.
     pub(crate) fn object_names(&self, of: Reg, oids: &ArrayRef) -> ArrayRef {
         let oids = oids.as_primitive::<Int64Type>();
-        Arc::new(match self.objects().filter(|_| !self.is_at_rest()) {
+        Arc::new(match self.objects().filter(|_| !self.is_stored_form()) {
             Some(objects) => objects.names(of, oids),
             None => oids.iter().map(|oid| oid.map(|oid| oid.to_string())).collect(),
         })

@@ -86,7 +86,7 @@ fn parts_of_literal(text: &str, count: usize) -> Result<Vec<Option<String>>, Val
 }
 
 /// Splits a stored composite value into the texts of its fields.
-pub fn parts_of_kept(text: &str) -> Result<Vec<Option<String>>, ValueError> {
+pub fn split_stored_row(text: &str) -> Result<Vec<Option<String>>, ValueError> {
     let mut rest = opened(text)?;
     let mut parts = vec![];
     loop {
@@ -119,7 +119,7 @@ pub fn write_part(value: &[u8], out: &mut Vec<u8>) {
 type Column = (ArrayRef, SqlType);
 
 /// Formats one row as a stored composite value. `columns` is indexed by attribute position, with `None` for dropped attributes.
-fn kept_row(columns: &[Option<Column>], row: usize) -> String {
+fn stored_row(columns: &[Option<Column>], row: usize) -> String {
     let (mut out, mut value) = (vec![b'('], vec![]);
     for (at, column) in columns.iter().enumerate() {
         if at > 0 {
@@ -136,8 +136,8 @@ fn kept_row(columns: &[Option<Column>], row: usize) -> String {
 }
 
 /// Parses a record literal of a composite type, and returns its stored text.
-pub(crate) fn kept_of_text(id: TypeId, text: &str, time_context: &TimeContext<'_>) -> Result<String, ValueError> {
-    if time_context.is_at_rest() {
+pub(crate) fn stored_from_text(id: TypeId, text: &str, time_context: &TimeContext<'_>) -> Result<String, ValueError> {
+    if time_context.is_stored_form() {
         return Ok(text.to_string());
     }
     let attributes = time_context.attributes(id)?;
@@ -147,15 +147,15 @@ pub(crate) fn kept_of_text(id: TypeId, text: &str, time_context: &TimeContext<'_
         let value = part.map(|part| parse_text(attribute.ty, &part, time_context)).transpose()?;
         columns[place] = value.map(|value| (value, attribute.ty));
     }
-    Ok(kept_row(&columns, 0))
+    Ok(stored_row(&columns, 0))
 }
 
 /// Decodes a binary composite value, which has a field count and each field's OID, length and bytes. Returns its stored text.
-pub(crate) fn kept_of_binary(id: TypeId, bytes: &[u8], time_context: &TimeContext<'_>) -> Result<String, ValueError> {
+pub(crate) fn stored_from_binary(id: TypeId, bytes: &[u8], time_context: &TimeContext<'_>) -> Result<String, ValueError> {
     let attributes = time_context.attributes(id)?;
     let mut rest = bytes;
     let mut next = |length: usize| {
-        let (taken, after): (&[u8], &[u8]) = rest.split_at_checked(length).ok_or_else(binary::cut_off)?;
+        let (taken, after): (&[u8], &[u8]) = rest.split_at_checked(length).ok_or_else(binary::truncated_error)?;
         rest = after;
         Ok::<&[u8], ValueError>(taken)
     };
@@ -171,7 +171,7 @@ pub(crate) fn kept_of_binary(id: TypeId, bytes: &[u8], time_context: &TimeContex
         }
     }
     if rest.is_empty() {
-        Ok(kept_row(&columns, 0))
+        Ok(stored_row(&columns, 0))
     } else {
         Err(ValueError::new(sqlstate::INVALID_BINARY_REPRESENTATION, "improper binary format in record"))
     }
@@ -215,9 +215,9 @@ pub fn parts(values: &ArrayRef, id: TypeId, time_context: &TimeContext<'_>) -> R
         });
         columns.push((place, ColumnBuilder::for_rows(attribute.ty, values.len())));
     }
-    let rest = time_context.clone().at_rest();
+    let rest = time_context.clone().for_stored_form();
     for text in texts.as_string_view() {
-        let parts = text.map(parts_of_kept).transpose()?.unwrap_or_default();
+        let parts = text.map(split_stored_row).transpose()?.unwrap_or_default();
         for (place, column) in &mut columns {
             match parts.get(*place) {
                 Some(Some(part)) => column.append_text(part, &rest)?,
@@ -244,9 +244,9 @@ pub fn part(values: &ArrayRef, id: TypeId, name: &str, time_context: &TimeContex
     let attributes = time_context.attributes(id)?;
     let (place, attribute) = attribute_named(&attributes, name, id)?;
     let mut column = ColumnBuilder::for_rows(attribute.ty, values.len());
-    let rest = time_context.clone().at_rest();
+    let rest = time_context.clone().for_stored_form();
     for text in texts_of(values)?.as_string_view() {
-        let parts = text.map(parts_of_kept).transpose()?.unwrap_or_default();
+        let parts = text.map(split_stored_row).transpose()?.unwrap_or_default();
         match parts.get(place) {
             Some(Some(part)) => column.append_text(part, &rest)?,
             _ => column.append_null(),
@@ -297,7 +297,7 @@ pub fn composed(rows: &ArrayRef, from: &Field, id: TypeId, way: Way, time_contex
     }
     let mut out = StringViewBuilder::with_capacity(rows.len());
     for row in 0..rows.len() {
-        if rows.is_valid(row) { out.append_value(kept_row(&columns, row)) } else { out.append_null() }
+        if rows.is_valid(row) { out.append_value(stored_row(&columns, row)) } else { out.append_null() }
     }
     Ok(Arc::new(out.finish()))
 }
@@ -316,15 +316,15 @@ pub fn with_part(
 
     let mut out = StringViewBuilder::with_capacity(values.len());
     for (row, text) in texts_of(values)?.as_string_view().iter().enumerate() {
-        let mut parts = text.map(parts_of_kept).transpose()?.unwrap_or_default();
+        let mut parts = text.map(split_stored_row).transpose()?.unwrap_or_default();
         parts.resize(attributes.len(), None);
-        parts[place] = new.is_valid(row).then(|| kept_part(new, row, attribute.ty));
+        parts[place] = new.is_valid(row).then(|| stored_part(new, row, attribute.ty));
         out.append_value(joined(&parts));
     }
     Ok(Arc::new(out.finish()))
 }
 
-fn kept_part(values: &ArrayRef, row: usize, ty: SqlType) -> String {
+fn stored_part(values: &ArrayRef, row: usize, ty: SqlType) -> String {
     let mut value = vec![];
     write_text(values, row, ty, &mut value);
     String::from_utf8_lossy(&value).into_owned()
@@ -339,12 +339,12 @@ pub fn filled(
     given: impl Fn(&AttributeDef) -> Result<Option<Option<String>>, ValueError>,
 ) -> Result<String, ValueError> {
     let attributes = time_context.attributes(id)?;
-    let mut parts = base.map(parts_of_kept).transpose()?.unwrap_or_default();
+    let mut parts = base.map(split_stored_row).transpose()?.unwrap_or_default();
     parts.resize(attributes.len(), None);
     for (place, attribute) in present(&attributes) {
         if let Some(text) = given(attribute)? {
             let value = text.map(|text| parse_text(attribute.ty, &text, time_context)).transpose()?;
-            parts[place] = value.map(|value| kept_part(&value, 0, attribute.ty));
+            parts[place] = value.map(|value| stored_part(&value, 0, attribute.ty));
         }
     }
     Ok(joined(&parts))
@@ -398,7 +398,7 @@ pub(crate) fn write_binary_record(rows: &StructArray, row: usize, out: &mut Vec<
 
 #[cfg(test)]
 mod tests {
-    use super::{parts_of_kept, parts_of_literal};
+    use super::{parts_of_literal, split_stored_row};
 
     #[test]
     fn record_literals_are_taken_apart_as_in_postgres() {
@@ -419,6 +419,6 @@ mod tests {
         ] {
             assert_eq!(read(text), expected, "{text:?}");
         }
-        assert_eq!(parts_of_kept("(1,,\"\")").ok(), Some(vec![Some("1".into()), None, Some(String::new())]));
+        assert_eq!(split_stored_row("(1,,\"\")").ok(), Some(vec![Some("1".into()), None, Some(String::new())]));
     }
 }

@@ -5,11 +5,11 @@ use quire_types::{SqlType, TID_BYTES};
 use crate::ValueError;
 use crate::binary::exactly;
 
-type Kept = [u8; TID_BYTES as usize];
+type StoredTid = [u8; TID_BYTES as usize];
 
 /// Encodes a block number and a row number as a stored `tid`.
 #[inline]
-pub fn tid_of_place(block: u32, row: u16) -> Kept {
+pub fn tid_of_place(block: u32, row: u16) -> StoredTid {
     let mut out = [0; TID_BYTES as usize];
     out[..4].copy_from_slice(&block.to_be_bytes());
     out[4..6].copy_from_slice(&row.to_be_bytes());
@@ -25,7 +25,7 @@ pub fn tid_place(kept: &[u8]) -> (u32, u16) {
 }
 
 /// Parses a `tid` such as `(12,3)`. A negative block number is accepted as the number with the same 32 bits.
-pub(crate) fn read(text: &str) -> Result<Kept, ValueError> {
+pub(crate) fn read(text: &str) -> Result<StoredTid, ValueError> {
     let parts = || {
         let (block, rest) = text.trim_start().strip_prefix('(')?.split_once(',')?;
         let (row, _) = rest.split_once(')')?;
@@ -36,7 +36,7 @@ pub(crate) fn read(text: &str) -> Result<Kept, ValueError> {
     parts().map(|(block, row)| tid_of_place(block, row)).ok_or_else(|| ValueError::invalid(SqlType::Tid, text))
 }
 
-pub(crate) fn read_binary(bytes: &[u8]) -> Result<Kept, ValueError> {
+pub(crate) fn read_binary(bytes: &[u8]) -> Result<StoredTid, ValueError> {
     let (block, row) = tid_place(&exactly::<6>(bytes)?);
     Ok(tid_of_place(block, row))
 }

@@ -3,7 +3,7 @@
 //! As in PostgreSQL, position decides: a leading number of more than two digits is the year, and otherwise `datestyle` gives the order.
 
 use super::words::{Word, word};
-use super::{Wrong, civil_from_days, days_from_civil, days_in_month};
+use super::{DateTimeError, civil_from_days, days_from_civil, days_in_month};
 use crate::style::DateOrder;
 
 /// The flag for the year in the bit set of parsed fields. No field may occur twice.
@@ -45,26 +45,26 @@ pub(super) struct Fields {
 }
 
 /// Splits a text into its leading number and the rest.
-pub(super) fn leading(text: &str) -> Result<(i64, &str), Wrong> {
+pub(super) fn leading(text: &str) -> Result<(i64, &str), DateTimeError> {
     let end = text.bytes().take_while(u8::is_ascii_digit).count();
-    let number = if end == 0 { 0 } else { text[..end].parse::<i32>().map_err(|_| Wrong::Field)? };
+    let number = if end == 0 { 0 } else { text[..end].parse::<i32>().map_err(|_| DateTimeError::Field)? };
     Ok((number.into(), &text[end..]))
 }
 
 /// Parses a fraction of a second such as `.25` into microseconds.
-fn fraction(text: &str) -> Result<i64, Wrong> {
+fn fraction(text: &str) -> Result<i64, DateTimeError> {
     if text == "." {
         return Ok(0);
     }
-    let seconds: f64 = text.parse().map_err(|_| Wrong::Format)?;
+    let seconds: f64 = text.parse().map_err(|_| DateTimeError::Format)?;
     Ok((seconds * 1e6).round_ties_even() as i64)
 }
 
 impl Fields {
     /// Marks fields as parsed. Fails if one of them was already seen.
-    pub(super) fn see(&mut self, parts: u32) -> Result<(), Wrong> {
+    pub(super) fn see(&mut self, parts: u32) -> Result<(), DateTimeError> {
         if self.seen & parts != 0 {
-            return Err(Wrong::Format);
+            return Err(DateTimeError::Format);
         }
         self.seen |= parts;
         Ok(())
@@ -75,7 +75,7 @@ impl Fields {
     }
 
     /// Parses a date such as `1/8/1999` or `08-jan-99`. Returns the flags of the fields that it set.
-    pub(super) fn read_date(&mut self, text: &str) -> Result<u32, Wrong> {
+    pub(super) fn read_date(&mut self, text: &str) -> Result<u32, DateTimeError> {
         let before = self.seen;
         let mut numbers = vec![];
         let mut rest = text;
@@ -87,7 +87,7 @@ impl Fields {
             if is_number {
                 numbers.push(part);
             } else {
-                let Some(Word::Month(month)) = word(part) else { return Err(Wrong::Format) };
+                let Some(Word::Month(month)) = word(part) else { return Err(DateTimeError::Format) };
                 self.see(MONTH)?;
                 (self.month, self.named_month) = (month, true);
             }
@@ -99,7 +99,7 @@ impl Fields {
             self.see(parts)?;
         }
         if self.seen & !(DAY_OF_YEAR | ZONE) != DATE {
-            return Err(Wrong::Format);
+            return Err(DateTimeError::Format);
         }
         let said = self.seen & !before;
         self.seen = before;
@@ -107,11 +107,11 @@ impl Fields {
     }
 
     /// Assigns a lone number to a date field, depending on the fields already seen. Returns the flags of the fields that it set.
-    pub(super) fn read_number(&mut self, text: &str) -> Result<u32, Wrong> {
+    pub(super) fn read_number(&mut self, text: &str) -> Result<u32, DateTimeError> {
         let (value, rest) = leading(text)?;
         let digits = text.len() - rest.len();
         if digits == 0 {
-            return Err(Wrong::Format);
+            return Err(DateTimeError::Format);
         }
         if rest.starts_with('.') {
             // More than two digits before a point are a time: 040506.789
@@ -120,7 +120,7 @@ impl Fields {
             }
             self.micros = fraction(rest)?;
         } else if !rest.is_empty() {
-            return Err(Wrong::Format);
+            return Err(DateTimeError::Format);
         }
         if text.len() == 3 && self.seen & DATE == YEAR && (1..=366).contains(&value) {
             self.day_of_year = value;
@@ -147,7 +147,7 @@ impl Fields {
             DAY => MONTH,
             parts if parts == MONTH | DAY => YEAR,
             DATE => return self.read_joined(text, false),
-            _ => return Err(Wrong::Format),
+            _ => return Err(DateTimeError::Format),
         };
         match part {
             YEAR => (self.year, self.short_year) = (value, text.len() <= 2),
@@ -158,10 +158,10 @@ impl Fields {
     }
 
     /// Parses a date or time without separators: `19990108`, `990108`, `040506`, `0405`, `040506.789`. After a date, the digits are a time.
-    pub(super) fn read_joined(&mut self, text: &str, has_date: bool) -> Result<u32, Wrong> {
+    pub(super) fn read_joined(&mut self, text: &str, has_date: bool) -> Result<u32, DateTimeError> {
         let (digits, point) = text.find('.').map_or((text, ""), |at| text.split_at(at));
         if !digits.bytes().all(|b| b.is_ascii_digit()) {
-            return Err(Wrong::Format);
+            return Err(DateTimeError::Format);
         }
         let number = |part: &str| part.parse::<i64>().unwrap_or(i64::MAX);
         if !point.is_empty() {
@@ -180,13 +180,13 @@ impl Fields {
             self.second = if second.is_empty() { 0 } else { number(second) };
             return Ok(TIME);
         }
-        Err(Wrong::Format)
+        Err(DateTimeError::Format)
     }
 
     /// Parses a time with colons, such as `04:05` or `04:05:06.789`. `05:06.789` means minutes and seconds.
-    pub(super) fn read_time(&mut self, text: &str) -> Result<(), Wrong> {
+    pub(super) fn read_time(&mut self, text: &str) -> Result<(), DateTimeError> {
         let (first, rest) = leading(text)?;
-        let (second, rest) = leading(rest.strip_prefix(':').ok_or(Wrong::Format)?)?;
+        let (second, rest) = leading(rest.strip_prefix(':').ok_or(DateTimeError::Format)?)?;
         (self.hour, self.minute, self.second) = (first, second, 0);
         if rest.starts_with('.') {
             (self.hour, self.minute, self.second) = (0, first, second);
@@ -197,28 +197,28 @@ impl Fields {
             match rest {
                 "" => self.micros = 0,
                 rest if rest.starts_with('.') => self.micros = fraction(rest)?,
-                _ => return Err(Wrong::Format),
+                _ => return Err(DateTimeError::Format),
             }
         } else if rest.is_empty() {
             self.micros = 0;
         } else {
-            return Err(Wrong::Format);
+            return Err(DateTimeError::Format);
         }
-        if self.minute > 59 || self.second > 60 { Err(Wrong::Field) } else { Ok(()) }
+        if self.minute > 59 || self.second > 60 { Err(DateTimeError::Field) } else { Ok(()) }
     }
 
     /// Validates the parsed date, and resolves BC years, two-digit years and the day of the year.
-    pub(super) fn settle_date(&mut self) -> Result<(), Wrong> {
+    pub(super) fn settle_date(&mut self) -> Result<(), DateTimeError> {
         if self.has(YEAR) && !self.julian {
             if self.before_christ {
                 if self.year <= 0 {
-                    return Err(Wrong::Field);
+                    return Err(DateTimeError::Field);
                 }
                 self.year = 1 - self.year;
             } else if self.short_year {
                 self.year += if self.year < 70 { 2000 } else { 1900 };
             } else if self.year <= 0 {
-                return Err(Wrong::Field);
+                return Err(DateTimeError::Field);
             }
         }
         if self.has(DAY_OF_YEAR) {
@@ -226,10 +226,10 @@ impl Fields {
             (self.year, self.month, self.day) = (year, month.into(), day.into());
         }
         if self.has(MONTH) && !(1..=12).contains(&self.month) || self.has(DAY) && !(1..=31).contains(&self.day) {
-            return Err(Wrong::MonthOrDay);
+            return Err(DateTimeError::MonthOrDay);
         }
         if self.has(DATE) && self.day > days_in_month(self.year, self.month as u32).into() {
-            return Err(Wrong::Field);
+            return Err(DateTimeError::Field);
         }
         Ok(())
     }

@@ -85,7 +85,7 @@ impl LastDay {
             Zone::East(seconds) => *seconds,
             Zone::Named(_) => self.cached(zone, micros, look_up),
             // A rule in POSIX form may change the clocks and change them back within a day. No zone of the tz database does.
-            Zone::Seasonal(_) => look_up(*zone, micros),
+            Zone::WithDst(_) => look_up(*zone, micros),
         }
     }
 

@@ -15,12 +15,12 @@ pub(super) struct PosixZone<'t> {
     pub(super) name: &'t str,
     /// Seconds east of UTC in standard time.
     pub(super) east: i64,
-    pub(super) summer: Option<(&'t str, Seasons)>,
+    pub(super) summer: Option<(&'t str, DstRules)>,
 }
 
 /// A zone's standard and daylight saving offsets, in seconds east of UTC, and the yearly transitions between them.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Seasons {
+pub struct DstRules {
     standard: i64,
     summer: i64,
     start: Change,
@@ -56,7 +56,7 @@ impl<'t> PosixZone<'t> {
         if reader.0.is_empty() {
             reader = Reader(DEFAULT_RULES);
         }
-        let seasons = Seasons { standard: east, summer, start: reader.change()?, end: reader.change()? };
+        let seasons = DstRules { standard: east, summer, start: reader.change()?, end: reader.change()? };
         reader.0.is_empty().then_some(PosixZone { name, east, summer: Some((summer_name, seasons)) })
     }
 
@@ -66,7 +66,7 @@ impl<'t> PosixZone<'t> {
     }
 }
 
-impl Seasons {
+impl DstRules {
     fn is_summer(self, utc: i64) -> bool {
         let (year, ..) = civil_from_days(utc.saturating_add(self.standard * MICROS).div_euclid(DAY_MICROS));
         let (start, end) = (self.start.local(year) - self.standard, self.end.local(year) - self.summer);

@@ -4,14 +4,14 @@ use super::fields::{DATE, DAY, ERA, Fields, HALF_DAY, HOUR, MINUTE, MONTH, SECON
 use super::parts::{Kind, parts};
 use super::words::{Label, Word, word};
 use super::zones::Zone;
-use super::{DAY_MICROS, MICROS, TimeContext, Wrong, civil_from_days};
+use super::{DAY_MICROS, DateTimeError, MICROS, TimeContext, civil_from_days};
 
 /// The Julian day of 1970-01-01.
 const JULIAN_EPOCH: i64 = 2_440_588;
 
 /// The result of parsing a date or timestamp literal: a date and time, or a special value.
 #[derive(Debug, PartialEq)]
-pub(super) enum Said {
+pub(super) enum ParsedDateTime {
     Moment(Moment),
     Epoch,
     Infinity,
@@ -30,38 +30,38 @@ pub(super) struct Moment {
 }
 
 /// Parses a date with an optional time and zone, or a special value such as `infinity`.
-pub(super) fn read_moment(text: &str, time_context: &TimeContext<'_>) -> Result<Said, Wrong> {
+pub(super) fn read_moment(text: &str, time_context: &TimeContext<'_>) -> Result<ParsedDateTime, DateTimeError> {
     let mut reader = Reader::new(time_context, false);
     reader.read(text)?;
     if let Some(special) = reader.special.take() {
         return Ok(special);
     }
     if !reader.fields.has(DATE) {
-        return Err(Wrong::Format);
+        return Err(DateTimeError::Format);
     }
     let (days, time) = (reader.fields.days(), reader.fields.time());
     let local = days.and_then(|days| days.checked_mul(DAY_MICROS)?.checked_add(time));
-    Ok(Said::Moment(Moment { days, time, east: reader.offset(local)? }))
+    Ok(ParsedDateTime::Moment(Moment { days, time, east: reader.offset(local)? }))
 }
 
 /// Parses a time of day into microseconds since midnight. A date and a zone in the text are ignored.
-pub(super) fn read_time(text: &str, time_context: &TimeContext<'_>) -> Result<i64, Wrong> {
+pub(super) fn read_time(text: &str, time_context: &TimeContext<'_>) -> Result<i64, DateTimeError> {
     read_zoned_time(text, time_context).map(|(time, ..)| time)
 }
 
 /// Parses a time of day. Returns microseconds since midnight, the local timestamp if the text has a date, and the seconds east of UTC if it
 /// has a zone.
-pub(super) fn read_zoned_time(text: &str, time_context: &TimeContext<'_>) -> Result<(i64, Option<i64>, Option<i64>), Wrong> {
+pub(super) fn read_zoned_time(text: &str, time_context: &TimeContext<'_>) -> Result<(i64, Option<i64>, Option<i64>), DateTimeError> {
     let mut reader = Reader::new(time_context, true);
     reader.read(text)?;
     let fields = &reader.fields;
     let time = fields.time();
     if fields.hour > 24 || fields.minute > 59 || fields.second > 60 || time > DAY_MICROS {
-        return Err(Wrong::Field);
+        return Err(DateTimeError::Field);
     }
     // The offset of a zone with daylight saving time depends on the date.
-    if !fields.has(TIME) || matches!(reader.zone, Some(Zone::Named(_) | Zone::Seasonal(_))) && !fields.has(DATE) {
-        return Err(Wrong::Format);
+    if !fields.has(TIME) || matches!(reader.zone, Some(Zone::Named(_) | Zone::WithDst(_))) && !fields.has(DATE) {
+        return Err(DateTimeError::Format);
     }
     let days = if fields.has(DATE) { fields.days() } else { None };
     let local = days.and_then(|days| days.checked_mul(DAY_MICROS)?.checked_add(time));
@@ -77,7 +77,7 @@ struct Reader<'a, 'b> {
     label: Option<Label>,
     afternoon: Option<bool>,
     zone: Option<Zone>,
-    special: Option<Said>,
+    special: Option<ParsedDateTime>,
 }
 
 impl<'a, 'b> Reader<'a, 'b> {
@@ -86,20 +86,20 @@ impl<'a, 'b> Reader<'a, 'b> {
         Reader { time_context, time_only, fields, label: None, afternoon: None, zone: None, special: None }
     }
 
-    fn read(&mut self, text: &str) -> Result<(), Wrong> {
-        let parts = parts(text).ok_or(Wrong::Format)?;
+    fn read(&mut self, text: &str) -> Result<(), DateTimeError> {
+        let parts = parts(text).ok_or(DateTimeError::Format)?;
         let kinds: Vec<Kind> = parts.iter().map(|(kind, _)| *kind).collect();
         for (i, (kind, part)) in parts.iter().enumerate() {
             let said = match kind {
                 Kind::Date => self.date(part, &kinds, i)?,
                 Kind::Time => {
                     if self.label.take().is_some_and(|label| label != Label::Time) {
-                        return Err(Wrong::Format);
+                        return Err(DateTimeError::Format);
                     }
                     self.fields.read_time(part)?;
                     let fields = &self.fields;
                     if fields.hour > 24 || fields.hour == 24 && (fields.minute, fields.second, fields.micros) != (0, 0, 0) {
-                        return Err(Wrong::Field);
+                        return Err(DateTimeError::Field);
                     }
                     TIME
                 }
@@ -113,12 +113,12 @@ impl<'a, 'b> Reader<'a, 'b> {
             self.fields.see(said)?;
         }
         if self.label.is_some() {
-            return Err(Wrong::Format);
+            return Err(DateTimeError::Format);
         }
         self.fields.settle_date()?;
         if let Some(afternoon) = self.afternoon {
             match self.fields.hour {
-                13.. => return Err(Wrong::Field),
+                13.. => return Err(DateTimeError::Field),
                 12 if !afternoon => self.fields.hour = 0,
                 0..12 if afternoon => self.fields.hour += 12,
                 _ => {}
@@ -129,7 +129,7 @@ impl<'a, 'b> Reader<'a, 'b> {
 
     /// Parses a token of the kind `Date`. After the date, such a token is a zone name or a time with an offset: `America/New_York`,
     /// `040506-08`.
-    fn date(&mut self, text: &str, kinds: &[Kind], i: usize) -> Result<u32, Wrong> {
+    fn date(&mut self, text: &str, kinds: &[Kind], i: usize) -> Result<u32, DateTimeError> {
         if self.label == Some(Label::Julian) {
             self.label = None;
             let (day, rest) = leading(text)?;
@@ -146,18 +146,18 @@ impl<'a, 'b> Reader<'a, 'b> {
             return self.fields.read_date(text);
         }
         if !text.starts_with(|c: char| c.is_ascii_digit()) && self.label.is_none() {
-            self.zone = Some(Zone::named(text).ok_or_else(|| Wrong::Zone(text.to_string()))?);
+            self.zone = Some(Zone::named(text).ok_or_else(|| DateTimeError::Zone(text.to_string()))?);
             return Ok(ZONE);
         }
         if self.label.take().is_some_and(|label| label != Label::Time) || self.fields.has(TIME) {
-            return Err(Wrong::Format);
+            return Err(DateTimeError::Format);
         }
-        let (time, zone) = text.split_at(text.find('-').ok_or(Wrong::Format)?);
+        let (time, zone) = text.split_at(text.find('-').ok_or(DateTimeError::Format)?);
         self.zone = Some(Zone::East(read_offset(zone)?));
         Ok(self.fields.read_joined(time, self.time_only)? | ZONE)
     }
 
-    fn number(&mut self, text: &str, kinds: &[Kind], i: usize) -> Result<u32, Wrong> {
+    fn number(&mut self, text: &str, kinds: &[Kind], i: usize) -> Result<u32, DateTimeError> {
         if let Some(label) = self.label.take() {
             return self.labelled(label, text);
         }
@@ -165,7 +165,7 @@ impl<'a, 'b> Reader<'a, 'b> {
         if self.time_only {
             return match point {
                 Some(_) if i == 0 && kinds.len() > 1 && kinds.last() == Some(&Kind::Date) => self.fields.read_date(text),
-                Some(0..=2) => Err(Wrong::Format),
+                Some(0..=2) => Err(DateTimeError::Format),
                 _ => self.fields.read_joined(text, true),
             };
         }
@@ -179,11 +179,11 @@ impl<'a, 'b> Reader<'a, 'b> {
     }
 
     /// Parses a number that follows a label letter, as in `y2001m02d04`, `J2451187` or `T040506`.
-    fn labelled(&mut self, label: Label, text: &str) -> Result<u32, Wrong> {
+    fn labelled(&mut self, label: Label, text: &str) -> Result<u32, DateTimeError> {
         let (value, rest) = leading(text)?;
         let may_have_fraction = matches!(label, Label::Julian | Label::Time | Label::Second);
         if !(rest.is_empty() || may_have_fraction && rest.starts_with('.')) {
-            return Err(Wrong::Format);
+            return Err(DateTimeError::Format);
         }
         let fields = &mut self.fields;
         let (part, field) = match label {
@@ -195,7 +195,7 @@ impl<'a, 'b> Reader<'a, 'b> {
             Label::Hour => (HOUR, &mut fields.hour),
             Label::Minute => (MINUTE, &mut fields.minute),
             Label::Second => {
-                let seconds: f64 = text.parse().map_err(|_| Wrong::Format)?;
+                let seconds: f64 = text.parse().map_err(|_| DateTimeError::Format)?;
                 fields.micros = (seconds.fract() * 1e6).round_ties_even() as i64;
                 (SECOND, &mut fields.second)
             }
@@ -204,27 +204,27 @@ impl<'a, 'b> Reader<'a, 'b> {
                 if rest.is_empty() {
                     return Ok(DATE);
                 }
-                let part_of_day: f64 = rest.parse().map_err(|_| Wrong::Format)?;
+                let part_of_day: f64 = rest.parse().map_err(|_| DateTimeError::Format)?;
                 self.time_of_day((part_of_day * DAY_MICROS as f64) as i64);
                 return Ok(DATE | TIME);
             }
             Label::Time => {
                 let said = fields.read_joined(text, true)?;
-                return if said == TIME { Ok(said) } else { Err(Wrong::Format) };
+                return if said == TIME { Ok(said) } else { Err(DateTimeError::Format) };
             }
-            Label::Other => return Err(Wrong::Format),
+            Label::Other => return Err(DateTimeError::Format),
         };
         *field = value;
         Ok(part)
     }
 
-    fn word(&mut self, text: &str, kinds: &[Kind], i: usize) -> Result<u32, Wrong> {
+    fn word(&mut self, text: &str, kinds: &[Kind], i: usize) -> Result<u32, DateTimeError> {
         if let Some(zone) = Zone::abbreviated(text) {
             self.zone = Some(zone);
             return Ok(ZONE);
         }
         let Some(word) = word(text) else {
-            self.zone = Some(Zone::named(text).ok_or(Wrong::Format)?);
+            self.zone = Some(Zone::named(text).ok_or(DateTimeError::Format)?);
             return Ok(ZONE);
         };
         Ok(match word {
@@ -266,28 +266,28 @@ impl<'a, 'b> Reader<'a, 'b> {
             Word::Label(Label::Time) => {
                 let is_followed = matches!(kinds.get(i + 1), Some(Kind::Number | Kind::Time | Kind::Date));
                 if !is_followed || !self.time_only && !self.fields.has(DATE) {
-                    return Err(Wrong::Format);
+                    return Err(DateTimeError::Format);
                 }
                 self.label = Some(Label::Time);
                 0
             }
             Word::Label(label) => {
                 if self.label.replace(label).is_some() {
-                    return Err(Wrong::Format);
+                    return Err(DateTimeError::Format);
                 }
                 0
             }
             Word::Summer => SUMMER,
-            _ if self.time_only => return Err(Wrong::Format),
+            _ if self.time_only => return Err(DateTimeError::Format),
             Word::Day(from_today) => {
                 self.day(self.time_context.today() + from_today);
                 DATE
             }
             Word::Epoch | Word::Infinity | Word::MinusInfinity => {
                 self.special = Some(match word {
-                    Word::Epoch => Said::Epoch,
-                    Word::Infinity => Said::Infinity,
-                    _ => Said::MinusInfinity,
+                    Word::Epoch => ParsedDateTime::Epoch,
+                    Word::Infinity => ParsedDateTime::Infinity,
+                    _ => ParsedDateTime::MinusInfinity,
                 });
                 SPECIAL
             }
@@ -312,21 +312,21 @@ impl<'a, 'b> Reader<'a, 'b> {
     }
 
     /// Returns the parsed zone's offset at the local time `local`, in seconds east of UTC. Returns `None` if the text has no zone.
-    fn offset(&self, local: Option<i64>) -> Result<Option<i64>, Wrong> {
+    fn offset(&self, local: Option<i64>) -> Result<Option<i64>, DateTimeError> {
         let summer = self.fields.has(SUMMER);
         match self.zone {
-            None if summer => Err(Wrong::Format),
+            None if summer => Err(DateTimeError::Format),
             None => Ok(None),
-            Some(Zone::Named(_) | Zone::Seasonal(_)) if summer => Err(Wrong::Format),
+            Some(Zone::Named(_) | Zone::WithDst(_)) if summer => Err(DateTimeError::Format),
             Some(zone) => Ok(Some(zone.offset_of_local(local.unwrap_or(0)) + if summer { 3600 } else { 0 })),
         }
     }
 }
 
 /// Parses a UTC offset such as `-08`, `+0530` or `-08:00:00` into seconds east of UTC.
-fn read_offset(text: &str) -> Result<i64, Wrong> {
-    let digits = text.strip_prefix(['+', '-']).ok_or(Wrong::Format)?;
-    let number = |text| leading(text).map_err(|_| Wrong::Offset);
+fn read_offset(text: &str) -> Result<i64, DateTimeError> {
+    let digits = text.strip_prefix(['+', '-']).ok_or(DateTimeError::Format)?;
+    let number = |text| leading(text).map_err(|_| DateTimeError::Offset);
     let (mut hours, mut rest) = number(digits)?;
     let (mut minutes, mut seconds) = (0, 0);
     if let Some(after) = rest.strip_prefix(':') {
@@ -338,10 +338,10 @@ fn read_offset(text: &str) -> Result<i64, Wrong> {
         (hours, minutes) = (hours / 100, hours % 100);
     }
     if hours > 15 || minutes > 59 || seconds > 59 {
-        return Err(Wrong::Offset);
+        return Err(DateTimeError::Offset);
     }
     if !rest.is_empty() {
-        return Err(Wrong::Format);
+        return Err(DateTimeError::Format);
     }
     let offset = hours * 3600 + minutes * 60 + seconds;
     Ok(if text.starts_with('-') { -offset } else { offset })

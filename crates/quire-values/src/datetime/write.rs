@@ -17,18 +17,18 @@ pub(super) fn two_digits(value: i64, out: &mut Vec<u8>) {
 }
 
 /// A calendar date prepared for output. Years before 1 count backwards from 1 BC.
-struct Shown {
+struct CivilDate {
     year: i64,
     month: i64,
     day: i64,
     before_christ: bool,
 }
 
-impl Shown {
-    fn of(days: i64) -> Shown {
+impl CivilDate {
+    fn of(days: i64) -> CivilDate {
         let (year, month, day) = civil_from_days(days);
         let before_christ = year <= 0;
-        Shown { year: if before_christ { 1 - year } else { year }, month: month.into(), day: day.into(), before_christ }
+        CivilDate { year: if before_christ { 1 - year } else { year }, month: month.into(), day: day.into(), before_christ }
     }
 
     fn write_year(&self, out: &mut Vec<u8>) {
@@ -75,7 +75,7 @@ pub fn write_date(days: i32, style: Style, out: &mut Vec<u8>) {
         DATE_MINUS_INFINITY => return out.extend_from_slice(b"-infinity"),
         _ => {}
     }
-    let shown = Shown::of(days.into());
+    let shown = CivilDate::of(days.into());
     shown.write(style, out);
     shown.write_era(out);
 }
@@ -122,7 +122,7 @@ pub fn write_timestamp(micros: i64, zone: Option<&str>, style: Style, out: &mut 
     let zone = zone.map(|name| (name, if name == "UTC" { 0 } else { offset_in(name, micros) }));
     let local = zone.map_or(micros, |(_, offset)| micros.saturating_add(offset * MICROS));
     let days = local.div_euclid(DAY_MICROS);
-    let shown = Shown::of(days);
+    let shown = CivilDate::of(days);
     if style.dates == DateForm::Postgres {
         let (month, day) = (MONTHS[shown.month as usize - 1], format!("{:02}", shown.day));
         let (first, second) = if style.order == DateOrder::Dmy { (day.as_str(), month) } else { (month, day.as_str()) };

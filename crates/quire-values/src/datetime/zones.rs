@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use chrono::{DateTime, Datelike, NaiveDate, NaiveDateTime, TimeDelta, TimeZone, Utc};
 use chrono_tz::{OffsetName, TZ_VARIANTS, Tz};
 
-use super::posix_zones::{PosixZone, Seasons};
+use super::posix_zones::{DstRules, PosixZone};
 use super::{MICROS, is_infinite};
 
 /// PostgreSQL's default zone abbreviations that have a fixed offset, each with its minutes east of UTC.
@@ -56,7 +56,7 @@ pub enum Zone {
     East(i64),
     Named(Tz),
     /// A zone in POSIX notation that has daylight saving time.
-    Seasonal(Seasons),
+    WithDst(DstRules),
 }
 
 impl Zone {
@@ -75,7 +75,7 @@ impl Zone {
             return Some(Zone::Named(known));
         }
         let zone = PosixZone::parse(name).filter(|zone| !zone.name.is_empty() || name.starts_with('<'))?;
-        Some(zone.summer.map_or(Zone::East(zone.east), |(_, seasons)| Zone::Seasonal(seasons)))
+        Some(zone.summer.map_or(Zone::East(zone.east), |(_, seasons)| Zone::WithDst(seasons)))
     }
 
     /// Looks up a zone abbreviation such as `EST` or `msk`, ignoring case.
@@ -92,7 +92,7 @@ impl Zone {
                 String::from_utf8(shown).ok()
             }
             Zone::Named(zone) => Some(zone.name().to_string()),
-            Zone::Seasonal(_) => None,
+            Zone::WithDst(_) => None,
         }
     }
 
@@ -100,7 +100,7 @@ impl Zone {
     pub(crate) fn offset_of_local(self, local: i64) -> i64 {
         let zone = match self {
             Zone::East(seconds) => return seconds,
-            Zone::Seasonal(seasons) => return seasons.offset_of_local(local),
+            Zone::WithDst(seasons) => return seasons.offset_of_local(local),
             Zone::Named(zone) => zone,
         };
         let local = moment(local).naive_utc();
@@ -117,7 +117,7 @@ impl Zone {
     pub fn offset_at(self, utc: i64) -> i64 {
         match self {
             Zone::East(seconds) => seconds,
-            Zone::Seasonal(seasons) => seasons.offset_at(utc),
+            Zone::WithDst(seasons) => seasons.offset_at(utc),
             Zone::Named(zone) => {
                 let moment = moment(utc);
                 moment.with_timezone(&zone).naive_local().signed_duration_since(moment.naive_utc()).num_seconds()

@@ -37,14 +37,14 @@ pub struct Circle {
 
 /// The interval that a box, polygon or circle covers along one axis.
 #[derive(Clone, Copy)]
-pub struct Reach {
+pub struct Extent {
     from: f64,
     to: f64,
     /// Whether comparisons are exact, as for polygons, or have PostgreSQL's tolerance of 1e-6.
     is_exact: bool,
 }
 
-impl Reach {
+impl Extent {
     fn less(self, a: f64, b: f64) -> bool {
         if self.is_exact { a < b } else { less(a, b) }
     }
@@ -53,21 +53,21 @@ impl Reach {
         if self.is_exact { a <= b } else { at_most(a, b) }
     }
 
-    pub fn is_before(self, other: Reach) -> bool {
+    pub fn is_before(self, other: Extent) -> bool {
         self.less(self.to, other.from)
     }
 
-    pub fn touches_before(self, other: Reach) -> bool {
+    pub fn touches_before(self, other: Extent) -> bool {
         self.at_most(self.to, other.from)
     }
 
     /// Whether this extent does not go beyond the end of `other`.
-    pub fn ends_within(self, other: Reach) -> bool {
+    pub fn ends_within(self, other: Extent) -> bool {
         self.at_most(self.to, other.to)
     }
 
     /// Whether this extent does not begin before `other` begins.
-    pub fn begins_within(self, other: Reach) -> bool {
+    pub fn begins_within(self, other: Extent) -> bool {
         self.at_most(other.from, self.from)
     }
 }
@@ -95,12 +95,12 @@ impl Rectangle {
         }
     }
 
-    pub fn across(self) -> Reach {
-        Reach { from: self.low.x, to: self.high.x, is_exact: false }
+    pub fn across(self) -> Extent {
+        Extent { from: self.low.x, to: self.high.x, is_exact: false }
     }
 
-    pub fn upward(self) -> Reach {
-        Reach { from: self.low.y, to: self.high.y, is_exact: false }
+    pub fn upward(self) -> Extent {
+        Extent { from: self.low.y, to: self.high.y, is_exact: false }
     }
 
     pub fn is(self, other: Rectangle) -> bool {
@@ -108,12 +108,12 @@ impl Rectangle {
     }
 
     pub fn overlaps(self, other: Rectangle) -> bool {
-        let meet = |a: Reach, b: Reach| at_most(a.from, b.to) && at_most(b.from, a.to);
+        let meet = |a: Extent, b: Extent| at_most(a.from, b.to) && at_most(b.from, a.to);
         meet(self.across(), other.across()) && meet(self.upward(), other.upward())
     }
 
     pub fn contains(self, other: Rectangle) -> bool {
-        let within = |a: Reach, b: Reach| a.ends_within(b) && a.begins_within(b);
+        let within = |a: Extent, b: Extent| a.ends_within(b) && a.begins_within(b);
         within(other.across(), self.across()) && within(other.upward(), self.upward())
     }
 
@@ -324,12 +324,12 @@ impl Polygon {
         Rectangle::around(&self.0)
     }
 
-    pub fn across(&self) -> Reach {
-        Reach { is_exact: true, ..self.around().across() }
+    pub fn across(&self) -> Extent {
+        Extent { is_exact: true, ..self.around().across() }
     }
 
-    pub fn upward(&self) -> Reach {
-        Reach { is_exact: true, ..self.around().upward() }
+    pub fn upward(&self) -> Extent {
+        Extent { is_exact: true, ..self.around().upward() }
     }
 
     fn edges(&self) -> impl Iterator<Item = Segment> + Clone {
@@ -431,12 +431,12 @@ impl Polygon {
 }
 
 impl Circle {
-    pub fn across(self) -> Reach {
-        Reach { from: self.center.x - self.radius, to: self.center.x + self.radius, is_exact: false }
+    pub fn across(self) -> Extent {
+        Extent { from: self.center.x - self.radius, to: self.center.x + self.radius, is_exact: false }
     }
 
-    pub fn upward(self) -> Reach {
-        Reach { from: self.center.y - self.radius, to: self.center.y + self.radius, is_exact: false }
+    pub fn upward(self) -> Extent {
+        Extent { from: self.center.y - self.radius, to: self.center.y + self.radius, is_exact: false }
     }
 
     pub fn is(self, other: Circle) -> bool {

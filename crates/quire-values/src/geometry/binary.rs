@@ -7,7 +7,7 @@ use super::text::too_many_points;
 use super::{POINTS_MAX, Point};
 use crate::ValueError;
 
-pub(super) fn cut_off() -> ValueError {
+pub(super) fn truncated_error() -> ValueError {
     ValueError::new(sqlstate::PROTOCOL_VIOLATION, "insufficient data left in message")
 }
 
@@ -15,7 +15,7 @@ pub(super) fn cut_off() -> ValueError {
 pub(super) fn receive<const N: usize>(bytes: &[u8]) -> Result<[f64; N], ValueError> {
     let (floats, rest) = bytes.as_chunks::<8>();
     if floats.len() < N {
-        return Err(cut_off());
+        return Err(truncated_error());
     }
     if floats.len() > N || !rest.is_empty() {
         return Err(ValueError::new(sqlstate::INVALID_BINARY_REPRESENTATION, "incorrect binary data format"));
@@ -34,7 +34,7 @@ pub(super) fn send(floats: &[f64], out: &mut Vec<u8>) {
 }
 
 pub(super) fn points(bytes: &[u8], figure: Figure) -> Result<Vec<Point>, ValueError> {
-    let (count, points) = bytes.split_first_chunk().ok_or_else(cut_off)?;
+    let (count, points) = bytes.split_first_chunk().ok_or_else(truncated_error)?;
     let wrong = || {
         ValueError::new(
             sqlstate::INVALID_BINARY_REPRESENTATION,
@@ -46,7 +46,7 @@ pub(super) fn points(bytes: &[u8], figure: Figure) -> Result<Vec<Point>, ValueEr
         return Err(too_many_points());
     }
     if points.len() < 16 * count {
-        return Err(cut_off());
+        return Err(truncated_error());
     }
     if points.len() > 16 * count {
         return Err(ValueError::new(sqlstate::INVALID_BINARY_REPRESENTATION, "incorrect binary data format"));

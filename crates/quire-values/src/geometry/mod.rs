@@ -74,7 +74,7 @@ pub(crate) fn write_binary(value: &str, figure: Figure, out: &mut Vec<u8>) {
 pub const CORNERS: i32 = 12;
 
 /// Whether PostgreSQL has a cast from one geometric type to the other.
-pub(crate) fn becomes(from: Figure, to: Figure) -> bool {
+pub(crate) fn has_cast(from: Figure, to: Figure) -> bool {
     use Figure::{Box, Circle, Lseg, Path, Point, Polygon};
     from == to
         || matches!(

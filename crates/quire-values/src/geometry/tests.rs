@@ -1,6 +1,6 @@
 use quire_types::Figure;
 
-use super::{becomes, canonical, converted, read_binary, write_binary};
+use super::{canonical, converted, has_cast, read_binary, write_binary};
 
 #[test]
 fn figures_have_many_forms() {
@@ -55,7 +55,7 @@ fn every_cast_gives_its_type() {
         (Figure::Circle, "<(1,1),2>"),
     ];
     for (from, value) in values {
-        for to in Figure::ALL.into_iter().filter(|to| *to != from && becomes(from, *to)) {
+        for to in Figure::ALL.into_iter().filter(|to| *to != from && has_cast(from, *to)) {
             let given = converted(value, from, to).expect("there is such a cast");
             assert_eq!(canonical(&given, to).as_deref(), Ok(given.as_str()), "{from:?} to {to:?}");
         }

@@ -288,7 +288,7 @@ impl Shape for Path {
     }
 
     fn receive(bytes: &[u8]) -> Result<Path, ValueError> {
-        let (first, points) = bytes.split_first().ok_or_else(super::binary::cut_off)?;
+        let (first, points) = bytes.split_first().ok_or_else(super::binary::truncated_error)?;
         Ok(Path { is_closed: *first != 0, points: super::binary::points(points, Figure::Path)? })
     }
 

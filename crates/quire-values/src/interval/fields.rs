@@ -68,17 +68,17 @@ fn rounded(micros: i64, digits: Option<u32>) -> i64 {
 
 /// The set of units that an interval literal has used so far. No unit may occur twice.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) struct Counted(u16);
+pub(super) struct SeenUnits(u16);
 
-impl Counted {
-    pub(super) const NONE: Counted = Counted(0);
-    const SECONDS: Counted = Counted(0b111);
+impl SeenUnits {
+    pub(super) const NONE: SeenUnits = SeenUnits(0);
+    const SECONDS: SeenUnits = SeenUnits(0b111);
     /// The units of a time such as `04:05:06.7`: hours, minutes, seconds and their fractions.
-    pub(super) const TIME: Counted = Counted(0b11111);
+    pub(super) const TIME: SeenUnits = SeenUnits(0b11111);
 
-    pub(super) fn by(unit: Unit, has_fraction: bool) -> Counted {
+    pub(super) fn by(unit: Unit, has_fraction: bool) -> SeenUnits {
         let place = match unit {
-            Unit::Micros(SECOND) if has_fraction => return Counted::SECONDS,
+            Unit::Micros(SECOND) if has_fraction => return SeenUnits::SECONDS,
             Unit::Micros(1) => 0,
             Unit::Micros(1000) => 1,
             Unit::Micros(SECOND) => 2,
@@ -92,14 +92,14 @@ impl Counted {
             Unit::Years(100) => 10,
             Unit::Years(_) => 11,
         };
-        Counted(1 << place)
+        SeenUnits(1 << place)
     }
 
-    pub(super) fn meets(self, other: Counted) -> bool {
+    pub(super) fn meets(self, other: SeenUnits) -> bool {
         self.0 & other.0 != 0
     }
 
-    pub(super) fn and(self, other: Counted) -> Counted {
-        Counted(self.0 | other.0)
+    pub(super) fn and(self, other: SeenUnits) -> SeenUnits {
+        SeenUnits(self.0 | other.0)
     }
 }

@@ -6,7 +6,7 @@ use arrow::datatypes::IntervalMonthDayNano;
 use quire_error::sqlstate;
 use quire_types::SqlType;
 
-use super::fields::{Counted, Fields};
+use super::fields::{Fields, SeenUnits};
 use crate::style::IntervalForm;
 use crate::{TimeContext, ValueError, is_blank, trimmed};
 
@@ -22,12 +22,12 @@ const WORD_CHARACTERS_MAX: usize = 10;
 
 /// The reason why a text is not a valid interval.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Refused {
+enum IntervalError {
     Syntax,
     TooLarge,
 }
 
-type Read<T> = Result<T, Refused>;
+type Read<T> = Result<T, IntervalError>;
 
 /// The unit of a number in an interval literal.
 #[derive(Clone, Copy, PartialEq)]
@@ -73,7 +73,7 @@ impl Parts {
     fn add(&mut self, whole: i64, fraction: f64, unit: Unit) -> Read<()> {
         match unit {
             Unit::Micros(size) => {
-                self.micros = whole.checked_mul(size).and_then(|micros| micros.checked_add(self.micros)).ok_or(Refused::TooLarge)?;
+                self.micros = whole.checked_mul(size).and_then(|micros| micros.checked_add(self.micros)).ok_or(IntervalError::TooLarge)?;
                 self.add_micros(fraction * size as f64)
             }
             Unit::Days(size) => {
@@ -100,7 +100,7 @@ impl Parts {
     }
 
     fn add_micros(&mut self, micros: f64) -> Read<()> {
-        self.micros = self.micros.checked_add(micros.round() as i64).ok_or(Refused::TooLarge)?;
+        self.micros = self.micros.checked_add(micros.round() as i64).ok_or(IntervalError::TooLarge)?;
         Ok(())
     }
 
@@ -118,7 +118,7 @@ impl Parts {
 
 fn add(part: &mut i32, count: i64, size: i32) -> Read<()> {
     let more = i32::try_from(count).ok().and_then(|count| count.checked_mul(size));
-    *part = more.and_then(|more| part.checked_add(more)).ok_or(Refused::TooLarge)?;
+    *part = more.and_then(|more| part.checked_add(more)).ok_or(IntervalError::TooLarge)?;
     Ok(())
 }
 
@@ -131,13 +131,13 @@ pub(crate) fn parse_interval(
 ) -> Result<IntervalMonthDayNano, ValueError> {
     let by_standard = time_context.style().intervals == IntervalForm::SqlStandard;
     let parts = match words(trimmed(text)).and_then(|words| counted(&words, fields, by_standard)) {
-        Err(Refused::Syntax) => iso::parts(trimmed(text)),
+        Err(IntervalError::Syntax) => iso::parts(trimmed(text)),
         read => read,
     };
     match parts {
         Ok(parts) => parts.finish().ok_or_else(|| ValueError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "interval out of range")),
-        Err(Refused::Syntax) => Err(ValueError::invalid(SqlType::Interval, text)),
-        Err(Refused::TooLarge) => {
+        Err(IntervalError::Syntax) => Err(ValueError::invalid(SqlType::Interval, text)),
+        Err(IntervalError::TooLarge) => {
             Err(ValueError::new(sqlstate::INTERVAL_FIELD_OVERFLOW, format!("interval field value out of range: \"{text}\"")))
         }
     }
@@ -170,7 +170,7 @@ fn words(text: &str) -> Read<Vec<(Kind, String)>> {
             '+' | '-' => {
                 let digits = rest[1..].trim_start_matches(is_blank);
                 if !digits.starts_with(|c: char| c.is_ascii_digit()) {
-                    return Err(Refused::Syntax);
+                    return Err(IntervalError::Syntax);
                 }
                 let end = digits.find(|c: char| !(c.is_ascii_digit() || matches!(c, '.' | ':' | '-'))).unwrap_or(digits.len());
                 words.push((Kind::Signed, format!("{first}{}", &digits[..end])));
@@ -181,7 +181,7 @@ fn words(text: &str) -> Read<Vec<(Kind, String)>> {
                 rest = &rest[1..];
                 continue;
             }
-            _ => return Err(Refused::Syntax),
+            _ => return Err(IntervalError::Syntax),
         };
         words.push((kind, rest[..end].to_string()));
         rest = &rest[end..];
@@ -193,7 +193,7 @@ fn words(text: &str) -> Read<Vec<(Kind, String)>> {
 fn counted(words: &[(Kind, String)], fields: Option<Fields>, by_standard: bool) -> Read<Parts> {
     let mut parts = Parts::default();
     let mut unit_behind = None;
-    let mut given = Counted::NONE;
+    let mut given = SeenUnits::NONE;
     let mut is_ago = false;
     for (kind, word) in words.iter().rev() {
         let counts = match kind {
@@ -202,19 +202,19 @@ fn counted(words: &[(Kind, String)], fields: Option<Fields>, by_standard: bool) 
                 continue;
             }
             Kind::Letters => {
-                unit_behind = Some(unit(word).ok_or(Refused::Syntax)?);
+                unit_behind = Some(unit(word).ok_or(IntervalError::Syntax)?);
                 continue;
             }
             Kind::Time => {
                 parts.micros = clock(word, fields)?;
                 unit_behind = Some(Unit::Days(1));
-                Counted::TIME
+                SeenUnits::TIME
             }
             Kind::Signed if word.contains(':') => {
                 let micros = clock(&word[1..], fields)?;
                 parts.micros = if word.starts_with('-') { -micros } else { micros };
                 unit_behind = Some(Unit::Days(1));
-                Counted::TIME
+                SeenUnits::TIME
             }
             Kind::Number | Kind::Signed => {
                 let unit = unit_behind.unwrap_or_else(|| fields.map_or(Unit::Micros(SECOND), |fields| fields.smallest_unit()));
@@ -222,23 +222,23 @@ fn counted(words: &[(Kind, String)], fields: Option<Fields>, by_standard: bool) 
                 parts.add(whole, fraction, unit)?;
                 // `1 2 hours` means a day and two hours.
                 unit_behind = Some(if unit == Unit::Micros(HOUR) { Unit::Days(1) } else { unit });
-                Counted::by(unit, fraction != 0.0)
+                SeenUnits::by(unit, fraction != 0.0)
             }
         };
         if given.meets(counts) {
-            return Err(Refused::Syntax);
+            return Err(IntervalError::Syntax);
         }
         given = given.and(counts);
     }
-    if given == Counted::NONE {
-        return Err(Refused::Syntax);
+    if given == SeenUnits::NONE {
+        return Err(IntervalError::Syntax);
     }
     // In the SQL standard style, a leading sign applies to all parts if it is the only sign.
     let signs = words.iter().filter(|(kind, _)| *kind == Kind::Signed).count();
     if by_standard && signs == 1 && words.first().is_some_and(|(kind, word)| *kind == Kind::Signed && word.starts_with('-')) {
-        parts = parts.each(|part| Some(-part.checked_abs()?)).ok_or(Refused::TooLarge)?;
+        parts = parts.each(|part| Some(-part.checked_abs()?)).ok_or(IntervalError::TooLarge)?;
     }
-    if is_ago { parts.each(i64::checked_neg).ok_or(Refused::TooLarge) } else { Ok(parts) }
+    if is_ago { parts.each(i64::checked_neg).ok_or(IntervalError::TooLarge) } else { Ok(parts) }
 }
 
 /// Parses a number of an interval literal into its whole part, its fraction and its unit. `2-6` means years and months.
@@ -252,20 +252,20 @@ fn number(word: &str, unit: Unit) -> Read<(i64, f64, Unit)> {
         "" => Ok(0),
         digits if digits.bytes().all(|b| b.is_ascii_digit()) => {
             let sign = if is_negative { "-" } else { "" };
-            format!("{sign}{digits}").parse::<i64>().map_err(|_| Refused::TooLarge)
+            format!("{sign}{digits}").parse::<i64>().map_err(|_| IntervalError::TooLarge)
         }
-        _ => Err(Refused::Syntax),
+        _ => Err(IntervalError::Syntax),
     };
     if let Some((years, months)) = digits.split_once('-') {
-        let months = whole(months).and_then(|months| if months.abs() < 12 { Ok(months) } else { Err(Refused::TooLarge) })?;
+        let months = whole(months).and_then(|months| if months.abs() < 12 { Ok(months) } else { Err(IntervalError::TooLarge) })?;
         let total = whole(years)?.checked_mul(12).and_then(|years| years.checked_add(months));
-        return Ok((total.ok_or(Refused::TooLarge)?, 0.0, Unit::Months));
+        return Ok((total.ok_or(IntervalError::TooLarge)?, 0.0, Unit::Months));
     }
     let (digits, fraction) = digits.split_once('.').unwrap_or((digits, ""));
     if digits.is_empty() && fraction.is_empty() || !fraction.bytes().all(|b| b.is_ascii_digit()) {
-        return Err(Refused::Syntax);
+        return Err(IntervalError::Syntax);
     }
-    let fraction: f64 = if fraction.is_empty() { 0.0 } else { format!("0.{fraction}").parse().map_err(|_| Refused::Syntax)? };
+    let fraction: f64 = if fraction.is_empty() { 0.0 } else { format!("0.{fraction}").parse().map_err(|_| IntervalError::Syntax)? };
     Ok((whole(digits)?, if is_negative { -fraction } else { fraction }, unit))
 }
 
@@ -273,8 +273,8 @@ fn number(word: &str, unit: Unit) -> Read<(i64, f64, Unit)> {
 fn clock(text: &str, fields: Option<Fields>) -> Read<i64> {
     let whole = |digits: &str| match digits.bytes().all(|b| b.is_ascii_digit()) {
         true if digits.is_empty() => Ok(0),
-        true => digits.parse::<i64>().map_err(|_| Refused::TooLarge),
-        false => Err(Refused::Syntax),
+        true => digits.parse::<i64>().map_err(|_| IntervalError::TooLarge),
+        false => Err(IntervalError::Syntax),
     };
     let (text, fraction) = text.split_once('.').map_or((text, None), |(text, fraction)| (text, Some(fraction)));
     let numbers: Vec<i64> = text.split(':').map(whole).collect::<Read<_>>()?;
@@ -283,18 +283,18 @@ fn clock(text: &str, fields: Option<Fields>) -> Read<i64> {
         [minutes, seconds] if is_minutes => (0, minutes, seconds),
         [hours, minutes] => (hours, minutes, 0),
         [hours, minutes, seconds] => (hours, minutes, seconds),
-        _ => return Err(Refused::Syntax),
+        _ => return Err(IntervalError::Syntax),
     };
     let micros = match fraction {
         None | Some("") => 0,
         Some(digits) if digits.bytes().all(|b| b.is_ascii_digit()) => {
-            (format!("0.{digits}").parse::<f64>().map_err(|_| Refused::Syntax)? * SECOND as f64).round_ties_even() as i64
+            (format!("0.{digits}").parse::<f64>().map_err(|_| IntervalError::Syntax)? * SECOND as f64).round_ties_even() as i64
         }
-        Some(_) => return Err(Refused::Syntax),
+        Some(_) => return Err(IntervalError::Syntax),
     };
     if minutes > 59 || seconds > 60 {
-        return Err(Refused::TooLarge);
+        return Err(IntervalError::TooLarge);
     }
-    let hours = hours.checked_mul(HOUR).ok_or(Refused::TooLarge)?;
-    hours.checked_add(minutes * MINUTE + seconds * SECOND + micros).ok_or(Refused::TooLarge)
+    let hours = hours.checked_mul(HOUR).ok_or(IntervalError::TooLarge)?;
+    hours.checked_add(minutes * MINUTE + seconds * SECOND + micros).ok_or(IntervalError::TooLarge)
 }

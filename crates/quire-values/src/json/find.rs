@@ -70,14 +70,14 @@ pub fn member<'a>(object: &'a str, key: &Key, ordered: bool) -> Option<&'a str> 
     if count < FIRST_MEMBERS {
         return None;
     }
-    search(object, key, end).unwrap_or_else(|Unclear| members(object).find(|(name, _)| key.is(name)).map(|(_, value)| value))
+    search(object, key, end).unwrap_or_else(|AmbiguousEscape| members(object).find(|(name, _)| key.is(name)).map(|(_, value)| value))
 }
 
 /// The text search for a key met an ambiguous backslash, so the object must be parsed.
-struct Unclear;
+struct AmbiguousEscape;
 
 /// Searches an object's text for a top-level key, from the offset `end` just after a member.
-fn search<'a>(object: &'a str, key: &Key, end: usize) -> Result<Option<&'a str>, Unclear> {
+fn search<'a>(object: &'a str, key: &Key, end: usize) -> Result<Option<&'a str>, AmbiguousEscape> {
     let bytes = object.as_bytes();
     // The text between `outside` and `from` is at the object's top level, or in its strings.
     let (mut outside, mut from) = (end, end);
@@ -102,9 +102,9 @@ fn search<'a>(object: &'a str, key: &Key, end: usize) -> Result<Option<&'a str>,
 
 /// Whether the bracket at `opens` begins a member's value, that is, follows a key. Fails if the preceding quote may be an escaped one
 /// inside a string.
-fn is_value(bytes: &[u8], opens: usize) -> Result<bool, Unclear> {
+fn is_value(bytes: &[u8], opens: usize) -> Result<bool, AmbiguousEscape> {
     match bytes[..opens].strip_suffix(b"\": ") {
-        Some(before) if before.ends_with(b"\\") => Err(Unclear),
+        Some(before) if before.ends_with(b"\\") => Err(AmbiguousEscape),
         Some(_) => Ok(true),
         None => Ok(false),
     }

@@ -26,7 +26,7 @@ impl Term {
 
 /// The nearest object key above a value in a document.
 #[derive(Clone, Copy)]
-enum Under {
+enum ParentKey {
     /// No key: the value is the document itself, or lies in its top-level arrays.
     Top,
     /// The value lies under the key that has this index term.
@@ -38,11 +38,11 @@ fn key_term(key: &str) -> Term {
 }
 
 /// Computes the index term of a scalar under a key. It hashes the scalar's sort key, so `1` and `1.0` have the same term.
-fn scalar_term(under: Under, scalar: &str, bytes: &mut Vec<u8>) -> Term {
+fn scalar_term(under: ParentKey, scalar: &str, bytes: &mut Vec<u8>) -> Term {
     bytes.clear();
     // No key contains a zero byte, so these bytes differ from those of any key's term.
     bytes.push(0);
-    if let Under::Key(key) = under {
+    if let ParentKey::Key(key) = under {
         bytes.extend_from_slice(&key.0);
     }
     sort_key(scalar, bytes);
@@ -51,16 +51,16 @@ fn scalar_term(under: Under, scalar: &str, bytes: &mut Vec<u8>) -> Term {
 
 /// Appends the GIN terms of a `jsonb` document, possibly with duplicates. `bytes` is a scratch buffer.
 pub fn add_terms(document: &str, terms: &mut Vec<Term>, bytes: &mut Vec<u8>) {
-    add_under(Under::Top, document, terms, bytes);
+    add_under(ParentKey::Top, document, terms, bytes);
 }
 
-fn add_under(under: Under, value: &str, terms: &mut Vec<Term>, bytes: &mut Vec<u8>) {
+fn add_under(under: ParentKey, value: &str, terms: &mut Vec<Term>, bytes: &mut Vec<u8>) {
     match kind(value) {
         Kind::Array => items(value).for_each(|item| add_under(under, item, terms, bytes)),
         Kind::Object => members(value).for_each(|(key, member)| {
             let key = key_term(&plain(key));
             terms.push(key);
-            add_under(Under::Key(key), member, terms, bytes);
+            add_under(ParentKey::Key(key), member, terms, bytes);
         }),
         _ => terms.push(scalar_term(under, value, bytes)),
     }
@@ -75,7 +75,7 @@ pub fn containing(part: &str) -> Wanted {
 
 /// Returns the index terms that a document needs for `document ? key`, which also matches a string in a top-level array.
 pub fn having(key: &str) -> Wanted {
-    Wanted::Any(vec![Term::wanted(key_term(key)), Term::wanted(scalar_term(Under::Top, &quoted(key), &mut vec![]))])
+    Wanted::Any(vec![Term::wanted(key_term(key)), Term::wanted(scalar_term(ParentKey::Top, &quoted(key), &mut vec![]))])
 }
 
 /// Returns the index terms that a document needs for `document @? path`.
@@ -90,9 +90,9 @@ pub fn matching(path: &Node) -> Wanted {
 
 /// Returns the index terms that a document needs for a path to match, and the key above the matches if the path determines it. `current` is
 /// the key above a filter's `@`.
-fn reached(node: &Node, current: Option<Under>) -> (Wanted, Option<Under>) {
+fn reached(node: &Node, current: Option<ParentKey>) -> (Wanted, Option<ParentKey>) {
     let mut under = match node.head {
-        Head::Root => Some(Under::Top),
+        Head::Root => Some(ParentKey::Top),
         Head::Current => current,
         _ => return (Wanted::ANYTHING, None),
     };
@@ -101,7 +101,7 @@ fn reached(node: &Node, current: Option<Under>) -> (Wanted, Option<Under>) {
         match step {
             Step::Key(key) => {
                 wanted.push(Term::wanted(key_term(key)));
-                under = Some(Under::Key(key_term(key)));
+                under = Some(ParentKey::Key(key_term(key)));
             }
             Step::AnyItem | Step::Items(_) => {}
             Step::AnyKey | Step::Depths(..) => under = None,
@@ -114,7 +114,7 @@ fn reached(node: &Node, current: Option<Under>) -> (Wanted, Option<Under>) {
 }
 
 /// Returns the index terms that a document needs for a `jsonpath` predicate to be true.
-fn holding(node: &Node, current: Option<Under>) -> Wanted {
+fn holding(node: &Node, current: Option<ParentKey>) -> Wanted {
     let found = |node: &Node| reached(node, current).0;
     if !node.steps.is_empty() {
         return found(node);
@@ -130,7 +130,7 @@ fn holding(node: &Node, current: Option<Under>) -> Wanted {
 }
 
 /// Returns the index terms that a document needs for `path == other`, including the term of `other` if it is a literal.
-fn equal(path: &Node, other: &Node, current: Option<Under>) -> Wanted {
+fn equal(path: &Node, other: &Node, current: Option<ParentKey>) -> Wanted {
     match (reached(path, current), &other.head) {
         ((wanted, Some(under)), Head::Constant(scalar)) if other.steps.is_empty() => {
             Wanted::All(vec![wanted, Term::wanted(scalar_term(under, scalar, &mut vec![]))])

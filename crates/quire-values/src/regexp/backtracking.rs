@@ -65,7 +65,7 @@ pub(super) struct Program {
 }
 
 /// An entry of the backtracking stack: an alternative to try, or a slot's old value to restore.
-enum Left {
+enum Backtrack {
     Way { step: usize, at: usize },
     Note { note: usize, was: usize },
 }
@@ -115,7 +115,7 @@ impl Program {
         notes: &mut [usize],
         taken: &mut usize,
     ) -> Result<Option<usize>, SqlError> {
-        let mut left: Vec<Left> = vec![];
+        let mut left: Vec<Backtrack> = vec![];
         loop {
             *taken += 1;
             if *taken > STEPS_MAX {
@@ -130,12 +130,12 @@ impl Program {
                 Step::Done => None,
                 Step::One(set) => text[at..].chars().next().filter(|c| contains(set, *c)).map(|c| (step + 1, at + c.len_utf8())),
                 Step::Fork(first, second) => {
-                    left.push(Left::Way { step: *second, at });
+                    left.push(Backtrack::Way { step: *second, at });
                     Some((*first, at))
                 }
                 Step::Jump(to) => Some((*to, at)),
                 Step::Note(note) => {
-                    left.push(Left::Note { note: *note, was: notes[*note] });
+                    left.push(Backtrack::Note { note: *note, was: notes[*note] });
                     notes[*note] = at;
                     Some((step + 1, at))
                 }
@@ -166,8 +166,8 @@ impl Program {
             }
             loop {
                 match left.pop() {
-                    Some(Left::Note { note, was }) => notes[note] = was,
-                    Some(Left::Way { step: other, at: from }) => {
+                    Some(Backtrack::Note { note, was }) => notes[note] = was,
+                    Some(Backtrack::Way { step: other, at: from }) => {
                         (step, at) = (other, from);
                         break;
                     }

@@ -72,7 +72,7 @@ enum End {
 
 /// The automata that find the end of the longest or shortest match at a position.
 struct Ends {
-    prefers: Prefers,
+    prefers: MatchPreference,
     /// A lazy DFA with its cache. `None` for a pattern that the DFA does not support.
     dfa: Option<(DFA, Mutex<dfa::Cache>)>,
     groups: (PikeVM, Mutex<pikevm::Cache>),
@@ -248,7 +248,7 @@ fn without_rest(pattern: &str, ast: &Ast) -> Option<(String, End)> {
     if matches!(ast, Ast::Alternation(_)) {
         return None;
     }
-    let open = pattern.strip_suffix(r"\z").or((preference(ast) == Some(Prefers::Longest)).then_some(pattern))?;
+    let open = pattern.strip_suffix(r"\z").or((preference(ast) == Some(MatchPreference::Longest)).then_some(pattern))?;
     match open.strip_suffix("*)") {
         Some(open) => Some((format!("{}()", open.strip_suffix(ANY)?.strip_suffix('(')?), End::OfText { is_captured: true })),
         None => Some((open.strip_suffix('*')?.strip_suffix(ANY)?.to_string(), End::OfText { is_captured: false })),
@@ -256,7 +256,7 @@ fn without_rest(pattern: &str, ast: &Ast) -> Option<(String, End)> {
 }
 
 impl Ends {
-    fn new(pattern: &str, prefers: Prefers) -> Result<Ends, SqlError> {
+    fn new(pattern: &str, prefers: MatchPreference) -> Result<Ends, SqlError> {
         let size = Config::new().nfa_size_limit(Some(COMPILED_BYTES_MAX));
         let nfa = Compiler::new().configure(size).build(pattern).map_err(|_| too_complex())?;
         let config = DFA::config().match_kind(MatchKind::All).unicode_word_boundary(true).skip_cache_capacity_check(true);
@@ -265,7 +265,7 @@ impl Ends {
         Ok(Ends::of(prefers, dfa, groups.map_err(|_| too_complex())?))
     }
 
-    fn of(prefers: Prefers, dfa: Option<DFA>, groups: PikeVM) -> Ends {
+    fn of(prefers: MatchPreference, dfa: Option<DFA>, groups: PikeVM) -> Ends {
         Ends {
             prefers,
             dfa: dfa.map(|dfa| (dfa.clone(), Mutex::new(dfa.create_cache()))),
@@ -274,12 +274,12 @@ impl Ends {
     }
 
     fn input<'t>(&self, text: &'t str, start: usize) -> Input<'t> {
-        Input::new(text).range(start..).anchored(Anchored::Yes).earliest(self.prefers == Prefers::Shortest)
+        Input::new(text).range(start..).anchored(Anchored::Yes).earliest(self.prefers == MatchPreference::Shortest)
     }
 
     /// Returns the end of PostgreSQL's match that starts where the regex crate's match does, or `None` if the DFA cannot decide.
     fn end(&self, text: &str, first: &Range<usize>) -> Option<usize> {
-        if self.prefers == Prefers::Longest && first.end == text.len() {
+        if self.prefers == MatchPreference::Longest && first.end == text.len() {
             return Some(first.end);
         }
         let (dfa, cache) = self.dfa.as_ref()?;
@@ -297,21 +297,21 @@ impl Ends {
 
 /// Whether a pattern prefers the longest or the shortest of the matches that start at one position.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Prefers {
+enum MatchPreference {
     Longest,
     Shortest,
 }
 
 /// Returns a pattern's preference for longest or shortest matches: that of its first part that has one, as in section 9.7.3.5 of
 /// PostgreSQL's manual.
-fn preference(ast: &Ast) -> Option<Prefers> {
+fn preference(ast: &Ast) -> Option<MatchPreference> {
     match ast {
-        Ast::Alternation(_) => Some(Prefers::Longest),
+        Ast::Alternation(_) => Some(MatchPreference::Longest),
         Ast::Concat(parts) => parts.asts.iter().find_map(preference),
         Ast::Group(group) => preference(&group.ast),
         Ast::Repetition(repeated) => match repeated.op.kind {
             RepetitionKind::Range(RepetitionRange::Exactly(_)) => preference(&repeated.ast),
-            _ => Some(if repeated.greedy { Prefers::Longest } else { Prefers::Shortest }),
+            _ => Some(if repeated.greedy { MatchPreference::Longest } else { MatchPreference::Shortest }),
         },
         _ => None,
     }

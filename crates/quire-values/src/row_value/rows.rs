@@ -10,7 +10,7 @@ use quire_types::{Catalog, ColumnDef, ColumnId, SqlType, TypeId, is_range};
 
 use super::RowValue;
 use super::columns::{column, internal, nulls};
-use crate::records::{parts_of_kept, write_part};
+use crate::records::{split_stored_row, write_part};
 use crate::{Style, TimeContext};
 
 const RECORD: SqlType = SqlType::Composite(TypeId::RECORD);
@@ -43,7 +43,7 @@ impl RowValue {
                 let columns = rows.columns().iter().zip(rows.fields());
                 columns.map(|(column, field)| RowValue::from_result(column, *row, type_of(field), catalog)).collect()
             }
-            (RowValue::Text(text), SqlType::Composite(id)) => stored_fields(text.as_str(), id, &time_context(catalog).at_rest()),
+            (RowValue::Text(text), SqlType::Composite(id)) => stored_fields(text.as_str(), id, &time_context(catalog).for_stored_form()),
             _ => Err(SqlError::internal("only rows have fields")),
         }
     }
@@ -87,7 +87,7 @@ impl RowValue {
 
 fn stored_fields(text: &str, id: TypeId, time_context: &TimeContext<'static>) -> Result<Vec<RowValue>, SqlError> {
     let attributes = time_context.attributes(id)?;
-    let (mut parts, mut fields) = (parts_of_kept(text)?.into_iter(), Vec::with_capacity(attributes.len()));
+    let (mut parts, mut fields) = (split_stored_row(text)?.into_iter(), Vec::with_capacity(attributes.len()));
     for attribute in attributes.iter() {
         match (parts.next().flatten(), attribute.ty) {
             _ if attribute.is_dropped => {}

@@ -5,7 +5,7 @@ use super::matching::matches;
 use super::query::{Query, Word};
 
 /// A position in a document at which some of the query's words occur.
-struct Spot<'a> {
+struct Hit<'a> {
     place: Place,
     words: Vec<&'a str>,
 }
@@ -61,7 +61,7 @@ fn by_length(mut rank: f64, vector: &Vector, method: i32, covers: f64, nearness:
     if method & 32 != 0 { rank / (rank + 1.0) } else { rank }
 }
 
-fn spots<'a>(vector: &'a Vector, query: &Query) -> Vec<Spot<'a>> {
+fn spots<'a>(vector: &'a Vector, query: &Query) -> Vec<Hit<'a>> {
     let mut words: Vec<&Word> = vec![];
     query.0.iter().for_each(|node| node.words(&mut words));
     let is_it = |lexeme: &Lexeme, word: &Word| if word.is_prefix { lexeme.word.starts_with(&word.text) } else { lexeme.word == word.text };
@@ -71,25 +71,25 @@ fn spots<'a>(vector: &'a Vector, query: &Query) -> Vec<Spot<'a>> {
         found.extend(lexeme.places.iter().map(|place| (*place, lexeme.word.as_str())));
     }
     found.sort_by_key(|(place, _)| (place.at, place.weight));
-    let mut spots: Vec<Spot<'a>> = vec![];
+    let mut spots: Vec<Hit<'a>> = vec![];
     for (place, word) in found {
         match spots.last_mut().filter(|spot| spot.place == place) {
             Some(spot) => spot.words.push(word),
-            None => spots.push(Spot { place, words: vec![word] }),
+            None => spots.push(Hit { place, words: vec![word] }),
         }
     }
     spots
 }
 
 /// Finds the next cover of the query that begins at or after the index `from`.
-fn cover(spots: &[Spot<'_>], query: &Query, from: usize) -> Option<Cover> {
+fn cover(spots: &[Hit<'_>], query: &Query, from: usize) -> Option<Cover> {
     let last = (from..spots.len()).find(|last| is_match(&spots[from..=*last], query))?;
     let first = (from..=last).rev().find(|first| is_match(&spots[*first..=last], query))?;
     Some(Cover { first, last })
 }
 
-fn is_match(spots: &[Spot<'_>], query: &Query) -> bool {
-    let lexeme = |spot: &Spot<'_>, word: &&str| Lexeme { word: (*word).to_string(), places: vec![spot.place] };
+fn is_match(spots: &[Hit<'_>], query: &Query) -> bool {
+    let lexeme = |spot: &Hit<'_>, word: &&str| Lexeme { word: (*word).to_string(), places: vec![spot.place] };
     let lexemes = spots.iter().flat_map(|spot| spot.words.iter().map(move |word| lexeme(spot, word)));
     Vector::of(lexemes.collect()).is_ok_and(|vector| matches(&vector, query))
 }

@@ -198,7 +198,7 @@ impl Query {
             return Ok(Query(None));
         }
         let whole = reader.operators(OR)?;
-        if reader.next_solid().is_some() { Err(reader.words.wrong()) } else { Ok(Query(whole.node)) }
+        if reader.next_non_blank().is_some() { Err(reader.words.wrong()) } else { Ok(Query(whole.node)) }
     }
 
     /// Formats the `tsquery` as PostgreSQL prints it.
@@ -345,7 +345,7 @@ struct Reader<'a, 'f> {
 }
 
 impl Reader<'_, '_> {
-    fn next_solid(&mut self) -> Option<char> {
+    fn next_non_blank(&mut self) -> Option<char> {
         self.words.rest = self.words.rest.trim_start_matches(is_space);
         self.words.rest.chars().next()
     }
@@ -374,7 +374,7 @@ impl Reader<'_, '_> {
             AND => '&',
             _ => '<',
         };
-        if self.next_solid() != Some(expected) {
+        if self.next_non_blank() != Some(expected) {
             return Ok(None);
         }
         self.words.take();
@@ -400,7 +400,7 @@ impl Reader<'_, '_> {
     }
 
     fn operand(&mut self) -> Result<Part, ValueError> {
-        match self.next_solid() {
+        match self.next_non_blank() {
             None => Err(ValueError::new(sqlstate::SYNTAX_ERROR, format!("no operand in tsquery: \"{}\"", self.words.text))),
             Some('!') => {
                 self.words.take();
@@ -410,7 +410,7 @@ impl Reader<'_, '_> {
             Some('(') => {
                 self.words.take();
                 let inner = self.within(|reader| reader.operators(OR))?;
-                if self.next_solid() != Some(')') {
+                if self.next_non_blank() != Some(')') {
                     return Err(self.words.wrong());
                 }
                 self.words.take();

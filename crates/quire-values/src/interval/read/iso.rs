@@ -1,12 +1,12 @@
 //! Parses ISO 8601 intervals: `P1Y2M3DT4H5M6S`, and the forms without unit letters, `P0001-02-03T04:05:06` and `P00010203T040506`.
 
-use super::{HOUR, MINUTE, Parts, Read, Refused, SECOND, Unit};
+use super::{HOUR, IntervalError, MINUTE, Parts, Read, SECOND, Unit};
 
 /// The largest number accepted in an ISO 8601 interval. A double represents all integers up to it exactly.
 const COUNT_MAX: f64 = 1e15;
 
 pub(super) fn parts(text: &str) -> Read<Parts> {
-    let text = text.strip_prefix('P').filter(|rest| !rest.is_empty()).ok_or(Refused::Syntax)?;
+    let text = text.strip_prefix('P').filter(|rest| !rest.is_empty()).ok_or(IntervalError::Syntax)?;
     let (date, time) = text.split_once('T').map_or((text, None), |(date, time)| (date, Some(time)));
     let mut parts = Parts::default();
     if !date.is_empty() {
@@ -54,15 +54,15 @@ fn read(text: &str, parts: &mut Parts, half: &Half) -> Read<()> {
             match rest.as_bytes().first() {
                 None => return Ok(()),
                 Some(mark) if *mark == half.separator && place < 2 => (count, rest) = number(&rest[1..])?,
-                Some(_) => return Err(Refused::Syntax),
+                Some(_) => return Err(IntervalError::Syntax),
             }
         }
-        return Err(Refused::Syntax);
+        return Err(IntervalError::Syntax);
     }
     let mut count = first;
     loop {
-        let letter = rest.as_bytes().first().ok_or(Refused::Syntax)?;
-        let (_, unit) = half.letters.iter().find(|(known, _)| known == letter).ok_or(Refused::Syntax)?;
+        let letter = rest.as_bytes().first().ok_or(IntervalError::Syntax)?;
+        let (_, unit) = half.letters.iter().find(|(known, _)| known == letter).ok_or(IntervalError::Syntax)?;
         parts.add(count.0, count.1, *unit)?;
         rest = &rest[1..];
         if rest.is_empty() {
@@ -95,9 +95,9 @@ fn number(text: &str) -> Read<((i64, f64), &str)> {
             end = digits_from(exponent);
         }
     }
-    let value: f64 = text[..end].parse().map_err(|_| Refused::Syntax)?;
+    let value: f64 = text[..end].parse().map_err(|_| IntervalError::Syntax)?;
     if value.abs() > COUNT_MAX {
-        return Err(Refused::TooLarge);
+        return Err(IntervalError::TooLarge);
     }
     Ok(((value.trunc() as i64, value.fract()), &text[end..]))
 }
