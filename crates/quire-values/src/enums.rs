@@ -27,6 +27,6 @@ impl TimeContext<'_> {
 }
 
 /// Creates the error for a text that is not a label of its enum (22P02). An unchecked literal can reach an enum column in a UNION.
-pub fn none_of(value: &str) -> SqlError {
+pub fn invalid_enum_label(value: &str) -> SqlError {
     SqlError::new(sqlstate::INVALID_TEXT_REPRESENTATION, format!("invalid input value for enum: \"{value}\""))
 }

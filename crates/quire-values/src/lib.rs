@@ -29,7 +29,7 @@ pub mod datetime;
 pub use datetime::{DAY_MICROS, TimeContext, is_posix_zone, is_relative, write_timestamp_in};
 
 mod enums;
-pub use enums::none_of;
+pub use enums::invalid_enum_label;
 
 mod object_names;
 pub use object_names::ObjectNames;

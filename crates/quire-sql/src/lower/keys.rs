@@ -8,7 +8,7 @@ use datafusion::logical_expr::Expr;
 use quire_binder::Result;
 use quire_functions::functions::{CANONICAL, FIELD_UNIFORM_SCALE, KEY, operator_call};
 use quire_types::{KeyKind, KeyRule, SqlType};
-use quire_values::keys::{has_blanks, has_twin_items, has_twins, is_spelled_once, key_type};
+use quire_values::keys::{has_blanks, has_equal_variants, has_equal_variants_in_items, has_unique_text, key_type};
 
 use crate::lower::Lowering;
 use crate::lower::numeric::{has_own_scale, without_scale};
@@ -30,7 +30,7 @@ impl Lowering<'_> {
         let by = |name: &str, key: DataType| Some(pinned(name, vec![value.clone()], value.ty, plain_field(key)));
         let ty = value.sql_type();
         Ok(match ty.key_rule(kind) {
-            KeyRule::Elements(_) if kind == KeyKind::Equality && is_spelled_once(ty) && !has_twin_items(value.data_type()) => {
+            KeyRule::Elements(_) if kind == KeyKind::Equality && has_unique_text(ty) && !has_equal_variants_in_items(value.data_type()) => {
                 has_blanks(&value.field).then(|| self.trimmed(value.clone())).transpose()?
             }
             KeyRule::Elements(_) | KeyRule::Fields(_) => by(KEY, DataType::BinaryView),
@@ -38,9 +38,8 @@ impl Lowering<'_> {
             _ if has_own_scale(value) => Some(without_scale(value.clone())),
             // A stored float has only the NaN that Arrow sorts last.
             KeyRule::Number if kind == KeyKind::LastOrder && value.is_stored() => None,
-            KeyRule::Number | KeyRule::Bounds => {
-                has_twins(value.data_type()).then(|| self.folded(value.with_expr(operator_call(CANONICAL, vec![value.expr.clone()]))))
-            }
+            KeyRule::Number | KeyRule::Bounds => has_equal_variants(value.data_type())
+                .then(|| self.folded(value.with_expr(operator_call(CANONICAL, vec![value.expr.clone()])))),
             KeyRule::Label(_) => by(KEY, DataType::Int32),
             KeyRule::Interval => by(KEY, DataType::Decimal128(38, 0)),
             // Scans know this name, and have such keys for the members of documents.

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use quire_error::SqlError;
 use quire_types::{Collation, ColumnId, IndexForm, SqlType, TableDef, TableId};
 use quire_values::TimeContext;
-use quire_values::keys::one_spelling;
+use quire_values::keys::canonical_values;
 
 use crate::execution::errors::datafusion_error;
 use crate::indexes::index_settings::IndexSettings;
@@ -170,7 +170,7 @@ fn taken(predicate: &Arc<dyn PhysicalExpr>, rows: &RecordBatch) -> Result<Boolea
 fn value(expr: &Arc<dyn PhysicalExpr>, ty: SqlType, rows: &RecordBatch) -> Result<ArrayRef, SqlError> {
     let array = expr.evaluate(rows).and_then(|v| v.into_array(rows.num_rows())).map_err(datafusion_error)?;
     let array = arrow::compute::cast(&array, &ty.arrow()).map_err(arrow_error)?;
-    Ok(one_spelling(&array, ty))
+    Ok(canonical_values(&array, ty))
 }
 
 /// Returns the schema of the table columns that an index reads, all nullable.

@@ -17,18 +17,18 @@ use crate::exact::{self, is_exact};
 use crate::ranges;
 
 /// Whether equal values of an Arrow type may have different bits, as floats and numerics do.
-pub fn has_twins(ty: &DataType) -> bool {
+pub fn has_equal_variants(ty: &DataType) -> bool {
     matches!(ty, DataType::Float16 | DataType::Float32 | DataType::Float64) || shows_digits(ty)
 }
 
 /// Whether a type is a row with a field whose equal values may have different bits.
-fn has_twin_parts(ty: &DataType) -> bool {
-    matches!(ty, DataType::Struct(parts) if !is_range(ty) && parts.iter().any(|part| has_twins(part.data_type())))
+fn has_equal_variants_in_fields(ty: &DataType) -> bool {
+    matches!(ty, DataType::Struct(parts) if !is_range(ty) && parts.iter().any(|part| has_equal_variants(part.data_type())))
 }
 
 /// Whether a type is an array whose equal elements may have different bits.
-pub fn has_twin_items(ty: &DataType) -> bool {
-    matches!(ty, DataType::List(item) if has_twins(item.data_type()))
+pub fn has_equal_variants_in_items(ty: &DataType) -> bool {
+    matches!(ty, DataType::List(item) if has_equal_variants(item.data_type()))
 }
 
 /// Whether equal values of a type may differ in scale: numerics, and ranges and arrays of numerics.
@@ -63,11 +63,11 @@ pub fn canonical_array(array: &ArrayRef) -> ArrayRef {
             }
             column.finish()
         }
-        ty if has_twin_items(ty) => {
+        ty if has_equal_variants_in_items(ty) => {
             let (item, offsets, items, nulls) = array.as_list::<i32>().clone().into_parts();
             Arc::new(ListArray::new(item, offsets, canonical_array(&items), nulls))
         }
-        ty if has_twin_parts(ty) => {
+        ty if has_equal_variants_in_fields(ty) => {
             let (fields, parts, nulls) = array.as_struct().clone().into_parts();
             Arc::new(StructArray::new(fields, parts.iter().map(canonical_array).collect(), nulls))
         }

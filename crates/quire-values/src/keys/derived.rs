@@ -6,7 +6,7 @@ use arrow::array::{Array, ArrayRef, AsArray, BinaryViewBuilder, ListArray, Strin
 use arrow::datatypes::{DataType, IntervalMonthDayNanoType};
 use quire_types::SqlType;
 
-use super::canonical::{canonical_array, has_twins};
+use super::canonical::{canonical_array, has_equal_variants};
 use crate::interval::justified;
 use crate::json::{self, with_fewest_digits};
 use crate::text_search::{Query, Vector};
@@ -18,7 +18,7 @@ pub fn compared_keys(column: &ArrayRef, ty: SqlType) -> ArrayRef {
         return Arc::new(column.as_primitive::<IntervalMonthDayNanoType>().unary::<_, IntervalMonthDayNanoType>(justified));
     }
     if ty.element().is_some() {
-        return one_spelling(column, ty);
+        return canonical_values(column, ty);
     }
     let column = column.as_string_view();
     match ty {
@@ -52,24 +52,24 @@ pub fn key_type(ty: SqlType) -> DataType {
 
 /// Replaces each value in a column with one representative of all values that equal it. Unlike keys, the results are values of the type and
 /// can be displayed.
-pub fn one_spelling(column: &ArrayRef, ty: SqlType) -> ArrayRef {
+pub fn canonical_values(column: &ArrayRef, ty: SqlType) -> ArrayRef {
     match ty {
         SqlType::Citext | SqlType::Composite(_) | SqlType::Interval => compared_keys(column, ty),
         SqlType::Jsonb => respelled(column.as_string_view(), with_fewest_digits),
         _ if let Some(item) = respelled_item(ty) => {
             let arrays = Arrays::of(column.as_list());
             let (field, offsets, items, nulls) = arrays.lists.clone().into_parts();
-            Arc::new(arrays.with_lists(ListArray::new(field, offsets, one_spelling(&items, item), nulls)).kept())
+            Arc::new(arrays.with_lists(ListArray::new(field, offsets, canonical_values(&items, item), nulls)).kept())
         }
         _ => canonical_array(column),
     }
 }
 
 /// Whether equal values of a type always have the same text.
-pub fn is_spelled_once(ty: SqlType) -> bool {
+pub fn has_unique_text(ty: SqlType) -> bool {
     let ty = ty.element().unwrap_or(ty);
     let has_digits = matches!(ty, SqlType::Exact(Some(_)));
-    has_digits || !(has_twins(&ty.arrow()) || ty.has_own_order() || matches!(ty, SqlType::Interval | SqlType::Composite(_)))
+    has_digits || !(has_equal_variants(&ty.arrow()) || ty.has_own_order() || matches!(ty, SqlType::Interval | SqlType::Composite(_)))
 }
 
 fn respelled(column: &StringViewArray, spelling: fn(&str) -> String) -> ArrayRef {

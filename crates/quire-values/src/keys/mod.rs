@@ -4,10 +4,10 @@ use arrow::datatypes::Field;
 use quire_types::FIELD_CATALOG_TYPE;
 
 mod canonical;
-pub use canonical::{canonical_array, has_twin_items, has_twins};
+pub use canonical::{canonical_array, has_equal_variants, has_equal_variants_in_items};
 
 mod derived;
-pub use derived::{citext_keys, compared_keys, has_equal_keys, is_spelled_once, jsonb_keys, key_type, one_spelling};
+pub use derived::{canonical_values, citext_keys, compared_keys, has_equal_keys, has_unique_text, jsonb_keys, key_type};
 
 /// The catalog type name that marks a field as `bpchar` without a length, or as an array of it.
 pub const BPCHAR: &str = "bpchar";

@@ -13,8 +13,8 @@ use super::RowValue;
 use super::rows::type_of;
 use crate::exact::{self, Short};
 use crate::interval::comparison_key;
+use crate::invalid_enum_label;
 use crate::keys::{canonical_array, compared_keys, has_blanks};
-use crate::none_of;
 
 impl RowValue {
     /// Whether values of a type can be compared directly, without [`RowValue::key`]. The order of `RowValue` compares numbers and intervals
@@ -38,7 +38,7 @@ impl RowValue {
             KeyRule::Label(id) => {
                 let label = self.as_str().unwrap_or_default();
                 let place = catalog.types.get(id).and_then(|def| def.labels().iter().position(|known| known == label));
-                RowValue::Int(place.ok_or_else(|| none_of(label))? as i64)
+                RowValue::Int(place.ok_or_else(|| invalid_enum_label(label))? as i64)
             }
             KeyRule::Bounds => {
                 let bytes = range_bytes(&canonical_array(&self.to_array(ty)?)).ok_or_else(|| SqlError::internal("a range has no bytes"))?;

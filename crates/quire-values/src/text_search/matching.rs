@@ -16,7 +16,7 @@ pub(crate) fn matches(vector: &Vector, query: &Query) -> bool {
 
 impl Query {
     /// Whether a stored `tsvector` matches the query. Only the lexemes that the query names are parsed.
-    pub fn matches_kept(&self, vector: &str) -> Result<bool, ValueError> {
+    pub fn matches_stored(&self, vector: &str) -> Result<bool, ValueError> {
         let Some(node) = &self.0 else { return Ok(false) };
         Ok(node.is_true(&Vector::read_some(vector, |lexeme| node.names(lexeme))?))
     }
@@ -207,7 +207,7 @@ mod tests {
         let check = |vector: &str, query: &str, expected: bool| {
             let (vector_, query_) = (Vector::read(vector).expect(vector), Query::read(query).expect(query));
             assert_eq!(matches(&vector_, &query_), expected, "{vector} @@ {query}");
-            assert_eq!(query_.matches_kept(&vector_.write()), Ok(expected), "{vector} @@ {query}");
+            assert_eq!(query_.matches_stored(&vector_.write()), Ok(expected), "{vector} @@ {query}");
         };
         check("cat:1 dog:2", "cat & dog", true);
         check("cat:1 dog:2", "cat <-> dog", true);

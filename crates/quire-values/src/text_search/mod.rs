@@ -21,7 +21,7 @@ pub use query::{DISTANCE_MAX, Node, Query};
 mod matching;
 
 mod ranking;
-pub use ranking::{WORTH, rank};
+pub use ranking::{DEFAULT_WEIGHTS, rank};
 
 mod covers;
 pub use covers::rank_by_covers;

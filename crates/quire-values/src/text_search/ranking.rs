@@ -4,7 +4,7 @@ use super::lexemes::{Lexeme, PLACE_MAX, Place, Vector};
 use super::query::{Node, Query, Word};
 
 /// The default ranking factors of the weights D, C, B and A.
-pub const WORTH: [f32; 4] = [0.1, 0.2, 0.4, 1.0];
+pub const DEFAULT_WEIGHTS: [f32; 4] = [0.1, 0.2, 0.4, 1.0];
 
 /// The position that ranking assumes for a lexeme without positions.
 const NOWHERE: [Place; 1] = [Place { at: PLACE_MAX - 1, weight: 0 }];

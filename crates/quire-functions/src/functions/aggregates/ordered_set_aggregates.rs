@@ -16,7 +16,7 @@ use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
 use quire_values::Arrays;
 use quire_values::interval::scale;
-use quire_values::keys::has_twins;
+use quire_values::keys::has_equal_variants;
 
 use super::selection::{Keys, Order, Ranked};
 use crate::functions::arrays::items::values_as;
@@ -220,7 +220,7 @@ fn mode(call: &Call) -> Result<ArrayRef> {
 fn counted_mode(call: &Call) -> Result<ArrayRef> {
     let lists = &gathered(call, "mode")?;
     let keys = keys_of(call, lists.values())?;
-    let canonical = has_twins(&lists.value_type()).then(|| keys_of(call, &as_compared(lists.values())?)).transpose()?;
+    let canonical = has_equal_variants(&lists.value_type()).then(|| keys_of(call, &as_compared(lists.values())?)).transpose()?;
     let mut picks = vec![];
     for row in call.each_row() {
         let row = row?;

@@ -18,7 +18,7 @@ use datafusion::logical_expr::{
 use datafusion::physical_expr::expressions::{Column, InListExpr};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use quire_values::TimeContext;
-use quire_values::keys::{canonical_array, has_twins};
+use quire_values::keys::{canonical_array, has_equal_variants};
 
 use super::items::{meet, values_as};
 use crate::functions::base::array_arguments::arrays_of;
@@ -194,7 +194,7 @@ pub fn with_in_lists(condition: Arc<dyn PhysicalExpr>, schema: &Schema) -> Resul
         let Some(among) = call.fun().inner().downcast_ref::<Among>() else { return Ok(Transformed::no(expr)) };
         let value = call.args()[0].clone();
         let ty = value.data_type(schema)?;
-        if among.items.len() > LISTED_MAX || ty != *among.items.data_type() || has_twins(&ty) {
+        if among.items.len() > LISTED_MAX || ty != *among.items.data_type() || has_equal_variants(&ty) {
             return Ok(Transformed::no(expr));
         }
         let list = InListExpr::try_new_from_array(value, among.items.clone(), among.negated, schema)?;

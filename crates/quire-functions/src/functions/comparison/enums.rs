@@ -10,7 +10,7 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use quire_error::{SqlError, sqlstate};
 use quire_types::{SqlType, TypeId};
-use quire_values::{TimeContext, none_of};
+use quire_values::{TimeContext, invalid_enum_label};
 
 use crate::functions::base::column_builders::int4s;
 use crate::functions::base::native::{Call, sql_error};
@@ -32,7 +32,7 @@ pub(crate) fn places_of(values: &ArrayRef, id: TypeId, time_context: &TimeContex
     let labels = time_context.labels(id).map_err(|e| sql_error(SqlError::from(e)))?;
     let places: HashMap<&str, i32> = labels.iter().map(String::as_str).zip(0..).collect();
     let values = cast(values, &DataType::Utf8View)?;
-    let place = |value: &str| places.get(value).copied().ok_or_else(|| none_of(value));
+    let place = |value: &str| places.get(value).copied().ok_or_else(|| invalid_enum_label(value));
     int4s(values.as_string_view().iter().map(|value| value.map(place).transpose()))
 }
 
@@ -76,7 +76,7 @@ fn range(call: &Call) -> Result<ArrayRef> {
     let place = |bound: usize, row: usize| -> std::result::Result<Option<usize>, SqlError> {
         let Some(values) = bounds.get(bound).filter(|values| bounds.len() == 2 && values.is_valid(row)) else { return Ok(None) };
         let value = values.as_string_view().value(row);
-        labels.iter().position(|label| label == value).map(Some).ok_or_else(|| none_of(value))
+        labels.iter().position(|label| label == value).map(Some).ok_or_else(|| invalid_enum_label(value))
     };
     call.text_lists((0..call.rows).map(|row| {
         let (first, last) = (place(0, row)?.unwrap_or(0), place(1, row)?.map_or(labels.len(), |last| last + 1));

@@ -12,7 +12,7 @@ use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
 use quire_values::json;
 use quire_values::text_search::{
-    Config, DISTANCE_MAX, Lexeme, Node, Options, Query, Vector, WORTH, headline, joined, rank, rank_by_covers, weight,
+    Config, DEFAULT_WEIGHTS, DISTANCE_MAX, Lexeme, Node, Options, Query, Vector, headline, joined, rank, rank_by_covers, weight,
 };
 
 use crate::functions::base::array_arguments::{Paths, each_path};
@@ -140,7 +140,7 @@ fn matched(call: &Call) -> Result<ArrayRef> {
     let mut last = Last::new();
     bools(call.text(0).iter().zip(call.text(1)).map(|(vector, query)| {
         let Some((vector, query)) = vector.zip(query) else { return Ok(None) };
-        Ok(Some(last.read(query, Query::read)?.matches_kept(vector)?))
+        Ok(Some(last.read(query, Query::read)?.matches_stored(vector)?))
     }))
 }
 
@@ -322,7 +322,7 @@ fn ranked(call: &Call, vector: usize, rank: Rank) -> Result<ArrayRef> {
         }
         let worth = match &mut worths {
             Some(worths) => worth(worths.at(row)?.unwrap_or_default())?,
-            None => WORTH,
+            None => DEFAULT_WEIGHTS,
         };
         let method = method.as_ref().map_or(0, |method| method.as_primitive::<Int32Type>().value(row));
         Ok(Some(rank(&worth, &Vector::read(vectors.value(row))?, last.read(queries.value(row), Query::read)?, method)))
@@ -333,10 +333,10 @@ fn ranked(call: &Call, vector: usize, rank: Rank) -> Result<ArrayRef> {
 
 /// What places count, from D to A; a negative number stands for the usual one.
 fn worth(given: &[Option<String>]) -> Answer<[f32; 4]> {
-    if given.len() < WORTH.len() {
+    if given.len() < DEFAULT_WEIGHTS.len() {
         return Err(SqlError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, "array of weight is too short"));
     }
-    let mut worth = WORTH;
+    let mut worth = DEFAULT_WEIGHTS;
     for (worth, given) in worth.iter_mut().zip(given) {
         let given =
             given.as_deref().ok_or_else(|| SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "array of weight must not contain nulls"))?;

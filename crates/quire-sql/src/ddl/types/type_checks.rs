@@ -2,7 +2,7 @@
 
 use quire_error::sqlstate;
 use quire_types::{AttributeDef, Catalog, SqlType, TableDef, TypeId};
-use quire_values::keys::is_spelled_once;
+use quire_values::keys::has_unique_text;
 
 use crate::SqlError;
 use crate::ddl::indexes::index_forms::type_of;
@@ -31,7 +31,7 @@ fn check_key_type(catalog: &Catalog, ty: SqlType) -> Result<(), SqlError> {
 }
 
 pub(super) fn check_key_attributes(attributes: &[AttributeDef]) -> Result<(), SqlError> {
-    let Some(attribute) = attributes.iter().find(|attribute| attribute.is_dropped || !is_spelled_once(attribute.ty)) else { return Ok(()) };
+    let Some(attribute) = attributes.iter().find(|attribute| attribute.is_dropped || !has_unique_text(attribute.ty)) else { return Ok(()) };
     let what = if attribute.is_dropped { "a dropped attribute".into() } else { format!("an attribute of type {}", attribute.ty.name()) };
     Err(SqlError::unsupported(format!("a unique key over a composite type with {what}")))
 }

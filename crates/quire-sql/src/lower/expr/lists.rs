@@ -12,7 +12,7 @@ use quire_binder::{Result, SqlError, Type, builtins};
 use quire_functions::functions::{ELEMENT_KEYS, SET_COLUMNS_MAX, among_rows, element_field, operator_call};
 use quire_table::execution::errors::datafusion_error;
 use quire_values::Shape;
-use quire_values::keys::has_twins;
+use quire_values::keys::has_equal_variants;
 
 use super::chained;
 use super::comparisons::{comparison_of, key_kind};
@@ -120,7 +120,9 @@ impl Lowering<'_> {
             }
         };
         let (value, array) = (self.trimmed(value)?, self.trimmed(array)?);
-        let Some(key) = self.shared_key(&value, key_kind(op))?.filter(|_| !has_twins(value.data_type())) else { return Ok([value, array]) };
+        let Some(key) = self.shared_key(&value, key_kind(op))?.filter(|_| !has_equal_variants(value.data_type())) else {
+            return Ok([value, array]);
+        };
         let keys = pinned(ELEMENT_KEYS, vec![array], key.ty, list_field(&key.field));
         Ok([key, keys])
     }
