@@ -20,7 +20,7 @@ use crate::datetime::{DAY_MICROS, Offsets, TimeContext, write_timestamp};
 use crate::numeric::parse_decimal;
 use crate::ranges::in_zone;
 use crate::{
-    Arrays, BytesForm, ColumnBuilder, VALUE_BYTES_MAX, ValueError, Way, bits, composed, exact, geometry, hstore, json, macaddr, money,
+    Arrays, BytesForm, CastKind, ColumnBuilder, VALUE_BYTES_MAX, ValueError, bits, composed, exact, geometry, hstore, json, macaddr, money,
     nested_text, network, timetz, write_styled,
 };
 
@@ -221,7 +221,7 @@ pub fn cast_to(array: &ArrayRef, from: &Field, to: SqlType, time_context: &TimeC
 fn from_rows(array: &ArrayRef, from: &Field, to: SqlType, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     match (to, array.data_type()) {
         (SqlType::Composite(TypeId::RECORD), _) => Ok(array.clone()),
-        (SqlType::Composite(id), _) => composed(array, from, id, Way::Cast, time_context),
+        (SqlType::Composite(id), _) => composed(array, from, id, CastKind::Cast, time_context),
         (SqlType::Array(item), DataType::List(field)) => {
             let arrays = Arrays::of(array.as_list());
             let lists = &arrays.lists;

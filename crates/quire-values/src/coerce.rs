@@ -12,7 +12,7 @@ use crate::arrays::with_items;
 use crate::cast::{to_float4, to_oid};
 use crate::numeric::nearest_floats;
 use crate::{
-    ColumnBuilder, TimeContext, ValueError, Way, can_cast, cast_to, composed, exact, nested_text, text_of, with_digits, with_one_nan,
+    CastKind, ColumnBuilder, TimeContext, ValueError, can_cast, cast_to, composed, exact, nested_text, text_of, with_digits, with_one_nan,
 };
 
 /// Converts values to a column's type by PostgreSQL's assignment casts. Text is parsed with the type's input function.
@@ -123,7 +123,7 @@ fn in_type(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, time_cont
 fn of_rows(array: &ArrayRef, from: &Field, to: &ColumnDef, table: &str, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     match (to.ty, array.data_type()) {
         (SqlType::Composite(id), DataType::Struct(_)) => match SqlType::of_rows(from) {
-            Some(given) if can_cast(given, to.ty) => composed(array, from, id, Way::Assignment, time_context),
+            Some(given) if can_cast(given, to.ty) => composed(array, from, id, CastKind::Assignment, time_context),
             _ => Err(mismatch(from, to, table)),
         },
         (SqlType::Array(_), DataType::List(item)) if can_cast(SqlType::of_rows(item).unwrap_or(SqlType::Text), item_of(to.ty)) => {

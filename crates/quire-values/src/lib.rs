@@ -65,7 +65,7 @@ mod array_output;
 pub use array_output::{array_literal, is_blank, trimmed, write_array};
 
 pub mod records;
-pub use records::{Way, composed, filled, joined, part, parts, with_part, write_binary_row};
+pub use records::{CastKind, composed, filled, joined, part, parts, with_part, write_binary_row};
 
 mod nested;
 pub use nested::{named, nested_text, shown, shown_text};

@@ -257,7 +257,7 @@ pub fn part(values: &ArrayRef, id: TypeId, name: &str, time_context: &TimeContex
 
 /// The kind of cast that converts a row's fields to the attribute types of a composite type.
 #[derive(Clone, Copy, PartialEq)]
-pub enum Way {
+pub enum CastKind {
     /// The fields are converted by an explicit cast.
     Cast,
     /// The fields are converted by an assignment cast.
@@ -265,7 +265,7 @@ pub enum Way {
 }
 
 /// Converts structs to stored values of a composite type. Fields are matched by position, not by name.
-pub fn composed(rows: &ArrayRef, from: &Field, id: TypeId, way: Way, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
+pub fn composed(rows: &ArrayRef, from: &Field, id: TypeId, way: CastKind, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let attributes = time_context.attributes(id)?;
     let rows = rows.as_struct();
     let refused = |detail: String| {
@@ -290,8 +290,8 @@ pub fn composed(rows: &ArrayRef, from: &Field, id: TypeId, way: Way, time_contex
             return Err(refused(format!("Cannot cast type {given} to {} in column {}.", ty.name(), at + 1)));
         }
         let column = match way {
-            Way::Cast => cast_to(column, field, ty, time_context)?,
-            Way::Assignment => coerce(column.clone(), field, &ColumnDef::new(ColumnId(0), &attribute.name, ty), "", time_context)?,
+            CastKind::Cast => cast_to(column, field, ty, time_context)?,
+            CastKind::Assignment => coerce(column.clone(), field, &ColumnDef::new(ColumnId(0), &attribute.name, ty), "", time_context)?,
         };
         columns[place] = Some((column, ty));
     }

@@ -9,7 +9,7 @@ use quire_error::{SqlError, sqlstate};
 use quire_types::Catalog;
 use quire_types::text_search::{TokenType, builtin_configurations};
 
-use super::dictionary::{Dictionary, Verdict};
+use super::dictionary::{Dictionary, LookupResult};
 use super::lexemes::{Lexeme, PLACE_MAX, Place, VECTOR_BYTES_MAX, Vector, WORD_BYTES_MAX};
 use super::parser::{Token, tokens, tokens_while};
 use super::query::{Node, Part, Query, Word};
@@ -52,21 +52,21 @@ impl Config {
     }
 
     /// Looks up a token in the dictionaries of its type, in order, until one recognizes it.
-    fn look_up(&self, token: Token) -> Verdict {
+    fn look_up(&self, token: Token) -> LookupResult {
         let mut text = Cow::Borrowed(token.text);
         for dictionary in &self.0[token.kind as usize] {
             match dictionary.look_up(&text) {
-                Verdict::Unknown => {}
-                Verdict::Filtered(filtered) => text = filtered.into(),
+                LookupResult::Unknown => {}
+                LookupResult::Filtered(filtered) => text = filtered.into(),
                 known => return known,
             }
         }
-        Verdict::Unknown
+        LookupResult::Unknown
     }
 
     /// Returns the lexeme of a token, or `None` for a stop word or an unknown token.
     pub(super) fn lexeme(&self, token: Token) -> Option<String> {
-        if let Verdict::Lexeme(lexeme) = self.look_up(token) { Some(lexeme) } else { None }
+        if let LookupResult::Lexeme(lexeme) = self.look_up(token) { Some(lexeme) } else { None }
     }
 
     /// Returns the lexeme of a token, and advances the position `last`. A stop word also takes a position.
@@ -75,8 +75,8 @@ impl Config {
             return None;
         }
         let verdict = self.look_up(token);
-        *last += usize::from(!matches!(verdict, Verdict::Unknown));
-        if let Verdict::Lexeme(word) = verdict { Some(word) } else { None }
+        *last += usize::from(!matches!(verdict, LookupResult::Unknown));
+        if let LookupResult::Lexeme(word) = verdict { Some(word) } else { None }
     }
 
     /// Calls `found` with each lexeme of a text and its position, counted on from `last`.

@@ -42,7 +42,7 @@ pub enum Stemmer {
 }
 
 /// The result of looking up a token in a text search dictionary.
-pub enum Verdict {
+pub enum LookupResult {
     /// The dictionary does not know the token, so the next dictionary is tried.
     Unknown,
     StopWord,
@@ -88,17 +88,17 @@ impl Dictionary {
         }
     }
 
-    pub fn look_up(self, token: &str) -> Verdict {
+    pub fn look_up(self, token: &str) -> LookupResult {
         let (Dictionary::Simple { stop_words, .. } | Dictionary::Snowball { stop_words, .. }) = self else {
-            return Some(without_accents(token)).filter(|plain| plain != token).map_or(Verdict::Unknown, Verdict::Filtered);
+            return Some(without_accents(token)).filter(|plain| plain != token).map_or(LookupResult::Unknown, LookupResult::Filtered);
         };
         let word = if token.is_ascii() { token.to_ascii_lowercase() } else { token.chars().flat_map(char::to_lowercase).collect() };
         let word = if let Dictionary::Snowball { stemmer, .. } = self { stemmer.respelled(word) } else { word };
         match self {
-            _ if word.is_empty() || stop_words.is_some_and(|words| words.contains(&word)) => Verdict::StopWord,
-            Dictionary::Snowball { stemmer, .. } => Verdict::Lexeme(stemmer.stem(word)),
-            Dictionary::Simple { accepts: true, .. } => Verdict::Lexeme(word),
-            _ => Verdict::Unknown,
+            _ if word.is_empty() || stop_words.is_some_and(|words| words.contains(&word)) => LookupResult::StopWord,
+            Dictionary::Snowball { stemmer, .. } => LookupResult::Lexeme(stemmer.stem(word)),
+            Dictionary::Simple { accepts: true, .. } => LookupResult::Lexeme(word),
+            _ => LookupResult::Unknown,
         }
     }
 }

@@ -8,7 +8,7 @@ mod config;
 pub use config::Config;
 
 mod dictionary;
-pub use dictionary::{Dictionary, Verdict};
+pub use dictionary::{Dictionary, LookupResult};
 
 mod lexemes;
 pub use lexemes::{Lexeme, Vector, joined};

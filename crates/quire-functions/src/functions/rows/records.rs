@@ -131,7 +131,8 @@ fn populated(call: &Call) -> Result<ArrayRef> {
     };
     let bases = match call.arrays[0].data_type() {
         DataType::Struct(_) => {
-            quire_values::composed(&call.arrays[0], &call.fields[0], id, quire_values::Way::Cast, call.time_context).map_err(refused)?
+            quire_values::composed(&call.arrays[0], &call.fields[0], id, quire_values::CastKind::Cast, call.time_context)
+                .map_err(refused)?
         }
         _ => cast(&call.arrays[0], &DataType::Utf8View)?,
     };

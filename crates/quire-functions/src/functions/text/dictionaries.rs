@@ -7,7 +7,7 @@ use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
 use quire_types::text_search::{PARSER, TokenType};
-use quire_values::text_search::{Dictionary, Verdict};
+use quire_values::text_search::{Dictionary, LookupResult};
 
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::Kind::{Int8, Text};
@@ -34,9 +34,9 @@ fn lexemes(call: &Call) -> impl Iterator<Item = Result<Option<Vec<Option<String>
             _ => last.insert((oid, Dictionary::of(oid as u32, &catalog)?)).1,
         };
         Ok(match dictionary.look_up(call.text(1).value(row)) {
-            Verdict::Unknown => None,
-            Verdict::StopWord => Some(vec![]),
-            Verdict::Lexeme(text) | Verdict::Filtered(text) => Some(vec![Some(text)]),
+            LookupResult::Unknown => None,
+            LookupResult::StopWord => Some(vec![]),
+            LookupResult::Lexeme(text) | LookupResult::Filtered(text) => Some(vec![Some(text)]),
         })
     })
 }
