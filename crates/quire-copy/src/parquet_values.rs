@@ -52,7 +52,7 @@ pub(crate) fn assigned(values: &ArrayRef, to: &ColumnDef, time_context: &TimeCon
         let items = assigned(&list_items(lists), &ColumnDef { ty: element, ..to.clone() }, time_context)?;
         let field = Arc::new(Field::new_list_field(element.arrow(), true));
         let lists = ListArray::try_new(field, OffsetBuffer::from_lengths(lists.offsets().lengths()), items, lists.nulls().cloned());
-        return Ok(Arc::new(Arrays::new(lists.map_err(unfit)?, None).kept()));
+        return Ok(Arc::new(Arrays::new(lists.map_err(unfit)?, None).into_stored()));
     }
     let values = if values.data_type().is_nested() { by_json(values, to.ty, time_context)? } else { values.clone() };
     let values = scalars(&values, to.ty)?;

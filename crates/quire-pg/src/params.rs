@@ -111,5 +111,5 @@ fn list(item: SqlType, shape: Shape, items: Vec<Item>) -> Result<ArrayRef, SqlEr
     };
     let field = Arc::new(Field::new("item", item.arrow(), true));
     let lists = ListArray::new(field, OffsetBuffer::from_lengths([flat.len()]), flat, None);
-    Ok(Arc::new(Arrays::new(lists, Some(vec![shape])).kept()))
+    Ok(Arc::new(Arrays::new(lists, Some(vec![shape])).into_stored()))
 }

@@ -23,7 +23,7 @@ mod tree;
 pub use tree::{Argument, Conflict, Expression, Function, Kind, Mode, Prepared, Signature};
 
 mod parser;
-pub use parser::{Known, Sql, parse};
+pub use parser::{ParseContext, Sql, parse};
 
 mod query;
 pub use query::{Query, Variables};

@@ -1,4 +1,4 @@
-//! Parses a function body into a tree. The parser only finds where embedded SQL ends, and a [`Known`] checks the syntax of that SQL.
+//! Parses a function body into a tree. The parser only finds where embedded SQL ends, and a [`ParseContext`] checks the syntax of that SQL.
 
 mod cursors;
 mod declarations;
@@ -33,7 +33,7 @@ pub enum Sql {
 }
 
 /// The session's services for the PL/pgSQL parser: type lookup, SQL syntax checks and settings.
-pub trait Known {
+pub trait ParseContext {
     /// Resolves a type name such as `integer`, `t.a%TYPE`, `t%ROWTYPE` or `record`. Fails with 42704, 42P01 or the like if the type does
     /// not exist.
     fn type_named(&self, name: &str) -> Result<Type, Error>;
@@ -50,7 +50,7 @@ pub trait Known {
 }
 
 /// Parses a PL/pgSQL function body. Errors carry a byte offset into the body.
-pub fn parse(body: &str, signature: &Signature, known: &dyn Known) -> Result<Function, Error> {
+pub fn parse(body: &str, signature: &Signature, known: &dyn ParseContext) -> Result<Function, Error> {
     let mut parser = Parser {
         text: body,
         tokens: tokens(body)?,
@@ -94,7 +94,7 @@ struct Parser<'a> {
     text: &'a str,
     tokens: Vec<Token>,
     at: usize,
-    known: &'a dyn Known,
+    known: &'a dyn ParseContext,
     signature: &'a Signature,
     scope: Scope,
     variables: Vec<Variable>,

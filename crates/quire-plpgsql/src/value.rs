@@ -54,7 +54,7 @@ pub enum CollationSource {
     /// The collation comes from the named field of a row type, as with %TYPE and %ROWTYPE.
     Field(TypeId, Arc<str>),
     /// An already resolved collation, from the function call or from the query that filled a record.
-    Known(Collation),
+    Resolved(Collation),
 }
 
 impl Scalar {

@@ -287,7 +287,7 @@ impl Arrays {
     }
 
     /// Encodes the arrays in their stored form, with shape trailers where needed.
-    pub fn kept(self) -> ListArray {
+    pub fn into_stored(self) -> ListArray {
         if self.shapes.is_none() && !has_marks(&self.lists) {
             return self.lists;
         }
@@ -365,7 +365,7 @@ mod tests {
         ];
         for items in items {
             let flat = lists(items, &[2, 2, 2, 2]);
-            let kept = Arrays::new(flat.clone(), Some(shapes.to_vec())).kept();
+            let kept = Arrays::new(flat.clone(), Some(shapes.to_vec())).into_stored();
             // A plain array is stored unchanged.
             assert_eq!(&kept.value(0), &flat.value(0));
             let back = Arrays::of(&kept);
@@ -381,7 +381,7 @@ mod tests {
         let like_the_mark = (0..MARK_BITS).rev().map(|bit| (MARK >> bit & 1 == 0).then_some(5));
         let items = [Some(1); 20].into_iter().chain(like_the_mark);
         let flat = lists(Arc::new(items.collect::<Int32Array>()), &[20 + MARK_BITS]);
-        let kept = Arrays::new(flat.clone(), None).kept();
+        let kept = Arrays::new(flat.clone(), None).into_stored();
         assert!(kept.value_length(0) > flat.value_length(0));
         assert_eq!(Arrays::of(&kept).lists, flat);
         // This list was stored before trailers existed.

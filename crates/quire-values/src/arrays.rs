@@ -84,7 +84,7 @@ impl ArraysBuilder {
         let offsets = OffsetBuffer::from_lengths(self.lengths.drain(..));
         let field = Arc::new(Field::new("item", items.data_type().clone(), true));
         let lists = ListArray::new(field, offsets, items, Some(NullBuffer::from(std::mem::take(&mut self.valid))));
-        Arc::new(Arrays::new(lists, self.shapes.take()).kept())
+        Arc::new(Arrays::new(lists, self.shapes.take()).into_stored())
     }
 }
 
@@ -109,7 +109,7 @@ pub fn map_elements<E>(lists: &ListArray, change: &dyn Fn(&ArrayRef) -> Result<A
     let items = change(&lists.values().slice(first as usize, (last - first) as usize))?;
     let field = Arc::new(Field::new("item", items.data_type().clone(), true));
     let changed = ListArray::new(field, offsets, items, lists.nulls().cloned());
-    Ok(Arc::new(arrays.with_lists(changed).kept()))
+    Ok(Arc::new(arrays.with_lists(changed).into_stored()))
 }
 
 /// Parses the binary form of an array into its shape and the bytes of its elements. The element OID must be `expected`, but text types are

@@ -229,7 +229,7 @@ fn from_rows(array: &ArrayRef, from: &Field, to: SqlType, time_context: &TimeCon
             let field = Arc::new(Field::new("item", items.data_type().clone(), true));
             let made = ListArray::try_new(field, lists.offsets().clone(), items, lists.nulls().cloned());
             let made = made.map_err(|error| ValueError::new(sqlstate::CANNOT_COERCE, error.to_string()))?;
-            Ok(Arc::new(arrays.with_lists(made).kept()))
+            Ok(Arc::new(arrays.with_lists(made).into_stored()))
         }
         _ => limit_text(nested_text(array, from, time_context)?, to),
     }

@@ -75,7 +75,7 @@ fn as_shown(array: &ArrayRef, field: &Field, time_context: &TimeContext<'_>, has
             let offsets = OffsetBuffer::from_lengths((0..lists.len()).map(|row| lists.value_length(row) as usize));
             let item = Arc::new(with_type(item, &items));
             let lists = ListArray::try_new(item, offsets, items, lists.nulls().cloned()).map_err(failed)?;
-            Ok(Arc::new(arrays.with_lists(lists).kept()))
+            Ok(Arc::new(arrays.with_lists(lists).into_stored()))
         }
         DataType::LargeList(item) | DataType::FixedSizeList(item, _) | DataType::ListView(item) => {
             shown(&cast(array, &DataType::List(item.clone())).map_err(failed)?, field, time_context)

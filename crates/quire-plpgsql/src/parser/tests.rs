@@ -2,14 +2,14 @@
 
 use quire_types::SqlType;
 
-use super::{Known, Sql, parse};
+use super::{ParseContext, Sql, parse};
 use crate::error::Error;
 use crate::tree::{Argument, Kind, Mode, Signature};
 use crate::value::{Scalar, Type};
 
 struct Simple;
 
-impl Known for Simple {
+impl ParseContext for Simple {
     fn type_named(&self, name: &str) -> Result<Type, Error> {
         match name {
             "int" => Ok(Type::Scalar(Scalar::of(SqlType::Int4))),

@@ -118,7 +118,7 @@ impl<'f> Frame<'f, '_> {
             return Some(CollationSource::Field(ty.id, field.into()));
         }
         let column = row?.columns.as_ref()?.iter().find(|column| *column.name == *field)?;
-        column.collation.clone().map(CollationSource::Known)
+        column.collation.clone().map(CollationSource::Resolved)
     }
 
     /// Executes embedded SQL, and stops after `rows_max` rows.

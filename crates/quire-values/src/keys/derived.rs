@@ -59,7 +59,7 @@ pub fn canonical_values(column: &ArrayRef, ty: SqlType) -> ArrayRef {
         _ if let Some(item) = respelled_item(ty) => {
             let arrays = Arrays::of(column.as_list());
             let (field, offsets, items, nulls) = arrays.lists.clone().into_parts();
-            Arc::new(arrays.with_lists(ListArray::new(field, offsets, canonical_values(&items, item), nulls)).kept())
+            Arc::new(arrays.with_lists(ListArray::new(field, offsets, canonical_values(&items, item), nulls)).into_stored())
         }
         _ => canonical_array(column),
     }

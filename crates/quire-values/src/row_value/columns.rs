@@ -242,7 +242,7 @@ fn lists(values: &[&RowValue], element: SqlType) -> Result<ArrayRef, SqlError> {
     let elements = column(&elements, element)?;
     let field = Arc::new(Field::new_list_field(elements.data_type().clone(), true));
     let lists = ListArray::try_new(field, OffsetBuffer::from_lengths(lengths), elements, nulls(values)).map_err(internal)?;
-    Ok(Arc::new(Arrays::new(lists, None).kept()))
+    Ok(Arc::new(Arrays::new(lists, None).into_stored()))
 }
 
 /// Builds an array by concatenating the rows of other arrays that the values refer to.

@@ -240,7 +240,7 @@ impl GroupsAccumulator for GatheringGroups {
 
 /// Gathered values as arrays.
 fn whole(gathered: &ListArray) -> Result<ListArray> {
-    let Some(inner) = gathered.values().as_list_opt::<i32>() else { return Ok(Arrays::new(gathered.clone(), None).kept()) };
+    let Some(inner) = gathered.values().as_list_opt::<i32>() else { return Ok(Arrays::new(gathered.clone(), None).into_stored()) };
     let inner = Arrays::of(inner);
     let mut shapes = Vec::with_capacity(gathered.len());
     for row in 0..gathered.len() {
@@ -253,7 +253,7 @@ fn whole(gathered: &ListArray) -> Result<ListArray> {
     let DataType::List(item) = inner.lists.data_type() else { return Err(sql_error(SqlError::internal("arrays are lists"))) };
     let offsets = arrow::buffer::OffsetBuffer::new(ends.collect());
     let lists = ListArray::try_new(item.clone(), offsets, inner.lists.values().clone(), gathered.nulls().cloned())?;
-    Ok(Arrays::new(lists, Some(shapes)).kept())
+    Ok(Arrays::new(lists, Some(shapes)).into_stored())
 }
 
 /// The shape of an array of these arrays, which are all alike.

@@ -142,7 +142,7 @@ fn arranged(call: &Call, lists: &ListArray, answers: ArrayRef) -> Result<ArrayRe
     let offsets = OffsetBuffer::from_lengths((0..call.rows).map(|row| span(&fractions.lists, row).len()));
     let has_answers = |row: usize| fractions.lists.is_valid(row) && span(lists, row).any(|at| lists.values().is_valid(at));
     let made = ListArray::try_new(item.clone(), offsets, answers, Some((0..call.rows).map(has_answers).collect()))?;
-    Ok(Arc::new(fractions.with_lists(made).kept()))
+    Ok(Arc::new(fractions.with_lists(made).into_stored()))
 }
 
 fn continuous(call: &Call) -> Result<ArrayRef> {

@@ -181,7 +181,7 @@ pub(crate) fn gathered(call: &Call, item: &DataType, rows: Vec<Made>) -> Result<
     let lists = ListArray::try_new(field, OffsetBuffer::from_lengths(lengths), values, Some(valid))?;
     let are_plain = rows.iter().flatten().all(|(shape, _)| shape.is_plain());
     let shapes = (!are_plain).then(|| rows.iter().map(|row| row.as_ref().map_or(Shape::default(), |(shape, _)| *shape)).collect());
-    Ok(Arc::new(Arrays::new(lists, shapes).kept()))
+    Ok(Arc::new(Arrays::new(lists, shapes).into_stored()))
 }
 
 pub(crate) fn requested_items(items: usize) -> std::result::Result<usize, SqlError> {

@@ -166,5 +166,5 @@ fn of_elements(call: &Call) -> Result<ArrayRef> {
     let places: Vec<_> = (0..call.rows).flat_map(|row| (0..count).map(move |argument| (argument, row))).collect();
     let elements = interleave(&call.arrays.iter().map(AsRef::as_ref).collect::<Vec<_>>(), &places)?;
     let offsets = OffsetBuffer::from_lengths(std::iter::repeat_n(count, call.rows));
-    Ok(Arc::new(Arrays::new(ListArray::try_new(Field::new_list_field(item, true).into(), offsets, elements, None)?, None).kept()))
+    Ok(Arc::new(Arrays::new(ListArray::try_new(Field::new_list_field(item, true).into(), offsets, elements, None)?, None).into_stored()))
 }

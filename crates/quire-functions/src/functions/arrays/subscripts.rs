@@ -77,7 +77,7 @@ fn slices(call: &Call) -> Result<ArrayRef> {
     let values = take(arrays.lists.values(), &UInt64Array::from(picked), None)?;
     let item = Arc::new(Field::new("item", values.data_type().clone(), true));
     let lists = ListArray::try_new(item, OffsetBuffer::from_lengths(lengths), values, Some(valid.into()))?;
-    Ok(Arc::new(Arrays::new(lists, (!arrays.are_plain()).then_some(shapes)).kept()))
+    Ok(Arc::new(Arrays::new(lists, (!arrays.are_plain()).then_some(shapes)).into_stored()))
 }
 
 /// The lower and the upper bound of each slice, where they are given.

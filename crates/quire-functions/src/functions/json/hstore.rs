@@ -143,7 +143,7 @@ fn matrix(call: &Call) -> Result<ArrayRef> {
         shapes.push(if count == 0 { Shape::default() } else { Shape::new(&dimensions).map_err(sql_error)? });
         lists.append_option(pairs.map(|pairs| pairs.into_iter().flat_map(|(key, value)| [Some(key), value])));
     }
-    Ok(Arc::new(Arrays::new(lists.finish(), Some(shapes)).kept()))
+    Ok(Arc::new(Arrays::new(lists.finish(), Some(shapes)).into_stored()))
 }
 
 /// The functions that give rows of a value's parts.

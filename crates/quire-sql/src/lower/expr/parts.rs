@@ -37,7 +37,7 @@ impl Lowering<'_> {
         };
         let item = Arc::new(Field::new_list_field(element.data_type().clone(), true));
         let list = ListArray::new(item, OffsetBuffer::from_lengths([elements.len()]), literals, None);
-        Ok(Value::new(lit(ScalarValue::List(Arc::new(Arrays::new(list, None).kept()))), ty, list_field(&element)))
+        Ok(Value::new(lit(ScalarValue::List(Arc::new(Arrays::new(list, None).into_stored()))), ty, list_field(&element)))
     }
 
     /// A struct of these fields.

@@ -13,7 +13,7 @@ use crate::dml::response::Response;
 use crate::session::connection::Session;
 use crate::session::procedural::errors::outer;
 use crate::session::procedural::host::SessionHost;
-use crate::session::procedural::types::KnownTo;
+use crate::session::procedural::types::SessionParseContext;
 use crate::session::transactions::transaction_block::{Block, Shared};
 
 /// Calls within each other, each of which takes some of the stack.
@@ -40,7 +40,7 @@ impl Session {
             }
             self.enter_scope().await?;
             let checks = self.statement.settings.lock().get("check_function_bodies")? == "on";
-            let known = KnownTo { statement: &self.statement, checks, collation: None };
+            let known = SessionParseContext { statement: &self.statement, checks, collation: None };
             let function = quire_plpgsql::parse(&block.body, &Signature::inline(), &known);
             let function = Arc::new(function.map_err(|error| self.in_body(error, block))?);
             let work: Work<'_> = Box::new(move |session| {

@@ -15,7 +15,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::session::connection::Session;
 use crate::session::procedural::errors::outer;
 use crate::session::procedural::host::SessionHost;
-use crate::session::procedural::types::{KnownTo, described, in_call};
+use crate::session::procedural::types::{SessionParseContext, described, in_call};
 use crate::session::procedural::values::{RECORD, type_of};
 
 /// Reads the body of a function in PL/pgSQL, with the checks that CREATE FUNCTION does.
@@ -53,7 +53,7 @@ pub(crate) fn read(statement: &StatementContext, function: &FunctionDef, checks:
         returns: ty(function.returns)?,
         kind,
     };
-    quire_plpgsql::parse(body, &signature, &KnownTo { statement, checks, collation }).map_err(outer)
+    quire_plpgsql::parse(body, &signature, &SessionParseContext { statement, checks, collation }).map_err(outer)
 }
 
 impl Session {

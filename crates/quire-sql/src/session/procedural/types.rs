@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quire_binder::Type as BoundType;
 use quire_binder::text_objects::TextNames;
 use quire_error::sqlstate;
-use quire_plpgsql::{CollationSource, Conflict, Error, Known, Mention, RowType, Scalar, Sql, Type};
+use quire_plpgsql::{CollationSource, Conflict, Error, Mention, ParseContext, RowType, Scalar, Sql, Type};
 use quire_syntax::identifiers::{fold, object_name};
 use quire_syntax::parse;
 use quire_types::{Catalog, Collation, SqlType, TypeId};
@@ -29,7 +29,7 @@ pub(super) fn collation_of(cx: &StatementContext, mention: &Mention) -> Result<O
             Some(names.collation(&object_name(name)?).map_err(SqlError::without_place)?)
         }
         CollationSource::Field(row, name) => collation_of_field(cx, *row, name, &catalog),
-        CollationSource::Known(collation) => Some(collation.clone()),
+        CollationSource::Resolved(collation) => Some(collation.clone()),
     })
 }
 
@@ -105,7 +105,7 @@ fn with_collation(ty: Type, collation: CollationSource) -> Type {
 
 /// The type of an argument or a variable in a call with this collation.
 pub(super) fn in_call(ty: Type, collation: Option<&Collation>) -> Type {
-    with_collation(ty, collation.cloned().map_or(CollationSource::Type, CollationSource::Known))
+    with_collation(ty, collation.cloned().map_or(CollationSource::Type, CollationSource::Resolved))
 }
 
 /// A type as SQL writes it.
@@ -121,7 +121,7 @@ fn data_type(text: &str) -> Result<DataType, SqlError> {
 }
 
 /// What a function's text may name.
-pub(crate) struct KnownTo<'a> {
+pub(crate) struct SessionParseContext<'a> {
     pub(crate) statement: &'a StatementContext,
     /// `check_function_bodies`
     pub(crate) checks: bool,
@@ -129,7 +129,7 @@ pub(crate) struct KnownTo<'a> {
     pub(crate) collation: Option<&'a Collation>,
 }
 
-impl Known for KnownTo<'_> {
+impl ParseContext for SessionParseContext<'_> {
     fn options(&self) -> (Conflict, bool) {
         let settings = self.statement.settings.lock();
         let conflict = match settings.get("plpgsql.variable_conflict").as_deref() {
@@ -148,7 +148,7 @@ impl Known for KnownTo<'_> {
     }
 
     fn call_collation(&self) -> CollationSource {
-        self.collation.cloned().map_or(CollationSource::Type, CollationSource::Known)
+        self.collation.cloned().map_or(CollationSource::Type, CollationSource::Resolved)
     }
 
     fn check(&self, sql: &str, kind: Sql) -> Result<(), Error> {

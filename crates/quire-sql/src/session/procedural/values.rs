@@ -65,7 +65,7 @@ pub(super) fn items(value: &Value, slice: usize) -> Result<Vec<Value>, SqlError>
         (Shape::new(&dimensions[dimensions.len() - slice..])?, Arc::new(Field::new_list_field(elements.data_type().clone(), true)));
     let one = |start: usize| {
         let list = ListArray::new(field.clone(), OffsetBuffer::from_lengths([shape.items()]), elements.slice(start, shape.items()), None);
-        Value::of(value.ty, RowValue::Other(Arc::new(Arrays::new(list, Some(vec![shape])).kept()), 0))
+        Value::of(value.ty, RowValue::Other(Arc::new(Arrays::new(list, Some(vec![shape])).into_stored()), 0))
     };
     Ok((0..elements.len()).step_by(shape.items()).map(one).collect())
 }
