@@ -15,7 +15,7 @@ const AHEAD_BYTES_MAX: usize = 64 << 10;
 const SEPARATORS: [(u8, &str); 4] = [(b',', "','"), (b';', "';'"), (b'\t', "E'\\t'"), (b'|', "'|'")];
 
 /// The context from which a hint is derived when a line of COPY data fails.
-pub(crate) struct Clues<'a> {
+pub(crate) struct HintContext<'a> {
     pub(crate) columns: &'a [ColumnDef],
     pub(crate) dialect: &'a Dialect,
     /// The fields of the header line that HEADER skipped.
@@ -34,7 +34,7 @@ pub(crate) fn is_utf16(line: &[u8]) -> bool {
     line.iter().filter(|byte| **byte == 0).count() * 3 > line.len()
 }
 
-impl Clues<'_> {
+impl HintContext<'_> {
     /// Whether these are the columns' names, in their order.
     pub(crate) fn are_columns(&self, names: &[String]) -> bool {
         names.len() == self.columns.len() && names.iter().zip(self.columns).all(|(name, column)| name.eq_ignore_ascii_case(&column.name))

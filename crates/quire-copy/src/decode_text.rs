@@ -6,7 +6,7 @@ use quire_types::ColumnDef;
 use quire_values::ValueError;
 
 use crate::block::Block;
-use crate::causes::{Clues, TITLE_LINES_MAX, is_utf16, names};
+use crate::causes::{HintContext, TITLE_LINES_MAX, is_utf16, names};
 use crate::decode::{Decoded, LINE_BYTES_MAX};
 use crate::lines::LineReader;
 use crate::options::{CopyError, CopyOptions, Dialect, Header, positions};
@@ -88,7 +88,7 @@ impl Lines {
             input.advance(used);
             self.input = input;
         }
-        let is_told = is_complete || self.ended || rows.line > TITLE_LINES_MAX || Clues::are_enough(&self.input);
+        let is_told = is_complete || self.ended || rows.line > TITLE_LINES_MAX || HintContext::are_enough(&self.input);
         if let Some(failure) = self.failure.take_if(|_| is_told) {
             return Err(self.explained(failure, rows));
         }
@@ -186,8 +186,8 @@ impl Lines {
         is_title && clues.are_columns(&names(line, &self.fields, &self.scratch))
     }
 
-    fn clues<'a>(&'a self, rows: &'a Decoded) -> Clues<'a> {
-        Clues { columns: &rows.columns, dialect: &self.dialect, names: self.names.as_deref(), line: rows.line }
+    fn clues<'a>(&'a self, rows: &'a Decoded) -> HintContext<'a> {
+        HintContext { columns: &rows.columns, dialect: &self.dialect, names: self.names.as_deref(), line: rows.line }
     }
 
     /// Adds a hint at the likely cause to the error of the line at the front of `input`.

@@ -71,7 +71,7 @@ pub struct Ticket {
 }
 
 /// A guard that counts a query of any size as running, until it is dropped.
-pub struct Presence {
+pub struct RunningQuery {
     admission: Arc<Admission>,
     number: u64,
     began_alone: bool,
@@ -90,9 +90,9 @@ impl Admission {
         (queue.running.len(), queue.waiting.len())
     }
 
-    pub fn presence(self: &Arc<Self>) -> Presence {
+    pub fn presence(self: &Arc<Self>) -> RunningQuery {
         let number = self.begun.fetch_add(1, Ordering::Relaxed);
-        Presence { admission: self.clone(), number, began_alone: self.ended.load(Ordering::Relaxed) >= number }
+        RunningQuery { admission: self.clone(), number, began_alone: self.ended.load(Ordering::Relaxed) >= number }
     }
 
     /// Admits a large query at once if a slot is free and no other query is queued.
@@ -157,7 +157,7 @@ impl Ticket {
         if enters {
             queue.waiting.retain(|other| !Arc::ptr_eq(other, own));
             queue.running.push(own.clone());
-            self.note_rest(true);
+            self.set_idle(true);
             admission.changed.notify_waiters();
         }
         queue.show();
@@ -165,12 +165,12 @@ impl Ticket {
     }
 
     /// Records whether the query is waiting for its client to fetch the next rows.
-    pub fn note_rest(&self, rests: bool) {
+    pub fn set_idle(&self, rests: bool) {
         *self.applicant.rests_since.lock() = rests.then(clock::now);
     }
 
     /// Whether a large query of another session computes now.
-    pub fn has_company(&self) -> bool {
+    pub fn has_concurrent_query(&self) -> bool {
         let is_other = |other: &Arc<Applicant>| !Arc::ptr_eq(other, &self.applicant) && !other.shares_session(&self.applicant);
         self.admission.queue.lock().running.iter().any(|other| is_other(other) && other.computes(REST_MAX))
     }
@@ -186,14 +186,14 @@ impl Drop for Ticket {
     }
 }
 
-impl Presence {
+impl RunningQuery {
     /// Whether another query has run at any time while this one was running.
-    pub fn had_company(&self) -> bool {
+    pub fn had_concurrent_query(&self) -> bool {
         !self.began_alone || self.admission.begun.load(Ordering::Relaxed) != self.number + 1
     }
 }
 
-impl Drop for Presence {
+impl Drop for RunningQuery {
     fn drop(&mut self) {
         self.admission.ended.fetch_add(1, Ordering::Relaxed);
     }

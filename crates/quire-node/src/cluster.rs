@@ -36,8 +36,8 @@ pub enum Question {
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Answer {
-    pub sessions: Vec<SeenSession>,
+pub struct ClusterReply {
+    pub sessions: Vec<SessionSnapshot>,
     pub totals: Vec<Total>,
     pub profiles: Vec<Profile>,
 }
@@ -45,11 +45,11 @@ pub struct Answer {
 /// A snapshot of a session's activity. Times are microseconds since 1970.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct SeenSession {
+pub struct SessionSnapshot {
     pub pid: i32,
     pub node: String,
     pub group: String,
-    /// The id of the role that has logged in. Read it through [`SeenSession::role`].
+    /// The id of the role that has logged in. Read it through [`SessionSnapshot::role`].
     role: Option<RoleId>,
     /// The name that the session's role had at login.
     pub user: String,
@@ -69,16 +69,16 @@ pub struct SeenSession {
     pub text: String,
 }
 
-impl SeenSession {
+impl SessionSnapshot {
     /// Returns the role that has logged in. A node of an earlier version sends only its name, so this is `None` if no role has that name
     /// now.
     pub fn role(&self, access: &Access) -> Option<RoleId> {
         self.role.or_else(|| Some(access.role_named(&self.user)?.id))
     }
 
-    fn of(session: &OpenSession, node: &str) -> SeenSession {
+    fn of(session: &OpenSession, node: &str) -> SessionSnapshot {
         let doing = session.doing();
-        SeenSession {
+        SessionSnapshot {
             pid: session.pid,
             node: node.to_string(),
             group: session.group.clone(),
@@ -103,13 +103,13 @@ impl SeenSession {
 
 impl OpenSessions {
     /// Executes a request about sessions or statements on this node.
-    pub fn answer(&self, question: &Question) -> Answer {
-        let mut answer = Answer::default();
+    pub fn answer(&self, question: &Question) -> ClusterReply {
+        let mut answer = ClusterReply::default();
         match question {
             Question::Sessions(pid) => {
                 let sessions = pid.map_or_else(|| self.all(), |pid| self.find(pid).into_iter().collect());
                 answer.sessions =
-                    sessions.iter().filter(|session| !session.is_monitor).map(|session| SeenSession::of(session, &self.node)).collect();
+                    sessions.iter().filter(|session| !session.is_monitor).map(|session| SessionSnapshot::of(session, &self.node)).collect();
             }
             Question::Cancel(pid) => self.find(*pid).iter().for_each(|session| session.cancel()),
             Question::Terminate(pid) => {
@@ -128,7 +128,7 @@ impl OpenSessions {
 
     /// Sends a request to all nodes, including this one, and merges their answers. `warn` gets a message for each node that does not
     /// answer.
-    pub async fn ask_all(&self, question: &Question, warn: impl Fn(String)) -> Answer {
+    pub async fn ask_all(&self, question: &Question, warn: impl Fn(String)) -> ClusterReply {
         let mut all = self.answer(question);
         let Some(peers) = &self.peers else { return all };
         let (own, nodes) = (peers.own().id, peers.all().await);
@@ -139,7 +139,7 @@ impl OpenSessions {
             asks.push(Box::pin(peers.ask(peer, asked.clone())));
         }
         for (peer, answer) in others.iter().zip(join_all(asks).await) {
-            match answer.and_then(|answer| serde_json::from_slice::<Answer>(&answer).map_err(|error| error.to_string())) {
+            match answer.and_then(|answer| serde_json::from_slice::<ClusterReply>(&answer).map_err(|error| error.to_string())) {
                 Ok(answer) => {
                     all.sessions.extend(answer.sessions);
                     all.totals.extend(answer.totals);

@@ -86,15 +86,15 @@ impl OpenSessions {
     }
 
     /// Registers a session, until the returned guard is dropped.
-    pub fn enter(self: &Arc<Self>, session: OpenSession) -> Entered {
+    pub fn enter(self: &Arc<Self>, session: OpenSession) -> SessionRegistration {
         let session = Arc::new(session);
         self.by_pid.lock().insert(session.pid, session.clone());
-        Entered { all: self.clone(), session }
+        SessionRegistration { all: self.clone(), session }
     }
 
     /// Wraps a session without listing it, because it is a part of a listed session.
-    pub fn beside(self: &Arc<Self>, session: OpenSession) -> Entered {
-        Entered { all: self.clone(), session: Arc::new(session) }
+    pub fn beside(self: &Arc<Self>, session: OpenSession) -> SessionRegistration {
+        SessionRegistration { all: self.clone(), session: Arc::new(session) }
     }
 
     pub fn find(&self, pid: i32) -> Option<Arc<OpenSession>> {
@@ -132,7 +132,7 @@ pub struct OpenSession {
     settings: SharedSettings,
     cancel: CancelHandle,
     is_to_end: Shutdown,
-    doing: Mutex<Doing>,
+    doing: Mutex<SessionActivity>,
     /// What the session's running statement is waiting for, if anything.
     waits_for: Mutex<Option<Wait>>,
     progress: Mutex<Weak<Progress>>,
@@ -179,7 +179,7 @@ impl Drop for Waiting {
 
 /// A session's current or last activity, for `pg_stat_activity`.
 #[derive(Clone, Default)]
-pub struct Doing {
+pub struct SessionActivity {
     pub state: State,
     /// When the session entered its current state, in microseconds since 1970.
     pub since: i64,
@@ -215,7 +215,7 @@ impl State {
     }
 }
 
-impl Doing {
+impl SessionActivity {
     /// Returns when the session's transaction or oldest cursor began, or `None` if it holds no snapshot.
     pub fn reads_since(&self) -> Option<i64> {
         self.transaction_began.into_iter().chain(self.cursors_since).min()
@@ -259,7 +259,7 @@ impl OpenSession {
             settings,
             cancel,
             is_to_end: Shutdown::new(),
-            doing: Mutex::new(Doing { since: began, ..Doing::default() }),
+            doing: Mutex::new(SessionActivity { since: began, ..SessionActivity::default() }),
             waits_for: Mutex::default(),
             progress: Mutex::default(),
         }
@@ -276,7 +276,8 @@ impl OpenSession {
         let mut doing = self.doing.lock();
         let transaction_began = doing.transaction_began.filter(|_| is_in_block).or(Some(now));
         let (cursors_since, as_of) = (doing.cursors_since, doing.as_of);
-        *doing = Doing { state: State::Active, since: now, text, statement_began: Some(now), transaction_began, cursors_since, as_of };
+        *doing =
+            SessionActivity { state: State::Active, since: now, text, statement_began: Some(now), transaction_began, cursors_since, as_of };
     }
 
     /// Records that the session reads the database as of `lsn`, until its transaction and cursors end.
@@ -297,7 +298,7 @@ impl OpenSession {
         doing.as_of = doing.as_of.filter(|_| doing.reads_since().is_some());
     }
 
-    pub fn doing(&self) -> Doing {
+    pub fn doing(&self) -> SessionActivity {
         self.doing.lock().clone()
     }
 
@@ -381,12 +382,12 @@ pub fn terminated() -> SqlError {
 }
 
 /// A session's entry in the node's registry, which is removed when this is dropped.
-pub struct Entered {
+pub struct SessionRegistration {
     all: Arc<OpenSessions>,
     session: Arc<OpenSession>,
 }
 
-impl Entered {
+impl SessionRegistration {
     /// Returns a shared handle to the session, for callers that may outlive it.
     pub fn shared(&self) -> Arc<OpenSession> {
         self.session.clone()
@@ -401,7 +402,7 @@ impl Entered {
     }
 }
 
-impl Deref for Entered {
+impl Deref for SessionRegistration {
     type Target = OpenSession;
 
     fn deref(&self) -> &OpenSession {
@@ -409,7 +410,7 @@ impl Deref for Entered {
     }
 }
 
-impl Drop for Entered {
+impl Drop for SessionRegistration {
     fn drop(&mut self) {
         self.leave();
     }

@@ -61,12 +61,12 @@ pub struct Settings {
     /// The bytes in the session's spill files. All copies of the settings share the counter.
     spilled: Arc<AtomicU64>,
     /// A cache of the parsed values, computed on first use and cleared when a parameter changes.
-    in_force: OnceLock<Arc<InForce>>,
+    in_force: OnceLock<Arc<EffectiveSettings>>,
 }
 
 /// The parsed values of the run-time parameters that every statement reads.
 #[derive(Debug)]
-pub struct InForce {
+pub struct EffectiveSettings {
     pub planning: Arc<Planning>,
     pub distribute: Distribute,
     /// The value of `statement_timeout`, or `None` for no limit.
@@ -210,7 +210,7 @@ impl Settings {
     /// Returns the value of `is_superuser`. As in PostgreSQL, it describes the role of SET ROLE or else the session's user, also within a
     /// SECURITY DEFINER function.
     pub fn is_superuser(&self) -> bool {
-        let InForce { role, session_authorization, .. } = self.in_force().as_ref();
+        let EffectiveSettings { role, session_authorization, .. } = self.in_force().as_ref();
         let id = role.as_ref().or(session_authorization.as_ref()).map_or(Some(self.login.unwrap_or(FIRST_ROLE.0)), |role| role.id);
         id.is_some_and(|id| id == FIRST_ROLE.0 || self.superusers.contains(&id))
     }
@@ -259,7 +259,7 @@ impl Settings {
     }
 
     /// Returns the parsed values of the parameters that every statement reads. They are cached until a parameter changes.
-    pub fn in_force(&self) -> &Arc<InForce> {
+    pub fn in_force(&self) -> &Arc<EffectiveSettings> {
         self.in_force.get_or_init(|| {
             let planning = Planning {
                 time_zone: time_zone::arrow_name(&self.get("timezone").unwrap_or_default()).into(),
@@ -279,7 +279,7 @@ impl Settings {
                     self.get(name).ok().and_then(|value| value.parse().ok()).unwrap_or_default()
                 }),
             };
-            Arc::new(InForce {
+            Arc::new(EffectiveSettings {
                 distribute: match self.get("quire.distribute").as_deref() {
                     Ok("off") => Distribute::Off,
                     Ok("always") => Distribute::Always,
@@ -418,7 +418,7 @@ impl Settings {
     }
 
     /// Restores one parameter to its value in `before`, after a function that had its own SET clause for it.
-    pub fn take_back(&mut self, name: &str, before: &Settings) {
+    pub fn restore_parameter(&mut self, name: &str, before: &Settings) {
         let key = parameter(name).map_or_else(|| name.to_lowercase(), |parameter| parameter.name.to_string());
         match (parameter(name), before.custom.get(&key)) {
             (Some(parameter), _) => self.put(parameter, before.values.get(parameter.name).cloned()),
@@ -431,7 +431,7 @@ impl Settings {
     }
 
     /// Whether all parameters have the same values in both settings.
-    pub fn sets_same(&self, other: &Settings) -> bool {
+    pub fn has_equal_values(&self, other: &Settings) -> bool {
         self.values == other.values && self.custom == other.custom
     }
 
@@ -527,15 +527,15 @@ impl Settings {
 
     fn tell_idle(&mut self, parameter: &Parameter) {
         let message = format!("parameter \"{}\" makes no difference in Quire", parameter.shown_name());
-        self.tell_once(Notice { severity: "NOTICE", code: sqlstate::SUCCESSFUL_COMPLETION, message, detail: None, hint: None });
+        self.queue_notice(Notice { severity: "NOTICE", code: sqlstate::SUCCESSFUL_COMPLETION, message, detail: None, hint: None });
     }
 
     fn warn_once(&mut self, code: &'static str, message: String) {
-        self.tell_once(Notice { severity: "WARNING", code, message, detail: None, hint: None });
+        self.queue_notice(Notice { severity: "WARNING", code, message, detail: None, hint: None });
     }
 
     /// Queues a notice for the client, unless it is already queued: a statement may run again.
-    pub fn tell_once(&mut self, notice: Notice) {
+    pub fn queue_notice(&mut self, notice: Notice) {
         if self.tells(notice.severity) && self.notices.iter().all(|told| told.message != notice.message) {
             self.notices.push(notice);
         }

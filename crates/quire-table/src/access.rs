@@ -32,9 +32,9 @@ const PATHS_MAX: usize = 256;
 
 /// A node's cache of the [`TableAccess`] of each table definition.
 #[derive(Default)]
-pub(crate) struct Accesses(Mutex<HashMap<TableId, Vec<Arc<TableAccess>>>>);
+pub(crate) struct TableAccessCache(Mutex<HashMap<TableId, Vec<Arc<TableAccess>>>>);
 
-impl Accesses {
+impl TableAccessCache {
     pub(crate) fn of(&self, def: &Arc<TableDef>, source: &Weak<PageColumns>) -> Arc<TableAccess> {
         let mut tables = self.0.lock();
         if tables.len() >= TABLES_MAX {

@@ -14,7 +14,7 @@ const PARTS_MAX: usize = 16_384;
 /// Assigns page cache ids to the computed parts of columns' documents. Columns of several tables share an id only if they read a segment
 /// alike: clones may have added different columns under the same column id.
 #[derive(Default)]
-pub struct KeptParts {
+pub struct ComputedPageIds {
     known: Mutex<Known>,
 }
 
@@ -24,7 +24,7 @@ struct Known {
     given: u32,
 }
 
-impl KeptParts {
+impl ComputedPageIds {
     /// Returns the cache id for a part of a column's documents, or `None` when ids are exhausted.
     pub fn id(&self, column: &ColumnDef, part: String) -> Option<ColumnId> {
         self.named(format!("{} {part} {:?} {:?}", column.id, column.ty, column.missing))
@@ -50,11 +50,11 @@ impl KeptParts {
 mod tests {
     use quire_types::ColumnId;
 
-    use super::{KeptParts, PARTS_MAX};
+    use super::{ComputedPageIds, PARTS_MAX};
 
     #[test]
     fn no_id_stands_for_two_parts() {
-        let parts = KeptParts::default();
+        let parts = ComputedPageIds::default();
         let id = |column: u32, part: usize| {
             parts
                 .id(&quire_types::ColumnDef::new(ColumnId(column), "", quire_types::SqlType::Jsonb), part.to_string())

@@ -20,7 +20,7 @@ const PAGES_MAX: usize = 100_000;
 
 /// Counts the accesses to pages that are not cached or have no in-memory run.
 #[derive(Default)]
-pub(crate) struct PageLooks(Mutex<Looks>);
+pub(crate) struct PageAccessCounts(Mutex<Looks>);
 
 #[derive(Default)]
 struct Looks {
@@ -45,7 +45,7 @@ impl Looks {
     }
 }
 
-impl PageLooks {
+impl PageAccessCounts {
     /// Records that a scan has read `rows` rows for lack of a run, and returns whether an in-memory run is now worth building. One slow
     /// scan is reason enough, but not again after the cache has had no room for the run.
     pub(crate) fn is_run_due(&self, run: PageId, rows: usize, is_look_quick: bool) -> bool {
@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn of_a_large_table_only_hot_pages_are_read_whole() {
-        let looks = PageLooks::default();
+        let looks = PageAccessCounts::default();
         let is_due = |row_group| looks.is_whole_due(PageId { segment: SegmentId(1), row_group, column: ColumnId(1) }, 1, Some(10));
         assert!(!(0..10_000).any(|look| is_due(look % 100)));
         assert!((0..100).any(|look| is_due(100 + look % 5)));

@@ -18,13 +18,13 @@ use quire_types::{
     ColumnDef, ColumnId, Delta, DeltaMeta, Lsn, PageError, PageId, PageRead, SegmentId, SegmentMeta, SqlType, TableDef, TableView,
 };
 
-use crate::access::{Accesses, TableAccess};
+use crate::access::{TableAccess, TableAccessCache};
 use crate::delta_runs::{DeltaRuns, TableRuns, VisibleRun};
 use crate::indexes::key_form::KeyForms;
 use crate::indexes::run_forms::RunForms;
-use crate::kept_parts::KeptParts;
-use crate::page_looks::PageLooks;
-use crate::partitions::KnownPartitions;
+use crate::kept_parts::ComputedPageIds;
+use crate::page_looks::PageAccessCounts;
+use crate::partitions::PartitionsCache;
 use crate::permits::Permit;
 use crate::row_reader::SingleValues;
 use crate::statistics::ManifestStatistics;
@@ -48,7 +48,7 @@ pub struct PageColumns {
     swept: Mutex<Instant>,
     deltas: DeltaRuns,
     rows: RowDecoder,
-    accesses: Accesses,
+    accesses: TableAccessCache,
     pub(crate) single_values: SingleValues,
     /// The pages from which storage has been asked for filtered rows.
     pub(crate) filtered: Mutex<HashSet<PageId>>,
@@ -57,9 +57,9 @@ pub struct PageColumns {
     pub forms: KeyForms,
     pub(crate) statistics: ManifestStatistics,
     /// The cache of parsed partition bounds.
-    pub partitions: KnownPartitions,
-    pub parts: KeptParts,
-    pub(crate) looks: PageLooks,
+    pub partitions: PartitionsCache,
+    pub parts: ComputedPageIds,
+    pub(crate) looks: PageAccessCounts,
     pub(crate) strips: StripReads,
     pub usage: Usage,
 }
@@ -74,15 +74,15 @@ impl PageColumns {
             swept: Mutex::new(clock::now()),
             deltas: DeltaRuns::default(),
             rows: RowDecoder::default(),
-            accesses: Accesses::default(),
+            accesses: TableAccessCache::default(),
             single_values: SingleValues::default(),
             filtered: Mutex::default(),
             runs: RunForms::default(),
             forms: KeyForms::default(),
             statistics: ManifestStatistics::default(),
-            partitions: KnownPartitions::default(),
-            parts: KeptParts::default(),
-            looks: PageLooks::default(),
+            partitions: PartitionsCache::default(),
+            parts: ComputedPageIds::default(),
+            looks: PageAccessCounts::default(),
             strips: StripReads::default(),
             usage: Usage::default(),
         })

@@ -17,7 +17,7 @@ use crate::partitions::{Comparison, Partitions};
 
 /// A partition together with its parent's partition bounds, for pruning.
 #[derive(Clone)]
-pub struct Placed {
+pub struct PrunablePartition {
     pub partitions: Arc<Partitions>,
     pub child: TableId,
     /// The names that the key's columns have in the partition.
@@ -32,7 +32,7 @@ struct Part {
     is_sort_key: bool,
 }
 
-impl Placed {
+impl PrunablePartition {
     /// Whether the partition can have no row for which all the conditions are true.
     pub(crate) fn is_excluded(&self, conditions: &[Expr]) -> Result<bool, SqlError> {
         let mut equal = HashMap::new();

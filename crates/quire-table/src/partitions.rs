@@ -25,9 +25,9 @@ const KNOWN_MAX: usize = 1024;
 
 /// A cache of parsed partition bounds, by table definition. A table gets a new definition whenever a partition is added or removed.
 #[derive(Default)]
-pub struct KnownPartitions(Mutex<HashMap<TableId, (Arc<TableDef>, Arc<Partitions>)>>);
+pub struct PartitionsCache(Mutex<HashMap<TableId, (Arc<TableDef>, Arc<Partitions>)>>);
 
-impl KnownPartitions {
+impl PartitionsCache {
     pub fn of(&self, table: &Arc<TableDef>, catalog: &Catalog) -> Result<Arc<Partitions>, SqlError> {
         if let Some((_, known)) = self.0.lock().get(&table.id).filter(|(of, _)| Arc::ptr_eq(of, table)) {
             return Ok(known.clone());
@@ -207,7 +207,7 @@ impl Partitions {
     }
 
     /// Returns an existing partition whose bound overlaps a new bound.
-    pub fn in_the_way(&self, bound: &PartitionBound) -> Result<Option<TableId>, SqlError> {
+    pub fn overlapping_partition(&self, bound: &PartitionBound) -> Result<Option<TableId>, SqlError> {
         Ok(match (bound, &self.bounds) {
             (PartitionBound::Default, _) => self.default,
             (PartitionBound::Range { from, to }, Bounds::Ranges(ranges)) => {

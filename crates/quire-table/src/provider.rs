@@ -22,9 +22,9 @@ use quire_types::{ColumnId, Lsn, RowId, TableDef, TableView};
 
 use crate::indexes::computed_indexes::ComputedIndexes;
 use crate::page_reader::PageColumns;
-use crate::partition_pruning::Placed;
-use crate::read_set::ReadsOf;
-use crate::scan_exec::{Expected, ScanExec};
+use crate::partition_pruning::PrunablePartition;
+use crate::read_set::TableReadSet;
+use crate::scan_exec::{ScanEstimate, ScanExec};
 use crate::stored_comparisons::with_bare_columns;
 
 /// DataFusion's table provider for one table at one snapshot, with the transaction's own changes.
@@ -37,10 +37,10 @@ pub struct QuireTable {
     pub source: Arc<PageColumns>,
     constraints: Constraints,
     /// Where scans record what they read, in a SERIALIZABLE transaction.
-    pub reads: Option<ReadsOf>,
+    pub reads: Option<TableReadSet>,
     statistics: OnceLock<Arc<Statistics>>,
     /// The table's place among the partitions of each ancestor through which it is read, for pruning.
-    placed: Vec<Placed>,
+    placed: Vec<PrunablePartition>,
     /// Whether this table is one of several partitions or children that the query reads as a union.
     pub is_one_of_several: bool,
     /// The error with which a scan fails if the statement has no permit for the table.
@@ -49,7 +49,7 @@ pub struct QuireTable {
 
 impl QuireTable {
     /// Marks the table as one of `parts` partitions or children that a query reads, with its bounds for pruning.
-    pub fn placed(self, placed: Vec<Placed>, parts: usize) -> QuireTable {
+    pub fn placed(self, placed: Vec<PrunablePartition>, parts: usize) -> QuireTable {
         QuireTable { placed, is_one_of_several: parts > 1, ..self }
     }
 
@@ -62,7 +62,7 @@ impl QuireTable {
     }
 
     /// Makes the table's scans record what they read in `reads`, for a SERIALIZABLE transaction.
-    pub fn certified(self, reads: Option<ReadsOf>) -> QuireTable {
+    pub fn certified(self, reads: Option<TableReadSet>) -> QuireTable {
         QuireTable { reads, ..self }
     }
 
@@ -165,7 +165,7 @@ impl TableStatistics for Manifests {
     fn excludes(&self, table: &dyn TableSource, conditions: &[Expr]) -> bool {
         let table = table.downcast_ref::<DefaultTableSource>().and_then(|table| table.table_provider.downcast_ref::<QuireTable>());
         // On an error the partition is scanned.
-        let is_excluded = |placed: &Placed| placed.is_excluded(conditions).unwrap_or(false);
+        let is_excluded = |placed: &PrunablePartition| placed.is_excluded(conditions).unwrap_or(false);
         table.is_some_and(|table| table.placed.iter().any(is_excluded))
     }
 }
@@ -189,7 +189,7 @@ impl QuireTable {
                 Box::pin(self.note_reads(reads, state, filters, &delta)).await?;
             }
             let schema = DFSchema::try_from(self.schema.clone())?;
-            let mut expected = Expected { table: self.statistics(), selectivity: 1.0 };
+            let mut expected = ScanEstimate { table: self.statistics(), selectivity: 1.0 };
             let filters = match conjunction(filters.to_vec()) {
                 Some(filter) => {
                     let filter = with_bare_columns(filter)?;

@@ -21,12 +21,12 @@ const SAMPLED_ROWS_MAX: usize = 256;
 /// The reads of one transaction.
 #[derive(Debug, Default)]
 pub struct Reads {
-    tables: Mutex<BTreeMap<TableId, OfTable>>,
+    tables: Mutex<BTreeMap<TableId, TableReads>>,
 }
 
 /// The part of a transaction's read set that concerns one table.
 #[derive(Debug, Default)]
-struct OfTable {
+struct TableReads {
     version: u64,
     whole: bool,
     rows: RoaringTreemap,
@@ -54,16 +54,16 @@ pub struct ReadSample {
 
 /// The handle through which the scans of one table add to a transaction's read set.
 #[derive(Clone, Debug)]
-pub struct ReadsOf {
+pub struct TableReadSet {
     reads: Arc<Reads>,
     table: TableId,
     /// The version of the table's committed definition.
     version: u64,
 }
 
-impl ReadsOf {
-    pub fn new(reads: Arc<Reads>, table: TableId, version: u64) -> ReadsOf {
-        ReadsOf { reads, table, version }
+impl TableReadSet {
+    pub fn new(reads: Arc<Reads>, table: TableId, version: u64) -> TableReadSet {
+        TableReadSet { reads, table, version }
     }
 
     /// The version of the table's committed definition.
@@ -72,9 +72,9 @@ impl ReadsOf {
         self.version
     }
 
-    fn with<T>(&self, change: impl FnOnce(&mut OfTable) -> T) -> T {
+    fn with<T>(&self, change: impl FnOnce(&mut TableReads) -> T) -> T {
         let mut tables = self.reads.tables.lock();
-        change(tables.entry(self.table).or_insert_with(|| OfTable { version: self.version, ..OfTable::default() }))
+        change(tables.entry(self.table).or_insert_with(|| TableReads { version: self.version, ..TableReads::default() }))
     }
 
     /// Whether the whole table already counts as read.
@@ -90,7 +90,7 @@ impl ReadsOf {
 
     /// Records that the whole table is read.
     pub fn note_whole(&self) {
-        self.with(|of| *of = OfTable { version: of.version, whole: true, ..OfTable::default() });
+        self.with(|of| *of = TableReads { version: of.version, whole: true, ..TableReads::default() });
     }
 
     /// Records a lookup of keys: the committed rows that were found, and the keys that were absent.
@@ -108,7 +108,7 @@ impl ReadsOf {
         }
     }
 
-    /// Stores the values of the keys that were passed to [`ReadsOf::note_keys`] as absent, for the sample.
+    /// Stores the values of the keys that were passed to [`TableReadSet::note_keys`] as absent, for the sample.
     pub fn note_absent_values(&self, absent: AbsentKeys) {
         self.with(|of| of.last_absent = Some(absent));
     }
@@ -117,7 +117,7 @@ impl ReadsOf {
 impl Reads {
     /// Returns a sample of the reads of each table that the transaction has read.
     pub fn samples(&self) -> Vec<ReadSample> {
-        let sample = |(table, of): (&TableId, &OfTable)| ReadSample {
+        let sample = |(table, of): (&TableId, &TableReads)| ReadSample {
             table: *table,
             whole: of.whole,
             rows: of.rows.iter().take(SAMPLED_ROWS_MAX).map(RowId).collect(),

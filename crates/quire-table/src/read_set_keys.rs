@@ -23,8 +23,8 @@ use quire_types::{ColumnDef, RowId, SqlType};
 use crate::execution::task_context::task_context;
 use crate::indexes::unique_key::UniqueKey;
 use crate::provider::{QuireTable, tabulated};
-use crate::read_set::{AbsentKeys, ReadsOf};
-use crate::scan_exec::{Expected, ScanExec};
+use crate::read_set::{AbsentKeys, TableReadSet};
+use crate::scan_exec::{ScanEstimate, ScanExec};
 
 /// The most primary keys that are looked up before a scan, to record its reads by key.
 const KEYS_MAX: usize = 1000;
@@ -33,7 +33,7 @@ impl QuireTable {
     /// Records in the read set what a scan with these filters reads. `delta` has the rows that are in no segment yet.
     pub(crate) async fn note_reads(
         &self,
-        reads: &ReadsOf,
+        reads: &TableReadSet,
         state: &dyn Session,
         filters: &[Expr],
         delta: &[(RowId, RecordBatch)],
@@ -80,7 +80,7 @@ impl QuireTable {
     /// Looks up committed rows by primary key, and records in the read set the rows found and the keys that are absent.
     async fn note_keys(
         &self,
-        reads: &ReadsOf,
+        reads: &TableReadSet,
         state: &dyn Session,
         key: &UniqueKey,
         wanted: RecordBatch,
@@ -112,7 +112,7 @@ impl QuireTable {
             share: None,
         };
         let table = self.source.statistics.of(&spec.table, &spec.schema, &spec.view, &spec.own, || None);
-        let expected = Expected { table: Arc::new(table), selectivity: 1.0 };
+        let expected = ScanEstimate { table: Arc::new(table), selectivity: 1.0 };
         let scan = ScanExec::try_new(spec, filters, self.source.clone(), 1, expected)?;
         let found: Vec<RecordBatch> = scan.execute(0, task_context(state))?.try_collect().await?;
         let asserts = |keys: &RecordBatch| key.asserts(keys).map_err(|e| DataFusionError::External(Box::new(e)));

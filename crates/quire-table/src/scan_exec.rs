@@ -58,7 +58,7 @@ pub struct ScanExec {
     filters: Vec<Arc<dyn PhysicalExpr>>,
     /// The build-side keys that hash joins supply to the scan before it reads rows.
     keys: Vec<JoinKey>,
-    expected: Expected,
+    expected: ScanEstimate,
     statistics: Arc<Statistics>,
     properties: Arc<PlanProperties>,
     counters: Arc<ScanCounters>,
@@ -76,7 +76,7 @@ impl ScanExec {
         filters: Vec<Arc<dyn PhysicalExpr>>,
         source: Arc<dyn ColumnSource>,
         partitions: usize,
-        expected: Expected,
+        expected: ScanEstimate,
     ) -> Result<ScanExec> {
         let schema = spec.output_schema()?;
         let mut equivalences = EquivalenceProperties::new(schema.clone());
@@ -185,7 +185,7 @@ impl ScanExec {
     /// Returns a copy of the scan for another snapshot of the table, with filters of the same shape as its own.
     pub fn over(&self, table: &QuireTable, delta: Vec<(RowId, RecordBatch)>, filters: Vec<Arc<dyn PhysicalExpr>>) -> ScanExec {
         let spec = ScanSpec { view: table.view.clone(), delta, own: table.own.clone(), ..self.spec.clone() };
-        let expected = Expected { table: table.statistics(), ..self.expected };
+        let expected = ScanEstimate { table: table.statistics(), ..self.expected };
         let statistics = Arc::new(expected.of_output(&spec, !filters.is_empty()));
         ScanExec { spec, filters, expected, statistics, ..self.anew() }
     }
@@ -199,7 +199,7 @@ impl ScanExec {
     pub fn without_rows(&self) -> ScanExec {
         let spec = ScanSpec { view: Arc::default(), delta: vec![], own: OwnRows::default(), ..self.spec.clone() };
         let statistics = Arc::new(Statistics::new_unknown(&self.schema()));
-        let expected = Expected { table: Arc::new(Statistics::new_unknown(&self.spec.schema)), ..self.expected };
+        let expected = ScanEstimate { table: Arc::new(Statistics::new_unknown(&self.spec.schema)), ..self.expected };
         ScanExec { spec, expected, statistics, ..self.anew() }
     }
 
@@ -461,14 +461,14 @@ fn external(error: ScanError) -> DataFusionError {
 
 /// The planner's estimates for a scan: the table's statistics and the filters' selectivity.
 #[derive(Clone)]
-pub(crate) struct Expected {
+pub(crate) struct ScanEstimate {
     /// The table's statistics, with a column for each field of the scan's schema.
     pub(crate) table: Arc<Statistics>,
     /// The estimated fraction of rows, from 0 to 1, that pass the filters.
     pub(crate) selectivity: f64,
 }
 
-impl Expected {
+impl ScanEstimate {
     /// Returns the statistics of the scan's output. They are exact only without filters and a limit.
     fn of_output(&self, spec: &ScanSpec, filtered: bool) -> Statistics {
         let whole = self.table.num_rows.get_value().copied().unwrap_or(0);

@@ -60,7 +60,7 @@ impl Settings {
         for (entry, is_vouched) in entries(stored) {
             for (name, value) in assignments(entry) {
                 match superusers_parameter(&name).filter(|parameter| has_effect(parameter) && !is_vouched && !is_superusers) {
-                    Some(parameter) => self.tell_once(unchecked(parameter)),
+                    Some(parameter) => self.queue_notice(unchecked(parameter)),
                     None => self.set_at_start(&name, &value, Settings::set_stored)?,
                 }
             }

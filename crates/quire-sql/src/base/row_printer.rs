@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quire_settings::settings::InForce;
+use quire_settings::settings::EffectiveSettings;
 use quire_types::SqlType;
 use quire_values::TimeContext;
 
@@ -31,7 +31,7 @@ impl ValueResult {
 pub struct RowPrinter<'a> {
     pub(crate) columns: &'a [OutputColumn],
     pub(crate) are_binary: &'a [bool],
-    pub(crate) settings: Arc<InForce>,
+    pub(crate) settings: Arc<EffectiveSettings>,
 }
 
 impl RowPrinter<'_> {

@@ -47,7 +47,7 @@ pub(super) fn change_stored_settings(
             }
             // A value that no session could start with is refused now.
             for notice in Settings::new(&cx.options.user, std::slice::from_ref(&entry))?.take_notices() {
-                cx.settings.lock().tell_once(notice);
+                cx.settings.lock().queue_notice(notice);
             }
             put(stored, entry, restricted.is_some() && applied == Applied::AtLogin);
         }

@@ -50,10 +50,10 @@ pub(crate) struct Calls {
 
 impl Calls {
     /// Routes the calls of volatile functions to the returned queue, until that is dropped.
-    pub(crate) fn serve(self: &Arc<Self>) -> Served {
+    pub(crate) fn serve(self: &Arc<Self>) -> CallQueue {
         let (sender, calls) = mpsc::unbounded_channel();
         let before = self.served.lock().replace(sender);
-        Served { calls, all: self.clone(), before }
+        CallQueue { calls, all: self.clone(), before }
     }
 
     /// Sets the runner for calls that the statement does not serve itself.
@@ -91,13 +91,13 @@ impl Calls {
 }
 
 /// The queue of function calls that a statement serves. Dropping it restores the previous queue.
-pub(crate) struct Served {
+pub(crate) struct CallQueue {
     pub(crate) calls: mpsc::UnboundedReceiver<Waiting>,
     all: Arc<Calls>,
     before: Option<mpsc::UnboundedSender<Waiting>>,
 }
 
-impl Drop for Served {
+impl Drop for CallQueue {
     fn drop(&mut self) {
         *self.all.served.lock() = self.before.take();
     }

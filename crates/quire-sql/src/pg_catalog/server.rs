@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use datafusion::common::ScalarValue;
-use quire_node::cluster::SeenSession;
+use quire_node::cluster::SessionSnapshot;
 use quire_node::open_sessions::OpenSession;
 use quire_node::progress::Work;
 use quire_settings::locale::Category;
@@ -126,10 +126,10 @@ pub(super) fn progress(cell: &ScopeCell, of_copies: bool) -> Vec<Row> {
 }
 
 /// `pg_stat_activity`: the sessions of all nodes.
-pub(super) fn activity(cell: &ScopeCell, sessions: Vec<SeenSession>) -> Vec<Row> {
+pub(super) fn activity(cell: &ScopeCell, sessions: Vec<SessionSnapshot>) -> Vec<Row> {
     let catalog = cell.catalog();
     let access = &catalog.access;
-    let row = |session: SeenSession| {
+    let row = |session: SessionSnapshot| {
         let user = session.role(access);
         let name = ScalarValue::Utf8(user.and_then(|user| Some(access.roles.get(&user)?.name.clone())));
         let database = catalog.database_named(&session.database).map(|database| database_oid(database.id));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use quire_settings::settings::InForce;
+use quire_settings::settings::EffectiveSettings;
 use quire_types::{Catalog, RoleId, SequenceDef};
 
 use crate::SqlError;
@@ -28,7 +28,7 @@ struct Inputs {
     catalog: Arc<Catalog>,
     /// The present rights and policies, where the snapshot may be old.
     newest: Option<Arc<Catalog>>,
-    settings: Arc<InForce>,
+    settings: Arc<EffectiveSettings>,
     acting: Option<RoleId>,
     /// At an earlier point: whether the point is an imported snapshot.
     point: Option<bool>,

@@ -24,7 +24,7 @@ use crate::SqlError;
 use crate::base::row_value::RowValue;
 use crate::base::wire_values::as_stored;
 use crate::lower::user_functions::{UserCall, UserFunction};
-use crate::names::user_function::{FunctionCall, Served};
+use crate::names::user_function::{CallQueue, FunctionCall};
 use crate::planner::binding::Bound;
 use crate::planner::query::{self, Query};
 use crate::planner::statement_context::StatementContext;
@@ -154,14 +154,14 @@ impl StatementContext {
     }
 
     /// Before a plan starts that calls functions for the session to run: a part of it may run at once.
-    pub(crate) fn serve_calls(&self, query: &Query) -> Option<Served> {
+    pub(crate) fn serve_calls(&self, query: &Query) -> Option<CallQueue> {
         calls_functions(&query.plan).then(|| self.cell.calls.serve())
     }
 
     /// The rows of a stream, once all of them are there and what they call has run.
     pub(crate) async fn with_functions(
         &mut self,
-        mut served: Served,
+        mut served: CallQueue,
         rows: SendableRecordBatchStream,
         transaction: &mut Transaction,
     ) -> Result<SendableRecordBatchStream, SqlError> {

@@ -9,7 +9,7 @@ use datafusion::execution::SessionState;
 use quire_binder::tree::{self, HiddenColumn, Id, Source, Table};
 use quire_table::execution::errors::datafusion_error;
 use quire_table::page_reader::PageColumns;
-use quire_table::partition_pruning::Placed;
+use quire_table::partition_pruning::PrunablePartition;
 use quire_table::permits::Purpose;
 use quire_types::{Catalog, ROW_ID_FIELD, TableDef};
 
@@ -89,14 +89,19 @@ async fn with_descendants(cell: &ScopeCell, table: &Table, row_ids: RowIds) -> R
 }
 
 /// Where a table stands among the partitions of each table above it, up to the one that is read.
-fn placed(table: &Arc<TableDef>, read: &Arc<TableDef>, catalog: &Catalog, source: &PageColumns) -> Result<Vec<Placed>, SqlError> {
+fn placed(
+    table: &Arc<TableDef>,
+    read: &Arc<TableDef>,
+    catalog: &Catalog,
+    source: &PageColumns,
+) -> Result<Vec<PrunablePartition>, SqlError> {
     let (mut found, mut child) = (vec![], table.clone());
     while child.id != read.id && child.is_partition() {
         let Some(parent) = catalog.parents(&child).next().cloned() else { break };
         let partitions = source.partitions.of(&parent, catalog)?;
         let names = |id| Some(table.columns[table.column_index(&parent.column(id)?.name)?].name.clone());
         if let Some(key) = partitions.columns().and_then(|columns| columns.into_iter().map(names).collect()) {
-            found.push(Placed { partitions, child: child.id, key });
+            found.push(PrunablePartition { partitions, child: child.id, key });
         }
         child = parent;
     }

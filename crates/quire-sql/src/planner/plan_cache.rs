@@ -31,7 +31,7 @@ use quire_binder::tree;
 use quire_functions::functions::CAST;
 use quire_kit::{cancel, threads};
 use quire_optimizer::Estimator;
-use quire_settings::settings::{InForce, Planning};
+use quire_settings::settings::{EffectiveSettings, Planning};
 use quire_table::execution::errors::datafusion_error;
 use quire_table::permits::Purpose;
 use quire_table::provider::{Manifests, QuireTable};
@@ -337,7 +337,7 @@ impl StatementContext {
 impl Plans {
     async fn planned(
         &self,
-        settings: Option<Arc<InForce>>,
+        settings: Option<Arc<EffectiveSettings>>,
         context: &SessionContext,
         cell: &Arc<ScopeCell>,
         statement: tree::Query,

@@ -25,7 +25,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use quire_distributed::local_plan;
 use quire_error::sqlstate;
 use quire_kit::{clock, threads};
-use quire_node::admission::{Admission, Presence, Ticket};
+use quire_node::admission::{Admission, RunningQuery, Ticket};
 use quire_node::open_sessions::OpenSession;
 use quire_optimizer::contains_expression;
 use quire_table::execution::guarded_operators::union_order;
@@ -64,7 +64,7 @@ struct Attempt {
     rows: SendableRecordBatchStream,
     ticket: Option<Arc<Ticket>>,
     share: Option<Arc<Share>>,
-    presence: Presence,
+    presence: RunningQuery,
 }
 
 /// Starts a physical plan, which was made of the logical one. A large query that finds no place starts when it gets one.
@@ -142,7 +142,7 @@ impl Run {
                 }
             };
             let mut state = self.context.state();
-            if std::mem::take(&mut is_first) && attempt.presence.had_company() && self.is_repeatable() {
+            if std::mem::take(&mut is_first) && attempt.presence.had_concurrent_query() && self.is_repeatable() {
                 tracing::info!(%error, "a query has run out of memory beside others: it runs again alone");
                 metrics::counter!("quire_sql_queries_alone_total").increment(1);
             } else if std::mem::take(&mut may_sort_joins) {
@@ -154,7 +154,7 @@ impl Run {
             }
             drop(attempt);
             let ticket = self.admission.admit(self.session(), true).await;
-            ticket.note_rest(false);
+            ticket.set_idle(false);
             released(state.runtime_env().memory_pool.as_ref()).await;
             let physical = match self.is_optimized {
                 true => Box::pin(per_row_subqueries::of_optimized(&state, &self.plan)).await?,
@@ -169,9 +169,9 @@ impl Run {
 impl Attempt {
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<RecordBatch>>> {
         let Some(ticket) = &self.ticket else { return self.rows.poll_next_unpin(context) };
-        ticket.note_rest(false);
+        ticket.set_idle(false);
         let next = self.rows.poll_next_unpin(context);
-        ticket.note_rest(next.is_ready());
+        ticket.set_idle(next.is_ready());
         if matches!(next, Poll::Ready(None)) {
             self.ticket = None;
         }
@@ -237,7 +237,7 @@ impl MemoryPool for Share {
     fn try_grow(&self, reservation: &MemoryReservation, additional: usize) -> Result<()> {
         if self.reserved.load(Ordering::Relaxed).saturating_add(additional) > self.half
             && self.yields.load(Ordering::Relaxed)
-            && self.ticket.upgrade().is_some_and(|ticket| ticket.has_company())
+            && self.ticket.upgrade().is_some_and(|ticket| ticket.has_concurrent_query())
         {
             return resources_err!(
                 "{} would give its query more than half of the memory, beside other queries",

@@ -13,7 +13,7 @@ use quire_binder::tree::{Expr, Query};
 use quire_client::View;
 use quire_error::{Notice, sqlstate};
 use quire_settings::options::SessionOptions;
-use quire_settings::settings::{InForce, SharedSettings};
+use quire_settings::settings::{EffectiveSettings, SharedSettings};
 use quire_table::execution::errors::datafusion_error;
 use quire_values::TimeContext;
 
@@ -42,7 +42,7 @@ pub(crate) struct StatementContext {
     pub(crate) settings: SharedSettings,
     pub(crate) contexts: RecentContexts,
     /// What the planner was last told of the settings.
-    pub(crate) applied: Option<Arc<InForce>>,
+    pub(crate) applied: Option<Arc<EffectiveSettings>>,
     /// For the client, before the statement's CommandComplete.
     pub(crate) notices: Vec<Notice>,
     /// What the statement under way costs.
@@ -104,7 +104,7 @@ impl StatementContext {
     }
 
     /// What of the parameters every statement asks for.
-    pub(crate) fn in_force(&self) -> Arc<InForce> {
+    pub(crate) fn in_force(&self) -> Arc<EffectiveSettings> {
         self.settings.lock().in_force().clone()
     }
 

@@ -12,7 +12,7 @@ use quire_client::View;
 use quire_error::{Notice, sqlstate};
 use quire_kit::{clock, threads};
 use quire_node::cancel::{CancelHandle, Lifetime};
-use quire_node::open_sessions::{self, Entered, OpenSession};
+use quire_node::open_sessions::{self, OpenSession, SessionRegistration};
 use quire_node::statement_shape::{LastShapes, Shape};
 use quire_settings::options::SessionOptions;
 use quire_settings::settings::{IS_SUPERUSER, Settings, SharedSettings};
@@ -85,7 +85,7 @@ pub struct Session {
     parsed_in: Duration,
     pub(super) cancel: CancelHandle,
     /// What others see of it.
-    pub(crate) listed: Entered,
+    pub(crate) listed: SessionRegistration,
     /// Its temporary tables, as of the last commit.
     pub(crate) temp: TempObjects,
     pub(crate) procedural: Procedural,
@@ -119,7 +119,7 @@ impl Session {
         Session::with(statement, cancel, listed)
     }
 
-    fn with(statement: StatementContext, cancel: CancelHandle, listed: Entered) -> Session {
+    fn with(statement: StatementContext, cancel: CancelHandle, listed: SessionRegistration) -> Session {
         let mut session = Session {
             locker: Locker::new(statement.engine.client.clone(), statement.settings.clone(), listed.shared()),
             advisory_locks: statement.cell.advisory_locks.share(),

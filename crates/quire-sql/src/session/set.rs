@@ -11,7 +11,7 @@ use quire_node::open_sessions::State;
 use quire_settings::keepalive::Keepalive;
 use quire_settings::parameter::{Parameter, TEXT_SEARCH_CONFIG};
 use quire_settings::parameters::{self, parameter};
-use quire_settings::settings::{IDENTITY, InForce};
+use quire_settings::settings::{EffectiveSettings, IDENTITY};
 use quire_settings::transaction_modes::Modes;
 use quire_syntax::identifiers::{fold, object_name};
 use quire_syntax::marks;
@@ -85,7 +85,7 @@ impl Session {
     }
 
     /// Tells functions what the transaction is, and does what they made of it. Gives the settings if the planner has others.
-    fn share_modes(&mut self) -> Option<Arc<InForce>> {
+    fn share_modes(&mut self) -> Option<Arc<EffectiveSettings>> {
         let mut settings = self.statement.settings.lock();
         let modes = match &mut self.block {
             Block::Open(transaction) => {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use quire_client::StorageClient;
 use quire_kit::clock;
-use quire_node::open_sessions::{self, Doing, OpenSessions};
+use quire_node::open_sessions::{self, OpenSessions, SessionActivity};
 use quire_types::Lsn;
 
 /// Storage keeps what it was told for a minute, and everything for longer than this.
@@ -35,8 +35,8 @@ pub(crate) async fn keep_readable(client: StorageClient, sessions: Weak<OpenSess
 
 /// Since when the oldest transaction reads, and the earliest point that one reads as it was.
 fn oldest_readers(sessions: &Arc<OpenSessions>) -> (Option<i64>, Option<Lsn>) {
-    let doing: Vec<Doing> = sessions.all().iter().map(|session| session.doing()).collect();
-    (doing.iter().filter_map(Doing::reads_since).min(), doing.iter().filter_map(|doing| doing.as_of).min())
+    let doing: Vec<SessionActivity> = sessions.all().iter().map(|session| session.doing()).collect();
+    (doing.iter().filter_map(SessionActivity::reads_since).min(), doing.iter().filter_map(|doing| doing.as_of).min())
 }
 
 /// What the node knew of the log, and when, in microseconds since 1970. Oldest first, never empty.

@@ -10,7 +10,7 @@ use datafusion::execution::SessionState;
 use parking_lot::{Mutex, RwLock};
 use quire_client::{PastPoint, View};
 use quire_functions::functions::{InTypes, Moments};
-use quire_node::cluster::{Answer, Question};
+use quire_node::cluster::{ClusterReply, Question};
 use quire_node::notifications::Inbox;
 use quire_node::open_sessions::{OpenSession, OpenSessions};
 use quire_node::progress::Progress;
@@ -19,7 +19,7 @@ use quire_settings::settings::SharedSettings;
 use quire_table::page_reader::{PageColumns, widen};
 use quire_table::permits::{Permits, Purpose};
 use quire_table::provider::QuireTable;
-use quire_table::read_set::{Reads, ReadsOf};
+use quire_table::read_set::{Reads, TableReadSet};
 use quire_types::{Catalog, DatabaseId, FIRST_DATABASE, Notification, RoleId, TableDef, TableId, TxnId};
 
 use crate::SqlError;
@@ -68,9 +68,9 @@ impl Scope {
     }
 
     /// Where to say what is read of a table; `None` also for one that the transaction made itself.
-    pub(crate) fn reads_of(&self, table: TableId) -> Option<ReadsOf> {
+    pub(crate) fn reads_of(&self, table: TableId) -> Option<TableReadSet> {
         let reads = self.reads.clone()?;
-        Some(ReadsOf::new(reads, table, self.view.catalog.tables.get(&table)?.version))
+        Some(TableReadSet::new(reads, table, self.view.catalog.tables.get(&table)?.version))
     }
 }
 
@@ -335,7 +335,7 @@ impl ScopeCell {
     }
 
     /// The answers of all nodes. The client gets a warning for each node that does not answer.
-    pub(crate) async fn ask_all(&self, question: Question) -> Answer {
+    pub(crate) async fn ask_all(&self, question: Question) -> ClusterReply {
         Box::pin(self.open_sessions().ask_all(&question, |warning| self.settings().lock().warn(warning))).await
     }
 }

@@ -17,15 +17,15 @@ use futures::future::BoxFuture;
 use quire_kit::cancel;
 
 /// Makes the tasks that DataFusion's operators start inherit the cancellation of their statement.
-pub fn mark_tasks() {
-    if set_join_set_tracer(&Marking).is_err() {
+pub fn propagate_cancellation() {
+    if set_join_set_tracer(&CancelPropagator).is_err() {
         tracing::debug!("tasks of operators are marked already, by another engine of the process");
     }
 }
 
-struct Marking;
+struct CancelPropagator;
 
-impl JoinSetTracer for Marking {
+impl JoinSetTracer for CancelPropagator {
     fn trace_future(&self, task: BoxFuture<'static, Box<dyn Any + Send>>) -> BoxFuture<'static, Box<dyn Any + Send>> {
         match cancel::current() {
             Some(cancel) => cancel.during(task).boxed(),

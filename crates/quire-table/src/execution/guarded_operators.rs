@@ -50,7 +50,7 @@ use quire_kit::{cancel, clock};
 use quire_optimizer::OptimizerOptions;
 use quire_types::bytes_of_rows;
 use quire_walk::Walk;
-use window_rows::{Account, Accounts, Keeps, counted, keys_of_earlier_frames};
+use window_rows::{Account, Accounts, Retention, counted, keys_of_earlier_frames};
 
 use crate::execution::searching_join;
 
@@ -108,12 +108,12 @@ impl PhysicalOptimizerRule for GuardOperators {
         let is_direct = config.extensions.get::<OptimizerOptions>().is_none_or(|options| options.direct_windows);
         let direct = if is_direct { Direct::On(None) } else { Direct::Off };
         let told = |node: Arc<dyn ExecutionPlan>| match is_direct && node.is::<FilterExec>() {
-            true => top_rows::told_of_filter(node),
-            false => until_enough::told_of_limit(node),
+            true => top_rows::push_rank_limit(node),
+            false => until_enough::push_limit(node),
         };
         let plan = plan.transform_down(told)?.data;
         plan.transform_up(|node| {
-            if (node.as_ref() as &dyn Any).is::<AttendedExec>() {
+            if (node.as_ref() as &dyn Any).is::<ManagedExec>() {
                 return Ok(Transformed::no(node));
             }
             let loops = match node.downcast_ref::<NestedLoopJoinExec>() {
@@ -121,7 +121,7 @@ impl PhysicalOptimizerRule for GuardOperators {
                 None => None,
             };
             let node = loops.unwrap_or(node);
-            let is_attended = Keeps::of(node.as_ref()).is_some()
+            let is_attended = Retention::of(node.as_ref()).is_some()
                 || node.is::<HashJoinExec>()
                 || node.is::<CrossJoinExec>()
                 || node.is::<NestedLoopJoinExec>()
@@ -130,7 +130,7 @@ impl PhysicalOptimizerRule for GuardOperators {
                 || node.is::<SortExec>()
                 || few_buffers::are_needed(node.as_ref())
                 || replacement(node.as_ref())?.is_some();
-            Ok(if is_attended { Transformed::yes(Arc::new(AttendedExec::new(node, direct.clone())?)) } else { Transformed::no(node) })
+            Ok(if is_attended { Transformed::yes(Arc::new(ManagedExec::new(node, direct.clone())?)) } else { Transformed::no(node) })
         })
         .map(|plan| plan.data)
     }
@@ -155,26 +155,26 @@ fn replacement(operator: &dyn ExecutionPlan) -> Result<Option<Arc<dyn ExecutionP
 }
 
 /// A wrapper that adds cancellation, yielding and memory accounting to a physical operator.
-pub(crate) struct AttendedExec {
+pub(crate) struct ManagedExec {
     /// The wrapped operator, as the plan shows it.
     operator: Arc<dyn ExecutionPlan>,
     /// The operator that actually runs: the wrapped operator over guarded inputs, its [`replacement`], a searching join, or Quire's sort or
     /// window.
     runs: Arc<dyn ExecutionPlan>,
     direct: Direct,
-    keeps: Option<(Keeps, Accounts)>,
+    keeps: Option<(Retention, Accounts)>,
     /// Whether the operator's input and output are compacted by [`few_buffers`].
     has_few_buffers: bool,
     /// Whether the join runs with small batches, because it copies long arrays: see [`copied_arrays`].
     has_small_batches: bool,
 }
 
-impl AttendedExec {
-    fn new(operator: Arc<dyn ExecutionPlan>, direct: Direct) -> Result<AttendedExec> {
+impl ManagedExec {
+    fn new(operator: Arc<dyn ExecutionPlan>, direct: Direct) -> Result<ManagedExec> {
         if let Some(runs) = direct::of(&operator, &direct)? {
-            return Ok(AttendedExec { runs, operator, direct, keeps: None, has_few_buffers: false, has_small_batches: false });
+            return Ok(ManagedExec { runs, operator, direct, keeps: None, has_few_buffers: false, has_small_batches: false });
         }
-        let keeps = Keeps::of(operator.as_ref());
+        let keeps = Retention::of(operator.as_ref());
         let has_few_buffers = few_buffers::are_needed(operator.as_ref());
         if keeps.is_none() && !has_few_buffers {
             let replaced = replacement(operator.as_ref())?.or_else(|| searching_join::of(&operator));
@@ -186,7 +186,7 @@ impl AttendedExec {
                     copied_arrays::in_parts(&once)?.unwrap_or(once)
                 }
             };
-            return Ok(AttendedExec { runs, operator, direct, keeps: None, has_few_buffers, has_small_batches });
+            return Ok(ManagedExec { runs, operator, direct, keeps: None, has_few_buffers, has_small_batches });
         }
         let keeps = keeps.map(|keeps| (keeps, Accounts::default()));
         let guarded = |input: &Arc<dyn ExecutionPlan>| {
@@ -201,7 +201,7 @@ impl AttendedExec {
             if has_few_buffers { changed(&input, |_, rows| few_buffers::of_rows(rows)) } else { input }
         };
         let runs = with_inputs(&operator, operator.children().into_iter().map(guarded).collect())?;
-        Ok(AttendedExec { operator, runs, direct, keeps, has_few_buffers, has_small_batches: false })
+        Ok(ManagedExec { operator, runs, direct, keeps, has_few_buffers, has_small_batches: false })
     }
 
     fn rows(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
@@ -211,23 +211,23 @@ impl AttendedExec {
     }
 
     fn with(&self, operator: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
-        Ok(Arc::new(AttendedExec::new(operator, self.direct.clone())?))
+        Ok(Arc::new(ManagedExec::new(operator, self.direct.clone())?))
     }
 }
 
-impl fmt::Debug for AttendedExec {
+impl fmt::Debug for ManagedExec {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.operator.fmt(f)
     }
 }
 
-impl DisplayAs for AttendedExec {
+impl DisplayAs for ManagedExec {
     fn fmt_as(&self, format: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.operator.fmt_as(format, f)
     }
 }
 
-impl ExecutionPlan for AttendedExec {
+impl ExecutionPlan for ManagedExec {
     fn name(&self) -> &str {
         self.operator.name()
     }

@@ -30,7 +30,7 @@ use datafusion::physical_plan::{
 };
 use futures::future::{BoxFuture, Shared};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
-use pairs::{Join, Joining, Kept, room_for};
+use pairs::{Join, JoinPartition, Kept, room_for};
 use parking_lot::Mutex;
 use search::Search;
 
@@ -151,7 +151,7 @@ impl ExecutionPlan for SearchingJoinExec {
             Ok::<_, DataFusionError>(match reading.await.map_err(DataFusionError::Shared)?.as_ref() {
                 Left::Few { nested, .. } => nested.execute(partition, context)?.boxed(),
                 Left::Many(kept) => {
-                    let joining = Joining::new(join, kept.clone(), right.execute(partition, context.clone())?, &context, time);
+                    let joining = JoinPartition::new(join, kept.clone(), right.execute(partition, context.clone())?, &context, time);
                     stream::try_unfold(joining, |mut joining| async { Ok(joining.next().await?.map(|rows| (rows, joining))) }).boxed()
                 }
             })

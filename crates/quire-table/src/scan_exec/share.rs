@@ -16,7 +16,7 @@ use quire_scan::{KeyRanges, OwnRows, Pushdown, ScanError, ScanSpec, row_id_field
 use quire_types::{Lsn, TableView};
 use serde::{Deserialize, Serialize};
 
-use super::{Expected, ScanExec, external};
+use super::{ScanEstimate, ScanExec, external};
 use crate::indexes::computed_indexes::ComputedIndexes;
 use crate::page_reader::PageColumns;
 
@@ -119,7 +119,7 @@ impl ScanExec {
         let schema = Arc::new(Schema::new(table.arrow_schema().fields().iter().cloned().chain(row_id).collect::<Vec<_>>()));
         let filters = encoded.filters.iter().map(|bytes| filter(bytes, &schema)).collect::<Result<_>>()?;
         let statistics = source.statistics.of(&table, &schema, &view, &OwnRows::default(), || None);
-        let expected = Expected { table: Arc::new(statistics.to_inexact()), selectivity: encoded.selectivity };
+        let expected = ScanEstimate { table: Arc::new(statistics.to_inexact()), selectivity: encoded.selectivity };
         let mut spec = ScanSpec {
             table,
             schema,

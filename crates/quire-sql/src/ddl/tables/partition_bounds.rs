@@ -206,7 +206,7 @@ pub(crate) fn bound_of(
             return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, message).with_detail(detail));
         }
     }
-    if let Some(other) = partitions.in_the_way(&bound)?.map(named) {
+    if let Some(other) = partitions.overlapping_partition(&bound)?.map(named) {
         return Err(SqlError::new(
             sqlstate::INVALID_OBJECT_DEFINITION,
             match bound {

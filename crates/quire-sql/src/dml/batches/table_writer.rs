@@ -18,7 +18,7 @@ use quire_table::indexes::stored_keys::KeyRows;
 use quire_table::indexes::unique_key::{UniqueKey, arrow_error};
 use quire_table::page_reader::PageColumns;
 use quire_table::permits::Permit;
-use quire_table::read_set::ReadsOf;
+use quire_table::read_set::TableReadSet;
 use quire_types::{ConstraintDef, LockMode, Lsn, RowId, SEGMENT_ROWS, SegmentMeta, TableDef, TableView, bytes_of_rows};
 use quire_values::TimeContext;
 use roaring::RoaringTreemap;
@@ -79,7 +79,7 @@ pub(crate) struct WriteTarget {
     pub(crate) source: Arc<PageColumns>,
     pub(crate) held_rows: Arc<HeldRows>,
     /// Where to say what was read, when it is certified.
-    pub(crate) reads: Option<ReadsOf>,
+    pub(crate) reads: Option<TableReadSet>,
     /// The time zone and styles in which errors show values.
     pub(crate) time_context: TimeContext<'static>,
 }

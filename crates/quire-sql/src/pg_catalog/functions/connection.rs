@@ -7,7 +7,7 @@ use arrow::array::{ArrayRef, Int32Array};
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::prelude::SessionContext;
-use quire_node::cluster::SeenSession;
+use quire_node::cluster::SessionSnapshot;
 use quire_types::SqlType;
 use quire_values::TimeContext;
 
@@ -46,9 +46,9 @@ fn started(cell: &ScopeCell, _: &[ArrayRef], rows: usize) -> Result<ArrayRef, Sq
 }
 
 /// `pg_stat_ssl`: the sessions of all nodes.
-pub(crate) fn encryption(cell: &ScopeCell, sessions: Vec<SeenSession>) -> Vec<Row> {
+pub(crate) fn encryption(cell: &ScopeCell, sessions: Vec<SessionSnapshot>) -> Vec<Row> {
     let catalog = cell.catalog();
-    let row = |session: SeenSession| {
+    let row = |session: SessionSnapshot| {
         let mut row = Row::from([("pid", int(session.pid))]);
         if !may_watch(cell, &catalog, session.role(&catalog.access)) {
             return row;

@@ -18,7 +18,7 @@ use datafusion::logical_expr::{ColumnarValue, ReturnFieldArgs, ScalarFunctionArg
 use datafusion::prelude::SessionContext;
 use quire_error::sqlstate;
 use quire_kit::{cancel, clock, task};
-use quire_node::cluster::{Question, SeenSession};
+use quire_node::cluster::{Question, SessionSnapshot};
 use quire_node::open_sessions::{Wait, now};
 use quire_types::SqlType;
 
@@ -73,13 +73,13 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
 }
 
 /// The session with this pid, on this node or another.
-fn find(cell: &ScopeCell, pid: i32) -> Option<SeenSession> {
+fn find(cell: &ScopeCell, pid: i32) -> Option<SessionSnapshot> {
     let question = Question::Sessions(Some(pid));
     cell.open_sessions().answer(&question).sessions.pop().or_else(|| task::wait(cell.ask_all(question)).sessions.pop())
 }
 
 /// A proxy has to know too, or it might open the session anew on another node.
-fn signal(cell: &ScopeCell, session: &SeenSession, signal: Question) {
+fn signal(cell: &ScopeCell, session: &SessionSnapshot, signal: Question) {
     match cell.open_sessions().find(session.pid).filter(|_| session.proxy.is_none()) {
         Some(_) => cell.open_sessions().answer(&signal),
         None => task::wait(cell.ask_all(signal)),
@@ -87,7 +87,7 @@ fn signal(cell: &ScopeCell, session: &SeenSession, signal: Question) {
 }
 
 /// 42501 for a session of a role that the session's own is no member of.
-fn may_signal(cell: &ScopeCell, session: &SeenSession, what: &str) -> Result<(), SqlError> {
+fn may_signal(cell: &ScopeCell, session: &SessionSnapshot, what: &str) -> Result<(), SqlError> {
     let (role, catalog) = (cell.identity()?.current, cell.catalog());
     let access = &catalog.access;
     let user = session.role(access);

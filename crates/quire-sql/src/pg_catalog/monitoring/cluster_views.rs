@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use datafusion::common::ScalarValue;
 use quire_client::{LoadSample, MemberStatus, Peer, PeerLoad, StorageClient};
-use quire_node::cluster::{Question, SeenSession};
+use quire_node::cluster::{Question, SessionSnapshot};
 use quire_node::profiles::Profile;
 use quire_node::statement_totals::{Total, merged};
 use quire_types::{Catalog, DatabaseId, RoleId, TableDef};
@@ -68,7 +68,7 @@ fn milliseconds(value: f64) -> ScalarValue {
     ScalarValue::Float64(Some(value))
 }
 
-fn session(cell: &ScopeCell, catalog: &Catalog, seen: SeenSession) -> Row {
+fn session(cell: &ScopeCell, catalog: &Catalog, seen: SessionSnapshot) -> Row {
     let mut row = Row::from([("pid", int(seen.pid)), ("node", text(&seen.node)), ("node_group", text(&seen.group))]);
     if may_watch(cell, catalog, seen.role(&catalog.access)) {
         row.extend(Row::from([("proxy", ScalarValue::Utf8(seen.proxy)), ("pinned_by", ScalarValue::Utf8(seen.pinned_by))]));

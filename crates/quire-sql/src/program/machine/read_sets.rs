@@ -7,14 +7,14 @@ use quire_client::View;
 use quire_table::cursor::{Cursor, Direction, KeyRange};
 use quire_table::indexes::unique_key::UniqueKey;
 use quire_table::permits::Permit;
-use quire_table::read_set::{AbsentKeys, ReadsOf};
+use quire_table::read_set::{AbsentKeys, TableReadSet};
 use quire_types::ConstraintKind;
 
 use super::Result;
 use crate::base::row_value::RowValue;
 use crate::program::code::ScanCode;
 
-pub(super) async fn note(reads: &ReadsOf, scan: &ScanCode, equal: &[RowValue], view: &Arc<View>, permit: Permit<'_>) -> Result<()> {
+pub(super) async fn note(reads: &TableReadSet, scan: &ScanCode, equal: &[RowValue], view: &Arc<View>, permit: Permit<'_>) -> Result<()> {
     // A definition that the transaction has changed may have another key.
     let Some((key, values)) = primary_key(scan, equal).filter(|_| permit.table().version == reads.version()) else {
         reads.note_whole();

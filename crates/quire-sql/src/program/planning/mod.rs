@@ -21,7 +21,7 @@ use foldhash::{HashMap, HashSet};
 use quire_binder::tree::walk::{Node, Visit};
 use quire_binder::tree::{Body, Expr, ExprKind, HiddenColumn, Id, Query, Relation, SortKey, Source, Volatility};
 use quire_scan::Pushdown;
-use quire_settings::settings::{Distribute, InForce};
+use quire_settings::settings::{Distribute, EffectiveSettings};
 use quire_types::{Catalog, TableDef};
 
 use super::conditions::{each_column, has_effects};
@@ -95,7 +95,8 @@ impl Goal<'_> {
 /// Whether the session allows row programs. One that forces distribution or pushdown wants DataFusion for every query.
 #[inline]
 pub(super) fn is_enabled(context: &StatementContext) -> bool {
-    let allows = |set: &InForce| set.row_programs && set.distribute != Distribute::Always && set.planning.pushdown != Pushdown::Always;
+    let allows =
+        |set: &EffectiveSettings| set.row_programs && set.distribute != Distribute::Always && set.planning.pushdown != Pushdown::Always;
     context.applied.as_deref().map_or_else(|| allows(&context.in_force()), allows)
 }
 

@@ -28,7 +28,7 @@ use quire_optimizer::OptimizerOptions;
 use quire_settings::options::{EngineOptions, SessionOptions};
 use quire_table::aggregations::Aggregations;
 use quire_table::document_parts::DocumentParts;
-use quire_table::execution::cancellable_rules::{mark_tasks, physical_until_cancelled, until_cancelled};
+use quire_table::execution::cancellable_rules::{physical_until_cancelled, propagate_cancellation, until_cancelled};
 use quire_table::execution::errors::datafusion_error;
 use quire_table::execution::guarded_operators::GuardOperators;
 use quire_table::execution::held_rows::HeldRows;
@@ -83,7 +83,7 @@ pub fn start_engine(options: EngineOptions) -> BoxFuture<'static, Result<Arc<Eng
             .build()
             .map_err(datafusion_error)?;
         let runtime = Arc::new(with_node_limit(&runtime, options.spill_limit_bytes));
-        mark_tasks();
+        propagate_cancellation();
         let functions = Functions::default();
         let template = template(&options, &runtime, &functions);
         let sequences = Arc::new(Sequences::new(client.clone()));

@@ -102,7 +102,7 @@ impl ReadOnlySessions {
         let acting = *caller.acting.lock();
         let ran = session.run_function(call, acting, transaction).await;
         session.close_cursors();
-        let left = Some(session.statement.settings.lock()).filter(|left| !left.sets_same(&given)).map(|left| left.clone());
+        let left = Some(session.statement.settings.lock()).filter(|left| !left.has_equal_values(&given)).map(|left| left.clone());
         left.into_iter().for_each(|left| self.settings.lock().restore(left));
         let (given, _) = ran?;
         self.free.lock().push(session);
@@ -227,7 +227,7 @@ impl Session {
     fn resume(&mut self, function: &FunctionDef, before: Before) {
         *self.statement.cell.acting.lock() = before.acting;
         if let Some(settings) = before.settings {
-            function.settings.iter().for_each(|(name, _)| self.statement.settings.lock().take_back(name, &settings));
+            function.settings.iter().for_each(|(name, _)| self.statement.settings.lock().restore_parameter(name, &settings));
             self.apply_settings();
         }
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quire_error::sqlstate;
 use quire_settings::named_role::NamedRole;
-use quire_settings::settings::InForce;
+use quire_settings::settings::EffectiveSettings;
 use quire_types::{Access, AccessChange, CatalogChange, FIRST_ROLE, Grant, Need, Rights, RightsTarget, RoleId, TableId};
 
 use crate::SqlError;
@@ -22,7 +22,7 @@ pub(crate) struct Identity {
 
 impl Identity {
     /// Checked by each statement, because a role or a membership may go at any time.
-    pub(crate) fn of(access: &Access, login: Option<RoleId>, set: &InForce) -> Result<Identity, SqlError> {
+    pub(crate) fn of(access: &Access, login: Option<RoleId>, set: &EffectiveSettings) -> Result<Identity, SqlError> {
         let login = login.unwrap_or(FIRST_ROLE.0);
         if !access.roles.contains_key(&login) {
             return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("role with OID {login} was concurrently dropped")));

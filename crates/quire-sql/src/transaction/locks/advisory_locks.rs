@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use quire_client::{AdvisoryLock, ClientError, LockOutcome, SessionLocks};
 use quire_error::sqlstate;
 use quire_kit::{cancel, clock};
-use quire_settings::settings::InForce;
+use quire_settings::settings::EffectiveSettings;
 use quire_types::LockName;
 use tokio::sync::Notify;
 
@@ -247,7 +247,7 @@ impl AdvisoryLocks {
     }
 
     /// Takes a lock: 55P03, 40P01, 53200, 57P01. `waits` has the timeouts of a request that waits for other sessions.
-    pub(crate) async fn take(&self, lock: AdvisoryLock, level: Level, waits: Option<&InForce>) -> Result<Grant, SqlError> {
+    pub(crate) async fn take(&self, lock: AdvisoryLock, level: Level, waits: Option<&EffectiveSettings>) -> Result<Grant, SqlError> {
         let locker = self.shared.locker.get().ok_or_else(|| SqlError::internal("advisory locks are a session's"))?;
         let mut stream = self.shared.stream.lock().await;
         self.lost().map_or(Ok(()), Err)?;

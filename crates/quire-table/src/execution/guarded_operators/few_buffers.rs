@@ -9,11 +9,11 @@ use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream};
 use futures::StreamExt;
 use quire_types::{has_views_within, rows_with_few_buffers};
 
-use super::window_rows::Keeps;
+use super::window_rows::Retention;
 
 pub(super) fn are_needed(operator: &dyn ExecutionPlan) -> bool {
     let has_such = |node: &dyn ExecutionPlan| node.schema().fields().iter().any(|field| has_views_within(field.data_type()));
-    (operator.is::<AggregateExec>() || Keeps::of(operator).is_some())
+    (operator.is::<AggregateExec>() || Retention::of(operator).is_some())
         && (has_such(operator) || operator.children().iter().any(|input| has_such(input.as_ref())))
 }
 

@@ -20,13 +20,13 @@ use quire_operators::window::{Top, Window};
 use quire_optimizer::is_less_known;
 use quire_walk::Walk;
 
-use super::AttendedExec;
+use super::ManagedExec;
 use super::direct::Direct;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
 /// If an operator is a filter on a window's rank, tells the sort below the window to drop the rows that cannot pass.
-pub(super) fn told_of_filter(node: Plan) -> Result<Transformed<Plan>> {
+pub(super) fn push_rank_limit(node: Plan) -> Result<Transformed<Plan>> {
     if let Some(filter) = node.downcast_ref::<FilterExec>() {
         let schema = filter.input().schema();
         for (column, count) in split_conjunction(filter.predicate()).into_iter().filter_map(|part| upper_bound(part, &schema)) {
@@ -62,7 +62,7 @@ fn below_window(node: Plan, top: &Top) -> Result<Transformed<Plan>> {
     if !node.is::<SortExec>() || node.fetch().is_some() {
         return Ok(Transformed::no(node));
     }
-    Ok(Transformed::yes(Arc::new(AttendedExec::new(node, Direct::On(Some(top.clone())))?)))
+    Ok(Transformed::yes(Arc::new(ManagedExec::new(node, Direct::On(Some(top.clone())))?)))
 }
 
 fn passes_all_rows(node: &Plan) -> bool {

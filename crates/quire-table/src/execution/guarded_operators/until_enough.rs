@@ -26,7 +26,7 @@ use quire_types::function_properties::{Properties, Property};
 use quire_walk::Walk;
 
 /// Pushes an operator's limit down to a filter with side effects. DataFusion's `LimitPushdown` does not get past Quire's operators.
-pub(super) fn told_of_limit(node: Arc<dyn ExecutionPlan>) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
+pub(super) fn push_limit(node: Arc<dyn ExecutionPlan>) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
     let skipped = node.downcast_ref::<GlobalLimitExec>().map(GlobalLimitExec::skip);
     match node.fetch().filter(|_| skipped.is_some() || node.is::<CoalescePartitionsExec>()) {
         Some(limit) => node.map_children(|input| with_limit(input, limit.saturating_add(skipped.unwrap_or(0)))),

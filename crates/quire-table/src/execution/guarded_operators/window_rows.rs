@@ -33,19 +33,19 @@ const FOUND_BYTES: usize = 8;
 
 /// How long a window operator buffers an input row.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Keeps {
+pub(super) enum Retention {
     /// Rows are buffered until the operator has returned all rows.
     All,
     /// A row is buffered until the operator has returned that row.
     Some,
 }
 
-impl Keeps {
-    pub(super) fn of(node: &dyn ExecutionPlan) -> Option<Keeps> {
+impl Retention {
+    pub(super) fn of(node: &dyn ExecutionPlan) -> Option<Retention> {
         if node.is::<WindowAggExec>() {
-            Some(Keeps::All)
+            Some(Retention::All)
         } else if node.is::<BoundedWindowAggExec>() {
-            Some(Keeps::Some)
+            Some(Retention::Some)
         } else {
             None
         }
@@ -56,7 +56,7 @@ impl Keeps {
 pub(super) type Accounts = Arc<Mutex<HashMap<usize, Arc<Account>>>>;
 
 pub(super) struct Account {
-    keeps: Keeps,
+    keeps: Retention,
     /// The number of result columns that the window operator adds.
     found: usize,
     reserved: MemoryReservation,
@@ -66,7 +66,7 @@ pub(super) struct Account {
 }
 
 impl Account {
-    pub(super) fn new(keeps: Keeps, found: usize, reserved: MemoryReservation) -> Account {
+    pub(super) fn new(keeps: Retention, found: usize, reserved: MemoryReservation) -> Account {
         Account { keeps, found, reserved, rows: AtomicUsize::new(0), rows_given: AtomicUsize::new(0), bytes: AtomicUsize::new(0) }
     }
 
@@ -90,8 +90,8 @@ impl Account {
     fn held(&self) -> usize {
         let (rows, bytes) = (self.rows.load(Ordering::Relaxed), self.bytes.load(Ordering::Relaxed));
         let kept = match self.keeps {
-            Keeps::All => rows,
-            Keeps::Some => self.waiting(),
+            Retention::All => rows,
+            Retention::Some => self.waiting(),
         };
         (COPIES as u128 * bytes as u128 * kept as u128 / rows.max(1) as u128) as usize
     }
@@ -130,7 +130,7 @@ pub(super) fn counted(
 ) -> SendableRecordBatchStream {
     let schema = rows.schema();
     let batches = stream::try_unfold((rows.fuse(), account, keys), |(mut rows, account, keys)| async move {
-        let wanted = if matches!(account.keeps, Keeps::Some) { account.waiting() } else { 0 };
+        let wanted = if matches!(account.keeps, Retention::Some) { account.waiting() } else { 0 };
         let (mut parts, mut count, mut is_open) = (vec![], 0, true);
         while (is_open || count < wanted)
             && let Some(batch) = rows.try_next().await?

@@ -142,7 +142,7 @@ enum Step {
     Done,
 }
 
-pub(super) struct Joining {
+pub(super) struct JoinPartition {
     join: Arc<Join>,
     left: Arc<Kept>,
     /// The right input, or `None` after its end.
@@ -153,10 +153,16 @@ pub(super) struct Joining {
     time: Time,
 }
 
-impl Joining {
-    pub(super) fn new(join: Arc<Join>, left: Arc<Kept>, right: SendableRecordBatchStream, context: &TaskContext, time: Time) -> Joining {
+impl JoinPartition {
+    pub(super) fn new(
+        join: Arc<Join>,
+        left: Arc<Kept>,
+        right: SendableRecordBatchStream,
+        context: &TaskContext,
+        time: Time,
+    ) -> JoinPartition {
         let memory = MemoryConsumer::new("SearchingJoin").register(context.memory_pool());
-        Joining { join, left, right: Some(right), step: Step::Read, batch_rows: context.session_config().batch_size(), memory, time }
+        JoinPartition { join, left, right: Some(right), step: Step::Read, batch_rows: context.session_config().batch_size(), memory, time }
     }
 
     pub(super) async fn next(&mut self) -> Result<Option<RecordBatch>> {
