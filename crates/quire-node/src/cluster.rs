@@ -19,7 +19,7 @@ use crate::statement_totals::Total;
 
 /// A request between nodes about sessions or statements. The sending node has checked the privileges of the requesting role.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum Question {
+pub enum ClusterRequest {
     /// Lists all sessions, or the session with this pid.
     Sessions(Option<i32>),
     /// Cancels the statement of the session with this pid, for `pg_cancel_backend`.
@@ -103,32 +103,32 @@ impl SessionSnapshot {
 
 impl OpenSessions {
     /// Executes a request about sessions or statements on this node.
-    pub fn answer(&self, question: &Question) -> ClusterReply {
+    pub fn answer(&self, question: &ClusterRequest) -> ClusterReply {
         let mut answer = ClusterReply::default();
         match question {
-            Question::Sessions(pid) => {
+            ClusterRequest::Sessions(pid) => {
                 let sessions = pid.map_or_else(|| self.all(), |pid| self.find(pid).into_iter().collect());
                 answer.sessions =
                     sessions.iter().filter(|session| !session.is_monitor).map(|session| SessionSnapshot::of(session, &self.node)).collect();
             }
-            Question::Cancel(pid) => self.find(*pid).iter().for_each(|session| session.cancel()),
-            Question::Terminate(pid) => {
+            ClusterRequest::Cancel(pid) => self.find(*pid).iter().for_each(|session| session.cancel()),
+            ClusterRequest::Terminate(pid) => {
                 self.relayed.lock().get(pid).into_iter().for_each(Shutdown::trigger);
                 self.find(*pid).iter().for_each(|session| session.end());
             }
-            Question::CancelRequest(pid, secret) => {
+            ClusterRequest::CancelRequest(pid, secret) => {
                 self.find(*pid).iter().filter(|session| session.has_secret(secret)).for_each(|session| session.cancel());
             }
-            Question::Totals => answer.totals = self.statements.all(),
-            Question::ResetTotals(database, role, shape) => self.statements.reset(*database, *role, *shape),
-            Question::Profiles => answer.profiles = self.profiles.all(),
+            ClusterRequest::Totals => answer.totals = self.statements.all(),
+            ClusterRequest::ResetTotals(database, role, shape) => self.statements.reset(*database, *role, *shape),
+            ClusterRequest::Profiles => answer.profiles = self.profiles.all(),
         }
         answer
     }
 
     /// Sends a request to all nodes, including this one, and merges their answers. `warn` gets a message for each node that does not
     /// answer.
-    pub async fn ask_all(&self, question: &Question, warn: impl Fn(String)) -> ClusterReply {
+    pub async fn ask_all(&self, question: &ClusterRequest, warn: impl Fn(String)) -> ClusterReply {
         let mut all = self.answer(question);
         let Some(peers) = &self.peers else { return all };
         let (own, nodes) = (peers.own().id, peers.all().await);

@@ -22,7 +22,7 @@ const OWN_MAX: Duration = Duration::from_secs(1);
 
 /// A LISTEN or UNLISTEN command, which takes effect when its transaction commits.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Said {
+pub enum ListenCommand {
     /// LISTEN on a channel.
     Listen(String),
     /// UNLISTEN of a channel.
@@ -170,13 +170,13 @@ impl Inbox {
 
     /// Provisionally applies a transaction's LISTEN commands before its commit, so that its own notifications and all after `since` are
     /// received. Returns the previous channels.
-    pub fn begin(&self, database: DatabaseId, said: &[Said], since: Lsn) -> Before {
+    pub fn begin(&self, database: DatabaseId, said: &[ListenCommand], since: Lsn) -> Before {
         let mut state = self.state.lock();
         state.database = database;
         let before = Before(state.channels.clone());
         state.is_changing = true;
         for said in said {
-            if let Said::Listen(channel) = said {
+            if let ListenCommand::Listen(channel) = said {
                 state.channels.entry(channel.clone()).or_insert(since);
             }
         }
@@ -184,19 +184,19 @@ impl Inbox {
     }
 
     /// Applies a transaction's LISTEN and UNLISTEN commands if it has committed, and otherwise restores the previous channels.
-    pub fn settle(&self, before: Before, said: &[Said], committed: bool) {
+    pub fn settle(&self, before: Before, said: &[ListenCommand], committed: bool) {
         let mut state = self.state.lock();
         let Before(mut channels) = before;
         for said in said.iter().filter(|_| committed) {
             match said {
-                Said::Listen(channel) => {
+                ListenCommand::Listen(channel) => {
                     let since = state.channels.get(channel).copied().unwrap_or_default();
                     channels.insert(channel.clone(), since);
                 }
-                Said::Unlisten(channel) => {
+                ListenCommand::Unlisten(channel) => {
                     channels.remove(channel);
                 }
-                Said::UnlistenAll => channels.clear(),
+                ListenCommand::UnlistenAll => channels.clear(),
             }
         }
         state.channels = channels;
@@ -253,7 +253,7 @@ mod tests {
         inbox.take().expect("it goes on").into_iter().map(|told| told.payload).collect()
     }
 
-    fn commit(inbox: &Inbox, said: &[Said], since: u64, committed: bool) {
+    fn commit(inbox: &Inbox, said: &[ListenCommand], since: u64, committed: bool) {
         let before = inbox.begin(DatabaseId(0), said, Lsn(since));
         inbox.settle(before, said, committed);
     }
@@ -261,12 +261,17 @@ mod tests {
     #[test]
     fn a_session_hears_what_comes_after_its_listen() {
         let inbox = Inbox::default();
-        commit(&inbox, &[Said::Listen("a".into()), Said::Listen("b".into()), Said::Unlisten("b".into())], 5, true);
+        commit(
+            &inbox,
+            &[ListenCommand::Listen("a".into()), ListenCommand::Listen("b".into()), ListenCommand::Unlisten("b".into())],
+            5,
+            true,
+        );
         assert!(inbox.put(Lsn(5), &[told("a", "early")]));
         let elsewhere = Notification { database: DatabaseId(9), ..told("a", "of others") };
         assert!(inbox.put(Lsn(6), &[told("a", "1"), told("b", "2"), elsewhere, told("a", "3")]));
         assert_eq!(taken(&inbox), ["1", "3"]);
-        commit(&inbox, &[Said::UnlistenAll], 7, true);
+        commit(&inbox, &[ListenCommand::UnlistenAll], 7, true);
         assert!(!inbox.put(Lsn(8), &[told("a", "4")]));
         assert!(taken(&inbox).is_empty());
     }
@@ -275,7 +280,7 @@ mod tests {
     fn what_came_while_a_transaction_was_committing_goes_with_it() {
         let inbox = Inbox::default();
         for (committed, heard) in [(false, vec![]), (true, vec!["own".to_string()])] {
-            let said = [Said::Listen("a".into())];
+            let said = [ListenCommand::Listen("a".into())];
             let before = inbox.begin(DatabaseId(0), &said, Lsn(1));
             assert!(inbox.put(Lsn(2), &[told("a", "own")]));
             inbox.settle(before, &said, committed);
@@ -286,7 +291,7 @@ mod tests {
     #[test]
     fn a_client_that_takes_nothing_is_let_go() {
         let inbox = Inbox::default();
-        commit(&inbox, &[Said::Listen("a".into())], 0, true);
+        commit(&inbox, &[ListenCommand::Listen("a".into())], 0, true);
         let large = told("a", &"x".repeat(WAITING_BYTES_MAX / 2));
         assert!(inbox.put(Lsn(1), std::slice::from_ref(&large)));
         assert!(!inbox.put(Lsn(2), &[large]));

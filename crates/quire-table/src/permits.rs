@@ -37,7 +37,7 @@ pub struct CheckedRight {
 
 /// The privileges that the check of one statement has verified. The default permits nothing.
 #[derive(Clone, Debug, Default)]
-pub struct Checked {
+pub struct CheckedPrivileges {
     /// Whether the role is a superuser, and so may open every relation.
     pub everything: bool,
     /// Whether a superuser, possibly as the owner of a view, reads a catalog with password verifiers.
@@ -47,7 +47,7 @@ pub struct Checked {
 
 /// The verified privileges of the current statement, from which permits to open tables are issued.
 #[derive(Debug, Default)]
-pub struct Permits(Mutex<Arc<Checked>>);
+pub struct Permits(Mutex<Arc<CheckedPrivileges>>);
 
 /// The proof that a table's rows may be opened. Only this module creates one.
 #[derive(Clone, Copy)]
@@ -77,7 +77,7 @@ impl CheckedRight {
     }
 }
 
-impl Checked {
+impl CheckedPrivileges {
     fn has(&self, relation: TableId, purpose: Purpose) -> bool {
         self.everything || self.relations.iter().any(|right| right.relation == relation && right.serves(purpose))
     }
@@ -85,7 +85,7 @@ impl Checked {
 
 impl Permits {
     /// Replaces the verified privileges with those of a new statement.
-    pub fn replace(&self, checked: &Arc<Checked>) {
+    pub fn replace(&self, checked: &Arc<CheckedPrivileges>) {
         let mut own = self.0.lock();
         if !Arc::ptr_eq(&own, checked) {
             *own = checked.clone();
@@ -93,7 +93,7 @@ impl Permits {
     }
 
     /// Adds privileges that were verified while the statement ran.
-    pub fn add(&self, more: &Checked) {
+    pub fn add(&self, more: &CheckedPrivileges) {
         let mut checked = self.0.lock();
         let checked = Arc::make_mut(&mut checked);
         checked.secrets |= more.secrets;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use quire_binder::{Columns, Findings, Privilege};
 use quire_error::sqlstate;
-use quire_table::permits::{Checked, CheckedRight};
+use quire_table::permits::{CheckedPrivileges, CheckedRight};
 use quire_types::{Catalog, FIRST_ROLE, FunctionDef, Isolation, Need, Rights, RightsTarget, RoleId, TableId};
 use sqlparser::ast::Statement;
 
@@ -48,7 +48,7 @@ struct Found {
     /// For the commit.
     needs: Vec<Need>,
     /// For the statement.
-    checked: Checked,
+    checked: CheckedPrivileges,
 }
 
 /// The outcome of a statement's check. It holds for as long as the statement's binding context does.
@@ -56,7 +56,7 @@ pub(crate) struct Authorization {
     role: RoleId,
     /// What the commit needs.
     needs: Vec<Need>,
-    checked: Arc<Checked>,
+    checked: Arc<CheckedPrivileges>,
 }
 
 fn checker<'a>(cell: &ScopeCell, role: RoleId, catalog: &'a Catalog, latest: Option<&'a Catalog>) -> Result<Checker<'a>, SqlError> {
@@ -154,13 +154,17 @@ impl StatementContext {
     ) -> Result<Authorization, SqlError> {
         let role = self.cell.identity()?.current;
         if self.is_unchecked(role, catalog)? {
-            return Ok(Authorization { role, needs: vec![], checked: Arc::new(Checked { everything: true, ..Checked::default() }) });
+            return Ok(Authorization {
+                role,
+                needs: vec![],
+                checked: Arc::new(CheckedPrivileges { everything: true, ..CheckedPrivileges::default() }),
+            });
         }
         let latest = self.cell.newest_catalog();
         let checker = checker(&self.cell, role, catalog, latest.as_deref())?;
         let (Found { mut needs, checked }, everything) = (check(&checker)?, checker.is_superuser() && !checker.is_earlier);
         needs.retain(|need| !(need.any_of & TO_CHANGE).is_empty());
-        Ok(Authorization { role, needs, checked: Arc::new(Checked { everything, ..checked }) })
+        Ok(Authorization { role, needs, checked: Arc::new(CheckedPrivileges { everything, ..checked }) })
     }
 
     /// Whether the session's role may lock rows of a table by a locking clause.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quire_error::sqlstate;
-use quire_node::notifications::{Before, Inbox, Said};
+use quire_node::notifications::{Before, Inbox, ListenCommand};
 use quire_syntax::identifiers::fold;
 use quire_types::{Lsn, Notification};
 use sqlparser::ast::{Ident, Statement};
@@ -17,7 +17,7 @@ use crate::transaction::state::Transaction;
 
 /// All that a transaction says of channels, from before it commits until its outcome is known.
 pub(crate) struct Listens {
-    said: Vec<Said>,
+    said: Vec<ListenCommand>,
     before: Before,
 }
 
@@ -30,9 +30,11 @@ impl Session {
     /// LISTEN, and UNLISTEN with a name or an asterisk.
     pub(crate) fn listen(&self, statement: &Statement, transaction: &mut Transaction) -> Response {
         let (said, tag) = match statement {
-            Statement::LISTEN { channel } => (Said::Listen(fold(channel)), "LISTEN"),
-            Statement::UNLISTEN { channel } if channel.quote_style.is_none() && channel.value == "*" => (Said::UnlistenAll, "UNLISTEN"),
-            Statement::UNLISTEN { channel } => (Said::Unlisten(fold(channel)), "UNLISTEN"),
+            Statement::LISTEN { channel } => (ListenCommand::Listen(fold(channel)), "LISTEN"),
+            Statement::UNLISTEN { channel } if channel.quote_style.is_none() && channel.value == "*" => {
+                (ListenCommand::UnlistenAll, "UNLISTEN")
+            }
+            Statement::UNLISTEN { channel } => (ListenCommand::Unlisten(fold(channel)), "UNLISTEN"),
             _ => unreachable!("only these come here"),
         };
         transaction.said.push(said);
@@ -46,9 +48,9 @@ impl Session {
     }
 
     /// A transaction that says something of channels is about to commit.
-    pub(crate) async fn begin_listening(&self, said: Vec<Said>) -> Result<Listens, SqlError> {
+    pub(crate) async fn begin_listening(&self, said: Vec<ListenCommand>) -> Result<Listens, SqlError> {
         let inbox = &self.statement.cell.inbox;
-        let listens = said.iter().any(|said| matches!(said, Said::Listen(_)));
+        let listens = said.iter().any(|said| matches!(said, ListenCommand::Listen(_)));
         let since = if listens { self.statement.engine.client.snapshot().await.map_err(client_error)?.lsn } else { Lsn(0) };
         let before = inbox.begin(self.statement.cell.database(), &said, since);
         if listens && let Err(missed) = self.statement.engine.listeners.enter(&self.statement.engine.client, inbox) {

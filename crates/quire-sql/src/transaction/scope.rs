@@ -10,7 +10,7 @@ use datafusion::execution::SessionState;
 use parking_lot::{Mutex, RwLock};
 use quire_client::{PastPoint, View};
 use quire_functions::functions::{InTypes, Moments};
-use quire_node::cluster::{ClusterReply, Question};
+use quire_node::cluster::{ClusterReply, ClusterRequest};
 use quire_node::notifications::Inbox;
 use quire_node::open_sessions::{OpenSession, OpenSessions};
 use quire_node::progress::Progress;
@@ -335,7 +335,7 @@ impl ScopeCell {
     }
 
     /// The answers of all nodes. The client gets a warning for each node that does not answer.
-    pub(crate) async fn ask_all(&self, question: Question) -> ClusterReply {
+    pub(crate) async fn ask_all(&self, question: ClusterRequest) -> ClusterReply {
         Box::pin(self.open_sessions().ask_all(&question, |warning| self.settings().lock().warn(warning))).await
     }
 }

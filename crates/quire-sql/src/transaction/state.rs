@@ -7,7 +7,7 @@ use imbl::{OrdMap, Vector};
 use parking_lot::Mutex;
 use quire_client::{PastPoint, SessionLocks, View};
 use quire_error::sqlstate;
-use quire_node::notifications::Said;
+use quire_node::notifications::ListenCommand;
 use quire_settings::transaction_modes::Modes;
 use quire_table::execution::errors::scan_error;
 use quire_table::execution::held_rows::HeldRows;
@@ -92,7 +92,7 @@ pub(crate) struct Transaction {
     /// What it tells others.
     pub(crate) notifications: Vector<Notification>,
     /// What it says of channels to listen to.
-    pub(crate) said: Vec<Said>,
+    pub(crate) said: Vec<ListenCommand>,
     /// The locks that stand for the snapshots which it has exported. They end with the transaction.
     pub(crate) exported: Vec<Arc<Mutex<SessionLocks>>>,
 }

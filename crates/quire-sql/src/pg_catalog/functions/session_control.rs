@@ -18,7 +18,7 @@ use datafusion::logical_expr::{ColumnarValue, ReturnFieldArgs, ScalarFunctionArg
 use datafusion::prelude::SessionContext;
 use quire_error::sqlstate;
 use quire_kit::{cancel, clock, task};
-use quire_node::cluster::{Question, SessionSnapshot};
+use quire_node::cluster::{ClusterRequest, SessionSnapshot};
 use quire_node::open_sessions::{Wait, now};
 use quire_types::SqlType;
 
@@ -51,7 +51,7 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         each_session(args, |pid, _| {
             let Some(session) = find(cell, pid) else { return Ok(not_there(cell, pid)) };
             may_signal(cell, &session, "cancel query")?;
-            signal(cell, &session, Question::Cancel(pid));
+            signal(cell, &session, ClusterRequest::Cancel(pid));
             // It may be this very statement.
             wanted()?;
             Ok(true)
@@ -63,7 +63,7 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
                 .map_err(|_| SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "\"timeout\" must not be negative"))?;
             let Some(session) = find(cell, pid) else { return Ok(not_there(cell, pid)) };
             may_signal(cell, &session, "terminate process")?;
-            signal(cell, &session, Question::Terminate(pid));
+            signal(cell, &session, ClusterRequest::Terminate(pid));
             if pid == cell.backend_pid() {
                 wait_here(OWN_END)?;
             }
@@ -74,12 +74,12 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
 
 /// The session with this pid, on this node or another.
 fn find(cell: &ScopeCell, pid: i32) -> Option<SessionSnapshot> {
-    let question = Question::Sessions(Some(pid));
+    let question = ClusterRequest::Sessions(Some(pid));
     cell.open_sessions().answer(&question).sessions.pop().or_else(|| task::wait(cell.ask_all(question)).sessions.pop())
 }
 
 /// A proxy has to know too, or it might open the session anew on another node.
-fn signal(cell: &ScopeCell, session: &SessionSnapshot, signal: Question) {
+fn signal(cell: &ScopeCell, session: &SessionSnapshot, signal: ClusterRequest) {
     match cell.open_sessions().find(session.pid).filter(|_| session.proxy.is_none()) {
         Some(_) => cell.open_sessions().answer(&signal),
         None => task::wait(cell.ask_all(signal)),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use datafusion::common::ScalarValue;
 use quire_client::{LoadSample, MemberStatus, Peer, PeerLoad, StorageClient};
-use quire_node::cluster::{Question, SessionSnapshot};
+use quire_node::cluster::{ClusterRequest, SessionSnapshot};
 use quire_node::profiles::Profile;
 use quire_node::statement_totals::{Total, merged};
 use quire_types::{Catalog, DatabaseId, RoleId, TableDef};
@@ -26,15 +26,15 @@ pub(crate) async fn rows(name: &str, client: &StorageClient, cell: &ScopeCell) -
     let catalog = cell.catalog();
     let hiding = || databases_with_hidden_rows(cell, &client.known_view().map_or_else(|| catalog.clone(), |view| view.catalog.clone()));
     Some(Ok(match name {
-        "pg_stat_activity" => server::activity(cell, cell.ask_all(Question::Sessions(None)).await.sessions),
-        "pg_stat_ssl" => connection::encryption(cell, cell.ask_all(Question::Sessions(None)).await.sessions),
+        "pg_stat_activity" => server::activity(cell, cell.ask_all(ClusterRequest::Sessions(None)).await.sessions),
+        "pg_stat_ssl" => connection::encryption(cell, cell.ask_all(ClusterRequest::Sessions(None)).await.sessions),
         "pg_stat_statements" => statements::rows(cell, totals(cell, hiding()).await),
         "quire_sessions" => {
-            cell.ask_all(Question::Sessions(None)).await.sessions.into_iter().map(|seen| session(cell, &catalog, seen)).collect()
+            cell.ask_all(ClusterRequest::Sessions(None)).await.sessions.into_iter().map(|seen| session(cell, &catalog, seen)).collect()
         }
         "quire_statements" => totals(cell, hiding()).await.iter().filter_map(|of| total(cell, &catalog, of)).collect(),
         "quire_profiles" => {
-            let (profiles, hiding) = (cell.ask_all(Question::Profiles).await.profiles, hiding());
+            let (profiles, hiding) = (cell.ask_all(ClusterRequest::Profiles).await.profiles, hiding());
             let visible = profiles.into_iter().map(|of| if hiding.contains(&of.database) { of.without_figures() } else { of });
             visible.filter_map(|of| profile(cell, &catalog, of)).collect()
         }
@@ -57,7 +57,7 @@ pub(crate) async fn rows(name: &str, client: &StorageClient, cell: &ScopeCell) -
 
 /// The totals of all nodes, without the pages that were read in the databases with hidden rows.
 async fn totals(cell: &ScopeCell, hiding: BTreeSet<DatabaseId>) -> Vec<Total> {
-    let mut totals = merged(cell.ask_all(Question::Totals).await.totals);
+    let mut totals = merged(cell.ask_all(ClusterRequest::Totals).await.totals);
     for total in totals.iter_mut().filter(|total| hiding.contains(&total.database)) {
         (total.pages_memory, total.pages_read) = (0, 0);
     }

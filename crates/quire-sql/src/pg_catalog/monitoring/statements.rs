@@ -9,7 +9,7 @@ use datafusion::common::ScalarValue;
 use datafusion::prelude::SessionContext;
 use quire_error::sqlstate;
 use quire_kit::task;
-use quire_node::cluster::Question;
+use quire_node::cluster::ClusterRequest;
 use quire_node::statement_totals::Total;
 use quire_types::RoleId;
 
@@ -40,7 +40,7 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         let [role, database, shape] = given;
         let database = if database == 0 { None } else { database_of_oid(database) };
         let role = u32::try_from(role).ok().filter(|role| *role != 0).map(RoleId);
-        task::wait(cell.ask_all(Question::ResetTotals(database, role, Some(shape).filter(|shape| *shape != 0))));
+        task::wait(cell.ask_all(ClusterRequest::ResetTotals(database, role, Some(shape).filter(|shape| *shape != 0))));
         Ok(repeat(Some(""), rows))
     });
 }

@@ -7,7 +7,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_client::{PeerLoad, Peers};
 use quire_kit::Shutdown;
-use quire_node::cluster::Question;
+use quire_node::cluster::ClusterRequest;
 use quire_node::open_sessions::{self, OpenSessions, State};
 use quire_node::statement_totals::Total;
 use quire_types::{Publication, TableId};
@@ -82,7 +82,7 @@ impl Engine {
     pub fn cancel_request(&self, pid: i32, secret: Vec<u8>) -> BoxFuture<'_, ()> {
         async move {
             let unreached = |reason: String| tracing::info!(pid, reason, "a cancel request has not reached a node");
-            self.open_sessions.ask_all(&Question::CancelRequest(pid, secret), unreached).await;
+            self.open_sessions.ask_all(&ClusterRequest::CancelRequest(pid, secret), unreached).await;
         }
         .boxed()
     }
