@@ -36,12 +36,12 @@ pub struct Admission {
 
 #[derive(Default)]
 struct Queue {
-    waiting: VecDeque<Arc<Applicant>>,
-    running: Vec<Arc<Applicant>>,
+    waiting: VecDeque<Arc<AdmissionEntry>>,
+    running: Vec<Arc<AdmissionEntry>>,
 }
 
 /// A large query that is queued or running.
-struct Applicant {
+struct AdmissionEntry {
     session: Option<Arc<OpenSession>>,
     /// Whether the query must run without any other large query computing.
     is_alone: bool,
@@ -49,7 +49,7 @@ struct Applicant {
     rests_since: Mutex<Option<Instant>>,
 }
 
-impl Applicant {
+impl AdmissionEntry {
     fn computes(&self, rest_max: Duration) -> bool {
         let rests_since = *self.rests_since.lock();
         match (self.session.as_ref().and_then(|session| session.wait()), rests_since) {
@@ -59,7 +59,7 @@ impl Applicant {
         }
     }
 
-    fn shares_session(&self, other: &Applicant) -> bool {
+    fn shares_session(&self, other: &AdmissionEntry) -> bool {
         self.session.as_ref().zip(other.session.as_ref()).is_some_and(|(own, other)| Arc::ptr_eq(own, other))
     }
 }
@@ -67,7 +67,7 @@ impl Applicant {
 /// A query's place in the admission queue, and then among the running queries, until it is dropped.
 pub struct Ticket {
     admission: Arc<Admission>,
-    applicant: Arc<Applicant>,
+    applicant: Arc<AdmissionEntry>,
 }
 
 /// A guard that counts a query of any size as running, until it is dropped.
@@ -119,7 +119,7 @@ impl Admission {
     }
 
     fn enqueue(self: &Arc<Self>, session: Option<Arc<OpenSession>>, is_alone: bool) -> Ticket {
-        let applicant = Arc::new(Applicant { session, is_alone, rests_since: Mutex::default() });
+        let applicant = Arc::new(AdmissionEntry { session, is_alone, rests_since: Mutex::default() });
         let mut queue = self.queue.lock();
         let place = if is_alone { queue.waiting.iter().take_while(|other| other.is_alone).count() } else { queue.waiting.len() };
         queue.waiting.insert(place, applicant.clone());
@@ -171,7 +171,7 @@ impl Ticket {
 
     /// Whether a large query of another session computes now.
     pub fn has_concurrent_query(&self) -> bool {
-        let is_other = |other: &Arc<Applicant>| !Arc::ptr_eq(other, &self.applicant) && !other.shares_session(&self.applicant);
+        let is_other = |other: &Arc<AdmissionEntry>| !Arc::ptr_eq(other, &self.applicant) && !other.shares_session(&self.applicant);
         self.admission.queue.lock().running.iter().any(|other| is_other(other) && other.computes(REST_MAX))
     }
 }

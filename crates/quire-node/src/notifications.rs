@@ -125,7 +125,7 @@ impl Waiting {
 }
 
 /// A session's channels as they were before a transaction with LISTEN or UNLISTEN.
-pub struct Before(BTreeMap<String, Lsn>);
+pub struct PreviousChannels(BTreeMap<String, Lsn>);
 
 impl Inbox {
     /// Completes when a notification or an error is waiting for the client.
@@ -170,10 +170,10 @@ impl Inbox {
 
     /// Provisionally applies a transaction's LISTEN commands before its commit, so that its own notifications and all after `since` are
     /// received. Returns the previous channels.
-    pub fn begin(&self, database: DatabaseId, said: &[ListenCommand], since: Lsn) -> Before {
+    pub fn begin(&self, database: DatabaseId, said: &[ListenCommand], since: Lsn) -> PreviousChannels {
         let mut state = self.state.lock();
         state.database = database;
-        let before = Before(state.channels.clone());
+        let before = PreviousChannels(state.channels.clone());
         state.is_changing = true;
         for said in said {
             if let ListenCommand::Listen(channel) = said {
@@ -184,9 +184,9 @@ impl Inbox {
     }
 
     /// Applies a transaction's LISTEN and UNLISTEN commands if it has committed, and otherwise restores the previous channels.
-    pub fn settle(&self, before: Before, said: &[ListenCommand], committed: bool) {
+    pub fn settle(&self, before: PreviousChannels, said: &[ListenCommand], committed: bool) {
         let mut state = self.state.lock();
-        let Before(mut channels) = before;
+        let PreviousChannels(mut channels) = before;
         for said in said.iter().filter(|_| committed) {
             match said {
                 ListenCommand::Listen(channel) => {

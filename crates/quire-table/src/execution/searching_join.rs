@@ -30,7 +30,7 @@ use datafusion::physical_plan::{
 };
 use futures::future::{BoxFuture, Shared};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
-use pairs::{Join, JoinPartition, Kept, room_for};
+use pairs::{BuildSide, Join, JoinPartition, room_for};
 use parking_lot::Mutex;
 use search::Search;
 
@@ -68,7 +68,7 @@ enum Left {
         nested: Arc<dyn ExecutionPlan>,
         _memory: MemoryReservation,
     },
-    Many(Arc<Kept>),
+    Many(Arc<BuildSide>),
 }
 
 /// The future that reads the join's left input. All partitions await it.
@@ -100,7 +100,7 @@ impl SearchingJoinExec {
             }
             let rows = concat_batches(&left.schema(), &batches)?;
             if rows.num_rows() > FEW_ROWS_MAX || join.search.is_among {
-                return Kept::new(rows, &join, right.output_partitioning().partition_count(), memory).map(Arc::new).map(Left::Many);
+                return BuildSide::new(rows, &join, right.output_partitioning().partition_count(), memory).map(Arc::new).map(Left::Many);
             }
             let sides = vec![MemorySourceConfig::try_new_exec(&[batches], left.schema(), None)?, right];
             let nested = nested.replace_children(sides, ReplaceChildrenOptions::new(ChildrenPropertiesMode::Keep))?;

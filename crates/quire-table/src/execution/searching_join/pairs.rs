@@ -81,7 +81,7 @@ fn batch(
 }
 
 /// The buffered left side of a searching join.
-pub(super) struct Kept {
+pub(super) struct BuildSide {
     rows: RecordBatch,
     array_bytes: usize,
     /// The sorted keys, if the left side is the one that is searched.
@@ -92,12 +92,12 @@ pub(super) struct Kept {
     _memory: MemoryReservation,
 }
 
-impl Kept {
-    pub(super) fn new(rows: RecordBatch, join: &Join, partitions: usize, memory: MemoryReservation) -> Result<Kept> {
+impl BuildSide {
+    pub(super) fn new(rows: RecordBatch, join: &Join, partitions: usize, memory: MemoryReservation) -> Result<BuildSide> {
         let too_many = |_| DataFusionError::ResourcesExhausted("a join keeps more rows than it can number".into());
         let met = (0..u32::try_from(rows.num_rows()).map_err(too_many)?).map(|_| AtomicBool::new(false)).collect();
         let sorted = (join.search.sorted == JoinSide::Left).then(|| join.search.sort(&rows));
-        Ok(Kept { array_bytes: copy_bytes(rows.columns()), rows, sorted, met, open: AtomicUsize::new(partitions), _memory: memory })
+        Ok(BuildSide { array_bytes: copy_bytes(rows.columns()), rows, sorted, met, open: AtomicUsize::new(partitions), _memory: memory })
     }
 }
 
@@ -144,7 +144,7 @@ enum Step {
 
 pub(super) struct JoinPartition {
     join: Arc<Join>,
-    left: Arc<Kept>,
+    left: Arc<BuildSide>,
     /// The right input, or `None` after its end.
     right: Option<SendableRecordBatchStream>,
     step: Step,
@@ -156,7 +156,7 @@ pub(super) struct JoinPartition {
 impl JoinPartition {
     pub(super) fn new(
         join: Arc<Join>,
-        left: Arc<Kept>,
+        left: Arc<BuildSide>,
         right: SendableRecordBatchStream,
         context: &TaskContext,
         time: Time,
@@ -189,7 +189,7 @@ impl JoinPartition {
                     rows
                 }
                 Step::LeftAlone(from) => {
-                    let Kept { rows, met, .. } = self.left.as_ref();
+                    let BuildSide { rows, met, .. } = self.left.as_ref();
                     let to = met.len().min(from + self.batch_rows);
                     self.step = if to < met.len() { Step::LeftAlone(to) } else { Step::Done };
                     self.join.alone(JoinSide::Left, rows, (from..to).map(|row| (row as u32, met[row].load(Ordering::Relaxed))))?
