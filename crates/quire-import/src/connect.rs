@@ -15,7 +15,7 @@ use tokio_postgres::{Client, Config};
 use tokio_postgres_rustls::MakeRustlsConnect;
 use url::Url;
 
-/// The parameters that a URL may have, each with libpq's environment variable.
+/// The supported URL parameters, each with the name of libpq's environment variable for it.
 const PARAMETERS: &[(&str, &str)] = &[
     ("host", "PGHOST"),
     ("port", "PGPORT"),
@@ -32,24 +32,25 @@ const PARAMETERS: &[(&str, &str)] = &[
     ("sslcert", "PGSSLCERT"),
     ("sslkey", "PGSSLKEY"),
 ];
-/// The default leaves a proxy the time to wake a compute node.
+/// The default connect timeout. It leaves a proxy enough time to wake a compute node.
 const CONNECT_SECONDS: &str = "60";
-/// With the kernel's nine probes, a peer that has vanished is noticed within 100 s.
+/// The idle time and interval of TCP keepalives. With the kernel's nine probes, a dead peer is detected within 100 s.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 
 type Parameters = BTreeMap<&'static str, String>;
 
-/// A database and the way to log in to it. It is displayed without the password.
+/// The address of a database and the credentials to log in. `Display` omits the password.
 #[derive(Clone)]
 pub(crate) struct Server {
-    /// Always has `host`, `port`, `user` and `dbname`.
+    /// The libpq connection parameters. Always contains `host`, `port`, `user` and `dbname`.
     parameters: Parameters,
     config: Config,
     tls: MakeRustlsConnect,
 }
 
 impl Server {
-    /// No error repeats the URL, since it may hold a password.
+    /// Parses a connection URL, and completes it from the environment and the password file. Errors never include the URL, which may
+    /// contain a password.
     pub(crate) fn parse(url: &str) -> Result<Server> {
         let mut parameters = parameters(url, |name| std::env::var(name).ok())?;
         if !parameters.contains_key("password") {
@@ -71,7 +72,7 @@ impl Server {
         Ok(client)
     }
 
-    /// Gives an attempt to connect its time limit, and names the server in its error.
+    /// Runs a connection attempt under the connect timeout, and adds the server's address to its error.
     pub(crate) async fn connecting<T>(&self, attempt: impl Future<Output = Result<T>>) -> Result<T> {
         let result = match self.config.get_connect_timeout() {
             Some(limit) => clock::timeout(*limit, attempt).await.unwrap_or_else(|timed_out| Err(timed_out.into())),
@@ -80,7 +81,7 @@ impl Server {
         result.with_context(|| format!("cannot connect to {self}"))
     }
 
-    /// The configuration has a user, a database, one host and one port.
+    /// Returns the connection configuration, which has a user, a database, one host and one port.
     pub(crate) fn config(&self) -> &Config {
         &self.config
     }
@@ -89,7 +90,8 @@ impl Server {
         self.tls.clone()
     }
 
-    /// Directs one of libpq's programs to this database. It uses the environment, because all users can read a process's arguments.
+    /// Configures a libpq program, such as pg_dump, to connect to this database. Uses environment variables, because all users can read a
+    /// process's arguments.
     pub(crate) fn direct(&self, command: &mut tokio::process::Command) {
         command.env_remove("PGSERVICE").env_remove("PGHOSTADDR");
         command.envs(PARAMETERS.iter().filter_map(|(name, variable)| Some((variable, self.parameters.get(name)?))));
@@ -104,7 +106,7 @@ impl fmt::Display for Server {
     }
 }
 
-/// The URL goes before the environment, and the environment before the defaults.
+/// Collects the connection parameters. The URL overrides the environment, which overrides the defaults.
 fn parameters(url: &str, environment: impl Fn(&str) -> Option<String>) -> Result<Parameters> {
     const FORM: &str = "a URL looks like postgres://user:password@host:5432/database, with special characters percent-encoded";
     let url = Url::parse(url).context(FORM)?;
@@ -170,7 +172,7 @@ impl fmt::Display for ServerError {
 
 impl std::error::Error for ServerError {}
 
-/// Makes a [`ServerError`] of a server's error, which tokio-postgres displays only as "db error".
+/// Converts an error from the server into a [`ServerError`], because tokio-postgres displays it only as "db error".
 pub(crate) fn explained(error: tokio_postgres::Error) -> anyhow::Error {
     let Some(sent) = error.as_db_error() else { return error.into() };
     let [detail, hint, context] = [sent.detail(), sent.hint(), sent.where_()].map(|text| text.map(str::to_string));

@@ -57,7 +57,7 @@ pub async fn main_load(args: LoadArgs) -> Result<ExitCode> {
 
 fn load(args: &LoadArgs) -> Result<()> {
     let server = Server::parse(&args.url)?;
-    // A wrong password shows before a long download.
+    // Connect first, so that a wrong password is reported before a long download.
     let client = if args.dry_run { None } else { Some(wait(server.connect())?) };
     let progress = Progress::new();
     let sources = source::find(&args.files, &progress)?;
@@ -83,7 +83,7 @@ fn load(args: &LoadArgs) -> Result<()> {
     Ok(())
 }
 
-/// The table's name, quoted for SQL.
+/// Returns the target table's name, quoted for SQL: the given name, or else the files' common name.
 fn table_name(given: Option<&str>, sources: &[Source]) -> Result<String> {
     if let Some(given) = given {
         ensure!(given.splitn(2, '.').all(|part| !part.is_empty()), "--table takes NAME or SCHEMA.NAME");
@@ -95,7 +95,7 @@ fn table_name(given: Option<&str>, sources: &[Source]) -> Result<String> {
     Ok(quoted(&first))
 }
 
-/// Lets the server confirm that each `--type` exists, before the files are read.
+/// Checks with the server that each type in `--type` exists, before the files are read.
 fn check_types(client: &Client, args: &LoadArgs) -> Result<()> {
     for (column, sql_type) in &args.types {
         let checked = wait(client.query_one("SELECT $1::text::regtype::text", &[sql_type]));
@@ -104,7 +104,7 @@ fn check_types(client: &Client, args: &LoadArgs) -> Result<()> {
     Ok(())
 }
 
-/// The columns that COPY can fill, if the table exists. A domain counts as its base type.
+/// Returns the table's columns that COPY can fill, or `None` if the table does not exist. A domain counts as its base type.
 fn existing_columns(client: &Client, table: &str) -> Result<Option<Vec<Column>>> {
     let sql = "SELECT attname::text,
                       CASE WHEN typtype = 'd' THEN format_type(typbasetype, typtypmod) ELSE format_type(atttypid, atttypmod) END

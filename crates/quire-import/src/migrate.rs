@@ -35,7 +35,7 @@ use self::state::{Claim, Phase, State};
 use crate::connect::Server;
 
 const RETRY_FIRST: Duration = Duration::from_millis(200);
-/// A server that is down for hours gets a few attempts a minute.
+/// The maximum delay between retries, so that a server that is down for hours gets a few attempts a minute.
 const RETRY_MAX: Duration = Duration::from_secs(15);
 
 #[derive(Debug, clap::Args)]
@@ -72,7 +72,8 @@ pub struct MigrateArgs {
     pg_dump: PathBuf,
 }
 
-/// Clap repeats a value that it refuses, so a URL is checked later.
+/// An unparsed URL argument that `Debug` hides. It is validated after argument parsing, because clap would print a rejected value with its
+/// password.
 #[derive(Clone)]
 struct SecretUrl(String);
 
@@ -112,7 +113,7 @@ struct Run {
     args: MigrateArgs,
     from: Server,
     to: Server,
-    /// The slot of the migration for which this run is responsible. Until there is one, no error is retried.
+    /// The name of the migration's replication slot, once this run is responsible for it. Errors are retried only after it is set.
     slot: Option<String>,
 }
 

@@ -15,26 +15,27 @@ use quire_vector::{Integers, rows_of_entries};
 
 use crate::mask::truth;
 
-/// Levels of AND and OR, each of which is a call on the stack.
+/// The maximum nesting depth of AND and OR in a packed predicate. Each level is a recursive call.
 const DEPTH_MAX: usize = 32;
 
-/// Says of each row whether a predicate is true. Columns are positions among the predicate's columns.
+/// A predicate that can be evaluated on packed pages without unpacking them. Columns are given as indexes into the predicate's columns.
 #[derive(Debug)]
 pub(crate) enum PackedTest {
     Constant(bool),
-    /// A column and a constant.
+    /// Compares a column with a constant.
     Compare(usize, Operator, i128),
     CompareColumns(usize, Operator, usize),
     IsNull(usize),
     IsNotNull(usize),
-    /// Any condition on one text column, with the schema of only that column.
+    /// Any condition on one text column, evaluated once for each dictionary entry. The schema has only that column.
     OfEntries(usize, Arc<dyn PhysicalExpr>, SchemaRef),
     And(Box<[PackedTest; 2]>),
     Or(Box<[PackedTest; 2]>),
 }
 
 impl PackedTest {
-    /// `None` if a part of the predicate needs unpacked values. The predicate must not be volatile.
+    /// Compiles a predicate for evaluation on packed pages. Returns `None` if a part of it needs unpacked values. The predicate must not be
+    /// volatile.
     pub(crate) fn of(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Option<PackedTest> {
         PackedTest::nested(expr, schema, DEPTH_MAX)
     }
@@ -74,7 +75,8 @@ impl PackedTest {
         }
     }
 
-    /// About the bytes that it reads of each row; `None` if these columns are not packed as it needs them.
+    /// Estimates the bytes per row that evaluating the predicate reads. Returns `None` if the columns are not packed in a form that it
+    /// supports.
     pub(crate) fn cost(&self, columns: &[ArrayRef]) -> Option<usize> {
         let width = |column: &usize| Integers::of(&columns[*column]).and(columns[*column].data_type().primitive_width());
         match self {
@@ -86,7 +88,7 @@ impl PackedTest {
         }
     }
 
-    /// The rows for which the predicate is true; `None` if it has to be evaluated on unpacked values.
+    /// Returns the mask of the rows for which the predicate is true, or `None` if it has to be evaluated on unpacked values.
     pub(crate) fn rows(&self, columns: &[ArrayRef], rows: usize) -> Option<BooleanBuffer> {
         Some(match self {
             PackedTest::Constant(true) => BooleanBuffer::new_set(rows),
@@ -122,7 +124,7 @@ impl PackedTest {
     }
 }
 
-/// A constant as pages store it.
+/// Returns a literal's value as the integer that pages store, or `None` for NULL and other expressions.
 fn number(expr: &Arc<dyn PhysicalExpr>) -> Option<i128> {
     match expr.downcast_ref::<Literal>()?.value() {
         ScalarValue::Int16(value) => value.map(i128::from),
@@ -142,7 +144,8 @@ fn without_nulls(rows: BooleanBuffer, column: &ArrayRef) -> BooleanBuffer {
     }
 }
 
-/// `None` when the column has no dictionary that is shorter, and when the condition fails on an entry: maybe no row that counts has it.
+/// Evaluates a condition once for each dictionary entry, and returns the mask of the matching rows. Returns `None` if the column has no
+/// dictionary or a longer one than itself, or if the condition fails on an entry, which no relevant row may have.
 fn by_entries(column: &ArrayRef, expr: &Arc<dyn PhysicalExpr>, schema: &SchemaRef) -> Option<BooleanBuffer> {
     let texts = column.as_any_dictionary_opt().filter(|texts| texts.values().len() <= column.len())?;
     let ask = |values: ArrayRef| {

@@ -33,7 +33,7 @@ macro_rules! of_any_width {
 pub(crate) use of_any_width;
 
 impl<'a> Integers<'a> {
-    /// `None` for a column of another type.
+    /// Returns a column's values as integers of their stored width, or `None` if its type is not stored as integers.
     pub fn of(column: &'a dyn Array) -> Option<Integers<'a>> {
         Some(match column.data_type() {
             DataType::Int8 => Integers::Int8(column.as_primitive::<Int8Type>().values()),
@@ -47,12 +47,12 @@ impl<'a> Integers<'a> {
         })
     }
 
-    /// The rows from `min` to `max`, both included.
+    /// Returns the mask of the rows whose value is from `min` to `max`, inclusive.
     pub fn between(self, min: i128, max: i128) -> BooleanBuffer {
         of_any_width!(self, values => between(values, min, max))
     }
 
-    /// The rows that are less than those of another column; `None` if that column has another width.
+    /// Returns the mask of the rows whose value is less than the same row's value in `other`, or `None` if the columns' widths differ.
     pub fn less(self, other: Integers<'_>) -> Option<BooleanBuffer> {
         Some(match (self, other) {
             (Integers::Int8(left), Integers::Int8(right)) => less(left, right),
@@ -63,7 +63,8 @@ impl<'a> Integers<'a> {
         })
     }
 
-    /// The rows whose bit is set in a bitmap of the numbers from `base` on. The bitmap's last word answers for all numbers outside of it.
+    /// Returns the mask of the rows whose value has its bit set in `bitmap`, where bit 0 stands for `base`. Values outside the bitmap are
+    /// looked up in its last word.
     pub fn among(self, base: i64, bitmap: &[AtomicU64]) -> BooleanBuffer {
         of_any_width!(self, values => among(values, base, bitmap))
     }

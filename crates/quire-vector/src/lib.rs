@@ -1,13 +1,13 @@
-//! Loops over columns of integers, in the processor's vector instructions. Pure.
+//! SIMD kernels over columns of integers. No I/O and no state.
 //!
-//! Each loop is compiled twice on x86-64, for AVX2 and for the baseline, and the processor is asked once which it can run. Other
-//! processors run the baseline, which on ARM has NEON. No public function is generic, so all loops are compiled here, fully optimized.
+//! Each loop is compiled twice on x86-64, for AVX2 and for the baseline, and the CPU's support is detected once. Other processors run the
+//! baseline, which on ARM has NEON. No public function is generic, so all loops are compiled here, fully optimized.
 //!
 //! A scan tests [`Integers`] in their stored width, turns the mask into [`positions`] and [`gather`]s these rows. An aggregation calculates
 //! with [`Numbers`], whose bounds rule out overflow before a loop begins.
 #![forbid(unsafe_code)]
 
-/// Evaluates an expression with the best instructions that the processor has. Only code that is inlined into the expression gains.
+/// Evaluates an expression with the best SIMD instructions that the CPU has. Only code that is inlined into the expression benefits.
 macro_rules! vectorized {
     ($work:expr) => {
         $crate::dispatch(

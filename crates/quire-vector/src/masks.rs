@@ -1,4 +1,4 @@
-//! Masks, which have a bit for each row, and the rows that they choose.
+//! Masks, which have a bit for each row, and the selection of rows by a mask.
 
 use std::sync::Arc;
 
@@ -8,10 +8,11 @@ use arrow::compute::take;
 use arrow::datatypes::{DataType, Date32Type, Int8Type, Int16Type, Int32Type, Int64Type, UInt8Type, UInt16Type};
 use arrow::error::ArrowError;
 
-/// With fewer than one set bit in so many, [`positions`] goes bit by bit, and otherwise byte by byte.
+/// The density threshold of [`positions`]: a mask with fewer than one set bit in this many rows is processed bit by bit, and otherwise byte
+/// by byte.
 const SPARSE_ROWS_PER_BIT: usize = 16;
 
-/// For each byte, the positions of its set bits.
+/// A lookup table with the positions of the set bits of each byte value.
 static POSITIONS: [[u32; 8]; 256] = {
     let mut table = [[0; 8]; 256];
     let mut byte = 0;
@@ -26,13 +27,14 @@ static POSITIONS: [[u32; 8]; 256] = {
     table
 };
 
-/// The rows that pass a test.
+/// Returns the mask of the values that satisfy `test`.
 #[inline(always)]
 pub(crate) fn mask<T: Copy>(values: &[T], test: impl Fn(T) -> bool) -> BooleanBuffer {
     mask_of_pairs(values, values, move |value, _| test(value))
 }
 
-/// The same for two columns. The results are bytes first, which vector instructions can write, and then bits.
+/// Returns the mask of the rows whose pair of values satisfies `test`. The results are first written as bytes, which vectorizes, and then
+/// packed into bits.
 #[inline(always)]
 pub(crate) fn mask_of_pairs<T: Copy>(left: &[T], right: &[T], test: impl Fn(T, T) -> bool) -> BooleanBuffer {
     const ROWS: usize = 512;
@@ -43,14 +45,14 @@ pub(crate) fn mask_of_pairs<T: Copy>(left: &[T], right: &[T], test: impl Fn(T, T
             *passed = u8::from(test(*left, *right));
         }
         for (bits, passed) in bits.iter_mut().zip(passed.as_chunks().0) {
-            // The product has the lowest bit of each byte once in its highest byte.
+            // The multiplication gathers the lowest bit of each byte in the product's highest byte.
             *bits = (u64::from_le_bytes(*passed).wrapping_mul(0x0102_0408_1020_4080) >> 56) as u8;
         }
     }
     BooleanBuffer::new(Buffer::from_vec(bits), 0, left.len())
 }
 
-/// A mask's bits, 64 in a word and none beyond its end.
+/// Returns a mask's bits as 64-bit words, with zeros beyond the mask's end.
 pub(crate) fn words(mask: &BooleanBuffer) -> Vec<u64> {
     let chunks = mask.bit_chunks();
     if mask.offset() > 0 {
@@ -69,14 +71,14 @@ fn ones(words: &[u64]) -> usize {
     ones
 }
 
-/// How many bits are set.
+/// Returns the number of set bits in a mask.
 pub fn count(mask: &BooleanBuffer) -> usize {
     let words = words(mask);
     vectorized!(ones(&words))
 }
 
-/// The positions of the set bits, ascending. Each step writes several positions, and the next step overwrites those that were too many:
-/// a branch for each bit could not be predicted.
+/// Returns the positions of a mask's set bits, ascending. To avoid an unpredictable branch per bit, each step writes several positions, and
+/// the next step overwrites the surplus.
 pub fn positions(mask: &BooleanBuffer) -> UInt32Array {
     let words = words(mask);
     vectorized!({
@@ -107,7 +109,7 @@ pub fn positions(mask: &BooleanBuffer) -> UInt32Array {
     })
 }
 
-/// A column's rows at some positions, as by Arrow's `take`, which is slow where there are NULLs.
+/// Returns a column's rows at the given positions, like Arrow's `take`, but faster for integer columns with NULLs.
 pub fn gather(column: &dyn Array, positions: &UInt32Array) -> Result<ArrayRef, ArrowError> {
     let Some(nulls) = column.nulls() else { return take(column, positions, None) };
     Ok(match column.data_type() {
@@ -135,7 +137,8 @@ fn gather_nulls(nulls: &NullBuffer, positions: &[u32]) -> Option<NullBuffer> {
     Some(NullBuffer::new(valid)).filter(|nulls| nulls.null_count() > 0)
 }
 
-/// The rows whose dictionary code, of 8 or 16 bits, is that of a chosen entry. A NULL has an arbitrary code.
+/// Returns the mask of the rows whose dictionary code, of 8 or 16 bits, refers to an entry that is set in `chosen`. The result for a NULL
+/// row is arbitrary.
 pub fn rows_of_entries(codes: &dyn Array, chosen: &BooleanBuffer) -> BooleanBuffer {
     match codes.as_primitive_opt::<UInt8Type>() {
         Some(codes) => rows_of_codes(codes.values(), chosen),

@@ -1,4 +1,4 @@
-//! Arithmetic in 64 bits without a check in the loop: the operands' bounds say beforehand whether a result can overflow.
+//! Arithmetic in 64 bits without overflow checks in the loop: the operands' bounds show beforehand whether a result can overflow.
 
 use std::cell::OnceCell;
 use std::ops::RangeInclusive;
@@ -12,15 +12,15 @@ use arrow::datatypes::{DataType, Decimal128Type, Int64Type, UInt8Type, UInt16Typ
 use crate::integers::{Integers, of_any_width};
 use crate::masks::words;
 
-/// Up to so many groups, a row is often of the same group as the row before, and its addition would wait for that row's. Such groups have
-/// four sums each, which rows use in turn.
+/// The maximum number of groups for which each group gets four partial sums that rows use in rotation. With few groups, consecutive rows
+/// often share a group, and each addition would wait for the previous one.
 const FEW_GROUPS: usize = 64;
 
-/// A batch's integers or unscaled numerics.
+/// A batch's integers or unscaled numerics as 64-bit values, with known lower and upper bounds.
 #[derive(Clone)]
 pub struct Numbers {
     lanes: Rc<Lanes>,
-    /// Is added to each lane, so `x + 1` and `x + 2` share the lanes of `x` and their sum.
+    /// A constant that is logically added to each value, so that `x + 1` and `x + 2` share the buffer of `x` and its cached sum.
     offset: i64,
     min: i64,
     max: i64,
@@ -45,14 +45,15 @@ impl Numbers {
         Numbers { lanes: Rc::new(Lanes { values, nulls, sum: OnceCell::new() }), offset: 0, min, max }
     }
 
-    /// So many zeros, from which [`Numbers::plus`] makes any constant.
+    /// Returns `rows` zeros. [`Numbers::plus`] turns them into any constant.
     pub fn zeros(rows: usize) -> Numbers {
         let zeros = Numbers::new(vec![0; rows].into(), None, (0, 0));
         zeros.lanes.sum.get_or_init(|| 0);
         zeros
     }
 
-    /// `None` for a column that has no integers, numerics or dictionary codes, and if a value needs more than 64 bits.
+    /// Converts a column of integers, numerics or dictionary codes to 64-bit values. Returns `None` for other types, or if a value needs
+    /// more than 64 bits.
     pub fn of(column: &dyn Array) -> Option<Numbers> {
         let with_bounds = |values: ScalarBuffer<i64>| (bounds(&values), values);
         let (bounds, values) = match column.data_type() {
@@ -65,7 +66,7 @@ impl Numbers {
         Some(Numbers::new(values, column.nulls().cloned(), bounds))
     }
 
-    /// No value is outside of these bounds.
+    /// Returns a range that contains all values.
     pub fn bounds(&self) -> RangeInclusive<i64> {
         self.min..=self.max
     }
@@ -74,7 +75,7 @@ impl Numbers {
         self.lanes.nulls.as_ref()
     }
 
-    /// The same numbers with more NULLs.
+    /// Returns the numbers with the additional NULLs of `more`.
     pub fn with_nulls(self, more: Option<&NullBuffer>) -> Numbers {
         if more.is_none() {
             return self;
@@ -83,7 +84,7 @@ impl Numbers {
         Numbers { offset: self.offset, ..Numbers::new(self.lanes.values.clone(), nulls, (self.min, self.max)) }
     }
 
-    /// Adds a constant, without a loop; `None` if a result may overflow.
+    /// Adds a constant to all values in constant time. Returns `None` if a result may overflow.
     pub fn plus(&self, constant: i64) -> Option<Numbers> {
         let [offset, min, max] = [self.offset, self.min, self.max].map(|number| number.checked_add(constant));
         Some(Numbers { lanes: self.lanes.clone(), offset: offset?, min: min?, max: max? })
@@ -93,7 +94,7 @@ impl Numbers {
         (self.min == self.max && self.nulls().is_none()).then_some(self.min)
     }
 
-    /// `self operation other`; `None` if a result may overflow.
+    /// Adds, subtracts or multiplies `self` and `other` row by row. Returns `None` if a result may overflow.
     pub fn apply(&self, operation: Operation, other: &Numbers) -> Option<Numbers> {
         let checked = match (operation, self.constant(), other.constant()) {
             (Operation::Add, _, Some(constant)) => return self.plus(constant),
@@ -126,7 +127,7 @@ impl Numbers {
         })
     }
 
-    /// These numbers where the mask is set, and the others elsewhere.
+    /// Selects row by row: the value of `self` where the mask is set, and the value of `other` elsewhere.
     pub fn or(&self, mask: &BooleanBuffer, other: &Numbers) -> Numbers {
         let valid = |numbers: &Numbers, mask: BooleanBuffer| numbers.nulls().map_or(mask.clone(), |nulls| nulls.inner() & &mask);
         let nulls = self.nulls().or(other.nulls()).map(|_| NullBuffer::new(&valid(self, mask.clone()) | &valid(other, !mask)));
@@ -135,7 +136,7 @@ impl Numbers {
         Numbers::new(values.into(), nulls, (self.min.min(other.min), self.max.max(other.max)))
     }
 
-    /// Copies the lanes of a mask, with an offset.
+    /// Writes each stored value plus `offset` to `results`, for the rows where the mask is set.
     fn copy_to(&self, results: &mut [i64], mask: &BooleanBuffer, offset: i64) {
         let words = words(mask);
         vectorized!(for ((results, values), (word, offset)) in
@@ -147,7 +148,7 @@ impl Numbers {
         });
     }
 
-    /// Values and an offset whose sums are the lanes plus `offset`, and 0 for NULL.
+    /// Returns a buffer and an offset such that each element plus the offset is the stored value plus `offset`, or 0 for a NULL row.
     fn zero_for_null(&self, offset: i64) -> (ScalarBuffer<i64>, i64) {
         let Some(nulls) = self.nulls() else { return (self.lanes.values.clone(), offset) };
         let mut values = vec![0; nulls.len()];
@@ -160,7 +161,7 @@ impl Numbers {
         self.lanes.values.iter().map(move |value| value.wrapping_add(offset))
     }
 
-    /// The sum of all numbers; `None` if all are NULL.
+    /// Returns the sum of the non-NULL values, or `None` if all are NULL.
     pub fn sum(&self) -> Option<i128> {
         let count = self.lanes.values.len() - self.nulls().map_or(0, NullBuffer::null_count);
         let lanes = self.lanes.sum.get_or_init(|| {
@@ -177,7 +178,7 @@ impl Numbers {
         (count > 0).then(|| lanes + i128::from(self.offset) * count as i128)
     }
 
-    /// Adds each row to the sum of its group. The caller rules out overflow by the bounds.
+    /// Adds each row's value to the sum of its group. The caller must rule out overflow using the bounds.
     pub fn add_to(&self, sums: &mut [i64], groups: &[usize]) {
         let (values, offset) = self.zero_for_null(self.offset);
         let mut done = 0;
@@ -196,7 +197,7 @@ impl Numbers {
         }
     }
 
-    /// Appends a digit of some radix to each row's code: 0 for NULL, 1 for the number `first`, and so on.
+    /// Appends this column as one more digit to each row's mixed-radix code: the digit is 0 for NULL, 1 for the value `first`, and so on.
     pub fn append_digit(&self, codes: &mut [u32], first: i64, radix: u32) {
         let (values, offset) = self.zero_for_null(self.offset.wrapping_sub(first).wrapping_add(1));
         vectorized!({
@@ -207,7 +208,7 @@ impl Numbers {
         });
     }
 
-    /// The numbers as a column of `smallint`, `integer`, `bigint` or numerics, whose range has their bounds.
+    /// Converts the numbers to an Arrow column of `smallint`, `integer`, `bigint` or numerics. The type's range must contain their bounds.
     pub fn column(&self, data_type: &DataType) -> ArrayRef {
         let nulls = self.nulls().cloned();
         match data_type {

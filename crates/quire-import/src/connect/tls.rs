@@ -65,7 +65,8 @@ fn system_certificates() -> Result<Vec<CertificateDer<'static>>> {
     Ok(found.certs)
 }
 
-/// Checks as much as libpq does: the chain if there are root certificates, and the host's name only for `verify-full`.
+/// A verifier of server certificates that behaves like libpq: it checks the chain if there are root certificates, and the host name only
+/// for `verify-full`.
 #[derive(Debug)]
 struct Verifier {
     trusted: Option<Vec<CertificateDer<'static>>>,

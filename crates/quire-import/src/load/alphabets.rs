@@ -4,14 +4,15 @@ use std::collections::HashSet;
 
 use encoding_rs::{Encoding, ISO_8859_2, WINDOWS_1250, WINDOWS_1252, WINDOWS_1254, WINDOWS_1257};
 
-/// Polish; Czech and Slovak; Hungarian; Romanian; Croatian and Slovene.
+/// The non-ASCII letters of Polish; Czech and Slovak; Hungarian; Romanian; Croatian and Slovene.
 const CENTRAL_EUROPEAN: &[&str] = &["ąćęłńóśźż", "áäčďéěíĺľňóôŕřšťúůýž", "áéíóöőúüű", "ăâîşţ", "čćđšž"];
-/// Symbols that may stand before a word, after a word, and only beside a unit or a number.
+/// Symbols that may precede a word. `CLOSING` has those that may follow a word, and `OF_UNITS` those that occur only beside a unit or a
+/// number.
 const OPENING: &str = "‘“„«»¡¿•·§©®€";
 const CLOSING: &str = "“”«»•·©®™€";
 const OF_UNITS: &str = "°±×÷½¼¾²³ºª¢£¥µ";
 
-/// The encodings that give different Latin letters to the same bytes, with the letters beyond ASCII of each of their languages.
+/// Returns the Latin encodings, which map the same bytes to different letters, each with the non-ASCII letters of its languages.
 pub(super) fn latin() -> [(&'static Encoding, &'static [&'static str]); 5] {
     [
         // The Western languages count as one, because lists of names mix them.
@@ -23,13 +24,13 @@ pub(super) fn latin() -> [(&'static Encoding, &'static [&'static str]); 5] {
     ]
 }
 
-/// The different words of a text that have a character beyond ASCII.
+/// Returns the distinct words of a text that contain a non-ASCII character.
 pub(super) fn words(text: &str) -> HashSet<&str> {
     let is_boundary = |c: char| c.is_ascii() && !c.is_ascii_alphabetic() || "\u{a0}’´–—…".contains(c);
     text.split(is_boundary).filter(|word| !word.is_ascii()).collect()
 }
 
-/// How many of the words look wrong in the encoding's language that fits them best.
+/// Counts the words that look wrong in the best-fitting language of the encoding.
 pub(super) fn odd_words(words: &HashSet<&str>, encoding: &'static Encoding) -> usize {
     let count = |is_plausible: &dyn Fn(&str) -> bool| {
         words.iter().map(|word| without_symbols(word)).filter(|word| !word.is_ascii() && !is_plausible(word)).count()
@@ -52,7 +53,8 @@ fn without_symbols(word: &str) -> &str {
     if is_unit && word.chars().filter(char::is_ascii).count() <= 2 { "" } else { word }
 }
 
-/// Whether no capital beyond ASCII follows a small letter, or stands between a capital and a small letter.
+/// Whether a word's capitalization is normal: no non-ASCII capital follows a lowercase letter, or stands between a capital and a lowercase
+/// letter.
 fn has_plain_case(word: &str) -> bool {
     let letters: Vec<char> = word.chars().collect();
     let is_beside_small = |at: usize| letters[at - 1].is_lowercase() || letters.get(at + 1).is_some_and(|next| next.is_lowercase());
@@ -65,7 +67,7 @@ fn is_latin_word(word: &str, alphabet: &str) -> bool {
     has_plain_letter && word.chars().all(is_letter) && has_plain_case(word)
 }
 
-/// Whether the letters that share their bytes with those of other languages stand where a Western language has them.
+/// Whether a word's accented letters, whose bytes mean other letters in other encodings, occur only where a Western language has them.
 fn has_western_spelling(word: &str) -> bool {
     let letters: Vec<char> = format!(" {} ", word.to_lowercase()).chars().collect();
     let is_vowel = |c: char| "aeiouyáéíóúã".contains(c);

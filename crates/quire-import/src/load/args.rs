@@ -99,7 +99,7 @@ pub(super) enum RowChoice {
     Keep,
 }
 
-/// An ASCII character, or none in a file of one column.
+/// A field separator: an ASCII character, or `None` for a file with a single column.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Separator(pub(super) Option<u8>);
 
@@ -108,7 +108,7 @@ impl LoadArgs {
         self.header.is_some() || self.header_lines.is_some()
     }
 
-    /// The first given option that applies only to CSV and TSV.
+    /// Returns the name of the first given command-line option that applies only to CSV and TSV.
     pub(super) fn delimited_option(&self) -> Option<&'static str> {
         first_given(&[
             ("--separator", self.separator.is_some()),
@@ -121,12 +121,13 @@ impl LoadArgs {
         ])
     }
 
-    /// The first given option that does not apply to Parquet.
+    /// Returns the name of the first given command-line option that does not apply to Parquet.
     pub(super) fn text_option(&self) -> Option<&'static str> {
         self.delimited_option().or(first_given(&[("--encoding", self.encoding.is_some()), ("--skip", self.skip.is_some())]))
     }
 
-    /// The first given option for values that are written as text. Of a Parquet file, only the values in folders' names are.
+    /// Returns the name of the first given command-line option about how text values are parsed. For a Parquet file, such options apply
+    /// only to values in folder names.
     pub(super) fn spelling_option(&self) -> Option<&'static str> {
         first_given(&[
             ("--null", !self.null.is_empty()),
@@ -141,7 +142,7 @@ fn first_given(options: &[(&'static str, bool)]) -> Option<&'static str> {
     options.iter().find(|(_, is_given)| *is_given).map(|(name, _)| *name)
 }
 
-/// The type goes into SQL unquoted, so it may have only a name, one list of numbers, and brackets.
+/// Parses the `COLUMN=TYPE` of `--type`. The type goes into SQL unquoted, so it may contain only a name, one list of numbers, and brackets.
 fn column_type(text: &str) -> Result<(String, String)> {
     let (column, sql_type) = text.rsplit_once('=').context("expected COLUMN=TYPE, such as zip=text")?;
     let sql_type = sql_type.trim().to_lowercase();

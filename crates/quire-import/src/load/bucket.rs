@@ -10,7 +10,7 @@ use quire_kit::task::wait;
 
 use super::progress::Progress;
 
-/// Bytes of one request: a slow link gets them within the client's timeout of 30 s.
+/// The bytes that one download request fetches. Small enough for a slow link within the client's timeout of 30 s.
 const RANGE_BYTES: u64 = 8 << 20;
 
 pub(super) struct Bucket(Box<dyn ObjectStore>);
@@ -28,7 +28,7 @@ impl Bucket {
         let variables = variables.filter(|(name, value)| name.starts_with(prefix) && !value.is_empty());
         let settings: Vec<_> = variables.map(|(name, value)| (name.to_lowercase(), value)).collect();
         let has = |wanted: &str| settings.iter().any(|(name, _)| name == wanted);
-        // The library would pass over the profile and act in the machine's role.
+        // The library would ignore the profile and use the machine's role.
         ensure!(
             has("aws_access_key_id") || !(has("aws_profile") || has("aws_shared_credentials_file")),
             "AWS profiles are not read: run `eval \"$(aws configure export-credentials --format env)\"` first"
@@ -38,7 +38,7 @@ impl Bucket {
         Ok(Bucket(store))
     }
 
-    /// The object with this key, or the objects that match this glob, by name.
+    /// Returns the object with this key, or the objects that match this glob, sorted by name.
     pub(super) fn find(&self, pattern: &str) -> Result<Vec<ObjectMeta>> {
         ensure!(!pattern.is_empty() && !pattern.ends_with('/'), "name an object, or several with a glob such as *.csv");
         let Some(wildcard) = pattern.find(['*', '?', '[']) else { return Ok(vec![wait(self.0.head(&Path::parse(pattern)?))?]) };
@@ -53,7 +53,7 @@ impl Bucket {
         Ok(objects)
     }
 
-    /// Returns the object's size. Fails if the object is replaced meanwhile.
+    /// Downloads an object into `to` and returns its size. Fails if the object is replaced during the download.
     pub(super) fn download(&self, object: &ObjectMeta, to: &mut impl Write, progress: &Progress) -> Result<u64> {
         for start in (0..object.size).step_by(RANGE_BYTES as usize) {
             let range = start..object.size.min(start + RANGE_BYTES);

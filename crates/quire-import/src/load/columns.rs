@@ -1,4 +1,4 @@
-//! The columns of the table: which names in the files mean them, and their final names and types.
+//! The columns of the target table: how names in the files map to them, and their final names and types.
 
 use anyhow::{Context, Result, bail, ensure};
 
@@ -10,24 +10,24 @@ use super::losses;
 use super::numbers::DecimalMark;
 use super::value::{COLUMNS_MAX, Class};
 
-/// The server cuts longer names off.
+/// The maximum length of a column name. The server truncates longer names.
 const NAME_BYTES_MAX: usize = 63;
 
 pub(super) struct Column {
     pub(super) name: String,
-    /// The type in the existing table, in `--type` or in a Parquet file.
+    /// The column's SQL type as declared by the existing table, by `--type` or by a Parquet file.
     pub(super) declared: Option<String>,
     pub(super) profile: Profile,
-    /// The name in the files, if the table has only its start.
+    /// The column's full name in the files, if the table's column name is truncated.
     long_name: Option<String>,
-    /// The user has chosen the type, or has accepted what it rounds or drops.
+    /// Whether the user has chosen the column's type, or has accepted that the type rounds or drops data.
     pub(super) allows_loss: bool,
     pub(super) is_in_parquet: bool,
-    /// The first Parquet file in which the column has a part of a microsecond.
+    /// The first Parquet file in which the column has a value with sub-microsecond precision.
     pub(super) nanoseconds_in: Option<String>,
 }
 
-/// A column of which everything is decided.
+/// A column of the target table with its final name, type and value conversion.
 pub(super) struct Target {
     pub(super) name: String,
     pub(super) sql_type: String,
@@ -39,7 +39,7 @@ pub(super) struct Columns {
     pub(super) table_exists: bool,
 }
 
-/// `Unit Price ($)` becomes `unit_price`.
+/// Converts a name to snake case: `Unit Price ($)` becomes `unit_price`.
 pub(super) fn snake_case(name: &str) -> String {
     name.to_lowercase().split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty()).collect::<Vec<_>>().join("_")
 }
@@ -48,7 +48,7 @@ fn truncated(name: &str) -> &str {
     &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
 }
 
-/// `Unit Price ($)` matches `unit_price`, but not `Unit Price (€)`.
+/// Whether two column names differ only in case and punctuation: `Unit Price ($)` matches `unit_price`, but not `Unit Price (€)`.
 fn differ_in_punctuation_only(a: &str, b: &str) -> bool {
     let symbols = |name: &str| name.replace(|c: char| c.is_alphanumeric() || " _-.()".contains(c), "");
     let (words, of_a, of_b) = (snake_case(a), symbols(a), symbols(b));
@@ -60,8 +60,8 @@ impl Columns {
         self.list.iter().map(|column| column.name.clone()).collect()
     }
 
-    /// Looks for the exact name, then ignores case, and then, in an existing table, punctuation. A loose match counts only if it is the only
-    /// one, and if none of the file's `names` is exactly that column's.
+    /// Finds the index of the column for a name in a file. Tries the exact name, then ignores case, and then, for an existing table,
+    /// punctuation. An inexact match counts only if it is unique, and if none of the file's `names` matches that column exactly.
     fn find(&self, name: &str, names: &[String], taken: &[usize]) -> Option<usize> {
         let (short, lower) = (truncated(name), truncated(name).to_lowercase());
         let has_same_end =
@@ -76,12 +76,13 @@ impl Columns {
         found.or_else(|| only(&|other| self.table_exists && differ_in_punctuation_only(other, short))).map(|(index, _)| index)
     }
 
-    /// The index of a column that an option names.
+    /// Returns the index of the column that a command-line option names, or an error that lists the columns.
     pub(super) fn named(&self, name: &str, option: &str) -> Result<usize> {
         self.find(name.trim(), &[], &[]).with_context(|| format!("{option} names {name:?}, but the columns are {:?}", self.names()))
     }
 
-    /// Extends `indexes`, the column of each of a file's names, to all of `names`. A new table gets the columns that it lacks.
+    /// Maps a file's column `names` to table columns, appending to `indexes` for the names not yet mapped. Adds missing columns if the
+    /// table is new.
     pub(super) fn resolve(&mut self, names: &[String], indexes: &mut Vec<usize>) -> Result<()> {
         for name in names.iter().skip(indexes.len()) {
             let index = self.resolve_one(name, names, indexes)?;
@@ -90,7 +91,8 @@ impl Columns {
         Ok(())
     }
 
-    /// The column of one of a file's `names`, among the columns that are not `taken`.
+    /// Returns the table column for one of a file's `names`, ignoring the columns in `taken`. Adds the column if it is missing and the
+    /// table is new.
     pub(super) fn resolve_one(&mut self, name: &str, names: &[String], taken: &[usize]) -> Result<usize> {
         if let Some(index) = self.find(name, names, taken) {
             return Ok(index);
@@ -104,7 +106,8 @@ impl Columns {
         Ok(self.list.len() - 1)
     }
 
-    /// Fails with all ambiguities at once, because each new try reads the files again.
+    /// Decides the name, type and conversion of every column. Reports all ambiguities in one error, because each new attempt reads the
+    /// files again.
     pub(super) fn decide(&self, args: &LoadArgs, notes: &mut Vec<String>) -> Result<Vec<Target>> {
         let profiles = |class| self.list.iter().filter(move |column| column.class() == class).map(|column| &column.profile);
         let common = Common {
@@ -139,7 +142,7 @@ impl Columns {
     }
 }
 
-/// The readings that some columns prove, and that the ambiguous ones follow.
+/// The decimal mark and date order that the unambiguous columns agree on. Ambiguous columns adopt them.
 struct Common {
     mark: Option<(usize, Spellings)>,
     order: Option<(usize, Spellings)>,
@@ -176,7 +179,7 @@ impl Column {
         })
     }
 
-    /// What may surprise the user about this column.
+    /// Returns notes for the user about decisions on this column that may be surprising.
     fn notes(&self, target: &Target, args: &LoadArgs) -> Vec<String> {
         let (Target { sql_type, conversion, .. }, profile, mut notes) = (target, &self.profile, vec![]);
         if self.declared.is_none() && conversion.family == Family::Text {

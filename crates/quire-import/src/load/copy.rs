@@ -1,4 +1,4 @@
-//! The second pass: sends the files in one transaction, and finds the line of a row that the server refuses.
+//! The second pass: sends the files in one transaction, and finds the line of a row that the server rejects.
 
 use std::io::Read;
 use std::ops::Range;
@@ -18,10 +18,12 @@ use super::progress::Progress;
 use super::text_file::TextFile;
 use crate::connect::explained;
 
-/// Bytes of one message: large enough that the cost of a message does not count, small enough that the server works while we read.
+/// The size of one COPY message: large enough that the overhead per message is negligible, small enough that the server works while the
+/// file is read.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// Returns the number of rows. After an error the transaction ends with the connection.
+/// Loads all files of the plan in one transaction and returns the number of rows. After an error the transaction ends when the connection
+/// closes.
 pub(super) fn load(client: &Client, plan: &Plan, progress: &Progress) -> Result<u64> {
     let loader = Loader { client, plan, progress };
     loader.begin("loading")?;
@@ -42,7 +44,7 @@ fn proves_rollback(error: &DbError) -> bool {
     error.parsed_severity() == Some(Severity::Error) && (is_about_a_row(error) || *error.code() == SqlState::T_R_SERIALIZATION_FAILURE)
 }
 
-/// Data exceptions, violated constraints, and exceptions that triggers raise.
+/// Whether a server error is caused by a row's data: a data exception, a constraint violation, or an exception raised by a trigger.
 fn is_about_a_row(error: &DbError) -> bool {
     ["22", "23", "P0"].iter().any(|class| error.code().code().starts_with(class)) && *error.code() != SqlState::BAD_COPY_FILE_FORMAT
 }
@@ -51,19 +53,19 @@ fn refusal(error: &anyhow::Error) -> Option<&DbError> {
     error.downcast_ref::<tokio_postgres::Error>()?.as_db_error()
 }
 
-/// The row's number and the column's part in a context such as `COPY t, line 3, column c: "x"`.
+/// Extracts the row number and the column part from an error context such as `COPY t, line 3, column c: "x"`.
 fn row_in_context(error: &DbError) -> Option<(u64, &str)> {
     let (_, rest) = error.where_()?.lines().find(|line| line.starts_with("COPY "))?.split_once(", line ")?;
     let (row, rest) = rest.split_at(rest.bytes().take_while(u8::is_ascii_digit).count());
     Some((row.parse().ok()?, rest.split(": ").next()?))
 }
 
-/// Leaves out the server's context, whose line is not the file's.
+/// Formats a server error's message and detail. Omits the context, whose line number does not refer to the file.
 fn described(error: &DbError) -> String {
     [Some(error.message()), error.detail()].into_iter().flatten().collect::<Vec<_>>().join(": ")
 }
 
-/// Ends a pass over the files at the refused row.
+/// The error that describes the row that the server rejected. It ends the pass that searches the files for the row.
 #[derive(Debug)]
 struct Found(String);
 
@@ -96,7 +98,7 @@ impl Loader<'_> {
         self.plan.create.iter().try_for_each(|create| self.execute(create))
     }
 
-    /// Runs one COPY with the chunks that `produce` sends.
+    /// Runs one COPY with the chunks that `produce` sends, and returns the number of rows.
     fn copy(&self, input: &Input, produce: impl FnOnce(&mut dyn FnMut(Bytes) -> Result<()>) -> Result<()>) -> Result<u64> {
         let mut sink = pin!(wait(self.client.copy_in(&self.plan.copy_statement(input))).map_err(explained)?);
         produce(&mut |chunk| Ok(wait(sink.send(chunk))?))?;
@@ -119,7 +121,7 @@ impl Loader<'_> {
         })
     }
 
-    /// Calls `each` with rows in COPY's text format, and with their lines in the file.
+    /// Reads a text file and calls `each` with chunks of rows in COPY's text format, and with the rows' line numbers in the file.
     fn chunks(&self, input: &Input, text: &TextFile, each: &mut dyn FnMut(String, Vec<u64>) -> Result<()>) -> Result<()> {
         let (mut chunk, mut lines) = (String::new(), vec![]);
         text.read(&input.source, self.progress, &mut |row| {
@@ -132,7 +134,7 @@ impl Loader<'_> {
         each(chunk, lines)
     }
 
-    /// Adds the file to an error, and the line if a row caused it. An error of the COMMIT has no `input`.
+    /// Adds the file name to an error, and the line number if a row caused the error. `input` is `None` for an error of the COMMIT.
     fn located(&self, error: anyhow::Error, input: Option<&Input>) -> anyhow::Error {
         let searched = refusal(&error).map_or(Ok(()), |refusal| match (input, row_in_context(refusal)) {
             (Some(input), Some((row, _))) => self.count_to(input, row, refusal),
@@ -149,7 +151,7 @@ impl Loader<'_> {
         error.context(input.map_or("COMMIT", |input| &input.source.name).to_string())
     }
 
-    /// Ends with [`Found`] at the row that the server has numbered.
+    /// Finds the file's line for the row number `wanted` that the server reported, and fails with it as [`Found`].
     fn count_to(&self, input: &Input, wanted: u64, error: &DbError) -> Result<()> {
         let Some(text) = &input.text else { return Err(found(input, wanted, error)) };
         self.progress.begin("searching", input.source.bytes);
@@ -161,8 +163,8 @@ impl Loader<'_> {
         Ok(())
     }
 
-    /// The server checks constraints for many rows at once, and names no line. This sends the rows again, chunk by chunk, in a transaction
-    /// that never commits, and ends with [`Found`] at the first row that is refused.
+    /// Searches for the row behind an error without a line number, as when the server checks constraints for many rows at once. Resends the
+    /// rows chunk by chunk in a transaction that never commits, and fails with [`Found`] at the first rejected row.
     fn replay(&self, error: &DbError) -> Result<()> {
         self.progress.clear();
         eprintln!("note: searching for the row behind this error: {}", described(error));
@@ -187,7 +189,8 @@ impl Loader<'_> {
         Ok(())
     }
 
-    /// Sends a chunk's rows, and halves each range that fails. Accepted rows stay, because a later row may repeat their keys.
+    /// Finds a chunk's first rejected row by sending its rows and halving each range that fails. Accepted rows are not rolled back, because
+    /// a later row may duplicate their keys.
     fn bisect(&self, input: &Input, original: &DbError, lines: &[u64], encode: &dyn Fn(Range<usize>) -> Result<Bytes>) -> Result<()> {
         let mut ranges = vec![(0, lines.len())];
         while let Some((start, end)) = ranges.pop() {
@@ -195,7 +198,7 @@ impl Loader<'_> {
             if let Err(failure) = self.copy(input, |send| send(encode(start..end)?)) {
                 let Some(error) = refusal(&failure).filter(|error| is_about_a_row(error) && start < end) else { return Err(failure) };
                 if end - start == 1 {
-                    // A row that refers to a later one fails only here, where it is sent without it.
+                    // A row that references a later row fails only here, where it is sent without that row.
                     let is_reference = *error.code() == SqlState::FOREIGN_KEY_VIOLATION;
                     let is_same_class = error.code().code().get(..2) == original.code().code().get(..2);
                     let error = Some(error).filter(|_| if is_reference { error.detail() == original.detail() } else { is_same_class });

@@ -1,4 +1,4 @@
-//! Writes values in COPY's text format, with numbers and dates in the spellings that no setting of the server changes.
+//! Writes values in COPY's text format, with numbers and dates in formats that do not depend on the server's settings.
 
 use std::fmt::Write;
 
@@ -10,10 +10,10 @@ use super::json_lines;
 use super::numbers::{DecimalMark, Number, are_digits};
 use super::value::{Cell, Class, excerpt, is_missing};
 
-/// PostgreSQL's limit for an array.
+/// PostgreSQL's limit on the dimensions of an array.
 const DIMENSIONS_MAX: usize = 6;
 
-/// The types whose values are written alike.
+/// A group of SQL types whose values are converted to COPY's text format in the same way.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Family {
     Text,
@@ -46,7 +46,8 @@ impl Family {
         }
     }
 
-    /// The class whose spellings must be settled for this family, or else text.
+    /// Returns the class of values whose format (decimal mark or date order) must be decided for this type family, or `Class::Text` if
+    /// there is none.
     pub(super) fn class(self) -> Class {
         match self {
             Family::Integer | Family::Decimal => Class::Number,
@@ -55,13 +56,13 @@ impl Family {
         }
     }
 
-    /// Whether a word such as `n/a` cannot be a value, and so means NULL.
+    /// Whether a word such as `n/a` means NULL for this type family, because it cannot be a value.
     pub(super) fn has_missing_words(self) -> bool {
         matches!(self, Family::Integer | Family::Decimal | Family::Date | Family::Time | Family::BooleanOrUuid)
     }
 }
 
-/// How the values of one column are written.
+/// The rules for converting one column's values to COPY's text format.
 pub(super) struct Conversion {
     pub(super) family: Family,
     pub(super) mark: DecimalMark,
@@ -88,7 +89,7 @@ impl Conversion {
         Ok(())
     }
 
-    /// The value as the server reads it, without COPY's escapes. `None` is NULL.
+    /// Converts a cell to the text that the server parses, without COPY's escapes. Returns `None` for NULL.
     pub(super) fn literal(&self, cell: &Cell) -> Result<Option<String>> {
         let mut written = String::new();
         self.write(cell, &mut written)?;
@@ -112,7 +113,7 @@ impl Conversion {
             Some((date, Some(time), zone)) => write!(out, "{date} {time}{zone}")?,
             Some((date, None, _)) => write!(out, "{date}")?,
             None => {
-                // The server knows more spellings, such as names of zones. It gets only those whose order it need not guess.
+                // The server accepts more formats, such as zone names. Send only values whose date order it need not guess.
                 let begins_with_year = text.len() >= 8 && text.get(..4).is_some_and(are_digits);
                 ensure!(begins_with_year || text.ends_with("infinity"), "{} is not a date", excerpt(text));
                 escape(text, out);
@@ -121,7 +122,7 @@ impl Conversion {
         Ok(())
     }
 
-    /// The array literal for a JSON array.
+    /// Converts a JSON array to a PostgreSQL array literal.
     fn array(&self, json: &str, dimension: usize) -> Result<String> {
         ensure!(dimension <= DIMENSIONS_MAX, "an array has at most {DIMENSIONS_MAX} dimensions");
         let quoted = |text: &str| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""));

@@ -5,7 +5,7 @@ use clap::ValueEnum;
 
 use super::numbers::are_digits;
 
-/// The first of the hundred years that two digits mean, as in PostgreSQL.
+/// The first year of the hundred-year window for two-digit years, as in PostgreSQL.
 pub(super) const FIRST_YEAR: i32 = 1970;
 
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
@@ -19,11 +19,11 @@ impl DateOrder {
     pub(super) const ALL: [DateOrder; 3] = [DateOrder::Dmy, DateOrder::Mdy, DateOrder::Ymd];
 }
 
-/// A date whose order may still be open, with its time of day if it has one.
+/// A parsed date with an optional time of day. The order of day, month and year may still be undecided.
 pub(super) struct Timestamp<'a> {
     parts: [&'a str; 3],
     pub(super) time: Option<NaiveTime>,
-    /// An offset, a name of UTC, or nothing.
+    /// The time zone as written: an offset, a name for UTC, or empty.
     pub(super) zone: &'a str,
 }
 
@@ -50,7 +50,7 @@ impl<'a> Timestamp<'a> {
         is_zone(zone).then_some(Timestamp { parts, time: Some(time), zone })
     }
 
-    /// The date under this order. A spelling that leaves no doubt gives the same date under every order.
+    /// Returns the date when its parts are read in the given order. An unambiguous format yields the same date for every order.
     pub(super) fn date(&self, order: DateOrder) -> Option<NaiveDate> {
         self.date_from(order, FIRST_YEAR)
     }
@@ -59,7 +59,7 @@ impl<'a> Timestamp<'a> {
         !self.parts.iter().any(|part| part.len() == 4 && are_digits(part))
     }
 
-    /// The date under this order, with a year of two digits in the hundred years from `first_year` on.
+    /// Returns the date when its parts are read in the given order, with a two-digit year placed in the hundred years from `first_year` on.
     pub(super) fn date_from(&self, order: DateOrder, first_year: i32) -> Option<NaiveDate> {
         let [a, b, c] = self.parts;
         let (year, month, day) = match order {
@@ -83,7 +83,7 @@ impl<'a> Timestamp<'a> {
     }
 }
 
-/// A time of day alone. `3:45` is none, because it could as well be a duration or a score.
+/// Parses a time of day without a date. Rejects `3:45`, which could also be a duration or a score.
 pub(super) fn time(text: &str) -> Option<NaiveTime> {
     time_and_rest(text).filter(|(_, rest)| rest.is_empty() && text.len() > 4).map(|(time, _)| time)
 }
@@ -122,7 +122,7 @@ fn small_number(text: &str) -> Option<u32> {
     text.parse().ok().filter(|_| text.len() <= 2 && are_digits(text))
 }
 
-/// Splits after the leading ASCII characters that pass the test.
+/// Splits a text after the leading ASCII characters that satisfy `test`.
 fn take(text: &str, test: impl Fn(&u8) -> bool) -> (&str, &str) {
     text.split_at(text.bytes().take_while(test).count())
 }

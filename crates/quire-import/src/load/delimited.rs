@@ -13,7 +13,7 @@ use super::value::{COLUMNS_MAX, Cell, excerpt};
 pub(super) struct Dialect {
     pub(super) separator: Option<u8>,
     pub(super) has_quotes: bool,
-    /// Spaces after a separator are not part of the field.
+    /// Whether spaces after a separator are padding rather than part of the field.
     pub(super) is_padded: bool,
 }
 
@@ -24,7 +24,7 @@ pub(super) struct Record {
     /// The line on which the record ends.
     pub(super) last_line: u64,
     text: String,
-    /// Each field's place in `text`, and whether it was quoted.
+    /// Each field's byte range in `text`, and whether the field was quoted.
     fields: Vec<(Range<usize>, bool)>,
 }
 
@@ -41,22 +41,22 @@ impl Record {
         self.text.trim_start().is_empty()
     }
 
-    /// The fields without surrounding spaces.
+    /// Returns the record's fields without surrounding spaces.
     pub(super) fn trimmed(&self) -> impl Iterator<Item = &str> {
         self.fields.iter().map(|(range, _)| self.text[range.clone()].trim())
     }
 
-    /// One field without surrounding spaces. A field that the record lacks is empty.
+    /// Returns the field at an index without surrounding spaces, or an empty string if the record has no such field.
     pub(super) fn field(&self, at: usize) -> &str {
         self.fields.get(at).map_or("", |(range, _)| self.text[range.clone()].trim())
     }
 
-    /// Each field as it is, and whether it was quoted.
+    /// Returns each field's untrimmed text, and whether the field was quoted.
     pub(super) fn fields(&self) -> impl Iterator<Item = (&str, bool)> {
         self.fields.iter().map(|(range, is_quoted)| (&self.text[range.clone()], *is_quoted))
     }
 
-    /// The number of fields that are not empty.
+    /// Returns the number of non-empty fields.
     pub(super) fn filled(&self) -> usize {
         self.trimmed().filter(|field| !field.is_empty()).count()
     }
@@ -65,24 +65,25 @@ impl Record {
         self.fields().any(|(_, is_quoted)| is_quoted)
     }
 
-    /// Whether this is the header again. In files that were joined, each header may have its byte order mark.
+    /// Whether this record repeats the header. Ignores byte order marks, which each header may have in concatenated files.
     pub(super) fn repeats(&self, header: &Record) -> bool {
         self.trimmed().map(|field| field.trim_start_matches('\u{feff}').trim_matches('"')).eq(header.trimmed())
     }
 
-    /// As in COPY, an empty field is NULL unless it is quoted.
+    /// Returns the record's fields as cells. As in COPY, an empty field is NULL unless it is quoted.
     pub(super) fn cells(&self) -> impl Iterator<Item = Cell<'_>> {
         self.fields
             .iter()
             .map(|(range, is_quoted)| if range.is_empty() && !is_quoted { Cell::Null } else { Cell::Field(&self.text[range.clone()]) })
     }
 
-    /// Whether each unquoted field after a separator is empty or begins with a space, and some do begin so.
+    /// Whether the record has spaces after its separators: all non-empty unquoted fields after the first begin with a space, and there is
+    /// at least one.
     pub(super) fn is_padded(&self) -> bool {
         self.paddings().next().is_some() && self.paddings().all(|is_padded| is_padded)
     }
 
-    /// For each unquoted field after a separator that is not empty, whether it begins with a space.
+    /// Returns, for each non-empty unquoted field after the first, whether the field begins with a space.
     pub(super) fn paddings(&self) -> impl Iterator<Item = bool> {
         self.fields().skip(1).filter(|(field, is_quoted)| !is_quoted && !field.is_empty()).map(|(field, _)| field.starts_with(' '))
     }
@@ -91,7 +92,7 @@ impl Record {
         excerpt(self.trimmed().collect::<Vec<_>>().join(", ").trim_end_matches([',', ' ']))
     }
 
-    /// Replaces this record by the next one. Returns false at the end of the file.
+    /// Reads the next record of the file into `self`. Returns false at the end of the file.
     pub(super) fn read(&mut self, lines: &mut Lines, dialect: Dialect) -> Result<bool> {
         self.text.clear();
         self.fields.clear();
@@ -129,7 +130,8 @@ impl Record {
         }
     }
 
-    /// Appends text up to the closing quote. Returns what follows that quote, if this line has it.
+    /// Appends a quoted field's text up to the closing quote. Returns the rest of the line after the quote, or `None` if the field
+    /// continues on the next line.
     fn push_quoted<'a>(&mut self, mut rest: &'a str) -> Option<&'a str> {
         while let Some((before, after)) = rest.split_once('"') {
             self.text.push_str(before);

@@ -12,9 +12,10 @@ use super::progress::Progress;
 use super::source::Source;
 use super::value::excerpt;
 
-/// The detector is slow, and this much text that is not UTF-8 settles its answer.
+/// The maximum amount of non-UTF-8 text that is fed to the encoding detector. The detector is slow, and more text would not change its
+/// result.
 const EVIDENCE_BYTES_MAX: usize = 256 << 10;
-/// The detector mistakes one script for another in fewer bytes than these beyond ASCII.
+/// The minimum number of non-ASCII bytes to trust a detected non-Latin encoding. With fewer, the detector confuses scripts.
 const SCRIPT_BYTES_MIN: usize = 6;
 
 pub(super) fn detect(
@@ -30,7 +31,7 @@ pub(super) fn detect(
         return Ok(known);
     }
     let mut lines = Lines::new(source.open(progress)?, UTF_8);
-    // The evidence has lines that are not UTF-8, and `numbers` has their numbers.
+    // `evidence` collects lines that are not UTF-8, and `numbers` their line numbers.
     let (mut evidence, mut numbers, mut valid, mut invalid) = (vec![], vec![], 0_u64, 0_u64);
     while let Some(line) = lines.next_bytes()? {
         if str::from_utf8(line).is_ok() {
@@ -58,7 +59,7 @@ fn decode<'a>(bytes: &'a [u8], encoding: &'static Encoding) -> Cow<'a, str> {
     encoding.decode_without_bom_handling(bytes).0
 }
 
-/// The fields that have a character beyond ASCII.
+/// Returns the fields of a delimited text that contain a non-ASCII character.
 fn fields(text: &str) -> impl Iterator<Item = &str> {
     text.split([',', ';', '\t', '|', '\n']).filter(|field| !field.is_ascii()).map(str::trim)
 }
@@ -67,13 +68,14 @@ fn estimate(evidence: &[u8]) -> &'static Encoding {
     let mut detector = EncodingDetector::new(Iso2022JpDetection::Deny);
     detector.feed(evidence, true);
     let encoding = detector.guess(None, Utf8Detection::Deny);
-    // Of the Latin encodings that give the same text, this takes the one whose languages have its letters.
+    // Among the Latin encodings that decode to the same text, choose the one whose languages have its letters.
     let text = decode(evidence, encoding);
     let (all, alike) = (words(&text), latin().into_iter().map(|(other, _)| other).filter(|other| decode(evidence, other) == text));
     alike.min_by_key(|other| odd_words(&all, other)).unwrap_or(encoding)
 }
 
-/// The detector always gives an answer. That answer counts only if its words look right, and those of each other Latin encoding look worse.
+/// Checks the encoding that the detector has guessed, since it always returns one. Fails unless the decoded words look right, and look
+/// worse in every other Latin encoding.
 fn check_estimate(evidence: &[u8], numbers: &[u64], encoding: &'static Encoding) -> Result<()> {
     let text = decode(evidence, encoding);
     let all = words(&text);
@@ -82,7 +84,7 @@ fn check_estimate(evidence: &[u8], numbers: &[u64], encoding: &'static Encoding)
         true => odd * 10 <= all.len(),
         false => odd * 4 <= all.len() && evidence.iter().filter(|byte| !byte.is_ascii()).count() >= SCRIPT_BYTES_MIN,
     };
-    // Most files are in windows-1252, so its words need only be flawless.
+    // Most files are in windows-1252, so it is accepted without comparison if no word looks wrong.
     if is_plausible && (!is_latin || encoding == WINDOWS_1252 && odd == 0) {
         return Ok(());
     }
@@ -105,7 +107,7 @@ fn check_estimate(evidence: &[u8], numbers: &[u64], encoding: &'static Encoding)
     Ok(())
 }
 
-/// In UTF-16 each digit and separator has a zero byte, always on the same side.
+/// Detects UTF-16 without a byte order mark from a file's first bytes: each digit and separator has a zero byte, always on the same side.
 fn utf_16(head: &[u8]) -> Option<&'static Encoding> {
     let zeros = |side: usize| head.iter().skip(side).step_by(2).filter(|byte| **byte == 0).count();
     let sides = [(UTF_16BE, zeros(0), zeros(1)), (UTF_16LE, zeros(1), zeros(0))];

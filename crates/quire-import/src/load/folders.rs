@@ -8,17 +8,17 @@ use super::args::LoadArgs;
 use super::dates::{DateOrder, Timestamp};
 use super::value::{Cell, excerpt};
 
-/// Hive's name for NULL.
+/// The folder value that Hive writes for NULL.
 const NULL: &str = "__HIVE_DEFAULT_PARTITION__";
 pub(super) const ADVICE: &str = "give --no-folder-columns to ignore the folders' names";
 
-/// A folder named `key=value`.
+/// A partition folder in a file's path, named `key=value`.
 pub(super) struct Folder {
     pub(super) key: String,
     value: Option<String>,
 }
 
-/// The folders of this kind in a path or URL, from the outermost.
+/// Returns the `key=value` folders in a path or URL, outermost first.
 pub(super) fn of(path: &str, args: &LoadArgs) -> Result<Vec<Folder>> {
     let mut names = vec![];
     for name in path.rsplit_once('/').filter(|_| !args.no_folder_columns).map_or("", |(folders, _)| folders).split('/') {
@@ -51,7 +51,8 @@ impl Folder {
         self.value.as_deref().map_or(Cell::Null, Cell::Field)
     }
 
-    /// Polars also writes the column into the file. Then every row must have the folder's value.
+    /// Checks that a row's value equals the value in the folder's name. Needed when the file also contains the partition column, as files
+    /// from Polars do.
     pub(super) fn check(&self, in_file: &str) -> Result<()> {
         let value = self.value.as_deref().unwrap_or_default();
         ensure!(
@@ -65,7 +66,7 @@ impl Folder {
     }
 }
 
-/// Whether two texts spell the same number, boolean or point in time.
+/// Whether two texts represent the same number, boolean or timestamp.
 fn are_equal(a: &str, b: &str) -> bool {
     let number = |text: &str| text.parse::<f64>().ok();
     let boolean = |text: &str| text.to_lowercase().parse::<bool>().ok();

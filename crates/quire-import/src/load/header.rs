@@ -1,4 +1,5 @@
-//! Finds the header of a delimited file. Where a line could as well be a title, a part of the header or a row, the load stops and asks.
+//! Finds the header of a delimited file. If a line could be a title, a part of the header or a row, the load fails and names the option
+//! that decides.
 
 use std::cmp::Reverse;
 
@@ -11,11 +12,12 @@ use super::numbers::are_digits;
 use super::sample::Sample;
 use super::value::{Class, is_missing, is_typed};
 
-/// Words that are common in headers and rare in data. They decide where types cannot, because all columns are text.
+/// Words that are common in headers and rare in data. They identify the header when all columns are text, so that types do not help.
 const HEADER_WORDS: &[&str] =
     &["id", "name", "key", "value", "code", "type", "title", "text", "label", "description", "email", "url", "city", "country", "category"];
 
-/// The index of the header among the sample's records, if there is a header. `table` has the names of an existing table's columns.
+/// Returns the index of the header among the sample's records, or `None` if there is no header. `table` has the column names of an existing
+/// table.
 pub(super) fn find(sample: &Sample, args: &LoadArgs, table: &[String]) -> Result<Option<usize>> {
     if args.has_header_option() {
         return Ok((args.header != Some(Header::No)).then_some(0));
@@ -54,7 +56,7 @@ fn is_title(sample: &Sample, record: &Record) -> bool {
     sample.width > 1 && record.filled() == 1 || record.field(0).starts_with("# ")
 }
 
-/// For each column, whether most of its values in the later half of the sample have a type.
+/// Returns, for each column, whether most of its values in the second half of the sample have a type other than text.
 fn typed_columns(sample: &Sample) -> Vec<bool> {
     let mut votes = vec![0; sample.width];
     for record in sample.records[sample.records.len() / 2..].iter().filter(|record| sample.fits(record)) {
@@ -65,7 +67,8 @@ fn typed_columns(sample: &Sample) -> Vec<bool> {
     votes.into_iter().map(|votes| votes > 0).collect()
 }
 
-/// The fullest record above the rows that has only text, also in a typed column.
+/// Finds the header by types: among the records above the data rows that contain only text, even in a typed column, returns the index of
+/// the one with the most non-empty fields.
 fn header_by_types(sample: &Sample, candidates: &[Record], typed: &[bool]) -> Option<usize> {
     let has = |record: &Record, test: fn(&str) -> bool| record.trimmed().zip(typed).any(|(field, is_typed)| *is_typed && test(field));
     let fitting = candidates.iter().enumerate().filter(|(_, record)| sample.fits(record));
@@ -85,12 +88,12 @@ fn is_header_by_words(first: &Record, rows: &[Record]) -> bool {
     (has_header_word(first) || stands_out) && !(0..first.width()).any(|at| recurs(first, at, rows)) && !first.trimmed().any(is_typed)
 }
 
-/// Whether a field of the record is also a value of its column.
+/// Whether the record's field at `at` also occurs in the same column of `rows`.
 fn recurs(record: &Record, at: usize, rows: &[Record]) -> bool {
     !record.field(at).is_empty() && rows.iter().any(|row| row.field(at) == record.field(at))
 }
 
-/// The values of a column, without those that are missing.
+/// Returns the values of one column of `rows`, omitting missing values.
 fn column(rows: &[Record], at: usize) -> Vec<&str> {
     rows.iter().map(|row| row.field(at)).filter(|field| !is_missing(field)).collect()
 }
@@ -100,19 +103,20 @@ fn has_types_of(record: &Record, row: &Record) -> bool {
     record.trimmed().any(is_typed) && record.trimmed().zip(row.trimmed()).all(agree)
 }
 
-/// The positions of the typed columns in which the record has a value.
+/// Returns the indexes of the non-text columns in which the record has a value.
 fn in_typed_columns(record: &Record, typed: &[bool]) -> Vec<usize> {
     (0..typed.len()).filter(|at| typed[*at] && !is_missing(record.field(*at))).collect()
 }
 
-/// Whether the words above numbers are those that rows have in place of a number, as in `Ann,unknown`.
+/// Whether all of a header candidate's words in typed columns also occur in rows as placeholders, as in `Ann,unknown`. The candidate may
+/// then be a row.
 fn has_words_of_rows(header: &Record, rows: &[Record], typed: &[bool]) -> bool {
     let words = in_typed_columns(header, typed);
     let is_in_row = |at: &usize| rows.iter().any(|row| row.field(*at) == header.field(*at) && !row.repeats(header));
     !words.is_empty() && words.iter().all(is_in_row)
 }
 
-/// The lines above the header are skipped, so each must be a title beyond doubt.
+/// Checks that each line above the header is clearly a title, because those lines are skipped.
 fn check_lines_above(sample: &Sample, at: usize) -> Result<()> {
     let (records, header) = (&sample.records, &sample.records[at]);
     let is_row = |record: &&Record| !is_title(sample, record) && records.last().is_some_and(|last| has_types_of(record, last));
@@ -140,7 +144,7 @@ fn check_lines_above(sample: &Sample, at: usize) -> Result<()> {
     Ok(())
 }
 
-/// The line below the header must be a row beyond doubt. Units, questions and years stand there in a header of two lines.
+/// Checks that the line below the header is clearly a data row, and not a second header line with units, questions or years.
 fn check_line_below(sample: &Sample, at: usize, typed: &[bool]) -> Result<()> {
     let [header, next, rows @ ..] = &sample.records[at..] else { return Ok(()) };
     if rows.is_empty() || next.repeats(header) {
@@ -173,7 +177,7 @@ fn is_lone_year(field: &str, column: &[&str]) -> bool {
     is_year(field) && column.iter().filter(|value| is_year(value)).count() * 2 < column.len()
 }
 
-/// Whether a first line with the types of the rows could still be a header, as `district,2022` and `size,10,20` are.
+/// Whether a first line that has the same types as the rows could still be a header, like `district,2022` or `size,10,20`.
 fn could_name_columns(first: &Record, rows: &[Record]) -> bool {
     if (0..first.width()).any(|at| !is_typed(first.field(at)) && !is_missing(first.field(at)) && recurs(first, at, rows)) {
         return false;
@@ -201,7 +205,7 @@ fn could_name_columns(first: &Record, rows: &[Record]) -> bool {
     !numbers.is_empty() && (are_distinct_ids || are_sorted)
 }
 
-/// The number of untyped fields with which a record begins, and the later fields if they are all numbers.
+/// Returns the number of text fields at the start of a record, and the remaining fields as numbers (empty unless all are numbers).
 fn labels_and_numbers(record: &Record) -> (usize, Vec<f64>) {
     let labels = record.trimmed().take_while(|field| !is_typed(field)).count();
     let numbers = record.trimmed().skip(labels).filter(|field| !field.is_empty()).map(|field| field.replace(',', ".").parse::<f64>().ok());

@@ -1,4 +1,4 @@
-//! Gathers what all values of a column have in common, and decides its type, decimal mark and date order from that.
+//! Type inference: collects statistics about each column's values, and decides the column's type, decimal mark and date order from them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -11,16 +11,16 @@ use super::json_lines;
 use super::numbers::{self, DecimalMark, Number};
 use super::value::{Cell, Class, excerpt, is_missing, is_one_of};
 
-/// Two digits that mean these years by default more often mean years of birth, a century earlier.
+/// The years for which a two-digit year is treated as ambiguous: it more often means a year of birth, a century earlier.
 const DOUBTFUL_YEARS: Range<i32> = 2040..2070;
-/// Words for NULL that tables also use for zero.
+/// Words for NULL that some files use for zero.
 const ZERO_WORDS: &[&str] = &["-", "none"];
 
-/// Where a value stands.
+/// The location of a value in the input files, for messages.
 pub(super) struct Origin<'a> {
     pub(super) file: &'a str,
     pub(super) position: Position,
-    /// In this file `1.234` is not a thousand.
+    /// Whether the file's format implies a decimal point, so that `1.234` is not read as 1234.
     pub(super) implies_decimal_point: bool,
 }
 
@@ -41,18 +41,19 @@ impl Origin<'_> {
     }
 }
 
-/// The `N` ways to read a column: its decimal marks or its date orders. The strings are examples for messages.
+/// The evidence for `N` competing interpretations of a column's values: decimal marks or date orders. The strings are example values for
+/// messages.
 pub(super) struct Readings<const N: usize> {
-    /// For each reading, the first value that only others can read.
+    /// For each interpretation, the first value that it cannot parse but another interpretation can.
     refuted_by: [Option<String>; N],
-    /// The first value that two readings read differently.
+    /// The first value that two interpretations parse to different results.
     ambiguous: Option<String>,
-    /// The spellings of such values, and of those that tell the first two readings apart.
+    /// The date separators seen in ambiguous values. `proven` has those seen in values that distinguish the first two interpretations.
     doubted: Spellings,
     proven: Spellings,
 }
 
-/// A bit for each separator of dates: `01/31/2024` says nothing about `01.02.2024`.
+/// A bit set of date separators. Evidence is tracked per separator, because `01/31/2024` proves nothing about `01.02.2024`.
 pub(super) type Spellings = u8;
 
 impl<const N: usize> Default for Readings<N> {
@@ -62,7 +63,7 @@ impl<const N: usize> Default for Readings<N> {
 }
 
 impl<const N: usize> Readings<N> {
-    /// Returns whether any reading gave a value.
+    /// Records the results of parsing one value under each interpretation. Returns whether any interpretation could parse the value.
     fn observe<T: PartialEq>(&mut self, values: &[Option<T>; N], spelling: Spellings, example: &impl Fn() -> String) -> bool {
         let Some(first) = values.iter().flatten().next() else { return false };
         if values[..2].iter().any(Option::is_none) {
@@ -85,14 +86,15 @@ impl<const N: usize> Readings<N> {
         (0..N).filter(|reading| self.refuted_by[*reading].is_none()).collect()
     }
 
-    /// The reading of the columns that allow only one, if they agree.
+    /// Returns the interpretation that all unambiguous columns agree on, if any, with the date separators for which it is proven.
     pub(super) fn common<'a>(columns: impl Iterator<Item = &'a Self>) -> Option<(usize, Spellings)> {
         let mut proven = columns.filter_map(|column| if let [only] = column.possible()[..] { Some((only, column.proven)) } else { None });
         let first = proven.next()?;
         proven.try_fold(first, |(reading, all), (other, spellings)| (reading == other).then_some((reading, all | spellings)))
     }
 
-    /// The index of the reading: the one that `option` gave, the only one that the values allow, or that of the other columns.
+    /// Chooses the index of a column's interpretation: the one given by `option`, the only one that fits the values, or the other columns'
+    /// `common` one. Fails if the column stays ambiguous.
     pub(super) fn choose(&self, given: Option<usize>, common: Option<(usize, Spellings)>, option: &str, names: [&str; N]) -> Result<usize> {
         if let Some(given) = given {
             let Some(example) = &self.refuted_by[given] else { return Ok(given) };
@@ -119,15 +121,15 @@ impl<const N: usize> Readings<N> {
     }
 }
 
-/// The sizes of a column's numbers under one decimal mark.
+/// Statistics about the precision and scale of a column's numbers, when parsed with one decimal mark.
 #[derive(Default)]
 pub(super) struct Digits {
     whole_max: usize,
-    /// The least and the greatest number of decimals.
+    /// The minimum and maximum number of digits after the decimal mark.
     scales: Option<(usize, usize)>,
-    /// Without trailing zeros.
+    /// The maximum number of digits after the decimal mark, not counting trailing zeros.
     pub(super) needed_scale: usize,
-    /// The first numbers that the two float types would round.
+    /// The first number that `real` would round. `beyond_double` is the equivalent for `double precision`.
     pub(super) beyond_real: Option<String>,
     pub(super) beyond_double: Option<String>,
     has_zero: bool,
@@ -157,7 +159,7 @@ impl Digits {
         self.exceeds_bigint |= whole > 18 && text.parse::<i64>().is_err();
     }
 
-    /// The precisions leave room for later loads.
+    /// Returns the SQL type for a column of these numbers. The precision leaves room for larger values in later loads.
     fn sql_type(&self) -> String {
         match self.scales {
             _ if self.has_float => if self.exceeds_float { "numeric" } else { "double precision" }.into(),
@@ -170,35 +172,35 @@ impl Digits {
     }
 }
 
-/// What the values of a column have shown. The strings are first examples, for messages.
+/// Statistics about a column's values, from which its type is inferred. The strings are first examples, for messages.
 #[derive(Default)]
 pub(super) struct Profile {
-    /// The number of values in each class.
+    /// The number of values of each class, with the first example.
     classes: BTreeMap<Class, (u64, String)>,
     pub(super) marks: Readings<2>,
     pub(super) orders: Readings<3>,
     digits: [Digits; 2],
-    /// The column has the type `real`. Other columns are spared the slow test for it.
+    /// Whether the column has the type `real`. Only then are values checked for fitting `real`, which is slow.
     is_for_real: bool,
-    /// A number or boolean that is meant as text, with the reason.
+    /// An example of a number or boolean that is meant as text, such as a postal code, with the reason.
     code: Option<String>,
-    /// Some number is not spelled like `+44` or `(212)`.
+    /// Whether some number in the column is not written like a phone code, such as `+44` or `(212)`.
     has_plain_number: bool,
-    /// Some text is more than a number with a unit.
+    /// Whether some text value in the column is anything other than a number with a unit.
     has_words: bool,
     has_time: bool,
     pub(super) after_midnight: Option<String>,
     pub(super) with_zone: Option<String>,
     pub(super) without_zone: Option<String>,
-    /// The most digits of a second that a time needs.
+    /// The largest number of fractional-second digits that a time in the column needs, with an example.
     pub(super) finest_time: Option<(u32, String)>,
-    /// For each date order, a date with two digits for one of the doubtful years.
+    /// For each date order, the first date whose two-digit year has an ambiguous century.
     doubtful_years: [Option<String>; 3],
-    /// A JSON value with an object that has a key twice.
+    /// The first JSON value in the column that contains an object with a duplicate key.
     pub(super) repeated_key: Option<String>,
-    /// A word for NULL or zero, and its example.
+    /// The first word in the column that could mean NULL or zero, and its example with location.
     zero_word: Option<(String, String)>,
-    /// A word such as `n/a`.
+    /// The first placeholder for a missing value in the column, such as `n/a`.
     pub(super) missing: Option<String>,
 }
 
@@ -298,7 +300,7 @@ impl Profile {
         }
     }
 
-    /// Notes the time and the zone of a spelling that only the server reads, such as `2024-01-31 10:00 EST`.
+    /// Records the time and zone of a timestamp in a format that only the server parses, such as `2024-01-31 10:00 EST`.
     fn observe_other_time(&mut self, text: &str, example: &impl Fn() -> String) {
         if text.starts_with(|c: char| c.is_ascii_digit())
             && let Some((_, after_hour)) = text.split_once(':')
@@ -310,7 +312,7 @@ impl Profile {
         }
     }
 
-    /// Why numbers or booleans are meant as text.
+    /// Returns the reason why the column's numbers or booleans should be loaded as text, if there is one.
     fn code(&self) -> Option<String> {
         let signed = self.example_of(Class::Number).filter(|_| !self.has_plain_number);
         self.code.clone().or_else(|| signed.map(|example| format!("{example} looks like a code, and so do all other numbers")))
@@ -320,7 +322,7 @@ impl Profile {
         self.classes.get(&class).map(|(_, example)| example)
     }
 
-    /// Fails if a word among numbers could mean zero, since no number is zero.
+    /// Fails if a numeric column has a word that could mean NULL or zero, and no number in the column is zero.
     pub(super) fn check_zero_words(&self, mark: DecimalMark) -> Result<()> {
         if let Some((word, example)) = self.zero_word.as_ref().filter(|_| !self.digits(mark).has_zero) {
             bail!("{example} could mean NULL or zero: give --null {word} for NULL, or load the column as text");
@@ -328,7 +330,7 @@ impl Profile {
         Ok(())
     }
 
-    /// Fails if a year of two digits could well be of either century.
+    /// Fails if the column has a two-digit year whose century is ambiguous.
     pub(super) fn check_century(&self, order: DateOrder) -> Result<()> {
         if let Some(example) = &self.doubtful_years[order as usize] {
             bail!("the century of {example} is ambiguous: give --first-year 1930 for the years 1930 to 2029, or another first year");
@@ -336,7 +338,7 @@ impl Profile {
         Ok(())
     }
 
-    /// The class that holds all values.
+    /// Returns the class that can hold all of the column's values.
     pub(super) fn class(&self) -> Class {
         match self.classes.keys().next() {
             _ if self.classes.contains_key(&Class::Nested) => Class::Nested,
@@ -345,7 +347,7 @@ impl Profile {
         }
     }
 
-    /// Whether the numbers have the five digits of a spreadsheet's count of days.
+    /// Whether the column's numbers have five digits, like a spreadsheet's serial dates.
     pub(super) fn may_be_serial_dates(&self, mark: DecimalMark) -> bool {
         self.class() == Class::Number && self.digits[mark as usize].whole_max == 5
     }
@@ -374,7 +376,7 @@ impl Profile {
         Ok(name.into())
     }
 
-    /// Why a column is text, if the user would expect another type.
+    /// Returns the reason why the column is inferred as text, if the user would expect another type.
     pub(super) fn reason_for_text(&self) -> Option<String> {
         let (most, (_, usual)) = self.classes.iter().max_by_key(|(_, (count, _))| count)?;
         if *most == Class::Text {

@@ -11,7 +11,8 @@ use serde_json::value::RawValue;
 use super::lines::Lines;
 use super::value::{COLUMNS_MAX, Cell, Row, excerpt};
 
-/// Calls `each` for every object. The names are the keys in the order of their first appearance.
+/// Reads a JSON Lines file and calls `each` with a row for every object. The column names are the keys in the order of their first
+/// appearance.
 pub(super) fn read(mut lines: Lines, each: &mut dyn FnMut(Row) -> Result<()>) -> Result<()> {
     let (mut names, mut indexes) = (vec![], HashMap::new());
     while let Some((line, text)) = lines.next_text()? {
@@ -46,7 +47,7 @@ pub(super) fn cell(value: &RawValue) -> Result<Cell<'_>> {
     })
 }
 
-/// Whether an object in valid JSON has a key twice, with the same spelling.
+/// Whether any object in a valid JSON text has a duplicate key. Keys are compared as written, without decoding escapes.
 pub(super) fn repeats_key(json: &str) -> bool {
     let (mut objects, mut string, mut bytes) = (Vec::<HashSet<&str>>::new(), "", json.bytes().enumerate());
     while let Some((start, byte)) = bytes.next() {
@@ -77,7 +78,7 @@ fn members(text: &str) -> Result<Vec<(String, &RawValue)>> {
     members.map_err(|error| anyhow!("{} is not a JSON object: {}", excerpt(text), error.to_string().replace("at line 1 column", "at byte")))
 }
 
-/// Keeps the order and the duplicates that a map would lose.
+/// A serde visitor that collects a JSON object's members in a list, preserving their order and duplicates.
 struct Members;
 
 impl<'a> Visitor<'a> for Members {

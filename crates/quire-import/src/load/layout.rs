@@ -1,5 +1,5 @@
-//! Detects the separator, the header and the titles of a delimited file from its first records. The passes over the whole file then hold
-//! every record to this layout.
+//! Detects the separator, the header and the titles of a delimited file from its first records. The passes over the whole file then require
+//! every record to match this layout.
 
 use anyhow::{Context, Result, ensure};
 
@@ -11,17 +11,17 @@ use super::{header, sample};
 
 pub(super) struct Layout {
     pub(super) dialect: Dialect,
-    /// Lines above the header, or above the first row if there is no header.
+    /// The number of lines to skip: those above the header, or above the first row if there is no header.
     pub(super) skip: u64,
-    /// The records of the header, without blank ones. Zero if there is no header.
+    /// The number of non-blank records in the header. Zero if there is no header.
     pub(super) header_records: usize,
     pub(super) names: Vec<String>,
-    /// Lines end with a separator. The field after it is a column only if some row fills it.
+    /// Whether lines end with a separator. The field after it is a column only if some row has a value there.
     pub(super) has_trailing_separator: bool,
 }
 
 impl Layout {
-    /// `table` has the names of the columns if the table exists.
+    /// Detects the layout of a delimited file from its first records. `table` has the column names if the table exists.
     pub(super) fn detect(
         open: &dyn Fn() -> Result<Lines>,
         args: &LoadArgs,
@@ -59,7 +59,7 @@ impl Layout {
             let name = name(index).unwrap_or_else(|| format!("column{}", index + 1));
             names.push(if names.contains(&name) { format!("{name}_{}", index + 1) } else { name });
         }
-        // The spaces of a few rows are a part of their values.
+        // If only a few rows have spaces after separators, the spaces are part of the values.
         let unpadded = rows.iter().filter(|row| row.paddings().any(|is_padded| !is_padded)).count();
         let is_padded = first.is_padded() && if header.is_some() { unpadded * 2 < rows.len() } else { rows.iter().all(Record::is_padded) };
         let dialect = Dialect { is_padded, ..sample.dialect };
@@ -67,7 +67,7 @@ impl Layout {
     }
 }
 
-/// Each column's parts in the lines of a header, with spaces between them.
+/// Returns the column names of a multi-line header: each column's parts, joined with spaces.
 fn joined_names(lines: &[Record], width: usize) -> Vec<String> {
     let mut names = vec![vec![]; width];
     for (index, line) in lines.iter().enumerate() {

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use encoding_rs::{Encoding, UTF_8};
 use encoding_rs_io::DecodeReaderBytesBuilder;
 
-/// A row is held in memory. The limit stops a file without line ends, or with an unclosed quote.
+/// The maximum size of a row, which is held in memory. The limit catches a file without line ends or with an unclosed quote.
 pub(super) const ROW_BYTES_MAX: usize = 64 << 20;
 const BUFFER_BYTES: usize = 64 << 10;
 
@@ -14,12 +14,13 @@ pub(super) struct Lines {
     reader: BufReader<Box<dyn Read>>,
     encoding: &'static Encoding,
     line: Vec<u8>,
-    /// The number of the last line that was read, from 1.
+    /// The 1-based number of the last line that was read.
     pub(super) number: u64,
 }
 
 impl Lines {
-    /// Converts from `encoding`, and drops a byte order mark. UTF-8 passes unchanged, also where it is invalid.
+    /// Creates a line reader that converts from `encoding` to UTF-8 and drops a byte order mark. UTF-8 input passes unchanged, even if
+    /// invalid.
     pub(super) fn new(bytes: Box<dyn Read>, encoding: &'static Encoding) -> Lines {
         let from = (encoding != UTF_8).then_some(encoding);
         let decoded = DecodeReaderBytesBuilder::new().encoding(from).utf8_passthru(true).strip_bom(true).build(bytes);
@@ -31,7 +32,7 @@ impl Lines {
         Ok(self)
     }
 
-    /// The next line with its end.
+    /// Returns the bytes of the next line, including the line terminator, or `None` at the end of the file.
     pub(super) fn next_bytes(&mut self) -> Result<Option<&[u8]>> {
         self.line.clear();
         let number = self.number + 1;
@@ -52,7 +53,7 @@ impl Lines {
         Ok(Some(&self.line))
     }
 
-    /// The number of the next line, and its text with its end.
+    /// Returns the next line's number and text, including the line terminator. Fails on NUL characters and invalid encoding.
     pub(super) fn next_text(&mut self) -> Result<Option<(u64, &str)>> {
         let (number, encoding) = (self.number + 1, self.encoding);
         let Some(bytes) = self.next_bytes()? else { return Ok(None) };

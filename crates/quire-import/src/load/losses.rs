@@ -1,13 +1,14 @@
-//! Finds what a column's type would round or drop of the values in the files.
+//! Finds the data loss that a column's type would cause: values in the files that it would round or truncate.
 
 use super::columns::{Column, Target};
 use super::copy_text::Family;
 use super::value::Class;
 
-/// The digits of a second that the server keeps.
+/// The number of fractional-second digits that the server stores.
 const SECOND_DIGITS_MAX: i64 = 6;
 
-/// Each loss as the end of a sentence that begins with the column.
+/// Describes each way in which the target type would round or drop the column's data. Each string completes a sentence that begins with the
+/// column's name.
 pub(super) fn of(column: &Column, target: &Target) -> Vec<String> {
     let losses = match target.conversion.family {
         Family::Integer | Family::Decimal => Vec::from_iter(of_numbers(column, target)),
@@ -25,7 +26,7 @@ pub(super) fn has_zone(sql_type: &str) -> bool {
     sql_type.contains("tz") || sql_type.contains("with time zone")
 }
 
-/// A type's first word, and the numbers in its parentheses.
+/// Splits an SQL type into its first word and the numbers in its parentheses.
 fn name_and_modifiers(sql_type: &str) -> (&str, Vec<i64>) {
     let modifiers = sql_type.split(['(', ')']).nth(1).unwrap_or_default().split(',').filter_map(|number| number.trim().parse().ok());
     (sql_type.split([' ', '(']).next().unwrap_or_default(), modifiers.collect())
@@ -38,7 +39,7 @@ fn of_numbers(column: &Column, target: &Target) -> Option<String> {
         ("real", _) => return digits.beyond_real.as_ref().map(|example| format!("rounds {example}")),
         ("double" | "float8" | "float", _) => return digits.beyond_double.as_ref().map(|example| format!("rounds {example}")),
         ("money", _) => 2,
-        // The server refuses a text with decimals for an integer, but rounds a number from Parquet.
+        // The server rejects text with decimals for an integer column, but rounds a number from Parquet.
         _ if target.conversion.family == Family::Integer && column.is_in_parquet => 0,
         (_, [_]) => 0,
         (_, [_, scale]) => *scale,

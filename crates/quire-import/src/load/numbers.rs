@@ -29,17 +29,18 @@ pub(super) struct Number<'a> {
 }
 
 impl<'a> Number<'a> {
-    /// Whether the nearest double has the same digits.
+    /// Whether the number converts to a double without changing its digits.
     pub(super) fn fits_double(&self) -> bool {
         self.fits::<f64>(15)
     }
 
-    /// Whether the nearest single-precision float has the same digits.
+    /// Whether the number converts to a single-precision float without changing its digits.
     pub(super) fn fits_real(&self) -> bool {
         self.fits::<f32>(6)
     }
 
-    /// The float holds all numbers of `safe_digits` significant digits.
+    /// Whether the number converts to `Float` without changing its digits. `Float` must represent all numbers of `safe_digits` significant
+    /// digits.
     fn fits<Float: FromStr + LowerExp>(&self, safe_digits: usize) -> bool {
         if self.whole.len() + self.fraction.len() <= safe_digits {
             return true;
@@ -86,7 +87,7 @@ impl<'a> Number<'a> {
         self.whole.bytes().filter(u8::is_ascii_digit).count()
     }
 
-    /// Appends the number as SQL reads it.
+    /// Appends the number to `out` in SQL syntax.
     pub(super) fn write(&self, out: &mut String) {
         if self.is_negative && !self.whole.eq_ignore_ascii_case("nan") {
             out.push('-');
@@ -104,7 +105,7 @@ impl<'a> Number<'a> {
     }
 }
 
-/// Whether a text that reads as a number is more likely a code: `01234`, `+4930123456`, `123 456 789`, `12E3`, `10.100.100.100`.
+/// Whether a text that parses as a number is more likely a code: `01234`, `+4930123456`, `123 456 789`, `12E3`, `10.100.100.100`.
 pub(super) fn is_code(text: &str) -> bool {
     let consists_of_digits_and = |others: &[u8]| text.bytes().all(|byte| byte.is_ascii_digit() || others.contains(&byte));
     matches!(text.as_bytes(), [b'0', b'0'..=b'9', ..] | [b'+' | b'-' | b'(', b'0', b'0'..=b'9', ..])
@@ -113,7 +114,7 @@ pub(super) fn is_code(text: &str) -> bool {
                 || text.len() > 8 && (consists_of_digits_and(b"+ ") || text.parse::<std::net::Ipv4Addr>().is_ok()))
 }
 
-/// Whether a whole number has a sign that codes have too: the `+44` of a country, the `(212)` of an area, the `2-` of a grade.
+/// Whether an integer is written with a sign that codes also use: the country code `+44`, the area code `(212)`, the grade `2-`.
 pub(super) fn has_sign_of_code(text: &str) -> bool {
     text.strip_prefix('+').or_else(|| text.strip_suffix('-')).or_else(|| text.strip_prefix('(')?.strip_suffix(')')).is_some_and(are_digits)
 }
@@ -122,7 +123,7 @@ pub(super) fn are_digits(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// Groups of three digits, or India's groups of two before the last three.
+/// Whether an integer has valid thousands separators: groups of three digits, or India's groups of two before the last three.
 fn is_grouped(whole: &str) -> bool {
     let Some(separator) = whole.chars().find(|c| ".,'’ \u{a0}\u{202f}\u{2009}".contains(*c)) else { return false };
     let mut groups = whole.split(separator);

@@ -16,13 +16,13 @@ use parquet::schema::types::Type;
 use super::parquet_file::ParquetFile;
 use super::source::Extent;
 
-/// Values that are written at once.
+/// The number of values that are written in one batch.
 const BATCH_ROWS: usize = 8 << 10;
 
-/// A column's name, and its value as a text that the server converts.
+/// A constant column: its name, and its value as text that the server converts (`None` for NULL).
 pub(super) type Constant<'a> = (&'a str, Option<String>);
 
-/// A temporary file with the columns of `file`, and then the constants.
+/// Writes a temporary Parquet file with the columns of `file` followed by the constant columns.
 pub(super) fn appended(file: &ParquetFile, constants: &[Constant]) -> Result<Extent> {
     let mut writer = writer(file, constants)?;
     for group in file.footer.metadata().row_groups().iter().filter(|group| group.num_rows() != 0) {
@@ -60,7 +60,7 @@ fn writer(file: &ParquetFile, constants: &[Constant]) -> Result<SerializedFileWr
     // The copied columns have no page indexes, and the library panics if only some columns have them.
     let mut properties =
         WriterProperties::builder().set_statistics_enabled(EnabledStatistics::None).set_offset_index_disabled(true).build();
-    // Only Arrow's schema tells a duration from a number.
+    // Only Arrow's schema distinguishes a duration from a number.
     let pairs = file.footer.metadata().file_metadata().key_value_metadata();
     if pairs.into_iter().flatten().any(|pair| pair.key == ARROW_SCHEMA_META_KEY) {
         add_encoded_arrow_schema_to_metadata(&Schema::new(fields), &mut properties);

@@ -1,4 +1,4 @@
-//! The columns of a Parquet file, from its footer, and its rows.
+//! Reads a Parquet file: its columns, from the footer, and its rows.
 
 use std::io::{BufReader, Read};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use parquet::schema::types::Type;
 
 use super::source::Extent;
 
-/// Rows of one COPY in the search.
+/// The number of rows in a batch read from Parquet, and so in one COPY of the search for a rejected row.
 const BATCH_ROWS: usize = 32 << 10;
 
 pub(super) struct ParquetFile {
@@ -33,7 +33,7 @@ impl ParquetFile {
         Ok(ParquetFile { bytes, footer })
     }
 
-    /// Each column's name and SQL type. A column of Parquet's null type has none.
+    /// Returns each column's name and SQL type. The type is `None` for Parquet's null type.
     pub(super) fn columns(&self) -> impl Iterator<Item = (String, Option<String>)> {
         let fields = self.footer.schema().fields().iter().zip(self.footer.parquet_schema().root_schema().get_fields());
         fields.map(|(field, stored)| (field.name().clone(), (!field.data_type().is_null()).then(|| sql_type(field.data_type(), stored))))
@@ -47,21 +47,22 @@ impl ParquetFile {
     }
 }
 
-/// The footer with the number of rows that its row groups have. Some writers leave zero there, and the library then reads nothing.
+/// Corrects a Parquet footer's row count to the sum of its row groups. Some writers store zero, and the library then reads nothing.
 fn recounted(footer: ParquetMetaData) -> Arc<ParquetMetaData> {
     let (file, rows) = (footer.file_metadata(), footer.row_groups().iter().fold(0, |sum: i64, group| sum.saturating_add(group.num_rows())));
     let file = FileMetaData::new(file.version(), rows, None, file.key_value_metadata().cloned(), file.schema_descr_ptr(), None);
     Arc::new(ParquetMetaData::new(file, footer.into_builder().take_row_groups()))
 }
 
-/// A Parquet file of these rows.
+/// Encodes a record batch as a Parquet file in memory.
 pub(super) fn encode(batch: &RecordBatch) -> Result<Bytes> {
     let mut writer = ArrowWriter::try_new(vec![], batch.schema(), None)?;
     writer.write(batch)?;
     Ok(writer.into_inner()?.into())
 }
 
-/// Arrow's types do not tell UUID and JSON from bytes and text, so `stored` does.
+/// Returns the SQL type for a Parquet column. Uses the Parquet type `stored` to recognize UUID and JSON, which Arrow reports as bytes and
+/// text.
 fn sql_type(data_type: &DataType, mut stored: &Type) -> String {
     use DataType::*;
     while stored.is_group()
@@ -101,7 +102,7 @@ fn sql_type(data_type: &DataType, mut stored: &Type) -> String {
     name.into()
 }
 
-/// The one of two types that holds the values of both exactly.
+/// Returns whichever of two SQL types holds all values of both exactly, or `None` if neither does.
 pub(super) fn wider<'a>(a: &'a str, b: &'a str) -> Option<&'a str> {
     let chains: [&[&str]; 4] = [
         &[a],

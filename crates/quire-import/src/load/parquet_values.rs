@@ -1,4 +1,4 @@
-//! Reads those columns of a Parquet file of which the load could change a value.
+//! Reads the values of the Parquet columns that the load could round or truncate.
 
 use std::sync::Arc;
 
@@ -15,10 +15,11 @@ use parquet::file::serialized_reader::SerializedPageReader;
 use super::copy_text::Family;
 use super::parquet_file::{self, ParquetFile};
 
-/// Values that are read at once.
+/// The number of values that are read in one batch.
 const BATCH_ROWS: usize = 8 << 10;
 
-/// Whether some values of the type `from` would be rounded or cut in a column of the type `to`, as the server names it.
+/// Whether some values of the SQL type `from` would be rounded or truncated in a column of the type `to`, which is spelled as the server
+/// prints it.
 pub(super) fn may_lose(from: &str, to: &str) -> bool {
     let to = to.replace(" without time zone", "").replace("timestamp with time zone", "timestamptz");
     let is_float = matches!(to.as_str(), "real" | "double precision");
@@ -34,7 +35,7 @@ pub(super) fn may_lose(from: &str, to: &str) -> bool {
     }
 }
 
-/// Calls `each` with the number of every row and with its value in one column as text. NULL is the empty text.
+/// Reads one column of a Parquet file, and calls `each` with every row's number and value as text. NULL is the empty string.
 pub(super) fn read(file: &ParquetFile, column: usize, each: &mut dyn FnMut(u64, &str) -> Result<()>) -> Result<()> {
     let mut number = 0;
     for batch in file.batches(ProjectionMask::roots(file.footer.parquet_schema(), [column]))? {
@@ -48,7 +49,7 @@ pub(super) fn read(file: &ParquetFile, column: usize, each: &mut dyn FnMut(u64, 
     Ok(())
 }
 
-/// The columns that have a time or a duration with a part of a microsecond, also inside of a list or a struct.
+/// Returns the indexes of the columns that contain a time or duration with sub-microsecond precision, also inside a list or struct.
 pub(super) fn with_nanoseconds(file: &ParquetFile) -> Result<Vec<usize>> {
     let (schema, mut leaves, mut columns) = (file.footer.parquet_schema(), vec![], vec![]);
     file.footer.schema().fields().filter_leaves(|leaf, field| {
@@ -72,7 +73,8 @@ fn counts_nanoseconds(data_type: &DataType) -> bool {
     }
 }
 
-/// Reads the stored numbers, because Arrow's nanoseconds overflow for Spark's timestamps after the year 2262.
+/// Whether a leaf column has a value with sub-microsecond precision. Reads the stored numbers, because Arrow's nanoseconds overflow for
+/// Spark's timestamps after the year 2262.
 fn has_nanoseconds(file: &ParquetFile, leaf: usize) -> Result<bool> {
     let is_fine_int96 = |value: &Int96| ((i64::from(value.data()[1] as i32) << 32) | i64::from(value.data()[0])) % 1000 != 0;
     for group in file.footer.metadata().row_groups().iter().filter(|group| group.num_rows() > 0) {

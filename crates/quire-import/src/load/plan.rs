@@ -15,28 +15,28 @@ use super::value::{Cell, Row};
 use crate::connect::quoted;
 
 pub(super) struct Plan<'a> {
-    /// Quoted for SQL.
+    /// The target table's name, quoted for SQL.
     pub(super) table: String,
-    /// The CREATE TABLE, unless the table exists.
+    /// The CREATE TABLE statement, or `None` if the table exists.
     pub(super) create: Option<String>,
     pub(super) inputs: Vec<Input<'a>>,
-    /// Decisions that the user should know of.
+    /// Notes for the user about decisions that the load has made.
     pub(super) notes: Vec<String>,
     targets: Vec<Target>,
 }
 
 pub(super) struct Input<'a> {
     pub(super) source: Source,
-    /// A Parquet file has none.
+    /// How to read the input as a text file. `None` for a Parquet file.
     pub(super) text: Option<TextFile<'a>>,
     /// For each column of the file, its index in the table.
     pub(super) indexes: Vec<usize>,
-    /// The columns that only the file's path has, with their indexes in the table.
+    /// The partition columns that occur only in the file's path, with their indexes in the table.
     pub(super) folders: Vec<(usize, Folder)>,
 }
 
 impl Input<'_> {
-    /// The index in the table of each column that is sent: those of the file, and then those of its folders.
+    /// Returns the table index of each column that is sent: the file's columns, then its folder columns.
     pub(super) fn all_indexes(&self) -> Vec<usize> {
         self.indexes.iter().copied().chain(self.folders.iter().map(|(index, _)| *index)).collect()
     }
@@ -97,7 +97,7 @@ impl<'a> Plan<'a> {
         format!("COPY {} ({}) FROM STDIN (FORMAT {format})", self.table, column_list(&self.targets, &input.all_indexes()))
     }
 
-    /// The bytes of a Parquet file as COPY gets them: with the columns of its folders.
+    /// Returns the bytes of a Parquet file as they are sent to COPY, with its folder columns appended.
     pub(super) fn parquet(&self, input: &Input) -> Result<Extent> {
         let (stored, mut constants) = (input.source.stored()?, vec![]);
         for (index, folder) in &input.folders {

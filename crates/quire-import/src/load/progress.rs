@@ -4,7 +4,7 @@ use std::io::Read;
 
 use indicatif::{ProgressBar, ProgressStyle};
 
-/// Counts the stored bytes that one phase has read.
+/// A progress bar that counts the stored bytes read in the current phase.
 pub(super) struct Progress(ProgressBar);
 
 impl Progress {
@@ -13,7 +13,7 @@ impl Progress {
         Progress(ProgressBar::new(0).with_style(style))
     }
 
-    /// For a look at the start of a file, which does not count.
+    /// Returns an invisible progress bar, for reads that should not count, such as a look at the start of a file.
     pub(super) fn hidden() -> Progress {
         Progress(ProgressBar::hidden())
     }

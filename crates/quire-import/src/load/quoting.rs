@@ -1,4 +1,4 @@
-//! Notices where the double quotes of a delimited file could as well be ordinary characters.
+//! Detects when it is ambiguous whether the double quotes in a delimited file enclose fields or are ordinary characters.
 
 use anyhow::{Result, bail, ensure};
 
@@ -7,10 +7,10 @@ use super::value::is_typed;
 
 const ADVICE: &str = "give --quotes if quotes enclose fields, or --no-quotes if they are ordinary characters";
 
-/// What the records of one file have shown about its quotes.
+/// The evidence from one file's records on whether its double quotes enclose fields.
 pub(super) struct Quoting {
     separator: Option<char>,
-    /// The header is quoted, or a field could not be written without its quotes.
+    /// Whether quotes certainly enclose fields: the header is quoted, or some field could not be written without its quotes.
     is_proven: bool,
     /// The first line with a quoted field.
     enclosing: Option<u64>,
@@ -40,7 +40,8 @@ impl Quoting {
         Ok(())
     }
 
-    /// Whether each line of a record would be a row by itself, with types in the same columns.
+    /// Whether a multi-line record could also be several rows: each of its lines has the full number of fields, with non-text values in the
+    /// same columns.
     fn encloses_rows(&self, record: &Record) -> bool {
         let Some(separator) = self.separator else { return false };
         let text = record.fields().map(|(field, _)| field).collect::<Vec<_>>().join(separator.to_string().as_str());
@@ -52,7 +53,7 @@ impl Quoting {
         lines.next().map(types).is_some_and(|first| first.contains(&true) && lines.all(|line| types(line) == first))
     }
 
-    /// Decides at the end of the file.
+    /// Fails, at the end of the file, if the evidence on whether quotes enclose fields is contradictory.
     pub(super) fn finish(&self) -> Result<()> {
         if let (false, Some(enclosing), Some(bare)) = (self.is_proven, self.enclosing, self.bare) {
             bail!("line {enclosing} has a field in quotes, but line {bare} has a quote as an ordinary character: {ADVICE}");

@@ -9,15 +9,16 @@ use super::delimited::{Dialect, Record};
 use super::lines::Lines;
 use super::value::is_typed;
 
-/// The sample is held in memory, once for each separator.
+/// The maximum number of records in a sample. One sample for each candidate separator is held in memory.
 const SAMPLE_RECORDS_MAX: usize = 200;
 const SAMPLE_BYTES_MAX: usize = 4 << 20;
 
-/// The sample of the separator that splits most records alike. It has at least one record.
+/// Chooses the separator that splits the most records into the same number of fields, and returns its sample, which has at least one
+/// record.
 pub(super) fn best(open: &dyn Fn() -> Result<Lines>, args: &LoadArgs) -> Result<Sample> {
     let mut skip = args.skip.unwrap_or(0);
     let mut given = args.separator.map(|separator| separator.0).or((args.format == Some(Format::Tsv)).then_some(Some(b'\t')));
-    // Excel takes the separator from such a line.
+    // Excel takes the separator from a line like `sep=;`.
     if let Some((_, line)) = open()?.skip(skip)?.next_text()?
         && let [b's', b'e', b'p', b'=', separator] = line.trim_matches(['"', '\r', '\n']).as_bytes()
     {
@@ -40,7 +41,8 @@ pub(super) fn best(open: &dyn Fn() -> Result<Lines>, args: &LoadArgs) -> Result<
     best.map_or_else(|| read(None), Ok)?.checked()
 }
 
-/// Chooses among separators that split equally many records alike. `rivals` are sorted by their scores.
+/// Returns the index of the best separator among those that split equally many records consistently, or fails if the choice is ambiguous.
+/// `rivals` are sorted by score.
 fn index_of_winner(rivals: &[Sample]) -> Result<usize> {
     let explains_others = |index: &usize| rivals.iter().all(|other| rivals[*index].explains(other.separator()));
     match ((0..rivals.len()).filter(explains_others).collect::<Vec<_>>().as_slice(), rivals) {
@@ -52,15 +54,15 @@ fn index_of_winner(rivals: &[Sample]) -> Result<usize> {
     }
 }
 
-/// The first records that are not blank, as one separator splits them.
+/// The first non-blank records of a delimited file, split with one candidate separator.
 pub(super) struct Sample {
     pub(super) dialect: Dialect,
     pub(super) records: Vec<Record>,
     /// The most frequent number of fields among the records that have a separator.
     pub(super) width: usize,
-    /// All records of that width end with an empty field.
+    /// Whether all records with the most frequent number of fields end with an empty field.
     pub(super) ends_empty: bool,
-    /// What ended the sample early. It matters only if this separator is the right one.
+    /// The parse error that ended the sample early. It is reported only if this sample's separator is chosen.
     error: Option<anyhow::Error>,
 }
 
@@ -95,7 +97,7 @@ impl Sample {
         record.width() == self.width || self.ends_empty && record.width() + 1 == self.width
     }
 
-    /// Whether the separator is more than a character in some values of a single column.
+    /// Whether the sample's separator splits the file into columns, rather than just occurring in some values of a single column.
     fn is_table(&self) -> bool {
         let split: Vec<bool> = self.records.iter().map(|record| record.width() > 1).collect();
         split.starts_with(&[true]) || split.ends_with(&[true, true]) || split.iter().filter(|is| **is).count() * 2 > split.len()
@@ -105,14 +107,16 @@ impl Sample {
         char::from(self.dialect.separator.unwrap_or_default())
     }
 
-    /// Whether another separator stands only in quotes, in numbers and dates, and in prose: `1,5;Lee, Ann` has two fields.
+    /// Whether the rival separator `other` occurs only in quotes, numbers, dates and prose when this sample's separator is used: `1,5;Lee,
+    /// Ann` has two fields.
     fn explains(&self, other: char) -> bool {
         let is_prose = |field: &str| field.split(other).skip(1).all(|after| after.starts_with(' '));
         let mut fields = self.records.iter().filter(|record| self.fits(record)).flat_map(Record::fields);
         fields.all(|(field, is_quoted)| is_quoted || is_prose(field) || is_typed(field.trim()))
     }
 
-    /// The number of records that fit, and the percentage of their fields that have a type.
+    /// Rates the sample's separator. Returns the number of records with the usual number of fields, and the percentage of their fields that
+    /// are not text.
     fn score(&self) -> (usize, usize) {
         let fitting = self.records.iter().filter(|record| record.width() > 1 && self.fits(record));
         let typed = fitting.clone().flat_map(Record::trimmed).filter(|field| is_typed(field)).count();

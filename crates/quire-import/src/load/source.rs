@@ -12,25 +12,25 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use super::bucket::Bucket;
 use super::progress::Progress;
 
-/// Enough to recognize a format or UTF-16.
+/// The number of bytes to read from the start of a file to recognize its format or UTF-16.
 const HEAD_BYTES: u64 = 512;
 
 /// One input file.
 pub(super) struct Source {
-    /// What messages call the file.
+    /// The file's name in messages.
     pub(super) name: String,
-    /// The stored size.
+    /// The file's stored size, before decompression.
     pub(super) bytes: u64,
     place: Place,
 }
 
 enum Place {
-    /// The file is opened for each pass, because a glob may match more files than can be open.
+    /// A file on disk. It is reopened for each pass, because a glob may match more files than can be open at once.
     Disk(PathBuf),
     Spool(Extent),
 }
 
-/// A range of an open file.
+/// A byte range of an open file.
 #[derive(Clone)]
 pub(super) struct Extent {
     file: Arc<File>,
@@ -53,7 +53,7 @@ impl Read for Extent {
     }
 }
 
-/// Holds downloads and piped input. Its one temporary file has no name, so it goes away however the process ends.
+/// Temporary storage for downloads and piped input. It is one unnamed file, so it disappears however the process ends.
 #[derive(Default)]
 struct Spool(Option<Arc<File>>);
 
@@ -73,7 +73,8 @@ impl Spool {
     }
 }
 
-/// The files in the order of the arguments, and those of one glob by name.
+/// Resolves the command's file arguments (paths, globs, URLs, `-`) to input files, in argument order. The matches of one glob are sorted by
+/// name.
 pub(super) fn find(arguments: &[String], progress: &Progress) -> Result<Vec<Source>> {
     let (mut sources, mut spool) = (vec![], Spool::default());
     for argument in arguments {
@@ -128,7 +129,7 @@ fn paths(argument: &str) -> Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-/// Refuses a name that is not UTF-8 in a folder that the glob lists. The crate glob panics at such a name, and cannot match it.
+/// Fails if a folder that the glob lists contains a name that is not UTF-8. The `glob` crate panics on such a name, and cannot match it.
 fn check_listed_names(pattern: &Path, options: glob::MatchOptions) -> Result<()> {
     let mut parent = PathBuf::from(".");
     for part in pattern {
@@ -169,7 +170,7 @@ impl Source {
         self.name.rsplit('/').next().unwrap_or_default()
     }
 
-    /// The name without directory and extensions.
+    /// Returns the file's name without directory and extensions.
     pub(super) fn stem(&self) -> &str {
         self.file_name().split('.').next().unwrap_or_default()
     }
@@ -178,13 +179,14 @@ impl Source {
         self.file_name().to_lowercase().split('.').skip(1).any(|extension| extensions.contains(&extension))
     }
 
-    /// Thrift follows the magic bytes, and its control characters tell Parquet from a CSV file whose first column is PAR1.
+    /// Whether the file is Parquet. Besides the magic bytes it requires Thrift's control characters, to rule out a CSV file whose first
+    /// column is PAR1.
     pub(super) fn is_parquet(&self) -> Result<bool> {
         let head = self.head()?;
         Ok(head.starts_with(b"PAR1") && head.iter().any(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace()))
     }
 
-    /// The bytes as they are stored.
+    /// Returns the file's raw bytes, without decompression.
     pub(super) fn stored(&self) -> Result<Extent> {
         match &self.place {
             Place::Spool(extent) => Ok(extent.clone()),
@@ -196,12 +198,12 @@ impl Source {
         }
     }
 
-    /// The first bytes after decompression.
+    /// Returns the first bytes of the file after decompression.
     pub(super) fn head(&self) -> Result<Vec<u8>> {
         head(self.open(&Progress::hidden())?)
     }
 
-    /// All bytes after decompression.
+    /// Opens a reader over the file's decompressed bytes.
     pub(super) fn open(&self, progress: &Progress) -> Result<Box<dyn Read>> {
         let stored = self.stored()?;
         let (magic, stored) = (head(stored.clone())?, progress.counting(stored));

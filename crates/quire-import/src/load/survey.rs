@@ -1,4 +1,4 @@
-//! Reads one file for the first pass: finds its columns in the table, and shows their values to the columns' profiles.
+//! Reads one file for the first pass: maps its columns to the table's, and feeds their values to the columns' profiles.
 
 use anyhow::{Context, Result, bail, ensure};
 
@@ -42,7 +42,7 @@ pub(super) fn survey<'a>(
     Ok(input)
 }
 
-/// Returns the file's names, and the index of each in the table.
+/// Reads a text file and feeds its values to the columns' profiles. Returns the file's column names, and the table index of each.
 fn survey_text(
     source: &Source,
     text: &TextFile,
@@ -82,7 +82,8 @@ fn survey_text(
     Ok((names, indexes))
 }
 
-/// Returns the file's names, and the index of each in the table.
+/// Reads a Parquet file's column types, and the values that the load could change. Returns the file's column names, and the table index of
+/// each.
 fn survey_parquet(source: &Source, folders: &[Folder], columns: &mut Columns, args: &LoadArgs) -> Result<(Vec<String>, Vec<usize>)> {
     if let Some(option) = args.text_option().or(args.spelling_option().filter(|_| folders.is_empty())) {
         bail!("{option} does not apply to Parquet");
@@ -114,7 +115,7 @@ fn survey_parquet(source: &Source, folders: &[Folder], columns: &mut Columns, ar
     Ok((names, indexes))
 }
 
-/// Gives a new column a type that also holds the values of one more Parquet file.
+/// Widens a new column's type so that it also holds the type `here` of one more Parquet file.
 fn widen(Column { name, declared, .. }: &mut Column, here: &str, args: &LoadArgs) -> Result<()> {
     if !args.types.iter().any(|(given, _)| given.to_lowercase() == name.to_lowercase()) {
         let before = declared.as_deref().unwrap_or(here);

@@ -16,11 +16,11 @@ use super::{encoding, json_lines};
 
 const TOTALS: &[&str] = &["total", "totals", "grand total", "sum", "summe", "gesamt", "totale", "totaal", "Итого", "合计", "合計"];
 
-/// How a text file is read.
+/// The detected encoding and layout with which a text file is read.
 pub(super) struct TextFile<'a> {
     args: &'a LoadArgs,
     encoding: &'static Encoding,
-    /// JSON Lines has none.
+    /// The layout of a delimited file. `None` for JSON Lines.
     layout: Option<Layout>,
 }
 
@@ -46,17 +46,18 @@ impl<'a> TextFile<'a> {
         Ok(TextFile { args, encoding, layout })
     }
 
-    /// The names that are known before any row is read.
+    /// Returns the column names that are known before any row is read.
     pub(super) fn names(&self) -> &[String] {
         self.layout.as_ref().map_or(&[], |layout| &layout.names[..layout.names.len() - usize::from(layout.has_trailing_separator)])
     }
 
-    /// Whether no option says if the file has a header.
+    /// Whether the presence of a header was guessed, because no option specifies it.
     pub(super) fn has_guessed_header(&self) -> bool {
         self.layout.is_some() && !self.args.has_header_option()
     }
 
-    /// Programs that write decimal commas do not separate fields by commas too.
+    /// Whether the file's format implies a decimal point: JSON Lines and comma-separated files do, since programs that write decimal commas
+    /// use another separator. False with `--decimal-mark`.
     pub(super) fn implies_decimal_point(&self) -> bool {
         self.args.decimal_mark.is_none() && self.layout.as_ref().is_none_or(|layout| layout.dialect.separator == Some(b','))
     }
@@ -90,7 +91,7 @@ impl<'a> TextFile<'a> {
         while record.read(&mut lines, layout.dialect)? {
             let is_empty_row = record.is_blank() && record.width() == layout.names.len();
             if is_empty_row && args.empty_rows.is_none() {
-                // pandas writes a NULL in a single column so.
+                // pandas writes a NULL in a single column as `""`.
                 ensure!(record.width() > 1 || !record.has_quotes(), empty_row(record.line));
                 first_empty.get_or_insert(record.line);
             }

@@ -1,16 +1,16 @@
-//! The rows and values that the readers of text files give, and what a single value looks like.
+//! The rows and cells that the text file readers produce, and the classification of a single value.
 
 use super::dates::{self, DateOrder, Timestamp};
 use super::numbers::{DecimalMark, Number};
 
-/// The server's limit for a table.
+/// The server's limit on the number of columns in a table.
 pub(super) const COLUMNS_MAX: usize = 1600;
-/// A message with a value of this length still fits a line or two.
+/// The maximum length of a value quoted in a message, so that the message fits a line or two.
 const EXCERPT_CHARS_MAX: usize = 60;
 
 pub(super) struct Row<'a> {
     pub(super) line: u64,
-    /// One name for each cell. A position has the same name in all rows of a file, but rows may differ in length.
+    /// The column name of each cell. A position has the same name in all rows of a file, but rows may differ in length.
     pub(super) names: &'a [String],
     pub(super) cells: Vec<Cell<'a>>,
 }
@@ -40,7 +40,7 @@ pub(super) enum Class {
     Text,
     Boolean,
     Number,
-    /// With or without a time of day.
+    /// A date, with or without a time of day.
     Date,
     Time,
     Uuid,
@@ -49,7 +49,7 @@ pub(super) enum Class {
 }
 
 impl Class {
-    /// The class of a text under any decimal mark and date order.
+    /// Classifies a text value, trying every decimal mark and date order.
     pub(super) fn of(text: &str) -> Class {
         if DecimalMark::ALL.iter().any(|mark| Number::parse(text, *mark).is_some()) {
             Class::Number
@@ -60,7 +60,7 @@ impl Class {
         }
     }
 
-    /// The class of a text that is neither a number nor a date.
+    /// Classifies a text value that is known to be neither a number nor a date.
     pub(super) fn of_other(text: &str) -> Class {
         if dates::time(text).is_some() {
             Class::Time
@@ -87,7 +87,7 @@ pub(super) fn is_one_of(text: &str, words: &[&str]) -> bool {
     words.iter().any(|word| word.eq_ignore_ascii_case(text))
 }
 
-/// The start of a text for a message, quoted, with control characters escaped.
+/// Returns the start of a text for a message, quoted, with control characters escaped.
 pub(super) fn excerpt(text: &str) -> String {
     match text.char_indices().nth(EXCERPT_CHARS_MAX) {
         Some((end, _)) => format!("{:?}…", &text[..end]),

@@ -14,13 +14,13 @@ use super::replication::malformed;
 use super::session::{Session, list, literal};
 use crate::connect::{explained, quoted};
 
-/// The values of keys in one DELETE. Quire takes some 6,000 conditions in a statement.
+/// The maximum number of key values in one DELETE. Quire accepts about 6,000 conditions in a statement.
 const KEY_VALUES_MAX: usize = 1000;
 const MISSING: &str = "a row that the source has changed is missing in Quire";
 
 pub(super) enum Change {
     Insert(TupleData),
-    /// The source sends `old` only if the key has changed or is stored out of line, or with REPLICA IDENTITY FULL.
+    /// An updated row. The source sends `old` only if the key has changed or is stored out of line, or with REPLICA IDENTITY FULL.
     Update {
         old: Option<Box<TupleData>>,
         new: TupleData,
@@ -31,9 +31,9 @@ pub(super) enum Change {
 
 pub(super) struct Writer {
     pub(super) table: Table,
-    /// The columns that are sent.
+    /// The columns whose values the source sends: all but the generated ones.
     columns: Vec<Column>,
-    /// Those of `columns` that identify a row: the key, or else all.
+    /// The indexes in `columns` of the columns that identify a row: the key columns, or all if there is no key.
     identity: Vec<usize>,
     has_key: bool,
     batch: Batch,
@@ -47,14 +47,14 @@ impl Writer {
         Writer { table, columns, identity, has_key, batch: Batch::default() }
     }
 
-    /// Whether the stream describes the table as the catalog did.
+    /// Whether the columns in the replication stream's description of the table match those read from the catalog.
     pub(super) fn agrees_with(&self, sent: &[ColumnInfo]) -> bool {
         let ours = self.columns.iter().map(|column| (&*column.name, column.type_oid, column.type_modifier));
         ours.eq(sent.iter().map(|column| (&*column.name, column.type_id, column.type_modifier)))
             && (sent.iter().all(ColumnInfo::is_key) || self.columns.iter().zip(sent).all(|(ours, sent)| ours.is_key == sent.is_key()))
     }
 
-    /// Gives the bytes by which the batch has grown, at most.
+    /// Adds a change to the table's batch. Returns an upper bound on the bytes by which the batch has grown.
     pub(super) async fn add(&mut self, target: &Session, change: &Change) -> Result<usize> {
         let (old, new) = match change {
             Change::Insert(new) => (None, Some(new)),
@@ -96,7 +96,7 @@ impl Writer {
         bail!(MISSING)
     }
 
-    /// Works in the caller's transaction.
+    /// Writes the batched changes to the target table, in the caller's transaction.
     pub(super) async fn flush(&mut self, target: &Session) -> Result<()> {
         let batch = std::mem::take(&mut self.batch);
         if batch.is_truncated {
@@ -123,7 +123,7 @@ impl Writer {
         Ok(())
     }
 
-    /// A condition in the forms for which Quire uses an index.
+    /// Builds an SQL condition that matches the rows with these keys, in a form for which Quire uses an index.
     fn has_keys(&self, keys: &[Row]) -> String {
         let names: Vec<String> = self.identity.iter().map(|at| quoted(&self.columns[*at].name)).collect();
         let each = |(at, name)| match keys {
@@ -138,7 +138,8 @@ impl Writer {
         conditions.join(" AND ")
     }
 
-    /// Deletes one row for each of `rows`, in one scan. Rows are compared as text: `json` has no equality, and 1.0 equals 1.00.
+    /// Deletes one equal row from the target for each of `rows`, in one scan. Rows are compared as text, because `json` has no equality and
+    /// 1.0 equals 1.00.
     async fn delete_equal_rows(&self, target: &Session, rows: &[Row]) -> Result<u64> {
         let name = self.table.sql_name();
         let each =
@@ -159,7 +160,7 @@ impl Writer {
         target.execute(&statement, &parameters).await
     }
 
-    /// The ranges that `rows` have in integer columns, by which a scan skips most other rows.
+    /// Builds BETWEEN conditions for the ranges that `rows` have in integer columns, so that a scan can skip most other rows.
     fn bounds(&self, rows: &[Row]) -> String {
         let is_integer = |column: &Column| [Type::INT4.oid(), Type::INT8.oid()].contains(&column.type_oid);
         let bound = |(at, column): (usize, &Column)| {
@@ -181,7 +182,7 @@ fn value(sent: &ColumnData) -> Result<Option<String>> {
     sent.as_string().filter(|_| sent.is_text()).map(Some).with_context(|| malformed("a value is missing or is no UTF-8 text"))
 }
 
-/// The new row, with its unchanged values taken from the row `before`.
+/// Returns the new row of an insert or update, with the unchanged values that the source did not send taken from the row `before`.
 fn completed(new: &TupleData, mut before: Option<Row>) -> Result<Row> {
     let each = |(at, sent): (usize, &ColumnData)| match &mut before {
         Some(before) if sent.is_unchanged() => Ok(before[at].take()),

@@ -4,16 +4,16 @@
 
 use std::collections::HashMap;
 
-/// Values as text. `None` is NULL.
+/// A row's values as text. `None` is NULL.
 pub(super) type Row = Vec<Option<String>>;
 
 #[derive(Default)]
 pub(super) struct Batch {
-    /// The target's rows all go first.
+    /// Whether all rows of the target table must be deleted before the rest of the batch is applied.
     pub(super) is_truncated: bool,
-    /// The identities of rows in the target. An identity is a row's key, or the whole row in a table without a key.
+    /// The identities of the rows to delete from the target. An identity is a row's key, or the whole row in a table without a key.
     pub(super) deleted: Vec<Row>,
-    /// New rows by their identities. Only a table without a key has several rows with one identity.
+    /// The rows to insert, by identity. Only a table without a key has several rows with one identity.
     inserted: HashMap<Row, Vec<Row>>,
 }
 
@@ -22,7 +22,7 @@ impl Batch {
         self.inserted.entry(identity).or_insert_with(|| Vec::with_capacity(1)).push(row);
     }
 
-    /// Gives the row if it was new in this batch. Otherwise the row is in the target.
+    /// Records the deletion of a row. Returns the row if this batch had inserted it, or `None` if it must be deleted from the target.
     pub(super) fn delete(&mut self, identity: &Row) -> Option<Row> {
         let row = self.inserted.get_mut(identity).and_then(Vec::pop);
         if row.is_none() {
@@ -35,7 +35,7 @@ impl Batch {
         *self = Batch { is_truncated: true, ..Batch::default() };
     }
 
-    /// The new rows, as lines in COPY's text format.
+    /// Returns the rows to insert, as lines in COPY's text format.
     pub(super) fn into_lines(self) -> impl Iterator<Item = String> {
         self.inserted.into_values().flatten().map(line)
     }
@@ -59,7 +59,7 @@ fn line(row: Row) -> String {
     line + "\n"
 }
 
-/// The memory that a row takes, with the allocator's overhead.
+/// Estimates the memory that a row takes, including the allocator's overhead.
 pub(super) fn bytes(row: &Row) -> usize {
     const OVERHEAD: usize = 48;
     OVERHEAD + row.iter().map(|value| OVERHEAD + value.as_ref().map_or(0, String::len)).sum::<usize>()
@@ -69,7 +69,7 @@ pub(super) fn bytes(row: &Row) -> usize {
 mod tests {
     use super::*;
 
-    /// `+1a` inserts the row `1a` with the identity 1, `-1` deletes it, and `!` truncates.
+    /// Returns the net effect of a script of changes: `+1a` inserts the row `1a` with the identity 1, `-1` deletes it, and `!` truncates.
     fn net(changes: &str) -> String {
         let row = |text: &str| vec![Some(text.to_string())];
         let mut batch = Batch::default();

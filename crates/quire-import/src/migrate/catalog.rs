@@ -8,18 +8,18 @@ use serde::{Deserialize, Serialize};
 use super::session::{Session, list};
 use crate::connect::quoted;
 
-/// The user's relations `c` with their schemas `n`, for a FROM clause.
+/// An SQL fragment for a FROM clause that yields the user's relations `c` with their schemas `n`.
 pub(super) const RELATIONS: &str =
     "pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace AND n.nspname !~ '^pg_' AND n.nspname <> 'information_schema'";
 
-/// Tables by their labels.
+/// The source's tables, keyed by their `schema.table` labels.
 pub(super) type Tables = BTreeMap<String, Table>;
 
-/// A table must be copied again when any of this changes.
+/// The definition of a source table. The table must be copied again when any field changes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Table {
     pub(super) oid: u32,
-    /// `schema.table`, with quotes only where SQL needs them: the name in messages and options.
+    /// The table's name in messages and options: `schema.table`, quoted only where SQL requires it.
     pub(super) label: String,
     pub(super) schema: String,
     pub(super) name: String,
@@ -27,27 +27,28 @@ pub(super) struct Table {
     pub(super) columns: Vec<Column>,
 }
 
-/// The changes of a table that reach the target before `--finish`.
+/// Which changes of a table are replicated to the target before `--finish`.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) enum Followed {
     All,
-    /// The table has no replica identity. TRUNCATE is followed too.
+    /// Only inserts and TRUNCATE are replicated, because the table has no replica identity.
     Inserts,
-    /// The table is unlogged. Or it has no replica identity but a unique index, which inserts without their deletes would violate.
+    /// No changes are replicated. The table is unlogged, or it has no replica identity but a unique index, which inserts without their
+    /// deletes would violate.
     Nothing,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Column {
     pub(super) name: String,
-    /// Tells a column from an earlier one of the same name.
+    /// The column's `attnum`, which distinguishes it from a dropped column of the same name.
     pub(super) number: i16,
     pub(super) type_oid: u32,
     pub(super) type_modifier: i32,
-    /// As SQL.
+    /// The column's type in SQL syntax.
     pub(super) type_name: String,
     pub(super) is_generated: bool,
-    /// The column is a part of the unique key by which changes find their rows.
+    /// Whether the column is part of the unique key by which replicated changes identify their rows.
     pub(super) is_key: bool,
 }
 
@@ -56,12 +57,12 @@ impl Table {
         sql_name(&self.schema, &self.name)
     }
 
-    /// The columns whose values are sent. The target computes the generated ones.
+    /// Returns the columns whose values are copied and replicated: all but the generated ones, which the target computes.
     pub(super) fn sent(&self) -> impl Iterator<Item = &Column> {
         self.columns.iter().filter(|column| !column.is_generated)
     }
 
-    /// The table and its sent columns, as COPY takes them.
+    /// Returns the table's name and its list of non-generated columns, in the syntax of COPY.
     pub(super) fn copy_clause(&self) -> String {
         let columns = list(self.sent().map(|column| quoted(&column.name)));
         if columns.is_empty() { self.sql_name() } else { format!("{} ({columns})", self.sql_name()) }
@@ -72,7 +73,9 @@ pub(super) fn sql_name(schema: &str, name: &str) -> String {
     format!("{}.{}", quoted(schema), quoted(name))
 }
 
-/// A deferrable key is no replica identity. A key with a generated column is of no use, because its value is not sent; since version 18
+/// Reads the definitions of all user tables from the source's catalog.
+///
+/// A deferrable key is not a replica identity. A key with a generated column is unusable, because its value is not sent; since version 18
 /// PostgreSQL refuses to update a published table whose identity has such a column.
 pub(super) async fn tables(source: &Session) -> Result<Tables> {
     let query = format!(

@@ -15,12 +15,12 @@ pub(super) struct Checksum {
     pub(super) rows: u64,
     /// The sum of the rows' hashes. With XOR, two equal rows would cancel each other.
     sum: u128,
-    /// The beginning of a line whose end has not come yet.
+    /// The buffered start of a line whose end has not arrived yet.
     line: Vec<u8>,
 }
 
 impl Checksum {
-    /// Covers the text of all columns, the generated ones too.
+    /// Computes a table's checksum over the text of all columns, including generated ones.
     pub(super) async fn of(session: &Session, table: &Table) -> Result<Checksum> {
         // A constant comes first, because Quire escapes a U+FEFF at the start of its output.
         let columns = list(["0".to_string()].into_iter().chain(table.columns.iter().map(|column| quoted(&column.name))));

@@ -15,9 +15,9 @@ use super::source::{Snapshot, Source};
 use super::state::{Progress, State};
 use crate::connect::explained;
 
-/// Quire holds the rows of a COPY in memory if the table has triggers, so such a table is loaded by statements of this size.
+/// The maximum size of one COPY into a table with triggers, for which Quire holds the rows in memory.
 const TRIGGERED_COPY_BYTES_MAX: u64 = 32 << 20;
-/// Rare enough for a log file.
+/// The interval between progress messages of a copy, long enough to suit a log file.
 const REPORT_EVERY: Duration = Duration::from_secs(10);
 
 pub(super) async fn pending(source: &Source, state: &mut State) -> Result<()> {
@@ -32,7 +32,7 @@ pub(super) async fn pending(source: &Source, state: &mut State) -> Result<()> {
     snapshot.session.run("COMMIT").await
 }
 
-/// Replaces the table's rows and stores the snapshot's position, in one commit.
+/// Copies a table from the snapshot, replacing the target's rows, and stores the snapshot's WAL position in the same commit.
 pub(super) async fn table(snapshot: &Snapshot, state: &mut State, table: &Table) -> Result<()> {
     let failed = || format!("cannot copy {}", table.label);
     state.begin().await?;
@@ -42,7 +42,8 @@ pub(super) async fn table(snapshot: &Snapshot, state: &mut State, table: &Table)
     Ok(())
 }
 
-/// TRUNCATE would wait for the table's readers, and is refused for a table that a foreign key references.
+/// Deletes all rows of a target table. Uses DELETE, because TRUNCATE would wait for the table's readers, and fails for a table that a
+/// foreign key references.
 pub(super) async fn empty(target: &Session, table: &Table) -> Result<()> {
     target.run(&format!("DELETE FROM ONLY {}", table.sql_name())).await
 }
@@ -74,7 +75,8 @@ async fn replace_rows(source: &Session, target: &Session, table: &Table) -> Resu
     }
 }
 
-/// Begins a COPY into the table. It sends a byte order mark, or Quire would strip a U+FEFF with which the first value begins.
+/// Starts a COPY into the target table. Sends a byte order mark first, because Quire would otherwise strip a U+FEFF at the start of the
+/// first value.
 pub(super) async fn start(target: &Session, table: &Table) -> Result<Pin<Box<tokio_postgres::CopyInSink<Bytes>>>> {
     let mut sink = Box::pin(target.client.copy_in(&format!("COPY {} FROM STDIN", table.copy_clause())).await.map_err(explained)?);
     sink.feed(Bytes::from_static("\u{feff}".as_bytes())).await.map_err(explained)?;
@@ -91,7 +93,7 @@ pub(super) async fn sequences(source: &Session, target: &Session) -> Result<()> 
     Ok(())
 }
 
-/// Refreshes the materialized views that are populated on the source, each after those that it reads. Gives how many have failed.
+/// Refreshes the target's materialized views that are populated on the source, in dependency order. Returns the number of failed refreshes.
 pub(super) async fn refresh_views(source: &Session, target: &Session) -> Result<usize> {
     // A view reads more relations, directly or not, than any view that it reads.
     let query = format!(
@@ -111,7 +113,7 @@ pub(super) async fn refresh_views(source: &Session, target: &Session) -> Result<
     Ok(failed)
 }
 
-/// The relations that a query finds on the source, as SQL, without those that the target lacks.
+/// Runs a query for relation names on the source, and returns the quoted names that also exist on the target.
 async fn in_both(source: &Session, target: &Session, query: &str) -> Result<Vec<String>> {
     let mut names = vec![];
     for row in source.rows(query, &[]).await? {

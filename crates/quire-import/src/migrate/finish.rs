@@ -11,7 +11,8 @@ use super::source::{Snapshot, Source};
 use super::state::{Phase, Progress, State};
 use super::{MigrateArgs, copy, schema, script};
 
-/// Brings the target to a snapshot of the source and compares the two. A second snapshot shows that nothing was written meanwhile.
+/// Catches the target up to a snapshot of the source and compares all tables. Then checks with a second snapshot that the source was not
+/// written meanwhile.
 pub(super) async fn verify(source: &Source, state: &mut State, args: &MigrateArgs) -> Result<()> {
     if !args.ignore_schema_changes {
         let changes = schema::changes(source, &state.statements().await?, args).await?;
@@ -57,7 +58,8 @@ pub(super) async fn verify(source: &Source, state: &mut State, args: &MigrateArg
     Ok(())
 }
 
-/// The source's checksum and the target's. A table whose changes are not all followed is copied again if they differ.
+/// Returns a table's checksums on the source and on the target. If they differ and not all of the table's changes are replicated, first
+/// copies the table again.
 async fn checksums(snapshot: &Snapshot, state: &mut State, table: &Table) -> Result<(Checksum, Checksum)> {
     let of_source = snapshot.reading(table, Checksum::of(&snapshot.session, table));
     let (expected, found) = tokio::try_join!(of_source, Checksum::of(&state.target, table))?;
@@ -68,7 +70,8 @@ async fn checksums(snapshot: &Snapshot, state: &mut State, table: &Table) -> Res
     Ok((expected, Checksum::of(&state.target, table).await?))
 }
 
-/// The outcome is stored first and the state goes last, so that the next run completes a cleanup that was interrupted.
+/// Ends the migration: drops the slot and publications, enables replica triggers, and removes the state. The outcome is stored first and
+/// the state removed last, so that the next run completes an interrupted cleanup.
 pub(super) async fn clean_up(source: &Source, state: &mut State, outcome: Phase) -> Result<()> {
     state.enter(outcome).await?;
     source.drop_all(&state.slot).await?;

@@ -1,7 +1,7 @@
 //! Applies the source's stream of changes to the target, exactly once.
 //!
-//! A commit in Quire holds whole transactions of the source and the position after them. The stream resumes at that position, and the
-//! source is told of no position that is not committed.
+//! A commit in Quire contains whole transactions of the source and the WAL position after them. The stream resumes at that position, and
+//! only committed positions are acknowledged to the source.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -21,22 +21,24 @@ use super::source::{Source, publications};
 use super::state::{Progress, State};
 use super::{catalog, reconcile};
 
-/// The transactions of this time share a commit, which costs a few statements for each table.
+/// The time window in which source transactions are grouped into one commit on the target, since a commit costs a few statements per table.
 const GATHER: Duration = Duration::from_millis(100);
-/// Changes beyond this are written to the open transaction, so that memory does not grow with a transaction of the source.
+/// The size at which buffered changes are flushed to the target's open transaction, so that memory does not grow with a source
+/// transaction's size.
 const BATCH_BYTES_MAX: usize = 32 << 20;
-/// Far below `wal_sender_timeout`, after which the source ends a silent connection.
+/// The interval between acknowledgements to the source. Far below `wal_sender_timeout`, after which the source closes a silent connection.
 const ACKNOWLEDGE_EVERY: Duration = Duration::from_millis(500);
-/// How often the position is stored without changes, and the source's catalog is read.
+/// The interval at which the WAL position is stored even without changes, and the source's catalog is checked.
 const POLL_EVERY: Duration = Duration::from_secs(1);
-/// A large catalog is read less often: the pause is this many times as long as the query.
+/// The pause between catalog checks as a multiple of the check's duration, so that a large catalog is read less often.
 const POLL_PAUSE_FACTOR: u32 = 20;
-/// A source that does not answer the poll within this time counts as lost.
+/// The timeout of a catalog check, after which the connection to the source counts as lost.
 const POLL_MAX: Duration = Duration::from_secs(120);
-/// Rare enough for a log file.
+/// The interval between progress messages while changes are applied, long enough to suit a log file.
 const REPORT_EVERY: Duration = Duration::from_secs(10);
 
-/// Applies exactly the transactions before `until`, or else follows until another run takes over. Gives the tables that have changed.
+/// Applies the source's changes to the target: exactly the transactions before `until`, or without `until`, all until another run takes
+/// over. Returns the labels of the changed tables.
 pub(super) async fn follow(source: &Source, state: &mut State, until: Option<Position>) -> Result<BTreeSet<String>> {
     let position = state.position.expect("the slot exists");
     let (receiver, sender) = Replication::open(&source.server).await?.start(&state.slot, &publications(&state.slot), position).await?;
@@ -65,7 +67,8 @@ pub(super) async fn follow(source: &Source, state: &mut State, until: Option<Pos
     Ok(follower.changed.iter().map(|oid| follower.relations[oid].writer.table.label.clone()).collect())
 }
 
-/// Goes on while a write to the target takes long. When the connection fails, the receiver reports that, with the source's reason.
+/// Acknowledges the committed position to the source periodically, even during a long write to the target. Never returns: the receiver
+/// reports a failed connection, with the source's reason.
 async fn acknowledge(mut sender: Sender, committed: watch::Receiver<Position>) -> Infallible {
     loop {
         let position = *committed.borrow();
@@ -79,19 +82,19 @@ async fn acknowledge(mut sender: Sender, committed: watch::Receiver<Position>) -
 struct Relation {
     writer: Writer,
     copied_at: Position,
-    /// The stream's latest description of the table has the columns that were copied.
+    /// Whether the replication stream's latest description of the table has the same columns as when the table was copied.
     is_as_copied: bool,
 }
 
 struct Follower<'a> {
     source: &'a Source,
     state: &'a mut State,
-    /// By their oids on the source.
+    /// The replicated tables, by their oids on the source.
     relations: BTreeMap<u32, Relation>,
     committed: watch::Sender<Position>,
-    /// All transactions before this position have arrived.
+    /// The WAL position before which all transactions have been received.
     received: Position,
-    /// The position of the source's transaction that is arriving.
+    /// The commit position of the source transaction that is being received, if any.
     transaction: Option<Position>,
     /// When the target's open transaction began.
     open_since: Option<Instant>,
@@ -195,7 +198,8 @@ impl Follower<'_> {
         Ok(())
     }
 
-    /// Without changes it stores the position alone, so that the source can discard the WAL of other tables and databases.
+    /// Commits the received changes and their WAL position on the target. Without changes it stores only the position, so that the source
+    /// can discard the WAL of other tables and databases.
     async fn commit(&mut self) -> Result<()> {
         match self.open_since.take() {
             Some(_) => self.flush().await?,

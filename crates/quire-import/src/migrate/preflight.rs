@@ -1,4 +1,4 @@
-//! What the source's settings and catalog say against a migration, and the report of all findings.
+//! Checks the source's settings and catalog for problems with a migration, and reports all findings.
 
 use anyhow::Result;
 use quire_kit::say;
@@ -8,7 +8,7 @@ use super::replication::Replication;
 use super::session::Session;
 use super::source::Source;
 
-/// Conditions on the source, each with the message for when it holds.
+/// A list of SQL conditions to evaluate on the source, each with the message to report if it is true.
 type Checks = [(&'static str, &'static str)];
 
 const OBSTACLES: &Checks = &[
@@ -44,9 +44,9 @@ const NOTES: &Checks = &[
 ];
 
 pub(super) struct Findings {
-    /// No option goes past these.
+    /// Problems that block the migration regardless of options.
     pub(super) obstacles: Vec<String>,
-    /// `--skip-unsupported` goes on without these.
+    /// Objects that Quire does not support. `--skip-unsupported` continues without them.
     pub(super) unsupported: Vec<String>,
     pub(super) notes: Vec<String>,
 }
@@ -58,7 +58,8 @@ impl Findings {
         Ok(Findings { obstacles, unsupported: failing(source, UNSUPPORTED).await?, notes: failing(source, NOTES).await? })
     }
 
-    /// Notes that text without a collation of its own would get another order.
+    /// Adds a note if the source and target databases have different locales, so that text without an explicit collation would sort
+    /// differently.
     pub(super) async fn add_locale(&mut self, source: &Source, target: &Session) -> Result<()> {
         const OPTIONS: &str = "SELECT CASE WHEN j ->> 'datlocprovider' = 'i'
                 THEN format('LOCALE_PROVIDER icu ICU_LOCALE %L', coalesce(j ->> 'daticulocale', j ->> 'datlocale'))

@@ -16,7 +16,7 @@ use super::session::Session;
 use super::source::{Source, publication_of};
 use super::state::{Progress, State};
 
-/// Carries out `--exclude` and `--recopy`.
+/// Applies `--exclude` and `--recopy` to the migration's stored state.
 pub(super) async fn choose(state: &mut State, tables: &Tables, args: &MigrateArgs) -> Result<()> {
     let mut choices = vec![];
     for (labels, progress) in [(&args.exclude, Progress::Excluded), (&args.recopy, Progress::Pending)] {
@@ -32,7 +32,7 @@ pub(super) async fn choose(state: &mut State, tables: &Tables, args: &MigrateArg
     Ok(())
 }
 
-/// The first table that the source has created, changed or dropped.
+/// Returns the label of the first non-excluded table that the source has created, altered or dropped since the state was stored.
 pub(super) fn changed<'a>(state: &'a State, tables: &'a Tables) -> Option<&'a String> {
     tables.keys().chain(state.tables.keys()).find(|label| match state.tables.get(*label) {
         Some((_, Progress::Excluded)) => false,
@@ -105,7 +105,8 @@ async fn differences(target: &Session, table: &Table, known: Option<&Table>) -> 
     Ok(column_differences(&table.columns, known.map_or(&[], |known| &known.columns), types))
 }
 
-/// Quire shows a few types under other names, so only the types that have changed are compared.
+/// Describes the differences between a table's columns on the source and on the target. Compares types only for columns that have changed
+/// since `known`, because Quire shows a few types under other names.
 fn column_differences(columns: &[Column], known: &[Column], mut target_types: BTreeMap<&str, &str>) -> Vec<String> {
     let mut differences = vec![];
     for column @ Column { name, type_name, .. } in columns {
@@ -119,7 +120,7 @@ fn column_differences(columns: &[Column], known: &[Column], mut target_types: BT
     differences
 }
 
-/// Creates the slot, or makes sure that it still has every change that the target lacks.
+/// Creates the replication slot, or checks that the existing slot still has every change that the target lacks.
 pub(super) async fn slot(source: &Source, state: &mut State) -> Result<()> {
     let slot = &state.slot;
     let Some(applied) = state.position else {

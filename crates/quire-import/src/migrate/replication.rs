@@ -21,13 +21,13 @@ use tokio_postgres::tls::{MakeTlsConnect, TlsConnect};
 use super::session::{Retry, SETTINGS};
 use crate::connect::{Server, ServerError};
 
-/// The buffer grows with the bytes that arrive, not with the length that a message claims.
+/// The space reserved for one read from the socket. The buffer grows with the bytes that arrive, not with the length that a message claims.
 const READ_BYTES: usize = 64 << 10;
 /// The tag of CopyBothResponse, which postgres-protocol does not know.
 const COPY_BOTH: u8 = b'W';
-/// XLogData begins with its tag, two positions and a time.
+/// The size of an XLogData message's header: its tag, two WAL positions and a time.
 const XLOG_HEADER_BYTES: usize = 25;
-/// From 1970 to 2000, where the protocol's clock begins.
+/// The time from the Unix epoch to the year 2000, where the protocol's clock begins.
 const POSTGRES_EPOCH: Duration = Duration::from_secs(946_684_800);
 
 /// A position in the source's WAL. A transaction is before a position if its commit record begins before it.
@@ -111,7 +111,7 @@ impl Replication {
         scram.finish(body.data()).map_err(malformed)
     }
 
-    /// Gives the last row of the answer, with NULL as an empty text. The connection is of no use after an error.
+    /// Runs a command and returns the last row of its result, with NULL as an empty string. The connection is unusable after an error.
     pub(super) async fn command(&mut self, command: &str) -> Result<Vec<String>> {
         self.sender.send(|out| frontend::query(command, out)).await?;
         let mut values = vec![];
@@ -129,7 +129,7 @@ impl Replication {
         }
     }
 
-    /// The source sends the transactions that are not before `from`, whole and in the order of their commits.
+    /// Starts logical replication. The source then sends the transactions at or after `from`, whole and in commit order.
     pub(super) async fn start(mut self, slot: &str, publications: &[String], from: Position) -> Result<(Receiver, Sender)> {
         let names = publications.join(",");
         let command = format!("START_REPLICATION SLOT {slot} LOGICAL {from} (proto_version '1', publication_names '{names}')");
@@ -163,7 +163,7 @@ async fn socket(server: &Server) -> Result<Box<dyn Socket>> {
 
 pub(super) enum Event {
     Message(Box<LogicalReplicationMessage>),
-    /// Between two transactions this means that all transactions before the position have been sent.
+    /// A keepalive message. Between two transactions it means that all transactions before the WAL position have been sent.
     Keepalive(Position),
 }
 
@@ -173,7 +173,7 @@ pub(super) struct Receiver {
 }
 
 impl Receiver {
-    /// A call that is cancelled loses nothing.
+    /// Receives the next event of the replication stream. Cancel-safe.
     pub(super) async fn event(&mut self) -> Result<Event> {
         match self.message().await? {
             Some(Message::CopyData(body)) => event(body.into_bytes()),
@@ -182,7 +182,7 @@ impl Receiver {
         }
     }
 
-    /// `None` is CopyBothResponse.
+    /// Receives the next protocol message, skipping notices and parameter statuses. Returns `None` for CopyBothResponse.
     async fn message(&mut self) -> Result<Option<Message>> {
         loop {
             let header = Header::parse(&self.buffer).map_err(malformed)?;
@@ -224,7 +224,8 @@ fn server_error(body: &ErrorResponseBody) -> Result<ServerError> {
     Ok(ServerError { code, message: field(b'M')?.unwrap_or_default(), detail: field(b'D')?, hint: field(b'H')?, context: field(b'W')? })
 }
 
-/// Keeps only the text: the parsers' errors are I/O errors, which would be retried.
+/// Builds the error for a violation of the replication protocol. Keeps only the cause's text, because the parsers return I/O errors, which
+/// would be retried.
 pub(super) fn malformed(error: impl fmt::Display) -> anyhow::Error {
     anyhow!("the source has broken the replication protocol: {error}")
 }
@@ -232,7 +233,7 @@ pub(super) fn malformed(error: impl fmt::Display) -> anyhow::Error {
 pub(super) struct Sender(WriteHalf<Box<dyn Socket>>);
 
 impl Sender {
-    /// Lets the source discard its WAL before the position, and asks for a keepalive.
+    /// Sends a status update that lets the source discard its WAL before `position`, and requests a keepalive.
     pub(super) async fn acknowledge(&mut self, position: Position) -> Result<()> {
         let micros = clock::wall().saturating_sub(POSTGRES_EPOCH).as_micros().try_into()?;
         let mut status = vec![b'r'];

@@ -18,8 +18,8 @@ use super::source::Source;
 use super::state::{self, Progress};
 use crate::connect::quoted;
 
-/// The roles that the database names, and their members. `pg_shdepend` omits the bootstrap superuser, whose oid is 10.
-/// Of the two lists of groups, the first lacks the memberships that the options of PostgreSQL 16 restrict.
+/// A query for the roles that the database references, and their members. `pg_shdepend` omits the bootstrap superuser, whose oid is 10. Of
+/// the two lists of groups, the first omits the memberships that the options of PostgreSQL 16 restrict.
 const ROLES: &str = "
     WITH RECURSIVE used (oid) AS (
         SELECT 10::oid
@@ -37,7 +37,8 @@ const ROLES: &str = "
         ARRAY(SELECT name FROM memberships WHERE member = r.oid)
     FROM pg_roles r WHERE oid IN (TABLE used) AND rolname !~ '^pg_' ORDER BY 1";
 
-/// With `--check` the transaction is rolled back in any case.
+/// Creates the source's roles and schema on the target in one transaction, and prints the findings. With `--check` the transaction is
+/// always rolled back.
 pub(super) async fn create(source: &Source, target: &Session, args: &MigrateArgs) -> Result<()> {
     let mut findings = Findings::of_server(source).await?;
     findings.add_locale(source, target).await?;
@@ -92,7 +93,7 @@ async fn attempt(target: &Session, sql: &str, findings: &mut Findings) -> Result
     target.run("RELEASE attempt").await
 }
 
-/// A role that the target already has stays as it is.
+/// Creates the roles that the source database uses on the target, without LOGIN. Roles that the target already has are left unchanged.
 async fn create_roles(source: &Source, target: &Session, findings: &mut Findings) -> Result<()> {
     let existing: Vec<String> = target.values("SELECT rolname::text FROM pg_roles", &[]).await?;
     let (mut created, mut grants) = (vec![], vec![]);
@@ -136,7 +137,7 @@ fn definitions<'a>(statements: &[Statement<'a>]) -> Vec<&'a str> {
     statements.iter().filter(|statement| !statement.is_setting() && !statement.is_needless()).map(|statement| statement.sql).collect()
 }
 
-/// The definitions that the source has lost (-) and gained (+) since its schema was `copied`.
+/// Returns summaries of the definitions that the source has lost (-) and gained (+) since its schema was `copied`.
 pub(super) async fn changes(source: &Source, copied: &[String], args: &MigrateArgs) -> Result<Vec<String>> {
     let dump = dump(source, args).await?;
     let now: BTreeSet<&str> = definitions(&script::split(&dump)?).into_iter().collect();

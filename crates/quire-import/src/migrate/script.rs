@@ -4,23 +4,24 @@
 
 use anyhow::{Context, Result, ensure};
 
-/// Enough for the kind of a statement and two long names.
+/// The maximum length of a statement's summary: enough for the kind of statement and two long names.
 const SUMMARY_CHARS_MAX: usize = 120;
 
 pub(super) struct Statement<'a> {
     pub(super) sql: &'a str,
-    /// The keywords outside parentheses.
+    /// The statement's keywords outside parentheses.
     keywords: Vec<&'a str>,
 }
 
 impl Statement<'_> {
-    /// Quire publishes no changes, so it needs no replica identity. The session has already turned its timeouts off.
+    /// Whether a statement from pg_dump can be skipped: it sets a replica identity, which Quire does not need since it publishes no
+    /// changes, or turns off a timeout that the session has already turned off.
     pub(super) fn is_needless(&self) -> bool {
         matches!(self.keywords[..], ["ALTER", "TABLE", "ONLY", "REPLICA", "IDENTITY", ..])
             || self.is_setting() && self.sql.ends_with("_timeout = 0;")
     }
 
-    /// Such a trigger would fire for the rows that the migration writes.
+    /// Whether the statement is ENABLE ALWAYS or ENABLE REPLICA TRIGGER. Such a trigger would fire for the rows that the migration writes.
     pub(super) fn enables_replica_trigger(&self) -> bool {
         matches!(self.keywords[..], ["ALTER", "TABLE", "ENABLE", "ALWAYS" | "REPLICA", "TRIGGER"])
     }
@@ -30,13 +31,13 @@ impl Statement<'_> {
     }
 }
 
-/// The beginning of a statement, on one line.
+/// Returns the beginning of an SQL statement, on one line.
 pub(super) fn summary(sql: &str) -> String {
     let line = sql.split_whitespace().collect::<Vec<_>>().join(" ");
     line.char_indices().nth(SUMMARY_CHARS_MAX).map_or_else(|| line.clone(), |(end, _)| format!("{}…", &line[..end]))
 }
 
-/// Leaves out the comments and psql's commands between statements.
+/// Splits a pg_dump script into statements, omitting the comments and psql commands between them.
 pub(super) fn split(script: &str) -> Result<Vec<Statement<'_>>> {
     let (mut statements, mut keywords) = (vec![], vec![]);
     let (mut at, mut start, mut depth) = (0, None, 0_usize);
@@ -64,7 +65,8 @@ pub(super) fn split(script: &str) -> Result<Vec<Statement<'_>>> {
     Ok(statements)
 }
 
-/// The length of the first token, or `None` for a quote without an end. A doubled quote makes two tokens, which splits alike.
+/// Returns the byte length of a text's first token, or `None` for an unterminated quote. A doubled quote yields two tokens, which does not
+/// affect where statements end.
 fn token_bytes(text: &str) -> Option<usize> {
     let is_word = |c: char| c.is_ascii_alphanumeric() || c == '_' || !c.is_ascii();
     let enclosed = |quote: &str| Some(text[quote.len()..].find(quote)? + 2 * quote.len());

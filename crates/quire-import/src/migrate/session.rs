@@ -1,4 +1,4 @@
-//! SQL sessions that write values alike on both servers, and the errors after which a new session helps.
+//! SQL sessions that format values identically on both servers, and the classification of errors that a retry can fix.
 
 use anyhow::{Context, Result, ensure};
 use quire_kit::clock::TimedOut;
@@ -7,8 +7,8 @@ use tokio_postgres::{Client, Row};
 
 use crate::connect::{Server, ServerError, explained};
 
-/// Values travel and are compared as text, so no setting of a role or database may change that text. With `row_security` off, a policy
-/// causes an error instead of hiding rows. Older servers lack the last two settings.
+/// The statements that set up each session. Values are transferred and compared as text, so no setting of a role or database may change
+/// their format. With `row_security` off, a policy causes an error instead of hiding rows. Older servers lack the last two settings.
 pub(super) const SETTINGS: &str = "
     SET search_path = ''; SET DateStyle = 'ISO, MDY'; SET IntervalStyle = postgres; SET TimeZone = 'UTC'; SET extra_float_digits = 3;
     SET bytea_output = hex; SET lc_monetary = 'C'; SET standard_conforming_strings = on; SET row_security = off;
@@ -31,7 +31,8 @@ impl Session {
         Ok(session)
     }
 
-    /// In this session neither triggers nor foreign keys act: the source has sent their effects as changes of their own.
+    /// Opens a session on the Quire target with triggers and foreign keys disabled, since the source sends their effects as separate
+    /// changes.
     pub(super) async fn open_target(server: &Server) -> Result<Session> {
         let session = Session::open(server).await?;
         ensure!(session.is_quire().await?, "TO_URL must name a Quire database, and {server} is none");
@@ -72,7 +73,7 @@ impl Session {
     }
 }
 
-/// A string constant, for sessions with [`SETTINGS`].
+/// Quotes a text as an SQL string literal, for sessions with [`SETTINGS`].
 pub(super) fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
@@ -81,7 +82,7 @@ pub(super) fn list(items: impl IntoIterator<Item = String>) -> String {
     items.into_iter().collect::<Vec<_>>().join(", ")
 }
 
-/// A reason to begin again from the stored state.
+/// An error after which the migration retries from its stored state.
 #[derive(Debug)]
 pub(super) struct Retry(pub(super) String);
 
@@ -105,7 +106,7 @@ pub(super) fn is_transient(error: &anyhow::Error) -> bool {
     })
 }
 
-/// Gives the server's reason if it has refused a statement for good. Any other failure stays an error.
+/// Returns the server's message if a statement failed permanently, or `None` if it succeeded. Any other failure is returned as an error.
 pub(super) fn refusal(result: Result<()>) -> Result<Option<String>> {
     match result {
         Ok(()) => Ok(None),

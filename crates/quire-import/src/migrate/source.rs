@@ -15,9 +15,9 @@ use super::replication::{Position, Replication, malformed};
 use super::session::{Retry, Session, literal};
 use crate::connect::{Server, ServerError};
 
-/// The catalog has `attgenerated` since this version.
+/// The oldest supported PostgreSQL version: the first whose catalog has `attgenerated`.
 const VERSION_MIN: i32 = 12;
-/// After this time the user is told what the command waits for.
+/// How long an operation on the source may block before a message tells the user what the command is waiting for.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 pub(super) struct Source {
@@ -25,13 +25,13 @@ pub(super) struct Source {
     pub(super) session: Session,
 }
 
-/// A session that sees exactly the transactions before `position`.
+/// A session on the source whose snapshot contains exactly the transactions before the WAL position `position`.
 pub(super) struct Snapshot {
     pub(super) session: Session,
     pub(super) position: Position,
 }
 
-/// The publication of all changes, and that of inserts.
+/// Returns the names of a migration's two publications: for all changes, and for inserts only.
 pub(super) fn publications(slot: &str) -> [String; 2] {
     [slot.to_string(), format!("{slot}_inserts")]
 }
@@ -56,7 +56,7 @@ impl Source {
         Ok(Source { server: server.clone(), session })
     }
 
-    /// Tells this database from all others, whatever its URL.
+    /// Returns a string that uniquely identifies the source database, independent of its URL.
     pub(super) async fn identity(&self) -> Result<String> {
         let query = "SELECT system_identifier || '/' || oid FROM pg_control_system(), pg_database WHERE datname = current_database()";
         self.session.value(query, &[]).await
@@ -71,14 +71,14 @@ impl Source {
         Ok(())
     }
 
-    /// The publication of each table that is in one, by the table's oid.
+    /// Returns, by table oid, which of the migration's publications each published table is in.
     pub(super) async fn published(&self, slot: &str) -> Result<BTreeMap<u32, String>> {
         let query = "SELECT prrelid, pubname FROM pg_publication_rel JOIN pg_publication p ON p.oid = prpubid WHERE pubname = ANY ($1)";
         let rows = self.session.rows(query, &[&&publications(slot)[..]]).await?;
         rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
     }
 
-    /// Moves a table from one publication, or none, to another.
+    /// Removes a table from the publication `from` and adds it to the publication `to`. Either may be `None`.
     pub(super) async fn publish(&self, table: &Table, from: Option<&String>, to: Option<&String>) -> Result<()> {
         let statement =
             |(action, name): (_, Option<_>)| Some(format!("ALTER PUBLICATION {} {action} TABLE ONLY {};", name?, table.sql_name()));
@@ -90,7 +90,7 @@ impl Source {
         Ok(self.replace_slot(slot, "LOGICAL pgoutput NOEXPORT_SNAPSHOT").await?.1)
     }
 
-    /// Only a new slot tells the exact position of a snapshot, so this makes a temporary one.
+    /// Opens a snapshot of the source with its exact WAL position. Creates a temporary slot, because only a new slot reports that position.
     pub(super) async fn snapshot(&self, slot: &str) -> Result<Snapshot> {
         let slot = format!("{slot}_snapshot");
         let (mut exporter, position, name) = self.replace_slot(&slot, "TEMPORARY LOGICAL pgoutput EXPORT_SNAPSHOT").await?;
@@ -100,7 +100,8 @@ impl Source {
         Ok(Snapshot { session, position })
     }
 
-    /// A run that was killed may have left the slot behind. Gives the slot's connection, its position and the name of its snapshot.
+    /// Creates a replication slot, first dropping one of the same name that a killed run may have left. Returns the slot's connection, its
+    /// WAL position and its snapshot's name.
     async fn replace_slot(&self, slot: &str, kind: &str) -> Result<(Replication, Position, String)> {
         self.drop_slot(slot).await?;
         let mut connection = Replication::open(&self.server).await?;
@@ -116,7 +117,7 @@ impl Source {
         }
         let mut connection = Replication::open(&self.server).await?;
         match waiting(connection.command(&format!("DROP_REPLICATION_SLOT {slot} WAIT"))).await {
-            // A temporary or incomplete slot goes with its session.
+            // A temporary or incomplete slot disappears with its session.
             Err(error) if error.downcast_ref::<ServerError>().is_some_and(|sent| sent.code == SqlState::UNDEFINED_OBJECT) => Ok(()),
             result => result.map(drop).with_context(|| format!("cannot drop the slot {slot}")),
         }
@@ -129,7 +130,8 @@ impl Source {
 }
 
 impl Snapshot {
-    /// Locks the table only while it is read, so that the application's DDL on other tables does not wait.
+    /// Runs `read` with the table locked, and then releases the lock, so that the application's DDL waits only for the table being read.
+    /// Fails with a retry if the table was rewritten after the snapshot.
     pub(super) async fn reading<T>(&self, table: &Table, read: impl Future<Output = Result<T>>) -> Result<T> {
         let name = table.sql_name();
         self.session.run(&format!("SAVEPOINT reading; LOCK TABLE ONLY {name} IN ACCESS SHARE MODE")).await?;

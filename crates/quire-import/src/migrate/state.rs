@@ -20,11 +20,11 @@ const SCHEMA: &str = "
     CREATE TABLE quire_migrate.statements (statement text NOT NULL)";
 const DATABASE_OID: &str = "SELECT oid FROM pg_database WHERE datname = current_database()";
 
-/// The advisory lock of the run that works.
+/// The key of the advisory lock that the active run holds.
 const RUN_LOCK: i64 = i64::from_be_bytes(*b"quiremig");
-/// The advisory lock of a run that asks the follower to end.
+/// The key of the advisory lock that a run holds to ask the run that follows changes to exit.
 const TAKE_OVER_LOCK: i64 = RUN_LOCK + 1;
-/// The session of a killed run may need a moment to end.
+/// How long to wait for an advisory lock, since the session of a killed run may need a moment to end.
 const LOCK_WAIT_MAX: Duration = Duration::from_secs(5);
 const LOCK_POLL: Duration = Duration::from_millis(100);
 
@@ -32,7 +32,7 @@ const LOCK_POLL: Duration = Duration::from_millis(100);
 pub(super) enum Phase {
     Copying,
     Following,
-    /// The tables were found equal. Only the cleanup is left, as after `Aborted`.
+    /// The tables have been verified equal. Only the cleanup is left, as after `Aborted`.
     Finished,
     Aborted,
 }
@@ -54,17 +54,18 @@ impl Phase {
 pub(super) enum Progress {
     Excluded,
     Pending,
-    /// The copy contains the transactions before this position, so their changes of the table are skipped.
+    /// The table is copied. The copy contains the transactions before this WAL position, so their changes to the table are skipped.
     Copied(Position),
 }
 
-/// Mirrors what is stored. After an error it may be ahead of that, and must be read again.
+/// An in-memory copy of the migration's state that is stored in the target. After an error it may be ahead of the stored state, and must be
+/// read again.
 pub(super) struct State {
     pub(super) target: Session,
-    /// Needs no quotes in SQL. The names of the publications begin with it.
+    /// The replication slot's name, which needs no quotes in SQL. The names of the publications begin with it.
     pub(super) slot: String,
     pub(super) phase: Phase,
-    /// All transactions before this position are applied. There is none until the slot exists.
+    /// The WAL position before which all transactions have been applied. `None` until the slot exists.
     pub(super) position: Option<Position>,
     pub(super) tables: BTreeMap<String, (Table, Progress)>,
     run: i64,
@@ -73,7 +74,7 @@ pub(super) struct State {
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Claim {
     Follow,
-    /// A run that follows ends in favour of this one.
+    /// Takes over from a run that is following changes, which then exits.
     TakeOver,
 }
 
@@ -102,7 +103,8 @@ pub(super) async fn exists(target: &Session) -> Result<bool> {
     target.has_relation("quire_migrate.state").await
 }
 
-/// Works in the caller's transaction. The slot's name is stored before the slot is created, so that no run leaves an unknown slot behind.
+/// Creates the tables of the migration's state, in the caller's transaction. The slot's name is stored before the slot is created, so that
+/// no run leaves an unknown slot behind.
 pub(super) async fn create(target: &Session, source_identity: &str, statements: &[&str]) -> Result<()> {
     target.run(SCHEMA).await?;
     let slot = format!("quire_migrate_{:016x}", random::u64());
@@ -113,7 +115,7 @@ pub(super) async fn create(target: &Session, source_identity: &str, statements: 
     Ok(())
 }
 
-/// Works in the caller's transaction.
+/// Stores a table's definition and copy progress in the migration's state, in the caller's transaction.
 pub(super) async fn store(target: &Session, table: &Table, progress: Progress) -> Result<()> {
     let copied_at = if let Progress::Copied(position) = progress { Some(position.to_string()) } else { None };
     target.execute("DELETE FROM quire_migrate.tables WHERE name = $1", &[&table.label]).await?;
@@ -123,7 +125,7 @@ pub(super) async fn store(target: &Session, table: &Table, progress: Progress) -
 }
 
 impl State {
-    /// Reads the state. No earlier run can commit after this.
+    /// Reads the migration's state and claims it for this run, so that no earlier run can commit afterwards.
     pub(super) async fn take(target: Session, source_identity: &str) -> Result<State> {
         let run = random::u64().cast_signed();
         let row = target.row("UPDATE quire_migrate.state SET run = $1 RETURNING slot, source, target, phase, lsn", &[&run]).await?;
@@ -150,12 +152,13 @@ impl State {
         Ok(State { target, slot, phase, position, tables, run })
     }
 
-    /// Only the end of one of the source's transactions has to satisfy a deferrable constraint.
+    /// Begins a transaction on the target with constraints deferred, since a deferrable constraint need only hold at the end of a source
+    /// transaction.
     pub(super) async fn begin(&self) -> Result<()> {
         self.target.run("BEGIN; SET CONSTRAINTS ALL DEFERRED").await
     }
 
-    /// Commits the open transaction together with the phase and the position.
+    /// Stores the migration's phase and WAL position, and commits the open transaction. Fails if another run has taken over.
     pub(super) async fn commit(&self) -> Result<()> {
         let update = "UPDATE quire_migrate.state SET phase = $1, lsn = $2 WHERE slot = $3 AND run = $4";
         let position = self.position.map(|position| position.to_string());
@@ -164,7 +167,7 @@ impl State {
         self.target.run("COMMIT").await
     }
 
-    /// Commits the open transaction together with a table's progress.
+    /// Stores a table's copy progress, and commits the open transaction.
     pub(super) async fn commit_table(&mut self, table: &Table, progress: Progress) -> Result<()> {
         store(&self.target, table, progress).await?;
         self.tables.insert(table.label.clone(), (table.clone(), progress));
@@ -193,12 +196,12 @@ impl State {
         self.tables.values().filter(|(_, progress)| is_wanted(*progress)).map(|(table, _)| table.clone()).collect()
     }
 
-    /// The source's schema when the migration began.
+    /// Returns the DDL statements of the source's schema as of the start of the migration.
     pub(super) async fn statements(&self) -> Result<Vec<String>> {
         self.target.values("SELECT statement FROM quire_migrate.statements", &[]).await
     }
 
-    /// Must be called outside a transaction.
+    /// Whether another run is waiting to take over the migration. Must be called outside a transaction.
     pub(super) async fn is_asked_to_hand_over(&self) -> Result<bool> {
         self.target.value("SELECT NOT pg_try_advisory_xact_lock($1::bigint)", &[&TAKE_OVER_LOCK]).await
     }
