@@ -69,7 +69,7 @@ async fn answer(work: Arc<Work>, request: Request<Body>) -> Result<Response<Body
         Err(status) => return Ok(status.into_http()),
     };
     let server = work.worker.clone().into_worker_server().max_decoding_message_size(MESSAGE_BYTES_MAX);
-    let response = work.cancel.within(|| threads::apart("task", server.oneshot(request))).await?;
+    let response = work.cancel.within(|| threads::spawn_on_workers("task", server.oneshot(request))).await?;
     if let Some(task) = task {
         waiting_tasks::keep(&work, task);
     }

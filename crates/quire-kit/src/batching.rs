@@ -9,27 +9,27 @@ use crate::{simulation, task};
 
 /// The sending end of a queue whose worker thread handles items in order, batching those that arrive while it is busy. Cheap to clone.
 #[derive(Debug)]
-pub struct Gathering<T>(To<T>);
+pub struct BatchQueue<T>(Worker<T>);
 
 #[derive(Debug)]
-enum To<T> {
+enum Worker<T> {
     Thread(mpsc::Sender<T>),
     /// The worker is a task, because a simulation has only one thread.
     Task(tasks::UnboundedSender<T>),
 }
 
-impl<T> Clone for Gathering<T> {
+impl<T> Clone for BatchQueue<T> {
     fn clone(&self) -> Self {
-        Gathering(match &self.0 {
-            To::Thread(sender) => To::Thread(sender.clone()),
-            To::Task(sender) => To::Task(sender.clone()),
+        BatchQueue(match &self.0 {
+            Worker::Thread(sender) => Worker::Thread(sender.clone()),
+            Worker::Task(sender) => Worker::Task(sender.clone()),
         })
     }
 }
 
-impl<T: Send + 'static> Gathering<T> {
+impl<T: Send + 'static> BatchQueue<T> {
     /// Starts the worker thread, which ends when all senders are dropped.
-    pub fn start(name: &'static str, mut handle: impl FnMut(Vec<T>) + Send + 'static) -> io::Result<Gathering<T>> {
+    pub fn start(name: &'static str, mut handle: impl FnMut(Vec<T>) + Send + 'static) -> io::Result<BatchQueue<T>> {
         if simulation::is_on() {
             let (sender, mut given) = tasks::unbounded_channel();
             task::spawn(name, async move {
@@ -42,7 +42,7 @@ impl<T: Send + 'static> Gathering<T> {
                     handle(all);
                 }
             });
-            return Ok(Gathering(To::Task(sender)));
+            return Ok(BatchQueue(Worker::Task(sender)));
         }
         let (sender, given) = mpsc::channel();
         std::thread::Builder::new().name(name.into()).spawn(move || {
@@ -52,14 +52,14 @@ impl<T: Send + 'static> Gathering<T> {
                 handle(all);
             }
         })?;
-        Ok(Gathering(To::Thread(sender)))
+        Ok(BatchQueue(Worker::Thread(sender)))
     }
 
     /// Queues an item for the worker thread. Returns false if the thread has ended.
     pub fn give(&self, thing: T) -> bool {
         match &self.0 {
-            To::Thread(sender) => sender.send(thing).is_ok(),
-            To::Task(sender) => sender.send(thing).is_ok(),
+            Worker::Thread(sender) => sender.send(thing).is_ok(),
+            Worker::Task(sender) => sender.send(thing).is_ok(),
         }
     }
 }

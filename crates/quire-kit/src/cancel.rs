@@ -69,10 +69,10 @@ pub fn current() -> Option<Cancel> {
 
 /// A cancellation token for all work of one statement. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub struct Cancel(Arc<Told>);
+pub struct Cancel(Arc<CancelState>);
 
 #[derive(Debug, Default)]
-struct Told {
+struct CancelState {
     told: AtomicBool,
     /// The parent token, whose cancellation also cancels this token.
     around: Option<Cancel>,
@@ -86,7 +86,7 @@ impl Cancel {
 
     /// Creates a child token, which can be cancelled alone and is also cancelled with its parent.
     pub fn child(&self) -> Cancel {
-        Cancel(Arc::new(Told { told: AtomicBool::new(false), around: Some(self.clone()) }))
+        Cancel(Arc::new(CancelState { told: AtomicBool::new(false), around: Some(self.clone()) }))
     }
 
     /// Cancels this token and its children.

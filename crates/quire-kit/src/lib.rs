@@ -17,7 +17,7 @@ pub mod threads;
 mod thread_value;
 
 mod batching;
-pub use batching::Gathering;
+pub use batching::BatchQueue;
 
 mod shutdown;
 pub use shutdown::Shutdown;

@@ -55,7 +55,7 @@ pub fn serving() -> Option<EnterGuard<'static>> {
 }
 
 /// Runs `start` in the context of the worker runtime, so that the tasks it spawns run on worker threads.
-pub fn start_apart<T>(start: impl FnOnce() -> T) -> T {
+pub fn enter_workers<T>(start: impl FnOnce() -> T) -> T {
     let _working = THREADS.get().map(|threads| threads.working.enter());
     start()
 }
@@ -68,7 +68,7 @@ pub fn wait<F: Future>(future: F) -> F::Output {
 /// Spawns a future on the worker threads and returns a handle to await.
 ///
 /// Dropping the handle stops the work at its next await or [`cancel::check`]. A panic of the work resumes in the caller.
-pub fn apart<F>(name: &'static str, future: F) -> Apart<F::Output>
+pub fn spawn_on_workers<F>(name: &'static str, future: F) -> WorkerTask<F::Output>
 where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
@@ -79,17 +79,17 @@ where
         Some(threads) => threads.working.spawn(future),
         None => tokio::spawn(future),
     };
-    Apart { task, cancel }
+    WorkerTask { task, cancel }
 }
 
 /// The handle of a task on the worker threads. Dropping the handle cancels the task.
 #[must_use = "the work ends when this is dropped"]
-pub struct Apart<T> {
+pub struct WorkerTask<T> {
     task: JoinHandle<T>,
     cancel: Cancel,
 }
 
-impl<T> Future for Apart<T> {
+impl<T> Future for WorkerTask<T> {
     type Output = T;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
@@ -104,7 +104,7 @@ impl<T> Future for Apart<T> {
     }
 }
 
-impl<T> Drop for Apart<T> {
+impl<T> Drop for WorkerTask<T> {
     fn drop(&mut self) {
         // A finished task is not cancelled, so work that it started may continue.
         if !self.task.is_finished() {
@@ -115,7 +115,7 @@ impl<T> Drop for Apart<T> {
 }
 
 /// Drives a stream on the worker threads. Starts at the first poll, and then produces one item ahead of the consumer.
-pub fn stream_apart<S>(name: &'static str, stream: S) -> impl Stream<Item = S::Item> + Send + use<S>
+pub fn stream_on_workers<S>(name: &'static str, stream: S) -> impl Stream<Item = S::Item> + Send + use<S>
 where
     S: Stream + Send + 'static,
     S::Item: Send + 'static,
@@ -128,7 +128,7 @@ where
             (Some(running), _) => running,
             (none, Some(stream)) => {
                 let (sender, items) = mpsc::channel(1);
-                let begin = || apart(name, give(stream, sender));
+                let begin = || spawn_on_workers(name, give(stream, sender));
                 let work = match &around {
                     Some(around) => around.within(begin),
                     None => begin(),

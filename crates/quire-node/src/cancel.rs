@@ -237,7 +237,7 @@ impl Lifetime {
     ) -> BoxStream<'static, Result<T, SqlError>> {
         let items = match is_at_hand {
             true => items,
-            false => self.stop.0.cancel.within(|| threads::stream_apart("result", items)).boxed(),
+            false => self.stop.0.cancel.within(|| threads::stream_on_workers("result", items)).boxed(),
         };
         let stop = self.stop.clone();
         let mut stopped = async move { stop.stopped().await }.boxed();

@@ -37,6 +37,6 @@ impl Place {
         {
             return done;
         }
-        threads::apart("statement", work).await
+        threads::spawn_on_workers("statement", work).await
     }
 }

@@ -14,7 +14,7 @@ use datafusion_physical_expr::PhysicalExpr;
 use datafusion_physical_expr::expressions::Column;
 use datafusion_physical_expr::utils::reassign_expr_columns;
 use quire_segment::{Member, pack, unpack};
-use quire_types::json::{Kind, Told, quoted};
+use quire_types::json::{Kind, OperatorCoverage, quoted};
 use quire_types::{ColumnId, Datum, PageMeta, SqlType};
 
 use crate::{ScanError, TakenMember};
@@ -28,7 +28,7 @@ pub(crate) struct OfMember {
     /// The id of the document column.
     pub(crate) of: ColumnId,
     pub(crate) path: Vec<String>,
-    pub(crate) needs: Told,
+    pub(crate) needs: OperatorCoverage,
     is_cast: bool,
     pub(crate) ascends: bool,
     /// The part's expression, over a `schema` that has only the member's values.
@@ -59,11 +59,11 @@ impl OfMember {
             let there = page.nulls().map_or_else(|| BooleanBuffer::new_set(page.len()), |nulls| nulls.inner().clone());
             return Ok(Some(Arc::new(BooleanArray::new(there, None))));
         }
-        if member.kind == Kind::String && self.needs == Told::Texts && self.expr.is::<Column>() {
+        if member.kind == Kind::String && self.needs == OperatorCoverage::Texts && self.expr.is::<Column>() {
             return Ok(Some(page.clone()));
         }
         if self.is_cast
-            && self.needs == Told::Texts
+            && self.needs == OperatorCoverage::Texts
             && let SqlType::Numeric { scale, .. } = member.ty
             && let Some(numbers) = numbers(&unpack(page, &member.ty.arrow())?, scale, field.data_type())?
         {
@@ -96,7 +96,9 @@ impl OfMember {
             match member.ty {
                 SqlType::Bool => text.push_str(if members.as_boolean().value(row) { "true" } else { "false" }),
                 SqlType::Numeric { scale, .. } => write_number(members.as_primitive::<Decimal128Type>().value(row), scale, &mut text),
-                _ if member.kind == Kind::String && self.needs != Told::Texts => text = quoted(members.as_string_view().value(row)),
+                _ if member.kind == Kind::String && self.needs != OperatorCoverage::Texts => {
+                    text = quoted(members.as_string_view().value(row))
+                }
                 _ => text.push_str(members.as_string_view().value(row)),
             }
             given.append_value(&text);

@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use datafusion_common::DataFusionError;
 use datafusion_physical_expr::PhysicalExpr;
 use quire_segment::Member;
-use quire_types::json::Told;
+use quire_types::json::OperatorCoverage;
 use quire_types::{ColumnDef, ColumnId, PageError, PageId, RowFilter, SegmentMeta, TableDef};
 
 use crate::{ScanCounters, Sought};
@@ -132,7 +132,7 @@ pub struct TakenMember {
     /// The keys that lead from the document's root to the member.
     pub path: Vec<String>,
     /// How completely a segment's member column must represent the member for the expression to use it.
-    pub needs: Told,
+    pub needs: OperatorCoverage,
     /// The subexpression that extracts the member, as text or as `jsonb`. Nothing else in the expression reads the document.
     pub given_by: Arc<dyn PhysicalExpr>,
     /// Whether the expression is just a cast of the extracted member to another type.

@@ -1,6 +1,6 @@
 //! The file metadata that describes a segment's shredded JSON columns.
 
-use quire_types::json::{self, Kind, Told, items, kind, plain, quoted};
+use quire_types::json::{self, Kind, OperatorCoverage, items, kind, plain, quoted};
 use quire_types::{ColumnId, SqlType};
 
 use crate::SegmentError;
@@ -24,11 +24,12 @@ pub struct Member {
     /// The shredded column's SQL type. Numbers with differing scales are stored as `text`, and their bounds are then numbers as text.
     pub ty: SqlType,
     /// For each row group, which JSON operators the shredded column can answer.
-    pub told: Vec<Told>,
+    pub told: Vec<OperatorCoverage>,
 }
 
 const KINDS: [Kind; 3] = [Kind::String, Kind::Number, Kind::Bool];
-const TOLD: [(char, Told); 4] = [('-', Told::Nothing), ('t', Told::Texts), ('v', Told::Values), ('k', Told::Keys)];
+const TOLD: [(char, OperatorCoverage); 4] =
+    [('-', OperatorCoverage::Nothing), ('t', OperatorCoverage::Texts), ('v', OperatorCoverage::Values), ('k', OperatorCoverage::Keys)];
 
 /// Serializes the descriptions of shredded columns as a JSON array, for the file's metadata.
 pub(crate) fn written(members: &[Member]) -> String {
@@ -70,7 +71,7 @@ mod tests {
 
     #[test]
     fn what_is_written_is_read() {
-        let member = |path: &[&str], kind, ty, told: &[Told]| Member {
+        let member = |path: &[&str], kind, ty, told: &[OperatorCoverage]| Member {
             column: ColumnId(FIRST_MEMBER),
             of: ColumnId(3),
             path: path.iter().map(|key| key.to_string()).collect(),
@@ -79,9 +80,14 @@ mod tests {
             told: told.to_vec(),
         };
         let members = vec![
-            member(&["a", "b \"c\""], Kind::String, SqlType::Text, &[Told::Nothing, Told::Texts, Told::Values, Told::Keys]),
+            member(
+                &["a", "b \"c\""],
+                Kind::String,
+                SqlType::Text,
+                &[OperatorCoverage::Nothing, OperatorCoverage::Texts, OperatorCoverage::Values, OperatorCoverage::Keys],
+            ),
             member(&["é"], Kind::Number, SqlType::Numeric { precision: 18, scale: 2 }, &[]),
-            member(&["ok"], Kind::Bool, SqlType::Bool, &[Told::Keys]),
+            member(&["ok"], Kind::Bool, SqlType::Bool, &[OperatorCoverage::Keys]),
         ];
         assert_eq!(read(&written(&members)).unwrap(), members);
         assert_eq!(read("[]").unwrap(), []);

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayBuilder, ArrayRef, BooleanBuilder, Decimal128Builder, StringViewArray, StringViewBuilder, new_null_array};
-use quire_types::json::{Kind, Told, kind, members, plain};
+use quire_types::json::{Kind, OperatorCoverage, kind, members, plain};
 use quire_types::{Datum, SqlType};
 
 use crate::bounds::bounds;
@@ -52,7 +52,7 @@ pub(crate) struct Shredder {
 pub(crate) struct ShreddedValues {
     pub(crate) values: ArrayRef,
     pub(crate) bounds: (Option<Datum>, Option<Datum>),
-    pub(crate) told: Told,
+    pub(crate) told: OperatorCoverage,
 }
 
 impl Shredder {
@@ -95,7 +95,7 @@ impl Shredder {
     /// Extracts the values of each shredded path from a row group's documents.
     pub(crate) fn take(&self, documents: &StringViewArray) -> Vec<ShreddedValues> {
         let are_objects = documents.null_count() == 0 && documents.iter().flatten().all(|document| kind(document) == Kind::Object);
-        let told = if are_objects { Told::Keys } else { Told::Values };
+        let told = if are_objects { OperatorCoverage::Keys } else { OperatorCoverage::Values };
         let mut columns: Vec<Column> = self.wanted.iter().map(|wanted| Column::new(wanted, told, documents.len())).collect();
         for (row, document) in documents.iter().enumerate() {
             let Some(document) = document else { continue };
@@ -270,7 +270,7 @@ impl Keys {
 struct Column {
     kind: Kind,
     ty: SqlType,
-    told: Told,
+    told: OperatorCoverage,
     values: Values,
 }
 
@@ -282,7 +282,7 @@ enum Values {
 }
 
 impl Column {
-    fn new(wanted: &ShreddedPath, told: Told, rows: usize) -> Column {
+    fn new(wanted: &ShreddedPath, told: OperatorCoverage, rows: usize) -> Column {
         let values = match (wanted.kind, wanted.ty) {
             (Kind::Number, SqlType::Text) => Values::Figures(StringViewBuilder::with_capacity(rows), Range::default()),
             (_, SqlType::Text) => Values::Texts(StringViewBuilder::with_capacity(rows)),
@@ -295,9 +295,9 @@ impl Column {
     fn add(&mut self, row: usize, value: &str) {
         let kind = kind(value);
         if kind == Kind::Null {
-            self.told = self.told.min(Told::Texts);
-        } else if kind != self.kind || self.told == Told::Nothing || !self.take(row, value) {
-            self.told = Told::Nothing;
+            self.told = self.told.min(OperatorCoverage::Texts);
+        } else if kind != self.kind || self.told == OperatorCoverage::Nothing || !self.take(row, value) {
+            self.told = OperatorCoverage::Nothing;
         }
     }
 
@@ -332,7 +332,7 @@ impl Column {
     }
 
     fn finish(mut self, rows: usize) -> ShreddedValues {
-        if self.told == Told::Nothing {
+        if self.told == OperatorCoverage::Nothing {
             return ShreddedValues { values: new_null_array(&self.ty.arrow(), rows), bounds: (None, None), told: self.told };
         }
         self.fill(rows);

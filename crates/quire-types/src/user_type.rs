@@ -167,7 +167,7 @@ impl TypeDef {
 
     /// Returns the type's internal name for syntax trees and stored SQL, which survives renames. The name contains the id and, for a
     /// domain, the base type.
-    pub fn lasting_name(&self) -> String {
+    pub fn stable_name(&self) -> String {
         match &self.kind {
             TypeKind::Enum(_) | TypeKind::Composite(_) | TypeKind::Range(_) | TypeKind::Multirange(_) => self.sql_type().name(),
             TypeKind::Domain(domain) => format!("{DOMAIN}{}:{}", self.id, domain.ty.name()),
@@ -252,7 +252,7 @@ fn with_names(text: &str, kind: &str, name: impl Fn(TypeId) -> Option<String>) -
     found.then_some(out)
 }
 
-/// Parses a domain's internal name, from [`TypeDef::lasting_name`], into its id and base type.
+/// Parses a domain's internal name, from [`TypeDef::stable_name`], into its id and base type.
 pub fn domain_named(name: &str) -> Option<(TypeId, SqlType)> {
     let (id, ty) = name.strip_prefix(DOMAIN)?.split_once(':')?;
     Some((TypeId(id.parse().ok()?), SqlType::parse_name(ty)?))

@@ -268,7 +268,7 @@ impl<'a> Printer<'a> {
         match (ty.definition(self.catalog), ty.element(self.catalog), ty.sql_type(self.catalog)) {
             _ if ty.extension().is_some() => ty.name(self.catalog),
             _ if ty.is_builtin() => ty.full_name(self.catalog, &[]),
-            (Some(def), ..) => self.name(&def.lasting_name()),
+            (Some(def), ..) => self.name(&def.stable_name()),
             (_, Some(element), _) => self.type_name(element) + "[]",
             (_, _, held) => self.name(&held.unwrap_or(SqlType::Text).name()),
         }

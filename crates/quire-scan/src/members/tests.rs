@@ -9,14 +9,14 @@ use datafusion_common::ScalarValue;
 use datafusion_physical_expr::PhysicalExpr;
 use datafusion_physical_expr::expressions::{cast, col};
 use quire_segment::{Member, pack, unpack};
-use quire_types::json::{Kind, Told};
+use quire_types::json::{Kind, OperatorCoverage};
 use quire_types::{ColumnId, Datum, PageMeta, SqlType};
 
 use super::{OfMember, numbers, write_number};
 use crate::TakenMember;
 
 fn member(kind: Kind, ty: SqlType) -> Member {
-    Member { column: ColumnId(9), of: ColumnId(1), path: vec!["a".into()], kind, ty, told: vec![Told::Keys] }
+    Member { column: ColumnId(9), of: ColumnId(1), path: vec!["a".into()], kind, ty, told: vec![OperatorCoverage::Keys] }
 }
 
 /// A part that is a cast of the member's text. A column stands for what takes the text out.
@@ -27,7 +27,8 @@ fn part(ty: &DataType) -> (OfMember, Field) {
         DataType::Utf8View => given_by.clone(),
         ty => cast(given_by.clone(), &schema, ty.clone()).unwrap(),
     };
-    let taken = TakenMember { path: vec!["a".into()], needs: Told::Texts, given_by, is_cast: *ty != DataType::Utf8View, ascends: true };
+    let taken =
+        TakenMember { path: vec!["a".into()], needs: OperatorCoverage::Texts, given_by, is_cast: *ty != DataType::Utf8View, ascends: true };
     (OfMember::new(&expr, ColumnId(1), taken, &schema).unwrap(), Field::new("part", ty.clone(), true))
 }
 

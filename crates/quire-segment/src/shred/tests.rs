@@ -4,7 +4,7 @@
 use arrow::array::{Array, AsArray, StringViewArray};
 use arrow::datatypes::Decimal128Type;
 use proptest::prelude::*;
-use quire_types::json::{Kind, Told, kind, members, plain};
+use quire_types::json::{Kind, OperatorCoverage, kind, members, plain};
 use quire_types::{Datum, SqlType};
 
 use super::{ShreddedPath, ShreddedValues, Shredder};
@@ -62,7 +62,7 @@ fn a_row_group_tells_what_it_knows() {
     let take = |documents: &[Option<&str>]| {
         let taken = shredder.take(&documents.iter().copied().collect());
         let all = taken.iter().map(|taken| (taken.told, taken.bounds.clone(), (0..documents.len()).map(|row| text(taken, row)).collect()));
-        all.collect::<Vec<(Told, _, Vec<Option<String>>)>>()
+        all.collect::<Vec<(OperatorCoverage, _, Vec<Option<String>>)>>()
     };
     let bounds = |least: &str, most: &str| (Some(Datum::Text(least.into())), Some(Datum::Text(most.into())));
     let whole = |least, most| (Some(Datum::Decimal(least)), Some(Datum::Decimal(most)));
@@ -70,9 +70,9 @@ fn a_row_group_tells_what_it_knows() {
     assert_eq!(
         take(&[Some(r#"{"a": -7, "b": 10.50, "c": "\"é\n"}"#), Some(r#"{"a": 12, "b": 9}"#)]),
         [
-            (Told::Keys, whole(-7, 12), some(&["-7", "12"])),
-            (Told::Keys, bounds("9", "10.50"), some(&["10.50", "9"])),
-            (Told::Keys, bounds("\"é\n", "\"é\n"), some(&["\"é\n", ""])),
+            (OperatorCoverage::Keys, whole(-7, 12), some(&["-7", "12"])),
+            (OperatorCoverage::Keys, bounds("9", "10.50"), some(&["10.50", "9"])),
+            (OperatorCoverage::Keys, bounds("\"é\n", "\"é\n"), some(&["\"é\n", ""])),
         ]
     );
     // Null is not told apart from nothing, one that is no object says nothing of its keys, and another kind of value spoils the column.
@@ -81,13 +81,13 @@ fn a_row_group_tells_what_it_knows() {
             .iter()
             .map(|(told, ..)| *told)
             .collect::<Vec<_>>(),
-        [Told::Nothing, Told::Values, Told::Nothing]
+        [OperatorCoverage::Nothing, OperatorCoverage::Values, OperatorCoverage::Nothing]
     );
-    assert_eq!(take(&[None, Some(r#"{"a": null}"#)])[0], (Told::Texts, (None, None), some(&["", ""])));
+    assert_eq!(take(&[None, Some(r#"{"a": null}"#)])[0], (OperatorCoverage::Texts, (None, None), some(&["", ""])));
     // Digits that are more than there is room for.
     let long = "123456789012345678901234567890";
     let taken = take(&[Some(&format!(r#"{{"a": {long}, "b": {long}}}"#)), Some(r#"{"b": 0.1}"#)]);
-    assert_eq!((taken[0].0, &taken[1]), (Told::Nothing, &(Told::Keys, (None, None), some(&[long, "0.1"]))));
+    assert_eq!((taken[0].0, &taken[1]), (OperatorCoverage::Nothing, &(OperatorCoverage::Keys, (None, None), some(&[long, "0.1"]))));
 }
 
 /// Evaluates `->>` in the simplest way, as a reference.
@@ -135,7 +135,7 @@ proptest! {
             let shredder = Shredder::taking(wanted.collect());
             let taken = shredder.take(&documents.iter().map(Option::as_deref).collect());
             for (wanted, taken) in shredder.wanted.iter().zip(&taken) {
-                for (row, document) in documents.iter().enumerate().filter(|_| taken.told != Told::Nothing) {
+                for (row, document) in documents.iter().enumerate().filter(|_| taken.told != OperatorCoverage::Nothing) {
                     prop_assert_eq!(text(taken, row), document.as_deref().and_then(|document| member(document, &wanted.path)));
                 }
             }

@@ -120,14 +120,14 @@ impl Lowering<'_> {
         }
         for def in self.catalog.types.domains(TypeId(ty.oid)) {
             let Some(domain) = def.domain() else { continue };
-            rules.extend(domain.not_null.then(|| Rule::NotNull { domain: def.lasting_name() }));
+            rules.extend(domain.not_null.then(|| Rule::NotNull { domain: def.stable_name() }));
             for (name, sql) in &domain.checks {
                 let bound = domain_check(self.cell, base, sql)?;
                 let condition =
                     Nested::enter().and_then(|_nested| compile_for_reuse(self.state, self.cell, &bound.exprs[0], &bound.columns))?;
                 let schema = Arc::new(Schema::new(vec![domain.ty.field(&bound.columns[0].name, true)]));
                 let is_volatile = bound.exprs[0].calls_user_function() && bound.exprs[0].is_volatile();
-                rules.push(Rule::Check { domain: def.lasting_name(), name: name.clone(), condition, schema, is_volatile });
+                rules.push(Rule::Check { domain: def.stable_name(), name: name.clone(), condition, schema, is_volatile });
             }
         }
         Ok(DomainChecks(rules))

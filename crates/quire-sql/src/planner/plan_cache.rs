@@ -330,7 +330,7 @@ impl StatementContext {
         // What the planner was told: a function may be changing a setting just now.
         let settings = self.applied.clone().filter(|settings| settings.keeps_plans);
         let (plans, context, cell) = (self.engine.plans.clone(), self.context.clone(), self.cell.clone());
-        threads::apart("plan", async move { Box::pin(plans.planned(settings, &context, &cell, statement)).await }).await
+        threads::spawn_on_workers("plan", async move { Box::pin(plans.planned(settings, &context, &cell, statement)).await }).await
     }
 }
 

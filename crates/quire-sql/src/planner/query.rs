@@ -11,7 +11,7 @@ use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream};
 use datafusion::prelude::SessionContext;
 use futures::{FutureExt, StreamExt};
 use quire_binder::tree;
-use quire_kit::threads::{self, Apart};
+use quire_kit::threads::{self, WorkerTask};
 use quire_table::execution::cancellable_rules::unless_cancelled;
 use quire_table::execution::errors::datafusion_error;
 use quire_types::SqlType;
@@ -53,17 +53,17 @@ pub(crate) fn handle_columns(plan: &LogicalPlan) -> usize {
 }
 
 /// Plans a bound query on a worker thread, so that a client that leaves need not wait for it.
-pub(crate) fn plan(context: &SessionContext, cell: &Arc<ScopeCell>, query: tree::Query) -> Apart<Result<Query, SqlError>> {
+pub(crate) fn plan(context: &SessionContext, cell: &Arc<ScopeCell>, query: tree::Query) -> WorkerTask<Result<Query, SqlError>> {
     plan_apart(context.clone(), cell.clone(), query, false)
 }
 
 /// Plans a cursor's query. The handles of the rows that it locks are its last columns.
-pub(crate) fn plan_cursor(context: &SessionContext, cell: &Arc<ScopeCell>, query: tree::Query) -> Apart<Result<Query, SqlError>> {
+pub(crate) fn plan_cursor(context: &SessionContext, cell: &Arc<ScopeCell>, query: tree::Query) -> WorkerTask<Result<Query, SqlError>> {
     plan_apart(context.clone(), cell.clone(), query, true)
 }
 
-fn plan_apart(context: SessionContext, cell: Arc<ScopeCell>, query: tree::Query, is_cursor: bool) -> Apart<Result<Query, SqlError>> {
-    threads::apart("plan", async move { lower(&context.state(), &context.state_weak_ref(), &cell, query, is_cursor).await })
+fn plan_apart(context: SessionContext, cell: Arc<ScopeCell>, query: tree::Query, is_cursor: bool) -> WorkerTask<Result<Query, SqlError>> {
+    threads::spawn_on_workers("plan", async move { lower(&context.state(), &context.state_weak_ref(), &cell, query, is_cursor).await })
 }
 
 async fn lower(
@@ -124,14 +124,17 @@ pub(crate) async fn start_result(
 }
 
 /// Optimizes a plan: see [`physical_plan`].
-pub(super) fn physical(context: &SessionContext, query: &Query) -> Apart<Result<(Arc<dyn ExecutionPlan>, Option<LogicalPlan>), SqlError>> {
+pub(super) fn physical(
+    context: &SessionContext,
+    query: &Query,
+) -> WorkerTask<Result<(Arc<dyn ExecutionPlan>, Option<LogicalPlan>), SqlError>> {
     let (state, session, plan) = (context.state(), context.state_weak_ref(), query.plan.clone());
-    threads::apart("plan", async move { Box::pin(physical_plan(&state, &plan, &session)).await.map_err(datafusion_error) })
+    threads::spawn_on_workers("plan", async move { Box::pin(physical_plan(&state, &plan, &session)).await.map_err(datafusion_error) })
 }
 
 /// The same rows, made where a session need not wait for the next ones to stop.
 pub(crate) fn apart(stream: SendableRecordBatchStream) -> SendableRecordBatchStream {
-    Box::pin(RecordBatchStreamAdapter::new(stream.schema(), threads::stream_apart("query", stream)))
+    Box::pin(RecordBatchStreamAdapter::new(stream.schema(), threads::stream_on_workers("query", stream)))
 }
 
 /// A query with all that was made of it.
@@ -143,9 +146,13 @@ pub(crate) struct Planned {
 }
 
 /// Plans a bound query down to its operators.
-pub(crate) fn plan_and_optimize(context: &SessionContext, cell: &Arc<ScopeCell>, query: tree::Query) -> Apart<Result<Planned, SqlError>> {
+pub(crate) fn plan_and_optimize(
+    context: &SessionContext,
+    cell: &Arc<ScopeCell>,
+    query: tree::Query,
+) -> WorkerTask<Result<Planned, SqlError>> {
     let (context, cell) = (context.clone(), cell.clone());
-    threads::apart("plan", async move { planned(&context, &cell, query).await })
+    threads::spawn_on_workers("plan", async move { planned(&context, &cell, query).await })
 }
 
 /// Like [`plan_and_optimize`], for a caller on a worker thread.

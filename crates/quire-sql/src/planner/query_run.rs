@@ -118,7 +118,7 @@ impl Run {
             Some(share) => with_runtime(task, RuntimeEnv { memory_pool: share.clone(), ..RuntimeEnv::clone(&runtime) }),
             None => task.clone(),
         };
-        let rows = threads::start_apart(|| {
+        let rows = threads::enter_workers(|| {
             let rows = union_order::execute(physical.clone(), task)?;
             begin_scans(physical).map(|()| rows)
         })?;

@@ -215,7 +215,7 @@ impl Session {
                         reservation.try_grow(bytes).map_err(datafusion_error).map(|()| reservation)
                     };
                     let parse = async move { parse::split_in(&SourceText::reserved(sql, reserve)?, own.as_ref()) };
-                    let parsed = lifetime.run(async { threads::apart("parse", parse).await }).await;
+                    let parsed = lifetime.run(async { threads::spawn_on_workers("parse", parse).await }).await;
                     parsed.inspect(|_| self.parsed_in = clock::since(began))
                 }
             };

@@ -10,7 +10,7 @@ use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::type_config::alias::{EntryOf, LogIdOf, VoteOf};
 use openraft::{OptionalSend, RaftLogReader};
 use parking_lot::Mutex;
-use quire_kit::{Gathering, clock};
+use quire_kit::{BatchQueue, clock};
 
 use super::Group;
 use super::agreed::SharedLogStatus;
@@ -33,13 +33,13 @@ pub(crate) struct LogStore {
     /// The source of the current level, which decides the encoding.
     agreed: SharedLogStatus,
     /// The queue to the thread that fsyncs the log.
-    flusher: Gathering<IOFlushed<Group>>,
+    flusher: BatchQueue<IOFlushed<Group>>,
 }
 
 impl LogStore {
     pub(crate) fn new(store: Arc<dyn OrderedStore>, agreed: SharedLogStatus) -> Result<LogStore, io::Error> {
         let synced = store.clone();
-        let flusher = Gathering::start("log fsync", move |appends| flush(synced.as_ref(), appends))?;
+        let flusher = BatchQueue::start("log fsync", move |appends| flush(synced.as_ref(), appends))?;
         let mut sizes = EntrySizes::default();
         store.dump(&[Family::Log], &mut |_, key, entry| {
             if let Ok(index) = key.try_into() {

@@ -9,5 +9,5 @@ pub use skip::after_value;
 mod read;
 pub use read::{Kind, items, kind, members, nesting, nth};
 
-mod told;
-pub use told::Told;
+mod coverage;
+pub use coverage::OperatorCoverage;

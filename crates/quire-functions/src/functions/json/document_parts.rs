@@ -11,7 +11,7 @@ use datafusion::logical_expr::{Operator, ScalarUDF};
 use datafusion::physical_expr::expressions::{BinaryExpr, Column, Literal};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use quire_types::SqlType;
-use quire_types::json::Told;
+use quire_types::json::OperatorCoverage;
 use quire_values::{array_items, json};
 
 use super::json_parts::get;
@@ -55,7 +55,7 @@ pub struct MemberOfDocument {
     /// The keys under which all of it is.
     pub path: Vec<String>,
     /// How much must be known of what is there.
-    pub needs: Told,
+    pub needs: OperatorCoverage,
     /// What gives the member itself, as text or as `jsonb`: the whole expression or a part of it, and nothing else in it needs the document.
     pub given_by: Arc<dyn PhysicalExpr>,
     /// Whether the expression is a cast of that and nothing else.
@@ -68,43 +68,43 @@ pub struct MemberOfDocument {
 pub fn member_of_document(expr: &Arc<dyn PhysicalExpr>) -> Option<MemberOfDocument> {
     let mut path = vec![];
     if let Some(needs) = path_to(expr, &mut path) {
-        let ascends = needs == Told::Texts;
+        let ascends = needs == OperatorCoverage::Texts;
         return (!path.is_empty()).then(|| MemberOfDocument { path, needs, given_by: expr.clone(), is_cast: false, ascends });
     }
     let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
     let (document, constants) = call.args().split_first()?;
     if call.fun().name() == HAS_KEY && document.is::<Column>() {
         let path = vec![text_of(constants.first()?)?.to_string()];
-        return Some(MemberOfDocument { path, needs: Told::Keys, given_by: expr.clone(), is_cast: false, ascends: false });
+        return Some(MemberOfDocument { path, needs: OperatorCoverage::Keys, given_by: expr.clone(), is_cast: false, ascends: false });
     }
     let member = member_of_document(document)?;
     let is_itself = Arc::ptr_eq(&member.given_by, document);
     let ascends = match call.fun().name() {
         // Equal numerics may have different digits, which only their canonical form leaves out.
-        CAST => is_itself && member.needs == Told::Texts && call.return_type() != &DataType::LargeBinary,
+        CAST => is_itself && member.needs == OperatorCoverage::Texts && call.return_type() != &DataType::LargeBinary,
         CANONICAL => member.is_cast,
-        JSONB_KEY => is_itself && member.needs != Told::Texts,
+        JSONB_KEY => is_itself && member.needs != OperatorCoverage::Texts,
         _ => false,
     };
     Some(MemberOfDocument { is_cast: is_itself && call.fun().name() == CAST, ascends, ..member })
 }
 
 /// Adds the keys by which an expression goes into a document, if it does nothing else.
-fn path_to(expr: &Arc<dyn PhysicalExpr>, path: &mut Vec<String>) -> Option<Told> {
+fn path_to(expr: &Arc<dyn PhysicalExpr>, path: &mut Vec<String>) -> Option<OperatorCoverage> {
     if expr.is::<Column>() {
-        return Some(Told::Values);
+        return Some(OperatorCoverage::Values);
     }
     let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
     let [document, step] = call.args() else { return None };
     let needs = match call.fun().name() {
-        "quire_json_get" | "quire_json_path" | "quire_jsonb_item" => Told::Values,
-        "quire_json_get_text" | "quire_json_path_text" => Told::Texts,
+        "quire_json_get" | "quire_json_path" | "quire_jsonb_item" => OperatorCoverage::Values,
+        "quire_json_get_text" | "quire_json_path_text" => OperatorCoverage::Texts,
         // Elsewhere a document may be an array.
-        PLAIN_MEMBER => Told::Keys,
+        PLAIN_MEMBER => OperatorCoverage::Keys,
         _ => return None,
     };
     // What is given as text is no document.
-    path_to(document, path).filter(|given| *given == Told::Values)?;
+    path_to(document, path).filter(|given| *given == OperatorCoverage::Values)?;
     match step.downcast_ref::<Literal>()?.value() {
         ScalarValue::List(keys) if keys.len() == 1 => {
             path.extend(keys.value(0).as_string_view_opt()?.iter().map(|key| key.map(String::from)).collect::<Option<Vec<_>>>()?);

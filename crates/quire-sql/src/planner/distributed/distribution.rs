@@ -90,7 +90,7 @@ impl StatementContext {
         }
         let (node, context, logical) = (self.engine.tasks.clone(), self.context.clone(), (query.plan.clone(), origin));
         let cutting = cut(node, context, logical, local.clone(), team, if mode == Distribute::Auto { TABLE_ROWS_MIN } else { 1 });
-        match threads::apart("plan", Box::pin(cutting)).await.map_err(datafusion_error)? {
+        match threads::spawn_on_workers("plan", Box::pin(cutting)).await.map_err(datafusion_error)? {
             Cut::Distributed(plan) => Ok(Ok(plan)),
             Cut::Local(Some(obstacle)) => because(&format!("{obstacle} runs only on the session's node")),
             Cut::Local(None) => because("too few of its rows are in segments"),

@@ -39,7 +39,7 @@ impl StatementContext {
         if rows.run.is_at_hand {
             return Ok(rows);
         }
-        let (mut coming, mut batches) = (Box::pin(threads::stream_apart("query", rows.stream)), vec![]);
+        let (mut coming, mut batches) = (Box::pin(threads::stream_on_workers("query", rows.stream)), vec![]);
         while let Some(batch) = coming.try_next().await? {
             self.engine.held_rows.push(&mut batches, batch)?;
         }

@@ -119,7 +119,7 @@ struct Job {
 impl Job {
     /// Whether there was nothing to do. A panic ends only this job.
     async fn run_apart(self) -> Result<bool, SqlError> {
-        let work = std::panic::AssertUnwindSafe(threads::apart("build a run", self.run().boxed())).catch_unwind();
+        let work = std::panic::AssertUnwindSafe(threads::spawn_on_workers("build a run", self.run().boxed())).catch_unwind();
         let ended = clock::timeout(BUILD_TIMEOUT, work).await.map_err(|_| SqlError::internal("the keys of a segment take too long"))?;
         ended.map_err(|_| SqlError::internal("the computation of the keys has panicked"))?
     }

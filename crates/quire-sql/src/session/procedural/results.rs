@@ -41,7 +41,7 @@ fn converted(batch: &RecordBatch, row: usize, columns: &[Column], catalog: &Arc<
 
 /// The rows of a statement, made where statements run.
 fn stream(rows: Rows) -> BoxStream<'static, Result<RecordBatch, SqlError>> {
-    if rows.run.is_at_hand { rows.stream } else { threads::stream_apart("result", rows.stream).boxed() }
+    if rows.run.is_at_hand { rows.stream } else { threads::stream_on_workers("result", rows.stream).boxed() }
 }
 
 pub(super) fn outcome_of_values(result: &ValueResult, columns: Columns, rows_max: usize) -> Outcome {
@@ -143,7 +143,7 @@ impl RowSource for Stepped {
 
     fn next(&mut self) -> BoxFuture<'_, Result<Vec<Vec<Value>>, Error>> {
         let next = wanted_rows(self.rows.clone(), Wanted::Forward(1), self.columns.len());
-        let batches = threads::stream_apart("result", next).boxed();
+        let batches = threads::stream_on_workers("result", next).boxed();
         let mut one = Streamed { columns: self.columns.clone(), batches, catalog: self.catalog.clone() };
         async move { one.next().await }.boxed()
     }
