@@ -31,18 +31,18 @@ pub(crate) struct Procedure {
     /// The OUT and INOUT arguments, if there are any.
     pub(crate) columns: Option<Arc<Vec<OutputColumn>>>,
     result: FieldRef,
-    /// For each of the columns: the parameter that the CALL has in its place, if it has one.
+    /// The index of the parameter that the CALL passes for each output argument, if it passes a parameter there.
     pub(crate) targets: Vec<Option<usize>>,
 }
 
-/// What stands behind CALL.
+/// Returns the procedure call of a CALL statement, or `None` for any other statement.
 pub(crate) fn call_in(parsed: &Parsed) -> Option<&ast::Expr> {
     let Command::Pg(statement) = &parsed.command else { return None };
     if let PgStatement::Routine(RoutineStatement::Call { call }) = statement.as_ref() { Some(call) } else { None }
 }
 
 impl Procedure {
-    /// The procedure that a CALL means, and the query that computes the arguments.
+    /// Resolves the procedure of a CALL, and builds the query that computes its arguments.
     pub(crate) fn bind(binder: &mut Binder<'_>, call: &ast::Expr, catalog: &Catalog) -> Result<(Procedure, Statement), SqlError> {
         let ast::Expr::Function(call) = call else { return Err(SqlError::syntax("CALL needs a procedure with its arguments")) };
         let call = binder.procedure_call(call)?;
@@ -65,7 +65,8 @@ impl Procedure {
         Ok((Procedure { function, columns, result, targets }, select_values(binder, given)))
     }
 
-    /// A procedure that runs as its owner, or with settings of its own, may not end transactions.
+    /// Whether the procedure may COMMIT or ROLLBACK. It must be written in PL/pgSQL, and have neither SECURITY DEFINER nor its own
+    /// settings.
     pub(crate) fn may_end_transaction(&self) -> bool {
         self.function.language == "plpgsql" && !self.function.security_definer && self.function.settings.is_empty()
     }
@@ -91,7 +92,7 @@ pub(crate) async fn call_procedure(
     called(cx, procedure, &given)
 }
 
-/// A CALL with the values of its arguments.
+/// Binds a CALL and evaluates its arguments.
 pub(crate) async fn evaluated_call(
     cx: &mut StatementContext,
     call: &ast::Expr,
@@ -104,7 +105,7 @@ pub(crate) async fn evaluated_call(
     Ok((FunctionCall { function: procedure.function.clone(), arguments, gives: procedure.result.clone(), rows: 1 }, procedure))
 }
 
-/// What the client is told of a CALL.
+/// Builds the response to a CALL: the command tag, or one row with the output arguments.
 pub(crate) fn called(cx: &StatementContext, procedure: Procedure, given: &ArrayRef) -> Result<Response, SqlError> {
     let Some(columns) = procedure.columns else { return Ok(Response::Complete("CALL".into())) };
     let row = given.as_struct_opt().filter(|_| given.is_valid(0)).ok_or_else(|| SqlError::internal("procedure returned null record"))?;

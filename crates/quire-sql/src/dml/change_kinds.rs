@@ -4,7 +4,7 @@ use quire_binder::tree::{Action, Assignments, Change, MergeAction, MergeClause, 
 
 use crate::transaction::row_events::Operation;
 
-/// The SET of an UPDATE or of ON CONFLICT.
+/// Returns the SET list of an UPDATE or of ON CONFLICT DO UPDATE.
 pub(crate) fn assignments(change: &Change) -> Option<&Assignments> {
     match &change.action {
         Action::Update(set) => Some(set),
@@ -13,7 +13,8 @@ pub(crate) fn assignments(change: &Change) -> Option<&Assignments> {
     }
 }
 
-/// What the clause does to rows, in the order in which statement triggers fire, and the positions of the columns that it sets.
+/// Returns the operations of an INSERT and its ON CONFLICT, in the order in which statement triggers fire, and the positions of the
+/// assigned columns.
 pub(crate) fn conflict_operations(change: &Change) -> (&'static [Operation], &[usize]) {
     match assignments(change) {
         None => (&[Operation::Insert], &[]),
@@ -21,7 +22,8 @@ pub(crate) fn conflict_operations(change: &Change) -> (&'static [Operation], &[u
     }
 }
 
-/// What the clauses do, in the order in which statement triggers fire, and the positions of the columns that any clause sets.
+/// Returns the operations of MERGE clauses, in the order in which statement triggers fire, and the positions of the columns that any clause
+/// assigns.
 pub(crate) fn merge_operations(clauses: &[MergeClause]) -> (Vec<Operation>, Vec<usize>) {
     let (mut done, mut set) = (vec![], vec![]);
     for clause in clauses {
@@ -38,7 +40,7 @@ pub(crate) fn merge_operations(clauses: &[MergeClause]) -> (Vec<Operation>, Vec<
     ([Operation::Insert, Operation::Update, Operation::Delete].into_iter().filter(|operation| done.contains(operation)).collect(), set)
 }
 
-/// What a change does to rows, and the positions of the columns that it sets.
+/// Returns the operations that a statement may apply to rows, and the positions of the columns that it assigns.
 pub(crate) fn operations_of(change: &Change) -> (Vec<Operation>, Vec<usize>) {
     match &change.action {
         Action::Insert(..) => {

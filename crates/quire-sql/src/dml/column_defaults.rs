@@ -20,7 +20,7 @@ use crate::names::user_calls::PREFIX;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// A column's default for so many new rows.
+/// Evaluates a column's default for `rows` new rows.
 pub(crate) async fn default_values(cx: &StatementContext, table: &TableDef, column: &ColumnDef, rows: usize) -> Result<ArrayRef, SqlError> {
     let sequence = match &column.generated {
         Some(Generated::Identity { sequence, .. }) => Some(*sequence),
@@ -40,7 +40,7 @@ pub(crate) async fn default_values(cx: &StatementContext, table: &TableDef, colu
     Ok(quire_values::coerce(array, &field, column, &table.name, &cx.statement_time_context())?)
 }
 
-/// As [`complete`], with defaults that may write: their functions run in the transaction.
+/// Converts a batch to table rows like [`complete`], but runs the defaults' functions in the transaction, so they may write.
 pub(super) async fn complete_in(
     cx: &mut StatementContext,
     table: &TableDef,
@@ -64,7 +64,7 @@ pub(super) async fn complete_in(
     complete(cx, table, &[targets, &calling].concat(), &all).await
 }
 
-/// The positions of the omitted columns whose defaults call a volatile function of a user.
+/// Returns the positions of the omitted columns whose defaults call a volatile user-defined function.
 pub(super) fn calling_defaults(cx: &StatementContext, table: &TableDef, given: &[usize]) -> Result<Vec<usize>, SqlError> {
     let mut calling = vec![];
     for (position, column) in table.columns.iter().enumerate() {
@@ -77,7 +77,8 @@ pub(super) fn calling_defaults(cx: &StatementContext, table: &TableDef, given: &
     Ok(calling)
 }
 
-/// Whether the default of an omitted column may read the number that another column draws. Such rows are completed one by one.
+/// Whether the default of an omitted column may read a sequence value that another column's default generates. Defaults are then evaluated
+/// row by row.
 pub(super) fn read_drawn_numbers(table: &TableDef, given: &[usize]) -> bool {
     static READERS: LazyLock<Vec<&str>> = LazyLock::new(|| {
         listed_functions().filter(|(_, properties)| properties.has(Property::ReadsSequence)).map(|(name, _)| name).collect()
@@ -86,7 +87,7 @@ pub(super) fn read_drawn_numbers(table: &TableDef, given: &[usize]) -> bool {
     table.columns.iter().enumerate().any(|(at, column)| column.default.as_ref().is_some_and(may_read) && !given.contains(&at))
 }
 
-/// A query's batch as rows of the table: coerced, and the columns that it does not give filled with their defaults.
+/// Converts a query's batch to table rows: coerces the values, fills omitted columns with defaults, and computes generated columns.
 pub(crate) async fn complete(
     cx: &StatementContext,
     table: &TableDef,

@@ -1,4 +1,4 @@
-//! COPY FROM STDIN under way: what the client sends becomes rows.
+//! A running COPY FROM STDIN: decodes the client's data into rows and writes them.
 
 use std::sync::Arc;
 
@@ -20,34 +20,35 @@ use crate::dml::write_context::WriteContext;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// Rows decoded before they are checked and handed to the writer: large enough to amortize, small enough to stay in the core's cache.
+/// The number of rows that COPY decodes before it checks and writes them: large enough to amortize overhead, small enough for the CPU
+/// cache.
 const BATCH_ROWS: usize = 16_384;
-/// The size of such a batch in bytes, for wide rows.
+/// The size in bytes at which COPY writes a decoded batch, which limits batches of wide rows.
 const BATCH_BYTES: usize = 8 << 20;
 
-/// COPY FROM STDIN under way. Dropping it abandons the rows; nothing of them stays.
+/// The state of a running COPY FROM STDIN. Dropping it discards all of its rows.
 pub struct CopyIn {
-    /// True for the binary format.
+    /// Whether the COPY data is in a binary format.
     pub binary: bool,
-    /// Columns expected.
+    /// The number of columns in each row that the client sends.
     pub columns: usize,
     pub(crate) table: Arc<TableDef>,
-    /// Table positions of the columns sent.
+    /// The table positions of the columns that the client sends.
     targets: Vec<usize>,
     decoder: CopyDecoder,
     pub(crate) taken: TakenRows,
-    /// WHERE: only rows for which it is true are taken.
+    /// The WHERE condition of the COPY. Only rows for which it is true are inserted.
     pub(crate) wanted: Option<Arc<dyn PhysicalExpr>>,
-    /// The transaction that the COPY is the whole of; `None` inside a block, whose transaction stays with the session.
+    /// The implicit transaction of the COPY; `None` inside a transaction block, whose transaction stays with the session.
     pub(crate) own: Option<Box<Transaction>>,
     pub(crate) progress: Arc<Progress>,
 }
 
-/// Where rows go as they come.
+/// The destination of the rows that COPY FROM decodes.
 pub(crate) enum TakenRows {
-    /// Into the table.
+    /// The rows are written to the table as they arrive.
     Written(Box<RowSink>),
-    /// They wait for triggers to see them.
+    /// The rows are buffered until the end of the COPY, because the table has triggers.
     Held(Vec<RecordBatch>),
 }
 
@@ -70,7 +71,7 @@ impl CopyIn {
     ) -> Result<(), SqlError> {
         let before = self.decoder.buffered_rows();
         self.decoder.push(data).map_err(|e| self.error(e))?;
-        // Whether WHERE takes a row is known later.
+        // With WHERE, rows are counted later, after filtering.
         let rows = if self.wanted.is_none() { self.decoder.buffered_rows() - before } else { 0 };
         self.progress.add(Done { bytes: data.len() as u64, rows: rows as u64, rows_excluded: 0 });
         if self.decoder.buffered_rows() >= BATCH_ROWS || self.decoder.buffered_bytes() >= BATCH_BYTES {
@@ -80,7 +81,7 @@ impl CopyIn {
         Ok(())
     }
 
-    /// The data has ended: writes the rows that are left.
+    /// Decodes and writes the remaining rows after the client has sent all data.
     pub(crate) async fn write_rest(&mut self, session: &mut StatementContext, transaction: &mut Transaction) -> Result<(), SqlError> {
         self.decoder.finish().map_err(|e| self.error(e))?;
         while let Some(batch) = self.decoder.next_of_file().map_err(|e| self.error(e))? {
@@ -126,7 +127,7 @@ impl CopyIn {
     }
 }
 
-/// Writes what has come. With triggers the rows are there, and nothing of them is written yet.
+/// Finishes a COPY FROM and returns its row count. Rows that were buffered for triggers are inserted now.
 pub(crate) async fn end_copy(
     cx: &mut WriteContext,
     table: &Arc<TableDef>,

@@ -32,7 +32,7 @@ use crate::lower::environment::SessionEnvironment;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// What a COPY says of its data.
+/// Parses and validates the options of a COPY statement. The encoding defaults to the client's.
 pub(crate) fn copy_options(cx: &StatementContext, copy: &CopyStatement) -> Result<CopyOptions, SqlError> {
     if !copy.uses_client_stream {
         let error = SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY from or to a file or program of the server is not supported");
@@ -90,7 +90,7 @@ pub(crate) async fn copy_from(
     Ok(Response::CopyIn(Box::new(copy)))
 }
 
-/// The WHERE of a COPY FROM, over the table's rows.
+/// Compiles the WHERE condition of a COPY FROM over the table's rows.
 fn condition_on(cx: &StatementContext, table: &Arc<TableDef>, condition: &Expr) -> Result<Arc<dyn PhysicalExpr>, SqlError> {
     let environment = SessionEnvironment::new(&cx.cell);
     let mut binder = Binder::new(&environment, Options::default(), vec![]);
@@ -100,7 +100,7 @@ fn condition_on(cx: &StatementContext, table: &Arc<TableDef>, condition: &Expr) 
     compile(cx, &condition.with_columns(&spelled_out(&row)), &row.columns)
 }
 
-/// Shows others how far a COPY TO has come.
+/// Registers the progress counters of a COPY TO, so that other sessions can see them.
 pub(crate) fn copy_progress(cx: &StatementContext, what: &CopySubject, transaction: &Transaction) -> Result<Arc<Progress>, SqlError> {
     let table = match what {
         CopySubject::Query(_) => None,
@@ -109,7 +109,7 @@ pub(crate) fn copy_progress(cx: &StatementContext, what: &CopySubject, transacti
     Ok(cx.cell.showing(Progress::new(Work::CopyTo, table, 0)))
 }
 
-/// The statement whose rows a COPY TO gives.
+/// Returns the statement whose rows a COPY TO sends: the given query, or a SELECT from the table.
 pub(crate) fn copied(cx: &StatementContext, what: &CopySubject, transaction: &Transaction) -> Result<Statement, SqlError> {
     let (name, columns) = match what {
         CopySubject::Query(statement) => {
@@ -136,11 +136,11 @@ pub(crate) fn copied(cx: &StatementContext, what: &CopySubject, transaction: &Tr
     let quoted = |name: &String| format!("\"{}\"", name.replace('"', "\"\""));
     let columns: Vec<String> = copy_columns(&table, columns)?.into_iter().map(|position| quoted(&table.columns[position].name)).collect();
     let name: Vec<String> = split(name)?.0.iter().chain([&table.name]).map(quoted).collect();
-    // The rows of a table's children are copied with those children.
+    // ONLY, because COPY of a table excludes the rows of its children.
     Ok(parse(&format!("SELECT {} FROM ONLY {}", columns.join(", "), name.join(".")))?.remove(0))
 }
 
-/// The rows of a statement as a COPY gives them.
+/// Encodes a statement's rows as the data stream of a COPY TO.
 pub(crate) fn copied_out(
     rows: Rows,
     options: CopyOptions,
@@ -192,7 +192,7 @@ enum Stage {
     Done,
 }
 
-/// The columns that a COPY names; without a list, all that are not computed.
+/// Returns the positions of the columns that a COPY lists. Without a list, returns all columns except stored generated ones.
 fn copy_columns(table: &TableDef, columns: &[Ident]) -> Result<Vec<usize>, SqlError> {
     if columns.is_empty() {
         return Ok((0..table.columns.len()).filter(|&position| stored_expression(&table.columns[position]).is_none()).collect());
@@ -225,7 +225,7 @@ fn format_of(name: &str) -> Result<CopyFormat, SqlError> {
     }
 }
 
-/// The options of either form. 42601 for what is said twice or is none.
+/// Converts the option list of a COPY, in the old or the new syntax. Fails with 42601 for a repeated or unknown option.
 fn options(given: &[CopyOption]) -> Result<CopyOptions, SqlError> {
     for (i, option) in given.iter().enumerate() {
         if given[..i].iter().any(|other| other.name == option.name) {
@@ -237,7 +237,7 @@ fn options(given: &[CopyOption]) -> Result<CopyOptions, SqlError> {
     for option in given {
         match option.name.as_str() {
             "format" => {}
-            // Rows are visible to the others when the transaction commits, as always.
+            // FREEZE has no effect: rows become visible when the transaction commits, as always.
             "freeze" => drop(option.boolean()?),
             "delimiter" => out.delimiter = Some(option.character()?),
             "null" => out.null = Some(option.text()?),

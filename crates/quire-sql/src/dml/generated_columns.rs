@@ -14,17 +14,17 @@ use crate::SqlError;
 use crate::lower::definitions::compile_generated;
 use crate::planner::statement_context::StatementContext;
 
-/// GENERATED ALWAYS AS (expression) STORED: a table's columns that are computed, ready to evaluate.
+/// The compiled expressions of a table's GENERATED ALWAYS AS (…) STORED columns.
 pub(crate) struct StoredColumns {
     table: String,
-    /// Of the rows that the expressions are over.
+    /// The schema of the rows over which the generation expressions are evaluated.
     schema: SchemaRef,
     columns: Vec<(usize, ColumnDef, Arc<dyn PhysicalExpr>)>,
     time_context: TimeContext<'static>,
 }
 
 impl StoredColumns {
-    /// The rows with the computed columns filled in, whatever was there.
+    /// Computes the generated columns of rows, overwriting their previous values.
     pub(crate) fn fill(&self, rows: RecordBatch) -> Result<RecordBatch, SqlError> {
         if self.columns.is_empty() {
             return Ok(rows);
@@ -39,7 +39,7 @@ impl StoredColumns {
     }
 }
 
-/// The expression of a column GENERATED ALWAYS AS (…) STORED.
+/// Returns the SQL expression of a column that is GENERATED ALWAYS AS (…) STORED.
 pub(crate) fn stored_expression(column: &ColumnDef) -> Option<&str> {
     match &column.generated {
         Some(Generated::Stored(sql)) => Some(sql),
@@ -47,12 +47,12 @@ pub(crate) fn stored_expression(column: &ColumnDef) -> Option<&str> {
     }
 }
 
-/// The positions of a table's computed columns.
+/// Returns the positions of a table's stored generated columns.
 pub(crate) fn stored_positions(table: &TableDef) -> impl Iterator<Item = usize> {
     table.columns.iter().enumerate().filter(|(_, column)| stored_expression(column).is_some()).map(|(position, _)| position)
 }
 
-/// The computed columns of a table.
+/// Compiles the expressions of a table's stored generated columns.
 pub(crate) fn stored_columns(cx: &StatementContext, table: &TableDef) -> Result<StoredColumns, SqlError> {
     let mut columns = vec![];
     if stored_positions(table).next().is_none() {

@@ -1,7 +1,7 @@
 //! Runs a statement that changes rows, with the changes in its WITH: `WITH gone AS (DELETE … RETURNING *) INSERT … SELECT … FROM gone`.
 //!
-//! As in PostgreSQL, all parts see the tables as they were before the statement, and know each other's rows only by RETURNING. The parts
-//! run one after the other, each to its end, and what they return is kept in memory.
+//! As in PostgreSQL, all parts see the tables as they were before the statement, and see each other's rows only through RETURNING. The
+//! parts run in order, each to completion, and their results are buffered in memory.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -30,9 +30,9 @@ use crate::transaction::state::Transaction;
 
 /// A part of a statement, as EXPLAIN shows it.
 pub(crate) struct OutlinePart {
-    /// The [`heading`] of a change; `None` for the statement's own query.
+    /// The operation and table name of a change, from [`heading`]; `None` for the statement's main query.
     pub(crate) change: Option<(&'static str, String)>,
-    /// `None` for an INSERT of defaults.
+    /// The query that computes or finds the part's rows; `None` for an INSERT of only defaults.
     pub(crate) query: Option<Query>,
 }
 
@@ -42,7 +42,7 @@ pub(crate) struct Remaining {
     pub(super) main: Statement,
 }
 
-/// Whether a statement is a change, or has one in its WITH.
+/// Whether a statement is an INSERT, UPDATE, DELETE or MERGE, or has one in its WITH.
 pub(crate) fn changes_rows(statement: &Statement) -> bool {
     match statement {
         Statement::Change(_) => true,
@@ -50,7 +50,7 @@ pub(crate) fn changes_rows(statement: &Statement) -> bool {
     }
 }
 
-/// The operation and the table by which EXPLAIN names a change.
+/// Returns the operation and the table name by which EXPLAIN labels a change.
 pub(crate) fn heading(change: &Change) -> (&'static str, String) {
     let operation = match change.action {
         Action::Insert(..) => "Insert",
@@ -71,7 +71,7 @@ pub(crate) async fn run_change(cx: &mut WriteContext, statement: Statement, tran
         statement => statement,
     };
     let (scope, parts) = (cx.cell.get(), begin_parts(cx));
-    // Each part finds rows by the ids that they have now.
+    // Each part finds rows by their current ids, which must stay valid.
     let _pin = transaction.pin_ids(None);
     let response = Box::pin(run_parts(cx, Remaining::of(statement), transaction)).await?;
     Box::pin(end_parts(cx, parts, transaction)).await?;
@@ -118,7 +118,7 @@ async fn run_parts(cx: &mut WriteContext, mut remaining: Remaining, transaction:
     }
 }
 
-/// The parts of a statement in the order in which they would run. One row of NULLs stands for what a change returns.
+/// Returns a statement's parts for EXPLAIN, in execution order. One row of NULLs stands in for the result of each change.
 pub(crate) fn outline(cx: &StatementContext, statement: Statement) -> Result<Vec<OutlinePart>, SqlError> {
     let (mut remaining, mut plain, mut outline) = (Remaining::of(statement), Vec::<Cte>::new(), vec![]);
     while let Some(part) = remaining.parts.pop_front() {
@@ -142,13 +142,13 @@ fn outline_part(cx: &StatementContext, change: &Change, before: &[Cte]) -> Resul
     Ok(OutlinePart { change: Some(heading(change)), query: Some(query).filter(|query| !query.columns.is_empty()) })
 }
 
-/// Makes a change that has no other change in its WITH.
+/// Runs an INSERT, UPDATE, DELETE or MERGE that has no other change in its WITH.
 pub(crate) async fn run_table_change(cx: &mut WriteContext, change: Change, transaction: &mut Transaction) -> Result<Written, SqlError> {
     let _pin = transaction.pin_ids(None);
     Box::pin(change_found_rows(cx, change, Found::Nothing, transaction)).await
 }
 
-/// Likewise, where the change's query may have run already.
+/// Runs one INSERT, UPDATE, DELETE or MERGE in batches and computes its RETURNING. `found` may hold the rows of its query already.
 pub(super) async fn change_found_rows(
     cx: &mut WriteContext,
     mut change: Change,
@@ -187,14 +187,15 @@ impl Remaining {
         Remaining { parts: std::mem::take(with).into(), main }
     }
 
-    /// Gives the readers of a WITH query another source.
+    /// Replaces the references to a WITH query by `source` in all remaining parts.
     pub(super) fn redirect(&mut self, cte: Id, source: &Source) {
         for statement in self.parts.iter_mut().map(|part| &mut part.statement).chain([&mut self.main]) {
             statement.walk_mut(&mut redirecting(&Source::Cte(cte), source));
         }
     }
 
-    /// Whether a WITH query [varies] and may run more than once. A reader counts twice if it may run several times itself.
+    /// Whether a WITH query is volatile or locks rows (see [`varies`]) and may run more than once. A reference counts twice if its own
+    /// statement may run several times.
     pub(super) fn would_vary(&self, cte: &Cte) -> bool {
         let reads = |node: Node<'_>| matches!(node, Node::Relation(relation) if relation.source == Source::Cte(cte.id));
         let runs = |statement: &Statement, is_main: bool| {
@@ -206,7 +207,7 @@ impl Remaining {
     }
 }
 
-/// A subquery that selects a NULL for each column.
+/// Builds a subquery that selects a NULL for each column.
 fn null_row(columns: &[Column], filter: Option<Expr>) -> Source {
     let select = Select { targets: columns.iter().map(|column| Expr::null(column.ty)).collect(), filter, ..Select::default() };
     Source::Subquery(Box::new(Query::new(Body::Select(Box::new(select)), columns.to_vec())))

@@ -28,12 +28,13 @@ use crate::program::planned_run::table_of;
 use crate::transaction::ephemeral_relations::EphemeralRelation;
 use crate::transaction::state::Transaction;
 
-/// Builds a tree with a new binder. As in stored definitions, the operators of extensions are found in any schema.
+/// Calls `build` with a new binder to construct a bound tree. As in stored definitions, the operators of extensions are found in any
+/// schema.
 pub(crate) fn compose<T>(cx: &StatementContext, build: impl FnOnce(&mut Binder<'_>) -> Result<T, SqlError>) -> Result<T, SqlError> {
     compose_after(cx, Id(0), build)
 }
 
-/// Builds a tree around parts of a statement whose ids are at most `last`.
+/// Calls `build` with a new binder whose ids start after `last`, so that the tree can embed parts of a bound statement.
 pub(super) fn compose_after<T>(
     cx: &StatementContext,
     last: Id,
@@ -45,17 +46,17 @@ pub(super) fn compose_after<T>(
     build(&mut binder)
 }
 
-/// An expression over a batch with these columns, ready to evaluate.
+/// Compiles an expression for evaluation over batches with the given columns.
 pub(crate) fn compile(cx: &StatementContext, expr: &Expr, columns: &[Column]) -> Result<Arc<dyn PhysicalExpr>, SqlError> {
     row_expressions::compile(&cx.context.state_ref().read(), &cx.cell, expr, columns)
 }
 
-/// Lets queries read one or more batches with the same types.
+/// Registers one or more batches of the same types as an in-memory relation that queries can read.
 pub(super) fn stage(cx: &StatementContext, batches: &[RecordBatch]) -> Result<EphemeralRelation, SqlError> {
     Ok(cx.cell.ephemeral.add(Arc::new(table_of(batches).map_err(datafusion_error)?)))
 }
 
-/// Runs a query to its end, with its functions in the transaction. Gives at least one batch. The rows count against the memory limit.
+/// Runs a query to completion, with its functions in the transaction. Returns at least one batch. The rows count against the memory limit.
 pub(super) async fn hold_rows(
     cx: &mut StatementContext,
     query: Query,
@@ -84,7 +85,7 @@ pub(super) fn needs_plan(expr: &Expr) -> bool {
     })
 }
 
-/// The values of a compiled expression for a batch, with their field.
+/// Evaluates a compiled expression over a batch, and returns the result's field and values.
 pub(super) fn evaluate(expr: &dyn PhysicalExpr, rows: &RecordBatch) -> Result<(FieldRef, ArrayRef), SqlError> {
     let values = expr.evaluate(rows).and_then(|values| values.into_array(rows.num_rows())).map_err(datafusion_error)?;
     let field = Arc::unwrap_or_clone(expr.return_field(rows.schema_ref()).map_err(datafusion_error)?);
@@ -95,42 +96,42 @@ fn row_count(rows: usize) -> RecordBatchOptions {
     RecordBatchOptions::new().with_row_count(Some(rows))
 }
 
-/// A batch of any number of columns.
+/// Builds a batch of `rows` rows from columns, of which there may be none.
 pub(super) fn batch_of(columns: Vec<(FieldRef, ArrayRef)>, rows: usize) -> Result<RecordBatch, SqlError> {
     let (fields, arrays): (Vec<_>, Vec<_>) = columns.into_iter().unzip();
     RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), arrays, &row_count(rows)).map_err(arrow_error)
 }
 
-/// A batch's columns, each with its field.
+/// Iterates over a batch's columns, each with its field.
 pub(super) fn columns_of(rows: &RecordBatch) -> impl Iterator<Item = (FieldRef, ArrayRef)> {
     rows.schema_ref().fields().iter().cloned().zip(rows.columns().iter().cloned())
 }
 
-/// The rows with one more column, of a type that is held as a `bigint`.
+/// Appends a column of integers to a batch. `ty` must be a type that is stored as `bigint`.
 pub(super) fn with_integers(rows: &RecordBatch, ty: SqlType, values: Vec<i64>) -> Result<RecordBatch, SqlError> {
     let last = (Arc::new(ty.field("number", false)), Arc::new(Int64Array::from(values)) as ArrayRef);
     batch_of(columns_of(rows).chain([last]).collect(), rows.num_rows())
 }
 
-/// The batches with one more column, which counts their rows from 0.
+/// Appends a column that numbers the rows of all batches from 0.
 pub(super) fn numbered(batches: &[RecordBatch]) -> Result<Vec<RecordBatch>, SqlError> {
     let mut numbers = 0..;
     batches.iter().map(|rows| with_integers(rows, SqlType::Int8, numbers.by_ref().take(rows.num_rows()).collect())).collect()
 }
 
-/// Staged rows as a relation with these columns.
+/// Creates a relation with the given columns that reads rows staged in memory.
 pub(super) fn staged_rows(binder: &mut Binder<'_>, rows: &EphemeralRelation, columns: Vec<Column>) -> Relation {
     Relation { columns, ..binder.new_relation("rows", vec![], Source::Ephemeral(rows.number)) }
 }
 
-/// Staged rows that are [`numbered`] behind these columns, and their number.
+/// Creates a relation over staged rows that are [`numbered`]. Also returns the expression for the row number, which follows `columns`.
 pub(super) fn numbered_rows(binder: &mut Binder<'_>, rows: &EphemeralRelation, mut columns: Vec<Column>) -> (Relation, Expr) {
     let number = unnamed_column(binder.new_id(), Type::INT8);
     columns.push(number.clone());
     (staged_rows(binder, rows, columns), number.expr())
 }
 
-/// A walk that gives the readers of one source another.
+/// Returns a tree visitor that replaces the source `from` by `to` in every relation.
 pub(super) fn redirecting(from: &Source, to: &Source) -> impl FnMut(NodeMut<'_>) -> bool {
     move |node| {
         if let NodeMut::Relation(relation) = node
@@ -150,7 +151,7 @@ pub(super) fn new_columns(binder: &mut Binder<'_>, types: impl Iterator<Item = T
     types.map(|ty| unnamed_column(binder.new_id(), ty)).collect()
 }
 
-/// Puts a table in scope for a constraint: its own rows or those of its partitions, whatever policies say.
+/// Puts a table in scope for a constraint check: its own rows or those of its partitions, ignoring policies.
 pub(crate) fn stored_rows(binder: &mut Binder<'_>, table: &Arc<TableDef>) -> Relation {
     table_relation(binder, table, !table.is_partitioned(), Purpose::Constraint)
 }
@@ -165,13 +166,14 @@ fn table_relation(binder: &mut Binder<'_>, table: &Arc<TableDef>, only: bool, pu
     Relation { source, ..binder.add_table(table, None) }
 }
 
-/// A relation's row id, then its columns. The rows of a view have the id 0.
+/// Returns expressions for a relation's row id and then its columns. The rows of a view have the id 0.
 pub(super) fn id_and_columns(relation: &Relation) -> Vec<Expr> {
     let id = if let Source::Table(_) = relation.source { relation.hidden(HiddenColumn::RowId) } else { Expr::integer(0, Type::INT8) };
     std::iter::once(id).chain(relation.columns.iter().map(Column::expr)).collect()
 }
 
-/// The values by which [`Expr::with_columns`] spells out a relation's whole row. Rows in memory have only the columns.
+/// Returns the substitutions by which [`Expr::with_columns`] expands a whole-row reference into the relation's columns. Rows in memory have
+/// no whole-row value.
 pub(super) fn spelled_out(relation: &Relation) -> HashMap<Id, Expr> {
     relation.replaced_by(relation.columns.iter().map(Column::expr).collect())
 }
@@ -180,19 +182,19 @@ pub(super) fn from_item(relation: Relation) -> FromItem {
     FromItem::Relation(Box::new(relation))
 }
 
-/// `SELECT targets FROM from WHERE filter`
+/// Builds the query `SELECT targets FROM from WHERE filter`.
 pub(crate) fn select(binder: &mut Binder<'_>, targets: Vec<Expr>, from: Vec<Relation>, filter: Option<Expr>) -> Query {
     query_of(binder, Select { targets, from: from.into_iter().map(from_item).collect(), filter, ..Select::default() })
 }
 
-/// A query whose result has all the targets.
+/// Wraps a SELECT in a query that returns all of its targets.
 pub(super) fn query_of(binder: &mut Binder<'_>, mut select: Select) -> Query {
     select.filter.take_if(|filter| *filter == Expr::boolean(true));
     let columns = new_columns(binder, select.targets.iter().map(|target| target.ty));
     Query::new(Body::Select(Box::new(select)), columns)
 }
 
-/// A query as a relation; with a view, behind that view's security barrier.
+/// Wraps a query as a relation for FROM. With `barrier`, the relation is behind that view's security barrier.
 pub(super) fn derived(binder: &mut Binder<'_>, query: Query, barrier: Option<&Defined<ViewDef>>) -> Relation {
     let columns = query.columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
     match barrier {
@@ -201,7 +203,7 @@ pub(super) fn derived(binder: &mut Binder<'_>, query: Query, barrier: Option<&De
     }
 }
 
-/// `EXISTS (SELECT FROM relation WHERE filter)`
+/// Builds the expression `EXISTS (SELECT FROM relation WHERE filter)`.
 pub(crate) fn exists(binder: &mut Binder<'_>, relation: Relation, filter: Expr) -> Expr {
     let query = select(binder, vec![Expr::integer(1, Type::INT4)], vec![relation], Some(filter));
     Expr::new(ExprKind::Subquery(Box::new(query), SubqueryKind::Exists), Type::BOOL)
@@ -211,7 +213,7 @@ pub(super) fn binary(binder: &mut Binder<'_>, left: Expr, operator: &str, right:
     binder.operator(operator, vec![left, right], Position::default())
 }
 
-/// A value as its equality sees it, under a collation for which different bytes may be equal.
+/// Wraps a value in its collation key, so that `=` follows a nondeterministic collation. Without a collation, returns the value unchanged.
 pub(crate) fn equality_key(binder: &Binder<'_>, value: Expr, collation: Option<&Collation>) -> Expr {
     match collation {
         Some(collation) => binder.collation_key(value, collation),
@@ -219,7 +221,7 @@ pub(crate) fn equality_key(binder: &Binder<'_>, value: Expr, collation: Option<&
     }
 }
 
-/// `left IS NOT DISTINCT FROM right`
+/// Builds the expression `left IS NOT DISTINCT FROM right`.
 pub(super) fn not_distinct(binder: &mut Binder<'_>, left: Expr, right: Expr) -> Result<Expr, SqlError> {
     let ExprKind::Operator(equal, mut operands) = binary(binder, left, "=", right)?.kind else {
         return Err(SqlError::internal("an equality is no operator"));
@@ -228,12 +230,12 @@ pub(super) fn not_distinct(binder: &mut Binder<'_>, left: Expr, right: Expr) -> 
     Ok(Expr::new(ExprKind::Not(Box::new(distinct)), Type::BOOL))
 }
 
-/// A CASE of conditions and results, without ELSE.
+/// Builds a CASE expression without ELSE from pairs of condition and result.
 pub(super) fn case(branches: Vec<[Expr; 2]>, ty: Type) -> Expr {
     Expr::new(ExprKind::Case(Box::new(Case { operand: None, branches, otherwise: Expr::null(ty) })), ty)
 }
 
-/// A value that is computed only for the rows that meet a condition.
+/// Wraps an expression so that it is evaluated only for the rows that satisfy a condition.
 pub(super) fn guarded(condition: &Expr, value: &Expr) -> Expr {
     match value.kind {
         ExprKind::Column(_) | ExprKind::Constant(_) => value.clone(),
@@ -242,7 +244,7 @@ pub(super) fn guarded(condition: &Expr, value: &Expr) -> Expr {
     }
 }
 
-/// The ids of all the columns that a FROM list has.
+/// Returns the ids of all columns of a FROM list, including hidden columns.
 pub(super) fn column_ids(from: &[FromItem]) -> HashSet<Id> {
     let (mut ids, mut items) = (HashSet::new(), Vec::from_iter(from));
     while let Some(item) = items.pop() {
@@ -256,7 +258,7 @@ pub(super) fn column_ids(from: &[FromItem]) -> HashSet<Id> {
     ids
 }
 
-/// The columns of a FROM list that expressions read, each once.
+/// Returns the distinct columns of a FROM list that the expressions read.
 pub(super) fn columns_read(exprs: &[Expr], from: &[FromItem]) -> Vec<Column> {
     let (mut unread, mut read) = (column_ids(from), vec![]);
     for expr in exprs {
@@ -270,7 +272,7 @@ pub(super) fn columns_read(exprs: &[Expr], from: &[FromItem]) -> Vec<Column> {
     read
 }
 
-/// A query that is built from the inside out.
+/// A builder of nested subqueries, from the innermost outwards.
 pub(crate) struct Layers {
     pub(super) from: Vec<FromItem>,
     pub(super) conditions: Vec<Expr>,
@@ -279,8 +281,8 @@ pub(crate) struct Layers {
 }
 
 impl Layers {
-    /// Moves the relations and conditions so far into a subquery. With `shared`, the subquery computes the next expression, which
-    /// the others read as the column with that id.
+    /// Moves the current relations and conditions into a subquery. With `shared`, the subquery also computes the next pending expression,
+    /// which later expressions read as the column with that id.
     pub(super) fn nest(&mut self, binder: &mut Binder<'_>, shared: Option<Id>, barrier: Option<&Defined<ViewDef>>) {
         let shared = shared.and_then(|id| Some((id, self.later.pop_front()?)));
         let read = columns_read(self.later.make_contiguous(), &self.from);
@@ -292,7 +294,8 @@ impl Layers {
         self.from.push(from_item(relation));
     }
 
-    /// Computes the next expressions once for each row, under these ids, and selects the remaining ones.
+    /// Builds the final query. The first pending expressions are computed once per row under the ids `shared`, and the rest become the
+    /// select list.
     pub(super) fn finish(mut self, binder: &mut Binder<'_>, shared: Vec<Id>) -> Query {
         shared.into_iter().for_each(|id| self.nest(binder, Some(id), None));
         let targets = std::mem::take(&mut self.later).into();

@@ -1,7 +1,8 @@
-//! The entry for all statements that change rows. A statement is prepared once, with its parameters, and then runs any number of times.
+//! The entry point for all statements that change rows. A statement is prepared once, with its parameters, and then runs any number of
+//! times.
 //!
-//! Few rows are written as values ([`row_change`](super::rows::row_change)). For many rows, and for what only their writer can do, constants
-//! replace the parameters and the statement runs over batches ([`modifying_ctes`](super::modifying_ctes)).
+//! A few rows are written by the row writer ([`row_change`](super::rows::row_change)). For many rows, and for features that only the batch
+//! writer has, constants replace the parameters and the statement runs over batches ([`modifying_ctes`](super::modifying_ctes)).
 
 use std::sync::Arc;
 
@@ -35,9 +36,9 @@ use crate::transaction::state::Transaction;
 pub(crate) struct PreparedChange {
     statement: Statement,
     columns: Arc<Vec<OutputColumn>>,
-    /// The changes in WITH, each with the types of its RETURNING. Later parts read what the nth returns as `Ephemeral(STAGED + n)`.
+    /// The changes in WITH, each with the types of its RETURNING. Later parts read the nth result as `Ephemeral(STAGED + n)`.
     parts: Vec<(RowChange, Vec<SqlType>)>,
-    /// `None` for a statement that runs over batches only.
+    /// The main statement, prepared for the row writer; `None` if the statement can only run in batches.
     main: Option<Main>,
     writes_briefly: bool,
     reads_only_keys: bool,
@@ -87,34 +88,34 @@ impl PreparedChange {
         self.parts.iter().map(|(change, _)| change).chain(self.main_change())
     }
 
-    /// The target of a statement that changes one table as values.
+    /// Returns the target table, if the statement is a single change that the row writer can run.
     pub(crate) fn table(&self) -> Option<&Arc<TableDef>> {
         self.only_change().map(|change| &change.table.def)
     }
 
-    /// Whether it does little and cheap work, so that it may run on a thread that serves clients.
+    /// Whether the statement is cheap enough to run on a thread that serves clients.
     pub(crate) fn is_brief(&self) -> bool {
         self.writes_briefly
             && self.changes().filter_map(RowChange::query).all(PreparedQuery::is_brief)
             && !matches!(&self.main, Some(Main::Query(query)) if !query.is_brief())
     }
 
-    /// Whether it may run in a [joint transaction](crate::transaction::joint), should it name its rows.
+    /// Whether the statement may run in a [joint transaction](crate::transaction::joint), provided that it identifies its rows by key.
     pub(crate) fn may_join(&self) -> bool {
         self.only_change().is_some_and(RowChange::computes_little)
     }
 
-    /// Whether it inserts given values. The locks on their keys, or the commit, make up for a snapshot.
+    /// Whether the statement is a plain INSERT … VALUES that needs no snapshot, because the key locks or the commit check its keys.
     pub(crate) fn inserts_values(&self) -> bool {
         self.reads_only_keys && self.only_change().is_some_and(|change| change.query().is_none() && change.upsert.is_none())
     }
 
-    /// Whether it needs no snapshot when the transaction holds its [named rows](PreparedChange::named_rows).
+    /// Whether the statement needs no snapshot if the transaction has locked its [named rows](PreparedChange::named_rows).
     pub(crate) fn reads_only_named_rows(&self) -> bool {
         self.reads_only_keys && self.is_brief()
     }
 
-    /// The rows that it changes, if it names them by their keys alone.
+    /// Returns the locks of the rows that the statement changes, if it identifies the rows by their keys alone.
     pub(crate) fn named_rows(&self, cx: &StatementContext, parameters: &[RowValue]) -> Option<NamedRows> {
         self.only_change()?.named_rows(cx, parameters, self.naming_mode?)
     }
@@ -158,7 +159,7 @@ impl PreparedChange {
         })
     }
 
-    /// As in PostgreSQL, all parts see the tables as they were before the statement.
+    /// Runs the changes in WITH and then the main statement. As in PostgreSQL, all parts see the tables as they were before the statement.
     async fn run_parts(
         &self,
         main: &Main,
@@ -196,7 +197,7 @@ impl PreparedChange {
     }
 }
 
-/// `None` unless each change of a statement with WITH can be written as values.
+/// Prepares the parts of a statement with WITH for the row writer. Returns `None` if a part can only run in batches.
 fn prepare_parts(cx: &WriteContext, statement: Statement) -> Option<(Vec<(RowChange, Vec<SqlType>)>, Main)> {
     let (mut remaining, mut plain, mut parts) = (Remaining::of(statement), vec![], vec![]);
     while let Some(part) = remaining.parts.pop_front() {
@@ -236,7 +237,7 @@ async fn change_in_batches(
     Box::pin(change_found_rows(cx, *change, found, transaction)).await
 }
 
-/// What a change has returned, as at least one batch of these types.
+/// Converts a change's RETURNING result to at least one batch with the given storage types.
 fn stored_batches(cx: &StatementContext, written: Written, types: &[SqlType]) -> Result<Vec<RecordBatch>, SqlError> {
     let (time_context, mut batches) = (cx.statement_time_context(), vec![as_batch(&ValueRows::new(types.len()), types.iter().copied())?]);
     for rows in written.returned.into_iter().flat_map(|(_, rows)| rows) {
@@ -250,12 +251,13 @@ fn stored_batches(cx: &StatementContext, written: Written, types: &[SqlType]) ->
     Ok(batches)
 }
 
-/// Settles the [postponed locks](crate::transaction::locks::postponed_locks) of an outermost statement. False if it has to run again.
+/// Settles the [postponed locks](crate::transaction::locks::postponed_locks) of an outermost statement. Returns false if the statement has
+/// to run again.
 pub(crate) async fn settle_locks(cx: &StatementContext, locks: &Locks) -> Result<bool, SqlError> {
     Box::pin(Scope { locks: locks.clone(), ..cx.cell.get() }.settle_locks(&cx.cell)).await
 }
 
-/// Settles them before a function does what cannot be repeated.
+/// Acquires a statement's postponed locks before a function does something that cannot be repeated.
 pub(crate) async fn require_locks(cx: &StatementContext, locks: &Locks) -> Result<(), SqlError> {
     Box::pin(Scope { locks: locks.clone(), ..cx.cell.get() }.require_locks(&cx.engine.source)).await
 }

@@ -12,26 +12,26 @@ use crate::base::result::{CopyOut, Rows, ValueResult, output_columns};
 use crate::dml::returning::Written;
 use crate::planner::statement_context::StatementContext;
 
-/// What executing a statement gives.
+/// The result of executing a statement: rows, a command tag, or the start of a COPY.
 pub enum Response {
-    /// Rows.
+    /// A stream of result rows.
     Rows(Rows),
-    /// Rows that are all there.
+    /// Result rows that are already computed, as values in memory.
     Values(ValueResult),
-    /// No rows: the command (`INSERT`, `UPDATE`), and how many rows it has changed.
+    /// A result without rows: the command (`INSERT`, `UPDATE`) and the number of rows that it changed.
     Count(&'static str, u64),
-    /// No rows: the whole command tag (`CREATE TABLE`,  `BEGIN`).
+    /// A result without rows: the complete command tag (`CREATE TABLE`, `BEGIN`).
     Complete(String),
     /// The client is to send data: COPY FROM STDIN.
     CopyIn(Box<crate::dml::copy_in::CopyIn>),
     /// The server sends data: COPY TO STDOUT.
     CopyOut(CopyOut),
-    /// An empty query string.
+    /// The result of an empty query string.
     Empty,
 }
 
 impl Response {
-    /// What the statement still gives ends with it.
+    /// Ties the response's stream of rows or COPY data, if it has one, to the statement's lifetime.
     pub(crate) fn within(self, lifetime: Lifetime) -> Response {
         match self {
             Response::Rows(mut rows) => {
@@ -47,7 +47,7 @@ impl Response {
     }
 }
 
-/// What the client is told of a change.
+/// Builds the response to a change: its row count, or the rows of its RETURNING.
 pub(crate) fn change_result(cx: &StatementContext, Written { what, count, returned, .. }: Written) -> Response {
     let Some((columns, rows)) = returned else {
         return Response::Count(what, count);

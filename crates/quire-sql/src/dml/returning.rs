@@ -18,32 +18,32 @@ use crate::dml::own_queries::{
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// A change that has been made.
+/// The result of an INSERT, UPDATE, DELETE or MERGE: its row count and the rows for RETURNING.
 pub(crate) struct Written {
     /// The first word of the command tag.
     pub(crate) what: &'static str,
     pub(crate) count: u64,
-    /// What RETURNING reads: the written or deleted rows, followed by their [`joined_columns`].
+    /// The input of RETURNING: the written or deleted rows, followed by their [`joined_columns`].
     pub(super) rows: Vec<RecordBatch>,
-    /// With ON CONFLICT, whether each row has replaced another.
+    /// Whether each row replaced an existing row through ON CONFLICT DO UPDATE.
     pub(super) replaced: Vec<bool>,
     /// RETURNING's result, once it is computed.
     pub(super) returned: Option<(Vec<Column>, Vec<RecordBatch>)>,
 }
 
 impl Written {
-    /// A change without RETURNING.
+    /// Creates the result of a change that has a row count and no rows for RETURNING.
     pub(crate) fn rows(what: &'static str, count: u64) -> Written {
         Written { what, count, rows: vec![], replaced: vec![], returned: None }
     }
 }
 
-/// Rows of the target, followed by the last columns of the batch in which they were found.
+/// Appends the last `joined` columns of the query's batch `found` to the target's rows.
 pub(super) fn with_joined(rows: &RecordBatch, found: &RecordBatch, joined: usize) -> Result<RecordBatch, SqlError> {
     batch_of(columns_of(rows).chain(columns_of(found).skip(found.num_columns() - joined)).collect(), rows.num_rows())
 }
 
-/// Computes RETURNING's values, in the order of the written rows. Gives no batch if there is no row.
+/// Computes RETURNING's values, in the order of the written rows. Returns no batch if there is no row.
 pub(super) async fn returned_rows(
     cx: &mut StatementContext,
     (change, returning): (&Change, &Returning),
@@ -52,7 +52,7 @@ pub(super) async fn returned_rows(
 ) -> Result<Vec<RecordBatch>, SqlError> {
     let (whole_row, joined) = (spelled_out(&change.target), joined_columns(change));
     let mut values: Vec<Expr> = returning.values.iter().map(|value| value.with_columns(&whole_row)).collect();
-    // Only a plan knows how the joined values are held, and in which order volatile functions are to be called.
+    // Only a plan knows the storage types of the joined values, and the order in which to call volatile functions.
     let is_planned = |value: &Expr| value.as_column().is_none() && (!joined.is_empty() || needs_plan(value) || value.is_volatile());
     let is_planned = values.iter().any(is_planned);
     let mut columns = [change.target.columns.clone(), joined].concat();
@@ -125,7 +125,7 @@ fn with_system_columns(
     Ok(batches)
 }
 
-/// The table or partition that holds each row.
+/// Returns the OID of the table or partition that stores each row.
 fn table_oids(cx: &StatementContext, change: &Change, rows: &RecordBatch) -> Result<Vec<i64>, SqlError> {
     let table = change.table();
     let mut oids = vec![i64::from(table.id.0); rows.num_rows()];

@@ -19,10 +19,11 @@ use crate::program::expr::{Frame, RowExpr};
 use crate::program::prepared_query::PreparedQuery;
 use crate::transaction::state::Transaction;
 
-/// For more rows a stored expression is worth compiling for batches.
+/// The most rows for which a stored expression is evaluated row by row. More rows are worth compiling it for batches.
 const STORED_ROWS_MAX: usize = 64;
 
-/// Compiles an expression over a row of these columns. One that would block its thread is left to a plan.
+/// Compiles an expression over a single row with the given columns. Fails for an expression that could block its thread, which needs a
+/// plan.
 pub(super) fn compile_over(cx: &StatementContext, expr: &Expr, columns: &[Column]) -> Result<RowExpr, SqlError> {
     match expr.any(&mut |expr| expr.calls(Property::BlocksThread) || expr.calls(Property::UsesAdvisoryLocks)) {
         true => Err(SqlError::unsupported("a wait in an expression over one row")),
@@ -30,7 +31,7 @@ pub(super) fn compile_over(cx: &StatementContext, expr: &Expr, columns: &[Column
     }
 }
 
-/// An expression's value. Its functions run in the transaction.
+/// Evaluates an expression over one row. Its functions run in the transaction.
 #[inline]
 pub(super) async fn value_of(
     expr: &RowExpr,
@@ -45,15 +46,15 @@ pub(super) async fn value_of(
     Box::pin(expr.evaluate_with(cx, transaction, row, parameters)).await
 }
 
-/// An expression of a statement over one row.
+/// A statement's expression, compiled for evaluation over one row.
 pub(crate) enum Computed {
     Expr(RowExpr),
-    /// `SELECT expression`, for one with subqueries. The row's values come before the statement's parameters.
+    /// An expression with subqueries, prepared as `SELECT expression`. The row's values are passed before the statement's parameters.
     Query(Box<PreparedQuery>),
 }
 
 impl Computed {
-    /// `None` if the expression has to be computed for all rows together.
+    /// Compiles a statement's expression for single rows. Returns `None` if it has to be computed for all rows together.
     pub(super) fn new(cx: &StatementContext, change: &Change, expr: &Expr, columns: &[Column]) -> Option<Computed> {
         if !expr.has_subquery() {
             return compile_over(cx, expr, columns).ok().map(Computed::Expr);
@@ -85,7 +86,7 @@ impl Computed {
         }
     }
 
-    /// Whether it takes no time, and depends only on its row, the parameters and the clock.
+    /// Whether the expression is cheap and depends only on its row, the parameters and the clock.
     pub(super) fn is_simple(&self) -> bool {
         matches!(self, Computed::Expr(expr) if expr.is_cheap() && expr.is_pure())
     }
@@ -116,14 +117,16 @@ async fn selected(
     rows.into_values().pop().ok_or_else(|| SqlError::internal("an expression has no value"))
 }
 
-/// A stored expression over one or more rows of a table side by side, and the places of the columns that it reads.
+/// A compiled trigger expression over one or more concatenated rows of a table, such as OLD and NEW, with the positions of the columns that
+/// it reads.
 pub(super) struct TriggerExpression {
     bound: BoundRow,
     reads: Vec<usize>,
     expr: Option<RowExpr>,
 }
 
-/// The values of an expression of a trigger, which is known by its text, over batches of the table's rows side by side.
+/// Evaluates a trigger's expression, which is cached under its SQL text. `sides` are the batches of table rows that it reads, such as OLD
+/// and NEW.
 pub(super) fn stored_values(
     cx: &WriteContext,
     table: &TableDef,

@@ -1,7 +1,7 @@
-//! What follows when a statement has written all its rows: checks of keys, the actions of foreign keys, and AFTER triggers.
+//! The work after a statement has written all its rows: key checks, referential actions and AFTER triggers.
 //!
-//! A statement that writes to one table does this at once. A statement with several parts (partitions, the changes of a WITH) queues
-//! it until the last part is written, so that constraints and triggers see the whole statement.
+//! A statement that writes to one table does this work immediately. A statement with several parts (partitions, the changes of a WITH)
+//! queues it until the last part is written, so that constraints and triggers see the whole statement.
 
 use std::sync::Arc;
 
@@ -19,11 +19,12 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
 
-/// A statement with several parts, under way. It has no queue of its own where it is a part of another such statement.
+/// Owns the queue of constraint checks and AFTER triggers of a running statement with several parts. Empty if an enclosing statement owns
+/// the queue.
 #[must_use]
 pub(crate) struct Parts(Option<Arc<Mutex<EndQueue>>>);
 
-/// Queues the end of each change until [`end_parts`].
+/// Starts queuing the constraint checks and AFTER triggers of each change until [`end_parts`].
 pub(crate) fn begin_parts(cx: &mut WriteContext) -> Parts {
     if end_queue(cx).is_some() {
         return Parts(None);
@@ -37,7 +38,7 @@ fn end_queue(cx: &WriteContext) -> Option<Arc<Mutex<EndQueue>>> {
     cx.end_queue.as_ref()?.upgrade()
 }
 
-/// Does what the parts have queued.
+/// Runs the key checks, referential actions and AFTER triggers that a statement's parts have queued.
 pub(crate) async fn end_parts(cx: &mut WriteContext, parts: Parts, transaction: &mut Transaction) -> Result<(), SqlError> {
     let Some(queue) = parts.0 else { return Ok(()) };
     cx.end_queue = None;
@@ -65,7 +66,8 @@ pub(crate) async fn end_parts(cx: &mut WriteContext, parts: Parts, transaction: 
     Ok(())
 }
 
-/// Checks unique keys of rows that the transaction has already; 23505.
+/// Checks the unique keys of rows that are already in the transaction, or queues the check until the statement's last part. Fails with
+/// 23505.
 pub(crate) async fn end_unique_keys(
     cx: &mut WriteContext,
     table: &Arc<TableDef>,
@@ -95,7 +97,8 @@ async fn check_unique_keys(
     Ok(())
 }
 
-/// Enforces foreign keys and exclusion constraints for rows that the transaction has already.
+/// Enforces foreign keys and exclusion constraints for rows that are already in the transaction, or queues that until the statement's last
+/// part.
 pub(crate) async fn end_foreign_keys(
     cx: &mut WriteContext,
     table: &Arc<TableDef>,
@@ -111,7 +114,7 @@ pub(crate) async fn end_foreign_keys(
     Ok(())
 }
 
-/// Fires the AFTER triggers, of rows and of the statement.
+/// Fires the AFTER ROW and AFTER STATEMENT triggers, or queues them until the statement's last part.
 pub(crate) async fn end_triggers(
     cx: &mut WriteContext,
     triggers: Option<Triggers>,
@@ -124,7 +127,7 @@ pub(crate) async fn end_triggers(
     Ok(())
 }
 
-/// Gives the transaction what a writer wrote, and does what foreign keys ask for.
+/// Finishes a writer, adds its rows to the transaction and enforces foreign keys. Returns the number of new rows.
 pub(crate) async fn finish_write(
     cx: &mut WriteContext,
     table: &Arc<TableDef>,

@@ -13,10 +13,11 @@ use crate::dml::write_context::WriteContext;
 use crate::planner::binding_context::BindingContext;
 use crate::program::prepared_query::PreparedQuery;
 
-/// A session writes few tables again and again. Entries of earlier definitions are evicted when they are the least recently used.
+/// The most tables in a session's cache of compiled definitions. A session writes few tables repeatedly; the least recently used entry is
+/// evicted.
 const ENTRIES_MAX: usize = 128;
 
-/// The binding context, the table and the table's version.
+/// The cache key of a table's compiled objects: the binding context, the table and the table's version.
 type Key = (BindingContext, TableId, u64);
 
 /// Compiled objects of one kind, by name. A table has about one for each of its triggers or foreign keys.
@@ -34,7 +35,7 @@ pub(super) struct CachedTable {
     last_use: u64,
     pub(super) definition: Named<PreparedTable>,
     pub(super) trigger_expressions: Named<TriggerExpression>,
-    /// Queries for the rows that reference given keys.
+    /// The prepared queries for the rows that reference given keys.
     pub(super) key_queries: Named<PreparedQuery>,
     /// The actions of foreign keys; `None` for an action that runs in batches only.
     pub(super) key_actions: Named<Option<RowChange>>,

@@ -1,4 +1,4 @@
-//! The locks of a statement that deletes or replaces rows: on the rows, and on the values of unique keys that go with them.
+//! Locks for a statement that deletes or updates rows: the rows themselves, and the unique key values that the rows lose.
 
 use arrow::array::BooleanArray;
 use arrow::compute::filter_record_batch;
@@ -17,7 +17,8 @@ use crate::transaction::locks::key_locks::key_names;
 use crate::transaction::locks::row_locks::{FoundKeys, FoundRows, row_key};
 use crate::transaction::state::Transaction;
 
-/// A transaction that holds more locks does not lock the keys that go. An insert of such a key then waits only if a bitmap has the row.
+/// The most locks that a transaction may hold and still lock the key values that it removes. Beyond this limit, an insert of a removed key
+/// waits only if the old row is locked in a bitmap.
 pub(crate) const LEAVING_LOCKS_MAX: usize = 8192;
 
 impl WriteTarget {
@@ -25,7 +26,7 @@ impl WriteTarget {
         row_key(&self.table).and_then(|ordinal| self.keys.iter().find(|key| key.ordinal == ordinal))
     }
 
-    /// Rows of the table as they are locked; `None` for a table that no other transaction knows.
+    /// Describes the given rows for a lock request. Returns `None` if no other transaction can see the table.
     fn found_rows<'a>(&'a self, ids: &'a [u64], rows: &RecordBatch, transaction: &Transaction) -> Result<Option<FoundRows<'a>>, SqlError> {
         if !self.scope.is_shared(self.table.id) {
             return Ok(None);
@@ -36,7 +37,7 @@ impl WriteTarget {
     }
 }
 
-/// Locks rows that were found in the current scope, and have these ids and values, to change them in a mode.
+/// Locks rows that were found in the current scope, in `mode`. The rows are given by their ids and values.
 pub(super) async fn lock_found(
     cx: &StatementContext,
     target: &WriteTarget,
@@ -48,7 +49,8 @@ pub(super) async fn lock_found(
     cx.cell.get().lock_rows(&found, mode, IfLocked::Wait, &cx.engine.source).await
 }
 
-/// Locks found rows; see [`Scope::lock_or_find_changed`](crate::transaction::scope::Scope::lock_or_find_changed).
+/// Locks rows and returns the positions of the rows that another transaction has changed; see
+/// [`Scope::lock_or_find_changed`](crate::transaction::scope::Scope::lock_or_find_changed).
 pub(crate) async fn lock_or_find_changed(
     cx: &StatementContext,
     target: &WriteTarget,
@@ -60,7 +62,7 @@ pub(crate) async fn lock_or_find_changed(
     cx.cell.get().lock_or_find_changed(&found, mode, IfLocked::Wait, &cx.engine.source).await
 }
 
-/// Locks the values of unique keys that the rows lose. Whoever inserts or references one of them then waits.
+/// Locks the unique key values that deleted or updated rows lose, so that a transaction that inserts or references such a value waits.
 pub(super) async fn lock_leaving_keys(cx: &StatementContext, target: &WriteTarget, rows: &ChangedRows) -> Result<(), SqlError> {
     let (table, mut wanted) = (&target.table, vec![]);
     let own_key = row_key(table);

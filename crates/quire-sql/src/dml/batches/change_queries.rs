@@ -14,11 +14,11 @@ use crate::dml::own_queries::{
 };
 use crate::planner::statement_context::StatementContext;
 
-/// The query has these columns:
+/// Builds the query that computes a statement's new rows, or finds the rows to change. Its columns are:
 ///
 /// - INSERT: the values of the listed columns.
 /// - UPDATE and DELETE: the row id, the table's columns, SET's values, the [`joined_columns`].
-/// - MERGE: the row id, which is NULL without a match; the table's columns; the place of the clause that applies; each clause's values.
+/// - MERGE: the row id (NULL without a match), the table's columns, the index of the clause that applies, each clause's values.
 pub(crate) fn change_query(cx: &StatementContext, change: &Change) -> Result<Query, SqlError> {
     let mut query = compose_after(cx, change.next_id, |binder| match &change.action {
         Action::Insert(insert, _) => Ok(new_rows(binder, insert)),
@@ -30,19 +30,19 @@ pub(crate) fn change_query(cx: &StatementContext, change: &Change) -> Result<Que
     Ok(query)
 }
 
-/// The query for the `tableoid` of each row that an UPDATE or a DELETE finds, which is its only column.
+/// Builds a query whose only column is the `tableoid` of each row that an UPDATE or DELETE matches.
 pub(super) fn holders_query(cx: &StatementContext, change: &Change) -> Result<Query, SqlError> {
     let targets = vec![change.target.hidden(HiddenColumn::TableOid)];
     let query = compose_after(cx, change.next_id, |binder| Ok(matching_rows(binder, change, vec![], targets)))?;
     Ok(Query { with: change.with.clone(), ..query })
 }
 
-/// The columns of FROM or USING that RETURNING reads.
+/// Returns the columns of FROM or USING that RETURNING reads.
 pub(crate) fn joined_columns(change: &Change) -> Vec<Column> {
     change.returning.as_ref().map_or(vec![], |returning| columns_read(&returning.values, &change.from))
 }
 
-/// The values that a clause of MERGE assigns.
+/// Returns the expressions that a MERGE clause inserts or assigns.
 pub(crate) fn merged_values(action: &MergeAction) -> &[Expr] {
     match action {
         MergeAction::Insert(insert) => &insert.rows[0],
@@ -71,7 +71,8 @@ fn found_rows(binder: &mut Binder<'_>, change: &Change, set: &Assignments) -> Qu
     matching_rows(binder, change, set.subqueries.clone(), targets)
 }
 
-/// Selects targets of the rows that meet a change's conditions. The targets read each shared value by its id.
+/// Builds a query that selects `targets` from the rows that match a statement's conditions. Each `shared` expression is computed once per
+/// row, and the targets read it by its id.
 fn matching_rows(binder: &mut Binder<'_>, change: &Change, shared: Vec<(Id, Expr)>, targets: Vec<Expr>) -> Query {
     let conditions = change.views.iter().flat_map(|(_, condition)| condition).chain(&change.filter).cloned();
     let (shared, subqueries): (Vec<Id>, Vec<Expr>) = shared.into_iter().unzip();

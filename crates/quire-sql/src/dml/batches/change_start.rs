@@ -1,7 +1,7 @@
 //! The start of a change: fires BEFORE STATEMENT triggers, and decides whether rows are written in batches or one by one.
 //!
-//! A BEFORE ROW trigger sees the rows that its statement has written so far, and may change its own table. Where such a trigger
-//! may touch a table at all, each row therefore becomes the transaction's before the trigger is called for the next.
+//! A BEFORE ROW trigger sees the rows that its statement has written so far, and may change its own table. If such a trigger may access any
+//! table, each row is therefore added to the transaction before the trigger fires for the next row.
 
 use std::sync::Arc;
 
@@ -17,23 +17,23 @@ use crate::transaction::pinned_ids::IdPin;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
 
-/// What a statement is about to do.
+/// A description of the write that a statement is about to start: its command, tables, operations and assigned columns.
 pub(crate) struct Intent<'a> {
     /// The command's name, for errors.
     pub(crate) what: &'static str,
     /// The table that the statement names.
     pub(crate) table: &'a Arc<TableDef>,
-    /// The tables that hold the rows concerned: that table, its partitions or its children.
+    /// The tables that store the affected rows: the named table, its partitions or its children.
     pub(crate) parts: &'a [Arc<TableDef>],
     pub(crate) operations: &'a [Operation],
     /// The positions of the columns that an update sets.
     pub(crate) set: &'a [usize],
-    /// False for a plain INSERT or COPY, which does not look for rows in the table.
+    /// Whether the statement looks up existing rows. False for a plain INSERT or COPY.
     pub(crate) finds_rows: bool,
 }
 
 impl<'a> Intent<'a> {
-    /// A plain INSERT or a COPY into a table that holds the rows itself.
+    /// Describes a plain INSERT or a COPY into a table that stores the rows itself.
     pub(crate) fn to_insert(what: &'static str, table: &'a Arc<TableDef>) -> Intent<'a> {
         Intent { what, table, parts: std::slice::from_ref(table), operations: &[Operation::Insert], set: &[], finds_rows: false }
     }
@@ -41,15 +41,16 @@ impl<'a> Intent<'a> {
 
 /// The state of a statement that writes its rows one by one.
 pub(crate) struct RowByRow {
-    /// The transaction before any trigger of the statement ran.
+    /// A copy of the transaction from before any of the statement's triggers ran.
     pub(crate) start: Transaction,
-    /// Keeps the ids that the statement's query found usable.
+    /// The pin that keeps valid the row ids that the statement's query found.
     pub(crate) pin: IdPin,
     /// Whether unique keys are checked for each row instead of at the end. An INSERT does so if a trigger could remove a duplicate.
     pub(crate) checks_each_key: bool,
 }
 
-/// How a statement writes. Each of its partitions or children is changed in the same way.
+/// Whether a statement writes row by row, and whether its rows may change partition. The mode applies to each of the statement's partitions
+/// or child tables.
 #[derive(Clone, Default)]
 pub(crate) struct WriteMode {
     pub(crate) row_by_row: Option<Arc<RowByRow>>,
@@ -62,20 +63,21 @@ impl WriteMode {
         self.row_by_row.is_some()
     }
 
-    /// For the parts of an UPDATE or a MERGE of this table.
+    /// Returns this mode with updated rows allowed to move between the partitions of `table`, if it is partitioned.
     pub(crate) fn moving_within(self, table: &Arc<TableDef>) -> WriteMode {
         WriteMode { moves_within: table.is_partitioned().then(|| table.clone()), ..self }
     }
 }
 
-/// A change whose BEFORE STATEMENT triggers have run.
+/// The triggers and write mode of a statement whose BEFORE STATEMENT triggers have run.
 #[derive(Default)]
 pub(crate) struct Begun {
     pub(crate) triggers: Option<Triggers>,
     pub(crate) mode: WriteMode,
 }
 
-/// Begins a change. `whole` is the mode of the statement of which the change is a part, if it is one: only row triggers fire then.
+/// Fires a statement's BEFORE STATEMENT triggers and chooses its write mode. For a partition or child table, `whole` is the mode of the
+/// enclosing statement, and only row triggers fire.
 pub(crate) async fn begin_change(
     cx: &mut WriteContext,
     intent: &Intent<'_>,
@@ -110,7 +112,7 @@ async fn begin_with_triggers(
     }
     let start = transaction.clone();
     begin_triggers(cx, triggers.as_ref(), operations, transaction).await?;
-    // The query's rows are those from before the statement's triggers, so each has to be looked up again.
+    // The query's rows predate the statement's triggers. If a trigger has changed the table, each row has to be looked up again.
     let has_changed = parts.iter().any(|part| {
         let is_truncated = !transaction.own().of(part.id).is_some_and(|write| write.is_pinned_by(&pin));
         is_truncated || transaction.write_mark(part.id) != start.write_mark(part.id)
@@ -120,7 +122,8 @@ async fn begin_with_triggers(
     Ok(Begun { triggers, mode: WriteMode { row_by_row, moves_within: None } })
 }
 
-/// What the BEFORE ROW triggers of a change may do to tables; `None` if no trigger could tell batches from single rows.
+/// Returns how the BEFORE ROW triggers of a statement may access tables. Returns `TableAccess::None` if no trigger could distinguish
+/// batches from single rows.
 fn row_trigger_access(cx: &StatementContext, intent: &Intent<'_>, transaction: &Transaction) -> Result<TableAccess, SqlError> {
     let Intent { table, parts, operations, set, .. } = *intent;
     let catalog = transaction.catalog();
@@ -134,7 +137,7 @@ fn row_trigger_access(cx: &StatementContext, intent: &Intent<'_>, transaction: &
         Ok(found)
     };
     let access = match table_access(&before_rows(parts, operations)?, catalog) {
-        // Batches change the order of calls only where they part the new rows: by their conflicts, or by partition.
+        // Batches change the order of trigger calls only if they split the new rows: by conflict, or by partition.
         TableAccess::Ordered if !operations.contains(&Operation::Insert) || operations.len() == 1 && parts.len() == 1 => TableAccess::None,
         access => access,
     };
@@ -157,7 +160,7 @@ fn row_trigger_access(cx: &StatementContext, intent: &Intent<'_>, transaction: &
     Ok(access.max(least).max(table_access(&moving, catalog)))
 }
 
-/// Whether one of the columns may be in the partition key of the table, or of a table below it.
+/// Whether a column named in `set` may be in the partition key of the table or of one of its descendants.
 fn sets_partition_key(table: &Arc<TableDef>, set: &[&str], catalog: &Catalog) -> bool {
     catalog.descendants(table).iter().any(|table| {
         table.inheritance.key.iter().flat_map(|key| &key.parts).any(|part| match &part.part {

@@ -1,7 +1,8 @@
-//! Changes of a table whose rows, or some of them, are in others: each of those is changed by itself, as if it had been named.
+//! Changes of a table with partitions or children. Each partition or child is changed separately, as if the statement had named it.
 //!
-//! All see the tables as they were before the statement. Rows that an UPDATE takes out of their partition are put into the one where they belong
-//! when all have been changed; where the statement writes row by row, at once. Foreign keys and AFTER triggers wait for the last part.
+//! All parts see the tables as they were before the statement. Rows that an UPDATE moves out of their partition are inserted into the new
+//! partition after all parts have run, or immediately if the statement writes row by row. Foreign keys and AFTER triggers wait for the last
+//! part.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -42,7 +43,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
 
-/// An INSERT with ON CONFLICT into a partitioned table: a row can only meet others of its partition.
+/// Runs INSERT … ON CONFLICT on a partitioned table, one partition at a time. A row can conflict only with rows of its own partition.
 pub(super) async fn insert_on_conflict_in_parts(
     cx: &mut WriteContext,
     change: &Change,
@@ -72,7 +73,7 @@ pub(super) async fn insert_on_conflict_in_parts(
     Ok(written)
 }
 
-/// An UPDATE or a DELETE.
+/// Runs an UPDATE or DELETE on each affected partition or child of the target table.
 pub(crate) async fn change_parts(cx: &mut WriteContext, change: &Change, transaction: &mut Transaction) -> Result<Written, SqlError> {
     let (table, what, scope) = (change.table(), change.command(), cx.cell.get());
     let (operations, set) = assignments(change).map_or(([Operation::Delete], vec![]), |set| ([Operation::Update], set.columns.clone()));
@@ -98,7 +99,8 @@ pub(crate) async fn change_parts(cx: &mut WriteContext, change: &Change, transac
     Ok(Written { rows, ..Written::rows(what, count) })
 }
 
-/// A MERGE: rows of the source that meet some change them in each part; of the others, which meet none in any, new rows are made.
+/// Runs a MERGE on a table with partitions or children. WHEN MATCHED clauses run on each part; WHEN NOT MATCHED clauses then run once, for
+/// the source rows that match in no part.
 pub(crate) async fn merge_parts(
     cx: &mut WriteContext,
     change: &Change,
@@ -129,7 +131,7 @@ pub(crate) async fn merge_parts(
     Ok(Written::rows("MERGE", count))
 }
 
-/// Inserts the rows that the statement has taken out of their partitions.
+/// Inserts the rows that the statement has moved out of their partitions into their new partitions.
 async fn put_where_they_belong(
     cx: &mut WriteContext,
     table: &Arc<TableDef>,
@@ -143,7 +145,8 @@ async fn put_where_they_belong(
     Ok(())
 }
 
-/// The tables in which a change finds rows; for many rows, those that its conditions do not rule out.
+/// Returns the tables in which an UPDATE or DELETE matches rows. If the query needs a plan, returns all tables that its conditions do not
+/// rule out.
 async fn tables_found(cx: &mut StatementContext, change: &Change, transaction: &mut Transaction) -> Result<BTreeSet<TableId>, SqlError> {
     let holders = holders_query(cx, change)?;
     if count_nodes(&|visit| holders.walk(visit), &varies) == 0
@@ -168,7 +171,8 @@ async fn tables_found(cx: &mut StatementContext, change: &Change, transaction: &
     Ok(found)
 }
 
-/// The same change of a partition or a child alone. The part's columns take the ids of the target's columns of the same names.
+/// Rewrites a statement to change only one partition or child table. The part's columns take the ids of the target's columns with the same
+/// names.
 fn of_part(whole: &Change, part: &Arc<TableDef>, catalog: &Catalog) -> Result<Arc<Change>, SqlError> {
     let (table, mut change, mut next_id) = (whole.table(), whole.clone(), whole.next_id);
     let mut values = spelled_out(&whole.target);

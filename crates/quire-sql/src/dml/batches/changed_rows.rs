@@ -21,7 +21,7 @@ pub(crate) struct ChangedRows {
     /// The ids by which the statement's query found the rows.
     pub(crate) ids: Vec<u64>,
     pub(crate) before: RecordBatch,
-    /// `None` for a deletion.
+    /// The new versions of the rows; `None` if the rows are deleted.
     pub(crate) after: Option<RecordBatch>,
 }
 
@@ -36,12 +36,12 @@ impl ChangedRows {
     }
 }
 
-/// The numbers that belong to the wanted rows.
+/// Returns the numbers at the positions where `wanted` is true.
 pub(crate) fn chosen_numbers(numbers: &[u64], wanted: &BooleanArray) -> Vec<u64> {
     numbers.iter().zip(wanted).filter(|(_, wanted)| *wanted == Some(true)).map(|(number, _)| *number).collect()
 }
 
-/// How an UPDATE that sets these columns makes a row's new version.
+/// Prepares the computation of new row versions for an UPDATE that assigns the columns at the positions `set`.
 pub(crate) fn changed_columns(cx: &StatementContext, table: &Arc<TableDef>, set: &[usize]) -> Result<ChangedColumns, SqlError> {
     let schema = table.arrow_schema_nullable();
     Ok(ChangedColumns {
@@ -53,18 +53,18 @@ pub(crate) fn changed_columns(cx: &StatementContext, table: &Arc<TableDef>, set:
     })
 }
 
-/// A column of row ids, or of other numbers that are not negative.
+/// Reads a `bigint` column of row ids, or of other non-negative numbers, into a vector.
 pub(crate) fn row_ids(found: &RecordBatch, column: usize) -> Vec<u64> {
     found.column(column).as_primitive::<Int64Type>().values().iter().map(|id| *id as u64).collect()
 }
 
-/// New versions of rows.
+/// Computes the new versions of updated rows from the assigned values and the generated columns.
 pub(crate) struct ChangedColumns {
     table: Arc<TableDef>,
     schema: SchemaRef,
-    /// Positions of the columns that are set.
+    /// The positions of the columns that the UPDATE assigns.
     set: Vec<usize>,
-    /// Columns that are computed from the others.
+    /// The table's stored generated columns.
     stored: StoredColumns,
     time_context: TimeContext<'static>,
 }
@@ -79,12 +79,12 @@ impl ChangedColumns {
         })
     }
 
-    /// Positions of the columns that are set.
+    /// Returns the positions of the columns that the UPDATE assigns.
     pub(crate) fn set(&self) -> &[usize] {
         &self.set
     }
 
-    /// The table's rows with new values in the columns that are set. `found` is what [`crate::dml::batches::change_queries::change_query`] gave.
+    /// Returns the new versions of updated rows. `found` is a result batch of [`crate::dml::batches::change_queries::change_query`].
     pub(crate) fn replaced(&self, found: &RecordBatch) -> Result<RecordBatch, SqlError> {
         let table = &self.table;
         let mut columns: Vec<ArrayRef> = found.columns()[1..=table.columns.len()].to_vec();
@@ -98,7 +98,7 @@ impl ChangedColumns {
     }
 }
 
-/// Rows of a table, under its nullable schema.
+/// Builds a batch of table rows from columns and the table's nullable schema.
 pub(crate) fn table_rows(schema: &SchemaRef, columns: Vec<ArrayRef>) -> Result<RecordBatch, SqlError> {
     RecordBatch::try_new(schema.clone(), columns).map_err(|e| SqlError::internal(e.to_string()))
 }

@@ -21,7 +21,7 @@ use crate::dml::write_context::WriteContext;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
 
-/// New rows of a view, whose triggers put them where they belong. Gives those of which they say that it is done, as they left them.
+/// Inserts rows into a view by firing its INSTEAD OF triggers. Returns the rows that the triggers did not skip, with the triggers' changes.
 pub(crate) async fn insert_instead(
     cx: &mut WriteContext,
     view: &Arc<TableDef>,
@@ -42,7 +42,8 @@ pub(crate) async fn insert_instead(
     Ok(done)
 }
 
-/// Lets the triggers of a view do what an UPDATE, which sets these columns, or a DELETE would do to the rows that it found.
+/// Runs an UPDATE or DELETE on a view by firing its INSTEAD OF triggers for each found row. `set` has the assigned columns, or is `None`
+/// for DELETE.
 pub(crate) async fn change_instead(
     cx: &mut WriteContext,
     change: &Change,

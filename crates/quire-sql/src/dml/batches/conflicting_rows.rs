@@ -1,4 +1,4 @@
-//! Finds the rows that a batch of new rows meets in ON CONFLICT, by a join.
+//! Finds the existing rows that conflict with a batch of new rows in ON CONFLICT, by a join.
 
 use arrow::record_batch::RecordBatch;
 use futures::StreamExt;
@@ -17,22 +17,22 @@ use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// More new rows are worth a plan.
+/// The most new rows whose conflicts are looked up by a row program. More rows are worth a DataFusion plan.
 const PROGRAM_ROWS_MAX: usize = 1024;
 
-/// What is wanted of the rows that are met.
+/// The columns that an ON CONFLICT lookup returns for each conflicting row.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Met {
     Rows,
-    /// Also whether DO UPDATE's condition holds, and then SET's values.
+    /// The conflicting row, then whether DO UPDATE's condition holds, then SET's values.
     WithValues,
 }
 
-/// Expressions over a row that is met and the new row.
+/// The expressions of DO UPDATE, over a conflicting row and the new row.
 #[derive(Default)]
 struct Computed {
     excluded: Vec<Column>,
-    /// The ids under which the first of the values are computed once for the others.
+    /// The column ids of the leading expressions in `values`, which are computed once per row and read by the later expressions.
     shared: Vec<Id>,
     values: Vec<Expr>,
 }
@@ -56,7 +56,8 @@ impl Computed {
     }
 }
 
-/// The target's rows that have a new row's key: the new row's number, the row id, the target's columns, and what else is wanted.
+/// Finds the target's rows that have the same key as a new row. Each result row has the new row's number, the row id, the target's columns,
+/// and the further columns that `wanted` selects.
 pub(crate) async fn meet(
     cx: &mut StatementContext,
     change: &Change,
@@ -77,7 +78,7 @@ pub(crate) async fn meet(
         let layers = Layers { from: vec![from_item(target.clone()), from_item(excluded)], conditions, later: values.into() };
         Ok(Query { with: change.with.clone(), ..layers.finish(binder, shared) })
     })?;
-    // The statement's writer has the table's own rows, so functions may only read.
+    // The statement's writer holds the transaction's rows of the table, so functions may only read.
     let mut reading = Box::new(Transaction::reading(&cx.cell.get()));
     if rows.num_rows() <= PROGRAM_ROWS_MAX
         && let Some(rows) = Box::pin(program_rows(cx, query.clone(), &mut reading)).await?

@@ -1,4 +1,4 @@
-//! The rows of a change's query as batches, from a program where one gives them and otherwise from a plan.
+//! Runs a change's query and returns its rows as batches: by a row program if possible, otherwise by a plan.
 
 use std::sync::Arc;
 
@@ -22,28 +22,28 @@ use crate::transaction::state::Transaction;
 
 pub(crate) type Batches = BoxStream<'static, Result<RecordBatch, DataFusionError>>;
 
-/// What is known of a change's query when its rows are to be written in batches.
+/// How far a statement's query has been run when the batch writer takes over the statement.
 pub(crate) enum Found {
     Nothing,
-    /// No program gives the rows.
+    /// A row program cannot compute the rows, so the query needs a DataFusion plan.
     NeedsPlan,
-    /// The query has run.
+    /// The query has already run and returned these rows.
     Rows(RecordBatch),
 }
 
-/// How the values of columns are held; `None` if only a plan knows that.
+/// Returns the storage type of each column, or `None` if a column's type is known only after planning.
 pub(crate) fn stored_types(columns: &[Column], catalog: &Catalog) -> Option<Vec<SqlType>> {
     columns.iter().map(|column| column.ty.sql_type(catalog).filter(|_| !is_anonymous(column.ty) && column.ty != Type::UNKNOWN)).collect()
 }
 
-/// Rows of values as one batch.
+/// Converts rows of values to one Arrow batch with the given column types.
 pub(crate) fn as_batch(rows: &ValueRows, types: impl IntoIterator<Item = SqlType>) -> Result<RecordBatch, SqlError> {
     let column =
         |(at, ty): (usize, SqlType)| Ok((Arc::new(ty.field("value", true)), RowValue::array_of(rows.iter().map(|row| &row[at]), ty)?));
     batch_of(types.into_iter().enumerate().map(column).collect::<Result<_, SqlError>>()?, rows.len())
 }
 
-/// The rows of a query without parameters, if a program gives them.
+/// Runs a query without parameters as a row program. Returns `None` if the query needs a plan.
 pub(super) async fn program_rows(
     cx: &mut StatementContext,
     query: Query,
@@ -55,7 +55,7 @@ pub(super) async fn program_rows(
     rows.map(|rows| as_batch(&rows, types)).transpose()
 }
 
-/// The rows of a change's query; `None` if they take a plan.
+/// Returns the rows of a change's query, running it as a row program if necessary. Returns `None` if the query needs a plan.
 pub(super) async fn unplanned_rows(
     cx: &mut StatementContext,
     change: &Change,

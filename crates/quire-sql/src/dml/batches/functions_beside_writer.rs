@@ -1,7 +1,7 @@
-//! Defaults and checks that call volatile functions of users while a writer has the table open.
+//! Defaults and checks that call volatile user-defined functions while a writer has the table open.
 //!
-//! Such a function runs in the statement's transaction, so it may change rows. It may not change the open table: the writer began with
-//! what the transaction had written there, and would overwrite the change.
+//! Such a function runs in the statement's transaction, so it may change rows. It must not change the open table: the writer started from a
+//! copy of the transaction's writes to that table, and would overwrite the change.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::dml::column_defaults::complete_in;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// As [`complete_in`], for rows that go to an open writer.
+/// Fills in defaults like [`complete_in`], for rows that go to an open writer. Fails if a default's function changes the table.
 pub(crate) async fn complete_beside_writer(
     cx: &mut StatementContext,
     table: &Arc<TableDef>,
@@ -30,7 +30,8 @@ pub(crate) async fn complete_beside_writer(
     if before == write_marks(table, transaction) { Ok(rows) } else { Err(changes_open_table("default", table)) }
 }
 
-/// Checks the rows that a writer gets next, if a check needs the transaction. Otherwise the writer checks them itself.
+/// Checks the next rows for a writer inside the transaction, if a constraint calls a volatile user-defined function. Otherwise the writer
+/// checks the rows itself.
 pub(super) async fn check_beside_writer(
     cx: &mut StatementContext,
     writer: &mut TableWriter,
@@ -50,7 +51,7 @@ pub(super) async fn check_beside_writer(
     if before == write_marks(&whole, transaction) { Ok(()) } else { Err(changes_open_table("check", &whole)) }
 }
 
-/// Changes whenever the transaction writes to a table or to one of its partitions.
+/// Returns markers that change whenever the transaction writes to a table or to one of its partitions.
 fn write_marks(table: &Arc<TableDef>, transaction: &Transaction) -> Vec<(u64, usize, usize, u64, bool)> {
     let parts = if table.is_partitioned() { transaction.catalog().with_rows(table) } else { vec![table.clone()] };
     parts.iter().map(|part| transaction.write_mark(part.id)).collect()

@@ -1,4 +1,4 @@
-//! INSERT: a query's rows, brought to the table's columns and written.
+//! INSERT: converts a query's rows to the table's columns and writes them.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ use crate::dml::write_context::WriteContext;
 use crate::planner::query::{self, Query};
 use crate::transaction::state::Transaction;
 
-/// Runs an INSERT. Rows that nothing else has to see go to the table as the query computes them.
+/// Runs an INSERT. Rows that no trigger, policy, ON CONFLICT or RETURNING needs are streamed from the query into the table.
 pub(crate) async fn run_insert(
     cx: &mut WriteContext,
     change: &Arc<Change>,
@@ -72,7 +72,7 @@ async fn put(
     let table = change.table();
     let checked = (!change.checks.is_empty()).then_some(&**change);
     let (rows, replaced) = match (&change.action, &change.target.source) {
-        // Nothing conflicts in a view whose triggers insert the rows.
+        // A view with INSTEAD OF triggers has no conflicts.
         (Action::Insert(_, Some(_)), Source::Table(_)) => {
             let _working_memory = cx.engine.held_rows.reserve(upserted_rows::working_bytes(&rows))?;
             let upserted = match table.is_partitioned() {
@@ -91,7 +91,7 @@ async fn put(
     Ok(Written { rows, replaced, ..Written::rows("INSERT", count as u64) })
 }
 
-/// Writes a query's rows; `targets` are the table positions of the query's columns.
+/// Streams a query's rows into a table and returns their number. `targets` are the table positions of the query's columns.
 pub(crate) async fn insert_query(
     cx: &mut WriteContext,
     table: &Arc<TableDef>,

@@ -21,7 +21,8 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::pending_write::slices;
 use crate::transaction::state::Transaction;
 
-/// Writes rows; gives them as triggers have left them. They have to pass the policies of `checked` in that form.
+/// Inserts rows into a table or view, and returns them as modified by triggers. The modified rows must pass the policies of the statement
+/// `checked`.
 pub(crate) async fn insert_batches(
     cx: &mut WriteContext,
     table: &Arc<TableDef>,
@@ -41,7 +42,7 @@ pub(crate) async fn insert_batches(
     insert_rows(cx, &intent, begun, batches, checked, transaction).await
 }
 
-/// Writes rows to a table that holds them itself; gives them as triggers have left them.
+/// Inserts rows into a table that stores them itself, and returns them as modified by triggers.
 pub(crate) async fn insert_rows(
     cx: &mut WriteContext,
     intent: &Intent<'_>,
@@ -67,10 +68,10 @@ pub(crate) async fn insert_rows(
     Ok(written)
 }
 
-/// Rows that were written to a partition, as the table above has them, and which of the given ones they are.
+/// Rows that were written to a partition, in the parent table's column order, with their positions in the statement's input.
 type WrittenPart = (RecordBatch, UInt32Array);
 
-/// An INSERT or a COPY into a partitioned table; gives the rows as they were written, in their order.
+/// Runs an INSERT or COPY into a partitioned table. Returns the written rows in input order.
 pub(crate) async fn insert_partitioned(
     cx: &mut WriteContext,
     table: &Arc<TableDef>,
@@ -90,7 +91,7 @@ pub(crate) async fn insert_partitioned(
     Ok(written)
 }
 
-/// Inserts rows of a partitioned table for a statement that has begun: those that a MERGE adds, and those that move.
+/// Inserts rows into a partitioned table for a statement that has already begun: rows that a MERGE adds, or rows that change partition.
 pub(crate) async fn insert_in_parts(
     cx: &mut WriteContext,
     table: &Arc<TableDef>,
@@ -131,8 +132,8 @@ pub(super) fn all_spread(
     spread_over_partitions(cx, table, &rows, transaction.catalog())
 }
 
-/// The rows of partitions in the order in which they are written. Row by row that is the order in which they were given, so each run of
-/// consecutive rows is a part of its own.
+/// Orders the partitions' rows for writing. A statement that writes row by row keeps the input order, so each run of consecutive rows
+/// becomes a separate part.
 pub(super) fn in_write_order(spread: Vec<Spread>, mode: &WriteMode) -> Vec<Spread> {
     if !mode.is_row_by_row() {
         return spread;
@@ -154,7 +155,7 @@ pub(super) fn shown(rows: &[RecordBatch], part: &TableDef, table: &TableDef) -> 
     as_rows_of(&concat_batches(&schema, rows).map_err(internal)?, part, table)
 }
 
-/// All that was written, as one table has it: in the order in which it was given, where no row was left out.
+/// Combines the rows that were written to partitions. Restores the input order unless a trigger skipped a row.
 fn in_their_order(table: &TableDef, parts: Vec<WrittenPart>) -> Result<Vec<RecordBatch>, SqlError> {
     let is_whole = parts.iter().all(|(rows, places)| rows.num_rows() == places.len());
     let rows: Vec<RecordBatch> = parts.iter().map(|(rows, _)| rows.clone()).collect();

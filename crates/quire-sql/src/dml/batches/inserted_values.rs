@@ -18,10 +18,11 @@ use crate::SqlError;
 use crate::dml::own_queries::{batch_of, compile, evaluate, needs_plan};
 use crate::planner::statement_context::StatementContext;
 
-/// The rows that are written at once: as many as a query's batch has.
+/// The number of VALUES rows in one batch, equal to the batch size of a query.
 const BATCH_ROWS: usize = 8192;
 
-/// The values of the listed columns; `None` if that takes a plan. Values that are no constants are computed row by row.
+/// Evaluates the VALUES of an INSERT into batches, or returns `None` if an expression needs a plan. Expressions other than constants are
+/// evaluated row by row.
 pub(super) fn constant_rows(cx: &StatementContext, insert: &Insert, table: &TableDef) -> Result<Option<Vec<RecordBatch>>, SqlError> {
     if insert.query.is_some() || insert.rows.iter().flatten().any(|value| value.as_constant().is_none() && needs_plan(value)) {
         return Ok(None);
@@ -62,8 +63,8 @@ fn values_batch(cx: &StatementContext, rows: &[Vec<Expr>], columns: &[&ColumnDef
     batch_of(arrays, rows.len())
 }
 
-/// Constants as a column's values, if the column's input function does what their assignment casts do. A value that does not fit is left
-/// to its cast, which has the right error. The table's writer checks domains.
+/// Builds a column from constants with the column type's input function. Returns `None` if that could differ from the assignment cast, or
+/// if a value does not fit, so that the cast reports the right error. The table's writer checks domains.
 fn constant_column(values: &[&Expr], column: &ColumnDef, time_context: &TimeContext<'_>) -> Option<ArrayRef> {
     let (ty, mut builder) = (Type::of(column.ty).plain(), ColumnBuilder::for_rows(column.ty, values.len()));
     for &value in values {

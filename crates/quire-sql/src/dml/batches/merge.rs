@@ -1,4 +1,4 @@
-//! MERGE: a query joins the source with the target's rows and tells, row by row, which clause applies and what values it gives.
+//! MERGE: a query joins the source with the target, and returns for each row the clause that applies and that clause's values.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -30,15 +30,15 @@ use crate::transaction::pending_write::slices;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
 
-/// What a clause does.
+/// The action of a MERGE clause, prepared for batches.
 enum Step {
     Update(ChangedColumns),
     Delete,
-    /// The positions of the columns that get values.
+    /// Inserts a row, with values for the columns at these positions.
     Insert(Vec<usize>),
 }
 
-/// Runs a MERGE. `whole` is the statement's mode if this is one of its parts.
+/// Runs a MERGE on one table. For a partition or child table, `whole` is the write mode of the enclosing statement.
 pub(crate) async fn merge(
     cx: &mut WriteContext,
     statement: &Arc<Change>,
@@ -60,7 +60,7 @@ pub(crate) async fn merge(
     let intent = Intent { what: "MERGE", table: &table, parts, operations: &operations, set: &set, finds_rows: true };
     let begun = begin_change(cx, &intent, whole, transaction).await?;
     let change = table_change(cx, &intent, begun, transaction).await?;
-    // To triggers the rows come in their order, whatever is done to each.
+    // Triggers must see the rows in source order, whichever clause applies to each.
     let rows_at_once = if change.has_triggers() { 1 } else { change.rows_at_once() };
     let mut merging = Merging { table: table.clone(), statement: statement.clone(), change, for_partitions: vec![] };
 
@@ -90,7 +90,7 @@ pub(crate) async fn merge(
     Ok(Written::rows("MERGE", count as u64))
 }
 
-/// The clauses that do something, each with its place and with the query's columns that have its values.
+/// Returns the MERGE clauses other than DO NOTHING, each with its index and the range of query columns that hold its values.
 fn merge_steps(cx: &StatementContext, table: &Arc<TableDef>, clauses: &[MergeClause]) -> Result<Vec<(i64, Step, Range<usize>)>, SqlError> {
     let (mut steps, mut first) = (vec![], 2 + table.columns.len());
     for (place, clause) in (0..).zip(clauses) {
@@ -107,7 +107,7 @@ fn merge_steps(cx: &StatementContext, table: &Arc<TableDef>, clauses: &[MergeCla
     Ok(steps)
 }
 
-/// Does what a clause says for its rows; how many it changed.
+/// Applies one MERGE clause to the rows for which it was chosen. Returns the number of changed rows.
 async fn merge_rows(
     cx: &mut WriteContext,
     Merging { table, statement, change, for_partitions }: &mut Merging,
@@ -140,7 +140,7 @@ async fn merge_rows(
         }
     }
     let after = match step {
-        // As an UPDATE's query gives it: row id, columns, values.
+        // The layout of an UPDATE's query: row id, columns, values.
         Step::Update(columns) => Some(columns.replaced(&project((0..=width).chain(values).collect())?)?),
         _ => None,
     };
@@ -151,7 +151,7 @@ async fn merge_rows(
     Ok(write_changed(cx, change, rows, transaction).await?.num_rows())
 }
 
-/// A MERGE under way.
+/// The state of a running MERGE.
 struct Merging {
     table: Arc<TableDef>,
     statement: Arc<Change>,

@@ -1,4 +1,4 @@
-//! Makes segments of a transaction's new rows: of those of one large statement, and of those that many small statements have left.
+//! Writes a transaction's new rows as segments: the rows of one large statement, or the rows accumulated by many small statements.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,16 +19,16 @@ use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::transaction::state::Transaction;
 
-/// Rows of one table that travel in the log rather than as a segment: a segment is worth an upload from about here.
+/// The most rows of one table that a commit sends in the log. From about this size, uploading a segment is cheaper.
 pub(super) const LOG_ROWS_MAX: usize = 16_384;
-/// The bytes of such rows; well below what one log entry may have.
+/// The most bytes of one table's rows that a commit sends in the log; well below the limit of a log entry.
 pub(super) const LOG_BYTES_MAX: usize = 4 << 20;
-/// Rows waiting to become a segment may take this much memory, whatever their number.
+/// The most memory that rows may take while they are buffered for a segment, whatever their number.
 pub(crate) const SEGMENT_BYTES_MAX: usize = 256 << 20;
-/// Threads that encode one segment. One thread parses the rows of a load, and cannot keep more of them busy.
+/// The most threads that encode one segment. A load is parsed by one thread, which cannot keep more encoders busy.
 const ENCODING_THREADS_MAX: usize = 4;
 
-/// What a transaction is about to do when its rows are written out.
+/// The event before which a transaction's buffered rows are flushed to segments.
 #[derive(Clone, Copy)]
 pub(crate) enum Before {
     Statement,
@@ -37,10 +37,10 @@ pub(crate) enum Before {
 }
 
 impl Before {
-    /// The rows and the bytes of a table that may stay in memory.
+    /// Returns how many rows and bytes of a table may stay in memory.
     ///
-    /// ROLLBACK TO undoes an upload that came after the savepoint. A statement waits for twice as many rows as a savepoint, so that
-    /// the same rows are not uploaded again for each small statement that is rolled back.
+    /// ROLLBACK TO undoes an upload that came after the savepoint. The limits before a statement are twice those before a savepoint, so
+    /// that the same rows are not uploaded again for each small statement that is rolled back.
     fn limits(self) -> (usize, usize) {
         match self {
             Before::Statement => (2 * LOG_ROWS_MAX, 2 * LOG_BYTES_MAX),
@@ -49,14 +49,14 @@ impl Before {
     }
 }
 
-/// Whether [`write_out`] has anything to do.
+/// Whether a table has so many buffered rows that [`write_out`] would flush them to segments.
 pub(crate) fn has_rows_to_write_out(transaction: &Transaction, before: Before) -> bool {
     transaction.tables_above(before.limits()).next().is_some()
 }
 
-/// Makes segments of the rows that small statements have left, in the tables that have too many for the log.
+/// Flushes a transaction's buffered rows to segments, for each table that has too many rows for the log.
 ///
-/// The rows get new ids, so no statement of the transaction may be under way. Their keys were checked and claimed when they came.
+/// The rows get new ids, so no statement of the transaction may be running. Their keys were checked and claimed when they were inserted.
 pub(crate) async fn write_out(transaction: &mut Transaction, before: Before, client: &StorageClient) -> Result<(), SqlError> {
     let tables: Vec<Arc<TableDef>> = transaction.tables_above(before.limits()).cloned().collect();
     for table in tables {
@@ -70,7 +70,7 @@ pub(crate) async fn write_out(transaction: &mut Transaction, before: Before, cli
     Ok(())
 }
 
-/// Takes batches from the front until they have `rows_max` rows, or at least `bytes_max` bytes.
+/// Removes batches from the front of the queue until they total `rows_max` rows, or at least `bytes_max` bytes.
 pub(crate) fn take_rows(waiting: &mut VecDeque<RecordBatch>, rows_max: usize, bytes_max: usize) -> Vec<RecordBatch> {
     let (mut taken, mut rows, mut bytes) = (vec![], 0, 0);
     while rows < rows_max
@@ -121,7 +121,7 @@ pub(crate) async fn encode(
     Ok((task::blocking(move || encoder.finish_in_parts(&table, id).map_err(encode_error)).await?, keys))
 }
 
-/// The runs that the encoder cannot make by itself.
+/// Builds a segment's index runs that need SQL expressions, which the encoder cannot evaluate.
 fn computed_runs(table: &TableDef, rows: &RecordBatch, forms: &Forms) -> Result<Vec<EncodedRun>, SqlError> {
     let mut runs: Vec<EncodedRun> = vec![];
     for form in forms.iter().filter(|form| form.id.is_computed() && rows.num_rows() as u64 >= RUN_ROWS_MIN) {
@@ -142,7 +142,7 @@ pub(crate) async fn put(segment: EncodedSegment<Vec<Bytes>>, client: &StorageCli
     Ok(SegmentMeta { term, ..meta })
 }
 
-/// Frees the parts of each column as soon as they are copied, so that the rows are never in memory twice.
+/// Concatenates batches. Frees the parts of each column as soon as they are copied, so that the rows are never in memory twice.
 fn concatenated(table: &TableDef, batches: Vec<RecordBatch>) -> Result<RecordBatch, ArrowError> {
     let options = RecordBatchOptions::new().with_row_count(Some(batches.iter().map(RecordBatch::num_rows).sum()));
     let parts: Vec<Vec<ArrayRef>> =

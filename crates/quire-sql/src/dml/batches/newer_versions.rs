@@ -1,8 +1,9 @@
 //! An UPDATE or DELETE at READ COMMITTED that has found rows which another transaction has changed since.
 //!
-//! As in PostgreSQL the statement goes on with the new versions of those rows, if they still meet its condition, and sees everything else
-//! as before. It changes the other rows first. Then it runs its query again over the table's newer rows, and keeps those with the keys of
-//! the changed ones. Where a key is gone, or the table has none, any newer row may be the new version, and all that meet the condition count.
+//! As in PostgreSQL, the statement continues with the new versions of those rows, if they still satisfy its condition, and sees everything
+//! else as before. It changes the other rows first. Then it runs its query again over the table's newer rows, and keeps the rows that have
+//! the key of a changed row. If a key is gone, or the table has no key, any newer row may be the new version, so all newer rows that
+//! satisfy the condition count.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -29,14 +30,14 @@ use crate::transaction::locks::row_locks::concurrent;
 use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
 
-/// What a statement needs to find the new versions of rows.
+/// The state with which an UPDATE or DELETE finds the new versions of concurrently changed rows.
 pub(crate) struct NewerVersions {
-    /// The statement, and the scope in which its query ran.
+    /// The UPDATE or DELETE, whose query ran in `scope`.
     statement: Arc<Change>,
     scope: Scope,
-    /// The rows that have turned out to be changed, in the table's schema.
+    /// The found rows that another transaction has changed, in the table's schema.
     changed: Vec<RecordBatch>,
-    /// The keys of the rows that count, of those which the query under way gives; `None` where all count.
+    /// The keys by which the rows of the repeated query are filtered; `None` if all its rows count.
     wanted: Option<HashSet<LockName>>,
 }
 
@@ -46,14 +47,14 @@ impl NewerVersions {
     }
 }
 
-/// The condition that a relation's row is a committed one, with this id or a later one.
+/// Builds the predicate that a row of `rows` is committed and has a row id of at least `from`.
 pub(crate) fn is_newer(binder: &mut Binder<'_>, rows: &Relation, from: RowId) -> Result<Expr, SqlError> {
     let mut compared = |operator, id: u64| binary(binder, rows.hidden(HiddenColumn::RowId), operator, Expr::integer(id as i64, Type::INT8));
     Ok(Expr::and(vec![compared(">=", from.0)?, compared("<", OWN_SEGMENT_ROWS)?]))
 }
 
-/// Locks the rows of a batch that the query has found (row ids, the table's columns, values), and gives those that are to be changed
-/// now. Without `newer` a changed row restarts the statement.
+/// Locks the rows of a query batch (row id, the table's columns, values), and returns the rows that can be changed now. A concurrently
+/// changed row is recorded in `newer`, or restarts the statement if `newer` is `None`.
 pub(super) async fn lock_batch(
     cx: &StatementContext,
     target: &WriteTarget,
@@ -81,7 +82,7 @@ pub(super) async fn lock_batch(
     chosen(&found, &places(false))
 }
 
-/// Starts the query for the new versions of the rows that have turned out to be changed; `None` if there are no such rows.
+/// Starts the query for the new versions of concurrently changed rows. Returns `None` if no row was changed.
 pub(super) async fn find_newer_versions(
     cx: &mut StatementContext,
     target: &WriteTarget,

@@ -1,10 +1,11 @@
-//! INSERT … ON CONFLICT: new rows that meet a row with their key leave it alone, or change it.
+//! INSERT … ON CONFLICT for batches: a new row whose key already exists is skipped, or updates the existing row.
 //!
-//! What they meet is found by a query (`conflicting_rows.rs`) that joins them, as the table `excluded`, with the target. The keys
-//! are [locked](super::upsert_locks) first, and the new rows meet the table's newest ones, whatever the statement's snapshot.
+//! A query (`conflicting_rows.rs`) finds the conflicts by joining the new rows, as the table `excluded`, with the target. The keys are
+//! [locked](super::upsert_locks) first, and the new rows are compared with the table's newest rows, whatever the statement's snapshot.
 //!
-//! Where triggers make the statement write row by row, each new row is compared with the table as it is by then. In a statement with several
-//! parts, the new rows also meet what earlier parts have written: `WITH old AS (DELETE … RETURNING *) INSERT … ON CONFLICT DO NOTHING`.
+//! If triggers make the statement write row by row, each new row is compared with the table's state at that moment. In a statement with
+//! several parts, new rows are also compared with what earlier parts have written: `WITH old AS (DELETE … RETURNING *) INSERT … ON CONFLICT
+//! DO NOTHING`.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -42,11 +43,11 @@ use crate::transaction::row_events::Operation;
 use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
 
-/// An INSERT … ON CONFLICT under way.
+/// The state of a running INSERT … ON CONFLICT.
 struct Upsert {
     statement: Arc<Change>,
     table: Arc<TableDef>,
-    /// The unique keys, and the ordinals of the exclusion constraints, that decide what conflicts.
+    /// The unique keys that are arbiters of ON CONFLICT. `excluding` has the ordinals of the exclusion constraints that are.
     keys: Vec<Arc<UniqueKey>>,
     excluding: Vec<usize>,
     change: TableChange,
@@ -54,12 +55,12 @@ struct Upsert {
     written: Upserted,
 }
 
-/// Explains a duplicate of an arbiter's key that the statement has not made itself: another transaction has inserted the key since the
-/// statement looked for it. That happens only where the key's lock was lost or not taken, and is a conflict instead of a violation.
+/// Turns a unique violation on an arbiter into a serialization failure if another transaction inserted the key after the statement looked
+/// for it. This happens only if the key's lock was lost or not taken.
 struct LateDuplicates {
     /// The names of the arbiters whose columns the statement does not set.
     keys: Vec<String>,
-    /// The view on which the statement has first looked for conflicting rows.
+    /// The LSN of the read view in which the statement first looked for conflicting rows.
     looked_at: Option<Lsn>,
 }
 
@@ -72,14 +73,14 @@ impl LateDuplicates {
     }
 }
 
-/// DO UPDATE, ready to run.
+/// A prepared DO UPDATE: its arbiter key and its assignments.
 struct ConflictUpdate {
     key: Arc<UniqueKey>,
     columns: ChangedColumns,
 }
 
-/// Inserts rows, or does what the clause says about those that conflict. `whole` is the statement's mode if the target is a partition
-/// of the table that it names.
+/// Inserts rows, and applies the ON CONFLICT action to the rows that conflict. For a partition, `whole` is the write mode of the enclosing
+/// statement.
 pub(super) async fn insert_on_conflict(
     cx: &mut WriteContext,
     statement: &Arc<Change>,
@@ -109,7 +110,7 @@ pub(super) async fn insert_on_conflict(
         Upsert { statement: statement.clone(), table: table.clone(), keys, excluding, change, late, written: Upserted::default() };
     let mut next = 0;
     for rows in slices(rows, upsert.change.rows_at_once()) {
-        // The numbers that the rows had when they were given.
+        // The rows' positions in the statement's input.
         let mut given: Vec<u64> = (next..next + rows.num_rows() as u64).collect();
         next += rows.num_rows() as u64;
         let (rows, stays) = before_insert(cx, &upsert.change, rows, transaction).await?;
@@ -126,7 +127,8 @@ pub(super) async fn insert_on_conflict(
     Ok(upsert.written)
 }
 
-/// Inserts the rows that conflict with none, and does what the clause says about the others. `given` are the rows' numbers.
+/// Inserts the rows without a conflict, and applies the ON CONFLICT action to the others. `given` has the rows' positions in the
+/// statement's input.
 async fn upsert_rows(
     cx: &mut WriteContext,
     upsert: &mut Upsert,
@@ -134,7 +136,7 @@ async fn upsert_rows(
     (rows, given): (&RecordBatch, &[u64]),
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
-    // Also those that will meet a row.
+    // Rows that will conflict are checked too.
     enforce_checks(cx, &upsert.statement, CheckKind::Inserted, rows).await?;
     upsert.change.check(rows)?;
     let table = upsert.table.clone();
@@ -154,7 +156,8 @@ async fn upsert_rows(
         (false, Some(update)) => update_met(cx, upsert, (update, &locks), (rows, given), None, transaction).await?,
         (true, _) if !conflicts_now(cx, upsert, rows, transaction).await? => RoaringTreemap::new(),
         (true, None) => RoaringTreemap::from([0]),
-        // SET and WHERE see none of the statement's own rows. A row that they do not meet was written by the statement or a trigger.
+        // SET and WHERE see none of the statement's own rows. A conflicting row that they do not find was written by the statement or a
+        // trigger.
         (true, Some(update)) => Some(update_met(cx, upsert, (update, &locks), (rows, given), None, transaction).await?)
             .filter(|met| !met.is_empty())
             .ok_or_else(twice)?,
@@ -172,7 +175,7 @@ async fn upsert_rows(
     Ok(())
 }
 
-/// Whether the transaction has other rows in the table than the statement sees.
+/// Whether an earlier part of the same statement has written to the table.
 fn is_changed_by_earlier_part(cx: &WriteContext, table: &TableDef, transaction: &Transaction) -> bool {
     let extent = |scope: Scope| {
         let Some(own) = scope.own.get(&table.id) else { return (0, 0, 0, 0) };
@@ -181,7 +184,8 @@ fn is_changed_by_earlier_part(cx: &WriteContext, table: &TableDef, transaction: 
     cx.end_queue.is_some() && extent(cx.cell.get()) != extent(transaction.scope())
 }
 
-/// The positions of the new rows that conflict with the table as the earlier parts have left it. DO UPDATE changes the rows that they meet.
+/// Returns the positions of the new rows that conflict with the table, including the writes of the statement's earlier parts. Applies DO
+/// UPDATE to the conflicting rows.
 async fn meet_after_parts(
     cx: &mut WriteContext,
     upsert: &mut Upsert,
@@ -194,7 +198,7 @@ async fn meet_after_parts(
     let conflicting = conflicting(cx, upsert, rows, transaction).await;
     cx.cell.set(before_parts);
     let conflicting = conflicting?;
-    // SET and WHERE see nothing of the other parts. A row that they do not meet was written by this statement.
+    // SET and WHERE see nothing of the other parts. A conflicting row that they do not find was written by this statement.
     if let Some(update) = update
         && update_met(cx, upsert, (update, locks), (rows, given), Some(&conflicting), transaction).await? != conflicting
     {
@@ -203,7 +207,7 @@ async fn meet_after_parts(
     Ok(conflicting)
 }
 
-/// The positions of the new rows that conflict with a row of the table or with an earlier new row.
+/// Returns the positions of the new rows that conflict with a row of the table or with an earlier new row.
 async fn conflicting(
     cx: &mut StatementContext,
     upsert: &Upsert,
@@ -233,7 +237,7 @@ async fn conflicting(
     Ok(met)
 }
 
-/// Whether the table has the key of one of the new rows.
+/// Whether the table contains the key of any of the new rows.
 async fn meets_any(
     cx: &StatementContext,
     table: &Arc<TableDef>,
@@ -269,7 +273,8 @@ async fn conflicts_now(cx: &mut StatementContext, upsert: &Upsert, row: &RecordB
     Ok(false)
 }
 
-/// Updates the rows that new ones meet, or `only` the new ones at these positions. Gives the positions of those new rows.
+/// Applies DO UPDATE to the existing rows that conflict with new rows, and returns the positions of those new rows. `only` restricts the
+/// new rows to the given positions.
 async fn update_met(
     cx: &mut WriteContext,
     Upsert { statement, change, written, .. }: &mut Upsert,
@@ -279,7 +284,7 @@ async fn update_met(
     transaction: &mut Transaction,
 ) -> Result<RoaringTreemap, SqlError> {
     let table = statement.table();
-    // Before anything is computed of them: what policies hide would show in an error.
+    // Policies are checked before any expression reads the rows, because an error could reveal hidden values.
     if statement.checks.iter().any(|check| check.kind == CheckKind::Conflicting) {
         for batch in Box::pin(meet(cx, statement, rows, key, Met::Rows)).await? {
             let found = batch.columns()[2..2 + table.columns.len()].to_vec();
@@ -298,11 +303,11 @@ async fn update_met(
         }
         found.retain(|batch| batch.num_rows() > 0);
     }
-    // The keys go before the rows are waited for: the holder of a row may want its key.
+    // Key locks are released before waiting for rows: the holder of a row may need its key.
     locks.release_met(&found.iter().flat_map(|batch| row_ids(batch, 0)).collect(), transaction.locks());
     let mode = conflict_lock_mode(&table, columns.set().iter().copied());
     for batch in found {
-        // As in PostgreSQL, also the rows that WHERE refuses are locked.
+        // As in PostgreSQL, rows that fail WHERE are locked too.
         let before = changed_rows::table_rows(&table.arrow_schema_nullable(), batch.columns()[2..2 + table.columns.len()].to_vec())?;
         lock_found(cx, change.target(), (&row_ids(&batch, 1), &before), mode, transaction).await?;
         for (number, id) in row_ids(&batch, 0).into_iter().zip(row_ids(&batch, 1)) {
@@ -324,19 +329,20 @@ async fn update_met(
         let after = write_changed(cx, change, changed, transaction).await?;
         written.add(after, new.into_iter().map(|number| given[number as usize]), true);
     }
-    // What was there, and was left as it is, may be met again; what was changed may not, whatever WHERE would say then.
+    // An unchanged row may conflict again. An updated row may not, even if WHERE would then reject it.
     let keeps_key = !sets_key(&key.positions, columns.set());
     let is_met_again = |(id, number): &(u64, u64)| last_to_meet.get(id).is_some_and(|last| last > number);
     if keeps_key && changed_by.iter().any(is_met_again) { Err(twice()) } else { Ok(met) }
 }
 
-/// The new rows but for those with these numbers.
+/// Returns the rows whose positions are not in `met`.
 fn without(rows: &RecordBatch, met: &RoaringTreemap) -> Result<RecordBatch, SqlError> {
     let fresh: BooleanArray = (0..rows.num_rows() as u64).map(|position| Some(!met.contains(position))).collect();
     filter_record_batch(rows, &fresh).map_err(|e| SqlError::internal(e.to_string()))
 }
 
-/// Adds the new rows that have a key of an earlier one, or are excluded by one. A row that is left alone takes nothing from those after it.
+/// Adds to `met` the new rows that conflict with an earlier new row, by a unique key or an exclusion constraint. A skipped row causes no
+/// conflict for later rows.
 fn met_among_themselves(
     keys: &[Arc<UniqueKey>],
     rows: &RecordBatch,
@@ -360,7 +366,8 @@ fn met_among_themselves(
     Ok(())
 }
 
-/// Takes the rows that a batch of [`meet`] found and WHERE accepts: the numbers of the new rows, and the changes.
+/// Marks for update the conflicting rows of a [`meet`] batch that satisfy WHERE. Returns the numbers of the new rows and the changes, or
+/// `None` if no row qualifies.
 fn change_met(
     columns: &ChangedColumns,
     table: &TableDef,
@@ -382,7 +389,7 @@ fn change_met(
             return Err(twice());
         }
     }
-    // As an UPDATE's query gives it: row id, columns, values.
+    // The layout of an UPDATE's query: row id, columns, values.
     let keep: Vec<usize> = (1..2 + width).chain(3 + width..found.num_columns()).collect();
     let found = found.project(&keep).map_err(|e| SqlError::internal(e.to_string()))?;
     let before = changed_rows::table_rows(&table.arrow_schema_nullable(), found.columns()[1..=width].to_vec())?;

@@ -1,4 +1,4 @@
-//! New rows beside the bounds of partitions: to which partition each belongs, and whether it is where it belongs.
+//! Routes new rows to partitions, and checks rows against partition bounds.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::SqlError;
 use crate::lower::definitions::compile_stored;
 use crate::planner::statement_context::StatementContext;
 
-/// How the key of a partitioned table is made of rows.
+/// Computes the partition key of rows, from columns and compiled expressions.
 pub(crate) struct KeyOfRows(Vec<(Source, SqlType)>);
 
 enum Source {
@@ -25,19 +25,19 @@ enum Source {
     Expression(Arc<dyn PhysicalExpr>),
 }
 
-/// A partition of a table, where some rows belong and others do not.
+/// The constraint that rows belong to one particular partition of a partitioned table.
 pub(crate) struct Place {
     partitions: Arc<Partitions>,
     key: KeyOfRows,
     partition: TableId,
 }
 
-/// Rows of a partitioned table that one of the tables with its rows holds.
+/// The input rows that were routed to one leaf partition.
 pub(crate) struct Spread {
     pub(crate) table: Arc<TableDef>,
-    /// As that table has them.
+    /// The routed rows, in the partition's column order.
     pub(crate) rows: RecordBatch,
-    /// Which ones of all that were given.
+    /// The positions of the routed rows in the input batch.
     pub(crate) places: UInt32Array,
 }
 
@@ -55,14 +55,14 @@ impl KeyOfRows {
 }
 
 impl Place {
-    /// Which rows belong there.
+    /// Returns for each row whether it belongs to the partition.
     pub(crate) fn fits(&self, rows: &RecordBatch) -> Result<BooleanArray, SqlError> {
         let found = self.partitions.find(&self.key.of(rows)?)?;
         Ok(found.into_iter().map(|found| Some(found == Some(self.partition))).collect())
     }
 }
 
-/// Rows of one table as another has them, which has columns of the same names.
+/// Converts rows of table `from` to the column order of table `to`, matching columns by name.
 pub(crate) fn as_rows_of(rows: &RecordBatch, from: &TableDef, to: &TableDef) -> Result<RecordBatch, SqlError> {
     let column = |name: &str| {
         let position = from.column_index(name);
@@ -80,7 +80,7 @@ fn arrow_error(error: arrow::error::ArrowError) -> SqlError {
     SqlError::internal(format!("cannot spread rows over partitions: {error}"))
 }
 
-/// How the key of a table is made of the rows of `of`: its own, or a partition's.
+/// Compiles the partition key of `table` for rows in the layout of `of`, which is the table itself or one of its partitions.
 pub(crate) fn key_of_rows(cx: &StatementContext, table: &TableDef, of: &TableDef) -> Result<KeyOfRows, SqlError> {
     let Some(key) = &table.inheritance.key else { return Ok(KeyOfRows(vec![])) };
     let source = |part: &KeyPart| match part {
@@ -96,7 +96,7 @@ pub(crate) fn key_of_rows(cx: &StatementContext, table: &TableDef, of: &TableDef
     parts.collect::<Result<_, SqlError>>().map(KeyOfRows)
 }
 
-/// Where the rows of a table have to belong: a place for each table above it of whose partitions it, or one that it is a part of, is one.
+/// Returns the partition constraints that a table's rows must satisfy, one for each partitioned ancestor.
 pub(crate) fn places(cx: &StatementContext, table: &TableDef, catalog: &Catalog) -> Result<Vec<Place>, SqlError> {
     let (mut places, mut child) = (vec![], None::<Arc<TableDef>>);
     loop {
@@ -108,7 +108,7 @@ pub(crate) fn places(cx: &StatementContext, table: &TableDef, catalog: &Catalog)
     }
 }
 
-/// Rows of a partitioned table by the tables that hold them. 23514 for a row that fits no partition.
+/// Routes rows of a partitioned table to its leaf partitions. Fails with 23514 for a row that fits no partition.
 pub(crate) fn spread_over_partitions(
     cx: &StatementContext,
     table: &Arc<TableDef>,
@@ -144,7 +144,7 @@ pub(crate) fn spread_over_partitions(
     Ok(spread)
 }
 
-/// 23514.
+/// Builds the error 23514 for a row whose key fits no partition.
 fn no_partition(table: &TableDef, keys: &[ArrayRef], row: usize, time_context: &TimeContext<'_>) -> SqlError {
     let parts = table.inheritance.key.iter().flat_map(|key| &key.parts);
     let (mut names, mut shown) = (vec![], vec![]);

@@ -1,4 +1,4 @@
-//! Where new rows go: into the table that a statement names, or each into the partition to which it belongs.
+//! A sink that writes new rows to the table that a statement names, or routes them to its partitions.
 
 use std::sync::Arc;
 
@@ -15,20 +15,20 @@ use crate::dml::write_context::WriteContext;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// Rows of all partitions may wait in this much memory; then those of the partition with the most are written.
+/// The most memory that buffered rows of all partitions may take. Above it, the partition with the largest buffer is flushed.
 const WAITING_BYTES_MAX: usize = 256 << 20;
 
-/// Takes a statement's new rows, batch by batch.
+/// Accepts a statement's new rows batch by batch, and writes them to a table or its partitions.
 pub(crate) struct RowSink {
     table: Arc<TableDef>,
     what: String,
     writers: Vec<(Arc<TableDef>, TableWriter)>,
-    /// What the writers of partitions begin with; `None` where the table has its rows itself.
+    /// The copy of the transaction from which the partitions' writers start; `None` if the table is not partitioned.
     begun: Option<Box<Transaction>>,
 }
 
 impl RowSink {
-    /// Takes rows in the table's schema. Waits while others are being written.
+    /// Adds rows in the table's schema. May wait while earlier rows are being written.
     pub(crate) async fn push(
         &mut self,
         session: &mut StatementContext,
@@ -65,7 +65,7 @@ impl RowSink {
     }
 }
 
-/// A sink for the new rows of a statement.
+/// Creates a sink for the rows that a statement inserts into a table.
 pub(crate) async fn row_sink(
     cx: &StatementContext,
     table: &Arc<TableDef>,
@@ -83,7 +83,7 @@ pub(crate) async fn row_sink(
     Ok(RowSink { table: table.clone(), what: what.to_string(), writers, begun })
 }
 
-/// Gives the transaction what has come; how many rows it was.
+/// Finishes a sink's writers and adds their rows to the transaction. Returns the number of rows.
 pub(crate) async fn finish_rows(cx: &mut WriteContext, sink: RowSink, transaction: &mut Transaction) -> Result<u64, SqlError> {
     let mut rows = 0;
     for (table, writer) in sink.writers {

@@ -1,7 +1,7 @@
 //! The change that one statement makes to one table: rows pass its BEFORE triggers, are written, and are recorded for AFTER triggers.
 //!
-//! INSERT, UPDATE, DELETE and MERGE all write through a [`TableChange`]. In batches, one writer takes all rows and the transaction gets
-//! them at the end. Row by row ([`crate::dml::batches::change_start`]), each row has a writer of its own, since triggers run in between.
+//! INSERT, UPDATE, DELETE and MERGE all write through a [`TableChange`]. In batches, one writer takes all rows and adds them to the
+//! transaction at the end. Row by row ([`crate::dml::batches::change_start`]), each row has its own writer, since triggers run in between.
 
 use std::sync::Arc;
 
@@ -32,18 +32,18 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
 
-/// One statement's change of one table, under way.
+/// The state of one statement's writes to one table: its writer and its triggers.
 pub(crate) struct TableChange {
     table: Arc<TableDef>,
     what: &'static str,
     triggers: Option<Triggers>,
     mode: WriteMode,
-    /// Row by row, this writer gets no rows: it has the table's checks, and collects what foreign keys need.
+    /// The table's writer. In row-by-row mode it receives no rows: it only provides the checks and collects the keys for foreign keys.
     writer: TableWriter,
-    /// Row by row: the ids of the rows that the statement itself has deleted or replaced.
+    /// The ids of the rows that the statement itself has deleted or updated. Used only in row-by-row mode.
     replaced: RoaringTreemap,
     unchecked_keys: UncheckedKeys,
-    /// The statement locks rows as it finds them. Otherwise they are locked before their triggers fire.
+    /// Whether the statement locks rows as it finds them. Otherwise rows are locked before their triggers fire.
     pub(crate) locks_as_found: bool,
 }
 
@@ -60,18 +60,18 @@ impl TableChange {
         self.triggers.is_some()
     }
 
-    /// How many rows may pass the triggers before they are written.
+    /// Returns how many rows may pass the BEFORE triggers before they must be written.
     pub(crate) fn rows_at_once(&self) -> usize {
         if self.mode.is_row_by_row() { 1 } else { usize::MAX }
     }
 
-    /// 23502 or 23514 for a row that NOT NULL, a CHECK or a domain refuses.
+    /// Checks rows against NOT NULL, CHECK and domain constraints. Fails with 23502 or 23514.
     pub(crate) fn check(&self, rows: &RecordBatch) -> Result<(), SqlError> {
         self.target().check(rows)
     }
 
-    /// Takes a row that the query found, to delete or replace it. False when the statement has done so already, in any of its parts;
-    /// 27000 when a trigger has.
+    /// Marks a found row for deletion or update. Returns false if any part of the statement has already changed the row, and fails with
+    /// 27000 if a trigger has.
     pub(crate) fn take(&mut self, id: u64, operation: Operation, transaction: &Transaction) -> Result<bool, SqlError> {
         let Some(row_by_row) = &self.mode.row_by_row else {
             return Ok(self.writer.delete([id]) == 1);
@@ -96,7 +96,7 @@ impl TableChange {
         self.triggers.as_ref().is_some_and(|triggers| triggers.come_before(operation))
     }
 
-    /// Gives back the rows that were taken and that a trigger has skipped.
+    /// Unmarks the rows that were marked for deletion or update and that a trigger has skipped.
     fn give_back(&mut self, ids: &[u64], stays: &BooleanArray) {
         let skipped = ids.iter().zip(stays).filter(|(_, stays)| *stays != Some(true));
         self.writer.keep(skipped.map(|(id, _)| *id));
@@ -109,7 +109,7 @@ impl TableChange {
         }
     }
 
-    /// Which of the updated rows belong to another partition now; `None` when none does.
+    /// Returns a mask of the updated rows that now belong to another partition, or `None` if there are no such rows.
     fn moving(&self, rows: &ChangedRows) -> Result<Option<BooleanArray>, SqlError> {
         let Some(after) = rows.after.as_ref().filter(|_| self.mode.moves_within.is_some()) else { return Ok(None) };
         let mut stays = BooleanArray::from(vec![true; after.num_rows()]);
@@ -119,7 +119,7 @@ impl TableChange {
         (stays.false_count() > 0).then(|| not(&stays)).transpose().map_err(arrow_error)
     }
 
-    /// Writes one row at once: deletes the old version with its id, adds the new one, or both.
+    /// Writes one row to the transaction immediately: deletes the old version, adds the new version, or both.
     async fn write_row(
         &mut self,
         row_by_row: &RowByRow,
@@ -183,7 +183,7 @@ pub(crate) async fn table_change(
     Ok(TableChange { table: table.clone(), what, triggers, mode, writer, replaced, unchecked_keys, locks_as_found: false })
 }
 
-/// Fires the BEFORE ROW triggers: which rows stay, and the new versions of those. `None` where there is no such trigger.
+/// Fires the BEFORE ROW triggers. Returns a mask of the rows that were not skipped and their new versions, or `None` if no trigger applies.
 async fn fire_before(
     cx: &mut WriteContext,
     change: &TableChange,
@@ -206,7 +206,7 @@ async fn fire_before(
     Ok(Some(fired))
 }
 
-/// New rows as BEFORE triggers leave them, and which of the given rows those are.
+/// Fires the BEFORE INSERT row triggers. Returns the resulting rows and, if triggers ran, a mask of the input rows that were not skipped.
 pub(crate) async fn before_insert(
     cx: &mut WriteContext,
     change: &TableChange,
@@ -219,7 +219,7 @@ pub(crate) async fn before_insert(
     })
 }
 
-/// Writes rows that have passed [`before_insert`].
+/// Writes new rows that have passed [`before_insert`], and records them for AFTER triggers.
 pub(crate) async fn write_new(
     cx: &mut StatementContext,
     change: &mut TableChange,
@@ -237,7 +237,8 @@ pub(crate) async fn write_new(
     }
 }
 
-/// Rows that were [taken](TableChange::take) as BEFORE triggers leave them, and which of the given rows those are.
+/// Locks rows that are [marked](TableChange::take) for update or deletion and fires their BEFORE ROW triggers. Returns the resulting rows
+/// and, if the table has triggers, a mask of the input rows that were not skipped.
 pub(crate) async fn before_change(
     cx: &mut WriteContext,
     change: &mut TableChange,
@@ -268,8 +269,8 @@ pub(crate) async fn before_change(
     Ok((rows, Some(stays)))
 }
 
-/// Writes rows that have passed [`before_change`]. Gives the new versions, or the deleted rows. There is no new
-/// version of a row that moves to a partition whose trigger skips it.
+/// Writes updated or deleted rows that have passed [`before_change`]. Returns the new versions, or the deleted rows. A row has no new
+/// version if it moves to a partition whose trigger skips it.
 pub(crate) async fn write_changed(
     cx: &mut WriteContext,
     change: &mut TableChange,
@@ -303,7 +304,8 @@ pub(crate) async fn write_changed(
     Ok(after.unwrap_or(before))
 }
 
-/// Writes updated rows of which some move. To row triggers a move is a deletion here and an insertion there.
+/// Writes updated rows, some of which move to another partition. Row triggers see a move as a DELETE from the old partition and an INSERT
+/// into the new one.
 async fn write_moving(
     cx: &mut WriteContext,
     change: &mut TableChange,
@@ -337,7 +339,7 @@ async fn write_moving(
     }
 }
 
-/// Ends the change: the transaction has its rows, constraints hold, and AFTER triggers have run or are queued.
+/// Finishes a table's change: adds the rows to the transaction, then enforces constraints and fires AFTER triggers, or queues both.
 pub(crate) async fn end_change(
     cx: &mut WriteContext,
     change: TableChange,

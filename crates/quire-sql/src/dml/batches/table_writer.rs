@@ -1,4 +1,4 @@
-//! Rows on their way into a table: checked, and either kept for the commit or made into segments at once.
+//! The batch writer of a table: checks new rows, and either buffers them for the commit or writes them as segments.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -38,12 +38,13 @@ use crate::transaction::locks::key_locks::{KEY_LOCKS_MAX, KeyValues};
 use crate::transaction::pending_write::{PILED_BYTES_MAX, PendingWrite};
 use crate::transaction::scope::Scope;
 
-/// Once rows have piled up beyond [`PILED_BYTES_MAX`], a statement of more than this uploads its own rows.
+/// The most bytes that a statement keeps in memory once its transaction has buffered more than [`PILED_BYTES_MAX`]. A larger statement
+/// uploads its own rows.
 pub(crate) const PILED_STATEMENT_BYTES_MAX: usize = 256 << 10;
-/// The size of a batch that stays in memory. A check of keys visits each batch.
+/// The most rows in a batch that stays in memory until the commit. A key check visits each batch.
 const BATCH_ROWS_MAX: usize = 1 << 20;
 const BATCH_BYTES_MAX: usize = 16 << 20;
-/// What the hash set that finds duplicates takes for a key, beside the key's own bytes.
+/// The memory per key of the hash set that finds duplicates, in addition to the key's own bytes.
 const KEY_OVERHEAD_BYTES: usize = 64;
 
 /// A CHECK constraint, ready to evaluate over the table's schema.
@@ -52,40 +53,40 @@ pub(crate) struct Check {
     pub(crate) expr: Arc<dyn PhysicalExpr>,
 }
 
-/// What a table asks of each row.
+/// The compiled constraints that each row of a table must satisfy.
 pub(crate) struct Checks {
     pub(crate) constraints: Vec<Check>,
-    /// Of domains, by the positions of their columns.
+    /// The checks of domain-typed columns, with the columns' positions.
     pub(crate) domains: Vec<(usize, DomainChecks)>,
-    /// Of a partition: where its rows have to belong.
+    /// The partition constraints of the table, if it is a partition.
     pub(crate) places: Vec<Place>,
-    /// A constraint or a domain calls a volatile function of a user.
+    /// Whether a constraint or a domain calls a volatile user-defined function.
     pub(crate) are_volatile: bool,
 }
 
-/// Where rows go and what they are checked against.
+/// The table that a writer writes to, with its constraints, its snapshot and the handles for storage.
 pub(crate) struct WriteTarget {
     pub(crate) table: Arc<TableDef>,
     pub(crate) checks: Checks,
-    /// What no two rows may have in common.
+    /// The table's unique keys.
     pub(crate) keys: Arc<Vec<UniqueKey>>,
-    /// The indexes of which new segments get runs.
+    /// The indexes for which new segments get index runs.
     pub(crate) forms: Forms,
-    /// Committed rows at the statement's snapshot.
+    /// The table's committed rows at the statement's snapshot.
     pub(crate) committed: Arc<TableView>,
-    /// That snapshot, and the transaction's locks.
+    /// The statement's snapshot and the transaction's locks.
     pub(crate) scope: Scope,
     pub(crate) client: StorageClient,
     pub(crate) source: Arc<PageColumns>,
     pub(crate) held_rows: Arc<HeldRows>,
-    /// Where to say what was read, when it is certified.
+    /// The recorder of reads of the table, if the transaction's reads are certified at commit.
     pub(crate) reads: Option<TableReadSet>,
     /// The time zone and styles in which errors show values.
     pub(crate) time_context: TimeContext<'static>,
 }
 
 impl WriteTarget {
-    /// 23502 or 23514 for a row that NOT NULL, a CHECK or a domain refuses.
+    /// Checks rows against NOT NULL, CHECK and domain constraints. Fails with 23502 or 23514.
     pub(crate) fn check(&self, rows: &RecordBatch) -> Result<(), SqlError> {
         CHECK_ORDER.into_iter().try_for_each(|kind| match kind {
             ValueConstraint::NotNull => check_not_null(self, rows),
@@ -95,46 +96,47 @@ impl WriteTarget {
     }
 }
 
-/// Takes a statement's rows, batch by batch.
+/// Checks a statement's rows batch by batch, and buffers them or writes them as segments.
 pub(crate) struct TableWriter {
     target: Arc<WriteTarget>,
     keys: Arc<Vec<UniqueKey>>,
     schema: SchemaRef,
-    /// What the transaction has written before this statement, and now writes.
+    /// The transaction's pending writes to the table, to which this statement adds.
     write: PendingWrite,
     waiting: VecDeque<RecordBatch>,
     waiting_rows: usize,
     waiting_bytes: usize,
-    /// At most two segments, the older first: one is uploaded while the next is encoded.
+    /// The tasks of at most two segments, the older first: one segment is uploaded while the next is encoded.
     in_flight: VecDeque<task::JoinHandle<Result<SegmentMeta, SqlError>>>,
-    /// The newest of them sends its rows' keys here when it is encoded, one batch for each unique key.
+    /// Receives the keys of the newest segment's rows once it is encoded, as one batch for each unique key.
     encoded_keys: Option<oneshot::Receiver<Vec<RecordBatch>>>,
     rows: u64,
-    /// Rows that the statement deletes (an UPDATE's old ones).
+    /// The ids of the rows that the statement deletes, including the old versions of updated rows.
     gone: RoaringTreemap,
-    /// By unique key: its columns are not changed, so what was unique stays so.
+    /// Whether the statement leaves each unique key's columns unchanged, in which case the key needs no check.
     unchanged: Vec<bool>,
-    /// By unique key: a row has got a value that it did not have before. Only such keys are locked for insertion.
+    /// Whether a row has received a new value of each unique key. Only such keys are locked for insertion.
     has_new_values: Vec<bool>,
-    /// What foreign keys will have to look at.
+    /// The keys collected for foreign key and exclusion checks.
     pub(crate) effects: KeyEffects,
-    /// Whether keys are checked at the end, when all of `gone` is known. (index of the key, its values, sorted, segments before them)
+    /// Key checks postponed until all deleted rows are known; `None` if keys are checked immediately. Each has the key's index, its values,
+    /// whether they are sorted, and the number of earlier segments.
     deferred: Option<Vec<(usize, RecordBatch, bool, usize)>>,
-    /// By unique key: the new rows' keys, when it is checked at the end of the transaction.
+    /// The new rows' values of each deferred unique key; `None` for a key that this writer checks.
     unchecked: Vec<Option<Vec<RecordBatch>>>,
-    /// The rows that come next have passed [`WriteTarget::check`] already.
+    /// Whether the next batch of rows has already passed [`WriteTarget::check`].
     pub(crate) has_checked_next: bool,
 }
 
-/// What a statement has written.
+/// The result of a finished table writer: the pending writes, the row count, and the checks that remain.
 pub(crate) struct Finished {
-    /// The transaction's, with it.
+    /// The transaction's pending writes to the table, including this statement's.
     pub(crate) write: PendingWrite,
-    /// Rows taken.
+    /// The number of rows that the writer added.
     pub(crate) rows: u64,
-    /// What is left to foreign keys.
+    /// The keys that foreign keys and exclusion constraints still have to check.
     pub(crate) effects: KeyEffects,
-    /// What is left to unique keys that are checked at the end of the transaction: their names, and new rows' keys.
+    /// The name of each deferred unique key, with the new rows' values to check at the end of the transaction.
     pub(crate) waiting: Vec<(String, Vec<RecordBatch>)>,
 }
 
@@ -161,7 +163,7 @@ impl TableWriter {
         }
     }
 
-    /// For an UPDATE that sets these columns (positions in the table): the old rows' keys do not stand in the new ones' way.
+    /// Configures the writer for an UPDATE of the columns at the positions `set`, so that the old rows' keys do not count as duplicates.
     pub(crate) fn replacing(mut self, set: &[usize]) -> TableWriter {
         self.unchanged = self.keys.iter().map(|key| !sets_key(&key.positions, set)).collect();
         self.deferred = Some(vec![]);
@@ -171,37 +173,37 @@ impl TableWriter {
         self
     }
 
-    /// For a statement that both inserts rows and deletes others: keys are checked when all is known.
+    /// Configures the writer to check keys at its end, for a statement that both inserts and deletes rows.
     pub(crate) fn deferring(mut self) -> TableWriter {
         self.deferred = Some(vec![]);
         self
     }
 
-    /// The statement deletes rows, by the ids that a scan of the transaction's scope gave; how many of them it had not deleted before,
-    /// in another of its parts either.
+    /// Marks rows as deleted, by the ids from a scan of the transaction's scope. Returns how many were not already deleted by any part of
+    /// the statement.
     pub(crate) fn delete(&mut self, ids: impl IntoIterator<Item = u64>) -> u64 {
         ids.into_iter().filter(|id| !self.write.own.deleted.contains(RowId(*id)) && self.gone.insert(*id)).count() as u64
     }
 
-    /// How many rows the statement deletes or replaces.
+    /// Returns how many rows the statement deletes or updates.
     pub(crate) fn removed(&self) -> u64 {
         self.gone.len()
     }
 
-    /// Rows that the statement was to delete stay.
+    /// Undoes the deletion of rows that the statement had marked as deleted.
     pub(crate) fn keep(&mut self, ids: impl IntoIterator<Item = u64>) {
         ids.into_iter().for_each(|id| {
             self.gone.remove(id);
         });
     }
 
-    /// Takes rows in the table's schema. Waits while an earlier segment is being written.
+    /// Checks and adds rows in the table's schema. May wait while an earlier segment is being written.
     pub(crate) async fn push(&mut self, rows: RecordBatch) -> Result<(), SqlError> {
         self.has_new_values.fill(true);
         self.add(rows).await
     }
 
-    /// Like [`TableWriter::push`], for the new versions of the rows `before`.
+    /// Adds the new versions of the rows `before`, like [`TableWriter::push`]. Unique keys whose values stay the same are not locked.
     pub(crate) async fn push_updated(&mut self, before: &RecordBatch, rows: RecordBatch) -> Result<(), SqlError> {
         for (key, has_new_values) in self.keys.iter().zip(&mut self.has_new_values) {
             *has_new_values |= key.positions.iter().any(|position| !same(before.column(*position), rows.column(*position)));
@@ -234,17 +236,17 @@ impl TableWriter {
         Ok(())
     }
 
-    /// Where the rows go, and what they are checked against.
+    /// Returns the writer's table with its constraints.
     pub(crate) fn target(&self) -> &Arc<WriteTarget> {
         &self.target
     }
 
-    /// Memory of the rows that wait to be written.
+    /// Returns the memory size of the buffered rows.
     pub(crate) fn waiting_bytes(&self) -> usize {
         self.waiting_bytes
     }
 
-    /// Makes segments of the rows that wait.
+    /// Flushes the buffered rows to segments, unless the table is temporary.
     pub(crate) async fn write_waiting(&mut self) -> Result<(), SqlError> {
         while self.waiting_rows > 0 && !self.is_temporary() {
             self.write_segment().await?;
@@ -252,20 +254,20 @@ impl TableWriter {
         Ok(())
     }
 
-    /// With what foreign keys of the table, and onto it, will have to look at.
+    /// Sets the collector of keys for foreign key and exclusion checks.
     pub(crate) fn with_effects(mut self, effects: KeyEffects) -> TableWriter {
         self.effects = effects;
         self
     }
 
-    /// With unique keys that are checked at the end of the transaction, where `deferred` says so.
+    /// Makes the writer collect, instead of check, the unique keys for which `deferred` returns true.
     pub(crate) fn leaving(mut self, deferred: impl Fn(&ConstraintDef) -> bool) -> TableWriter {
         let table = &self.target.table;
         self.unchecked = self.keys.iter().map(|key| deferred(&table.constraints[key.ordinal as usize]).then(Vec::new)).collect();
         self
     }
 
-    /// Checks and keeps what is left.
+    /// Uploads or buffers the remaining rows, checks their unique keys, and returns the pending writes.
     pub(crate) async fn finish(mut self) -> Result<Finished, SqlError> {
         let has_piled_up = self.write.batch_bytes > PILED_BYTES_MAX;
         let bytes_max = if has_piled_up { PILED_STATEMENT_BYTES_MAX } else { LOG_BYTES_MAX };
@@ -318,7 +320,8 @@ impl TableWriter {
         Ok(())
     }
 
-    /// Locks those of the keys that are checked now, in one request. The keys of rows in segments are not locked.
+    /// Locks the buffered rows' values of the unique keys that are checked now, in one request. The keys of rows in segments are not
+    /// locked.
     async fn lock_waiting_keys(&self) -> Result<(), SqlError> {
         let (table, scope) = (self.target.table.id, &self.target.scope);
         let is_locked = |i: usize| !self.unchanged[i] && self.has_new_values[i] && self.unchecked[i].is_none();
@@ -335,7 +338,7 @@ impl TableWriter {
         scope.lock_values(&self.target.table, &wanted, KEY_LOCKS_MAX, &self.target.source).await.map(drop)
     }
 
-    /// Sends the first waiting rows on their way to the object store, after the segment before them is encoded.
+    /// Starts encoding and uploading the oldest buffered rows as a segment, after the previous segment is encoded.
     async fn write_segment(&mut self) -> Result<(), SqlError> {
         self.settle().await?;
         let taken = take_rows(&mut self.waiting, SEGMENT_ROWS, SEGMENT_BYTES_MAX);
@@ -349,13 +352,13 @@ impl TableWriter {
             sender.send(keys).map_err(|_| SqlError::cancelled())?;
             put(segment, &target.client).await
         }));
-        // Rows that are there already may be taken for a second without a wait; what was just spawned would begin after that, since no other
-        // worker takes what this one spawned last. With the two side by side, loads take three quarters of the time.
+        // The caller may process buffered input for a second without yielding, and no other worker steals the task that this worker spawned
+        // last. Yielding lets both run in parallel, and loads then take three quarters of the time.
         tokio::task::yield_now().await;
         Ok(())
     }
 
-    /// Gives the transaction the oldest segments as they arrive, until only `left` are under way.
+    /// Waits for the oldest uploads and adds their segments to the pending writes, until only `left` uploads are in flight.
     async fn await_uploads(&mut self, left: usize) -> Result<(), SqlError> {
         while self.in_flight.len() > left
             && let Some(upload) = self.in_flight.pop_front()
@@ -366,7 +369,7 @@ impl TableWriter {
         Ok(())
     }
 
-    /// Waits until the newest segment, if any, is encoded and all earlier ones have arrived, and checks its keys.
+    /// Waits until the newest segment, if any, is encoded and all earlier segments are uploaded, then checks the newest segment's keys.
     async fn settle(&mut self) -> Result<(), SqlError> {
         let Some(encoded_keys) = self.encoded_keys.take() else { return Ok(()) };
         let Ok(encoded_keys) = encoded_keys.await else {
@@ -400,8 +403,8 @@ impl TableWriter {
         Ok(())
     }
 
-    /// New keys must differ from each other, from the transaction's own rows (in the first `segments` of its segments), and from the newest
-    /// committed ones. The commit claims them as of that view.
+    /// Checks that new keys differ from each other, from the transaction's own rows (in memory and in its first `segments` segments), and
+    /// from the newest committed rows. The commit claims the keys as of that read view.
     async fn check_and_claim(&mut self, index: usize, keys: &RecordBatch, sorted: bool, segments: usize) -> Result<(), SqlError> {
         let target = self.target.clone();
         let (view, seen) = (target.scope.newest_view([target.table.id])?, target.scope.view.lsn);
@@ -414,7 +417,7 @@ impl TableWriter {
             if reads.has_read() && self.find_duplicate((index, keys), sorted, segments, (&target.committed, seen)).await.is_ok() {
                 return Err(duplicate_after_read(&target.table));
             }
-            // The transaction may go on from a savepoint, and knows now that a row has the key.
+            // The transaction may continue from a savepoint, and now knows that a row has the key.
             reads.note_whole();
         }
         checked?;
@@ -438,7 +441,7 @@ impl TableWriter {
         found.map_or(Ok(()), |row| Err(key.violation(table, key.describe(table, keys, row, time_context))))
     }
 
-    /// Of a temporary table, whose rows stay in memory and which nobody else writes.
+    /// Whether the table is temporary: its rows stay in memory, and no other session writes to it.
     fn is_temporary(&self) -> bool {
         self.target.table.schema == TEMP_SCHEMA
     }
@@ -457,7 +460,7 @@ impl Drop for TableWriter {
     }
 }
 
-/// 23502.
+/// Fails with 23502 if a row has a null in a NOT NULL column.
 fn check_not_null(target: &WriteTarget, rows: &RecordBatch) -> Result<(), SqlError> {
     let table = &target.table;
     for (column, array) in table.columns.iter().zip(rows.columns()) {
@@ -469,7 +472,7 @@ fn check_not_null(target: &WriteTarget, rows: &RecordBatch) -> Result<(), SqlErr
     Ok(())
 }
 
-/// 23514.
+/// Fails with 23514 if a row violates a CHECK constraint.
 fn check_constraints(target: &WriteTarget, rows: &RecordBatch) -> Result<(), SqlError> {
     for check in &target.checks.constraints {
         let result = check.expr.evaluate(rows).and_then(|v| v.into_array(rows.num_rows())).map_err(datafusion_error)?;

@@ -1,4 +1,4 @@
-//! UPDATE and DELETE: a query finds the rows and computes the new ones, the transaction takes note of both.
+//! UPDATE and DELETE for batches: a query finds the rows and computes their new versions, and the transaction records both.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ use crate::transaction::pending_write::slices;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
 
-/// Runs an UPDATE or a DELETE of one table's own rows. `whole` is the statement's mode if the table is a part of the one that it names.
+/// Runs an UPDATE or DELETE on one table's own rows. For a partition or child table, `whole` is the write mode of the enclosing statement.
 pub(crate) async fn change_rows(
     cx: &mut WriteContext,
     change: Arc<Change>,
@@ -42,7 +42,8 @@ pub(crate) async fn change_rows(
     change_found(cx, &change, set, found, whole, transaction).await
 }
 
-/// Deletes the rows that were found (row ids, the table's columns, values), or sets these columns of them to the values.
+/// Updates the columns `set` of the found rows, or deletes the rows if `set` is `None`. Each found row has the row id, the table's columns
+/// and the new values.
 async fn change_found(
     cx: &mut WriteContext,
     statement: &Arc<Change>,
@@ -103,7 +104,8 @@ async fn change_found(
     Ok(Written { rows: shown, ..Written::rows(what, count) })
 }
 
-/// The found rows that the statement has not changed yet. A join may find a row several times: as in Postgres, one of the matches counts.
+/// Marks found rows for update or deletion, and returns those that the statement had not changed yet. A join may find a row several times;
+/// as in PostgreSQL, only one match counts.
 fn taken(found: &RecordBatch, operation: Operation, change: &mut TableChange, transaction: &Transaction) -> Result<RecordBatch, SqlError> {
     let first = row_ids(found, 0).into_iter().map(|id| change.take(id, operation, transaction).map(Some));
     chosen(found, &first.collect::<Result<BooleanArray, _>>()?)

@@ -1,5 +1,5 @@
-//! The locks of INSERT … ON CONFLICT. It locks the keys of its new rows, looks at the table's newest rows, and then keeps for each new row
-//! either the key, because it inserts the row, or the lock on the row that it has met, or nothing.
+//! The locks of INSERT … ON CONFLICT. The statement locks the keys of its new rows and looks at the table's newest rows. For each new row
+//! it then keeps the key's lock if it inserts the row, the lock on the conflicting row if it updates that, or no lock.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -19,14 +19,15 @@ use crate::transaction::locks::row_locks::row_key;
 use crate::transaction::locks::transaction_locks::Locks;
 use crate::transaction::state::Transaction;
 
-/// So many rows of a DO UPDATE lock the rows that they may meet together with the keys, which spares a round trip and a restart.
+/// The most new rows for which DO UPDATE requests the locks on possibly conflicting rows together with the key locks. This saves a round
+/// trip and a restart.
 const AHEAD_ROWS_MAX: usize = 64;
 
 /// The locks on the keys of new rows.
 pub(crate) struct UpsertLocks {
-    /// Each row's position, and the name of one of its keys.
+    /// The lock name of each arbiter key of the new rows, with the row's position.
     names: Vec<(u64, LockName)>,
-    /// The names that the statement has locked to insert them.
+    /// The key locks that the statement has newly taken for insertion.
     new: Vec<LockName>,
 }
 
@@ -44,7 +45,7 @@ pub(super) async fn lock_arbiters(
         let of_key: Vec<(usize, LockName)> =
             key_names(table.id, key, &values)?.into_iter().enumerate().filter(|(row, _)| is_complete(row)).collect();
         let locks_rows = updates && row_key(table) == Some(key.ordinal) && rows.num_rows() <= AHEAD_ROWS_MAX;
-        // A row that is there and that the transaction has locked stays there.
+        // An existing row that the transaction has locked cannot disappear.
         if locks_rows
             && of_key.iter().all(|(_, name)| scope.locks.holds(*name, LockMode::Update))
             && !present(cx, table, key, &key.distinct(&key.columns(rows)?)?, transaction).await?.contains(&false)
@@ -62,7 +63,7 @@ pub(super) async fn lock_arbiters(
 }
 
 impl UpsertLocks {
-    /// Releases the keys of the rows that are not inserted.
+    /// Releases the key locks of the new rows at the positions `met`, which conflict and are not inserted.
     pub(super) fn release_met(&self, met: &RoaringTreemap, locks: &Locks) {
         if !met.is_empty() {
             let inserted: HashSet<LockName> = self.names.iter().filter(|(row, _)| !met.contains(*row)).map(|(_, name)| *name).collect();

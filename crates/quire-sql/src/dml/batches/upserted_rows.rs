@@ -1,4 +1,4 @@
-//! What an INSERT … ON CONFLICT has written. RETURNING gives it in the order of the new rows: by that, programs tell which id is whose.
+//! The rows that an INSERT … ON CONFLICT has written. RETURNING lists them in input order, which applications rely on to match ids to rows.
 
 use arrow::array::UInt64Array;
 use arrow::compute::{concat_batches, take_record_batch};
@@ -8,12 +8,12 @@ use quire_types::TableDef;
 
 use crate::SqlError;
 
-/// What ON CONFLICT keeps for each new row: its numbers, and its entries in the hash tables that find equal keys.
+/// The memory that ON CONFLICT needs per new row for its positions and its entries in the hash tables that find equal keys.
 const ROW_OVERHEAD_BYTES: usize = 128;
-/// The size of a text's view. A copy of a text shares its bytes.
+/// The size of an Arrow string view. A copy of a string column copies only the views and shares the bytes.
 const VIEW_BYTES: usize = 16;
 
-/// An estimate of the memory that ON CONFLICT needs beside its new rows and the rows that they meet. It copies the new rows twice.
+/// Estimates the memory that ON CONFLICT needs in addition to the new and the conflicting rows. It copies the new rows twice.
 pub(super) fn working_bytes(batches: &[RecordBatch]) -> usize {
     let of_batch = |rows: &RecordBatch| {
         let width: usize = rows.columns().iter().map(|column| column.data_type().primitive_width().unwrap_or(VIEW_BYTES)).sum();
@@ -22,22 +22,22 @@ pub(super) fn working_bytes(batches: &[RecordBatch]) -> usize {
     batches.iter().map(of_batch).sum()
 }
 
-/// Rows as they were written, in any order.
+/// The rows that an INSERT … ON CONFLICT has inserted or updated, in any order.
 #[derive(Default)]
 pub(crate) struct Upserted {
     pub(crate) rows: Vec<RecordBatch>,
-    /// For each of them the number of the new row that it comes of, and whether that has met another.
+    /// The input position of each written row, and whether the row was updated after a conflict.
     pub(crate) origins: Vec<(u64, bool)>,
 }
 
 impl Upserted {
-    /// `numbers` has one for each row.
+    /// Records written rows. `numbers` has each row's input position, and `has_met` says whether the rows were updated after a conflict.
     pub(crate) fn add(&mut self, rows: RecordBatch, numbers: impl IntoIterator<Item = u64>, has_met: bool) {
         self.rows.push(rows);
         self.origins.extend(numbers.into_iter().map(|number| (number, has_met)));
     }
 
-    /// The rows in the order of the new ones, and which of them have another's place.
+    /// Returns the written rows in input order, and for each whether it replaced an existing row.
     pub(super) fn in_order(mut self, table: &TableDef) -> Result<(Vec<RecordBatch>, Vec<bool>), SqlError> {
         let rows = by_numbers(table, self.rows, self.origins.iter().map(|(number, _)| *number))?;
         self.origins.sort_unstable();
@@ -45,7 +45,7 @@ impl Upserted {
     }
 }
 
-/// Rows of a table in the order of their numbers, of which each has its own.
+/// Sorts rows of a table by `numbers`, which has one distinct number for each row.
 pub(super) fn by_numbers(
     table: &TableDef,
     rows: Vec<RecordBatch>,

@@ -1,7 +1,7 @@
-//! Queries within a change that might give other rows the next time, because they lock rows or call a volatile function.
+//! Queries within a change that could return other rows on each run, because they lock rows or call a volatile function.
 //!
-//! Each change of a WITH runs a query of its own, and so does each partition of an UPDATE. All of them are to read the same rows, so such
-//! a query runs once, to its end, and its rows are kept in memory.
+//! Each change in a WITH runs its own query, and so does each partition of an UPDATE. All of them must read the same rows, so such a query
+//! runs once, to completion, and its rows are buffered in memory.
 
 use quire_binder::tree::walk::{Node, NodeMut, Visit};
 use quire_binder::tree::{Change, Column, Cte, ExprKind, HiddenColumn, Id, Query, Source, Volatility};
@@ -12,7 +12,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::ephemeral_relations::EphemeralRelation;
 use crate::transaction::state::Transaction;
 
-/// Runs a WITH query, which may read those before it.
+/// Runs a WITH query to completion and stores its rows in memory. The query may read the WITH queries `before`.
 pub(crate) async fn run_cte(
     cx: &mut StatementContext,
     cte: &Cte,
@@ -30,8 +30,8 @@ pub(crate) async fn run_cte(
     stage(cx, &rows)
 }
 
-/// Runs the varying subqueries of a change that are not correlated, and puts their rows in their places. The rows last as long as the
-/// result. RETURNING runs once anyway.
+/// Runs a change's uncorrelated subqueries that are volatile or lock rows, and replaces each by its stored rows. The rows live as long as
+/// the returned relations. RETURNING is skipped, because it runs only once.
 pub(crate) async fn run_varying_subqueries(
     cx: &mut StatementContext,
     change: &mut Change,
@@ -62,7 +62,7 @@ pub(crate) async fn run_varying_subqueries(
     Ok(kept)
 }
 
-/// The greatest id of the relations and columns of WITH queries.
+/// Returns the greatest id among the relations and columns of WITH queries.
 fn last_id(with: &[Cte]) -> Id {
     let mut last = with.iter().map(|cte| cte.id).max();
     for cte in with {
@@ -81,7 +81,7 @@ fn last_id(with: &[Cte]) -> Id {
     last.unwrap_or(Id(0))
 }
 
-/// The outermost subqueries that vary and read no column of the change's relations.
+/// Returns a change's outermost subqueries that are volatile or lock rows, and that read no column of the change's relations.
 fn varying_subqueries(change: &Change) -> Vec<Query> {
     let (mut outer, mut found) = (column_ids(&change.from), vec![]);
     outer.extend(column_ids(&[from_item(change.target.clone())]));
@@ -105,7 +105,7 @@ pub(crate) fn varies(node: Node<'_>) -> bool {
     }
 }
 
-/// How many nodes of a walk pass a test.
+/// Counts the nodes visited by `walk` for which `test` is true.
 pub(crate) fn count_nodes(walk: &dyn Fn(&mut Visit<'_>), test: &dyn Fn(Node<'_>) -> bool) -> usize {
     let mut count = 0;
     walk(&mut |node| {

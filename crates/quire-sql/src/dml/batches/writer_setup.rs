@@ -19,7 +19,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::pending_write::PendingWrite;
 use crate::transaction::state::Transaction;
 
-/// A writer that begins with what the transaction has already written to the table.
+/// Opens a writer for a table, starting from the transaction's earlier writes to it.
 pub(crate) async fn writer(
     cx: &StatementContext,
     table: &Arc<TableDef>,
@@ -55,7 +55,7 @@ pub(crate) async fn writer(
     Ok(writer.leaving(|constraint| transaction.deferred.is_deferred(table.id, constraint)))
 }
 
-/// The table's CHECK constraints, its columns' domains and its partition bounds, ready to evaluate.
+/// Compiles a table's CHECK constraints, its columns' domain checks and its partition constraints.
 pub(crate) fn compile_checks(cx: &StatementContext, table: &TableDef) -> Result<Checks, SqlError> {
     let places = if table.is_partition() { places(cx, table, &cx.cell.catalog())? } else { vec![] };
     let (state, mut domains, mut constraints) = (cx.context.state_ref(), vec![], vec![]);

@@ -1,9 +1,9 @@
-//! DEFERRABLE constraints: what is checked at the end of the transaction, and SET CONSTRAINTS.
+//! DEFERRABLE constraints: the checks at the end of the transaction or at SET CONSTRAINTS.
 //!
-//! For a foreign key a statement leaves the keys that its new rows point at, and those that it took away. At the end only those count that
-//! are missing then and that a row points at then: what the transaction has put right in between is right. For a unique key it leaves the
-//! keys of its new rows, of which none may then be of two rows. They are claimed for the commit then, as others are by the statement: no
-//! other transaction has the key of a row that this one has seen alone.
+//! For a foreign key, a statement records the keys that its new rows reference and the referenced keys that it removed. At the end, a key
+//! is a violation only if it is then both missing and referenced, so the transaction may repair it in between. For a unique key, a
+//! statement records the keys of its new rows, and at the end no two rows may share one. The keys are then claimed for the commit, as a
+//! statement claims immediate keys, so that no other transaction commits the same key.
 
 use std::sync::Arc;
 
@@ -28,13 +28,14 @@ use crate::transaction::deferred_checks::{Key, Waiting};
 use crate::transaction::locks::key_locks::{KEY_LOCKS_MAX, key_names};
 use crate::transaction::state::Transaction;
 
-/// To check more keys takes longer than a round trip for their locks.
+/// The most deferred foreign key values that are locked ahead in one request. Checking more keys takes longer than a round trip for their
+/// locks.
 const AHEAD_KEYS_MAX: usize = 256;
 
-/// Fires the triggers that have waited, and does the checks: of all constraints, or of these.
+/// Fires the deferred triggers and runs the deferred checks of the constraints `keys`, or of all constraints if `keys` is `None`.
 pub(crate) async fn check_deferred(cx: &mut WriteContext, keys: Option<&[Key]>, transaction: &mut Transaction) -> Result<(), SqlError> {
     loop {
-        // What they change may fire others.
+        // A trigger's changes may queue further triggers.
         let fired = transaction.deferred.take_fired(keys);
         if fired.is_empty() {
             break;
@@ -78,14 +79,14 @@ async fn lock_referenced_ahead(cx: &StatementContext, due: &[(Key, Waiting)], tr
     scope.locks.take(&wanted, IfLocked::WaitAhead, scope.view.lsn).await.map(drop)
 }
 
-/// Checks a constraint for the keys that have waited.
+/// Checks one deferred constraint against the keys that were recorded for it.
 pub(super) async fn check_waiting(
     cx: &mut WriteContext,
     (table, name): &Key,
     waiting: Waiting,
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
-    // What has been dropped since asks for nothing.
+    // A table or constraint that was dropped meanwhile needs no check.
     let Some(child) = transaction.catalog().tables.get(table).cloned() else { return Ok(()) };
     let Some(constraint) = child.constraints.iter().find(|c| c.name == *name) else { return Ok(()) };
     if constraint.kind.unique_columns().is_some() {
@@ -115,8 +116,8 @@ pub(super) async fn check_waiting(
     Ok(())
 }
 
-/// Before a table's definition changes, nothing of it may wait: keys have the types of its columns. 55006; but for a unique key only when
-/// two rows have the same now, as Postgres waits for no other.
+/// Fails with 55006 if a table has pending deferred triggers or checks. Its definition must not change then, because recorded keys have the
+/// columns' types. A unique key counts only if it has a duplicate now, as in PostgreSQL.
 pub(crate) async fn check_settled(cx: &mut StatementContext, table: &Arc<TableDef>, transaction: &mut Transaction) -> Result<(), SqlError> {
     let pending =
         || SqlError::new(sqlstate::OBJECT_IN_USE, format!("cannot ALTER TABLE \"{}\" because it has pending trigger events", table.name));

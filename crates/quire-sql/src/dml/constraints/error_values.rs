@@ -9,18 +9,18 @@ use quire_types::{Catalog, ColumnDef, ColumnId, ConstraintKind, KeyPart, Need, R
 use crate::SqlError;
 use crate::planner::statement_context::StatementContext;
 
-/// A role that is told of an error.
+/// The role to which an error is reported, with the context to look up its privileges.
 struct Reader<'a> {
     session: &'a StatementContext,
     catalog: &'a Catalog,
     role: RoleId,
 }
 
-/// The error with those of its values that the current role may read. The innermost statement decides: a SECURITY DEFINER function's
-/// error shows what its owner may read.
+/// Removes from an error the row values that the current role may not read. The innermost statement decides: an error in a SECURITY DEFINER
+/// function shows what the function's owner may read.
 pub(crate) fn with_readable_values(cx: &StatementContext, mut error: SqlError, catalog: &Catalog) -> SqlError {
     let values = std::mem::replace(&mut error.values, RowValues::Checked);
-    // A session whose role is gone is nobody.
+    // A session whose role was dropped has only the privileges of PUBLIC.
     let role = cx.cell.identity().map_or(quire_types::PUBLIC, |identity| identity.current);
     let reader = Reader { session: cx, catalog, role };
     match values {
@@ -46,7 +46,7 @@ impl Reader<'_> {
             // The row of a view whose triggers make the change.
             return self.selects(RightsTarget::Relation(table)).then(whole).flatten();
         };
-        // The rights are those on the table that the statement names, which may be above the one that has the row.
+        // The privileges that count are those on the table that the statement names, which may be an ancestor of the row's table.
         let permits = &self.session.cell.permits;
         let mut candidates = std::iter::once(table.clone()).chain(self.catalog.ancestors(table));
         let named = candidates.find_map(|table| Some((permits.assigned(table.id)?, table)));
@@ -70,7 +70,7 @@ impl Reader<'_> {
         }
     }
 
-    /// The detail of an error that may name a key: unchanged, without the key, or none.
+    /// Returns an error's detail unchanged if the role may read the key in it. Otherwise returns the detail without the key, or `None`.
     fn key_detail(&self, detail: String, error: &SqlError) -> Option<String> {
         let names_key = error.code.starts_with("23") && (detail.starts_with("Key (") || detail.starts_with("Partition key"));
         let Some((schema, name)) = error.object.schema_id.zip(error.object.table.as_ref()).filter(|_| names_key) else {
@@ -92,8 +92,8 @@ impl Reader<'_> {
         }
     }
 
-    /// Whether the role may read the key of a table's constraint, or without a constraint its partition key. Of a foreign key it is the
-    /// referenced side that `is_referenced` asks for.
+    /// Whether the role may read the key of a table's constraint, or the partition key if `constraint` is `None`. `is_referenced` selects
+    /// the referenced side of a foreign key.
     fn reads_key(&self, table: &TableDef, constraint: Option<&str>, is_referenced: bool) -> bool {
         let Some(name) = constraint else {
             let parts = table.inheritance.key.iter().flat_map(|key| &key.parts);
@@ -108,12 +108,13 @@ impl Reader<'_> {
                 Some(form) => self.reads_columns(table, columns_of(form.keys.iter().map(|key| &key.part)).as_deref()),
                 None => self.reads_columns(table, kind.index_columns()),
             },
-            // The statement was to add the constraint.
+            // The failed statement was adding the constraint.
             None => self.reads_columns(table, None),
         }
     }
 
-    /// Without a list of columns, the role needs SELECT on the whole table.
+    /// Whether the role may select the given columns of a table and no policy restricts it. Without `columns`, the role needs SELECT on the
+    /// whole table.
     fn reads_columns(&self, table: &TableDef, columns: Option<&[ColumnId]>) -> bool {
         let selects_each = |columns: &[ColumnId]| {
             !columns.is_empty() && columns.iter().all(|column| self.selects(RightsTarget::Column(table.id, *column)))
@@ -122,7 +123,7 @@ impl Reader<'_> {
     }
 }
 
-/// The columns of a key; `None` if a part is an expression.
+/// Returns the columns of a key, or `None` if a part of the key is an expression.
 fn columns_of<'a>(parts: impl Iterator<Item = &'a KeyPart>) -> Option<Vec<ColumnId>> {
     parts.map(|part| if let KeyPart::Column(id) = part { Some(*id) } else { None }).collect()
 }

@@ -1,8 +1,8 @@
-//! EXCLUDE: no two rows have keys for which all of the constraint's operators are true.
+//! EXCLUDE constraints: no two rows may have keys for which all of the constraint's operators are true.
 //!
-//! A query looks for rows beside which a statement's new ones may not be. What others write meanwhile, the log finds: a new row claims the keys that
-//! are compared by `=`, as UNIQUE has it, or the whole constraint where there are none. So of two transactions that may exclude each other the
-//! second gets 40001, on whatever nodes they were planned.
+//! A query looks for rows that conflict with a statement's new rows. The log detects conflicts with concurrent transactions: a new row
+//! claims the key parts that are compared by `=`, as for UNIQUE, or the whole constraint if there are none. So of two transactions that may
+//! conflict, the second fails with 40001, on whichever nodes they run.
 
 use std::sync::Arc;
 
@@ -37,18 +37,18 @@ use crate::transaction::ephemeral_relations::EphemeralRelation;
 use crate::transaction::locks::key_locks::KEY_LOCKS_MAX;
 use crate::transaction::state::Transaction;
 
-/// The rows of which none may have another beside it.
+/// The rows that an exclusion check compares with the table.
 #[derive(Clone, Copy)]
 enum Looked<'a> {
-    /// All of the table.
+    /// All rows of the table.
     All,
-    /// Just written: what they have in the columns that the constraint reads.
+    /// Rows that were just written, with only the columns that the constraint reads.
     New(&'a RecordBatch),
-    /// Written some time ago, likewise: what is in the table now counts.
+    /// Rows that were written earlier, with only the columns that the constraint reads. Only rows that are still in the table are checked.
     Written(&'a RecordBatch),
 }
 
-/// Of a statement's new rows, which the transaction has already; 23P01.
+/// Enforces an exclusion constraint for new rows that are already in the transaction, or defers the check. Fails with 23P01.
 pub(crate) async fn exclude(
     cx: &mut StatementContext,
     table: &Arc<TableDef>,
@@ -65,7 +65,7 @@ pub(crate) async fn exclude(
         transaction.write(what, table.id, table.version)?.claim_hashes(keys, scope.view.lsn)?;
     }
     transaction.note_checked(table.id, &constraint.name, Waiting { added: vec![rows.clone()], ..Waiting::default() });
-    // At the commit the expressions of a restricted operation's owner would run as the session's role.
+    // At commit, the expressions of a restricted operation's owner would run as the session's role.
     if transaction.deferred.is_deferred(table.id, constraint) && !cx.cell.is_in_restricted_operation() {
         transaction.deferred.added(table.id, &constraint.name, vec![rows]);
         return Ok(());
@@ -77,7 +77,7 @@ pub(crate) async fn exclude(
     check_excluded(cx, table, &constraint.name, form, Looked::New(&rows)).await
 }
 
-/// Of rows that a constraint has waited for until now.
+/// Checks an exclusion constraint for rows that were written earlier and may have changed since.
 pub(crate) async fn exclude_waiting(
     cx: &mut StatementContext,
     table: &Arc<TableDef>,
@@ -91,13 +91,14 @@ pub(crate) async fn exclude_waiting(
     check_excluded(cx, table, &constraint.name, form, Looked::Written(&rows)).await
 }
 
-/// Of all rows, for a new constraint.
+/// Checks all rows of a table against a new exclusion constraint.
 pub(crate) async fn exclude_stored(cx: &mut StatementContext, table: &TableDef, constraint: &ConstraintDef) -> Result<(), SqlError> {
     let Some(form) = constraint.kind.exclusion() else { return Ok(()) };
     check_excluded(cx, table, &constraint.name, form, Looked::All).await
 }
 
-/// Locks what others could exclude new rows by, and gives it as the keys that the commit has to claim.
+/// Locks the keys of an exclusion constraint under which new rows could conflict with other transactions. Returns the keys for the commit
+/// to claim.
 pub(crate) async fn lock_excluded(
     cx: &StatementContext,
     table: &Arc<TableDef>,
@@ -110,7 +111,8 @@ pub(crate) async fn lock_excluded(
     Ok(keys)
 }
 
-/// The values that the constraint compares for equality. Without such a part any row may exclude any other, so all have the same key.
+/// Hashes the key parts that an exclusion constraint compares with `=`. Without such a part any two rows may conflict, so all rows get the
+/// same key.
 fn excluding_keys(
     cx: &StatementContext,
     table: &Arc<TableDef>,
@@ -134,7 +136,8 @@ fn excluding_keys(
     key.asserts(&keys)
 }
 
-/// What new rows of a table meet by a constraint: each with the number of an earlier one, or `None` for a row that is there already.
+/// Finds the conflicts of new rows under an exclusion constraint. Each is a new row's position, with the position of an earlier new row or
+/// `None` for an existing row.
 pub(crate) async fn excluded_rows(
     cx: &mut StatementContext,
     table: &TableDef,
@@ -155,7 +158,7 @@ pub(crate) async fn excluded_rows(
     Ok(met)
 }
 
-/// 23P01 where a row is beside one of those that are looked at.
+/// Fails with 23P01 if one of the rows that `looked` selects conflicts with another row of the table.
 async fn check_excluded(
     cx: &mut StatementContext,
     table: &TableDef,
@@ -193,7 +196,7 @@ async fn check_excluded(
     Ok(())
 }
 
-/// A row's values as text.
+/// Formats each value of a one-row batch as text.
 fn texts(cx: &StatementContext, row: &RecordBatch) -> Result<Vec<String>, SqlError> {
     let (column, time_context, mut texts) = (ColumnDef::new(ColumnId(0), "key", SqlType::Text), cx.statement_time_context(), vec![]);
     for (field, value) in columns_of(row) {
@@ -203,8 +206,9 @@ fn texts(cx: &StatementContext, row: &RecordBatch) -> Result<Vec<String>, SqlErr
     Ok(texts)
 }
 
-/// The first pair of rows that may not be beside each other. A pair is a new row's number, whether the row would exclude itself, and both rows'
-/// keys. Most new rows do, and are among the old ones: `seen` are those that have met one with their own keys, which was they themselves.
+/// Returns the first pair that is a real exclusion conflict. A pair has a new row's number, whether the row conflicts with itself, and both
+/// rows' keys. New rows are already in the table and most match themselves, so `seen` records the rows whose one self-match has been
+/// skipped.
 fn excluding_pair(pairs: &RecordBatch, seen: &mut RoaringTreemap) -> Result<Option<usize>, SqlError> {
     let (numbers, excludes_itself) = (pairs.column(0).as_primitive::<Int64Type>(), pairs.column(1).as_boolean());
     let (new, old) = pairs.columns()[2..].split_at((pairs.num_columns() - 2) / 2);
@@ -216,7 +220,7 @@ fn excluding_pair(pairs: &RecordBatch, seen: &mut RoaringTreemap) -> Result<Opti
     Ok((0..pairs.num_rows()).find(|pair| !may_be_itself(*pair) || !seen.insert(numbers.value(*pair) as u64)))
 }
 
-/// Builds the queries that compare rows by a constraint.
+/// Builds the queries that find conflicting rows under an exclusion constraint.
 struct Comparison<'a> {
     table: Arc<TableDef>,
     form: &'a IndexForm,
@@ -227,7 +231,8 @@ impl<'a> Comparison<'a> {
         Comparison { table: Arc::new(table.clone()), form }
     }
 
-    /// The queries for the numbers of the staged rows that conflict with a stored row, and of the staged pairs that conflict.
+    /// Builds two queries: for the numbers of staged rows that conflict with a stored row, and for the pairs of staged rows that conflict
+    /// with each other.
     fn conflicts(&self, binder: &mut Binder<'_>, staged: &EphemeralRelation) -> Result<[Query; 2], SqlError> {
         let (new, earlier, stored) = (self.staged_keys(binder, staged)?, self.staged_keys(binder, staged)?, self.stored_keys(binder)?);
         let (number, earlier_number) = (new.columns[0].expr(), earlier.columns[0].expr());
@@ -237,14 +242,14 @@ impl<'a> Comparison<'a> {
         Ok([query_of(binder, with_stored), select(binder, vec![number, earlier_number], vec![new, earlier], Some(filter))])
     }
 
-    /// The query for the pairs that [`excluding_pair`] reads.
+    /// Builds the query for the pairs of conflicting rows that [`excluding_pair`] reads.
     fn pairs(&self, binder: &mut Binder<'_>, looked: Looked<'_>, staged: Option<&EphemeralRelation>) -> Result<Query, SqlError> {
         let new = match (looked, staged) {
             (Looked::New(_), Some(staged)) => self.staged_keys(binder, staged)?,
             (Looked::Written(rows), Some(staged)) => {
                 let (stored, (written, _)) = (stored_rows(binder, &self.table), self.staged(binder, staged));
                 let positions = rows.schema_ref().fields().iter().filter_map(|field| self.table.column_index(field.name()));
-                // A type without equality chooses no rows, so more of them are checked.
+                // A column whose type has no equality does not filter, so more rows are checked.
                 let same =
                     positions.filter_map(|at| not_distinct(binder, written.columns[at].expr(), stored.columns[at].expr()).ok()).collect();
                 let was_written = exists(binder, written, Expr::and(same));
@@ -275,8 +280,8 @@ impl<'a> Comparison<'a> {
         self.keys_of(binder, rows.hidden(HiddenColumn::RowId), rows, None)
     }
 
-    /// The rows that the constraint is about: a number, the keys, and the two bounds of each range that must not overlap. A join can
-    /// search by those bounds.
+    /// Builds a relation of the rows that an exclusion constraint covers: a number, the keys, and both bounds of each range that must not
+    /// overlap. A join can search by the bounds.
     fn keys_of(&self, binder: &mut Binder<'_>, number: Expr, rows: Relation, filter: Option<Expr>) -> Result<Relation, SqlError> {
         let BoundIndex { keys, predicate } = binder.index_over(&self.table, self.form, &rows)?;
         let mut targets = [vec![number], keys].concat();
@@ -291,7 +296,7 @@ impl<'a> Comparison<'a> {
         Ok(derived(binder, query, None))
     }
 
-    /// The condition that rows of two relations of [`Comparison::keys_of`] conflict.
+    /// Builds the predicate that rows of two relations from [`Comparison::keys_of`] conflict.
     fn excludes(&self, binder: &mut Binder<'_>, one: &Relation, other: &Relation) -> Result<Expr, SqlError> {
         let mut conditions = vec![];
         for lower in (1 + self.form.keys.len()..one.columns.len()).step_by(2) {
@@ -310,7 +315,7 @@ impl<'a> Comparison<'a> {
     }
 }
 
-/// Rows with some of a table's columns, with NULL in the others.
+/// Extends rows that have some of a table's columns to all columns, with NULL in the missing ones.
 fn with_all_columns(rows: &RecordBatch, table: &TableDef) -> Result<RecordBatch, SqlError> {
     let values = |column: &ColumnDef| {
         rows.column_by_name(&column.name).cloned().unwrap_or_else(|| new_null_array(&column.ty.arrow(), rows.num_rows()))
@@ -318,7 +323,7 @@ fn with_all_columns(rows: &RecordBatch, table: &TableDef) -> Result<RecordBatch,
     RecordBatch::try_new(table.arrow_schema_nullable(), table.columns.iter().map(values).collect()).map_err(arrow_error)
 }
 
-/// Operators by which it makes no difference which row is the first.
+/// The commutative operators, which are the only ones allowed in an exclusion constraint.
 const COMMUTATIVE: [&str; 6] = ["=", "<>", "!=", "&&", "-|-", "~="];
 
 fn type_of(table: &TableDef, key: &IndexKey) -> Option<SqlType> {
@@ -328,7 +333,7 @@ fn type_of(table: &TableDef, key: &IndexKey) -> Option<SqlType> {
     }
 }
 
-/// Refuses operators that an exclusion constraint cannot be by.
+/// Checks that an exclusion constraint's operators are commutative and supported by its index method.
 pub(crate) fn check_operators(table: &TableDef, form: &IndexForm) -> Result<(), SqlError> {
     for (key, operator) in form.keys.iter().zip(&form.excluded) {
         let name = type_of(table, key).map(|ty| ty.name()).unwrap_or_default();

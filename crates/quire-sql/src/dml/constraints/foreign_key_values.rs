@@ -1,4 +1,4 @@
-//! The values of a foreign key in the type of the column that they point at.
+//! Converts the values of a foreign key to the type of the referenced column.
 
 use arrow::array::{Array, ArrayRef, BooleanArray, make_comparator, new_null_array};
 use arrow::compute::{SortOptions, cast, concat, nullif};
@@ -10,7 +10,8 @@ use quire_values::keys::canonical_array;
 
 use crate::SqlError;
 
-/// A value that the type has not is NULL, which no key is: 1.234 points at no 1.2, and noon at no date.
+/// Converts foreign key values to the type of the referenced column `key`. A value that the type cannot represent exactly becomes NULL and
+/// matches no key: 1.234 does not reference 1.2, nor noon a date.
 pub(super) fn as_values_of(
     key: &ColumnDef,
     (given, field): (&ArrayRef, &Field),
@@ -33,7 +34,7 @@ pub(super) fn as_values_of(
     if let Some(both) = there_and_back(given) {
         return kept(given, both).map_err(arrow_error);
     }
-    // Some are out of the type's range.
+    // Some values are out of the type's range, so each is converted separately.
     let one = |given: ArrayRef| there_and_back(&given).map_or_else(|| Ok(new_null_array(&to, 1)), |both| kept(&given, both));
     let rows = (0..given.len()).map(|row| one(given.slice(row, 1))).collect::<Result<Vec<_>, _>>().map_err(arrow_error)?;
     concat(&rows.iter().map(AsRef::as_ref).collect::<Vec<_>>()).map_err(arrow_error)

@@ -1,9 +1,9 @@
-//! Foreign keys: what a statement's new rows point at must be there, and what pointed at its old ones must go along or stand in the way.
+//! Foreign key checks: the keys that new rows reference must exist, and a removed key must no longer be referenced.
 //!
-//! New references lock their keys FOR KEY SHARE, for which a statement that takes such keys away waits. Both look at the newest rows.
+//! New references lock their keys FOR KEY SHARE, so a statement that removes such a key waits. Both sides look at the newest rows.
 //!
-//! Both sides are certified by one claim. A commit with new references names the keys that they point at, on the referenced table; a
-//! commit that takes such keys away names them as written. Without the locks, whichever comes second meets the other's claim.
+//! The commit certifies both sides by one claim. A commit with new references lists the referenced keys as read; a commit that removes keys
+//! lists them as written. Without the locks, the second commit conflicts with the first one's claim.
 
 use std::sync::Arc;
 
@@ -35,7 +35,8 @@ use crate::transaction::row_keys::has_same_rows;
 use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
 
-/// New rows point at keys: they must be there, and stay there until the commit.
+/// Checks that the keys which new rows reference exist, and keeps them from being removed until the commit. A deferred foreign key only
+/// records the keys.
 pub(super) async fn point(
     cx: &mut WriteContext,
     table: &Arc<TableDef>,
@@ -66,7 +67,8 @@ pub(super) async fn point(
     Err(points_nowhere((table, columns, &constraint.name), &parent, &key, &cx.statement_time_context())?)
 }
 
-/// Which of the keys that foreign keys point at are there, in the table or in its partitions: those stay there until the commit.
+/// Returns for each key whether it exists in the referenced table or its partitions. Existing keys are locked and claimed, so they remain
+/// until the commit.
 pub(crate) async fn kept_keys(
     cx: &StatementContext,
     (parent, referenced): (&Arc<TableDef>, &[ColumnId]),
@@ -87,9 +89,10 @@ pub(crate) async fn kept_keys(
     Ok(found)
 }
 
-/// Locks those of the keys that rows of a table have. Says which they are, and the LSN of the view that shows so.
+/// Locks the wanted keys that exist in a table FOR KEY SHARE. Returns which keys exist, and the LSN of the read view that was checked.
 ///
-/// As in PostgreSQL, a transaction with one snapshot references only rows that it can see, and gets 40001 if one of them has gone since.
+/// As in PostgreSQL, a transaction with one snapshot references only rows that it can see, and fails with 40001 if such a row was removed
+/// since.
 async fn lock_referenced(
     cx: &StatementContext,
     table: &Arc<TableDef>,
@@ -117,7 +120,7 @@ pub(crate) fn referenced_table(id: TableId, transaction: &Transaction) -> Result
     found.ok_or_else(|| SqlError::internal("the table that a foreign key references is gone"))
 }
 
-/// 23503 when a row of the child points at one of the keys.
+/// Fails with 23503 if a row of the referencing table `child` references one of the keys.
 pub(crate) async fn refuse_referenced(
     cx: &mut WriteContext,
     (table, referenced): (&Arc<TableDef>, &[ColumnId]),
@@ -125,7 +128,7 @@ pub(crate) async fn refuse_referenced(
     (child, name): (&Arc<TableDef>, &String),
     transaction: &Transaction,
 ) -> Result<(), SqlError> {
-    // As it is now: the statement may have changed it.
+    // The statement may have changed the child's definition, so it is looked up again.
     let Some(child) = transaction.catalog().tables.get(&child.id).cloned() else { return Ok(()) };
     let Some(constraint) = child.constraints.iter().find(|c| c.name == *name) else { return Ok(()) };
     let ConstraintKind::ForeignKey { columns, .. } = &constraint.kind else { return Ok(()) };
@@ -138,8 +141,8 @@ pub(crate) async fn refuse_referenced(
     Err(still_referenced((table, referenced), (&child, name), &row, &cx.statement_time_context())?)
 }
 
-/// Locks a row that references the key FOR KEY SHARE, as PostgreSQL does before it reports the row: another transaction may be deleting
-/// it. False if the row has gone since the current scope's view.
+/// Locks a row that references the key FOR KEY SHARE, as PostgreSQL does before it reports the row, because another transaction may be
+/// deleting it. Returns false if the row has changed since the current scope's view.
 async fn lock_referencing(
     cx: &mut StatementContext,
     child: &Arc<TableDef>,
@@ -167,7 +170,7 @@ async fn lock_referencing(
     Ok(true)
 }
 
-/// One of the keys at which a row of the table points, as the transaction has it now.
+/// Returns one of `keys` that a row of `child` references, looking at the newest rows and the transaction's own.
 pub(crate) async fn pointing_row(
     cx: &mut WriteContext,
     child: &Arc<TableDef>,
@@ -180,12 +183,12 @@ pub(crate) async fn pointing_row(
     Ok(Box::pin(first_referenced(cx, staged)).await?.map(|row| keys.slice(row, 1)))
 }
 
-/// The transaction's scope, with the newest rows of a referencing table.
+/// Returns the transaction's scope, advanced to the newest rows of a referencing table.
 pub(super) fn newest_scope(child: &Arc<TableDef>, transaction: &Transaction) -> Result<Scope, SqlError> {
     transaction.scope().at_newest(transaction.catalog().with_rows(child).iter().map(|table| table.id))
 }
 
-/// The unique key of the referenced table, and the values in its columns' order and types.
+/// Returns the unique key that a foreign key references, and `keys` converted to that key's column order and types.
 pub(super) fn parent_key(
     parent: &TableDef,
     referenced: &[ColumnId],

@@ -15,7 +15,7 @@ use crate::pg_catalog::objects::indexes::shown_keys;
 use crate::planner::indexes::index_forms;
 use crate::planner::statement_context::StatementContext;
 
-/// All unique keys of a table, in the order of its constraints.
+/// Returns all unique keys of a table, in the order of its constraints.
 pub(crate) fn unique_keys(cx: &StatementContext, table: &TableDef) -> Result<Vec<UniqueKey>, SqlError> {
     let mut keys = vec![];
     for (ordinal, constraint) in (0..).zip(&table.constraints) {
@@ -28,13 +28,13 @@ pub(crate) fn unique_keys(cx: &StatementContext, table: &TableDef) -> Result<Vec
     Ok(keys)
 }
 
-/// How the keys of a table's index are computed.
+/// Compiles the computation of an index's keys from a table's rows.
 pub(crate) fn key_form(cx: &StatementContext, table: &TableDef, index: &IndexForm) -> Result<Arc<KeyForm>, SqlError> {
     let form = index_forms::key_form(&cx.context.state_ref().read(), &cx.cell, &cx.engine.source, table, index)?;
     Ok(form.named(|| shown_keys(&cx.cell, table, index, true).join(", ")))
 }
 
-/// Describes a key of an index that two rows of the table have, if there is one.
+/// Finds an index key that two rows of the table share, and formats it for an error. Returns `None` if all keys are unique.
 pub(crate) async fn repeated_key(cx: &mut StatementContext, table: &TableDef, index: &IndexForm) -> Result<Option<String>, SqlError> {
     let query = compose(cx, |binder| repeated_keys(binder, &Arc::new(table.clone()), index))?;
     let Some(row) = cx.first_row(query).await? else { return Ok(None) };
@@ -51,7 +51,7 @@ pub(crate) async fn repeated_key(cx: &mut StatementContext, table: &TableDef, in
     Ok(Some(key_form(cx, table, index)?.described(&parts, &time_context)?))
 }
 
-/// `SELECT keys FROM table WHERE predicate GROUP BY keys HAVING count(*) > 1`
+/// Builds the query for an index's duplicate keys: `SELECT keys FROM table WHERE predicate GROUP BY keys HAVING count(*) > 1`.
 fn repeated_keys(binder: &mut Binder<'_>, table: &Arc<TableDef>, form: &IndexForm) -> Result<Query, SqlError> {
     let rows = stored_rows(binder, table);
     let BoundIndex { keys, predicate } = binder.index_over(table, form, &rows)?;
@@ -74,7 +74,7 @@ fn repeated_keys(binder: &mut Binder<'_>, table: &Arc<TableDef>, form: &IndexFor
     Ok(query_of(binder, Select { from: vec![from_item(rows)], grouping, having, targets, ..Select::default() }))
 }
 
-/// Adds a built-in aggregate to a grouping, and gives its value.
+/// Adds a built-in aggregate to a grouping, and returns the expression that reads its result.
 fn aggregate(binder: &mut Binder<'_>, grouping: &mut Grouping, name: &str, args: Vec<Expr>) -> Expr {
     let signature = builtins::function(name, &args.iter().map(|arg| arg.ty).collect::<Vec<_>>()).expect("the aggregate is built in");
     let (id, call, ty) = (binder.new_id(), Call::new(Function::Builtin(signature), args), signature.result);
@@ -82,7 +82,8 @@ fn aggregate(binder: &mut Binder<'_>, grouping: &mut Grouping, name: &str, args:
     Expr::column(id, ty)
 }
 
-/// The conditions that rows of two relations with the table's columns are in a unique index, and have the same key there.
+/// Builds the predicates that rows of two relations are both in a unique index and have the same key. Both relations have the table's
+/// columns.
 pub(crate) fn same_key(
     binder: &mut Binder<'_>,
     table: &Arc<TableDef>,

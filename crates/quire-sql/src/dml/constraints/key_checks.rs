@@ -1,6 +1,7 @@
-//! The unique and foreign keys of single rows that the transaction has already. All their locks go to the leader in one request.
+//! Checks the unique and foreign keys of single rows that are already in the transaction. All their locks go to the leader in one request.
 //!
-//! A check here only confirms that all is well. Otherwise the checks for batches take over, which wait for other transactions and word the error.
+//! This is the fast path for keys without a violation. Otherwise the batch checks take over, which wait for other transactions and build
+//! the error.
 
 use std::sync::Arc;
 
@@ -22,20 +23,20 @@ use crate::transaction::row_keys::{KeyValue, has_same_rows};
 use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
 
-/// The keys that a statement has not checked yet.
+/// The unique and foreign key values that a statement has not checked yet.
 #[derive(Default)]
 pub(crate) struct KeyChecks {
-    /// Keys that rows have got, and whether each needs its lock at once. A key that a default has just drawn does not.
+    /// New unique key values, each with whether it must be locked immediately. A value that a default has just generated need not be.
     pub(crate) added: Vec<(KeyValue, bool)>,
-    /// Keys that rows have lost. Whoever inserts or references one of them waits.
+    /// The locks on the unique key values that rows have lost. A transaction that inserts or references such a value waits.
     pub(crate) leaving: Vec<LockName>,
     pub(crate) referenced: Vec<KeyValue>,
 }
 
-/// A referenced key with the row that has it, and the view that shows so.
+/// A referenced key value, the id of the row that has it, and the read view in which the row was found.
 type Parent = (KeyValue, u64, Arc<View>);
 
-/// Locks that are taken together, or postponed.
+/// A set of locks that are requested together, or postponed.
 pub(crate) struct LockRequest<'a> {
     scope: &'a Scope,
     postpones: bool,
@@ -47,7 +48,7 @@ impl<'a> LockRequest<'a> {
         LockRequest { scope, postpones: scope.postpones_locks(), wanted: vec![] }
     }
 
-    /// Adds a lock that the transaction lacks. `view` is where the key is checked.
+    /// Adds a lock to the request unless the transaction already holds it. `view` is the read view in which the key is checked.
     pub(crate) fn add(&mut self, lock: WantedLock, view: &Arc<View>, value: Option<&KeyValue>) {
         match self.scope.locks.holds(lock.name, lock.mode) {
             true => {}
@@ -67,7 +68,7 @@ impl KeyChecks {
         self.added.is_empty() && self.leaving.is_empty() && self.referenced.is_empty()
     }
 
-    /// Locks, checks and claims the keys; 23505. False if a referenced key is missing.
+    /// Locks, checks and claims the collected keys. Fails with 23505 for a duplicate, and returns false if a referenced key is missing.
     pub(crate) async fn run(
         mut self,
         cx: &mut StatementContext,
@@ -86,7 +87,7 @@ impl KeyChecks {
             }
         }
         self.lock(table, &parents, scope, transaction).await?;
-        // The locks may have brought rights or definitions that a statement without a snapshot has not seen.
+        // The lock response may bring privileges or definitions that a statement without a snapshot has not seen.
         if transaction.is_at_hand()
             && let Some(newest) = scope.locks.newest(scope.view.lsn)
             && !Arc::ptr_eq(&cx.of_database(&newest)?.catalog, &scope.view.catalog)
@@ -180,14 +181,14 @@ impl KeyChecks {
     }
 }
 
-/// The older of two rows that have a key.
+/// Returns the id of the older row if two rows have the key value.
 async fn duplicate(value: &KeyValue, cursor: &mut Cursor) -> Result<Option<u64>, SqlError> {
     value.seek(cursor, 2)?;
     let Some(first) = cursor.next().await?.then(|| cursor.id()) else { return Ok(None) };
     Ok(cursor.next().await?.then(|| first.min(cursor.id())))
 }
 
-/// 23505, unless another transaction is about to delete the other row that has the key.
+/// Fails with 23505 for a duplicate key, unless another transaction is about to delete the `other` row that has the key.
 async fn refuse_duplicate(
     cx: &mut StatementContext,
     value: &KeyValue,

@@ -1,5 +1,6 @@
-//! What a statement's rows do to keys: where they point, what pointed at those that went, and what exclusion constraints compare. It is gathered
-//! while rows are written, and looked at when all are ([`crate::dml::constraints::foreign_keys`], [`crate::dml::constraints::exclusions`]).
+//! Collects the keys that a statement's rows affect: new references, removed referenced keys, and the columns of exclusion constraints.
+//! They are collected while rows are written and checked afterwards ([`crate::dml::constraints::foreign_keys`],
+//! [`crate::dml::constraints::exclusions`]).
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -17,30 +18,30 @@ use crate::dml::rules::unique_key::sets_key;
 use crate::lower::definitions::columns_read;
 use crate::transaction::scope::ScopeCell;
 
-/// The keys of foreign keys, and what exclusion constraints compare, that one statement's rows have to do with.
+/// The key values that one statement's rows add or remove, collected for foreign key and exclusion checks.
 #[derive(Clone, Default)]
 pub(crate) struct KeyEffects {
-    /// The table is a partition that updated rows may leave, so its referenced keys can go although they are not set.
+    /// Whether updated rows may leave this partition, which removes referenced keys even if they are not assigned.
     pub(crate) rows_may_move: bool,
     pub(crate) outgoing: Vec<Outgoing>,
     pub(crate) incoming: Vec<Incoming>,
     pub(crate) excluding: Vec<Excluding>,
 }
 
-/// A foreign key of the table, and where its new rows point.
+/// A foreign key of the written table, with the keys that the new rows reference.
 #[derive(Clone)]
 pub(crate) struct Outgoing {
     pub(crate) constraint: usize,
     pub(crate) positions: Vec<usize>,
     pub(crate) pointed: Vec<RecordBatch>,
-    /// See [`KeyEffects::may_be_outdated`].
+    /// Whether the referencing rows may have changed since they were written; see [`KeyEffects::may_be_outdated`].
     pub(crate) may_be_outdated: bool,
     /// The error for a row with nulls in some of the columns; `None` unless the foreign key is MATCH FULL.
     mixed: Option<SqlError>,
 }
 
 impl Outgoing {
-    /// Returns what the foreign key requires of a row that has nulls in so many of its columns.
+    /// Returns what the foreign key requires of a row that has `nulls` null values in the key's columns.
     #[inline]
     pub(crate) fn key_match(&self, nulls: usize) -> KeyMatch {
         KeyMatch::of(self.mixed.is_some(), nulls, self.positions.len())
@@ -63,17 +64,17 @@ impl Outgoing {
     }
 }
 
-/// Columns of the table that foreign keys point at, and the keys of rows that went or changed there.
+/// Columns of the written table that foreign keys reference, with the keys of the deleted and updated rows.
 #[derive(Clone)]
 pub(crate) struct Incoming {
     pub(crate) columns: Vec<ColumnId>,
     pub(crate) positions: Vec<usize>,
-    /// (before, after); after an UPDATE there is an after.
+    /// The keys of changed rows before and after the change. Deleted rows have `None` as the second.
     pub(crate) changed: Vec<(RecordBatch, Option<RecordBatch>)>,
 }
 
 impl KeyEffects {
-    /// Nothing yet, for a statement on the table. `pointing` are the foreign keys that point there.
+    /// Creates an empty collector of keys for a statement on `table`. `pointing` are the foreign keys that reference the table.
     pub(crate) fn of(table: &TableDef, pointing: Vec<(Arc<TableDef>, ConstraintDef)>, cell: &ScopeCell) -> Result<KeyEffects, SqlError> {
         let positions =
             |ids: &[ColumnId]| -> Vec<usize> { ids.iter().filter_map(|id| table.columns.iter().position(|c| c.id == *id)).collect() };
@@ -103,26 +104,27 @@ impl KeyEffects {
         Ok(effects)
     }
 
-    /// True when none of them has to do with the statement.
+    /// Whether no foreign key or exclusion constraint is affected by the statement.
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
         self.outgoing.is_empty() && self.incoming.is_empty() && self.excluding.is_empty()
     }
 
-    /// Says that a trigger or another part of the statement may have changed or deleted the new rows since. Only what is left counts then.
+    /// Records that a trigger or another part of the statement may have changed or deleted the new rows. Only the remaining rows are then
+    /// checked.
     pub(crate) fn may_be_outdated(&mut self) {
         self.outgoing.iter_mut().for_each(|outgoing| outgoing.may_be_outdated = true);
         self.excluding.iter_mut().for_each(|excluding| excluding.may_be_outdated = true);
     }
 
-    /// For an UPDATE that sets these columns: the other ones' keys stay.
+    /// Keeps only the constraints that an UPDATE of the columns at the positions `set` can affect.
     pub(crate) fn setting(&mut self, set: &[usize]) {
         self.outgoing.retain(|outgoing| sets_key(&outgoing.positions, set));
         self.incoming.retain(|incoming| self.rows_may_move || sets_key(&incoming.positions, set));
         self.excluding.retain(|excluding| sets_key(&excluding.positions, set));
     }
 
-    /// New rows of the table.
+    /// Records the foreign key and exclusion constraint values of new rows.
     pub(crate) fn added(&mut self, rows: &RecordBatch) -> Result<(), SqlError> {
         for excluding in &mut self.excluding {
             excluding.added(rows)?;
@@ -136,7 +138,7 @@ impl KeyEffects {
         Ok(())
     }
 
-    /// Rows of the table that went, or became others.
+    /// Records the referenced keys of deleted or updated rows. `after` is `None` for a deletion.
     pub(crate) fn changed(&mut self, before: &RecordBatch, after: Option<&RecordBatch>) -> Result<(), SqlError> {
         for incoming in &mut self.incoming {
             let old = before.project(&incoming.positions).map_err(arrow_error)?;
@@ -146,7 +148,8 @@ impl KeyEffects {
         Ok(())
     }
 
-    /// Updated rows that leave this partition. A key that the update has not changed leaves with its row, so it counts as deleted.
+    /// Records updated rows that move out of this partition. A key that the update has not changed leaves with its row, so it counts as
+    /// deleted.
     pub(crate) fn moved(&mut self, before: &RecordBatch, after: &RecordBatch) -> Result<(), SqlError> {
         for incoming in &mut self.incoming {
             let keys = |rows: &RecordBatch| rows.project(&incoming.positions).map_err(arrow_error);
@@ -163,19 +166,19 @@ impl KeyEffects {
     }
 }
 
-/// An exclusion constraint of a table, and what its new rows have in the columns that it reads.
+/// An exclusion constraint of the written table, with the new rows' values in the columns that it reads.
 #[derive(Clone)]
 pub(crate) struct Excluding {
-    /// Its ordinal.
+    /// The constraint's ordinal in the table's definition.
     pub(crate) constraint: usize,
     pub(crate) positions: Vec<usize>,
     pub(crate) added: Vec<RecordBatch>,
-    /// See [`KeyEffects::may_be_outdated`].
+    /// Whether the new rows may have changed since they were written; see [`KeyEffects::may_be_outdated`].
     pub(crate) may_be_outdated: bool,
 }
 
 impl Excluding {
-    /// The exclusion constraints of a table, for a statement that has written nothing yet.
+    /// Creates an empty collector for each exclusion constraint of a table.
     fn all_of(table: &TableDef, cell: &ScopeCell) -> Result<Vec<Excluding>, SqlError> {
         let mut all = vec![];
         for (constraint, def) in table.constraints.iter().enumerate() {
@@ -196,27 +199,27 @@ impl Excluding {
     }
 }
 
-/// Keys that were there before a statement, each once.
+/// Distinct referenced keys that a statement has deleted or changed.
 pub(crate) struct Gone {
     pub(crate) keys: RecordBatch,
-    /// What each became, after an UPDATE.
+    /// The new value of each key; `None` if the rows were deleted.
     pub(crate) after: Option<RecordBatch>,
     pub(crate) updated: bool,
 }
 
 impl Gone {
-    /// One of the keys.
+    /// Returns a set with only the removed key at position `row`.
     pub(crate) fn row(&self, row: usize) -> Gone {
         Gone { keys: self.keys.slice(row, 1), after: self.after.as_ref().map(|after| after.slice(row, 1)), updated: self.updated }
     }
 
-    /// The wanted ones of the keys.
+    /// Returns the removed keys for which `wanted` is true.
     pub(crate) fn chosen(&self, wanted: &BooleanArray) -> Result<Gone, SqlError> {
         let chosen = |rows: &RecordBatch| filter_record_batch(rows, wanted).map_err(arrow_error);
         Ok(Gone { keys: chosen(&self.keys)?, after: self.after.as_ref().map(chosen).transpose()?, updated: self.updated })
     }
 
-    /// Whether a row has got the key that another row has lost.
+    /// Whether an updated row has received a key that another row has lost.
     pub(crate) fn has_reused_key(&self) -> Result<bool, SqlError> {
         let Some(after) = &self.after else { return Ok(false) };
         let converter = converter(&self.keys)?;
@@ -226,8 +229,8 @@ impl Gone {
     }
 }
 
-/// The keys that the deleted rows, or the updated ones, had and have no more; `None` when there are none. A MERGE has rows of both kinds.
-/// Keys with a NULL are pointed at by nobody.
+/// Returns the referenced keys that updated rows (if `updated`) or deleted rows have lost, or `None` if there are none. A MERGE has rows of
+/// both kinds. Keys with a NULL are skipped, since they cannot be referenced.
 pub(crate) fn gone_keys(incoming: &Incoming, updated: bool) -> Result<Option<Gone>, SqlError> {
     let changed: Vec<_> = incoming.changed.iter().filter(|(_, after)| after.is_some() == updated).collect();
     let Some((first, after)) = changed.first() else { return Ok(None) };
@@ -263,7 +266,7 @@ fn converter(keys: &RecordBatch) -> Result<RowConverter, SqlError> {
     RowConverter::new(keys.columns().iter().map(|c| SortField::new(c.data_type().clone())).collect()).map_err(arrow_error)
 }
 
-/// Each key once.
+/// Removes duplicate rows from a batch of keys.
 pub(crate) fn distinct(keys: &RecordBatch) -> Result<RecordBatch, SqlError> {
     if keys.num_rows() < 2 {
         return Ok(keys.clone());

@@ -1,7 +1,7 @@
 //! Checks a transaction's keys again, after the log has refused its commit for a key.
 //!
-//! The log knows keys by their hashes, for a limited time, and not at all those of a large load. So such a refusal seldom means that a
-//! constraint is violated. The transaction looks at the newest rows, and commits again as of those.
+//! The log remembers only hashes of keys, for a limited time, and no keys of a large load. So a refused commit seldom means that a
+//! constraint is violated. The transaction checks against the newest rows, and commits again as of those rows.
 
 use std::sync::Arc;
 
@@ -24,21 +24,21 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::deferred_checks::Waiting;
 use crate::transaction::state::Transaction;
 
-/// 23505, 23503 or 23P01 if what others have committed meanwhile violates a constraint together with the transaction's rows.
+/// Checks a transaction's keys against the rows that other transactions have committed meanwhile. Fails with 23505, 23503 or 23P01.
 pub(crate) async fn recheck_keys(cx: &mut WriteContext, transaction: &mut Transaction) -> Result<(), SqlError> {
     metrics::counter!("quire_sql_key_rechecks_total").increment(1);
     let locks = transaction.locks().clone();
-    // From here on the transaction waits for nobody who could be waiting to commit.
+    // From here on, the transaction must not wait for another that could be waiting to commit.
     locks.lock_no_more_keys();
     if transaction.writes().any(|(_, write)| write.claims_whole_table()) {
-        // Any other commit to these tables would come first again.
+        // Without these locks, any other commit to the tables would overtake this one again.
         let gates: Vec<_> =
             transaction.writes().map(|(table, _)| WantedLock::new(LockName::Commits(table.id), LockMode::Exclusive)).collect();
         locks.take(&gates, IfLocked::Wait, Lsn(0)).await?;
     }
     let view = cx.engine.client.snapshot().await.map_err(client_error)?;
     locks.note_view(view.clone());
-    // The checks claim keys once more, of which the commit needs none.
+    // The checks claim the keys again, which the commit does not need, so they run on a copy.
     let mut trial = transaction.clone();
     for (table, write) in transaction.writes().filter(|(_, write)| write.claims_keys() && !write.own.truncated) {
         let keys = unique_keys(cx, table)?;
@@ -61,8 +61,8 @@ pub(crate) async fn recheck_keys(cx: &mut WriteContext, transaction: &mut Transa
     Ok(())
 }
 
-/// 23505 if a row that others have committed, from this id on, has a unique key in common with one of the transaction's rows. The
-/// transaction has to be a copy: it claims the keys of those rows.
+/// Fails with 23505 if a committed row with an id of at least `from` shares a unique key with one of the transaction's rows. Pass a copy of
+/// the transaction, because the check claims the committed rows' keys.
 pub(crate) async fn check_newer_rows(
     cx: &mut StatementContext,
     table: &Arc<TableDef>,

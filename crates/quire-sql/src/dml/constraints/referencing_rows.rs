@@ -1,4 +1,4 @@
-//! The queries and changes for the rows whose foreign key has one of some values.
+//! Builds the queries and changes for the rows that reference given foreign key values.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -26,34 +26,36 @@ use crate::program::prepared_query::{Inputs, PreparedQuery, STAGED};
 use crate::transaction::ephemeral_relations::EphemeralRelation;
 use crate::transaction::state::Transaction;
 
-/// So many keys are also listed as constants. For more, a scan of the referencing table costs less than a lookup of each.
+/// The most foreign key values that a query also lists as constants. For more, scanning the referencing table is cheaper than a lookup of
+/// each.
 const LISTED_MAX: usize = 1000;
 
-/// For so many keys a query or an action is prepared once.
+/// The most foreign key values for which a cached, prepared query or referential action is used.
 pub(super) const PREPARED_KEYS_MAX: usize = 64;
 
-/// Values of a foreign key that queries can read: the keys, what an update has made of them, and their numbers.
+/// Foreign key values as an in-memory relation for queries. Each row has a key, its new value after an update, and a row number.
 pub(crate) struct StagedKeys {
     pub(super) child: Arc<TableDef>,
-    /// The foreign key's columns in the child.
+    /// The positions of the foreign key's columns in the referencing table.
     positions: Vec<usize>,
-    /// The nondeterministic collations of the referenced columns, which decide what is equal.
+    /// The nondeterministic collations of the referenced columns, which decide whether keys are equal.
     collations: Vec<Option<Collation>>,
-    /// The keys, where a query is to list them as constants too.
+    /// The keys, if a query should also list them as constants.
     pub(super) listed: Option<RecordBatch>,
     types: Vec<Type>,
     pub(super) batches: Vec<RecordBatch>,
     pub(super) rows: EphemeralRelation,
 }
 
-/// The staged keys beside the child's rows.
+/// A relation of staged foreign key values, with the condition that joins it to the referencing table.
 pub(crate) struct JoinedKeys {
     pub(crate) keys: Relation,
     number: Expr,
     pub(crate) condition: Expr,
 }
 
-/// The keys have the types of the child's columns, or those of the referenced ones.
+/// Stores foreign key values as an in-memory relation for queries on `child`. The keys may have the types of the referencing or of the
+/// referenced columns.
 pub(super) fn stage_keys(
     cx: &StatementContext,
     child: &Arc<TableDef>,
@@ -64,7 +66,7 @@ pub(super) fn stage_keys(
     let positions: Vec<usize> = columns.iter().filter_map(|id| child.columns.iter().position(|column| column.id == *id)).collect();
     let (mut types, mut staged) = (vec![], vec![]);
     for ((field, array), position) in std::iter::once(keys).chain(after).flat_map(|rows| columns_of(rows).zip(&positions)) {
-        // Values that are held as the child's are compared as the child's, so that its column needs no cast.
+        // Values with the storage type of the child's column are compared in that column's type, so that the column needs no cast.
         let own = child.columns[*position].ty;
         let ty = if *array.data_type() == own.arrow() { own } else { SqlType::of_field(&field).unwrap_or(own) };
         types.push(Type::of(ty));
@@ -75,7 +77,7 @@ pub(super) fn stage_keys(
     Ok(StagedKeys { child: child.clone(), positions, collations, listed: Some(keys.clone()), types, rows: stage(cx, &batches)?, batches })
 }
 
-/// The number of a staged key that a row of the child references.
+/// Returns the number of one staged key that a row of the referencing table references, if there is any.
 pub(super) async fn first_referenced(cx: &mut WriteContext, mut keys: StagedKeys) -> Result<Option<usize>, SqlError> {
     if let Some(listed) = keys.listed.take_if(|listed| listed.num_rows() <= PREPARED_KEYS_MAX) {
         let query = prepared_for(
@@ -102,7 +104,8 @@ pub(super) async fn first_referenced(cx: &mut WriteContext, mut keys: StagedKeys
 }
 
 impl StagedKeys {
-    /// What a prepared query over the keys depends on, beside the child's definition.
+    /// Returns the cache key for a prepared query over the staged keys: everything it depends on besides the referencing table's
+    /// definition.
     pub(super) fn shape(&self) -> String {
         format!("{:?} {:?} {:?}", self.positions, self.types, self.collations)
     }
@@ -123,7 +126,7 @@ impl StagedKeys {
         Ok(JoinedKeys { keys, number, condition: Expr::and(conditions) })
     }
 
-    /// The query for the numbers of the keys that a row of the child references.
+    /// Builds the query for the numbers of the staged keys that a row of the referencing table references.
     pub(crate) fn referenced(&self, binder: &mut Binder<'_>) -> Result<Query, SqlError> {
         let rows = stored_rows(binder, &self.child);
         let JoinedKeys { keys, number, condition } = self.joined_with(binder, &rows)?;
@@ -131,7 +134,7 @@ impl StagedKeys {
         Ok(select(binder, vec![number], vec![keys], Some(is_referenced)))
     }
 
-    /// CASCADE, SET NULL or SET DEFAULT as a change of the child.
+    /// Builds the UPDATE or DELETE of the referencing table that implements CASCADE, SET NULL or SET DEFAULT.
     pub(super) fn action(&self, binder: &mut Binder<'_>, action: &KeyAction) -> Result<Change, SqlError> {
         let target = own_rows(binder, &self.child);
         let JoinedKeys { keys, condition, .. } = self.joined_with(binder, &target)?;
@@ -156,7 +159,8 @@ impl StagedKeys {
     }
 }
 
-/// `column IN (constants)`, by which a scan can look up rows. The join with the keys decides, so this condition may be absent.
+/// Builds `column IN (constants)`, by which a scan can look up rows. The join with the keys decides the result, so returning `None` is
+/// always correct.
 fn is_among(binder: &mut Binder<'_>, column: Expr, held: SqlType, keys: &ArrayRef) -> Result<Option<Expr>, SqlError> {
     let is_listed = match held {
         SqlType::Int2 | SqlType::Int4 | SqlType::Int8 | SqlType::Numeric { .. } => {
@@ -186,7 +190,8 @@ fn is_among(binder: &mut Binder<'_>, column: Expr, held: SqlType, keys: &ArrayRe
     Ok(Some(Expr::new(ExprKind::Quantified(equal, Quantifier::Any, operands), Type::BOOL)))
 }
 
-/// See [`StagedKeys::collations`]. Empty if bytes decide for all these columns of a foreign key.
+/// Returns the nondeterministic collation of each column that the foreign key over `key` references. Empty if the referenced table has no
+/// such collation.
 fn referenced_collations(catalog: &Catalog, child: &TableDef, key: &[ColumnId]) -> Vec<Option<Collation>> {
     let of_constraint = |kind: &ConstraintKind| {
         let ConstraintKind::ForeignKey { columns, references, referenced, .. } = kind else { return None };

@@ -1,5 +1,5 @@
-//! Enforces foreign keys after a statement has written its rows, and runs CASCADE, SET NULL and SET DEFAULT for the referenced keys that
-//! are gone. An action is a statement of its own, so it may lead back here. `foreign_keys` has the checks and the locks.
+//! Enforces foreign keys after a statement has written its rows, and runs CASCADE, SET NULL and SET DEFAULT for removed referenced keys. An
+//! action is a statement of its own, so it may recurse into this module. `foreign_keys` has the checks and the locks.
 
 use std::sync::Arc;
 
@@ -34,9 +34,10 @@ use crate::transaction::deferred_checks::Waiting;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
 
-/// Does what exclusion constraints and foreign keys ask for after a statement has written to the table. The transaction has its rows already.
+/// Enforces exclusion constraints and foreign keys for rows that a statement has already added to the transaction.
 ///
-/// An action is a change of its own that may lead here again. The boxed future ends the compiler's proof that all of that is `Send`.
+/// A referential action may call this function recursively. The boxed future cuts the cycle in the compiler's proof that the future is
+/// `Send`.
 pub(crate) fn enforce_foreign_keys<'a>(
     cx: &'a mut WriteContext,
     table: &'a Arc<TableDef>,
@@ -70,7 +71,7 @@ async fn enforce(
     Ok(())
 }
 
-/// Keys that foreign keys may point at are gone: what points there goes along, is changed, or stands in the way.
+/// Applies the action of each foreign key that references removed keys: deletes or updates the referencing rows, or fails with 23503.
 async fn take_away(
     cx: &mut WriteContext,
     table: &Arc<TableDef>,
@@ -85,7 +86,7 @@ async fn take_away(
     for child in pointing.iter().flat_map(|(child, _)| scope.catalog.descendants(child)) {
         scope.lock_table(child.id, LockMode::RowShare).await?;
     }
-    // Whatever looks for referencing rows from here on has this view or a newer one.
+    // Every later search for referencing rows uses this view or a newer one.
     let checked_at = scope.newest_view([table.id])?.lsn;
     drop(scope);
     transaction.write(what, table.id, table.version)?.claim_keys(&key, &wanted, checked_at)?;
@@ -140,10 +141,9 @@ async fn take_away(
     Ok(())
 }
 
-/// Whether an action takes one statement for each key, as in PostgreSQL. That matters to BEFORE triggers of the child that use
-/// tables: they get the rows in the order of their parents, and may change those of a later parent.
-/// Keys that change places have to be
-/// followed at once, or a row would follow twice.
+/// Whether a referential action runs as one statement per key, as in PostgreSQL. This matters if the child's BEFORE triggers access tables:
+/// they get the rows in the order of their parents, and may change the rows of a later parent. Swapped keys must be handled in one
+/// statement, or a row would be updated twice.
 fn follows_each_key(
     cx: &StatementContext,
     child: &Arc<TableDef>,
@@ -157,7 +157,7 @@ fn follows_each_key(
     Ok(table_access(&triggers.before_row(&[operation]), transaction.catalog()) >= TableAccess::Reads && !gone.has_reused_key()?)
 }
 
-/// Runs an action once for each key that rows point at, and then once for all other keys: a trigger may have added rows for those.
+/// Runs a referential action once for each referenced key, then once for all other keys, for which a trigger may have added rows.
 async fn follow_each_key(
     cx: &mut WriteContext,
     child: &Arc<TableDef>,
@@ -183,7 +183,7 @@ async fn follow_each_key(
     Ok(())
 }
 
-/// CASCADE, SET NULL, SET DEFAULT: a statement of its own on the child, which runs as the child's owner.
+/// Runs CASCADE, SET NULL or SET DEFAULT as a separate statement on the referencing table, as that table's owner.
 async fn follow(
     cx: &mut WriteContext,
     child: &Arc<TableDef>,

@@ -25,7 +25,7 @@ pub(crate) async fn enforce_checks(cx: &StatementContext, change: &Change, kind:
     Ok(())
 }
 
-/// The error for a row that fails a check.
+/// Builds the error for a row that violates a row-level security policy or a view's CHECK OPTION.
 pub(crate) fn check_failed(cx: &StatementContext, table: &TableDef, check: &RowCheck, rows: &RecordBatch, row: usize) -> SqlError {
     let name = check.name.as_ref().map(|name| format!(" \"{name}\"")).unwrap_or_default();
     let (which, using) = match check.kind {
@@ -46,7 +46,7 @@ pub(crate) fn check_failed(cx: &StatementContext, table: &TableDef, check: &RowC
     )
 }
 
-/// The first row of which a condition is not true.
+/// Returns the position of the first row for which a condition is not true.
 async fn first_failing(cx: &StatementContext, change: &Change, condition: &Expr, rows: &RecordBatch) -> Result<Option<usize>, SqlError> {
     let (target, mut values) = (&change.target, spelled_out(&change.target));
     values.insert(HiddenColumn::TableOid.id(target.id), Expr::integer(change.table().id.0.into(), Type::OID));

@@ -13,7 +13,7 @@ use crate::dml::write_context::WriteContext;
 use crate::transaction::deferred_checks::Key;
 use crate::transaction::state::Transaction;
 
-/// SET CONSTRAINTS … DEFERRED, or IMMEDIATE, which makes up for the checks.
+/// Runs SET CONSTRAINTS. IMMEDIATE also runs the checks that were deferred so far.
 pub(crate) async fn set_constraints(
     cx: &mut WriteContext,
     names: Option<&[ObjectName]>,
@@ -38,7 +38,7 @@ pub(crate) async fn set_constraints(
     Ok(Response::Complete("SET CONSTRAINTS".into()))
 }
 
-/// The constraints of that name in the first schema that has some.
+/// Returns the constraints with the given name in the first schema that has any. Fails if one is not deferrable.
 fn constraints_named(catalog: &Catalog, path: &[String], name: &ObjectName) -> Result<Vec<Key>, SqlError> {
     let (schema, name) = split(name)?;
     let schemas = match schema {

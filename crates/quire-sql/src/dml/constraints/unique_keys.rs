@@ -14,7 +14,8 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::locks::key_locks::{KEY_LOCKS_MAX, KeyValues};
 use crate::transaction::state::Transaction;
 
-/// No two rows have one of the keys that new rows have; 23505.
+/// Checks that each of `keys` occurs in at most one row of the table, and claims the keys for the commit. `name` names the unique key.
+/// Fails with 23505.
 pub(crate) async fn check_distinct(
     cx: &mut StatementContext,
     table: &Arc<TableDef>,
@@ -32,7 +33,7 @@ pub(crate) async fn check_distinct(
     let counts = key.counted(&keys, &rows, source, 2).await?;
     if let Some(row) = counts.iter().position(|count| *count > 1) {
         if let Some(reads) = transaction.scope().reads_of(table.id) {
-            // The transaction may go on from a savepoint, and knows now that a row has the key.
+            // The transaction may continue from a savepoint, and now knows that a row has the key.
             reads.note_whole();
         }
         return Err(key.violation(table, key.describe(table, &keys, row, &cx.statement_time_context())));
@@ -43,7 +44,7 @@ pub(crate) async fn check_distinct(
     transaction.write("INSERT", table.id, table.version)?.claim_keys(&key, &keys, rows.lsn)
 }
 
-/// Which of the keys the newest rows of the table have, the transaction's own included.
+/// Returns for each key whether it exists in the table's newest rows, including the transaction's own.
 pub(crate) async fn present(
     cx: &StatementContext,
     parent: &Arc<TableDef>,

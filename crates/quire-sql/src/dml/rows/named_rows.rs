@@ -1,4 +1,5 @@
-//! The rows that a statement names by their keys. It locks them with the request for its snapshot, and needs no snapshot if it holds them.
+//! The rows that a statement identifies by their keys. The statement locks them in the request for its snapshot, and needs no snapshot if
+//! it already holds the locks.
 
 use quire_binder::tree::{Action, LockWait};
 use quire_types::{LockMode, LockName, TableId};
@@ -13,30 +14,30 @@ use crate::program::prepared_query::PreparedQuery;
 use crate::transaction::locks::transaction_locks::Locks;
 use crate::transaction::row_keys::{KeyParts, RowKey};
 
-/// Rows of a table, and the mode in which a statement needs them.
+/// The lock names of rows that a statement identifies by key, and the lock mode that it needs.
 pub(crate) struct NamedRows {
     pub(crate) table: TableId,
-    /// In the statement's order; at least one.
+    /// The lock name of each row, in the statement's order. Never empty.
     pub(crate) names: SmallVec<[LockName; 1]>,
     pub(crate) mode: LockMode,
 }
 
 impl NamedRows {
-    /// The mode of the lock on their table.
+    /// Returns the mode of the table lock that goes with the row locks.
     pub(crate) fn table_mode(&self) -> LockMode {
         if matches!(self.mode, LockMode::Update | LockMode::Delete) { LockMode::RowExclusive } else { LockMode::RowShare }
     }
 
-    /// Whether the transaction holds them so that nobody else can have changed them since.
+    /// Whether the transaction has locked all the rows strongly enough that no other transaction can have changed them.
     pub(crate) fn are_held(&self, locks: &Locks) -> bool {
         self.names.iter().all(|name| locks.holds(*name, self.mode.max(LockMode::ForShare)))
     }
 }
 
-/// Names the one row that a query reads.
+/// Computes the lock name of the single row that a query reads by key.
 pub(crate) struct RowNamer {
     key: RowKey,
-    /// The query waits for the row's lock, and nothing but the key decides whether it takes that lock.
+    /// Whether the query waits for the row's lock, and the key alone decides that it takes the lock.
     pub(crate) locks_ahead: bool,
 }
 
@@ -47,7 +48,8 @@ impl RowNamer {
         Some(RowNamer { key: RowKey::locking(&row.table).ok()??, locks_ahead })
     }
 
-    /// `None` if the key is NULL or wrong: the query says so when it runs.
+    /// Returns the lock for the row that the query reads with these parameters. Returns `None` for a NULL or invalid key, which the query
+    /// handles when it runs.
     pub(crate) fn rows(&self, query: &PreparedQuery, cx: &StatementContext, parameters: &[RowValue]) -> Option<NamedRows> {
         let row = query.keyed_row()?;
         let name = self.key.lock_name(row.table.id, &row.key(cx, parameters)?).ok()?;
@@ -56,8 +58,8 @@ impl RowNamer {
 }
 
 impl RowChange {
-    /// The mode in which the change locks rows that it names, if nothing but their keys decides that. Whether an UPDATE of a unique
-    /// column changes the key, and so needs the stronger mode, only the row can tell.
+    /// Returns the mode in which the change locks rows that it identifies by key, if the mode is known in advance. It is not for an UPDATE
+    /// of a unique column, where only the row shows whether the key changes and the stronger mode is needed.
     pub(crate) fn naming_mode(&self) -> Option<LockMode> {
         let key = self.table.row_key.as_ref().filter(|_| !self.table.def.row_security.enabled)?.key();
         match (&self.change.action, &self.source) {
@@ -76,7 +78,7 @@ impl RowChange {
         }
     }
 
-    /// The rows of a change that has a [`RowChange::naming_mode`].
+    /// Returns the locks of the rows that the change identifies by key. `mode` comes from [`RowChange::naming_mode`].
     pub(crate) fn named_rows(&self, cx: &StatementContext, parameters: &[RowValue], mode: LockMode) -> Option<NamedRows> {
         let (table, key) = (self.table.def.id, &self.table.row_key.as_ref()?.of_rows);
         let (Action::Insert(insert, _), RowSource::Values(rows)) = (&self.change.action, &self.source) else {

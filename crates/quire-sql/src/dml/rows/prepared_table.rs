@@ -1,4 +1,4 @@
-//! A table's defaults, generated columns and constraints, compiled once for rows that are values.
+//! A table's defaults, generated columns and constraints, compiled once for the row writer.
 
 use std::sync::Arc;
 
@@ -36,36 +36,38 @@ use crate::transaction::state::Transaction;
 
 pub(crate) struct PreparedTable {
     pub(crate) def: Arc<TableDef>,
-    /// The schema of stored rows, and that of rows whose NOT NULL constraints are still to be checked.
+    /// The schema of stored rows. `nullable_schema` is for rows whose NOT NULL constraints are still unchecked.
     pub(crate) schema: SchemaRef,
     pub(crate) nullable_schema: SchemaRef,
     pub(crate) all_columns: Arc<[usize]>,
-    /// Expressions by the positions of their columns. A domain's expression fails for a value that the domain refuses.
+    /// The compiled defaults, each with its column's position. `generated` and `domains` have the same layout; a domain's expression fails
+    /// for an invalid value.
     defaults: Vec<(usize, RowExpr)>,
     generated: Vec<(usize, RowExpr)>,
     domains: Vec<(usize, RowExpr)>,
-    /// By the ordinals of their constraints.
+    /// The compiled CHECK conditions, each with its constraint's ordinal.
     checks: Vec<(usize, RowExpr)>,
-    /// The positions of the columns whose defaults never give a value twice.
+    /// The positions of the columns whose defaults never return the same value twice.
     pub(crate) drawn: Vec<usize>,
     pub(crate) keys: Vec<Arc<IndexedKey>>,
-    /// The key by which rows are locked.
+    /// The unique key by which the table's rows are locked.
     pub(crate) row_key: Option<Arc<IndexedKey>>,
-    /// What foreign keys and exclusion constraints look at, before any row is written.
+    /// An empty collector of keys for the table's foreign keys and exclusion constraints, which each statement copies.
     pub(crate) effects: KeyEffects,
-    /// One for each outgoing foreign key; `None` if the key is checked for batches only.
+    /// The lookup for each outgoing foreign key; `None` for a key that only the batch writer can check.
     pub(crate) references: Vec<Option<Reference>>,
     pub(crate) places: Vec<Place>,
 }
 
-/// A foreign key whose values can be looked up as they are, in one table.
+/// A foreign key whose values can be looked up without conversion, in one unpartitioned table.
 pub(crate) struct Reference {
     pub(crate) parent: Arc<IndexedKey>,
-    /// The referencing columns, in the order of the parent's key.
+    /// The positions of the referencing columns, in the order of the referenced key.
     pub(crate) positions: Vec<usize>,
 }
 
-/// `None` for a table that is written in batches only. If its definition is wrong, the writer of batches says so.
+/// Returns the table's cached definition for the row writer. Returns `None` if only the batch writer supports the table; the batch writer
+/// also reports an invalid definition.
 pub(crate) fn prepared_table(cx: &WriteContext, table: &Arc<TableDef>) -> Option<Arc<PreparedTable>> {
     prepared_for(cx, table, |cached| &mut cached.definition, "", || PreparedTable::new(cx, table)).ok()
 }
@@ -125,13 +127,14 @@ impl PreparedTable {
         Ok(())
     }
 
-    /// The expressions that a new version of a row passes; with the columns that an INSERT gives, also the defaults of the others.
+    /// Returns the generated-column, domain and CHECK expressions that are evaluated for a new row version. With the columns that an INSERT
+    /// has `given`, includes the defaults of the other columns.
     pub(crate) fn expressions<'a>(&'a self, given: Option<&'a [usize]>) -> impl Iterator<Item = &'a RowExpr> {
         let defaults = self.defaults.iter().filter(move |(position, _)| given.is_some_and(|given| !given.contains(position)));
         defaults.chain(&self.generated).chain(&self.domains).chain(&self.checks).map(|(_, expr)| expr)
     }
 
-    /// A new row with these values at these positions.
+    /// Builds a new row with `values` at the positions `given`, defaults elsewhere, and its generated columns.
     pub(crate) async fn complete(
         &self,
         cx: &mut StatementContext,
@@ -163,7 +166,7 @@ impl PreparedTable {
         Ok(())
     }
 
-    /// 23502 or 23514 for a row that NOT NULL, a domain or a CHECK refuses.
+    /// Checks a row against NOT NULL, domain and CHECK constraints. Fails with 23502 or 23514.
     pub(crate) async fn check(&self, cx: &mut StatementContext, transaction: &mut Transaction, row: &[RowValue]) -> Result<(), SqlError> {
         for kind in CHECK_ORDER {
             match kind {
@@ -194,7 +197,7 @@ impl PreparedTable {
         Ok(failing_row(&self.def, &self.batch(row, &self.nullable_schema)?, 0, &cx.statement_time_context()))
     }
 
-    /// Values, row after row, as a batch in one of the table's schemas.
+    /// Converts values in row-major order to a batch in one of the table's schemas.
     pub(crate) fn batch(&self, values: &[RowValue], schema: &SchemaRef) -> Result<RecordBatch, SqlError> {
         let width = self.all_columns.len();
         let mut columns = Vec::with_capacity(width);
@@ -207,7 +210,7 @@ impl PreparedTable {
         RecordBatch::try_new(schema.clone(), columns).map_err(arrow_error)
     }
 
-    /// One row of a batch of the table.
+    /// Extracts one row of a batch of the table as values.
     pub(super) fn row_of(&self, rows: &RecordBatch, row: usize) -> Vec<RowValue> {
         rows.columns().iter().zip(&self.def.columns).map(|(values, column)| RowValue::from_array(values, row, column.ty)).collect()
     }
@@ -221,7 +224,7 @@ pub(crate) fn assign(row: &mut [RowValue], positions: &[usize], values: &[RowVal
     }
 }
 
-/// Whether a row's new version has another value at one of these positions. A row that comes or goes has.
+/// Whether a row's old and new versions differ at one of the positions. Always true for an inserted or deleted row.
 #[inline]
 pub(crate) fn differs(old: Option<&[RowValue]>, new: Option<&[RowValue]>, positions: &[usize]) -> bool {
     old.zip(new).is_none_or(|(old, new)| positions.iter().any(|position| !old[*position].is_identical(&new[*position])))
@@ -249,7 +252,7 @@ impl Reference {
     }
 }
 
-/// Whether each value of one type can be compared and hashed as a value of the key's type.
+/// Whether every value of type `given` can be compared and hashed as a value of type `key`.
 fn holds_all(key: SqlType, given: SqlType) -> bool {
     use SqlType::{Int2, Int4, Int8, Text, Varchar};
     key == given || matches!((key, given), (Int8, Int4 | Int2) | (Int4, Int2) | (Text | Varchar(_), Text | Varchar(_)))

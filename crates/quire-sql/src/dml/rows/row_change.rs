@@ -1,6 +1,6 @@
-//! An INSERT, UPDATE, DELETE or MERGE, compiled once for few rows. [`row_run`](super::row_run) runs it.
+//! An INSERT, UPDATE, DELETE or MERGE, compiled once for the row writer. [`row_run`](super::row_run) runs it.
 //!
-//! Its query is a program. Whatever a program does not give, or gives many rows of, is written in batches instead.
+//! Its query is a row program. If the query needs a plan or returns many rows, the batch writer is used instead.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -26,41 +26,44 @@ use crate::program::prepared_query::PreparedQuery;
 use crate::transaction::row_events::Operation;
 use crate::transaction::row_keys::IndexedKey;
 
-/// From about so many rows on, batches make up for the time that their writer takes to set up.
+/// The most rows that the row writer writes. From about this number, the batch writer makes up for its setup time.
 const ROWS_MAX: usize = 512;
-/// The same for rows that each cost a lookup or a call which a batch shares, and for constants, which a batch reads by columns.
+/// The row writer's limit for rows that each cost a lookup or call that a batch would share, and for constants, which a batch reads by
+/// column.
 const COSTLY_ROWS_MAX: usize = 64;
-/// Rows whose triggers read tables are written one by one in any case. Their keys wait in memory that is not counted.
+/// The row writer's limit for rows whose triggers access tables. Such rows are written one by one in any case, but their keys are buffered
+/// in memory that is not accounted for.
 const TRIGGERED_ROWS_MAX: usize = 65_536;
-/// The rows of VALUES that take no time.
+/// The most VALUES rows for which an INSERT still counts as cheap.
 const BRIEF_ROWS_MAX: usize = 16;
 
 pub(crate) struct RowChange {
     pub(crate) change: Arc<Change>,
     pub(crate) table: Arc<PreparedTable>,
     pub(crate) source: RowSource,
-    /// What becomes of a row of the source, and where in that row the assigned values are. A MERGE has one for each clause.
+    /// The action for a source row, with the range of that row that holds the assigned values. A MERGE has one entry for each clause.
     pub(crate) steps: Vec<(Step, Range<usize>)>,
     pub(crate) upsert: Option<Upsert>,
-    /// One for each of the change's checks.
+    /// The compiled condition of each policy or CHECK OPTION in `change.checks`.
     pub(crate) checks: Vec<Computed>,
-    /// Over the target's columns, then so many joined columns, then `xmax`.
+    /// RETURNING's expressions and the number of joined columns. The expressions read the target's columns, then the joined columns, then
+    /// `xmax`.
     pub(crate) returning: Option<(Vec<Computed>, usize)>,
     pub(crate) operations: Vec<Operation>,
     pub(crate) triggers: Option<Box<Triggers>>,
-    /// What the BEFORE ROW triggers may do to tables, if there are any.
+    /// How the BEFORE ROW triggers may access tables; `None` if there are no such triggers.
     pub(crate) trigger_access: Option<TableAccess>,
-    /// The omitted columns of an INSERT whose defaults never give a value twice.
+    /// The positions of the columns that an INSERT omits and whose defaults never return the same value twice.
     pub(crate) drawn: Vec<usize>,
 }
 
-/// Gives the rows of [`change_query`].
+/// The source of a change's input rows, in the layout of [`change_query`].
 pub(crate) enum RowSource {
     Values(Vec<Vec<RowExpr>>),
     Query(Box<PreparedQuery>),
 }
 
-/// With the positions of the columns that get values.
+/// The action for one source row. INSERT and UPDATE carry the positions of the columns that get values.
 pub(crate) enum Step {
     Insert(Vec<usize>),
     Update(Vec<usize>),
@@ -68,20 +71,20 @@ pub(crate) enum Step {
     Nothing,
 }
 
-/// ON CONFLICT
+/// An ON CONFLICT clause, compiled for the row writer.
 pub(crate) struct Upsert {
     pub(crate) arbiters: Vec<Arc<IndexedKey>>,
     pub(crate) update: Option<UpsertUpdate>,
 }
 
-/// DO UPDATE, over the row that is there and then the new row.
+/// The compiled WHERE and SET of DO UPDATE. The expressions read the existing row followed by the new row.
 pub(crate) struct UpsertUpdate {
     pub(crate) filter: Option<Computed>,
     pub(crate) set: Vec<(usize, Computed)>,
 }
 
 impl RowChange {
-    /// `None` for a change that is written in batches only.
+    /// Compiles a change for the row writer. Returns `None` if only the batch writer supports the change.
     pub(crate) fn new(cx: &WriteContext, change: &Change) -> Option<RowChange> {
         let (Source::Table(target), catalog) = (&change.target.source, cx.cell.catalog()) else { return None };
         let (def, (operations, set)) = (&target.def.0, operations_of(change));
@@ -123,7 +126,7 @@ impl RowChange {
         })
     }
 
-    /// More rows than this are written in batches.
+    /// Returns the most rows that the row writer handles for this change. More rows go to the batch writer.
     pub(crate) fn rows_max(&self) -> usize {
         match self.trigger_access {
             Some(TableAccess::Reads | TableAccess::Writes) => TRIGGERED_ROWS_MAX,
@@ -144,7 +147,7 @@ impl RowChange {
         self.checks.iter().chain(self.returning.iter().flat_map(|(values, _)| values)).chain(of_update)
     }
 
-    /// Whether VALUES, and the table's expressions that the change evaluates, all pass a test.
+    /// Whether `test` is true for all VALUES expressions and all table expressions that the change evaluates.
     fn has_only(&self, test: fn(&RowExpr) -> bool) -> bool {
         let of_step = |(step, _): &(Step, _)| match step {
             Step::Insert(given) => self.table.expressions(Some(given)).all(test),
@@ -154,7 +157,7 @@ impl RowChange {
         self.steps.iter().all(of_step) && !matches!(&self.source, RowSource::Values(rows) if !rows.iter().flatten().all(test))
     }
 
-    /// Whether no trigger, no action of a foreign key and no exclusion constraint does work of its own for the change.
+    /// Whether the change fires no trigger or referential action, checks no exclusion constraint, and routes no rows to partitions.
     fn is_self_contained(&self) -> bool {
         let ((operations, set), effects) = (operations_of(&self.change), &self.table.effects);
         let takes_keys = effects.incoming.iter().any(|key| operations.contains(&Operation::Delete) || sets_key(&key.positions, &set));
@@ -170,13 +173,14 @@ impl RowChange {
         self.triggers.is_none() && is_source_brief && self.computed().all(Computed::is_simple)
     }
 
-    /// Whether all but its query takes no time.
+    /// Whether everything that the change does apart from its query is cheap.
     pub(crate) fn writes_briefly(&self) -> bool {
         let has_many_rows = matches!(&self.source, RowSource::Values(rows) if rows.len() > BRIEF_ROWS_MAX);
         !has_many_rows && self.is_self_contained() && self.has_only(RowExpr::is_cheap) && self.computed().all(Computed::is_brief)
     }
 
-    /// Whether it reads nothing but its query's rows and keys that it locks. A sequence counts, for the sake of `setval`.
+    /// Whether the change reads nothing except its query's rows and the keys that it locks. Using a sequence counts as a read, because of
+    /// `setval`.
     pub(crate) fn reads_only_keys(&self) -> bool {
         let PreparedTable { def, references, .. } = self.table.as_ref();
         let are_immediate =
@@ -209,7 +213,7 @@ impl RowSource {
 
 impl Upsert {
     fn new(cx: &StatementContext, change: &Change, conflict: &OnConflict, table: &PreparedTable) -> Option<Upsert> {
-        // The executor for batches reports a deferrable arbiter, and alone can look for rows that an exclusion constraint excludes.
+        // The batch writer reports a deferrable arbiter, and only it can find conflicts under an exclusion constraint.
         let chosen = Arbiters::of(&table.def, table.keys.iter().map(|key| key.key()), conflict.arbiter)
             .ok()
             .filter(|chosen| chosen.exclusions.is_empty())?;

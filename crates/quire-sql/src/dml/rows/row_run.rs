@@ -37,15 +37,15 @@ use crate::transaction::row_keys::KeyParts;
 use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
 
-/// How a run has ended.
+/// The outcome of running a change with the row writer.
 pub(crate) enum Ran {
-    /// The number of rows, and RETURNING's result.
+    /// The change is complete, with this number of affected rows and RETURNING's result.
     Done(u64, Option<ValueRows>),
-    /// Nothing is written: the change is left to the writer of batches.
+    /// Nothing was written, and the batch writer has to run the change.
     Left(Found),
 }
 
-/// A run under way.
+/// The state of one execution of a change by the row writer.
 pub(crate) struct Run<'a> {
     pub(crate) plan: &'a RowChange,
     pub(crate) cx: &'a mut WriteContext,
@@ -128,13 +128,13 @@ impl RowChange {
         matches!(self.change.action, Action::Merge(_))
     }
 
-    /// What becomes of a row of the source; `None` if no clause of a MERGE applies.
+    /// Returns the action for a source row, or `None` if no MERGE clause applies.
     #[inline]
     fn step_for(&self, row: &[RowValue]) -> Option<&(Step, Range<usize>)> {
         self.steps.get(if self.is_merge() { row[1 + self.table.all_columns.len()].as_int()? as usize } else { 0 })
     }
 
-    /// The id and the columns of the target in a row of the source.
+    /// Extracts the target's row id and columns from a source row.
     #[inline]
     fn old_row<'r>(&self, row: &'r [RowValue]) -> OldRow<'r> {
         (row[0].as_int().unwrap_or_default() as u64, &row[1..=self.table.all_columns.len()])
@@ -151,7 +151,8 @@ impl RowChange {
         }
     }
 
-    /// Locks the rows that the statement changes. False if it has to follow some of them to their new versions.
+    /// Locks the rows that the statement changes. Returns false if a row was changed concurrently, so that the statement has to find its
+    /// new version.
     async fn lock(&self, found: &ValueRows, scope: &Scope, cx: &StatementContext, transaction: &Transaction) -> Result<bool, SqlError> {
         if found.is_empty() {
             scope.note_read(self.table.def.id);
@@ -160,7 +161,7 @@ impl RowChange {
             let rows: SmallVec<[OldRow<'_>; 1]> =
                 found.iter().filter(|row| self.lock_mode(row) == Some(mode)).map(|row| self.old_row(row)).collect();
             if !rows.is_empty() && !self.lock_rows(&rows, mode, scope, cx, transaction).await? {
-                // To run a statement by its row's key again comes to the same as following the row.
+                // Restarting a statement that finds its row by key is equivalent to following the row to its new version.
                 let restarts = self.is_merge() || self.query().is_some_and(|query| query.keyed_row().is_some());
                 return if restarts { Err(scope.locks.restart(concurrent("update"))) } else { Ok(false) };
             }
@@ -168,7 +169,7 @@ impl RowChange {
         Ok(true)
     }
 
-    /// Locks rows that were found in a scope, and says whether they are unchanged.
+    /// Locks rows that were found in a scope. Returns whether no other transaction has changed them since.
     pub(crate) async fn lock_rows(
         &self,
         rows: &[OldRow<'_>],
@@ -227,14 +228,15 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// A join may find a row several times, and another part of the statement may have changed it: the first change counts.
+    /// Whether the statement has not changed the row yet. A join may find a row several times, or another part may have changed it. Only
+    /// the first change counts, and a MERGE fails on a second.
     fn is_first_change(&self, id: u64, replaced: Option<&HashSet<u64>>, before_triggers: Option<&Writes>) -> Result<bool, SqlError> {
         let is_changed = replaced.is_some_and(|replaced| replaced.contains(&id))
             || before_triggers.unwrap_or(self.transaction.own()).has_deleted(self.plan.table.def.id, id);
         if is_changed && self.plan.is_merge() { Err(merged_twice()) } else { Ok(!is_changed) }
     }
 
-    /// A new row with its defaults, once it has passed its BEFORE triggers and its checks.
+    /// Builds a new row with its defaults, fires its BEFORE triggers and checks it. Returns `None` if a trigger skips the row.
     pub(super) async fn new_row(&mut self, given: &[usize], values: &[RowValue]) -> Result<Option<Vec<RowValue>>, SqlError> {
         let mut row = self.plan.table.complete(self.cx, self.transaction, given, values).await?;
         if self.writer.has_before_triggers(Operation::Insert)
@@ -258,7 +260,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Replaces or deletes a locked row. False if a trigger skips it.
+    /// Updates or deletes a locked row. Returns false if a trigger skips the row.
     pub(crate) async fn replace(
         &mut self,
         (id, old): OldRow<'_>,
@@ -295,7 +297,7 @@ impl Run<'_> {
         self.writer.write(self.cx, self.transaction, Some((id, old)), new).map(|()| true)
     }
 
-    /// 27000 if a trigger or a function of the statement has changed a row.
+    /// Fails with 27000 if a trigger or a function of the statement has already changed the row.
     fn check_unmodified(&self, id: u64, verb: &str) -> Result<(), SqlError> {
         if self.transaction.own().has_deleted(self.plan.table.def.id, id) { Err(modified_by_trigger(verb)) } else { Ok(()) }
     }

@@ -1,7 +1,7 @@
-//! ON CONFLICT for single rows: what [`on_conflict`](crate::dml::batches::on_conflict) does for batches.
+//! ON CONFLICT for the row writer; [`on_conflict`](crate::dml::batches::on_conflict) is the counterpart for batches.
 //!
-//! A new row meets the table's newest rows, whatever the statement's snapshot. It locks the row that it meets, or else its own keys, and
-//! looks again if the lock brings newer rows.
+//! A new row is compared with the table's newest rows, whatever the statement's snapshot. The statement locks the conflicting row, or else
+//! the new row's keys, and looks again if the lock brings newer rows.
 
 use std::sync::Arc;
 
@@ -23,17 +23,17 @@ use crate::dml::triggers::trigger_access::TableAccess;
 use crate::transaction::pending_write::next_own_id;
 use crate::transaction::row_keys::{KeyValue, has_same_rows};
 
-/// A row that has passed its BEFORE triggers, with its values of the arbiters.
+/// A new row that has passed its BEFORE triggers, with its values of the arbiter keys.
 struct NewRow {
     values: Vec<RowValue>,
     keys: Vec<KeyValue>,
 }
 
-/// The row that a new row meets. Only DO UPDATE reads its values.
+/// An existing row that conflicts with a new row. Its values are read only for DO UPDATE.
 struct MetRow {
     id: u64,
     values: Vec<RowValue>,
-    /// The lock on the key that the two have in common.
+    /// The lock name of the key value that the existing row and the new row share.
     key: LockName,
 }
 
@@ -102,7 +102,8 @@ impl<'a> Run<'a> {
         send(&request, unused).await
     }
 
-    /// Asks for the keys of a row that is to be inserted. DO NOTHING locks the key of a row that it meets, to wait for whoever changes that row.
+    /// Adds the key locks for a new row to a request. DO NOTHING locks the conflicting row's key, in order to wait for a transaction that
+    /// is changing that row.
     fn want_keys(&self, request: &mut LockRequest<'_>, row: &NewRow, met: Option<&MetRow>, view: &Arc<View>) {
         let (table, scope) = (self.plan.table.def.id, self.writer.scope);
         match met {
@@ -122,7 +123,7 @@ impl<'a> Run<'a> {
             let is_found = cursor.next().await?;
             cursor.note_usage();
             if is_found {
-                // The new row will stand behind these values.
+                // The new row's values will be appended to these.
                 let mut values = Vec::with_capacity(columns.map_or(0, |columns| 2 * columns.len()));
                 cursor.read(&mut values);
                 return Ok(Some(MetRow { id: cursor.id(), values, key: key.lock_name() }));
@@ -131,7 +132,8 @@ impl<'a> Run<'a> {
         Ok(None)
     }
 
-    /// The row that a new row meets, which is locked for DO UPDATE. If there is none, the new row's keys are locked and claimed.
+    /// Finds the existing row that conflicts with a new row, and locks it for DO UPDATE. If there is none, locks and claims the new row's
+    /// keys.
     async fn meet(&mut self, upsert: &Upsert, row: &NewRow, unused: &mut Vec<LockName>) -> Result<Option<MetRow>, SqlError> {
         let (def, scope) = (&self.plan.table.def, self.writer.scope);
         loop {
@@ -140,7 +142,7 @@ impl<'a> Run<'a> {
             let met = match (self.look_up(upsert, row, &view).await?, &upsert.update) {
                 (Some(met), _) if met.id >= OWN_SEGMENT_ROWS => return Ok(Some(met)),
                 (Some(met), Some(update)) => {
-                    // The key goes before the row is waited for: the holder of the row may want its key.
+                    // The key lock is released before waiting for the row: the holder of the row may need its key.
                     scope.locks.release(unused.extract_if(.., |name| *name == met.key).map(|name| (name, LockMode::Insert)).collect());
                     let found_in = scope.clone().at_newest([def.id])?;
                     let mode = self.update_mode(update);
@@ -187,7 +189,7 @@ impl<'a> Run<'a> {
         if !is_earlier_row(self.writer.scope.own.get(&self.plan.table.def.id), id) {
             return Err(twice());
         }
-        // Before anything is computed of the row: what policies hide would show in an error.
+        // Policies are checked before any expression reads the row, because an error could reveal hidden values.
         self.enforce(CheckKind::Conflicting, &both).await?;
         let mut new = both.clone();
         both.extend(excluded);

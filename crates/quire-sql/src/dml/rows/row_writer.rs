@@ -1,6 +1,6 @@
-//! Writes a statement's rows one by one, as values: what [`table_change`](crate::dml::batches::table_change) does for batches.
+//! Writes a statement's rows one by one, as values; [`table_change`](crate::dml::batches::table_change) is the counterpart for batches.
 //!
-//! Rows wait here until a trigger or a lookup has to see them, and then go to the transaction as one batch. Keys are checked at the end.
+//! Rows are buffered until a trigger or a lookup has to see them, and then go to the transaction as one batch. Keys are checked at the end.
 
 use std::sync::Arc;
 
@@ -30,35 +30,35 @@ use crate::transaction::row_keys::{IndexedKey, KeyValue};
 use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
 
-/// A row that is there: its id and its values.
+/// An existing row's id and values.
 pub(crate) type OldRow<'a> = (u64, &'a [RowValue]);
 
 pub(crate) struct RowWriter<'a> {
     table: &'a PreparedTable,
     what: &'static str,
-    /// The statement's scope, which has none of its rows.
+    /// The statement's scope, which does not include the rows that the statement writes.
     pub(crate) scope: &'a Scope,
     triggers: Option<Box<Triggers>>,
-    /// The positions of the columns that defaults draw for the new rows.
+    /// The positions of the columns for which defaults generate unique values in the new rows.
     pub(crate) drawn: &'a [usize],
     /// The keys that ON CONFLICT has locked, checked and claimed for the new rows.
     pub(crate) arbiters: &'a [Arc<IndexedKey>],
     waiting: Waiting,
     keys: KeyChecks,
-    /// What has been written, for a table with foreign keys or exclusion constraints.
+    /// The rows written so far, recorded if the table has foreign keys or exclusion constraints.
     written: Vec<RowEvents>,
-    /// The positions of the columns of those constraints that have changed in a row.
+    /// The positions of the foreign key and exclusion constraint columns that have changed in any row.
     changed: Vec<usize>,
-    /// One of those constraints has to be enforced as for batches.
+    /// Whether a foreign key or exclusion constraint has to be enforced by the batch checks at the end of the statement.
     has_effects: bool,
 }
 
-/// Rows of one operation that the transaction does not have yet.
+/// Buffered rows of one operation that have not been added to the transaction yet.
 #[derive(Default)]
 struct Waiting {
     operation: Option<Operation>,
     ids: SmallVec<[u64; 2]>,
-    /// Row after row. The old versions are kept only if something may ask for them.
+    /// The values of the old row versions in row-major order. Stored only if a trigger or key may need them.
     old: Vec<RowValue>,
     new: Vec<RowValue>,
     changes_computed_key: bool,
@@ -87,7 +87,7 @@ impl<'a> RowWriter<'a> {
         self.triggers.as_ref().is_some_and(|triggers| triggers.come_before(operation))
     }
 
-    /// Fires the BEFORE ROW triggers, which see all earlier rows and may change the new one. False if one of them skips the row.
+    /// Fires the BEFORE ROW triggers, which see all earlier rows and may change the new row. Returns false if a trigger skips the row.
     pub(crate) async fn fire_before(
         &mut self,
         cx: &mut WriteContext,
@@ -126,7 +126,7 @@ impl<'a> RowWriter<'a> {
         Ok(true)
     }
 
-    /// Inserts, replaces or deletes a row. The old version is locked, and the new one has passed [`PreparedTable::check`].
+    /// Inserts, updates or deletes a row. The old version must be locked, and the new version must have passed [`PreparedTable::check`].
     pub(crate) fn write(
         &mut self,
         cx: &StatementContext,
@@ -185,7 +185,7 @@ impl<'a> RowWriter<'a> {
         self.waiting.operation == Some(Operation::Insert) && self.arbiters.iter().any(|arbiter| Arc::ptr_eq(arbiter, key))
     }
 
-    /// A row loses one value of a key, and gets another.
+    /// Records that a row's value of a unique key changes from `old` to `new`, for later locking and checking.
     fn note_key(
         &mut self,
         old: Option<KeyValue>,
@@ -251,7 +251,7 @@ impl<'a> RowWriter<'a> {
         Ok(())
     }
 
-    /// Gives the transaction the rows that wait.
+    /// Adds the buffered rows to the transaction.
     pub(crate) fn flush(&mut self, cx: &StatementContext, transaction: &mut Transaction) -> Result<(), SqlError> {
         let (Some(operation), table, held_rows) = (self.waiting.operation, self.table, &cx.engine.held_rows) else { return Ok(()) };
 
@@ -273,7 +273,7 @@ impl<'a> RowWriter<'a> {
         if is_temporary { held_rows.check_temporary(write.batch_bytes) } else { Ok(()) }
     }
 
-    /// Shows the waiting rows to what needs them as batches: computed keys, AFTER triggers, foreign keys.
+    /// Records the buffered rows as batches for computed keys, AFTER triggers and foreign keys.
     fn note_batch(
         &mut self,
         cx: &StatementContext,
@@ -302,7 +302,7 @@ impl<'a> RowWriter<'a> {
         Ok(())
     }
 
-    /// Checks the keys of the rows so far; 23505.
+    /// Flushes the buffered rows and checks the keys of all rows written so far. Fails with 23505 for a duplicate.
     pub(super) async fn check_keys(&mut self, cx: &mut StatementContext, transaction: &mut Transaction) -> Result<(), SqlError> {
         self.flush(cx, transaction)?;
         if !self.keys.is_empty() {
@@ -311,7 +311,7 @@ impl<'a> RowWriter<'a> {
         Ok(())
     }
 
-    /// Whether [`RowWriter::end`] has anything to do.
+    /// Whether constraints or triggers remain for [`RowWriter::end`] to process.
     #[inline]
     pub(super) fn has_aftermath(&self) -> bool {
         self.has_effects || self.triggers.is_some()

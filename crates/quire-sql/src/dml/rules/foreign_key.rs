@@ -22,7 +22,7 @@ pub(crate) enum KeyMatch {
 }
 
 impl KeyMatch {
-    /// Applies MATCH SIMPLE or MATCH FULL to a row that has nulls in so many of the foreign key's columns.
+    /// Applies MATCH SIMPLE or MATCH FULL to a row in which `nulls` of the foreign key's `columns` are null.
     #[inline]
     pub(crate) fn of(is_match_full: bool, nulls: usize, columns: usize) -> KeyMatch {
         match nulls {
@@ -92,13 +92,13 @@ pub(crate) fn still_referenced(
     Ok(SqlError::new(sqlstate::FOREIGN_KEY_VIOLATION, message).with_detail(detail).on_table(child).on_constraint(constraint))
 }
 
-/// 23503 for rows of a table.
+/// Builds the error 23503 for an inserted or updated row that violates a foreign key, without a detail.
 fn foreign_key_violated(table: &TableDef, constraint: &str) -> SqlError {
     let message = format!("insert or update on table \"{}\" violates foreign key constraint \"{constraint}\"", table.name);
     SqlError::new(sqlstate::FOREIGN_KEY_VIOLATION, message).on_table(table).on_constraint(constraint)
 }
 
-/// 23503 for rows of a table that point, by columns and constraint, at a key that there is not.
+/// Builds the error 23503 for a row that references a key which is missing from `parent`.
 pub(crate) fn points_nowhere(
     (table, columns, constraint): (&TableDef, &[ColumnId], &str),
     parent: &TableDef,
@@ -109,7 +109,7 @@ pub(crate) fn points_nowhere(
     Ok(foreign_key_violated(table, constraint).with_detail(detail))
 }
 
-/// `Key (a, b)=(1, x)`
+/// Formats a key for an error's detail, as in `Key (a, b)=(1, x)`.
 fn key_text(def: &TableDef, columns: &[ColumnId], row: &RecordBatch, time_context: &TimeContext<'_>) -> Result<String, SqlError> {
     let columns: Vec<&ColumnDef> = columns.iter().filter_map(|id| def.column(*id)).collect();
     let mut shown = vec![];

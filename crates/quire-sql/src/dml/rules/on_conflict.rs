@@ -7,7 +7,8 @@ use quire_types::{LockMode, TableDef};
 use crate::SqlError;
 use crate::dml::rules::unique_key::{allows_early_check, update_lock_mode};
 
-/// A transaction that would hold more locks takes none for its upserts. It gets 40001 if another one inserts such a key before its commit.
+/// The most locks that a transaction may hold and still lock the keys of its upserts. Beyond this limit, it fails with 40001 if another
+/// transaction inserts such a key first.
 pub(crate) const LOCKS_MAX: usize = 1 << 18;
 
 /// The constraints that decide whether a new row conflicts, by their ordinals.
@@ -44,7 +45,7 @@ pub(crate) fn conflict_lock_mode(table: &TableDef, set: impl Iterator<Item = usi
     update_lock_mode(table, set, |_, _| true)
 }
 
-/// Returns the error for a statement whose DO UPDATE meets a row that the statement has itself inserted or updated.
+/// Returns the error for a DO UPDATE that conflicts with a row which the same statement has inserted or updated.
 pub(crate) fn twice() -> SqlError {
     SqlError::new(sqlstate::CARDINALITY_VIOLATION, "ON CONFLICT DO UPDATE command cannot affect row a second time")
         .with_hint("Ensure that no rows proposed for insertion within the same command have duplicate constrained values.")

@@ -70,7 +70,7 @@ pub(crate) fn check_violated(table: &TableDef, check: &str, row: Vec<String>) ->
     SqlError::new(sqlstate::CHECK_VIOLATION, message).with_failing_row(table.id, row).on_table(table).on_constraint(check)
 }
 
-/// A row's values as text, by column.
+/// Formats each value of a row as text, for the detail of a constraint error.
 pub(crate) fn failing_row(table: &TableDef, rows: &RecordBatch, row: usize, time_context: &TimeContext<'_>) -> Vec<String> {
     let shown =
         |array: &ArrayRef, ty| if array.is_null(row) { "null".to_string() } else { quire_values::shown_text(array, row, ty, time_context) };

@@ -1,8 +1,9 @@
-//! Triggers: what a statement that changes rows calls before and after it.
+//! Fires the triggers of a statement that changes rows.
 //!
-//! Who writes rows asks [`triggers`] once for a statement, and for most tables there are none. BEFORE triggers see each row before
-//! it is written and may change it or leave it out; INSTEAD OF triggers see it in its stead. What AFTER triggers are to see waits until the statement's
-//! rows are the transaction's ([`crate::dml::statement_end`]), and what deferred ones are, until its end ([`crate::dml::constraints::deferred_constraints`]).
+//! A writer calls [`triggers`] once per statement, and most tables have none. BEFORE triggers see each row before it is written and may
+//! change or skip it; INSTEAD OF triggers replace the write. Events for AFTER triggers are queued until the statement's rows are in the
+//! transaction ([`crate::dml::statement_end`]), and events for deferred triggers until the transaction ends
+//! ([`crate::dml::constraints::deferred_constraints`]).
 
 use std::sync::Arc;
 
