@@ -1,4 +1,4 @@
-//! Binds the statement under way, checks its privileges and takes its table locks.
+//! Binds the current statement, checks its privileges and takes its table locks.
 
 use quire_binder::tree::walk::Node;
 use quire_binder::tree::{Body, Column, Expr, ExprKind, Query, Select, Statement};
@@ -30,7 +30,7 @@ impl Bound {
 /// Binds a syntax tree with the given binder.
 pub(crate) type Bind<'a> = &'a mut dyn FnMut(&mut Binder<'_>) -> Result<Statement, SqlError>;
 
-/// `SELECT values`
+/// Builds the bound statement `SELECT targets`, which has no FROM clause.
 pub(crate) fn select_values(binder: &mut Binder<'_>, targets: Vec<Expr>) -> Statement {
     let columns = targets
         .iter()
@@ -39,7 +39,7 @@ pub(crate) fn select_values(binder: &mut Binder<'_>, targets: Vec<Expr>) -> Stat
     Statement::Query(Box::new(Query::new(Body::Select(Box::new(Select { targets, ..Select::default() })), columns)))
 }
 
-/// Whether an expression anywhere in a statement passes the test.
+/// Whether `test` is true for any expression in the statement.
 pub(crate) fn has_expression(statement: &Statement, test: &dyn Fn(&Expr) -> bool) -> bool {
     let mut found = false;
     statement.walk(&mut |node| {
@@ -55,7 +55,7 @@ pub(crate) fn has_call(statement: &Statement, properties: &[Property]) -> bool {
 }
 
 impl Parameters {
-    /// Binds the statement that these parameters belong to.
+    /// Binds a statement with these parameters in scope.
     pub(crate) fn bind_statement(&self, binder: &mut Binder<'_>, statement: &ast::Statement) -> Result<Statement, SqlError> {
         match &self.sender {
             Sender::Function(function) => binder.body_statement(function, statement),
@@ -68,12 +68,12 @@ impl Parameters {
 }
 
 impl StatementContext {
-    /// Binds a query or a change, with the parameters of the statement under way.
+    /// Binds a query or a DML statement with the current statement's parameters.
     pub(crate) fn bind(&self, statement: &ast::Statement) -> Result<Bound, SqlError> {
         self.bind_with(&self.parameters, &mut |binder| self.parameters.bind_statement(binder, statement))
     }
 
-    /// Binds the query within the statement under way.
+    /// Binds a query that is part of the current statement.
     pub(crate) fn bind_query(&self, query: &ast::Query) -> Result<Bound, SqlError> {
         self.bind(&ast::Statement::Query(Box::new(query.clone())))
     }
@@ -83,7 +83,7 @@ impl StatementContext {
         Ok(Bound { statement: statement?, findings })
     }
 
-    /// After an error, the findings say how far the binder came.
+    /// Runs the binder. Returns its findings even after an error, to show which objects it had resolved by then.
     fn try_binding(&self, parameters: &Parameters, bind: Bind<'_>) -> (Result<Statement, SqlError>, Findings) {
         let env = parameters.environment(&self.cell);
         let mut binder = parameters.binder(&env, Options { expands: true, ..Options::default() });
@@ -91,7 +91,8 @@ impl StatementContext {
         (statement, binder.finish())
     }
 
-    /// Binds a statement under the newest rights and policies, and admits it. Also says whether the statement locks rows.
+    /// Binds a statement under the newest privileges and policies, checks its privileges and takes its table locks. Also returns whether
+    /// the statement locks rows.
     pub(crate) async fn bind_and_admit(
         &self,
         statement: &ast::Statement,
@@ -107,8 +108,8 @@ impl StatementContext {
         Ok((bound, locks_rows))
     }
 
-    /// Another transaction may be adding the column that a statement misses. PostgreSQL waits for the table before it looks, and here
-    /// the table's lock restarts the statement.
+    /// Locks the tables of a statement that failed to bind, since another transaction may be adding the missing column. PostgreSQL waits
+    /// for the table before it resolves names; here, taking the lock restarts the statement.
     pub(crate) async fn wait_for_definitions(&self, findings: &Findings) -> Result<(), SqlError> {
         let to_read = |dependency: &Dependency| match dependency {
             Dependency::Relation(id) => {
@@ -120,13 +121,14 @@ impl StatementContext {
         if self.allows(&privileges).is_ok() { self.lock_used_tables(&privileges).await } else { Ok(()) }
     }
 
-    /// Checks a statement's privileges, gives it its permits and takes its table locks. Says whether the statement locks rows.
+    /// Checks a statement's privileges, grants its permits and takes its table locks. Returns whether the statement locks rows.
     pub(crate) async fn admit(&self, bound: &Bound, transaction: &mut Transaction) -> Result<bool, SqlError> {
         self.authorize_bound(&bound.findings, transaction)?;
         self.lock_for(&bound.findings, transaction).await
     }
 
-    /// Like `admit`, for a query within a statement that has permits already.
+    /// Checks the privileges and takes the table locks of a query nested in a statement that already has permits. Returns whether the query
+    /// locks rows.
     pub(crate) async fn admit_also(&self, findings: &Findings, transaction: &mut Transaction) -> Result<bool, SqlError> {
         self.authorize_also(findings, transaction)?;
         self.lock_for(findings, transaction).await

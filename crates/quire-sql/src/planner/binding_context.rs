@@ -1,6 +1,6 @@
-//! Tells in constant time whether a statement that was bound earlier would be bound in the same way now.
+//! Decides in constant time whether a statement that was bound earlier would be bound in the same way now.
 //!
-//! A session numbers each combination of definitions, role and settings that it meets. Whoever keeps a bound tree keeps that number too.
+//! A session numbers each combination of definitions, role and settings that it meets. A cached bound tree is stored with that number.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,24 +13,25 @@ use crate::SqlError;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::scope::Scope;
 
-/// A session goes back and forth between a few contexts: by SET LOCAL ROLE, and in functions with their own role or search path.
+/// The number of binding contexts that a session remembers. A session switches between a few: by SET LOCAL ROLE, and in functions with
+/// their own role or search path.
 const RECENT_MAX: usize = 8;
 
-/// Stands for all that the binder and the check of rights depend on, except for the time and the positions of sequences.
+/// Identifies all the state that binding and privilege checks depend on, except for the time and the positions of sequences.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct BindingContext(u64);
 
-/// The contexts that a session has been in, the latest first.
+/// A session's recent binding contexts, the latest first.
 #[derive(Default)]
 pub(crate) struct RecentContexts(Mutex<Vec<(BindingContext, Inputs)>>);
 
 struct Inputs {
     catalog: Arc<Catalog>,
-    /// The present rights and policies, where the snapshot may be old.
+    /// The catalog with the current privileges and policies, if the snapshot may be older.
     newest: Option<Arc<Catalog>>,
     settings: Arc<EffectiveSettings>,
     acting: Option<RoleId>,
-    /// At an earlier point: whether the point is an imported snapshot.
+    /// Set when the session reads as of an earlier LSN: whether that LSN is an imported snapshot.
     point: Option<bool>,
 }
 
@@ -59,7 +60,7 @@ fn define_same(then: &Arc<Catalog>, now: &Arc<Catalog>) -> bool {
         (rest.tables, rest.sequences) = (then.tables.clone(), then.sequences.clone());
         rest == **then
     };
-    // Bound trees know a table's definition by its address.
+    // Bound trees identify a table's definition by its address.
     (then.tables.len(), then.sequences.len()) == (now.tables.len(), now.sequences.len())
         && (then.tables.ptr_eq(&now.tables) || then.tables.values().zip(now.tables.values()).all(|(then, now)| Arc::ptr_eq(then, now)))
         && then.sequences.values().zip(now.sequences.values()).all(has_only_moved)
@@ -67,7 +68,7 @@ fn define_same(then: &Arc<Catalog>, now: &Arc<Catalog>) -> bool {
 }
 
 impl StatementContext {
-    /// The context of the current scope. Fails if the session's role is gone.
+    /// Returns the binding context of the current scope. Fails if the session's role has been dropped.
     pub(crate) fn binding_context(&self) -> Result<BindingContext, SqlError> {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let (newest, acting) = (self.cell.newest_catalog(), *self.cell.acting.lock());

@@ -1,4 +1,4 @@
-//! The system schemas, where DataFusion's session state keeps them. The binder resolves the names of all other relations.
+//! Registers the system schemas in DataFusion's session state. The binder resolves the names of all other relations.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use parking_lot::RwLock;
 
 use crate::base::builtin::DATABASE;
 
-/// The list of catalogs: just the database.
+/// DataFusion's catalog list, whose only entry is the session's database.
 #[derive(Debug)]
 pub(crate) struct Databases(pub(crate) Arc<Database>);
 
@@ -28,7 +28,7 @@ impl CatalogProviderList for Databases {
     }
 }
 
-/// `pg_catalog` and `information_schema`.
+/// A DataFusion catalog that contains only the schemas `pg_catalog` and `information_schema`.
 #[derive(Debug)]
 pub(crate) struct Database {
     pub(crate) system: RwLock<BTreeMap<String, Arc<dyn SchemaProvider>>>,

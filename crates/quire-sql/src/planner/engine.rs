@@ -31,30 +31,30 @@ pub struct Engine {
     pub(crate) client: StorageClient,
     pub(crate) source: Arc<PageColumns>,
     pub(crate) sequences: Arc<Sequences>,
-    /// The single statements that change rows by their keys, and which of them take others along.
+    /// Tracks the autocommit statements that change rows by key, and which of them host a joint transaction.
     pub(crate) hosts: Arc<Hosts>,
     pub(crate) plans: Arc<Plans>,
     pub(crate) references: References,
     pub(crate) open_sessions: Arc<OpenSessions>,
     pub(crate) peers: Arc<Peers>,
-    /// This node in distributed queries.
+    /// This node's endpoint for the tasks of distributed queries.
     pub(crate) tasks: Arc<quire_distributed::Node>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) memory_limit_bytes: u64,
     pub(crate) databases: DatabaseViews,
     pub(crate) listeners: Arc<Listeners>,
-    /// In how many partitions queries run, unless a session sets it.
+    /// The default number of partitions that a query runs in.
     pub(crate) target_partitions: usize,
     pub(crate) runtime: Arc<RuntimeEnv>,
     pub(crate) held_rows: Arc<HeldRows>,
-    /// What every session's state begins as: configuration, functions, rules.
+    /// The initial state of every session: configuration, functions and optimizer rules.
     pub(crate) template: SessionState,
     pub(crate) functions: Functions,
     pub(crate) nested_sessions: Box<dyn NestedSessions>,
 }
 
 impl Engine {
-    /// A database by its name, as of the newest snapshot here. 3D000 where there is none.
+    /// Looks up a database by name in this node's newest snapshot. Fails with 3D000 if it does not exist.
     pub(crate) fn database(&self, name: &str) -> Result<Arc<DatabaseDef>, SqlError> {
         let found = self.known_catalog().database_named(name).cloned();
         found.ok_or_else(|| SqlError::new(sqlstate::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist")))
@@ -65,7 +65,7 @@ impl Engine {
         self.client.known_view().map_or_else(|| Arc::new(Catalog::initial()), |view| view.catalog.clone())
     }
 
-    /// What statements reserve memory from.
+    /// Returns the pool that statements reserve memory from.
     pub(crate) fn memory(&self) -> Arc<dyn MemoryPool> {
         self.runtime.memory_pool.clone()
     }

@@ -1,4 +1,4 @@
-//! The bodies of SQL functions: their statements, and whether these return what the functions promise.
+//! Parses the bodies of SQL functions, and checks that they return the declared type.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::lower::environment::SessionEnvironment;
 use crate::names::functions::{is_polymorphic, shown_type};
 use crate::planner::statement_context::StatementContext;
 
-/// The statements of a function's body. The body of BEGIN ATOMIC is always Quire's own text.
+/// Parses a function's body into statements. A BEGIN ATOMIC body is always parsed as stored text, since Quire wrote it.
 pub(crate) fn statements_of(function: &FunctionDef, from: TextSource) -> Result<Vec<Parsed>, SqlError> {
     let (sql, from) = match &function.body {
         FunctionBody::Text(sql) => (sql, from),
@@ -24,7 +24,7 @@ pub(crate) fn statements_of(function: &FunctionDef, from: TextSource) -> Result<
 }
 
 impl StatementContext {
-    /// Binds the body of a new SQL function. 42P13 if it returns another type than the function.
+    /// Checks the body of a new SQL function by binding it. Fails with 42P13 if the body does not return the declared type.
     pub(crate) fn check_body(&self, function: &FunctionDef) -> Result<(), SqlError> {
         use ast::Statement::{Delete, Insert, Merge, Query, Update};
         if function.language != "sql" || function.types().any(is_polymorphic) || matches!(function.kind, FunctionKind::Aggregate(_)) {
@@ -52,7 +52,7 @@ impl StatementContext {
         detail.map_or(Ok(()), |detail| Err(self.return_type_mismatch(function, &detail)))
     }
 
-    /// 42P13
+    /// Builds the error (42P13) for a function whose body does not return the declared type.
     pub(crate) fn return_type_mismatch(&self, function: &FunctionDef, detail: &str) -> SqlError {
         let returns = shown_type(&self.cell.catalog(), &self.search_path(), function.returns);
         SqlError::new(sqlstate::INVALID_FUNCTION_DEFINITION, format!("return type mismatch in function declared to return {returns}"))
@@ -60,10 +60,10 @@ impl StatementContext {
     }
 }
 
-/// The detail for a body whose last statement has no result.
+/// The error detail for a function body whose last statement returns no rows.
 pub(crate) const NO_FINAL_ROWS: &str = "Function's final statement must be SELECT or INSERT/UPDATE/DELETE RETURNING.";
 
-/// Why columns of these types cannot be the function's result.
+/// Returns the error detail if columns of the types `returned` do not fit the function's return type.
 fn mismatch(binder: &Binder<'_>, function: &FunctionDef, returned: &[Type]) -> Option<String> {
     let (ty, fits) = (Type::of_function(function.returns), |from, to| binder.can_assign(from, to));
     let wanted: Vec<Type> = match (binder.fields(ty), returned) {

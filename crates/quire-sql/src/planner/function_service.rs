@@ -1,7 +1,7 @@
-//! Functions that a statement's expressions call, run in the statement's own transaction.
+//! Runs the user-defined functions that a statement's expressions call, in the statement's own transaction.
 //!
-//! What a function changes belongs to the transaction, which one task has. So a plan that calls such functions is run to its end here, apart,
-//! while this task waits for rows and for calls, and runs the latter in turn.
+//! A function's changes belong to the transaction, which only the session's task holds. So a plan that calls such functions runs to
+//! completion on another task, while the session's task collects its rows and runs its calls one at a time.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -32,21 +32,21 @@ use crate::transaction::row_events::Operation;
 use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
 
-/// A trigger that is to call its function: for each row, or once where there are none.
+/// A pending call of a trigger's function: once for each row, or once if there are no rows.
 pub(crate) struct FiredTrigger {
     pub(crate) trigger: Arc<TriggerDef>,
     pub(crate) function: Arc<FunctionDef>,
     pub(crate) table: Arc<TableDef>,
-    /// The table's schema.
+    /// The name of the table's schema.
     pub(crate) schema: String,
     pub(crate) operation: Operation,
     pub(crate) old: Option<RecordBatch>,
     pub(crate) new: Option<RecordBatch>,
-    /// For which rows; all without it.
+    /// Selects the rows that the trigger fires for. `None` selects all rows.
     pub(crate) wanted: Option<BooleanArray>,
 }
 
-/// Which rows stay, and as what.
+/// The result of a row trigger: a mask of the rows to keep, and their values after the trigger.
 pub(crate) type Triggered = Option<(BooleanArray, RecordBatch)>;
 
 /// Opens a session within a statement. A function's body is SQL, so a statement has to call back into the folder `session`, which
@@ -59,9 +59,10 @@ pub(crate) trait NestedSessions: Send + Sync {
     fn restricted_context(&self, caller: &StatementContext, settings: SharedSettings) -> Result<Box<StatementContext>, SqlError>;
 }
 
-/// Runs functions in transactions: a session does.
+/// Runs user-defined functions in the caller's transaction. A session implements this trait.
 pub(crate) trait RunFunctions: Send + Sync {
-    /// Gives the transaction back with what the function did in it. `acting` is whose rights count, if not the session's role's.
+    /// Runs a function over arrays of arguments. Returns the results and the transaction with the function's changes. `acting` is the role
+    /// whose privileges apply, if not the session's.
     fn run_function(
         &mut self,
         call: FunctionCall,
@@ -69,7 +70,7 @@ pub(crate) trait RunFunctions: Send + Sync {
         transaction: Transaction,
     ) -> BoxFuture<'_, Result<(ArrayRef, Transaction), SqlError>>;
 
-    /// Like `run_function`, for one row of values.
+    /// Runs a function for one row of arguments. Returns the result and the transaction with the function's changes.
     fn run_values<'a>(
         &'a mut self,
         call: &'a UserCall,
@@ -78,7 +79,7 @@ pub(crate) trait RunFunctions: Send + Sync {
         transaction: Transaction,
     ) -> BoxFuture<'a, Result<(RowValue, Transaction), SqlError>>;
 
-    /// Like `run_function`, for the function of a trigger.
+    /// Runs a trigger's function. Returns the resulting rows and the transaction with the function's changes.
     fn run_trigger(
         &mut self,
         fired: FiredTrigger,
@@ -86,15 +87,15 @@ pub(crate) trait RunFunctions: Send + Sync {
         transaction: Transaction,
     ) -> BoxFuture<'_, Result<(Triggered, Transaction), SqlError>>;
 
-    /// Reads a new function's body, in a language whose bodies are no SQL.
+    /// Checks the body of a new function in a procedural language by parsing it.
     fn check_function(&mut self, function: &FunctionDef, scope: Scope) -> Result<(), SqlError>;
 
-    /// What functions have told the client since the last call.
+    /// Removes and returns the notices that functions have raised for the client.
     fn take_notices(&mut self) -> Vec<Notice>;
 }
 
-/// Whether a plan calls a function that may change something, or that sees what others of the statement change. Advisory locks count:
-/// they must be taken before the statement's transaction ends.
+/// Whether a plan calls a volatile user-defined function, which may change data or see the statement's other changes. Advisory lock
+/// functions count too: their locks must be taken before the statement's transaction ends.
 pub(super) fn calls_functions(plan: &LogicalPlan) -> bool {
     let is_call = |expr: &Expr| match expr {
         Expr::ScalarFunction(call) if Properties::of(call.name()).has(Property::UsesAdvisoryLocks) => true,
@@ -109,7 +110,7 @@ fn nobody_serves() -> SqlError {
 }
 
 impl StatementContext {
-    /// Optimizes and starts a plan whose rows the session wants for itself; see [`query::start`].
+    /// Optimizes and starts a plan whose rows the session itself consumes, and runs the functions that it calls; see [`query::start`].
     pub(crate) async fn start(
         &mut self,
         query: &Query,
@@ -127,7 +128,7 @@ impl StatementContext {
             match next {
                 Either::Left(Some(waiting)) => {
                     let answer = self.call(waiting.call, transaction).await;
-                    // Who asked may have been cancelled.
+                    // The caller may have been cancelled.
                     waiting.answer.send(answer).ok();
                 }
                 Either::Left(None) => return Err(nobody_serves()),
@@ -137,7 +138,7 @@ impl StatementContext {
         Ok((plan, self.with_functions(served, rows, transaction).await?))
     }
 
-    /// Admits and evaluates a `SELECT values`: the arguments of CALL or of EXECUTE.
+    /// Checks privileges for a `SELECT values` and evaluates it. Used for the arguments of CALL and EXECUTE.
     pub(crate) async fn evaluate_arguments(&mut self, bound: Bound, transaction: &mut Transaction) -> Result<Vec<ArrayRef>, SqlError> {
         self.admit(&bound, transaction).await?;
         let query = bound.into_query()?;
@@ -153,12 +154,13 @@ impl StatementContext {
         row.columns().iter().zip(types).map(|(value, ty)| as_stored(value, ty, &time_context)).collect()
     }
 
-    /// Before a plan starts that calls functions for the session to run: a part of it may run at once.
+    /// Opens the queue for a plan's function calls, if it has any that the session must run. Call it before the plan starts, since a part
+    /// of the plan may run at once.
     pub(crate) fn serve_calls(&self, query: &Query) -> Option<CallQueue> {
         calls_functions(&query.plan).then(|| self.cell.calls.serve())
     }
 
-    /// The rows of a stream, once all of them are there and what they call has run.
+    /// Reads a stream to its end while running the function calls that its plan queues. Returns the buffered rows.
     pub(crate) async fn with_functions(
         &mut self,
         mut served: CallQueue,
@@ -176,7 +178,7 @@ impl StatementContext {
             match next {
                 Either::Left(Some(waiting)) => {
                     let answer = self.call(waiting.call, transaction).await;
-                    // Who asked may have been cancelled.
+                    // The caller may have been cancelled.
                     waiting.answer.send(answer).ok();
                 }
                 Either::Left(None) => return Err(nobody_serves()),
@@ -230,7 +232,7 @@ impl StatementContext {
         Ok(given)
     }
 
-    /// What CREATE FUNCTION has to say against a body that is no SQL.
+    /// Checks the body of a function in a procedural language, for CREATE FUNCTION.
     pub(crate) fn check_procedural(&mut self, function: &FunctionDef, transaction: &Transaction) -> Result<(), SqlError> {
         let mut callee = self.callee()?;
         let checked = callee.check_function(function, transaction.scope());

@@ -1,4 +1,4 @@
-//! From a syntax tree to a physical plan: PostgreSQL's meaning of operators and subqueries, and plans that are kept.
+//! Turns a syntax tree into a physical plan, with PostgreSQL's semantics of operators and subqueries, and caches plans.
 
 pub(crate) mod binding;
 pub(crate) mod binding_context;

@@ -26,13 +26,13 @@ type Providers = Vec<Arc<dyn TableProvider>>;
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum RowIds {
     Unneeded,
-    /// For system columns or locks.
+    /// Row ids are needed for system columns or row locks.
     Read,
-    /// The statement changes the rows.
+    /// Row ids are needed because the statement changes the rows.
     Changed,
 }
 
-/// Relations with the same source share their providers.
+/// Opens each stored relation of a query. Relations with the same source share their table providers.
 pub(super) async fn open(state: &SessionState, cell: &Arc<ScopeCell>, survey: &Survey) -> Result<HashMap<Id, OpenRelation>, SqlError> {
     let (mut relations, mut opened) = (HashMap::new(), HashMap::<(&Source, RowIds), Providers>::new());
     for (id, source) in &survey.stored {
@@ -88,7 +88,7 @@ async fn with_descendants(cell: &ScopeCell, table: &Table, row_ids: RowIds) -> R
     Ok(providers)
 }
 
-/// Where a table stands among the partitions of each table above it, up to the one that is read.
+/// Describes a partition's position under each of its ancestors up to the table `read`, for partition pruning.
 fn placed(
     table: &Arc<TableDef>,
     read: &Arc<TableDef>,

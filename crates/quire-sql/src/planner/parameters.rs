@@ -19,16 +19,16 @@ use crate::lower::environment::{LiteralContext, SessionEnvironment};
 use crate::planner::row_parameters::RowParameter;
 use crate::transaction::scope::ScopeCell;
 
-/// What a statement gets from outside its text.
+/// The parameters of a statement: their types, values and origin.
 #[derive(Clone, Default)]
 pub(crate) struct Parameters {
     pub(crate) types: Vec<Type>,
-    /// Empty if the statement is only described. A row may be a struct.
+    /// The values of the parameters; empty if the statement is only described. A row value may be a struct.
     pub(crate) values: Vec<ParamValue>,
     pub(crate) sender: Sender,
-    /// Fields of PL/pgSQL records that do not exist, with the error for a statement that reads them.
+    /// The parameters that stand for nonexistent fields of PL/pgSQL records, each with the error to raise if a statement reads it.
     pub(crate) missing: Vec<(usize, SqlError)>,
-    /// Rows of PL/pgSQL whose fields are parameters of their own.
+    /// The PL/pgSQL row variables whose fields are passed as separate parameters.
     pub(crate) rows: Vec<RowParameter>,
     /// The collations of the arguments of a SQL function, or of the variables of PL/pgSQL.
     pub(crate) collations: Vec<(usize, Collation)>,
@@ -37,14 +37,14 @@ pub(crate) struct Parameters {
 /// Where a statement comes from.
 #[derive(Clone, Default)]
 pub(crate) enum Sender {
-    /// A client, or PL/pgSQL's EXECUTE. Parameters have only numbers.
+    /// The statement comes from a client or from PL/pgSQL's EXECUTE. Its parameters are numbered, not named.
     #[default]
     Client,
-    /// The literals of a named prepared statement mean what they meant when it was prepared.
+    /// A named prepared statement. Its literals keep the meaning that they had when it was prepared.
     Prepared(LiteralContext),
-    /// The body of a SQL function.
+    /// The statement is in the body of this SQL function.
     Function(Arc<FunctionDef>),
-    /// The body of a PL/pgSQL function, with the dotted name of each parameter.
+    /// The statement is in the body of a PL/pgSQL function. Holds the dotted name of each parameter.
     Procedural(Arc<[Vec<String>]>, VariableConflict),
 }
 
@@ -60,7 +60,7 @@ impl Parameters {
         }
     }
 
-    /// A binder that knows these parameters.
+    /// Creates a binder that knows these parameters.
     pub(crate) fn binder<'a>(&'a self, env: &'a dyn Environment, options: Options<'a>) -> Binder<'a> {
         let has_records = self.types.iter().any(|ty| is_anonymous(*ty));
         let has_names = matches!(self.sender, Sender::Function(_) | Sender::Procedural(..));
@@ -68,19 +68,19 @@ impl Parameters {
         Binder::new(env, Options { variables, ..options }, self.types.clone())
     }
 
-    /// Puts constants in the places of the parameters.
+    /// Replaces the parameters in a bound statement with their values, as constants.
     pub(crate) fn substitute(&self, statement: &mut Statement, env: &SessionEnvironment<'_>) -> Result<(), SqlError> {
         self.spread_rows(statement);
         put_constants(&mut |visit| statement.walk_mut(visit), self.values.len(), &|place, _| Ok(self.values[place].clone()), env)
     }
 
-    /// The same parameters with values, for a statement that is bound for each run.
+    /// Returns a copy of the parameters with the given values, for a statement that is bound anew for each execution.
     pub(crate) fn with_values(&self, values: &[RowValue], catalog: &Catalog) -> Result<Parameters, SqlError> {
         let values = values.iter().zip(&self.types).map(|(value, ty)| to_array(value, *ty, catalog)).collect::<Result<_, _>>()?;
         Ok(Parameters { values, ..self.clone() })
     }
 
-    /// The place of the parameter that a dotted name begins with, and how many parts of the name that takes.
+    /// Finds the parameter that a dotted name begins with. Returns its index, and how many parts of the name matched.
     fn place_of(&self, name: &[String]) -> Option<(usize, usize)> {
         match (&self.sender, name) {
             (Sender::Procedural(names, _), _) => {
@@ -120,13 +120,13 @@ impl Variables for Parameters {
     }
 }
 
-/// Puts constants in the places of a query's parameters.
+/// Replaces the parameters in a bound query with `values`, as constants.
 pub(crate) fn substitute_values(query: &mut Query, values: &[RowValue], cell: &ScopeCell) -> Result<(), SqlError> {
     let env = SessionEnvironment::new(cell);
     put_constants(&mut |visit| query.walk_mut(visit), values.len(), &|place, ty| to_array(&values[place], ty, &env.catalog), &env)
 }
 
-/// Like [`substitute_values`], for any statement.
+/// Replaces the parameters in a bound statement with `values`, as constants.
 pub(crate) fn substitute_values_in(statement: &mut Statement, values: &[RowValue], cell: &ScopeCell) -> Result<(), SqlError> {
     let env = SessionEnvironment::new(cell);
     put_constants(&mut |visit| statement.walk_mut(visit), values.len(), &|place, ty| to_array(&values[place], ty, &env.catalog), &env)
@@ -163,13 +163,13 @@ fn put_constants(
     failure.map_or(Ok(()), Err)
 }
 
-/// A parameter's value as an array. The name of an object stays a text.
+/// Converts a parameter's value to a one-row array. An object name given for a `reg*` type stays text.
 fn to_array(value: &RowValue, ty: Type, catalog: &Catalog) -> Result<ArrayRef, SqlError> {
     let held = ty.sql_type(catalog).filter(|held| !names_objects(*held) || value.as_str().is_none());
     value.to_array(held.unwrap_or(SqlType::Text))
 }
 
-/// Whether a type is that of anonymous rows, or of their arrays.
+/// Whether a type is `record` or `record[]`.
 pub(crate) fn is_anonymous(ty: Type) -> bool {
     matches!(ty.plain(), Type::RECORD | Type::RECORD_ARRAY)
 }
@@ -178,7 +178,7 @@ fn type_of(field: &Field) -> Type {
     Type::of(SqlType::of_rows(field).or_else(|| SqlType::of_field(field)).unwrap_or(SqlType::Text))
 }
 
-/// Tells the binder the fields of an anonymous row, which only its value knows.
+/// Returns `ty` with the fields of an anonymous record registered in the binder. The fields are known only from the value's Arrow type.
 #[recursive::recursive]
 pub(super) fn with_fields(binder: &mut Binder<'_>, ty: Type, value: &DataType) -> Type {
     match (ty, value) {
@@ -192,7 +192,7 @@ pub(super) fn with_fields(binder: &mut Binder<'_>, ty: Type, value: &DataType) -
     }
 }
 
-/// The one value of an array as an expression of a type.
+/// Converts the value of a one-row array to a constant expression of type `ty`.
 #[recursive::recursive]
 fn constant(value: &ArrayRef, ty: Type, env: &SessionEnvironment<'_>) -> Result<Expr, SqlError> {
     let (catalog, held) = (&env.catalog, ty.sql_type(&env.catalog).unwrap_or(SqlType::Text));

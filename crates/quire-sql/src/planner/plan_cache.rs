@@ -1,11 +1,11 @@
 //! Cached query plans, shared by all sessions of a node.
 //!
-//! Applications send the same few queries, and planning a join of six tables may take longer than running it. An optimized plan is kept
-//! when its query comes for the second time. It is found by the bound tree, without the literals in conditions if the plan holds for any
-//! of them ([`open`]); parameters count as literals. A plan is used while its tables have the same definitions, for sessions with the same
-//! settings, and while the tables, and the share of rows that the query selects, have about the same size: a change would not make it
-//! wrong, but perhaps slow. Each run puts in the tables at the statement's snapshot. `plan_cache_mode = force_custom_plan` turns the cache
-//! off.
+//! Applications send the same few queries, and planning a join of six tables may take longer than running it. An optimized plan is cached
+//! when its query arrives for the second time. The key is the bound tree, without the literals in conditions if the plan is valid for any
+//! of their values ([`open`]); parameters count as literals. A plan is used while its tables have the same definitions, for sessions with
+//! the same settings, and while the tables, and the share of rows that the query selects, have about the same size: a change would not make
+//! it wrong, but perhaps slow. Each run fills in the tables at the statement's snapshot. `plan_cache_mode = force_custom_plan` turns the
+//! cache off.
 
 mod literals;
 mod open;
@@ -51,36 +51,37 @@ use crate::planner::statement_context::StatementContext;
 use crate::planner::subqueries::per_row_subqueries::of_optimized;
 use crate::transaction::scope::ScopeCell;
 
-/// All of a node's plans, by an estimate: their statements, and so much for each operator, and for each column of what it gives.
+/// The capacity of a node's plan cache. An entry's size is estimated from its statement, plus a fixed amount for each operator and output
+/// column.
 const PLANS_BYTES: usize = 64 << 20;
 const OPERATOR_BYTES: usize = 1 << 10;
-/// A table has about as many rows as when it has at most so many times as many, or as few, or differs by no more than a few.
+/// The factor by which a table may grow or shrink, give or take `FEW_ROWS`, before its cached plans are replaced.
 const GROWTH_MAX: u64 = 2;
 const FEW_ROWS: u64 = 1000;
 
-/// What a node keeps.
+/// A node's plan cache.
 pub(crate) struct Plans {
-    /// By a statement's shape; by its literals, too, where a shape has no plan for all.
+    /// The cache entries, keyed by a hash of the statement's shape, or of its shape and literals if the shape has no generic plan.
     entries: Cache<u64, Entry>,
     hasher: RandomState,
 }
 
 #[derive(Clone)]
 enum Entry {
-    /// A statement has come.
+    /// The statement has been seen, but has no cached plan yet.
     Seen,
-    /// No plan holds for all statements of this shape: each has its own.
+    /// No plan is valid for all statements of this shape, so each set of literals has its own entry.
     Apart,
     Kept(Arc<CachedPlan>),
 }
 
 struct CachedPlan {
     asked: PlanKey,
-    /// Its tables have no rows.
+    /// The optimized logical plan, with the rows removed from its tables.
     plan: OpenPlan,
-    /// `None` where runs cannot have them from here.
+    /// The cached physical operators; `None` if each run must plan its own.
     operators: Option<Operators>,
-    /// The operators for several nodes, once a run was distributed. They are not weighed: few plans have them.
+    /// The operators for distributed runs, set by the first such run. They do not count toward the entry's size, since few plans have them.
     to_cut: OnceLock<Option<Operators>>,
     columns: Arc<Vec<OutputColumn>>,
     tables: Vec<Arc<TableDef>>,
@@ -89,35 +90,35 @@ struct CachedPlan {
     scans: Vec<Scanned>,
 }
 
-/// A table that a plan reads.
+/// The size of a table that a plan scans, and the estimated size of the scan's output.
 struct Scanned {
     table: TableId,
     rows: u64,
-    /// Of them, by an estimate, those that its conditions choose.
+    /// The estimated number of rows that pass the scan's filters.
     chosen: u64,
 }
 
-/// What there is for a statement.
+/// The result of looking up a statement in the plan cache.
 enum Found {
-    /// It comes for the first time.
+    /// The cache has no entry for the statement.
     Nothing,
-    /// It has come before, and has no plan, or none that still holds.
+    /// The statement has been seen before, but has no cached plan that is still valid.
     Known,
-    /// A plan for others of its shape.
+    /// The entry for the statement's shape has no plan that suits these literals.
     ForOthers,
     Plan(Box<Query>, Again),
 }
 
-/// A query and how it is to run on this node.
+/// A planned query with its physical plan for this node.
 pub(crate) struct Runnable {
     pub(crate) query: Query,
     pub(crate) physical: Arc<dyn ExecutionPlan>,
     pub(crate) origin: Origin,
 }
 
-/// What a query's operators were made of, so that those for several nodes need not be planned from the start.
+/// The source of a query's physical plan, which lets distributed planning skip the steps already done.
 pub(crate) enum Origin {
-    /// The optimized plan, if there is one.
+    /// The query was planned from scratch. Holds the optimized logical plan, if there is one.
     New(Option<Box<LogicalPlan>>),
     Kept(Again),
 }
@@ -128,14 +129,14 @@ impl From<Planned> for Runnable {
     }
 }
 
-/// A run of a kept plan.
+/// One execution of a cached plan, with its own constants and tables.
 pub(crate) struct Again {
     kept: Arc<CachedPlan>,
-    /// Not the planner's whole state: a copy of that has all functions in it, and takes as long as a small query.
+    /// The session's planner options. A copy of the planner's whole state would include all functions, and take as long as a small query.
     config: Arc<ConfigOptions>,
-    /// Of its open constants.
+    /// The values of the cached plan's open constants for this run.
     values: Vec<Expr>,
-    /// Those that the plan's scans read.
+    /// The tables that the plan scans, at this run's snapshot.
     tables: Vec<Arc<QuireTable>>,
 }
 
@@ -148,7 +149,8 @@ impl Again {
         Ok(run)
     }
 
-    /// The operators that are cut into stages. `state` gives a planner with the configuration for that, which is `config`.
+    /// Returns the physical plan that is to be cut into stages. `state` creates a planner state with the distributed configuration
+    /// `config`.
     pub(super) async fn operators_to_cut(
         &self,
         plan: &LogicalPlan,
@@ -166,7 +168,7 @@ impl Again {
         }
     }
 
-    /// `None` if the operators have to be made anew.
+    /// Copies cached operators for this run. Returns `None` if the operators have to be planned anew.
     async fn copy_of(&self, operators: Option<&Operators>, config: &Arc<ConfigOptions>) -> Result<Option<Arc<dyn ExecutionPlan>>> {
         let Some(operators) = operators else { return Ok(None) };
         match operators.run(&self.values, &self.tables, config).await {
@@ -179,7 +181,7 @@ impl Again {
     }
 }
 
-/// Fails only if the statement is cancelled.
+/// Builds the physical operators to cache with a plan, if they can be reused. Fails only if the statement is cancelled.
 async fn operators_to_keep(open: &LogicalPlan, values: &[Expr], state: &SessionState) -> Result<Option<Operators>> {
     match Operators::of(open, values, state).await {
         Err(error) if cancel::check().is_ok() => {
@@ -204,7 +206,7 @@ impl Entry {
 }
 
 impl CachedPlan {
-    /// The plan over the rows that are there now.
+    /// Checks that the cached plan is still valid for a statement, and fills in the statement's literals and current tables.
     async fn find(self: Arc<Self>, asked: &PlanKey, context: &SessionContext, cell: &ScopeCell) -> Result<Found> {
         let (own, is_open) = (&self.asked, !self.plan.constants.is_empty());
         let is_same = own.has_shape_of(asked) && (is_open || own.literals == asked.literals);
@@ -252,7 +254,7 @@ impl Plans {
         Plans { entries, hasher: RandomState::new() }
     }
 
-    /// Forgets them all.
+    /// Evicts all cached plans.
     pub(crate) fn clear(&self) {
         self.entries.clear();
     }
@@ -278,7 +280,8 @@ impl Plans {
         }
     }
 
-    /// Keeps the plan of a statement whose `key` has come before: for any literals, or else for its own when they come again.
+    /// Caches the plan of a statement whose `key` has been seen before: as a generic plan if possible, or else for its own literals once
+    /// they recur.
     async fn keep(
         &self,
         key: u64,
@@ -325,9 +328,9 @@ impl Plans {
 }
 
 impl StatementContext {
-    /// A query and how it is to run: by a plan that was kept, where it still holds.
+    /// Plans a query, using a cached plan if a valid one exists.
     pub(crate) async fn planned(&mut self, statement: tree::Query) -> Result<Runnable, SqlError> {
-        // What the planner was told: a function may be changing a setting just now.
+        // Use the settings that were applied to the planner: a function may be changing a setting just now.
         let settings = self.applied.clone().filter(|settings| settings.keeps_plans);
         let (plans, context, cell) = (self.engine.plans.clone(), self.context.clone(), self.cell.clone());
         threads::spawn_on_workers("plan", async move { Box::pin(plans.planned(settings, &context, &cell, statement)).await }).await
@@ -393,9 +396,9 @@ fn scans(plan: &LogicalPlan) -> Result<Vec<Scanned>> {
     Ok(scans)
 }
 
-/// Whether a plan would be the same at another time and in another session, as long as its tables are and nobody asked for the time while it was
-/// made. Not if it reads anything but our tables and its own recursion, or calls what depends on more than its arguments and the settings: the
-/// optimizer computes what it can.
+/// Whether a plan can be cached: it would be the same at another time and in another session, provided that its tables are unchanged and
+/// planning did not read the clock. False if the plan scans anything but stored tables and its own recursion, or calls a function that
+/// depends on more than its arguments and the settings, since the optimizer folds such calls where it can.
 fn lasts(plan: &LogicalPlan) -> Result<bool> {
     let mut lasts = true;
     plan.apply_throughout(|node| {
@@ -413,15 +416,15 @@ fn lasts(plan: &LogicalPlan) -> Result<bool> {
     Ok(lasts)
 }
 
-/// Whether a scan reads what the last step of a recursive query has made.
+/// Whether a scan reads the working table of a recursive query.
 fn is_of_recursion(scan: &TableScan) -> bool {
     scan.source.downcast_ref::<DefaultTableSource>().is_some_and(|source| source.table_provider.downcast_ref::<CteWorkTable>().is_some())
 }
 
-/// Of an expression by itself, given the settings.
+/// Returns the volatility of an expression's top node, assuming fixed settings.
 fn volatility(expr: &Expr) -> Volatility {
     match expr {
-        // On settings and on the time.
+        // A cast depends only on settings and on the time.
         Expr::ScalarFunction(call) if call.func.name() == CAST => Volatility::Immutable,
         Expr::ScalarFunction(call) => call.func.signature().volatility,
         Expr::AggregateFunction(call) => call.func.signature().volatility,
@@ -431,7 +434,7 @@ fn volatility(expr: &Expr) -> Volatility {
     }
 }
 
-/// The plan of a statement for any literals, if there is one.
+/// Builds a generic plan, which is valid for any values of the statement's literals, if that is possible.
 async fn opened(
     context: &SessionContext,
     cell: &Arc<ScopeCell>,
@@ -440,7 +443,7 @@ async fn opened(
     optimized: &LogicalPlan,
 ) -> Option<OpenPlan> {
     let (statement, others) = open::stand_in(asked)?;
-    // A stand-in may be refused where the literal was not. The plan then stays closed.
+    // A stand-in may cause an error where the literal did not. There is no generic plan then.
     let stand_in = query::plan(context, cell, statement).await.ok()?;
     open::opened(context, asked, (stand_in.plan, &others), resolved, optimized)
 }

@@ -1,4 +1,4 @@
-//! Whether a query runs on all compute nodes of its group: `quire.distribute`.
+//! Decides whether a query runs on all compute nodes of its group, according to `quire.distribute`.
 
 use std::sync::Arc;
 
@@ -31,23 +31,24 @@ use crate::transaction::state::Transaction;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// With `auto`, a smaller table is no reason for its stage to use other nodes.
+/// With `quire.distribute = auto`, the minimum number of rows in a table for its stage to use other nodes.
 const TABLE_ROWS_MIN: u64 = 2 * ROW_GROUP_ROWS as u64;
-/// A join's side with up to so many rows is sent to all nodes. The other side then stays where it is, and its scans get the join's keys.
+/// The maximum number of rows in a join side that is broadcast to all nodes. The other side then stays where it is, and its scans get the
+/// join's keys.
 const BROADCAST_ROWS_MAX: usize = 2_000_000;
 const BROADCAST_BYTES_MAX: usize = 128 << 20;
 
 /// Why a query runs on its session's node alone.
 pub(crate) enum Local {
-    /// It could not be otherwise: the setting is off, or the group has no other node.
+    /// Distribution is turned off, or the group has no other node.
     Alone,
-    /// The usual case, which EXPLAIN mentions only with VERBOSE.
+    /// The query reads too few rows to be distributed. This is the usual case, which EXPLAIN mentions only with VERBOSE.
     Small,
     Because(String),
 }
 
 impl Local {
-    /// What EXPLAIN says.
+    /// Returns the reason that EXPLAIN shows for not distributing the query, if any.
     pub(crate) fn reason(self, is_verbose: bool) -> Option<String> {
         match self {
             Local::Alone => None,
@@ -58,7 +59,7 @@ impl Local {
 }
 
 impl StatementContext {
-    /// A query's plan for all nodes of the group, given its plan for this one.
+    /// Plans a query for all nodes of the group, given its single-node plan. The inner `Err` says why the query stays on this node.
     pub(crate) async fn distributed(&self, query: &Query, local: &Plan, origin: Origin) -> Result<Result<Plan, Local>, SqlError> {
         let mode = self.in_force().distribute;
         if mode == Distribute::Off || !self.engine.tasks.has_team() {
@@ -97,7 +98,7 @@ impl StatementContext {
         }
     }
 
-    /// Like [`StatementContext::start`], on all nodes of the group where that pays.
+    /// Plans and starts a query: on all nodes of the group if that is expected to be faster, otherwise as [`StatementContext::start`] does.
     pub(crate) async fn start_distributed(
         &mut self,
         query: &Query,
@@ -112,7 +113,8 @@ impl StatementContext {
     }
 }
 
-/// What keeps a whole query on one node. A query that fails on several nodes runs again on one, so it must do nothing but read.
+/// Returns the reason why a query cannot be distributed, if any. A query that fails on several nodes is retried on one, so it must have no
+/// side effects.
 fn obstacle(plan: &LogicalPlan) -> Result<Option<&'static str>> {
     const VOLATILE: &str = "it calls a volatile function";
     let mut found = None;
@@ -137,7 +139,7 @@ fn shares_unstable_part(plan: &Plan, is_in_shared: bool) -> bool {
     is_in_shared && depends_on_order(plan) || plan.children().into_iter().any(|input| shares_unstable_part(input, is_in_shared))
 }
 
-/// Whether the order in which rows arrive can show in an operator's values, or in which rows it gives.
+/// Whether the order of an operator's input can affect which rows or values it returns.
 fn depends_on_order(operator: &Plan) -> bool {
     let mut calls = aggregate_of(operator.as_ref()).into_iter().flat_map(AggregateExec::aggr_expr);
     let are_exact = calls.all(|call| match call.fun().name() {
@@ -159,7 +161,7 @@ async fn cut(
     let mut config = context.copied_config();
     let options = config.options_mut();
     options.extensions.insert(Cutting::default());
-    // A plan in one partition has no place to be cut at.
+    // A plan with one partition has no exchange to cut at.
     options.execution.target_partitions = options.execution.target_partitions.max(2);
     options.optimizer.hash_join_single_partition_threshold_rows = BROADCAST_ROWS_MAX;
     options.optimizer.hash_join_single_partition_threshold = BROADCAST_BYTES_MAX;

@@ -1,6 +1,7 @@
-//! Whether several nodes would run a query sooner than one, judged by its plan for one node: to plan it for several takes milliseconds.
+//! Estimates whether a query would run faster on several nodes. The estimate uses the single-node plan, since distributed planning takes
+//! milliseconds.
 //!
-//! Costs are in rows that a scan reads, about 5 ns each. They are fitted to `make bench-scaling`.
+//! The unit of cost is one row read by a scan, about 5 ns. The costs are fitted to `make bench-scaling`.
 
 use std::sync::Arc;
 
@@ -16,30 +17,32 @@ use quire_table::scan_exec::ScanExec;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// Of planning again and starting the tasks, of each stage, and of each of its tasks. More processors do not shorten these.
+/// The fixed cost of planning a query again and starting its tasks. `STAGE` and `TASK` are added for each stage and task. More processors
+/// do not reduce these costs.
 const START: f64 = 1_500_000.0;
 const STAGE: f64 = 500_000.0;
 const TASK: f64 = 100_000.0;
-/// Of a row that is aggregated or sorted, and of one that a hash table keeps.
+/// The cost of aggregating or sorting one row.
 const AGGREGATED: f64 = 6.0;
 const KEPT: f64 = 12.0;
-/// Of a row that each node gets, of a group that is shuffled, and of a row that goes to the coordinator.
+/// The cost of sending one row to every node.
 const BROADCAST: f64 = 4.0;
 const SHUFFLED: f64 = 8.0;
 const GATHERED: f64 = 3.0;
-/// Shares are not quite even, and some rules of the optimizer hold only on one node.
+/// The overhead factor on work that is divided among nodes: shares are not quite even, and some optimizer rules apply only on one node.
 const SHARED_WORK: f64 = 1.1;
-/// Estimates are rough, and the other nodes have queries of their own.
+/// A query is distributed only if that is estimated to take less than this fraction of the single-node time. Estimates are rough, and the
+/// other nodes have queries of their own.
 const TIME_SHARE_MAX: f64 = 0.9;
-/// A join hands up to so many keys to its scans as a list, which an index can look up.
+/// The maximum number of keys that a join passes to its scans as a list, which an index can look up.
 const LISTED_KEYS_MAX: f64 = 150.0;
 
-/// Whether a plan reads so few rows that nothing more need be asked.
+/// Whether a plan reads too few rows for distribution to be worth considering.
 pub(super) fn is_small(plan: &Plan) -> bool {
     rows_read(plan, false, &ScanExec::rows_read).together < START
 }
 
-/// Whether so many nodes would take less time, each with so many partitions.
+/// Whether the plan is estimated to run faster on `nodes` nodes, each with `partitions` partitions, than on one node.
 pub(super) fn pays(plan: &Plan, nodes: usize, partitions: usize) -> bool {
     let statistics = StatisticsContext::new();
     let rows = |plan: &Plan| {
@@ -55,17 +58,17 @@ pub(super) fn pays(plan: &Plan, nodes: usize, partitions: usize) -> bool {
     read.together >= START && shared + fixed + work.joined * BROADCAST + work.gathered * GATHERED < (read.alone + computed) * TIME_SHARE_MAX
 }
 
-/// What a plan is expected to do beside its scans.
+/// The estimated work of a plan, apart from its scans.
 #[derive(Default)]
 struct Work {
     stages: f64,
     aggregated: f64,
     groups: f64,
-    /// In the hash tables of joins.
+    /// The estimated number of rows in the hash tables of joins.
     joined: f64,
-    /// The result, and the input of windows.
+    /// The estimated number of rows sent to the coordinator: the result, and the input of window functions.
     gathered: f64,
-    /// See [`ScanExec::rows_read_closely`].
+    /// The dynamic filter id and key count of each join with few keys. See [`ScanExec::rows_read_closely`].
     few_keys: Vec<(u64, usize)>,
 }
 
@@ -75,7 +78,7 @@ impl Work {
         let is_first_step = |mode: &AggregateMode| !matches!(mode, AggregateMode::Final | AggregateMode::FinalPartitioned);
         if let Some(aggregate) = aggregate_of(plan.as_ref()).filter(|aggregate| is_first_step(aggregate.mode())) {
             (self.stages, self.aggregated) = (self.stages + 1.0, self.aggregated + rows(inputs[0]));
-            // Groups that come in order are neither kept nor shuffled.
+            // Groups that arrive in order are neither hashed nor shuffled.
             self.groups += if *aggregate.input_order_mode() == InputOrderMode::Linear { rows(plan) } else { 0.0 };
         } else if plan.is::<SortExec>() {
             self.aggregated += rows(inputs[0]);
@@ -92,19 +95,20 @@ impl Work {
     }
 }
 
-/// About how many rows the scans of a plan look at. One node computes a part once that occurs twice, and several nodes compute it twice.
+/// The estimated number of rows that a plan's scans read, on one node and on several. One node computes a repeated subplan once; several
+/// nodes compute it twice.
 #[derive(Default)]
 struct RowsRead {
     alone: f64,
     together: f64,
 }
 
-/// DISTINCT … LIMIT without an order ends when it has enough values.
+/// Whether an aggregate is an unordered DISTINCT … LIMIT, which stops as soon as it has enough values.
 fn is_limited_distinct(aggregate: &AggregateExec) -> bool {
     aggregate.limit_options().is_some() && aggregate.is_unordered_unfiltered_group_by_distinct()
 }
 
-/// `is_limited` says that only the first rows of the plan are taken.
+/// Estimates how many rows a plan's scans read. `is_limited` means that only the plan's first rows are consumed.
 fn rows_read(plan: &Plan, is_limited: bool, of_scan: &dyn Fn(&ScanExec) -> usize) -> RowsRead {
     let is_limited = plan.properties().emission_type == EmissionType::Incremental && (is_limited || plan.fetch().is_some())
         || aggregate_of(plan.as_ref()).is_some_and(is_limited_distinct);

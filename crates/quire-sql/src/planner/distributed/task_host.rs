@@ -1,4 +1,4 @@
-//! What this engine does for the tasks of distributed queries.
+//! Lets this node run the tasks of distributed queries: encodes, decodes and divides scans, and applies the last optimizer rules.
 
 use std::sync::Arc;
 
@@ -27,15 +27,16 @@ use crate::SqlError;
 type Plan = Arc<dyn ExecutionPlan>;
 type Filter = Arc<dyn PhysicalExpr>;
 
-/// These rules add and remove exchanges, and a task no longer knows what its inputs are like. So they run before a plan is cut.
+/// Whether a physical optimizer rule must run before the plan is cut into stages. Such rules add and remove exchanges, and a task no longer
+/// knows the properties of its inputs.
 fn runs_before_cut(rule: &PhysicalRule) -> bool {
     matches!(rule.name(), "SanityCheckPlan" | "OrderedGrouping")
 }
 
 extensions_options! {
-    /// Whether a plan is going to be cut into stages.
+    /// A planner option that marks a plan which will be cut into stages.
     pub(crate) struct Cutting {
-        /// It is.
+        /// Whether the plan will be cut into stages.
         pub(crate) follows: bool, default = true
     }
 }
@@ -44,7 +45,7 @@ impl ConfigExtension for Cutting {
     const PREFIX: &'static str = "quire_cut";
 }
 
-/// The rules, of which those that run on each task pass over a plan that is going to be cut.
+/// Wraps the physical optimizer rules that run on each task, so that they skip a plan that will be cut into stages.
 pub(crate) fn around_cut(rules: Vec<PhysicalRule>) -> Vec<PhysicalRule> {
     let (before, of_run) = rules_of_run(&rules);
     let of_run = of_run.iter().map(|rule| if runs_before_cut(rule) { rule.clone() } else { Arc::new(AfterCut(rule.clone())) });
@@ -76,7 +77,7 @@ pub(crate) struct TaskHost {
 }
 
 impl TaskHost {
-    /// `template` is the state that sessions begin with.
+    /// Creates the host of this node's tasks. `template` is the initial state of sessions.
     pub(crate) fn new(source: Arc<PageColumns>, client: StorageClient, template: &SessionState) -> TaskHost {
         let mut config = template.config().clone();
         count_memory_in(config.options_mut(), template.runtime_env().memory_pool.clone());
@@ -89,7 +90,7 @@ fn scan(plan: &dyn ExecutionPlan) -> Result<&ScanExec> {
     plan.downcast_ref().ok_or_else(|| internal_datafusion_err!("{} does not travel to other nodes", plan.name()))
 }
 
-/// The coordinator's task must share no filter with the operators that are encoded for the other nodes.
+/// Copies a plan's operators. The coordinator's task must share no filter with the operators that are encoded for the other nodes.
 fn copied(plan: &Plan) -> Result<Plan> {
     let inputs = plan.children().into_iter().map(copied).collect::<Result<Vec<_>>>()?;
     if inputs.is_empty() { Ok(plan.clone()) } else { fresh_operators::over(plan, inputs) }

@@ -1,4 +1,4 @@
-//! What the server asks of the engine outside of sessions: logins, readiness and shutdown.
+//! The engine's interface to the server outside of sessions: logins, readiness and shutdown.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::base::errors::client_error;
 use crate::planner::engine::Engine;
 
 impl Engine {
-    /// The role of that name, for who wants to log in: as it is now, or, while storage does not answer, as it was last known.
+    /// Looks up the role that a client wants to log in as. Uses the last known catalog if storage does not answer.
     pub fn login<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Login, SqlError>> {
         async move { Ok(Login::new(name, &self.newest_view().await?.catalog.access)) }.boxed()
     }
@@ -23,14 +23,14 @@ impl Engine {
         self.client.snapshot().await.or_else(|error| self.client.known_view().ok_or_else(|| client_error(error)))
     }
 
-    /// The group of compute nodes that a client chooses, by itself or by the settings of its role or database.
+    /// Returns the group of compute nodes that a client asks for, in its startup options or through the settings of its role or database.
     pub fn chosen_group(&self, options: &SessionOptions) -> Result<Option<String>, SqlError> {
         let database = self.database(&options.database).ok();
         let settings = Settings::at_login(options, database.as_deref(), &self.known_catalog())?;
         Ok(Some(settings.get(GROUP)?).filter(|group| !group.is_empty()))
     }
 
-    /// Completes at the next cancel of a session of this node.
+    /// Returns a future that completes when this node's session `pid` is next cancelled.
     pub fn cancellation(&self, pid: i32) -> BoxFuture<'static, ()> {
         match self.open_sessions.find(pid) {
             Some(session) => async move { session.cancels.notified().await }.boxed(),
@@ -38,7 +38,7 @@ impl Engine {
         }
     }
 
-    /// Readiness: storage answers a snapshot request now, and the other nodes can know this one.
+    /// Checks readiness: storage answers a snapshot request, and this node has reported to the leader.
     pub fn ready(&self) -> BoxFuture<'_, Result<(), SqlError>> {
         async move {
             self.client.snapshot().await.map_err(client_error)?;
@@ -48,7 +48,7 @@ impl Engine {
         .boxed()
     }
 
-    /// The service by which other nodes give this one tasks of their queries.
+    /// Returns the service through which other nodes send the tasks of their queries to this node.
     pub fn task_port(&self) -> TaskPort {
         TaskPort(self.tasks.clone())
     }
@@ -58,7 +58,7 @@ impl Engine {
         self.tasks.has_no_guests().boxed()
     }
 
-    /// Fails the tasks that are left, and writes what is on its way to the disk cache. For after the last session has ended.
+    /// Fails the remaining tasks and flushes pending writes to the disk cache. Call it after the last session has ended.
     pub fn close(&self) -> BoxFuture<'_, ()> {
         async move {
             self.tasks.stop();

@@ -1,4 +1,4 @@
-//! The engine among the other nodes: what it reports, what it answers, and how it leaves.
+//! The engine's dealings with other nodes: load reports, answers to their requests, and leaving the cluster.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,10 +16,11 @@ use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::planner::engine::Engine;
 
-/// A statement that has run for less may be a health check. If it is none, it counts as work when it ends.
+/// A statement that has run for less than this time may be a health check, and does not make the node busy. Any other statement counts as
+/// work when it ends.
 const CHECK_MICROSECONDS_MAX: i64 = 1_000_000;
 
-/// A session that this proxy relays, until it is dropped.
+/// The registration of a session that this proxy relays. Dropping it unregisters the session.
 pub struct RelayedSession {
     /// Triggered by `pg_terminate_backend`.
     pub terminate: Shutdown,
@@ -34,24 +35,24 @@ impl Drop for RelayedSession {
 }
 
 impl Engine {
-    /// Lets other nodes end a session that this proxy relays.
+    /// Registers a session that this proxy relays, so that other nodes can terminate it.
     pub fn relayed_session(&self, pid: i32) -> RelayedSession {
         let terminate = Shutdown::new();
         self.open_sessions.relayed.lock().insert(pid, terminate.clone());
         RelayedSession { terminate, pid, all: self.open_sessions.clone() }
     }
 
-    /// A table's newest Iceberg metadata. The caller has checked the role's rights.
+    /// Returns a table's newest Iceberg metadata. The caller must have checked the role's privileges.
     pub fn publication(&self, table: TableId) -> BoxFuture<'_, Result<Option<Publication>, SqlError>> {
         async move { self.client.publication(table).await.map_err(client_error) }.boxed()
     }
 
-    /// This node among the others.
+    /// Returns this node's view of the other compute nodes and proxies.
     pub fn peers(&self) -> &Arc<Peers> {
         &self.peers
     }
 
-    /// Reports to the leader of the log until the future is dropped.
+    /// Reports this node's load to the leader of the log until the future is dropped.
     pub fn keep_reporting(&self) -> BoxFuture<'_, ()> {
         let inherit = |totals: &[u8]| match serde_json::from_slice::<Vec<Total>>(totals) {
             Ok(totals) => self.open_sessions.statements.merge(totals),
@@ -60,7 +61,7 @@ impl Engine {
         self.peers.keep_reporting(|| self.load(), inherit).boxed()
     }
 
-    /// Takes the node off the list, and leaves the totals of its statements to another node.
+    /// Removes this node from the leader's directory, and hands its statement statistics to another node.
     pub fn leave(&self) -> BoxFuture<'_, ()> {
         async move {
             let totals = Some(self.open_sessions.statements.all()).filter(|totals| !totals.is_empty());
@@ -72,7 +73,7 @@ impl Engine {
         .boxed()
     }
 
-    /// Answers another node's question.
+    /// Answers another node's request. Both the request and the answer are JSON.
     pub fn answer(&self, question: &[u8]) -> Result<Vec<u8>, String> {
         let question = serde_json::from_slice(question).map_err(|error| format!("this version does not know the question: {error}"))?;
         serde_json::to_vec(&self.open_sessions.answer(&question)).map_err(|error| error.to_string())
@@ -87,7 +88,7 @@ impl Engine {
         .boxed()
     }
 
-    /// Carries out a cancel request if the session is on this node, and says whether it is.
+    /// Carries out a cancel request if the session is on this node. Returns whether it is.
     pub fn cancel_here(&self, pid: i32, secret: &[u8]) -> bool {
         self.open_sessions.find(pid).filter(|session| session.has_secret(secret)).inspect(|session| session.cancel()).is_some()
     }

@@ -28,31 +28,31 @@ use crate::planner::indexes::settings_read::{function_texts, settings_read};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::scope::ScopeCell;
 
-/// Gives the scope in which an index calls users' functions, with these run-time parameters. A form outlives the session that made it,
-/// so it cannot use that session's scope.
+/// Holds the callback that opens the scope in which an index calls user-defined functions, with given run-time parameters. A compiled index
+/// outlives the session that compiled it, so it cannot use that session's scope.
 #[derive(Default)]
 pub(crate) struct IndexScopes(pub(crate) OnceLock<Box<OpenScope>>);
 
 type OpenScope = dyn Fn(Arc<Catalog>, &TableDef, SettingValues) -> Result<ScopeCell, SqlError> + Send + Sync;
 
 impl StatementContext {
-    /// The forms of the runs that a table's segments store.
+    /// Returns the compiled form of each index run that a table's segments store.
     pub(crate) fn run_forms(&self, table: &TableDef) -> Result<Forms, SqlError> {
         run_forms(&self.context.state_ref().read(), &self.cell, &self.engine.source, table)
     }
 
-    /// The forms that the session's statements may search.
+    /// Returns the compiled index forms of a table that this session's statements may search.
     pub(crate) fn searched_forms(&self, table: &TableDef) -> Result<Vec<Arc<RunForm>>, SqlError> {
         searched_forms(&self.context.state_ref().read(), &self.cell, table)
     }
 }
 
-/// The forms of the runs that a table's segments store.
+/// Returns the compiled form of each index run that a table's segments store.
 pub(crate) fn run_forms(state: &SessionState, cell: &ScopeCell, source: &PageColumns, table: &TableDef) -> Result<Forms, SqlError> {
     forms_for(state, source, &SettingSource::new(cell, table, Purpose::Storage))
 }
 
-/// Lets the scans of a session ask for the forms that they may search.
+/// Creates the callback through which a session's scans get the index forms that they may search.
 pub(crate) fn forms_for_scans(cell: Weak<ScopeCell>) -> SearchedForms {
     SearchedForms(Box::new(SessionForms(cell)))
 }
@@ -68,7 +68,7 @@ impl FormSource for SessionForms {
     }
 }
 
-/// The forms whose keys are what the session's own statements compute.
+/// Returns the index forms of a table whose keys match what this session would compute under its own settings.
 fn searched_forms(state: &SessionState, cell: &ScopeCell, table: &TableDef) -> Result<Vec<Arc<RunForm>>, SqlError> {
     let given = SettingSource::new(cell, table, Purpose::Search);
     let (forms, path) = (forms_for(state, cell.source(), &given)?, cell.settings().lock().search_path());
@@ -76,7 +76,8 @@ fn searched_forms(state: &SessionState, cell: &ScopeCell, table: &TableDef) -> R
     Ok(forms.iter().filter(is_searchable).cloned().collect())
 }
 
-/// The forms of all runs of a table. An index whose SQL no longer binds has none, so that the table can still be read.
+/// Returns the forms of all index runs of a table, and compiles them if they are not cached. An index whose SQL no longer binds is skipped,
+/// so that the table can still be read.
 fn forms_for(state: &SessionState, source: &PageColumns, given: &SettingSource<'_>) -> Result<Forms, SqlError> {
     let table = given.table;
     source.runs.get(table, &given.catalog, &|read| given.agrees(read), &|| {
@@ -92,7 +93,8 @@ fn forms_for(state: &SessionState, source: &PageColumns, given: &SettingSource<'
     })
 }
 
-/// A table's indexes with their ordinals, and then once more those that a collation orders, over its sort keys.
+/// Lists a table's indexes with their ordinals. An index that is ordered by a collation is listed a second time, over the collation's sort
+/// keys.
 pub(crate) fn all_indexes(catalog: &Catalog, table: &TableDef) -> Vec<(u32, IndexForm)> {
     let collated = (0..)
         .zip(&table.constraints)
@@ -100,7 +102,7 @@ pub(crate) fn all_indexes(catalog: &Catalog, table: &TableDef) -> Vec<(u32, Inde
     declared_indexes(table).chain(collated).collect()
 }
 
-/// How the session computes the keys of a table's unique index.
+/// Returns the compiled form with which this session computes the keys of a unique index.
 pub(crate) fn key_form(
     state: &SessionState,
     cell: &ScopeCell,
@@ -150,7 +152,7 @@ fn expressions(state: &SessionState, given: &SettingSource<'_>, index: &IndexFor
     })
 }
 
-/// Compiles expressions so that they run as the table's owner and by the values of `read`, whichever session evaluates them.
+/// Compiles index expressions to run as the table's owner and under the settings in `read`, whichever session evaluates them.
 fn compile_apart(
     state: &SessionState,
     given: &SettingSource<'_>,
@@ -194,7 +196,7 @@ fn may_fail(expr: &Expr) -> bool {
     }
 }
 
-/// The texts of the CHECKs of the domains that expressions cast to.
+/// Returns the SQL text of the CHECK constraints of all domains that the expressions cast to.
 fn domain_checks(catalog: &Catalog, exprs: &[Expr]) -> Vec<String> {
     let mut checks = vec![];
     for expr in exprs {
@@ -212,7 +214,8 @@ fn domain_checks(catalog: &Catalog, exprs: &[Expr]) -> Vec<String> {
     checks
 }
 
-/// The attributes of the composite values in expressions. After ALTER TYPE, the same name may mean another attribute.
+/// Builds a fingerprint of the attributes of the composite types in the expressions. After ALTER TYPE, the same name may mean another
+/// attribute.
 fn attributes(catalog: &Catalog, exprs: &[Expr]) -> String {
     let mut names: Vec<String> = vec![];
     for expr in exprs {
@@ -229,7 +232,8 @@ fn attributes(catalog: &Catalog, exprs: &[Expr]) -> String {
     names.concat()
 }
 
-/// The users' functions that an index may call, also through each other. A body in quotes is not bound before it runs, so this goes by names.
+/// Finds the user-defined functions that an index may call, directly or indirectly. A quoted body is not bound before it runs, so functions
+/// are matched by name.
 fn named_functions(catalog: &Catalog, texts: &[&str]) -> Vec<Arc<FunctionDef>> {
     let (mut found, mut others): (Vec<Arc<FunctionDef>>, Vec<_>) = (vec![], catalog.functions.0.values().collect());
     let mut texts: Vec<&str> = texts.to_vec();
@@ -249,7 +253,8 @@ fn calls(text: &str, name: &str) -> bool {
     })
 }
 
-/// The text has no ids, so that a branch goes on using the runs of the segments that it shares.
+/// Builds a fingerprint of the functions' definitions and of the collation data. It contains no ids, so that a branch goes on using the
+/// index runs of the segments that it shares.
 fn definitions(functions: &[Arc<FunctionDef>]) -> String {
     let mut all = BTreeSet::from([quire_values::collation::fingerprint().to_string()]);
     for function in functions {

@@ -14,18 +14,18 @@ use crate::names::function_calls::calls;
 use crate::planner::indexes::settings_read::{FLOAT_DIGITS, TEXT_SEARCH_CONFIG};
 use crate::transaction::scope::ScopeCell;
 
-/// What the keys are computed for.
+/// What an index's keys are computed for, which decides whose settings apply.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// The runs of segments have the values with which a session of the table's owner begins.
+    /// Keys for the index runs of segments, computed under the settings that a session of the table's owner starts with.
     Storage,
-    /// A search has the session's values, as far as cached plans tell them apart.
+    /// Keys for an index search, computed under those of the session's settings that cached plans distinguish.
     Search,
-    /// The check of a unique key has all the session's values, as in PostgreSQL.
+    /// Keys for a uniqueness check, computed under all of the session's settings, as in PostgreSQL.
     Uniqueness,
 }
 
-/// Gives the indexes of a table their values.
+/// Supplies the values of run-time parameters under which a table's indexes compute their keys.
 pub(crate) struct SettingSource<'a> {
     pub(crate) cell: &'a ScopeCell,
     pub(crate) catalog: Arc<Catalog>,
@@ -38,7 +38,7 @@ impl<'a> SettingSource<'a> {
         SettingSource { cell, catalog: cell.catalog(), table, purpose }
     }
 
-    /// Whether a form has been made with the values that this source gives.
+    /// Whether an index form was compiled with the parameter values that this source supplies.
     pub(super) fn agrees(&self, read: &IndexSettings) -> bool {
         self.values(read).is_ok_and(|values| values == read.values)
     }
@@ -76,7 +76,7 @@ impl<'a> SettingSource<'a> {
         self.catalog.owner_of(RightsTarget::Relation(self.table.id))
     }
 
-    /// The parameters that ALTER DATABASE and ALTER ROLE give to the table's owner, as far as any role may set them.
+    /// Returns the settings that ALTER DATABASE and ALTER ROLE give to the table's owner, limited to the parameters that any role may set.
     fn first_settings(&self) -> Result<Settings, SqlError> {
         let of_database =
             self.catalog.databases.get(&self.catalog.database).into_iter().flat_map(|database| locale::other_settings(database));
@@ -95,13 +95,14 @@ fn implicit_values(read: &IndexSettings, settings: &Settings) -> SettingValues {
     read.implicit.iter().filter_map(value_of).collect()
 }
 
-/// A parameter that the session lacks is left out.
+/// Returns the values of the parameters that an index's functions read explicitly. Omits parameters that the session does not define.
 fn explicit_values(read: &IndexSettings, settings: &Settings) -> SettingValues {
     let names = read.explicit.iter().chain(settings.custom().keys().filter(|_| read.reads_any));
     names.filter(|name| is_passed_on(name)).filter_map(|name| Some((name.clone(), settings.get(name).ok()?))).collect()
 }
 
-/// Whether the owner's functions may get a parameter's value from another session. Those that govern a session or its rights are not passed on.
+/// Whether a session may pass a parameter's value to index functions, which run as the table's owner. Parameters that govern a session or
+/// its privileges are not passed on.
 fn is_passed_on(name: &str) -> bool {
     let is_plain = |name: &str| !IDENTITY.contains(&name) && !name.starts_with("quire.") && name != "search_path";
     parameter(name).map_or(!name.starts_with("quire."), |known| matches!(known.context, Context::User) && is_plain(known.name))
@@ -116,9 +117,10 @@ pub(super) fn path_setting(schemas: &[String]) -> (String, String) {
     ("search_path".to_string(), quoted.join(", "))
 }
 
-/// The search path of an index's calls: the schemas of its functions, the table's schema, and `public`. `texts` are the index's own.
+/// Builds the search path for an index's function calls: the schemas of its functions, the table's schema, and `public`. `texts` is the
+/// index's own SQL.
 ///
-/// Anybody can create a function that has a name in a body. So a function adds its schema only if its owner has the rights of the
+/// Any role can create a function whose name occurs in a body. So a function adds its schema only if its owner has the privileges of the
 /// table's owner, or of the owner of a function that the index itself calls.
 pub(super) fn own_search_path(catalog: &Catalog, table: &TableDef, texts: &[&str], functions: &[Arc<FunctionDef>]) -> Vec<String> {
     let owner = |function: &Arc<FunctionDef>| catalog.owner_of(RightsTarget::Function(function.id));

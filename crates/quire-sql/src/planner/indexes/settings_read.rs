@@ -1,7 +1,7 @@
 //! Finds the run-time parameters that the expressions of an index may read.
 //!
-//! A body in quotes is not bound before it runs, so the analysis goes by its words. In doubt a parameter counts as read: that costs
-//! time in sessions that change the parameter, and never an answer.
+//! A quoted body is not bound before it runs, so the analysis looks at its tokens. In doubt a parameter counts as read: that costs time in
+//! sessions that change the parameter, but never gives a wrong result.
 
 use std::sync::Arc;
 
@@ -22,19 +22,19 @@ const OUTPUT_SETTINGS: [&str; 2] = [FLOAT_DIGITS, "bytea_output"];
 const TRIGRAM_SETTINGS: [&str; 3] =
     ["pg_trgm.similarity_threshold", "pg_trgm.word_similarity_threshold", "pg_trgm.strict_word_similarity_threshold"];
 
-/// Words by which a body can reach any parameter.
+/// Words through which a function body can read any run-time parameter.
 const DYNAMIC_WORDS: [&str; 4] = ["execute", "show", "pg_settings", "pg_show_all_settings"];
 /// Keywords that read the role and are not the names of functions.
 const ROLE_KEYWORDS: [&str; 2] = ["current_role", "user"];
 
-/// The texts of a function that run when it is called.
+/// Returns the SQL texts that run when a function is called: its argument defaults and its body.
 pub(super) fn function_texts(function: &FunctionDef) -> impl Iterator<Item = &str> {
     let (FunctionBody::Text(sql) | FunctionBody::Parsed { sql, .. }) = &function.body;
     function.arguments.iter().filter_map(|argument| argument.default.as_deref()).chain([sql.as_str()])
 }
 
-/// What the expressions of an index read, given the functions that they may call and the CHECKs of the domains that they cast to.
-/// `None` if they run no user's definition and read no parameter.
+/// Finds the run-time parameters that an index's expressions read, given the functions that they may call and the CHECKs of the domains
+/// that they cast to. Returns `None` if they run no user-defined code and read no parameter.
 pub(crate) fn settings_read(
     env: &dyn Environment,
     exprs: &[Expr],
@@ -80,7 +80,7 @@ fn has_part(exprs: &[Expr], mut test: impl FnMut(&Expr) -> bool) -> bool {
     exprs.iter().any(|expr| expr.any(&mut test))
 }
 
-/// Whether an expression hands a time to a user's function or to a domain's CHECK.
+/// Whether an expression passes a date or time value to a user-defined function or to a domain's CHECK.
 fn takes_time(expr: &Expr, catalog: &Catalog) -> bool {
     match &expr.kind {
         ExprKind::Call(call) if matches!(call.function, Function::User(_)) => call.args.iter().any(|arg| may_hold_time(arg.ty, catalog)),
@@ -89,7 +89,7 @@ fn takes_time(expr: &Expr, catalog: &Catalog) -> bool {
     }
 }
 
-/// Whether a function's body is one expression whose value only the arguments decide.
+/// Whether a function's body is a single expression whose value depends only on the arguments.
 fn is_proven_immutable(env: &dyn Environment, function: &FunctionDef) -> bool {
     let (FunctionBody::Text(sql) | FunctionBody::Parsed { sql, .. }) = &function.body;
     if function.language != "sql" {
@@ -101,13 +101,14 @@ fn is_proven_immutable(env: &dyn Environment, function: &FunctionDef) -> bool {
     let (Some(body), catalog) = (statement.simple_expression(), env.catalog()) else { return false };
     let mut read = IndexSettings::default();
     add_conversions(body, catalog, &mut read);
-    // Each session reads the literals of a body by its own settings.
+    // Each session parses the literals of a body under its own settings.
     let has_time_literal = body.any(&mut |part| matches!(part.as_constant(), Some(Constant::Text(_))) && may_hold_time(part.ty, catalog));
     let has_defaults = function.arguments.iter().any(|argument| argument.default.is_some());
     body.volatility(catalog) == Volatility::Immutable && !read.may_differ() && !has_time_literal && !has_defaults
 }
 
-/// Adds the parameters by which an expression converts values. PostgreSQL calls some of these conversions immutable.
+/// Adds to `read` the run-time parameters that an expression's type conversions depend on. PostgreSQL calls some of these conversions
+/// immutable.
 fn add_conversions(expr: &Expr, catalog: &Catalog, read: &mut IndexSettings) {
     expr.any(&mut |part| {
         let converted = match &part.kind {
@@ -147,7 +148,7 @@ fn may_hold_time(ty: Type, catalog: &Catalog) -> bool {
     }
 }
 
-/// What the words of a body tell.
+/// The dependencies of a function body, as far as its tokens show them.
 #[derive(Default)]
 struct Words {
     /// Identifiers without a qualifier, and string constants.
@@ -158,7 +159,7 @@ struct Words {
     reads_session: bool,
     reads_path: bool,
     has_time: bool,
-    /// The body may have an operator of `pg_trgm` that compares with a threshold.
+    /// Whether the body may use an operator of `pg_trgm` that compares with a threshold.
     has_percent: bool,
 }
 
@@ -222,7 +223,7 @@ impl Words {
 /// Whether a word may name a type or a built-in function by which a body gets a date, a time or an interval.
 fn may_give_time(word: &str, catalog: &Catalog) -> bool {
     let is_time = |ty: &Type| matches!(ty.category(catalog), b'D' | b'T');
-    // Of other overloads, the one for times is only called with a time that comes from elsewhere.
+    // If only some overloads are for times, the time must come from elsewhere in the body.
     let overloads = builtins::functions_named(word);
     ["time", "date", "interval", "_tz", ":"].iter().any(|part| word.contains(part))
         || !overloads.is_empty() && overloads.iter().all(|function| is_time(&function.result) || function.arguments.iter().any(is_time))

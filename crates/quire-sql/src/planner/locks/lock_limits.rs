@@ -10,11 +10,12 @@ use quire_walk::{PlanWalk, Walk};
 use crate::lower::query::correlation::plan_varies;
 use crate::lower::query::lock_rows::LockRows;
 
-/// With SKIP LOCKED and a limit, the sort keeps so many rows more than the limit. The query runs again without a limit if others hold more.
+/// With SKIP LOCKED and a limit, the number of rows that the sort keeps beyond the limit. If other transactions have locked more rows, the
+/// query runs again without a limit.
 const SPARE_ROWS: usize = 256;
 
-/// An optimized plan in which each node with SKIP LOCKED knows the limit above it. For the other nodes the optimizer has moved the limit
-/// below them.
+/// Passes each limit of an optimized plan to the SKIP LOCKED node below it. For other locking nodes the optimizer has already pushed the
+/// limit down.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !contains_node(&plan, |node| Ok(LockRows::of(node).is_some_and(LockRows::skips)))? {
         return Ok(plan);
@@ -31,12 +32,12 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     Ok(changed.data)
 }
 
-/// Whether a node gives each row of its input once, in their order.
+/// Whether a node returns each input row exactly once, in the input's order.
 fn gives_every_row(plan: &LogicalPlan) -> bool {
     matches!(plan, LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_)) || is_guard(plan)
 }
 
-/// The plan of which only so many rows are read.
+/// Tells the SKIP LOCKED node at the top of `plan`, if there is one, that only `enough` rows are needed.
 fn told(plan: LogicalPlan, enough: usize) -> Result<Transformed<LogicalPlan>> {
     let Some(node) = LockRows::of(&plan).filter(|node| node.skips() && node.enough.is_none()) else {
         return if gives_every_row(&plan) { plan.map_children(|input| told(input, enough)) } else { Ok(Transformed::no(plan)) };

@@ -36,7 +36,7 @@ use crate::SqlError;
 use crate::lower::query::lock_rows::LockRows;
 use crate::transaction::locks::row_handles::{RowHandle, RowLocker};
 
-/// Makes the operator of a [`LockRows`] node.
+/// Plans a [`LockRows`] node as a physical operator.
 #[derive(Debug)]
 pub(crate) struct LockRowsPlanner;
 
@@ -73,7 +73,7 @@ fn operator(node: &dyn UserDefinedLogicalNode, inputs: &[Arc<dyn ExecutionPlan>]
     Ok(Some(Arc::new(LockRowsExec::new(input.clone(), Arc::new(locking)))))
 }
 
-/// What a [`LockRows`] node says, with places for the names of columns.
+/// The settings of a [`LockRows`] node, with column names resolved to indices.
 #[derive(Debug)]
 struct Locking {
     targets: Vec<(usize, RowLocker)>,
@@ -83,11 +83,11 @@ struct Locking {
 }
 
 impl Locking {
-    /// The sum of LIMIT and OFFSET, by a batch that has rows.
+    /// Returns how many rows to lock: the sum of LIMIT and OFFSET. Computed counts are read from `rows`, which must not be empty.
     fn enough(&self, rows: &RecordBatch) -> usize {
         let count = |place: &usize| {
             let counts = rows.column(*place).as_primitive_opt::<Int64Type>().filter(|counts| counts.is_valid(0))?;
-            // The limit above refuses a negative count.
+            // The limit operator above rejects a negative count.
             Some(usize::try_from(counts.value(0)).unwrap_or_default())
         };
         let computed =
@@ -95,7 +95,7 @@ impl Locking {
         self.enough.or(computed).unwrap_or(usize::MAX)
     }
 
-    /// Locks up to so many rows of a batch, and gives them.
+    /// Locks up to `enough` rows of a batch, and returns the locked rows.
     async fn lock(&self, rows: &RecordBatch, enough: usize) -> Result<RecordBatch, SqlError> {
         let Some(((column, locker), others)) = self.targets.split_first() else { return Ok(rows.clone()) };
         let leading = handles(rows, *column)?;
@@ -132,7 +132,7 @@ fn handles(rows: &RecordBatch, column: usize) -> Result<Vec<RowHandle<'_>>, SqlE
     handles.ok_or_else(|| SqlError::internal("a row to lock has no handle"))
 }
 
-/// Locks the rows at these places, table by table. Gives the places of those that were not skipped.
+/// Locks the rows at the indices `places`, table by table. Returns the indices of the rows that were not skipped.
 async fn lock_each(locker: &RowLocker, handles: &[RowHandle<'_>], places: Vec<usize>) -> Result<Vec<usize>, SqlError> {
     let mut by_table: BTreeMap<TableId, Vec<usize>> = BTreeMap::new();
     for place in places {
@@ -148,7 +148,7 @@ async fn lock_each(locker: &RowLocker, handles: &[RowHandle<'_>], places: Vec<us
     Ok(locked)
 }
 
-/// One pass through the input.
+/// The state of one pass of the row-locking operator over its input.
 struct Pass {
     locking: Arc<Locking>,
     input: SendableRecordBatchStream,
@@ -188,7 +188,8 @@ impl Pass {
         Ok(self.next_rows().await?.map(|rows| (rows, self)))
     }
 
-    /// The locked rows. If the input has only the first candidates and too few of them are free, a second pass goes through all.
+    /// Returns the locked rows. If the input was cut to the first candidates and too few of them are free, runs a second pass over all
+    /// candidates.
     async fn all_rows(mut self, context: Arc<TaskContext>) -> Result<BoxStream<'static, Result<RecordBatch>>> {
         let locking = self.locking.clone();
         let (Some((cut_at, uncut)), Some((_, locker))) = (&locking.uncut, locking.targets.first()) else { return Ok(self.into_stream()) };

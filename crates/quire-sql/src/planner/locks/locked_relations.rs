@@ -1,4 +1,4 @@
-//! What a statement with locking clauses does before it runs and before it answers.
+//! The checks and locks of a statement with locking clauses before it runs, and the buffering of its result.
 
 use futures::{StreamExt, TryStreamExt, stream};
 use quire_binder::{Findings, LockedRelation};
@@ -16,7 +16,8 @@ use crate::transaction::state::Transaction;
 use crate::transaction::temporary_tables::is_temporary_relation;
 
 impl StatementContext {
-    /// Checks that a statement may lock the rows that its locking clauses name, and takes ROW SHARE on their tables. Says whether it locks any.
+    /// Checks that a statement may lock the rows that its locking clauses name, and takes ROW SHARE on their tables. Returns whether it
+    /// locks any rows.
     pub(crate) async fn begin_locking(&self, findings: &Findings, transaction: &mut Transaction) -> Result<bool, SqlError> {
         if findings.locked.is_empty() {
             return Ok(false);
@@ -34,7 +35,8 @@ impl StatementContext {
         Ok(true)
     }
 
-    /// The rows of a locking query, once all are locked: the statement may have to restart, and its transaction may end with it.
+    /// Buffers the result of a locking query until all rows are locked: the statement may have to restart, and its transaction may end with
+    /// it.
     pub(crate) async fn all_locked(&self, mut rows: Rows) -> Result<Rows, SqlError> {
         if rows.run.is_at_hand {
             return Ok(rows);

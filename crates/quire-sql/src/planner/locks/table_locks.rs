@@ -1,5 +1,5 @@
-//! The table locks of a statement. It takes them before it runs, on the relations that it needs rights on. A statement that turns out to
-//! have changed the definition of another table locks that table afterwards.
+//! Takes a statement's table locks. Before it runs, a statement locks the relations that it needs privileges on. A statement that turns out
+//! to have changed the definition of another table locks that table afterwards.
 
 use std::sync::Arc;
 
@@ -37,7 +37,7 @@ impl StatementContext {
     }
 }
 
-/// The locks on the relations that a statement reads or whose rows it changes.
+/// Returns the table locks needed for the relations that a statement reads or modifies.
 pub(crate) fn used_tables(privileges: &[Privilege], catalog: &Catalog) -> Vec<(TableId, LockMode)> {
     let mut tables = vec![];
     // The stronger mode comes first, and makes the weaker one needless.
@@ -59,7 +59,7 @@ pub(crate) fn used_tables(privileges: &[Privilege], catalog: &Catalog) -> Vec<(T
     tables
 }
 
-/// Adds a relation, what it reads if it is a view, and the tables below it.
+/// Adds a relation to the locks in `tables`, along with the relations that it reads if it is a view, and optionally its descendants.
 pub(crate) fn add_relation(
     catalog: &Catalog,
     (id, mode): (TableId, LockMode),

@@ -1,9 +1,8 @@
-//! The order of rows in `array_agg`, `string_agg` and the like without an ORDER BY of their own.
+//! Preserves the order of input rows in `array_agg`, `string_agg` and similar aggregates that have no ORDER BY of their own.
 //!
 //! PostgreSQL takes the rows as they come: in the order of a subquery's ORDER BY, or of another source in quire-optimizer's
 //! `ordered_sources`. Here several partitions work on the rows, so that order is written into the aggregate: by the keys of the sort below
-//! it, or by a row number.
-//! Rows of tables have no order.
+//! it, or by a row number. Rows of tables have no order.
 
 use std::sync::Arc;
 
@@ -22,7 +21,7 @@ use crate::lower::query::lock_rows::locks_rows;
 use crate::planner::passes::sorted_rows::{Keyed, carried, passes_rows_on, sorted};
 use crate::planner::plan_cache::plan_tables::table_of;
 
-/// The plan with such orders written out.
+/// Adds an explicit ORDER BY to each order-sensitive aggregate whose input has an order.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !contains_node(&plan, |node| {
         Ok(matches!(node, LogicalPlan::Aggregate(aggregate) if aggregate.aggr_expr.iter().any(takes_any_order)))
@@ -36,7 +35,7 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     Ok(changed.data)
 }
 
-/// The aggregate that an expression is, under whatever name.
+/// Returns the aggregate call that an expression consists of, ignoring aliases.
 fn function(expr: &Expr) -> Option<&AggregateFunction> {
     match expr {
         Expr::AggregateFunction(function) => Some(function),
@@ -45,7 +44,8 @@ fn function(expr: &Expr) -> Option<&AggregateFunction> {
     }
 }
 
-/// Whether it goes by the order of its rows, and says none. Different values come sorted in any case.
+/// Whether an expression is an order-sensitive aggregate without ORDER BY. DISTINCT aggregates do not count, since their values are sorted
+/// anyway.
 fn takes_any_order(expr: &Expr) -> bool {
     function(expr).is_some_and(|function| {
         IN_ORDER.contains(&function.func.name()) && function.params.order_by.is_empty() && !function.params.distinct
@@ -55,7 +55,7 @@ fn takes_any_order(expr: &Expr) -> bool {
 fn in_order(aggregate: Aggregate) -> Result<Transformed<LogicalPlan>> {
     let found = match sorted(&aggregate.input, &mut 0)? {
         None if has_order(&aggregate.input) => carried(&aggregate.input, &mut 0, numbered_before_subqueries)?,
-        // Another aggregate's order would be this one's, too.
+        // Otherwise this aggregate would inherit another aggregate's order.
         None if aggregate.aggr_expr.iter().any(is_ordered) => Some(numbered(&aggregate.input)?),
         found => found,
     };
@@ -85,7 +85,7 @@ fn has_order(plan: &LogicalPlan) -> bool {
         LogicalPlan::Subquery(lateral) => has_order(&lateral.subquery),
         LogicalPlan::Unnest(_) | LogicalPlan::Window(_) | LogicalPlan::Join(_) => plan.inputs().into_iter().all(has_order),
         _ if passes_rows_on(plan) || is_once(plan) || locks_rows(plan) => has_order(plan.inputs()[0]),
-        // Only the qualifier of a catalog has a schema.
+        // Only system catalogs are qualified with a schema.
         LogicalPlan::TableScan(scan) if scan.table_name.schema().is_some() || table_of(scan).is_some() => false,
         LogicalPlan::Union(union) if union.inputs.first().is_some_and(|first| scans_part_of_table(first)) => false,
         _ => is_ordered_source(plan),
@@ -114,7 +114,7 @@ fn numbered_before_subqueries(node: &LogicalPlan) -> Result<Keyed> {
     numbered(node).map(Some)
 }
 
-/// The rows with their numbers, in the order in which they come.
+/// Adds a column that numbers a plan's rows in their current order. Returns the plan, and that column as a sort key.
 fn numbered(plan: &LogicalPlan) -> Result<(LogicalPlan, Vec<SortKey>)> {
     let plan = LogicalPlanBuilder::from(plan.clone()).window([row_number()])?.build()?;
     let number = plan.schema().columns().pop().map(|column| Expr::Column(column).sort(true, false));

@@ -1,5 +1,5 @@
-//! Long constants in select lists: `SELECT repeat('x', 1000000) FROM t` computes the text while planning, and the planner would write it out for
-//! each row of a batch.
+//! Avoids copies of long constants in select lists. For `SELECT repeat('x', 1000000) FROM t` the planner computes the text, and would write
+//! it out for each row of a batch.
 
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
@@ -9,7 +9,7 @@ use quire_functions::functions::{is_long, shared_constant};
 use quire_optimizer::{contains_node, has_expression};
 use quire_walk::{PlanWalk, Walk};
 
-/// The optimized plan with calls for them, which give columns that have such a text once.
+/// Replaces long constants in an optimized plan's projections with calls whose result stores the value once for all rows.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     let is_constant = |expr: &Expr| matches!(expr, Expr::Literal(value, _) if is_long(value));
     if !contains_node(&plan, |node| Ok(matches!(node, LogicalPlan::Projection(_)) && has_expression(node, is_constant)?))? {

@@ -10,7 +10,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, Subquery};
 use quire_functions::functions::{CANONICAL, KEY, REPRESENT};
 use quire_walk::{PlanWalk, Walk};
 
-/// A node with its expressions changed and its columns' names kept.
+/// Applies `change` bottom-up to the expressions of a node, and preserves the names of its output columns.
 pub(crate) fn rewritten(
     node: LogicalPlan,
     mut change: impl FnMut(Expr, &[DFSchemaRef]) -> Result<Transformed<Expr>>,
@@ -28,7 +28,7 @@ pub(crate) fn rewritten(
     if changed.transformed { changed.map_data(LogicalPlan::recompute_schema) } else { Ok(changed) }
 }
 
-/// A subquery with another plan; any other expression as it is.
+/// Applies `change` to the plan of a subquery expression. Returns any other expression unchanged.
 pub(crate) fn with_plan(expr: Expr, change: impl Fn(LogicalPlan) -> Result<Transformed<LogicalPlan>>) -> Result<Transformed<Expr>> {
     let within = |subquery: &Subquery| {
         change(subquery.subquery.as_ref().clone()).map(|changed| changed.update_data(|plan| subquery.with_plan(Arc::new(plan))))
@@ -41,7 +41,7 @@ pub(crate) fn with_plan(expr: Expr, change: impl Fn(LogicalPlan) -> Result<Trans
     })
 }
 
-/// An expression of the query around a sub-query, as it is within it.
+/// Turns an expression's references to the columns of `inputs` into outer references, for use inside a subquery.
 pub(crate) fn from_within(expr: Expr, inputs: &[DFSchemaRef]) -> Result<Expr> {
     let outer = expr.transform_up(|expr| match expr {
         Expr::Column(column) => {
@@ -56,7 +56,7 @@ pub(crate) fn from_within(expr: Expr, inputs: &[DFSchemaRef]) -> Result<Expr> {
     Ok(outer.data)
 }
 
-/// The value whose key an expression is; see `lower::keys`.
+/// If the expression computes the comparison key of a value, returns that value; see `lower::keys`.
 pub(crate) fn keyed_value(expr: &Expr) -> Option<&Expr> {
     let Expr::ScalarFunction(call) = expr else { return None };
     call.args.first().filter(|_| [KEY, CANONICAL, REPRESENT, "quire_jsonb_key"].contains(&call.name()))

@@ -56,7 +56,7 @@ fn subqueries(plan: LogicalPlan, session: &State) -> Result<LogicalPlan> {
     joins_or_calls(per_row_subqueries::over_catalogs(plan, session)?, session)
 }
 
-/// Gives each subquery a form that DataFusion joins rightly, or makes a call of it.
+/// Rewrites each subquery into a form that DataFusion decorrelates correctly, or else into a call that runs it for each row.
 pub(crate) fn joins_or_calls(plan: LogicalPlan, session: &State) -> Result<LogicalPlan> {
     let plan = exists_as_value::apply(plan).and_then(correlated_columns::apply).and_then(scalar_subqueries::apply)?;
     let plan = per_row_subqueries::where_refused(plan, session)?.data;
@@ -75,7 +75,7 @@ pub(crate) fn after_optimizer(plan: LogicalPlan, config: &ConfigOptions) -> Resu
         .and_then(|plan| with_fences(plan, Rules::Physical))
 }
 
-/// If the environment has `QUIRE_CHECK_PLANS`, as in tests: fails where DataFusion's type coercion would change a plan.
+/// Fails if DataFusion's type coercion would change a plan. Runs only if the environment has `QUIRE_CHECK_PLANS`, as in tests.
 pub(crate) fn check_types(plan: &LogicalPlan, config: &ConfigOptions) -> Result<()> {
     static IS_ON: LazyLock<bool> = LazyLock::new(|| std::env::var_os("QUIRE_CHECK_PLANS").is_some());
     if !*IS_ON {

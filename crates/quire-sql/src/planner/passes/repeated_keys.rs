@@ -1,6 +1,6 @@
-//! Keys that are there twice: the optimizer may simplify two keys to one expression.
+//! Removes duplicate grouping, ordering and partitioning keys, which arise when the optimizer simplifies two keys to the same expression.
 //!
-//! DataFusion counts them once in some places and twice in others. What is repeated neither divides nor orders, so it is left out.
+//! DataFusion counts such keys once in some places and twice in others. A duplicate affects neither grouping nor order, so it is dropped.
 
 use std::collections::HashSet;
 
@@ -11,7 +11,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 use quire_optimizer::{contains_node, has_expression};
 use quire_walk::{PlanWalk, Walk};
 
-/// The plan with each key of its groups, aggregates and windows once. Its columns stay as they are.
+/// Removes duplicate keys from the GROUP BY lists, aggregates and windows of a plan. The output columns stay the same.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !contains_node(&plan, has_any)? {
         return Ok(plan);

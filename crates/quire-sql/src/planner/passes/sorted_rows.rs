@@ -1,4 +1,4 @@
-//! The keys of a sort further down in a plan, for what is to take its rows in that order.
+//! Carries the keys of a sort up through a plan, for the nodes that must consume rows in that order.
 
 use std::sync::Arc;
 
@@ -9,13 +9,14 @@ use datafusion::logical_expr::{Expr, Join, LogicalPlan, LogicalPlanBuilder, Subq
 use quire_optimizer::is_guard;
 use quire_walk::Walk;
 
-/// What a key is called that a subquery sorts by and does not give.
+/// The name prefix of a column that is added for a sort key which a subquery does not output.
 const KEY: &str = "quire:sorted_by_";
 
 /// A plan and the keys that give the order of its rows; `None` if there are no such keys.
 pub(crate) type Keyed = Option<(LogicalPlan, Vec<SortKey>)>;
 
-/// A plan that passes on the rows of a sort, and the sort's keys in its own columns: one that it does not give is added to them.
+/// If a plan passes on the rows of a sort, returns the plan with the sort's keys in terms of its output columns. A key that the plan does
+/// not output is added as a column.
 pub(crate) fn sorted(plan: &LogicalPlan, added: &mut usize) -> Result<Keyed> {
     carried(plan, added, |node| match node {
         LogicalPlan::Sort(sort) if !sort.expr.iter().any(|key| key.expr.is_volatile()) => Ok(Some((node.clone(), sort.expr.clone()))),
@@ -73,7 +74,8 @@ pub(super) fn carried(plan: &LogicalPlan, added: &mut usize, keys_of: fn(&Logica
     })
 }
 
-/// Whether its rows can be given the order of the left side's. A sort would mix up what the right side gives for each, if that has an order.
+/// Whether a join's output can be sorted by the keys of its left input. It cannot if the right input has an order for each left row, which
+/// the sort would destroy.
 fn follows_left(join: &Join) -> bool {
     let mut right = join.right.as_ref();
     while let (true, [input]) = (passes_rows_on(right) || matches!(right, LogicalPlan::Subquery(_)), &right.inputs()[..]) {
@@ -82,7 +84,7 @@ fn follows_left(join: &Join) -> bool {
     matches!(join.join_type, JoinType::Inner | JoinType::Left) && !matches!(right, LogicalPlan::Sort(_) | LogicalPlan::Unnest(_))
 }
 
-/// Whether its rows are its input's, or some of them, in their order.
+/// Whether a node returns all or some of its input rows, in the input's order.
 pub(super) fn passes_rows_on(node: &LogicalPlan) -> bool {
     matches!(node, LogicalPlan::Projection(_) | LogicalPlan::Filter(_) | LogicalPlan::SubqueryAlias(_) | LogicalPlan::Limit(_))
         || is_guard(node)

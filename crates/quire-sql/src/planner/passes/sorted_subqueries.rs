@@ -1,7 +1,9 @@
-//! The ORDER BY of a subquery or view holds for the query around it: `SELECT … FROM (SELECT … ORDER BY made LIMIT 10) page LEFT JOIN …`.
+//! Makes the ORDER BY of a subquery or view hold for the query around it: `SELECT … FROM (SELECT … ORDER BY made LIMIT 10) page LEFT JOIN
+//! …`.
 //!
-//! PostgreSQL goes through such rows one by one, and programs count on it. Joins do not here, and subqueries in a select list or a condition
-//! become joins: behind them the rows are sorted again. And DISTINCT ON takes the first of each group in that order.
+//! PostgreSQL processes such rows one by one, and applications rely on that. Joins here do not preserve order, and subqueries in a select
+//! list or a condition become joins, so the rows are sorted again after them. DISTINCT ON also takes the first row of each group in that
+//! order.
 
 use std::sync::Arc;
 
@@ -14,7 +16,7 @@ use quire_walk::{PlanWalk, Walk};
 use crate::lower::query::correlation::{outer_references, subquery_of};
 use crate::planner::passes::sorted_rows::{passes_rows_on, sorted};
 
-/// The plan with such orders written out, for its result and its limits.
+/// Restores the order of sorted subqueries for a plan's result, its limits and its DISTINCT ON.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !contains_node(&plan, |node| Ok(matches!(node, LogicalPlan::Sort(_))))? {
         return Ok(plan);
@@ -31,7 +33,7 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
 fn sorted_again(plan: LogicalPlan, added: &mut usize) -> Result<Transformed<LogicalPlan>> {
     let found = if loses_order(&plan)? { sorted(&plan, added)? } else { None };
     let Some((input, keys)) = found else { return Ok(Transformed::no(plan)) };
-    // What reads the row around it may become a join by its shape.
+    // A correlated plan must keep its shape, so that it can become a join.
     if !outer_references(&plan)?.is_empty() {
         return Ok(Transformed::no(plan));
     }
@@ -39,7 +41,7 @@ fn sorted_again(plan: LogicalPlan, added: &mut usize) -> Result<Transformed<Logi
     LogicalPlanBuilder::from(sort).project(plan.schema().columns().into_iter().map(Expr::Column))?.build().map(Transformed::yes)
 }
 
-/// Whether its rows have passed a join or a subquery since they were last sorted or limited.
+/// Whether a plan's rows have passed through a join or a subquery since they were last sorted or limited.
 fn loses_order(plan: &LogicalPlan) -> Result<bool> {
     Ok(match plan {
         LogicalPlan::Join(_) => true,

@@ -11,7 +11,7 @@ use quire_walk::Walk;
 
 use crate::lower::query::lock_rows::locks_rows;
 
-/// The plan without such sorts.
+/// Removes the sorts whose order cannot affect the plan's result.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     let is_sort = |node: &LogicalPlan| Ok(matches!(node, LogicalPlan::Sort(_)));
     let below = match &plan {
@@ -24,7 +24,7 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     seen(plan, true).map(|plan| plan.data)
 }
 
-/// The query of an EXISTS without its own ORDER BY, for which all its rows would be made where any one is enough.
+/// Removes the top-level ORDER BY from the query of an EXISTS. The sort would compute all rows where one is enough.
 pub(crate) fn unsorted(query: LogicalPlan) -> Result<LogicalPlan> {
     match query {
         LogicalPlan::Sort(sort) if sort.fetch.is_none() => Ok(sort.input.as_ref().clone()),

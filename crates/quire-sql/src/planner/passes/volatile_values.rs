@@ -13,18 +13,19 @@ use datafusion::logical_expr::{LogicalPlan, Projection};
 use quire_optimizer::{is_once, once, varies};
 use quire_walk::{PlanWalk, Walk};
 
-/// The plan with such values computed once.
+/// Ensures that each volatile expression of a projection is computed once for each row.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if plan_varies(&plan)? { held(plan, false).map(|held| held.data) } else { Ok(plan) }
 }
 
-/// `is_read`: a node above reads the plan's columns, and does more than pass them on.
+/// Puts a `once` node above each projection whose volatile columns are read. `is_read` means that a node above uses the plan's columns and
+/// does not just pass them on.
 fn held(plan: LogicalPlan, is_read: bool) -> Result<Transformed<LogicalPlan>> {
     let is_held = is_once(&plan);
     let reads = match &plan {
         _ if is_held => false,
         LogicalPlan::Limit(_) | LogicalPlan::SubqueryAlias(_) => is_read,
-        // The planner makes joins of those that depend on the row around them, and has to see what they select.
+        // The planner turns correlated subqueries into joins, and has to see their select lists.
         LogicalPlan::Subquery(subquery) => subquery.outer_ref_columns.is_empty(),
         _ => true,
     };
@@ -43,7 +44,8 @@ fn varying_columns(plan: &LogicalPlan) -> Vec<Column> {
     list.schema.columns().into_iter().zip(&list.expr).filter(|(_, expr)| varies(expr)).map(|(column, _)| column).collect()
 }
 
-/// DataFusion looks for the column of an IN's subquery in a projection.
+/// Puts a projection on top of a subquery that ends in a `once` node, since DataFusion looks for the column of an IN subquery in a
+/// projection.
 fn with_projection(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     match plan {
         LogicalPlan::Subquery(query) if ends_held(&query.subquery) => {
@@ -54,7 +56,7 @@ fn with_projection(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     }
 }
 
-/// Whether no select list stands above the node that holds a plan's values.
+/// Whether a plan has a `once` node with no projection above it.
 fn ends_held(plan: &LogicalPlan) -> bool {
     match plan.inputs().as_slice() {
         _ if matches!(plan, LogicalPlan::Projection(_)) => false,

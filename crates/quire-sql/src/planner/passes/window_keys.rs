@@ -1,8 +1,9 @@
-//! Keys of windows that DataFusion fails at.
+//! Rewrites the PARTITION BY keys that DataFusion cannot handle.
 //!
-//! Constant ones of PARTITION BY, as in `sum(1) OVER (PARTITION BY (SELECT 1))`, are removed. They divide nothing, and it fails if no column is left to read,
-//! or if rows come in an order that has no place for them. Computed ones become columns: where it knows columns to be equal, it
-//! sorts by the key with the other column in it, and then does not know it again; nor does it know that rows are sorted by a comparison.
+//! Constant keys, as in `sum(1) OVER (PARTITION BY (SELECT 1))`, are removed. They partition nothing, and DataFusion fails if no column is
+//! left to read, or if the input's order does not include them. Computed keys become columns: if DataFusion knows two columns to be equal,
+//! it sorts by the key with the other column substituted, and then does not recognize the key. Nor does it recognize that rows are sorted
+//! by a comparison.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, Projection, Window};
 use quire_optimizer::{contains_node, has_expression};
 use quire_walk::{PlanWalk, Walk};
 
-/// The optimized plan without such keys.
+/// Removes constant PARTITION BY keys from an optimized plan, and turns computed keys into columns.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !contains_node(&plan, |node| Ok(matches!(node, LogicalPlan::Window(_))))? {
         return Ok(plan);

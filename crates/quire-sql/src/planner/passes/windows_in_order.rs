@@ -1,4 +1,5 @@
-//! The order of rows in windows without ORDER BY: `row_number() OVER ()`, `lag(x) OVER (PARTITION BY k)`, `sum(x) OVER (ROWS 1 PRECEDING)`.
+//! Preserves the order of input rows in windows without ORDER BY: `row_number() OVER ()`, `lag(x) OVER (PARTITION BY k)`, `sum(x) OVER
+//! (ROWS 1 PRECEDING)`.
 //!
 //! PostgreSQL takes the rows in the order of the subquery's ORDER BY. Here several partitions may have worked on them, so that order is
 //! written into the window.
@@ -15,11 +16,11 @@ use quire_walk::PlanWalk;
 use crate::lower::kernels::IN_ORDER;
 use crate::planner::passes::sorted_rows::sorted;
 
-/// Functions that go by a row's place among the others, besides the aggregates that do. The ranks are not among them: without an order all rows
-/// have the first.
+/// The window functions, other than aggregates, whose result depends on a row's position. The ranking functions are not listed: without
+/// ORDER BY all rows rank first.
 const BY_PLACE: [&str; 4] = ["row_number", "lag", "lead", "ntile"];
 
-/// The plan with such orders written out.
+/// Adds an explicit ORDER BY to each order-sensitive window function whose input is sorted.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !contains_node(&plan, |node| Ok(matches!(node, LogicalPlan::Window(window) if window.window_expr.iter().any(goes_by_place))))? {
         return Ok(plan);
@@ -39,7 +40,7 @@ fn function(expr: &Expr) -> Option<&WindowFunction> {
     }
 }
 
-/// Whether it says no order, and would tell something else in another.
+/// Whether an expression is a window function without ORDER BY whose result depends on the order of its input.
 fn goes_by_place(expr: &Expr) -> bool {
     function(expr).is_some_and(|function| {
         let (name, frame) = (function.fun.name(), &function.params.window_frame);
@@ -59,7 +60,7 @@ fn in_order(window: Window) -> Result<Transformed<LogicalPlan>> {
         }
         false => expr,
     });
-    // A key that the subquery does not give is a column more.
+    // A sort key that the subquery does not output has become an extra column.
     let columns = window.schema.columns().into_iter().map(Expr::Column);
     let plan = LogicalPlanBuilder::from(input).window(functions.collect::<Vec<_>>())?.project(columns.collect::<Vec<_>>())?.build()?;
     Ok(Transformed::yes(plan))

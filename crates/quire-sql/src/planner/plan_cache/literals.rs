@@ -10,13 +10,13 @@ use quire_binder::tree::walk::{NodeMut, replacing};
 use quire_binder::tree::{Body, Constant, Expr, ExprKind, FromItem, Query};
 use quire_types::SqlType;
 
-/// Dates that stand for others are of one year, with 28 days in each month.
+/// The maximum number of stand-in literals. Stand-in dates come from one year, with 28 days in each month.
 const STAND_INS_MAX: usize = 12 * 28;
 
-/// The first whole number that stands for another. It fits a `smallint`.
+/// The first integer that is used as a stand-in literal. It fits a `smallint`.
 const FIRST_NUMBER: usize = 20_011;
 
-/// The use of a literal in an equality or a list.
+/// The usage tag of a literal that occurs in an equality or an IN list.
 const ITEM: u64 = 0;
 
 /// A constant that a condition compares with.
@@ -27,19 +27,20 @@ pub(super) struct Literal {
     pub(super) class: Class,
 }
 
-/// Literals of one type and class are planned alike.
+/// A class of literal values. Literals of the same type and class get the same plan.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Class {
     /// A whole number above 0.
     Whole,
-    /// A fraction above 0: its leading zeros, and nines for the digits behind them.
+    /// A positive number with a decimal point. Holds its digit pattern: the leading zeros, then a nine for each other digit.
     Fraction(String),
     Date,
     Midnight,
     Moment,
     Uuid,
     Text,
-    /// A text with wildcards. It is open if it ends in `%` behind a plain character: then the blanks of a `char(n)` do not count.
+    /// A text with LIKE wildcards. `is_open` means that it ends in `%` after a plain character, so that the padding of a `char(n)` does not
+    /// matter.
     Pattern {
         is_open: bool,
     },
@@ -83,7 +84,8 @@ impl Literal {
         Some(Literal { class: Class::of(&value, ty)?, value, ty })
     }
 
-    /// Another literal of this type and class, a different one for each number. None of them is likely to be in a statement.
+    /// Returns a stand-in literal of the same type and class, a different one for each `number`. Stand-ins are unlikely to occur in real
+    /// statements.
     fn stand_in(&self, number: usize) -> Option<Literal> {
         let date = format!("1971-{:02}-{:02}", 1 + number / 28, 1 + number % 28);
         let text = match &self.class {
@@ -108,10 +110,10 @@ impl Literal {
     }
 }
 
-/// Computes an expression over constants; `None` if that fails.
+/// A callback that evaluates a constant expression. It returns `None` if evaluation fails.
 pub(super) type Compute<'a> = &'a mut dyn FnMut(&Expr) -> Option<Constant>;
 
-/// Replaces the literals of a query's conditions by parameters.
+/// Replaces the literals in a query's conditions with parameters, and returns the literals.
 pub(super) fn take(query: &mut Query, compute: Compute<'_>) -> Vec<Literal> {
     let mut taken = Taken { literals: vec![], uses: vec![], compute };
     query.walk_mut(&mut |node| {
@@ -124,7 +126,7 @@ pub(super) fn take(query: &mut Query, compute: Compute<'_>) -> Vec<Literal> {
     taken.literals
 }
 
-/// The query with literals in the places of those that were taken.
+/// Returns a copy of a query shape with `literals` in place of its parameters.
 pub(super) fn put(shape: &Query, literals: &[Literal]) -> Query {
     let mut query = shape.clone();
     query.walk_mut(&mut replacing(|expr| {
@@ -134,7 +136,7 @@ pub(super) fn put(shape: &Query, literals: &[Literal]) -> Query {
     query
 }
 
-/// For each literal another of its class; `None` if one has none.
+/// Returns a distinct stand-in of the same class for each literal, or `None` if any literal has none.
 pub(super) fn stand_ins(literals: &[Literal]) -> Option<Vec<Literal>> {
     let mut used: Vec<Constant> = literals.iter().map(|literal| literal.value.clone()).collect();
     let other = |(number, literal): (usize, &Literal)| {
@@ -149,7 +151,7 @@ pub(super) fn stand_ins(literals: &[Literal]) -> Option<Vec<Literal>> {
 
 struct Taken<'a> {
     literals: Vec<Literal>,
-    /// For each literal [`ITEM`], or a hash of the expression that it is a bound of.
+    /// How each literal is used: [`ITEM`], or a hash of the expression that the literal is a bound of.
     uses: Vec<u64>,
     compute: Compute<'a>,
 }
@@ -163,7 +165,8 @@ impl Taken<'_> {
         }
     }
 
-    /// Arguments of functions stay, since a function may be planned by their values. So does `1 = 1`.
+    /// Replaces the literals of a condition with parameters. Function arguments stay, since a function may be planned by their values, and
+    /// so do comparisons of constants such as `1 = 1`.
     fn condition(&mut self, condition: &mut Expr) {
         match &mut condition.kind {
             ExprKind::Not(inner) => self.condition(inner),
@@ -225,7 +228,7 @@ mod tests {
 
     use super::*;
 
-    /// The shape of a query that compares columns, by number, with integers.
+    /// Returns the shape of a query that compares numbered columns with integers.
     fn shape(comparisons: [(u32, &str, i64); 2]) -> Query {
         let conditions = comparisons.map(|(column, name, value)| {
             let operator = builtins::operator(name, &[Type::INT4; 2]).expect("a comparison");

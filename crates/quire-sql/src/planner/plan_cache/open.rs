@@ -1,9 +1,9 @@
-//! A plan with its literals left open: optimized once, it holds for any of them.
+//! Builds generic plans, whose literals are left open: optimized once, such a plan is valid for any values.
 //!
 //! DataFusion computes with literals while it plans. To find out which constant of the plan comes from which literal, the statement is
-//! planned once more with other literals of the same kind. The plan is kept only if putting the original literals back gives the original
-//! plan, both before and after optimization. The latter shows that the optimizer made no use of their values; otherwise a plan for any
-//! values would be a worse one.
+//! planned once more with other literals of the same class. The plan is cached only if putting the original literals back gives the
+//! original plan, both before and after optimization. The latter shows that the optimizer made no use of their values; otherwise a generic
+//! plan would be a worse one.
 
 use std::collections::HashMap;
 use std::slice;
@@ -29,44 +29,44 @@ use quire_walk::{PlanWalk, Walk};
 use crate::planner::plan_cache::literals::{self, Class, Literal};
 use crate::planner::plan_cache::statement_key::PlanKey;
 
-/// A plan with more is made for its own literals.
+/// The maximum number of literals in a generic plan. A statement with more is planned for its own values.
 const LITERALS_MAX: usize = 64;
 
-/// An optimized plan for any value of a statement's literals, or for its own.
+/// An optimized plan that is either generic, with placeholders for a statement's literals, or specific to their values.
 pub(super) struct OpenPlan {
     pub(super) plan: LogicalPlan,
-    /// What its placeholders stand for, by number. None in a plan for a statement's own literals.
+    /// The constants that the plan's placeholders stand for, by placeholder number. Empty if the plan is not generic.
     pub(super) constants: Vec<Constant>,
     items: Items,
 }
 
-/// What a plan with IN lists compares with by them and by equalities. The optimizer merges those of a column by the items that they have in common,
-/// and takes one that is open for unlike any other: no two of these may be the same. Without a list there are none.
+/// The values that a plan compares with in IN lists and equalities; empty if the plan has no IN list. The optimizer merges a column's lists
+/// by their common items, and assumes that a placeholder differs from every other item, so no two of these values may be equal.
 #[derive(Default)]
 struct Items {
-    /// Open constants, by number.
+    /// The placeholder numbers of the compared values that are open constants.
     open: Vec<usize>,
-    /// Others, as values of the constants' types.
+    /// The compared values that are fixed, cast to the types of the open constants.
     others: Vec<ScalarValue>,
 }
 
-/// A statement's literals.
+/// A statement's literals, with the time context needed to parse them.
 #[derive(Clone, Copy)]
 struct Given<'a> {
     literals: &'a [Literal],
-    /// Where the session is: so a moment's text is read. None of them is one that says `now`.
+    /// The session's time zone, for parsing timestamp literals. No literal is relative to the clock, as `now` would be.
     time_context: &'a TimeContext<'a>,
 }
 
-/// A constant of a plan: what the planner makes of literals, which are placeholders in it.
+/// An open constant of a generic plan: an expression over the statement's literals, which appear in it as placeholders.
 #[derive(PartialEq)]
 pub(super) struct Constant {
     expr: Expr,
-    /// As a value of this type, of which it has to be one.
+    /// The type that the constant's value is converted to. The value must be representable in this type.
     data_type: DataType,
 }
 
-/// A statement with other literals of the same kinds, and these; `None` if its plan is not to be opened.
+/// Returns a copy of the statement with stand-in literals, and the stand-ins. Returns `None` if the statement cannot have a generic plan.
 pub(super) fn stand_in(asked: &PlanKey) -> Option<(tree::Query, Vec<Literal>)> {
     if !(1..=LITERALS_MAX).contains(&asked.literals.len()) {
         return None;
@@ -75,8 +75,8 @@ pub(super) fn stand_in(asked: &PlanKey) -> Option<(tree::Query, Vec<Literal>)> {
     Some((literals::put(&asked.shape, &others), others))
 }
 
-/// Opens the plan that was made of a statement, `resolved` and then `optimized`, by that of its [`stand_in`]; `None` if it holds for the statement's
-/// own literals only.
+/// Builds a generic plan from the plan of the statement's [`stand_in`], and checks it against the statement's own plan before (`resolved`)
+/// and after (`optimized`) optimization. Returns `None` if no generic plan is valid.
 pub(super) fn opened(
     context: &SessionContext,
     asked: &PlanKey,
@@ -105,12 +105,13 @@ pub(super) fn opened(
 }
 
 impl OpenPlan {
-    /// A plan for a statement's own literals.
+    /// Wraps a plan that is valid only for a statement's own literals.
     pub(super) fn fixed(plan: LogicalPlan) -> OpenPlan {
         OpenPlan { plan, constants: vec![], items: Items::default() }
     }
 
-    /// The values of its constants for a statement's literals; `None` if one of them is none of its type, or two of them would make another plan.
+    /// Computes the values of the plan's open constants from a statement's literals. Returns `None` if a value does not fit its type, or if
+    /// two equal values would need another plan.
     pub(super) fn values(&self, literals: &[Literal], config: &Arc<ConfigOptions>) -> Option<Vec<Expr>> {
         let time_context = TimeContext::new(config.execution.time_zone.as_deref().unwrap_or("UTC"), 0);
         let given = Given { literals, time_context: &time_context };
@@ -163,7 +164,7 @@ fn for_each_expr(plan: &LogicalPlan, mut see: impl FnMut(&Expr)) -> Result<()> {
     Ok(())
 }
 
-/// A node of an optimized plan with values in the places of its placeholders.
+/// Replaces the placeholders in a node of an optimized plan with `values`.
 pub(super) fn filled(node: LogicalPlan, values: &[Expr]) -> Result<Transformed<LogicalPlan>> {
     with_values(node, &|placeholder| values.get(number(placeholder)?).cloned())
 }
@@ -179,7 +180,7 @@ fn with_values_in(expr: Expr, value: &impl Fn(&Placeholder) -> Option<Expr>) -> 
     })
 }
 
-/// Which constant a placeholder stands for.
+/// Returns the number of the constant that a placeholder stands for.
 pub(super) fn number(placeholder: &Placeholder) -> Option<usize> {
     placeholder.id.strip_prefix('$')?.parse().ok()
 }
@@ -188,7 +189,7 @@ fn read_literal(placeholder: &Placeholder, given: Given<'_>) -> Option<Expr> {
     read(given.literals.get(number(placeholder)?)?, placeholder.field.as_ref()?.data_type(), given.time_context).map(lit)
 }
 
-/// A literal as a value of an Arrow type, if that type holds it without loss.
+/// Converts a literal to a value of an Arrow type, if that type holds it without loss.
 fn read(literal: &Literal, data_type: &DataType, time_context: &TimeContext<'_>) -> Option<ScalarValue> {
     let text = match &literal.value {
         tree::Constant::Integer(number) => number.to_string(),
@@ -212,7 +213,8 @@ fn read(literal: &Literal, data_type: &DataType, time_context: &TimeContext<'_>)
     value.filter(|value| !value.is_null() && value.data_type() == *data_type)
 }
 
-/// A resolved plan with placeholders for the constants that `others` have become; `None` if one of them has become nothing that could be found.
+/// Replaces the stand-in literals `others` in an unoptimized plan with placeholders. Returns `None` if any stand-in is not found in the
+/// plan.
 fn with_literals_open(plan: LogicalPlan, others: &[Literal], given: Given<'_>) -> Result<Option<LogicalPlan>> {
     let mut read_as: HashMap<DataType, Vec<Option<ScalarValue>>> = HashMap::new();
     let mut found = vec![false; others.len()];
@@ -231,7 +233,8 @@ fn with_literals_open(plan: LogicalPlan, others: &[Literal], given: Given<'_>) -
     Ok(found.iter().all(|found| *found).then_some(plan.data))
 }
 
-/// Puts a placeholder in the place of each constant that has open literals in it, as a whole: `CAST($1 AS numeric)`, `$1 + $2`.
+/// A rewriter that replaces each whole constant expression over open literals, such as `CAST($1 AS numeric)` or `$1 + $2`, with a
+/// placeholder.
 struct Constants<'a> {
     given: Given<'a>,
     config: &'a Arc<ConfigOptions>,
@@ -263,7 +266,8 @@ impl Constants<'_> {
         Ok(Transformed::new(expr, is_compared, if is_compared { TreeNodeRecursion::Jump } else { TreeNodeRecursion::Continue }))
     }
 
-    /// Compares a whole or decimal number, cast to a wider one, as it is: the optimizer does so where it is compared with literals only.
+    /// Removes the widening cast from an integer or decimal column that is compared with constants, as the optimizer does for literals.
+    /// Returns whether it did.
     fn compare(&mut self, column: &mut Expr, others: &mut [Expr], schema: &DFSchema) -> Result<bool> {
         let Expr::Cast(cast) = column else { return Ok(false) };
         let Expr::Column(own) = cast.expr.as_ref() else { return Ok(false) };
@@ -283,7 +287,7 @@ impl Constants<'_> {
         Ok(true)
     }
 
-    /// The placeholder of a constant, as a value of a type or else of its own.
+    /// Registers a constant expression and returns its placeholder, of type `data_type` or else of the expression's own type.
     fn open(&mut self, expr: Expr, data_type: Option<&DataType>) -> Result<Expr> {
         let Some(Expr::Literal(value, _)) = computed(&expr, self.given, self.config) else {
             return plan_err!("a constant of no known value");
@@ -309,7 +313,8 @@ fn is_constant(expr: &Expr) -> bool {
     has(&|expr| matches!(expr, Expr::Placeholder(_))) && !has(&|expr| !is_plain(expr))
 }
 
-/// The literal that an expression over literals comes to; `None` also if it fails, which running it as it is will report.
+/// Evaluates an expression over literals to a literal. Returns `None` if evaluation fails; running the original expression will report the
+/// error.
 fn computed(expr: &Expr, given: Given<'_>, config: &Arc<ConfigOptions>) -> Option<Expr> {
     let filled = with_values_in(expr.clone(), &|placeholder| read_literal(placeholder, given)).ok()?.data;
     if let Expr::Literal(..) = filled {

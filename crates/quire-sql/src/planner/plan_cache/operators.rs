@@ -1,11 +1,11 @@
 //! Physical operators of a cached plan. Each run copies them and fills in its tables, constants and functions.
 //!
-//! They are kept as they are before the rules that create filters for a single run ([`rules_of_run`]). A copy reads the tables at the run's
-//! snapshot, has the run's own constants and a clock of its session, and has places for the results of its scalar subqueries. Everything
-//! else was decided when the plan was made, such as the join order, and holds as long: a scan has the same number of partitions whatever
-//! its rows are, and claims no order.
+//! They are cached as they are before the rules that create filters for a single run ([`rules_of_run`]). A copy reads the tables at the
+//! run's snapshot, has the run's own constants and its session's clock, and has slots for the results of its scalar subqueries. Everything
+//! else, such as the join order, was decided during planning and is valid as long as the plan: a scan has the same number of partitions
+//! whatever its rows are, and claims no order.
 //!
-//! If the plan has an operator that is not known here, or a constant where none can be replaced, each run makes its operators anew.
+//! If the plan has an operator that is not known here, or a constant that cannot be replaced, each run plans its operators anew.
 
 mod copies;
 
@@ -53,18 +53,19 @@ use crate::planner::plan_cache::open;
 use crate::planner::plan_cache::operators::copies::Copies;
 use crate::planner::plan_cache::plan_tables::with_tables;
 
-/// In the field of a literal: which of the plan's open constants it is.
+/// The key of the field metadata that marks a literal with the number of its open constant.
 const NUMBER: &str = "quire:constant";
 
-/// A kept plan's operators. Its tables have no rows.
+/// The physical operators of a cached plan, with the rows removed from their scans.
 pub(super) struct Operators {
     plan: Arc<dyn ExecutionPlan>,
-    /// Those that are left for each run.
+    /// The optimizer rules that remain to be applied for each run.
     rules: Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>>,
 }
 
 impl Operators {
-    /// Those of a plan, which has its tables' rows, for `values` of its constants and any others; `None` if runs could not have copies of them.
+    /// Plans reusable operators for a generic plan whose tables still have their rows, using `values` as sample constants. Returns `None`
+    /// if runs could not copy the operators.
     pub(super) async fn of(open: &LogicalPlan, values: &[Expr], state: &SessionState) -> Result<Option<Operators>> {
         let (kept, rules) = rules_of_run(state.physical_optimizers());
         let state = SessionStateBuilder::new_from_existing(state.clone()).with_physical_optimizer_rules(kept.to_vec()).build();
@@ -78,7 +79,7 @@ impl Operators {
         without_rows(&plan).map(|plan| Some(Operators { plan, rules: rules.to_vec() }))
     }
 
-    /// A run's copies with what the last rules add, over `tables`; `None` if their scans have to say what they read.
+    /// Copies the operators for a run over `tables`, and applies the per-run rules. Returns `None` if the scans must record what they read.
     pub(super) async fn run(
         &self,
         values: &[Expr],
@@ -92,7 +93,7 @@ impl Operators {
         self.rules.iter().try_fold(copy, |plan, rule| rule.optimize(plan, config)).map(Some)
     }
 
-    /// How many there are, and columns of theirs.
+    /// Returns the number of operators and the total number of their output columns.
     pub(super) fn size(&self) -> (usize, usize) {
         fn add(plan: &Arc<dyn ExecutionPlan>, (operators, columns): (usize, usize)) -> (usize, usize) {
             let size = (operators + 1, columns + plan.schema().fields().len());
@@ -108,13 +109,13 @@ fn with_number(value: &Expr, number: usize) -> Expr {
     Expr::Literal(value.clone(), Some(FieldMetadata::from(number)))
 }
 
-/// Which of the plan's open constants it is.
+/// Returns the number of the open constant that a physical literal stands for, if any.
 fn number_of(expr: &Arc<dyn PhysicalExpr>) -> Option<usize> {
     let literal = expr.downcast_ref::<Literal>()?;
     literal.return_field(&Schema::empty()).ok()?.metadata().get(NUMBER)?.parse().ok()
 }
 
-/// Whether a function may read a moment from text, such as `'yesterday'`.
+/// Whether a function call may parse a date or time from text, such as `'yesterday'`.
 fn reads_moments(call: &ScalarFunctionExpr, schema: &Schema) -> Result<bool> {
     if quire_optimizer::is_enclosed(call) {
         return Ok(true);
@@ -135,12 +136,12 @@ fn reads_moments(call: &ScalarFunctionExpr, schema: &Schema) -> Result<bool> {
     Ok(false)
 }
 
-/// What an operator evaluates.
+/// An expression that a physical operator evaluates, with its input schema.
 struct Evaluated {
     expr: Arc<dyn PhysicalExpr>,
-    /// Of the rows that it is evaluated on.
+    /// The schema of the rows that the expression is evaluated on.
     schema: SchemaRef,
-    /// Whether [`Copies`] copies it.
+    /// Whether [`Copies`] can replace this expression in its operator.
     is_copied: bool,
 }
 
@@ -181,14 +182,14 @@ fn evaluated(node: &Arc<dyn ExecutionPlan>) -> Result<Vec<Evaluated>> {
     Ok(found)
 }
 
-/// How a run comes to an expression.
+/// Whether a run can share a cached physical expression or needs its own copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Copied {
-    /// It shares that of other runs.
+    /// All runs share the expression.
     Shared,
-    /// Something in it is its own.
+    /// The expression has a part that is specific to the run, so each run needs a copy.
     Own,
-    /// Likewise, but what is around it is not known to be the same around anything else.
+    /// The expression has a run-specific part inside a node that is not known to be safe to rebuild.
     Unknown,
 }
 
@@ -199,7 +200,7 @@ impl Copied {
             number_of(expr).is_some() || expr.is::<ScalarSubqueryExpr>() || matches!(call, Some(call) if reads_moments(call, schema)?);
         let mut copied = if is_own { Copied::Own } else { Copied::Shared };
         for part in expr.children() {
-            // What a function gives may depend on its constants.
+            // A function's result type may depend on its constants.
             let is_known = if call.is_some() { number_of(part).is_none() } else { is_plain(expr) };
             copied = copied.max(match Copied::of(part, schema)? {
                 Copied::Own if !is_known => Copied::Unknown,
@@ -210,7 +211,7 @@ impl Copied {
     }
 }
 
-/// Whether an expression keeps nothing but its parts, or makes it anew when they change.
+/// Whether an expression node has no state but its children, or rebuilds that state when they change.
 fn is_plain(expr: &Arc<dyn PhysicalExpr>) -> bool {
     expr.is::<BinaryExpr>()
         || expr.is::<CaseExpr>()
@@ -223,7 +224,7 @@ fn is_plain(expr: &Arc<dyn PhysicalExpr>) -> bool {
         || expr.is::<NotExpr>()
 }
 
-/// Whether runs can have copies of a plan's operators.
+/// Whether a plan's operators can be copied for other runs.
 fn can_be_copied(plan: &Arc<dyn ExecutionPlan>, has_constants: bool) -> Result<bool> {
     let is_union = plan.is::<UnionExec>() || plan.is::<InterleaveExec>();
     let has_constant_column = |input: &Arc<dyn ExecutionPlan>| !input.equivalence_properties().constants().is_empty();
@@ -269,7 +270,8 @@ fn can_be_copied(plan: &Arc<dyn ExecutionPlan>, has_constants: bool) -> Result<b
     Ok(true)
 }
 
-/// Whether it is a filter that lets nothing through, which others may: no limit is put above it.
+/// Whether an operator is a filter that statistics prove to return no rows. No limit is planned above such a filter, though it may return
+/// rows in other runs.
 fn is_never_true(plan: &Arc<dyn ExecutionPlan>) -> Result<bool> {
     if !plan.is::<FilterExec>() {
         return Ok(false);
@@ -278,7 +280,7 @@ fn is_never_true(plan: &Arc<dyn ExecutionPlan>) -> Result<bool> {
     Ok(statistics.num_rows == Precision::Exact(0))
 }
 
-/// Whether what is aggregated are whole tables: statistics may tell it, now or later.
+/// Whether an operator aggregates whole tables without grouping, so that statistics may answer it, now or in a later run.
 fn is_in_statistics(plan: &Arc<dyn ExecutionPlan>) -> bool {
     fn gives_whole_tables(plan: &Arc<dyn ExecutionPlan>) -> bool {
         let keeps_rows =
@@ -291,7 +293,7 @@ fn is_in_statistics(plan: &Arc<dyn ExecutionPlan>) -> bool {
     plan.downcast_ref::<AggregateExec>().is_some_and(|aggregate| aggregate.group_expr().is_empty() && gives_whole_tables(aggregate.input()))
 }
 
-/// Visits the nodes that get operators. Equal scalar subqueries of one query get them once.
+/// Visits the logical nodes that become physical operators. Equal scalar subqueries of one query are visited once.
 fn for_each_planned(plan: &LogicalPlan, see: &mut dyn FnMut(&LogicalPlan) -> Result<TreeNodeRecursion>) -> Result<()> {
     let mut subqueries: Vec<Subquery> = vec![];
     let mut note = |expr: &Expr| {
@@ -309,7 +311,7 @@ fn for_each_planned(plan: &LogicalPlan, see: &mut dyn FnMut(&LogicalPlan) -> Res
     subqueries.iter().try_for_each(|subquery| for_each_planned(&subquery.subquery, see))
 }
 
-/// Whether some of a plan's tables are not read: what they have to tell has been taken from statistics.
+/// Whether the physical plan omits some of the logical plan's scans, because their results were taken from statistics.
 fn lacks_scans(operators: &Arc<dyn ExecutionPlan>, plan: &LogicalPlan) -> Result<bool> {
     fn scans(plan: &Arc<dyn ExecutionPlan>) -> usize {
         usize::from(plan.is::<ScanExec>() || plan.is::<WorkTableExec>()) + plan.children().into_iter().map(scans).sum::<usize>()
@@ -322,7 +324,7 @@ fn lacks_scans(operators: &Arc<dyn ExecutionPlan>, plan: &LogicalPlan) -> Result
     Ok(scans(operators) != wanted)
 }
 
-/// Whether one of a plan's open constants has been made part of an operator: not everywhere that it was in the plan is it in the operators.
+/// Whether an open constant has been built into an operator: it occurs less often in the operators' expressions than in the logical plan.
 fn lacks_constants(operators: &Arc<dyn ExecutionPlan>, plan: &LogicalPlan, constants: usize) -> Result<bool> {
     let (mut wanted, mut found) = (vec![0; constants], vec![0; constants]);
     let mut count = |expr: &Expr| {

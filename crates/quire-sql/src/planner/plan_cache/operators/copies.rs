@@ -26,7 +26,7 @@ use quire_types::{RowId, TableId};
 
 use crate::planner::plan_cache::operators::{number_of, reads_moments};
 
-/// What the copies are made with.
+/// Copies cached operators for one run, with that run's constants, tables and configuration.
 pub(super) struct Copies<'a> {
     constants: Vec<Arc<dyn PhysicalExpr>>,
     tables: HashMap<TableId, (&'a QuireTable, Vec<(RowId, RecordBatch)>)>,
@@ -34,7 +34,7 @@ pub(super) struct Copies<'a> {
     results: Vec<Results>,
 }
 
-/// Where what scalar subqueries give is put.
+/// The slots for the results of scalar subqueries: those of the cached plan, and their replacements for this run.
 struct Results {
     of_kept: ScalarSubqueryResults,
     of_run: ScalarSubqueryResults,
@@ -50,7 +50,7 @@ fn literals(values: &[Expr]) -> Result<Vec<Arc<dyn PhysicalExpr>>> {
 }
 
 impl<'a> Copies<'a> {
-    /// For `values` of the plan's constants, the rows of `tables` and the functions of a session with this configuration.
+    /// Prepares to copy operators with `values` for the plan's constants, the rows of `tables`, and a session's configuration.
     pub(super) async fn new(values: &[Expr], tables: &'a [Arc<QuireTable>], config: &'a Arc<ConfigOptions>) -> Result<Copies<'a>> {
         let mut rows = HashMap::new();
         for table in tables {
@@ -61,7 +61,7 @@ impl<'a> Copies<'a> {
         Ok(Copies { constants: literals(values)?, tables: rows, config, results: vec![] })
     }
 
-    /// An operator and all below it.
+    /// Copies an operator and its inputs, recursively.
     pub(super) fn of(&mut self, node: &Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
         if let Some(scan) = node.downcast_ref::<ScanExec>() {
             return self.scan(scan);
@@ -76,7 +76,7 @@ impl<'a> Copies<'a> {
         self.with_own(fresh_operators::over(node, inputs)?)
     }
 
-    /// An operator over its inputs with what this run has for itself.
+    /// Replaces the run-specific parts in the expressions of an operator whose inputs have been copied.
     fn with_own(&self, node: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
         if let Some(filter) = node.downcast_ref::<FilterExec>() {
             if let Some(predicate) = self.expr(filter.predicate(), &filter.input().schema())? {
