@@ -6,7 +6,7 @@ use std::time::Duration;
 use quire_link::Trust;
 
 use crate::commit::Commits;
-use crate::earlier_points::Kept;
+use crate::earlier_points::PastViewCache;
 use crate::leader::Leader;
 use crate::lock_connection::LockConnections;
 use crate::node::Node;
@@ -69,7 +69,7 @@ pub(crate) struct Inner {
     /// The human-readable name of this client: the host name and the process id.
     pub(crate) reader_name: String,
     /// The cache of recently read views of past points in time.
-    pub(crate) past: Kept,
+    pub(crate) past: PastViewCache,
 }
 
 /// Returns this machine's host name, or an empty string if the system does not provide it.
@@ -102,7 +102,7 @@ impl StorageClient {
             recent_rows: RecentRows::default(),
             reader: quire_kit::random::u128(),
             reader_name: format!("{}:{}", machine(), std::process::id()),
-            past: Kept::default(),
+            past: PastViewCache::default(),
             nodes,
         };
         StorageClient { inner: Arc::new(inner) }

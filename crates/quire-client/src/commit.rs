@@ -15,7 +15,7 @@ use tonic::Status;
 
 use crate::client::{Inner, StorageClient};
 use crate::error::ClientError;
-use crate::leader::{Failed, FailedKind};
+use crate::leader::{FailedKind, LeaderCallError};
 use crate::node::{MESSAGE_BYTES_MAX, Node};
 use crate::transaction_locks::TransactionLocks;
 
@@ -259,12 +259,12 @@ async fn send_one(
 }
 
 /// Sends a commit request to the leader, with retries, and returns one answer for each commit.
-async fn ask(inner: &Inner, request: &v1::CommitRequest) -> Result<Vec<Answer>, Failed> {
+async fn ask(inner: &Inner, request: &v1::CommitRequest) -> Result<Vec<Answer>, LeaderCallError> {
     let attempt = |node: Arc<Node>| async move { send(&node, request).await };
     inner.leader.call(inner.deadlines.commit, attempt).await
 }
 
-fn error(failed: &Failed, txn_id: TxnId) -> ClientError {
+fn error(failed: &LeaderCallError, txn_id: TxnId) -> ClientError {
     let reason = failed.reason.clone();
     if !failed.without_effect {
         tracing::info!(txn = %format_args!("{:032x}", txn_id.0), reason, "no answer to a commit");

@@ -10,7 +10,7 @@ use quire_types::{DeltaMeta, Lsn, TableId};
 use tonic::Status;
 
 use crate::client::StorageClient;
-use crate::error::{ClientError, Verdict, reason};
+use crate::error::{ClientError, RetryVerdict, reason};
 use crate::node::Node;
 
 /// The timeout between two delta batches of one response. A follower may have to catch up first, which takes either milliseconds or a long
@@ -56,7 +56,7 @@ impl StorageClient {
         let nodes: Vec<_> = leader.iter().cloned().chain(others).collect();
         let mut backoff = Backoff::new(BACKOFF_FIRST, BACKOFF_MAX);
         let mut last = String::from("no storage address is configured");
-        let (count, mut found) = (nodes.len(), Found::default());
+        let (count, mut found) = (nodes.len(), CollectedDeltas::default());
         for node in nodes.into_iter().cycle() {
             if end <= clock::now() {
                 break;
@@ -69,7 +69,7 @@ impl StorageClient {
                 Err(status) => status,
             };
             last = reason(node.address(), &status);
-            if let Verdict::Refused = Verdict::of(&status) {
+            if let RetryVerdict::Refused = RetryVerdict::of(&status) {
                 return Err(ClientError::Refused { reason: last });
             }
             tracing::debug!(node = node.address(), reason = last, "delta read failed, trying another node");
@@ -83,12 +83,12 @@ impl StorageClient {
 /// The delta batches collected from several nodes. A node that started or joined recently lacks rows that are sealed by now but that older
 /// snapshots still read.
 #[derive(Default)]
-struct Found {
+struct CollectedDeltas {
     rows: Vec<Option<Bytes>>,
     answers: usize,
 }
 
-impl Found {
+impl CollectedDeltas {
     /// Merges one node's answer into the collected batches. Returns true if no batch is missing any more.
     fn add(&mut self, rows: Vec<Option<Bytes>>) -> bool {
         self.answers += 1;

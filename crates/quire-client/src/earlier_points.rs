@@ -34,9 +34,9 @@ pub enum PastPoint {
 
 /// A cache of read views of past points, most recently used first.
 #[derive(Debug, Default)]
-pub(crate) struct Kept(Mutex<Vec<(Arc<View>, Instant)>>);
+pub(crate) struct PastViewCache(Mutex<Vec<(Arc<View>, Instant)>>);
 
-impl Kept {
+impl PastViewCache {
     fn lsns(&self) -> Vec<u64> {
         let mut kept = self.0.lock();
         kept.retain(|(_, used)| clock::since(*used) < UNUSED_MAX);
@@ -94,7 +94,7 @@ impl StorageClient {
 }
 
 /// Requests the view of a past point from one node. The inner error explains why the point cannot be read.
-async fn ask(node: &Node, request: v1::PastRequest, kept: &Kept) -> Result<Result<Arc<View>, String>, Status> {
+async fn ask(node: &Node, request: v1::PastRequest, kept: &PastViewCache) -> Result<Result<Arc<View>, String>, Status> {
     use v1::past_reply::Answer;
     let mut replies = node.storage_bulk()?.past(request).await?.into_inner();
     let (mut changes, mut lsn) = (vec![], Lsn(0));

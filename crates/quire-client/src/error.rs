@@ -54,7 +54,7 @@ pub enum ClientError {
 }
 
 /// The classification of a failed storage call, which decides whether and where to retry.
-pub(crate) enum Verdict {
+pub(crate) enum RetryVerdict {
     /// The node is not the leader. Holds the leader's address if the node knows it.
     NotLeader(Option<String>),
     /// This node cannot serve the request now, but another may.
@@ -68,18 +68,18 @@ pub(crate) enum Verdict {
 /// The metadata key under which a node that is not the leader names the leader.
 pub(crate) const LEADER_KEY: &str = "quire-leader";
 
-impl Verdict {
-    pub(crate) fn of(status: &Status) -> Verdict {
+impl RetryVerdict {
+    pub(crate) fn of(status: &Status) -> RetryVerdict {
         match status.code() {
             Code::FailedPrecondition => match status.metadata().get(LEADER_KEY) {
-                Some(hint) => Verdict::NotLeader(hint.to_str().ok().and_then(leader_address)),
-                None => Verdict::Refused,
+                Some(hint) => RetryVerdict::NotLeader(hint.to_str().ok().and_then(leader_address)),
+                None => RetryVerdict::Refused,
             },
             Code::InvalidArgument | Code::OutOfRange | Code::AlreadyExists | Code::Unimplemented | Code::PermissionDenied => {
-                Verdict::Refused
+                RetryVerdict::Refused
             }
-            Code::ResourceExhausted => Verdict::Full,
-            _ => Verdict::Elsewhere,
+            Code::ResourceExhausted => RetryVerdict::Full,
+            _ => RetryVerdict::Elsewhere,
         }
     }
 }
@@ -132,9 +132,9 @@ mod tests {
 
     #[test]
     fn a_precondition_without_a_hint_is_a_refusal() {
-        assert!(matches!(Verdict::of(&Status::failed_precondition("another log")), Verdict::Refused));
+        assert!(matches!(RetryVerdict::of(&Status::failed_precondition("another log")), RetryVerdict::Refused));
         let mut status = Status::failed_precondition("not the leader");
         status.metadata_mut().insert(LEADER_KEY, tonic::metadata::MetadataValue::from_static(""));
-        assert!(matches!(Verdict::of(&status), Verdict::NotLeader(None)));
+        assert!(matches!(RetryVerdict::of(&status), RetryVerdict::NotLeader(None)));
     }
 }

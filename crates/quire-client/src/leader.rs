@@ -14,7 +14,7 @@ use quire_kit::{Backoff, clock};
 use quire_proto::v1;
 use tonic::{Code, Status};
 
-use crate::error::{Verdict, never_sent, reason};
+use crate::error::{RetryVerdict, never_sent, reason};
 use crate::node::Node;
 use crate::nodes::Nodes;
 
@@ -50,7 +50,7 @@ struct Belief {
 
 /// The failure of a call to the leader, after all retries.
 #[derive(Debug)]
-pub(crate) struct Failed {
+pub(crate) struct LeaderCallError {
     /// The error message of the last attempt.
     pub(crate) reason: String,
     /// True when no attempt can have had an effect.
@@ -140,7 +140,7 @@ impl Leader {
     }
 
     /// Calls `attempt` on the current leader, and retries until it succeeds, is rejected, or `deadline` passes.
-    pub(crate) async fn call<T, F, Fut>(&self, deadline: Duration, mut attempt: F) -> Result<T, Failed>
+    pub(crate) async fn call<T, F, Fut>(&self, deadline: Duration, mut attempt: F) -> Result<T, LeaderCallError>
     where
         F: FnMut(Arc<Node>) -> Fut,
         Fut: Future<Output = Result<T, Status>>,
@@ -148,7 +148,7 @@ impl Leader {
         let end = clock::now() + deadline;
         let mut backoff = Backoff::new(BACKOFF_FIRST, BACKOFF_MAX);
         let mut hints_followed = 0;
-        let mut failed = Failed { reason: String::new(), without_effect: true, kind: FailedKind::Deadline, not_yet: false };
+        let mut failed = LeaderCallError { reason: String::new(), without_effect: true, kind: FailedKind::Deadline, not_yet: false };
         loop {
             let Some(node) = self.believed() else {
                 failed.reason = "no storage address is configured".to_string();
@@ -176,26 +176,26 @@ impl Leader {
                 Ok(Err(status)) => status,
                 Err(_) => Status::deadline_exceeded("no answer in time"),
             };
-            let verdict = Verdict::of(&status);
+            let verdict = RetryVerdict::of(&status);
             // A rejection or "storage is full" means that the attempt had no effect.
-            failed.without_effect &= never_sent(&status) || matches!(verdict, Verdict::Refused | Verdict::Full);
+            failed.without_effect &= never_sent(&status) || matches!(verdict, RetryVerdict::Refused | RetryVerdict::Full);
             failed.reason = reason(node.address(), &status);
             failed.kind = FailedKind::Deadline;
             tracing::debug!(node = node.address(), status = %status.code(), reason = failed.reason, "the leader was not reached");
             metrics::counter!("quire_client_leader_retries_total").increment(1);
             match verdict {
-                Verdict::NotLeader(Some(address)) if address != node.address() && hints_followed < HINTS_FOLLOWED_MAX => {
+                RetryVerdict::NotLeader(Some(address)) if address != node.address() && hints_followed < HINTS_FOLLOWED_MAX => {
                     hints_followed += 1;
                     self.follow(&node, &address);
                     continue;
                 }
-                Verdict::Refused => {
+                RetryVerdict::Refused => {
                     failed.kind = FailedKind::Refused;
                     failed.not_yet = status.code() == Code::Unimplemented;
                     return Err(failed);
                 }
-                Verdict::Full => failed.kind = FailedKind::Full, // it may be emptied; stay with the leader
-                Verdict::NotLeader(_) | Verdict::Elsewhere => self.rotate(&node),
+                RetryVerdict::Full => failed.kind = FailedKind::Full, // it may be emptied; stay with the leader
+                RetryVerdict::NotLeader(_) | RetryVerdict::Elsewhere => self.rotate(&node),
             }
             hints_followed = 0;
             let left = end.saturating_duration_since(clock::now());

@@ -28,7 +28,7 @@ mod node;
 mod nodes;
 
 mod members;
-pub use members::{CatchingUp, MembersWish};
+pub use members::{CatchingUp, MembershipChange};
 
 mod leader;
 
@@ -49,10 +49,10 @@ pub use locks::{AdvisoryLock, ListedLock, LockOutcome, LockSession, LocksLost, S
 mod lock_connection;
 
 mod transaction_locks;
-pub use transaction_locks::{IfLocked, LockError, Patience, Taken, TransactionLocks, WantedLock};
+pub use transaction_locks::{AcquiredLocks, IfLocked, LockError, LockWaitOptions, TransactionLocks, WantedLock};
 
 mod notifications;
-pub use notifications::{Listening, Missed};
+pub use notifications::{NotificationSubscription, NotificationsMissed};
 
 mod peers;
 pub use peers::{LoadSample, Peer, PeerLoad, Peers};

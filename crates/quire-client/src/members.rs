@@ -12,7 +12,7 @@ use crate::node::Node;
 
 /// A requested change of the storage group's members. Nodes that it does not name are unaffected.
 #[derive(Clone, Debug, Default)]
-pub struct MembersWish {
+pub struct MembershipChange {
     /// The nodes that must be members, with their addresses.
     pub add: Vec<(NodeId, String)>,
     /// Whether the added nodes are learners, which serve pages and do not vote.
@@ -35,7 +35,7 @@ pub struct CatchingUp {
 impl StorageClient {
     /// Applies a membership change as far as is possible now, and returns the nodes that are still catching up. The caller repeats the call
     /// until the result is empty.
-    pub async fn change_members(&self, wish: &MembersWish) -> Result<Vec<CatchingUp>, ClientError> {
+    pub async fn change_members(&self, wish: &MembershipChange) -> Result<Vec<CatchingUp>, ClientError> {
         let address = |(id, address): &(NodeId, String)| v1::MemberAddress { node_id: id.0, address: address.clone() };
         let request = v1::ChangeMembersRequest {
             add: wish.add.iter().map(address).collect(),

@@ -17,11 +17,11 @@ const BEFORE_NEXT: Duration = Duration::from_millis(20);
 /// The error that notifications may have been missed: storage no longer retains them, or no node answered in time.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("notifications may have been missed: {0}")]
-pub struct Missed(String);
+pub struct NotificationsMissed(String);
 
 /// A subscription to the NOTIFY messages of the commits after an LSN.
 #[derive(Debug)]
-pub struct Listening {
+pub struct NotificationSubscription {
     client: StorageClient,
     log_id: String,
     /// The LSN up to which all notifications have been received.
@@ -31,16 +31,16 @@ pub struct Listening {
 
 impl StorageClient {
     /// Subscribes to the notifications of all commits after the last snapshot.
-    pub fn listening(&self) -> Result<Listening, Missed> {
+    pub fn listening(&self) -> Result<NotificationSubscription, NotificationsMissed> {
         let known = self.known_view().zip(self.log_id());
-        let (view, log_id) = known.ok_or_else(|| Missed("no snapshot has been taken".into()))?;
-        Ok(Listening { client: self.clone(), log_id, heard: view.lsn, stream: None })
+        let (view, log_id) = known.ok_or_else(|| NotificationsMissed("no snapshot has been taken".into()))?;
+        Ok(NotificationSubscription { client: self.clone(), log_id, heard: view.lsn, stream: None })
     }
 }
 
-impl Listening {
+impl NotificationSubscription {
     /// Returns the next commit's notifications and the LSN up to which all have been received. The list is empty if only the LSN advanced.
-    pub async fn next(&mut self) -> Result<(Lsn, Vec<Notification>), Missed> {
+    pub async fn next(&mut self) -> Result<(Lsn, Vec<Notification>), NotificationsMissed> {
         loop {
             let stream = match &mut self.stream {
                 Some(stream) => stream,
@@ -51,7 +51,7 @@ impl Listening {
                     self.heard = self.heard.max(Lsn(reply.lsn));
                     return Ok((self.heard, reply.notifications.into_iter().map(Into::into).collect()));
                 }
-                Err(status) if status.code() == Code::OutOfRange => return Err(Missed(status.message().to_string())),
+                Err(status) if status.code() == Code::OutOfRange => return Err(NotificationsMissed(status.message().to_string())),
                 Ok(None) | Err(_) => {
                     self.stream = None;
                     clock::sleep(BEFORE_NEXT).await;
@@ -61,11 +61,11 @@ impl Listening {
     }
 }
 
-async fn open(client: &StorageClient, log_id: &str, heard: Lsn) -> Result<Streaming<v1::ListenReply>, Missed> {
+async fn open(client: &StorageClient, log_id: &str, heard: Lsn) -> Result<Streaming<v1::ListenReply>, NotificationsMissed> {
     let attempt = |node: Arc<Node>| async move {
         let request = v1::ListenRequest { log_id: log_id.to_string(), after_lsn: heard.0 };
         Ok::<_, Status>(node.storage()?.listen(request).await?.into_inner())
     };
     let opened = client.inner.leader.call(client.inner.deadlines.snapshot, attempt).await;
-    opened.map_err(|failed| Missed(failed.reason))
+    opened.map_err(|failed| NotificationsMissed(failed.reason))
 }

@@ -51,13 +51,13 @@ pub(crate) struct PageQueue {
 
 #[derive(Debug, Default)]
 struct State {
-    waiting: VecDeque<Wanted>,
+    waiting: VecDeque<QueuedPage>,
     workers: usize,
     down_until: Option<Instant>,
 }
 
 #[derive(Debug)]
-struct Wanted {
+struct QueuedPage {
     read: PageRead,
     /// The inactivity timeout of the request that carries this page read.
     patience: Duration,
@@ -83,7 +83,7 @@ impl PageQueue {
         let (answer, receiver) = oneshot::channel();
         {
             let mut state = self.state.lock();
-            state.waiting.push_back(Wanted { read, patience, answer });
+            state.waiting.push_back(QueuedPage { read, patience, answer });
             if state.workers < WORKERS_MAX {
                 state.workers += 1;
                 quire_kit::threads::serve("pages", work(Worker { queue: self.clone(), counted: true }));
@@ -93,8 +93,8 @@ impl PageQueue {
     }
 
     /// Removes the page reads for the next request from the queue.
-    fn take(state: &mut State) -> Vec<Wanted> {
-        let mut batch: Vec<Wanted> = Vec::new();
+    fn take(state: &mut State) -> Vec<QueuedPage> {
+        let mut batch: Vec<QueuedPage> = Vec::new();
         let mut bytes = 0;
         while let Some(next) = state.waiting.front() {
             let length = next.read.length as usize;
@@ -163,7 +163,7 @@ async fn work(mut worker: Worker) {
 }
 
 /// Requests the pages of `batch` and delivers each as it arrives. On failure, the remaining callers get the error.
-async fn ask(node: &Node, batch: Vec<Wanted>) -> Result<(), Status> {
+async fn ask(node: &Node, batch: Vec<QueuedPage>) -> Result<(), Status> {
     let patience = batch.iter().map(|w| w.patience).max().unwrap_or_default();
     let reads = batch.iter().map(|w| v1::PageRead::from(&w.read)).collect();
     let request = v1::ReadPagesRequest { reads, part_bytes_max: PART_BYTES_MAX };
@@ -182,7 +182,7 @@ async fn ask(node: &Node, batch: Vec<Wanted>) -> Result<(), Status> {
 
 /// A page read in flight, with the bytes received so far.
 struct Open {
-    wanted: Wanted,
+    wanted: QueuedPage,
     bytes: Vec<u8>,
 }
 

@@ -13,11 +13,11 @@ const BATCHES_MAX: usize = 4096;
 /// A cache of recent delta batches, by table and first row id.
 #[derive(Debug, Default)]
 pub(crate) struct RecentRows {
-    kept: Mutex<Kept>,
+    kept: Mutex<RowCache>,
 }
 
 #[derive(Debug, Default)]
-struct Kept {
+struct RowCache {
     /// The id of the log that the cached rows belong to.
     log_id: String,
     rows: HashMap<(TableId, u64), Bytes>,
@@ -33,7 +33,7 @@ impl RecentRows {
         }
         let mut kept = self.kept.lock();
         if kept.log_id != log_id {
-            *kept = Kept { log_id: log_id.to_string(), ..Kept::default() };
+            *kept = RowCache { log_id: log_id.to_string(), ..RowCache::default() };
         }
         for batch in rows {
             let key = (TableId(batch.table), batch.first);

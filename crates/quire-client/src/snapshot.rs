@@ -190,13 +190,13 @@ pub(crate) fn ask_soon(inner: &Arc<Inner>) {
 }
 
 /// A guard of the snapshot task. If the task ends early, the guard clears the running flag, and waiting callers get an error.
-struct Running {
+struct SnapshotTaskGuard {
     inner: Arc<Inner>,
     /// Whether the task has cleared the `running` flag itself. From then on the flag may belong to another task.
     ended: bool,
 }
 
-impl Drop for Running {
+impl Drop for SnapshotTaskGuard {
     fn drop(&mut self) {
         if !self.ended {
             let mut state = self.inner.snapshots.state.lock();
@@ -208,7 +208,7 @@ impl Drop for Running {
 
 /// Sends snapshot requests, one after another, while callers are waiting.
 async fn serve(inner: Arc<Inner>) {
-    let mut running = Running { inner: inner.clone(), ended: false };
+    let mut running = SnapshotTaskGuard { inner: inner.clone(), ended: false };
     let inner = &inner;
     loop {
         // Let callers that are about to ask join this request.

@@ -7,7 +7,7 @@ use quire_proto::v1::{self, publications_request::Of};
 use quire_types::{DatabaseId, Event, Lsn, Publication, TableId};
 use tonic::Status;
 
-use crate::leader::Failed;
+use crate::leader::LeaderCallError;
 use crate::node::Node;
 use crate::{ClientError, StorageClient};
 
@@ -57,6 +57,6 @@ impl StorageClient {
     }
 }
 
-pub(crate) fn error(failed: Failed) -> ClientError {
+pub(crate) fn error(failed: LeaderCallError) -> ClientError {
     if failed.not_yet { ClientError::NotYet { reason: failed.reason } } else { ClientError::Unavailable { reason: failed.reason } }
 }

@@ -60,7 +60,7 @@ pub enum IfLocked {
 
 /// The wait policy and timeouts of a lock request.
 #[derive(Clone, Copy)]
-pub struct Patience<'a> {
+pub struct LockWaitOptions<'a> {
     /// What the request does when another transaction holds a lock.
     pub if_locked: IfLocked,
     /// The longest time that one lock wait may take.
@@ -73,7 +73,7 @@ pub struct Patience<'a> {
 
 /// The result of a lock request: which locks were granted or skipped, and how new a snapshot must be.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Taken {
+pub struct AcquiredLocks {
     /// The earliest LSN whose snapshot includes the commits of all previous holders of the locks. The client has such a snapshot unless
     /// `has_waited` is set.
     pub since: Lsn,
@@ -197,7 +197,7 @@ impl TransactionLocks {
     }
 
     /// Acquires locks without contacting the leader, if the transaction already holds them or this node can grant them. Returns
-    /// [`Taken::since`].
+    /// [`AcquiredLocks::since`].
     pub fn take_at_once(&self, wanted: &[WantedLock]) -> Option<Lsn> {
         self.with(|connection| wanted.iter().try_fold(Lsn(0), |since, lock| Some(since.max(self.take_locally(connection, lock)?))))?
     }
@@ -215,7 +215,7 @@ impl TransactionLocks {
     }
 
     /// Acquires locks in the given order. After an error, or if the future is dropped, some of them may be held.
-    pub async fn take(&self, wanted: &[WantedLock], patience: Patience<'_>) -> Result<Taken, LockError> {
+    pub async fn take(&self, wanted: &[WantedLock], patience: LockWaitOptions<'_>) -> Result<AcquiredLocks, LockError> {
         self.take_all(wanted, Bytes::new(), patience).await
     }
 
@@ -249,12 +249,18 @@ impl TransactionLocks {
         snapshot::ask_soon(&self.client.inner);
     }
 
-    /// Locks rows of a table by their ids. Other transactions may hold some of the rows by key: see [`Taken::contended`].
-    pub async fn take_rows(&self, table: TableId, rows: &RowSet, mode: LockMode, patience: Patience<'_>) -> Result<Taken, LockError> {
+    /// Locks rows of a table by their ids. Other transactions may hold some of the rows by key: see [`AcquiredLocks::contended`].
+    pub async fn take_rows(
+        &self,
+        table: TableId,
+        rows: &RowSet,
+        mode: LockMode,
+        patience: LockWaitOptions<'_>,
+    ) -> Result<AcquiredLocks, LockError> {
         self.take_all(&[WantedLock::new(LockName::RowSet(table, 0), mode)], encode_rows(rows), patience).await
     }
 
-    async fn take_all(&self, wanted: &[WantedLock], rows: Bytes, patience: Patience<'_>) -> Result<Taken, LockError> {
+    async fn take_all(&self, wanted: &[WantedLock], rows: Bytes, patience: LockWaitOptions<'_>) -> Result<AcquiredLocks, LockError> {
         let _asking = self.asking.lock().await;
         for _ in 0..CONNECTIONS_MAX {
             let is_connected = self.client.inner.locks.current.lock().is_some();
@@ -262,7 +268,7 @@ impl TransactionLocks {
             let is_connected = is_connected || Box::pin(lock_connection::connect(&self.client.inner)).await?;
             if !is_connected || self.has_ended.load(Ordering::Relaxed) {
                 let done = if let IfLocked::Skip { enough } = patience.if_locked { enough.min(wanted.len()) } else { wanted.len() };
-                return Ok(Taken { done, ..Taken::default() });
+                return Ok(AcquiredLocks { done, ..AcquiredLocks::default() });
             }
             if let Some(taken) = self.take_on_one_connection(wanted, &rows, patience).await? {
                 return Ok(taken);
@@ -276,9 +282,9 @@ impl TransactionLocks {
         &self,
         wanted: &[WantedLock],
         rows: &Bytes,
-        patience: Patience<'_>,
-    ) -> Result<Option<Taken>, LockError> {
-        let (mut taken, first) = (Taken::default(), self.with(|connection| connection.id));
+        patience: LockWaitOptions<'_>,
+    ) -> Result<Option<AcquiredLocks>, LockError> {
+        let (mut taken, first) = (AcquiredLocks::default(), self.with(|connection| connection.id));
         loop {
             let enough = match patience.if_locked {
                 IfLocked::Skip { enough } => enough - (taken.done - taken.skipped.len()),
@@ -310,7 +316,7 @@ impl TransactionLocks {
             });
             let Some((connection, places)) = asked.flatten() else { return Ok(None) };
             if places.is_empty() {
-                return Ok(Some(Taken { done: wanted.len(), ..taken }));
+                return Ok(Some(AcquiredLocks { done: wanted.len(), ..taken }));
             }
             let mut pending = Pending { locks: self, connection, request, is_over: false };
             let view = self.client.ask_leader().await?;
@@ -340,7 +346,7 @@ impl TransactionLocks {
 
     /// Returns the indexes of the next locks that must be requested from the leader. The locks before the first of them are granted
     /// locally.
-    fn missing(&self, connection: &mut Connection, wanted: &[WantedLock], taken: &mut Taken, if_locked: IfLocked) -> Vec<usize> {
+    fn missing(&self, connection: &mut Connection, wanted: &[WantedLock], taken: &mut AcquiredLocks, if_locked: IfLocked) -> Vec<usize> {
         let asks_for_all = matches!(if_locked, IfLocked::Skip { .. } | IfLocked::Outwait);
         let mut places = vec![];
         for (place, lock) in wanted.iter().enumerate().skip(taken.done) {
@@ -359,7 +365,7 @@ impl TransactionLocks {
         places
     }
 
-    fn request(&self, patience: Patience<'_>, enough: usize) -> v1::TakeLocks {
+    fn request(&self, patience: LockWaitOptions<'_>, enough: usize) -> v1::TakeLocks {
         let policy = match patience.if_locked {
             IfLocked::Wait => Policy::Wait,
             IfLocked::Fail => Policy::NoWait,
@@ -385,7 +391,7 @@ impl TransactionLocks {
         wanted: &[WantedLock],
         (places, answer): (&[usize], &v1::LockAnswer),
         if_locked: IfLocked,
-        taken: &mut Taken,
+        taken: &mut AcquiredLocks,
     ) {
         let Some(last) = places.last() else { return };
         taken.done = last + 1;

@@ -10,7 +10,7 @@ use tonic::Status;
 use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::client::StorageClient;
-use crate::error::{ClientError, Verdict, reason};
+use crate::error::{ClientError, RetryVerdict, reason};
 use crate::node::Node;
 
 /// The size of one upload message: large enough to amortize framing, small enough to interleave with other calls.
@@ -48,10 +48,10 @@ impl StorageClient {
                 Err(_) => Status::deadline_exceeded("the upload was not acknowledged in time"),
             };
             last = reason(node.address(), &status);
-            match Verdict::of(&status) {
-                Verdict::Full => return Err(ClientError::Full { reason: last }),
-                Verdict::Refused => return Err(ClientError::Refused { reason: last }),
-                Verdict::NotLeader(_) | Verdict::Elsewhere => {}
+            match RetryVerdict::of(&status) {
+                RetryVerdict::Full => return Err(ClientError::Full { reason: last }),
+                RetryVerdict::Refused => return Err(ClientError::Refused { reason: last }),
+                RetryVerdict::NotLeader(_) | RetryVerdict::Elsewhere => {}
             }
             tracing::debug!(node = node.address(), reason = last, "upload failed, trying another node");
             metrics::counter!("quire_client_upload_retries_total").increment(1);

@@ -125,7 +125,7 @@ impl Cutter<'_> {
         let plan = with_partial_joins(with_pins(&plan, true)?)?;
         let plan = if plan.output_partitioning().partition_count() > 1 { Arc::new(CoalescePartitionsExec::new(plan)) } else { plan };
         let state = SessionStateBuilder::new().with_config(self.config.clone()).with_runtime_env(self.node.runtime.clone());
-        let state = state.with_query_planner(Arc::new(Given(plan))).with_distributed_planner().build();
+        let state = state.with_query_planner(Arc::new(PrebuiltPlanner(plan))).with_distributed_planner().build();
         let cut = state.query_planner().create_physical_plan(&LogicalPlan::default(), &state).await?;
         let last = if cut.is::<DistributedExec>() { cut.children()[0].clone() } else { cut };
         let mut id = None;
@@ -217,10 +217,10 @@ impl ExecutionPlan for OrderedUnionExec {
 
 /// A query planner that returns a prebuilt physical plan, because the library cuts only plans that come from a planner.
 #[derive(Debug)]
-struct Given(Plan);
+struct PrebuiltPlanner(Plan);
 
 #[async_trait]
-impl QueryPlanner for Given {
+impl QueryPlanner for PrebuiltPlanner {
     async fn create_physical_plan(&self, _: &LogicalPlan, _: &dyn Session) -> Result<Plan> {
         Ok(self.0.clone())
     }

@@ -28,7 +28,7 @@ pub fn shown_plan(plan: &Plan) -> Plan {
         return query.local.clone();
     }
     let reports = query.progress.reports.lock().clone();
-    Shown { query, reports: &reports }.operator(&query.stages, &mut Unmatched::new()).unwrap_or_else(|error| {
+    PlanAnnotator { query, reports: &reports }.operator(&query.stages, &mut Unmatched::new()).unwrap_or_else(|error| {
         tracing::warn!(%error, "the stages of a plan cannot be shown");
         plan.clone()
     })
@@ -50,12 +50,12 @@ pub struct TaskFigures {
 /// The operator reports of a stage that are not yet matched to an operator, by operator kind and then by task. The next report is last.
 type Unmatched<'a> = HashMap<&'a str, Vec<Vec<&'a OperatorReport>>>;
 
-struct Shown<'a> {
+struct PlanAnnotator<'a> {
     query: &'a Query,
     reports: &'a HashMap<(usize, usize), Report>,
 }
 
-impl<'a> Shown<'a> {
+impl<'a> PlanAnnotator<'a> {
     /// Attaches the tasks' summed metrics to an operator and its inputs. The per-execution rules add and wrap operators, but those of one
     /// kind keep their order.
     fn operator(&self, plan: &Plan, unmatched: &mut Unmatched<'a>) -> Result<Plan> {

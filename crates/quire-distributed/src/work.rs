@@ -147,16 +147,16 @@ impl WorkerSessionBuilder for Sessions {
             .with_distributed_option_extension(library_config())
             .with_distributed_channel_resolver(Channels { work: self.work.clone(), coordinator: None })
             .with_distributed_user_codec(Codec(self.node.clone()))
-            .with_distributed_worker_plan_rewrite_handler(Finish(self.node.clone()));
+            .with_distributed_worker_plan_rewrite_handler(TaskPlanRules(self.node.clone()));
         let runtime = self.limited.get().or(builder.runtime_env().as_ref()).cloned().unwrap_or_else(|| self.node.runtime.clone());
         Ok(SessionStateBuilder::new().with_config(config).with_runtime_env(runtime).build())
     }
 }
 
 /// The handler that applies the per-execution optimizer rules to a task's plan.
-struct Finish(Arc<Node>);
+struct TaskPlanRules(Arc<Node>);
 
-impl WorkerPlanRewriteHandler for Finish {
+impl WorkerPlanRewriteHandler for TaskPlanRules {
     fn rewrite_worker_plan(&self, event: WorkerPlanRewriteEvent<'_>) -> Result<WorkerPlanRewriteEventResponse> {
         let finished = self.0.host.finish(as_it_runs(without_head(&event.plan).clone())?, event.session_config.options())?;
         let top = if event.plan.is::<BroadcastExec>() { TaskExec::of_broadcast } else { TaskExec::over };

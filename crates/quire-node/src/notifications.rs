@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quire_client::{Listening, Missed, StorageClient};
+use quire_client::{NotificationSubscription, NotificationsMissed, StorageClient};
 use quire_error::{SqlError, sqlstate};
 use quire_kit::{clock, threads};
 use quire_types::{DatabaseId, Lsn, Notification};
@@ -48,7 +48,7 @@ struct Listened {
 
 impl Listeners {
     /// Registers a session's inbox for the notifications from the storage client's last snapshot on.
-    pub fn enter(self: &Arc<Self>, client: &StorageClient, inbox: &Arc<Inbox>) -> Result<(), Missed> {
+    pub fn enter(self: &Arc<Self>, client: &StorageClient, inbox: &Arc<Inbox>) -> Result<(), NotificationsMissed> {
         let mut state = self.state.lock();
         if !state.is_open {
             let listening = client.listening()?;
@@ -72,7 +72,7 @@ impl Listeners {
     }
 
     /// Ends all listening sessions, because they may have missed notifications.
-    fn end(&self, missed: &Missed) {
+    fn end(&self, missed: &NotificationsMissed) {
         let mut state = self.state.lock();
         let inboxes: Vec<Arc<Inbox>> = std::mem::take(&mut state.inboxes).iter().filter_map(Weak::upgrade).collect();
         state.is_open = false;
@@ -87,7 +87,7 @@ impl Listeners {
     }
 }
 
-async fn hear(listeners: Arc<Listeners>, mut listening: Listening) {
+async fn hear(listeners: Arc<Listeners>, mut listening: NotificationSubscription) {
     loop {
         match listening.next().await {
             Ok((lsn, notifications)) if listeners.deliver(lsn, &notifications) => {}

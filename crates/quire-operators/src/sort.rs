@@ -52,7 +52,7 @@ impl Sort {
         context: Arc<TaskContext>,
         metrics: &ExecutionPlanMetricsSet,
     ) -> SendableRecordBatchStream {
-        let held = Held {
+        let held = BufferedRows {
             schema: input.schema(),
             encoder: Encoder::new(self.order.to_vec()),
             batches: vec![],
@@ -70,7 +70,7 @@ impl Sort {
 }
 
 async fn sorted(
-    mut held: Held,
+    mut held: BufferedRows,
     mut input: SendableRecordBatchStream,
     order: LexOrdering,
     context: Arc<TaskContext>,
@@ -97,7 +97,7 @@ async fn sorted(
 }
 
 /// The rows that a sort has buffered, with their encoded keys and memory reservations.
-struct Held {
+struct BufferedRows {
     schema: SchemaRef,
     encoder: Encoder,
     batches: Vec<RecordBatch>,
@@ -112,7 +112,7 @@ struct Held {
     metrics: BaselineMetrics,
 }
 
-impl Held {
+impl BufferedRows {
     /// Buffers a batch, and returns whether the rows can still be sorted in memory.
     fn push(&mut self, batch: RecordBatch, context: &TaskContext) -> Result<bool> {
         let _timer = self.metrics.elapsed_compute().timer();

@@ -14,7 +14,7 @@ use datafusion::logical_expr::{Aggregate, Expr, ExprSchemable, LogicalPlan};
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 
 use crate::eager_aggregation::rows_min;
-use crate::eager_aggregation::split::{self, Late, Split, as_states, call_of, interned, is_bytewise, unaliased};
+use crate::eager_aggregation::split::{self, DeferredCalls, Split, as_states, call_of, interned, is_bytewise, unaliased};
 use crate::rule::{contains, enabled, everywhere};
 use crate::{Estimator, TableStatistics, with_true_dependencies};
 
@@ -88,7 +88,7 @@ fn in_two_steps(aggregate: &Aggregate, value: &Expr) -> Result<Option<LogicalPla
     };
     let final_keys = aggregate.group_expr.iter().cloned().map(&mut key_column).collect::<Result<Vec<_>>>()?;
     let value = key_column(value.clone())?;
-    let mut split = Split::new(&calls, Late::default(), schema)?;
+    let mut split = Split::new(&calls, DeferredCalls::default(), schema)?;
     for call in &mut split.finals {
         if let Some(function) = distinct_call(call).map(|call| call.func.clone()) {
             *call = call_of(function, value.clone());

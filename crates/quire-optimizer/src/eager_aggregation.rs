@@ -30,9 +30,9 @@ use quire_walk::{PlanWalk, Walk};
 
 use crate::rule::{contains, enabled};
 use crate::{Estimator, TableStatistics, with_true_dependencies};
-use cost::{Above, Estimated};
+use cost::{CostAbove, Estimated};
 use partial::Partial;
-use split::{Late, Split};
+use split::{DeferredCalls, Split};
 
 /// The fewest input batches for which planning and starting a second grouping pays off.
 const BATCHES_MIN: f64 = 4.0;
@@ -101,15 +101,15 @@ impl EagerAggregation {
         let Some(calls) = split::calls(aggregate)? else { return Ok(None) };
         let schema = aggregate.input.schema();
         let keys = grouping_set_to_exprlist(&aggregate.group_expr)?;
-        let above = Above::new(&keys, &aggregate.aggr_expr, &input, rows_min)?;
+        let above = CostAbove::new(&keys, &aggregate.aggr_expr, &input, rows_min)?;
         let mut splits: Vec<Split> = vec![];
-        for late in Late::ALL {
+        for late in DeferredCalls::ALL {
             let split = Split::new(&calls, late, schema)?;
             if !splits.contains(&split) {
                 splits.push(split);
             }
         }
-        let mut candidates: Vec<(&Split, Place<'_>)> = vec![];
+        let mut candidates: Vec<(&Split, Candidate<'_>)> = vec![];
         for split in &splits {
             let partial = Partial::new(&keys, split, schema);
             candidates.extend(best_place(&input, &partial, &above)?.map(|place| (split, place)));
@@ -141,7 +141,7 @@ fn reaches_join(plan: &LogicalPlan) -> bool {
 }
 
 /// A candidate position for a partial aggregate: an input of a join, with the estimated gain.
-struct Place<'a> {
+struct Candidate<'a> {
     /// Estimated nanoseconds saved.
     gain: f64,
     input: &'a LogicalPlan,
@@ -152,8 +152,8 @@ struct Place<'a> {
 }
 
 /// Finds the position below `node` where the partial aggregate gains most.
-fn best_place<'a>(node: &Estimated<'a>, partial: &Partial, above: &Above) -> Result<Option<Place<'a>>> {
-    let mut places: Vec<(usize, Place<'a>)> = vec![];
+fn best_place<'a>(node: &Estimated<'a>, partial: &Partial, above: &CostAbove) -> Result<Option<Candidate<'a>>> {
+    let mut places: Vec<(usize, Candidate<'a>)> = vec![];
     for (side, input) in node.inputs.iter().enumerate() {
         if input.rows_max < above.rows_min {
             continue;
@@ -163,7 +163,7 @@ fn best_place<'a>(node: &Estimated<'a>, partial: &Partial, above: &Above) -> Res
             let above = above.with_join(join, node, side, partial);
             places.extend(best_place(input, &below, &above)?.map(|place| (side, place)));
             if let Some(gain) = above.gain(&below, input)? {
-                places.push((side, Place { gain, input: input.plan, partial: below, path: vec![] }));
+                places.push((side, Candidate { gain, input: input.plan, partial: below, path: vec![] }));
             }
         } else {
             places.extend(best_place(input, &below, above)?.map(|place| (side, place)));

@@ -12,9 +12,9 @@ use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 
 /// A wrapper around DataFusion's `PropagateEmptyRelation` that selects the columns of a union's only remaining branch by position.
 #[derive(Debug)]
-pub(crate) struct ByPlaces(pub(crate) Arc<dyn OptimizerRule + Send + Sync>);
+pub(crate) struct EmptyRelationsByPosition(pub(crate) Arc<dyn OptimizerRule + Send + Sync>);
 
-impl OptimizerRule for ByPlaces {
+impl OptimizerRule for EmptyRelationsByPosition {
     fn name(&self) -> &str {
         self.0.name()
     }

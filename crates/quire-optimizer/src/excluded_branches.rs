@@ -13,8 +13,8 @@ use datafusion::optimizer::propagate_empty_relation::PropagateEmptyRelation;
 use datafusion::optimizer::simplify_expressions::SimplifyExpressions;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 
-use crate::empty_queries::ByPlaces;
-use crate::null_simplifications::WithUnknown;
+use crate::empty_queries::EmptyRelationsByPosition;
+use crate::null_simplifications::NullSafeSimplifier;
 use crate::rule::{contains, everywhere};
 
 #[derive(Debug)]
@@ -36,10 +36,10 @@ impl OptimizerRule for ExcludedBranches {
                     let schema = branch.schema().clone();
                     *branch = Arc::new(LogicalPlan::EmptyRelation(EmptyRelation { produce_one_row: false, schema }));
                 }
-                Ok(Some(ByPlaces(Arc::new(PropagateEmptyRelation::new())).rewrite(LogicalPlan::Union(union), config)?.data))
+                Ok(Some(EmptyRelationsByPosition(Arc::new(PropagateEmptyRelation::new())).rewrite(LogicalPlan::Union(union), config)?.data))
             }
             _ if has_constant_condition(node) => {
-                let mut node = WithUnknown(Arc::new(SimplifyExpressions::new())).rewrite(node.clone(), config)?.data;
+                let mut node = NullSafeSimplifier(Arc::new(SimplifyExpressions::new())).rewrite(node.clone(), config)?.data;
                 if let LogicalPlan::TableScan(scan) = &mut node {
                     scan.filters.retain(|condition| truth(condition) != Some(true));
                 }

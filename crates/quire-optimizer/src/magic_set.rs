@@ -4,11 +4,16 @@
 //! which the other side of the join needs 204. The "magic set" is the set of keys on that side. A semi join with it below the aggregate
 //! drops the rows of the other groups.
 //!
-//! ```text\nJoin: p_partkey = l_partkey                Join: p_partkey = l_partkey\n  …                                          …\n
-//! Aggregate: l_partkey, avg(…)     →         Aggregate: l_partkey, avg(…)\n    lineitem                                   LeftSemi Join:
-//! l_partkey = k0\n                                                 lineitem\n
-//! SubqueryAlias: __quire_magic_1\n                                                   Projection: p_partkey AS k0\n
-//! part, filtered\n```
+//! ```text
+//! Join: p_partkey = l_partkey                Join: p_partkey = l_partkey
+//!   …                                          …
+//!   Aggregate: l_partkey, avg(…)     →         Aggregate: l_partkey, avg(…)
+//!     lineitem                                   LeftSemi Join: l_partkey = k0
+//!                                                  lineitem
+//!                                                  SubqueryAlias: __quire_magic_1
+//!                                                    Projection: p_partkey AS k0
+//!                                                      part, filtered
+//! ```
 //!
 //! The set may contain extra keys, because the join above remains. So it is taken from the smallest part of the other side that is
 //! selective enough: `part`, not `lineitem ⋈ part`. That part is computed twice.

@@ -30,9 +30,9 @@ const SUBJECT_SIZE_MAX: usize = 16;
 
 /// A wrapper around DataFusion's expression simplifier that preserves three-valued logic and lazy CASE evaluation.
 #[derive(Debug)]
-pub(crate) struct WithUnknown(pub(crate) Arc<dyn OptimizerRule + Send + Sync>);
+pub(crate) struct NullSafeSimplifier(pub(crate) Arc<dyn OptimizerRule + Send + Sync>);
 
-impl OptimizerRule for WithUnknown {
+impl OptimizerRule for NullSafeSimplifier {
     fn name(&self) -> &str {
         self.0.name()
     }
@@ -46,7 +46,7 @@ impl OptimizerRule for WithUnknown {
     }
 }
 
-impl WithUnknown {
+impl NullSafeSimplifier {
     fn simplified(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
         let mut is_misread = false;
         plan.apply_own_expressions(|expr| {

@@ -51,14 +51,14 @@ pub fn optimizer_rules(defaults: Vec<Rule>, tables: Arc<dyn TableStatistics>) ->
     let place = first.iter().position(|rule| rule.name() == PUSH_DOWN_FILTER).expect("DataFusion has this rule");
     let last = first.split_off(place + 1);
     let named = |name: &str| first.iter().find(|rule| rule.name() == name).cloned();
-    let simplified = named("simplify_expressions").map(|rule| Arc::new(OfConditions(rule)) as Rule);
+    let simplified = named("simplify_expressions").map(|rule| Arc::new(OnlyOnConditions(rule)) as Rule);
     // For predicates that reach their joins only in the second pass.
     let keys = named("extract_equijoin_predicate");
     let again: Vec<Rule> = simplified.into_iter().chain(AGAIN.into_iter().filter_map(named)).collect();
     let own = own_rules(&tables);
     first.extend(own.iter().cloned());
     let all = first.iter().chain(&last).cloned().collect();
-    first.push(Arc::new(LeftOver(Optimizer::with_rules(all))));
+    first.push(Arc::new(RemainingSubqueries(Optimizer::with_rules(all))));
     let last = with_split_aggregates(last, &tables);
     let existence: Rule = Arc::new(ExistenceJoins(Estimator::new(tables)));
     first.into_iter().chain(again).chain(own).chain(keys).chain(last).chain([existence]).collect()
@@ -85,13 +85,13 @@ fn on_true_grounds(rule: Rule) -> impl Iterator<Item = Rule> {
 
 fn in_our_terms(rule: Rule) -> Rule {
     match rule.name() {
-        "simplify_expressions" => Arc::new(null_simplifications::WithUnknown(rule)),
+        "simplify_expressions" => Arc::new(null_simplifications::NullSafeSimplifier(rule)),
         "decorrelate_lateral_join" => Arc::new(LateralJoins(rule)),
         "rewrite_set_comparison" => Arc::new(OnSetComparisons(rule)),
         "extract_equijoin_predicate" => Arc::new(null_keys::OrdinaryKeys(rule)),
         "eliminate_cross_join" => Arc::new(cross_joins::ListedJoins(rule)),
         "replace_distinct_aggregate" => Arc::new(distinct_on::PlainKeys(rule)),
-        "propagate_empty_relation" => Arc::new(empty_queries::ByPlaces(rule)),
+        "propagate_empty_relation" => Arc::new(empty_queries::EmptyRelationsByPosition(rule)),
         "single_distinct_aggregation_to_group_by" => Arc::new(single_distinct::ThroughAliases(rule)),
         PUSH_DOWN_FILTER => Arc::new(conditions::PushedConditions(rule)),
         _ => rule,
@@ -111,9 +111,9 @@ fn own_rules(tables: &Arc<dyn TableStatistics>) -> Vec<Rule> {
 
 /// A rule that runs all rules again if the first pass has left correlated subqueries. Nested subqueries may need one pass each.
 #[derive(Debug)]
-struct LeftOver(Optimizer);
+struct RemainingSubqueries(Optimizer);
 
-impl OptimizerRule for LeftOver {
+impl OptimizerRule for RemainingSubqueries {
     fn name(&self) -> &str {
         "left_over_subqueries"
     }
@@ -138,9 +138,9 @@ fn has_dependent_query(plan: &LogicalPlan) -> Result<bool> {
 /// A wrapper that applies a rule only to filters, joins and scans with filters. Other nodes' expressions are unchanged since the first
 /// pass.
 #[derive(Debug)]
-struct OfConditions(Rule);
+struct OnlyOnConditions(Rule);
 
-impl OptimizerRule for OfConditions {
+impl OptimizerRule for OnlyOnConditions {
     fn name(&self) -> &str {
         self.0.name()
     }

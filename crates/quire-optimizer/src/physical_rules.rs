@@ -34,7 +34,7 @@ use limited_groups::LimitedGroups;
 use limited_windows::LimitedWindows;
 use running_filters::RunningFilters;
 use sorting_joins::BesideSortingJoins;
-use unsupported_plans::Refused;
+use unsupported_plans::ReplaceUnsupported;
 use written_order::WrittenOrder;
 
 /// A shared physical optimizer rule.
@@ -63,10 +63,10 @@ pub fn physical_rules(same_leaf: SameLeaf, leaf_in_order: LeafInOrder) -> Vec<Ph
         *rule = Arc::new(BesideSortingJoins(rule.clone()));
     }
     let place = rules.iter().position(is("EnsureRequirements")).expect("it is where it was");
-    rules[place] = Arc::new(OverOffsets(rules[place].clone()));
+    rules[place] = Arc::new(OffsetSafeSorting(rules[place].clone()));
     rules.insert(place, Arc::new(KnownConstants));
     let place = rules.iter().position(is("FilterPushdown")).expect("DataFusion has this rule, before requirements are enforced");
-    rules[place] = Arc::new(OfFilters(rules[place].clone()));
+    rules[place] = Arc::new(OnlyWithFilters(rules[place].clone()));
     let place = rules.iter().position(is("LimitAggregation")).expect("DataFusion has this rule, when requirements are enforced");
     rules[place] = Arc::new(LimitedGroups);
     let place = rules.iter().position(is("LimitPushPastWindows")).expect("DataFusion has this rule, behind that one");
@@ -86,7 +86,7 @@ pub fn physical_rules(same_leaf: SameLeaf, leaf_in_order: LeafInOrder) -> Vec<Ph
     rules.push(Arc::new(RemoveBarriers));
     rules.push(Arc::new(EqualColumns));
     rules.push(Arc::new(OrderedGrouping::new(leaf_in_order)));
-    rules.push(Arc::new(Refused));
+    rules.push(Arc::new(ReplaceUnsupported));
     rules.insert(0, Arc::new(KeptSorts));
     // First, because other rules rely on the known properties.
     rules.insert(0, Arc::new(KnownOrder));
@@ -96,9 +96,9 @@ pub fn physical_rules(same_leaf: SameLeaf, leaf_in_order: LeafInOrder) -> Vec<Ph
 /// A wrapper that runs DataFusion's physical filter pushdown only on plans with a filter operator, and behind barriers. Logical rules leave
 /// few filters, and the rule rebuilds all that it visits.
 #[derive(Debug)]
-struct OfFilters(Arc<dyn PhysicalOptimizerRule + Send + Sync>);
+struct OnlyWithFilters(Arc<dyn PhysicalOptimizerRule + Send + Sync>);
 
-impl PhysicalOptimizerRule for OfFilters {
+impl PhysicalOptimizerRule for OnlyWithFilters {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, config: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
         if !plan.exists(|node| Ok(node.is::<FilterExec>()))? {
             return Ok(plan);
@@ -120,9 +120,9 @@ impl PhysicalOptimizerRule for OfFilters {
 /// A wrapper around DataFusion's rule that adds required sorts and removes needless ones. It protects OFFSETs and limits (see [`barrier`])
 /// and completes merges (see [`merge_keys`]).
 #[derive(Debug)]
-struct OverOffsets(Arc<dyn PhysicalOptimizerRule + Send + Sync>);
+struct OffsetSafeSorting(Arc<dyn PhysicalOptimizerRule + Send + Sync>);
 
-impl PhysicalOptimizerRule for OverOffsets {
+impl PhysicalOptimizerRule for OffsetSafeSorting {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, config: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
         let ordered = barrier::before_offsets(plan.clone(), |plan| self.0.optimize(plan, config))?;
         let has_more = |count: fn(&Arc<dyn ExecutionPlan>) -> usize| count(&ordered) > count(&plan);

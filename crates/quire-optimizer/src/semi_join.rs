@@ -39,7 +39,7 @@ impl SemiJoinPushdown {
         let Some(semi) = SemiJoin::of(join) else { return Ok(None) };
         let mut search = Search::new(&self.estimator, &semi);
         let rows = search.kept_rows;
-        search.below(&semi.join.left, &semi.columns, Above { rows, rows_max: rows, work: 0.0, read: 0.0 })?;
+        search.below(&semi.join.left, &semi.columns, CostAbove { rows, rows_max: rows, work: 0.0, read: 0.0 })?;
         let Some((path, lower)) = search.best else { return Ok(None) };
         let mut kept = semi.join.left.clone();
         *node_at(&mut kept, &path) = Arc::new(LogicalPlan::Join(lower));
@@ -168,7 +168,7 @@ struct Search<'a> {
 
 /// The estimated rows and work of the nodes above a candidate position of a semi join.
 #[derive(Clone, Copy)]
-struct Above {
+struct CostAbove {
     /// The estimated row count of the node directly above the position.
     rows: f64,
     /// The cap on the row count assumed for any join above the position.
@@ -196,7 +196,7 @@ impl<'a> Search<'a> {
     }
 
     /// Evaluates the inputs of `plan`, and all nodes below them, as positions for the semi join.
-    fn below(&mut self, plan: &LogicalPlan, columns: &[usize], above: Above) -> Result<()> {
+    fn below(&mut self, plan: &LogicalPlan, columns: &[usize], above: CostAbove) -> Result<()> {
         for origin in origins(plan, columns) {
             let Some(columns) = origin.columns.into_iter().collect::<Option<Vec<usize>>>() else { continue };
             let Some(input) = input_of(plan, origin.input) else { continue };
@@ -205,9 +205,9 @@ impl<'a> Search<'a> {
                 _ => self.estimator.estimate(input).rows,
             };
             let here = match plan {
-                LogicalPlan::Join(_) => Above { rows, read: rows, work: above.work + above.rows.min(above.rows_max), ..above },
-                LogicalPlan::Aggregate(_) => Above { rows, rows_max: rows, work: above.work + GROUP_WORK * rows, read: 0.0 },
-                _ => Above { rows, ..above },
+                LogicalPlan::Join(_) => CostAbove { rows, read: rows, work: above.work + above.rows.min(above.rows_max), ..above },
+                LogicalPlan::Aggregate(_) => CostAbove { rows, rows_max: rows, work: above.work + GROUP_WORK * rows, read: 0.0 },
+                _ => CostAbove { rows, ..above },
             };
             self.path.push(origin.input);
             self.try_place(input, &columns, here)?;
@@ -217,7 +217,7 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    fn try_place(&mut self, plan: &Arc<LogicalPlan>, columns: &[usize], here: Above) -> Result<()> {
+    fn try_place(&mut self, plan: &Arc<LogicalPlan>, columns: &[usize], here: CostAbove) -> Result<()> {
         let Some(join) = self.semi.at(plan, columns)? else { return Ok(()) };
         let join = LogicalPlan::Join(join);
         let kept = (self.estimator.estimate(&join).rows / here.rows.max(1.0)).clamp(0.0, 1.0);

@@ -157,11 +157,11 @@ fn arranged_as(copy: &Arc<dyn ExecutionPlan>, rows: Arc<dyn ExecutionPlan>) -> R
 struct Parts {
     /// Maps each candidate's address to the index of its class in `alike`.
     of: HashMap<*const (), usize>,
-    alike: Vec<Alike>,
+    alike: Vec<EqualSubplans>,
 }
 
 /// A class of equal subplans.
-struct Alike {
+struct EqualSubplans {
     first: Arc<dyn ExecutionPlan>,
     /// The number of subplans in the class. After [`Parts::choose`], the number that read the shared result.
     uses: usize,
@@ -181,7 +181,7 @@ impl Parts {
             parts.of.insert(address(&plan), known.unwrap_or(parts.alike.len()));
             match known {
                 Some(known) => parts.alike[known].uses += 1,
-                None => parts.alike.push(Alike { first: plan, uses: 1, shared: None }),
+                None => parts.alike.push(EqualSubplans { first: plan, uses: 1, shared: None }),
             }
         }
         parts

@@ -16,16 +16,16 @@ use quire_sql::{Login, SqlError};
 use tokio_rustls::TlsAcceptor;
 
 use crate::connections_starting::{Stage, StartingConnection};
-use crate::hba::{Caller, Means, Method, Rules};
+use crate::hba::{Caller, Method, Rules, TlsFeatures};
 use crate::login_attempts::LoginAttempts;
 use crate::scram::{self, Exchange};
-use crate::tls::{Encrypted, Tls};
+use crate::tls::{Tls, TlsInfo};
 use crate::watched_files::WatchedFiles;
 use crate::wire::{Wire, WireError};
 
 /// Interval between reloads of the certificate, password and rule files. They are polled, because a mounted secret is replaced behind a
 /// symlink.
-const LOOK_EVERY: Duration = Duration::from_secs(30);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(30);
 /// Delay before a wrong password is reported. The role is not locked out instead, because any client could then lock any role.
 const PAUSE: Duration = Duration::from_millis(400);
 
@@ -86,7 +86,7 @@ impl Access {
     pub async fn watch(self: Arc<Access>, shutdown: Shutdown) {
         loop {
             tokio::select! {
-                () = clock::sleep(LOOK_EVERY) => {}
+                () = clock::sleep(RELOAD_INTERVAL) => {}
                 () = shutdown.triggered() => return,
             }
             let access = self.clone();
@@ -109,7 +109,7 @@ impl Access {
         wire: &mut Wire,
         caller: Caller<'_>,
         login: &Login,
-        encrypted: Option<&Encrypted>,
+        encrypted: Option<&TlsInfo>,
         starting: &StartingConnection<'_>,
     ) -> Result<(), WireError> {
         match self.method(&caller, login).map_err(WireError::Protocol)? {
@@ -136,7 +136,7 @@ impl Access {
         wire: &mut Wire,
         (from, role): (IpAddr, &str),
         login: &Login,
-        encrypted: Option<&Encrypted>,
+        encrypted: Option<&TlsInfo>,
     ) -> Result<(), WireError> {
         let (verifier, is_mock) = self.verifier(role, login);
         let certificate = encrypted.and_then(|encrypted| encrypted.certificate_hash.as_deref());
@@ -270,8 +270,8 @@ fn rejected(caller: &Caller<'_>) -> SqlError {
 
 fn open(options: AccessOptions) -> Result<Access, String> {
     let AccessOptions { certificate, key, client_authorities, channel_binding, admin_password, rules } = options;
-    let means = Means { tls: certificate.is_some(), client_authorities: client_authorities.is_some() };
-    if means.client_authorities && rules.is_none() {
+    let tls_features = TlsFeatures { tls: certificate.is_some(), client_authorities: client_authorities.is_some() };
+    if tls_features.client_authorities && rules.is_none() {
         return Err("--tls-client-ca needs --hba-file with a rule whose method is cert".into());
     }
     let tls = match (certificate, key) {
@@ -285,7 +285,7 @@ fn open(options: AccessOptions) -> Result<Access, String> {
         _ => return Err("--tls-cert and --tls-key need each other".into()),
     };
     let password = admin_password.map(|file| WatchedFiles::open(vec![file], |files| AdminPassword::of(only_line(&files[0])?)));
-    let read_rules = move |files: &[Vec<u8>]| Rules::read(std::str::from_utf8(&files[0]).map_err(|e| e.to_string())?, means);
+    let read_rules = move |files: &[Vec<u8>]| Rules::read(std::str::from_utf8(&files[0]).map_err(|e| e.to_string())?, tls_features);
     let rules = rules.map(|file| WatchedFiles::open(vec![file], read_rules));
     let unknown = Verifier::of(&quire_kit::random::u128().to_be_bytes())?;
     Ok(Access { tls, password: password.transpose()?, rules: rules.transpose()?, unknown, attempts: LoginAttempts::default() })

@@ -18,14 +18,14 @@ use quire_sql::{Inbox, Parsed, Request, Response, Session, Shared, SqlError, Tra
 use crate::extended::Extended;
 use crate::frame::Incoming;
 use crate::logged_text::without_passwords;
-use crate::place::Place;
+use crate::place::RunOn;
 use crate::relayed::{ANSWERED, ENDED, Relayed, is_counted, put_control};
 use crate::results::Results;
 use crate::rows::Formats;
-use crate::serve::{Door, FAREWELL, Stop};
+use crate::serve::{CLOSE_TIMEOUT, ServerState, Stop};
 use crate::session_slot::SessionSlot;
 use crate::signal::Signal;
-use crate::startup::{Who, refuse, shutting_down};
+use crate::startup::{ClientInfo, refuse, shutting_down};
 use crate::wire::{Wire, WireError, protocol_violation};
 use crate::{copy, fields};
 
@@ -34,7 +34,7 @@ const LOGGED_CHARACTERS: usize = 500;
 
 /// A client connection that has finished startup, with its session and protocol state.
 pub(crate) struct Connection {
-    pub(crate) door: Arc<Door>,
+    pub(crate) shared: Arc<ServerState>,
     pub(crate) wire: Wire,
     pub(crate) session: SessionSlot,
     pub(crate) extended: Extended,
@@ -50,7 +50,7 @@ pub(crate) struct Connection {
     drains: Signal<()>,
     /// The queue of NOTIFY messages for the client.
     inbox: Arc<Inbox>,
-    who: Who,
+    client_info: ClientInfo,
     /// The idle timeout that applies since the last ReadyForQuery, and the error to send when it expires.
     silence: Option<(Duration, SqlError)>,
     /// Whether an implicit transaction is open for the extended-protocol statements since the last Sync.
@@ -60,13 +60,13 @@ pub(crate) struct Connection {
 }
 
 /// The command tag and row count of an executed statement.
-pub(crate) struct Done {
+pub(crate) struct Completion {
     /// The command tag, not yet sent. `None` for an empty query string and for a suspended portal.
     pub(crate) tag: Option<String>,
     pub(crate) rows: u64,
 }
 
-impl Done {
+impl Completion {
     /// Returns the number of rows that the statement returned or, according to its command tag, changed.
     fn all_rows(&self) -> u64 {
         let changed = self.tag.as_deref().and_then(|tag| tag.rsplit(' ').next()?.parse().ok()).unwrap_or_default();
@@ -94,8 +94,8 @@ async fn over(silence: Option<(Duration, SqlError)>) -> SqlError {
 }
 
 impl Connection {
-    pub(crate) fn new(door: Arc<Door>, mut wire: Wire, session: Session, who: Who) -> Connection {
-        let (cancel, is_ended, Stop { drain, abandon, .. }) = (Shutdown::new(), session.is_to_end(), door.stop.clone());
+    pub(crate) fn new(shared: Arc<ServerState>, mut wire: Wire, session: Session, client_info: ClientInfo) -> Connection {
+        let (cancel, is_ended, Stop { drain, abandon, .. }) = (Shutdown::new(), session.is_to_end(), shared.stop.clone());
         let is_to_end = Signal::new(async move {
             tokio::select! {
                 biased;
@@ -108,7 +108,7 @@ impl Connection {
         let inbox = session.inbox();
         let (session, extended) = (SessionSlot::new(session), Extended::default());
         Connection {
-            door,
+            shared,
             wire,
             session,
             extended,
@@ -118,7 +118,7 @@ impl Connection {
             is_to_end,
             drains: Signal::new(async move { drain.triggered().await }),
             inbox,
-            who,
+            client_info,
             silence: None,
             pipeline: false,
             skipping: false,
@@ -130,21 +130,21 @@ impl Connection {
         let is_to_end = self.session.is_to_end();
         let overdue = Signal::new(async {
             is_to_end.await;
-            clock::sleep(FAREWELL).await;
+            clock::sleep(CLOSE_TIMEOUT).await;
         });
         tokio::select! {
             biased;
-            ended = self.converse() => ended,
+            ended = self.serve_messages() => ended,
             // The client does not read its output, so it would not read an error either.
             () = overdue => Err(WireError::Io(std::io::ErrorKind::TimedOut.into())),
         }
     }
 
-    async fn converse(&mut self) -> Result<(), WireError> {
+    async fn serve_messages(&mut self) -> Result<(), WireError> {
         self.ready().await?;
         loop {
             // Most messages are already in the buffer, having arrived with the previous one.
-            let incoming = match self.wire.at_hand()? {
+            let incoming = match self.wire.next_buffered()? {
                 Some(incoming) => {
                     self.silence = None;
                     incoming
@@ -251,7 +251,7 @@ impl Connection {
             // A client that does not read would not read a final error either.
             Err(WireError::Io(error)) if error.kind() == std::io::ErrorKind::TimedOut => tracing::debug!("the client does not read"),
             // The proxy resumes the session on another node, as if this node were lost.
-            Err(_) if self.relayed.is_some() && self.door.stop.abandon.is_triggered() => self.wire.close().await,
+            Err(_) if self.relayed.is_some() && self.shared.stop.abandon.is_triggered() => self.wire.close().await,
             Err(error) => {
                 self.relayed.iter().for_each(|_| put_control(&mut self.wire.output, ENDED, &[]));
                 refuse(self.wire, error).await;
@@ -262,7 +262,7 @@ impl Connection {
     /// Ends the implicit transaction of an extended-protocol pipeline: commits it, or rolls it back if a statement failed.
     async fn end_pipeline(&mut self) -> Result<(), WireError> {
         if std::mem::take(&mut self.pipeline)
-            && let Err(error) = self.guarded(Place::of(self.session.ends_briefly()), |session| session.end_implicit()).await?
+            && let Err(error) = self.guarded(RunOn::of(self.session.ends_briefly()), |session| session.end_implicit()).await?
         {
             self.send_error(&error);
         }
@@ -270,7 +270,7 @@ impl Connection {
     }
 
     async fn ready(&mut self) -> Result<(), WireError> {
-        self.send_asides();
+        self.send_notices_and_parameters();
         self.wire.keep_alive(self.session.keepalive());
         if self.session.transaction_status() == TransactionStatus::Idle {
             self.extended.close_portals();
@@ -283,7 +283,7 @@ impl Connection {
             TransactionStatus::Failed => Status::Error,
         };
         (self.silence, self.is_at_rest) = (self.session.silence(), true);
-        self.tell_proxy();
+        self.send_state_to_proxy();
         if let Some(relayed) = &mut self.relayed {
             if std::mem::take(&mut relayed.was_ready) {
                 return self.wire.flush().await;
@@ -295,7 +295,7 @@ impl Connection {
     }
 
     /// Sends the session's pending notices and ParameterStatus changes.
-    pub(crate) fn send_asides(&mut self) {
+    pub(crate) fn send_notices_and_parameters(&mut self) {
         for notice in self.session.take_notices() {
             self.wire.send(Out::NoticeResponse(fields::notice(&notice)));
         }
@@ -313,7 +313,7 @@ impl Connection {
     }
 
     pub(crate) fn send_complete(&mut self, tag: String) {
-        self.send_asides();
+        self.send_notices_and_parameters();
         self.wire.send(Out::CommandComplete(CommandComplete::new(tag)));
     }
 
@@ -361,7 +361,7 @@ impl Connection {
                 }
             }
         }
-        if several && let Err(error) = self.guarded(Place::of(self.session.ends_briefly()), |session| session.end_implicit()).await? {
+        if several && let Err(error) = self.guarded(RunOn::of(self.session.ends_briefly()), |session| session.end_implicit()).await? {
             if !failed {
                 self.send_error(&error);
             }
@@ -384,7 +384,7 @@ impl Connection {
 
     /// Executes a statement: on the connection's thread if it is expected to be brief, otherwise on the statement threads.
     pub(crate) async fn run_request(&mut self, mut request: Request) -> Result<Result<Response, SqlError>, WireError> {
-        let place = Place::of(self.unless_panicking(|session| session.runs_briefly(&mut request)));
+        let place = RunOn::of(self.unless_panicking(|session| session.runs_briefly(&mut request)));
         self.guarded(place, |session| session.execute(request)).await
     }
 
@@ -400,7 +400,7 @@ impl Connection {
         let sql: Arc<str> = sql.into();
         let text = sql.clone();
         // The session itself moves the parsing of long texts to another thread.
-        let parsed = self.guarded(Place::Here, |session| session.parse(text)).await?;
+        let parsed = self.guarded(RunOn::ConnectionThread, |session| session.parse(text)).await?;
         if let Err(error) = &parsed {
             self.log(|| sql.trim().chars().take(LOGGED_CHARACTERS).collect(), began, 0, Err(error));
         }
@@ -409,7 +409,7 @@ impl Connection {
 
     /// Logs a statement's panic, fails the transaction, and returns the internal error for the client.
     pub(crate) fn panicked(&mut self) -> SqlError {
-        tracing::error!(peer = %self.who.peer, pid = self.who.pid, page = "docs/operating/statement-panic.md", "a statement panicked; its session goes on");
+        tracing::error!(peer = %self.client_info.peer, pid = self.client_info.pid, page = "docs/operating/statement-panic.md", "a statement panicked; its session goes on");
         self.session.fail();
         SqlError::internal("the statement failed because of a bug; the server's log has more")
     }
@@ -418,7 +418,7 @@ impl Connection {
     /// client disconnects.
     pub(crate) async fn guarded<T: Send + 'static>(
         &mut self,
-        place: Place,
+        place: RunOn,
         work: impl for<'a> FnOnce(&'a mut Session) -> BoxFuture<'a, Result<T, SqlError>> + Send + 'static,
     ) -> Result<Result<T, SqlError>, WireError> {
         let mut session = self.session.take();
@@ -426,7 +426,7 @@ impl Connection {
             let result = AssertUnwindSafe(work(&mut session)).catch_unwind().await;
             (session, result)
         });
-        let (session, result) = while_wanted(work, &self.wire, &mut self.is_to_end).await?;
+        let (session, result) = unless_disconnected(work, &self.wire, &mut self.is_to_end).await?;
         self.session.put_back(session);
         let result = result.unwrap_or_else(|_| Err(self.panicked()));
         self.unless_ended(result)
@@ -460,14 +460,14 @@ impl Connection {
     }
 
     /// Sends the response to a simple-protocol statement, except for its CommandComplete.
-    async fn respond(&mut self, response: Response) -> Result<Result<Done, SqlError>, WireError> {
+    async fn respond(&mut self, response: Response) -> Result<Result<Completion, SqlError>, WireError> {
         match response {
             Response::Empty => {
                 self.wire.send(Out::EmptyQueryResponse(EmptyQueryResponse::new()));
-                Ok(Ok(Done { tag: None, rows: 0 }))
+                Ok(Ok(Completion { tag: None, rows: 0 }))
             }
-            Response::Complete(tag) => Ok(Ok(Done { tag: Some(tag), rows: 0 })),
-            Response::Count(command, count) => Ok(Ok(Done { tag: Some(tag_of((command, true), count)), rows: 0 })),
+            Response::Complete(tag) => Ok(Ok(Completion { tag: Some(tag), rows: 0 })),
+            Response::Count(command, count) => Ok(Ok(Completion { tag: Some(tag_of((command, true), count)), rows: 0 })),
             Response::Rows(rows) => {
                 let formats = Formats::all(rows.is_binary(), rows.columns.len());
                 let described = self.wire.send_description(&rows.columns, Some(&formats));
@@ -483,13 +483,13 @@ impl Connection {
         }
     }
 
-    async fn send_all(&mut self, results: Result<Results, SqlError>) -> Result<Result<Done, SqlError>, WireError> {
+    async fn send_all(&mut self, results: Result<Results, SqlError>) -> Result<Result<Completion, SqlError>, WireError> {
         let mut results = match results {
             Ok(results) => results,
             Err(error) => return Ok(Err(error)),
         };
         let sent = self.send_rows(&mut results, usize::MAX).await?;
-        Ok(sent.map(|(Sent::All(rows) | Sent::Some(rows))| Done { tag: Some(tag_of(results.tag, rows)), rows }))
+        Ok(sent.map(|(Sent::All(rows) | Sent::Some(rows))| Completion { tag: Some(tag_of(results.tag, rows)), rows }))
     }
 
     /// Sends up to `limit` rows of a result to the client.
@@ -518,9 +518,9 @@ impl Connection {
     }
 
     /// Updates the statement metrics and writes the statement's log event. `sql` is called only if statements are logged.
-    pub(crate) fn log(&mut self, sql: impl FnOnce() -> String, began: clock::Instant, bytes: u64, outcome: Result<&Done, &SqlError>) {
+    pub(crate) fn log(&mut self, sql: impl FnOnce() -> String, began: clock::Instant, bytes: u64, outcome: Result<&Completion, &SqlError>) {
         let seconds = began.elapsed().as_secs_f64();
-        let statements = &self.door.statements;
+        let statements = &self.shared.statements;
         let counter = match outcome {
             Ok(_) => &statements.ok,
             Err(error) if error.code == sqlstate::QUERY_CANCELED => &statements.cancelled,
@@ -533,12 +533,12 @@ impl Connection {
             Ok(done) => (done.tag.as_deref(), done.rows, sqlstate::SUCCESSFUL_COMPLETION, None),
             Err(error) => (None, 0, error.code, Some(error)),
         };
-        let work = self.session.take_work(seconds, outcome.map(Done::all_rows));
+        let work = self.session.take_work(seconds, outcome.map(Completion::all_rows));
         if !is_logging() {
             return;
         }
         let (sql, error) = without_passwords(sql(), error);
-        let Who { user, database, peer, pid } = &self.who;
+        let ClientInfo { user, database, peer, pid } = &self.client_info;
         tracing::info!(
             target: "quire::statement",
             user,
@@ -579,7 +579,7 @@ fn statement_in(message: &In) -> Option<&str> {
 }
 
 /// Awaits `work`, and fails early if the client disconnects, the server stops, or the session is terminated.
-async fn while_wanted<T>(work: impl Future<Output = T>, wire: &Wire, is_to_end: &mut Signal<SqlError>) -> Result<T, WireError> {
+async fn unless_disconnected<T>(work: impl Future<Output = T>, wire: &Wire, is_to_end: &mut Signal<SqlError>) -> Result<T, WireError> {
     tokio::select! {
         biased;
         done = work => Ok(done),

@@ -12,7 +12,7 @@ use serde::Serialize;
 use crate::frame::HEADER_BYTES;
 use crate::hba::Caller;
 use crate::proxy::pipe::Pipe;
-use crate::proxy::upstream::{Refusal, Upstream, error_message, field};
+use crate::proxy::upstream::{OpenError, Upstream, error_message, field};
 use crate::relayed::Hello;
 use crate::serve::Server;
 use crate::session_state::State;
@@ -41,7 +41,7 @@ pub struct Browser {
 
 /// A user who has logged in to the console.
 #[derive(Clone)]
-pub struct Visitor {
+pub struct ConsoleUser {
     pub(crate) user: String,
     pub(crate) database: String,
     /// The role's id and password key at login. The login becomes invalid when either changes.
@@ -96,8 +96,8 @@ impl From<SqlError> for Failure {
     }
 }
 
-impl From<Refusal> for Failure {
-    fn from(refusal: Refusal) -> Failure {
+impl From<OpenError> for Failure {
+    fn from(refusal: OpenError) -> Failure {
         Failure::of(&refusal.message)
     }
 }
@@ -114,13 +114,13 @@ impl Server {
         browser: Browser,
         [user, password, database]: [String; 3],
         may_trust: bool,
-    ) -> BoxFuture<'_, Result<Visitor, Failure>> {
+    ) -> BoxFuture<'_, Result<ConsoleUser, Failure>> {
         async move {
             let login = self.0.engine.login(&user).await?;
             let (from, to) = (browser.from.ip().to_canonical(), browser.to.ip().to_canonical());
             let caller = Caller { role: &user, groups: login.groups(), database: &database, from, to, is_encrypted: browser.is_encrypted };
             self.0.access.admit_with_password(caller, &login, password, may_trust).await?;
-            let visitor = Visitor { credentials: self.credentials(&user, &login), user, database };
+            let visitor = ConsoleUser { credentials: self.credentials(&user, &login), user, database };
             // The role may not exist, or may lack the CONNECT privilege.
             self.run(&visitor, browser, "", None).await.map(|_| visitor)
         }
@@ -132,7 +132,7 @@ impl Server {
     /// statement.
     pub fn run<'a>(
         &'a self,
-        visitor: &'a Visitor,
+        visitor: &'a ConsoleUser,
         browser: Browser,
         sql: &'a str,
         rows_max: Option<usize>,
@@ -163,9 +163,9 @@ impl Server {
         .boxed()
     }
 
-    async fn open(&self, visitor: &Visitor, browser: Browser, is_monitor: bool) -> Result<Upstream, Failure> {
-        let door = &self.0;
-        let login = door.engine.login(&visitor.user).await?;
+    async fn open(&self, visitor: &ConsoleUser, browser: Browser, is_monitor: bool) -> Result<Upstream, Failure> {
+        let shared = &self.0;
+        let login = shared.engine.login(&visitor.user).await?;
         if self.credentials(&visitor.user, &login) != visitor.credentials {
             return Err(SqlError::new(sqlstate::INVALID_AUTHORIZATION_SPECIFICATION, "the role has changed since the login").into());
         }
@@ -180,17 +180,17 @@ impl Server {
             parameters: parameters.into_iter().map(|(name, value)| (name.to_string(), value.to_string())).collect(),
             peer: browser.from.to_string(),
             is_monitor,
-            ..door.new_options(32)
+            ..shared.new_options(32)
         };
         options.group = match is_monitor {
-            true if door.proxy.is_some() => DEFAULT_GROUP.to_string(),
-            true => door.node.group.clone(),
-            false => door.group_of(&options)?,
+            true if shared.proxy.is_some() => DEFAULT_GROUP.to_string(),
+            true => shared.node.group.clone(),
+            false => shared.group_of(&options)?,
         };
-        let (hello, state) = (Hello::of(door, options), State::default());
-        let Some(proxy) = door.proxy.as_ref().filter(|_| !is_monitor) else { return Ok(Upstream::here(door, &hello, &state).await?) };
+        let (hello, state) = (Hello::of(shared, options), State::default());
+        let Some(proxy) = shared.proxy.as_ref().filter(|_| !is_monitor) else { return Ok(Upstream::here(shared, &hello, &state).await?) };
         proxy.check_group(&hello.group)?;
-        Ok(proxy.wake(door, &hello, &state).await??)
+        Ok(proxy.wake(shared, &hello, &state).await??)
     }
 }
 

@@ -8,9 +8,9 @@ use quire_error::sqlstate;
 use quire_kit::Shutdown;
 use quire_sql::{CopyIn, CopyOut, SqlError};
 
-use crate::connection::{Connection, Done, count};
+use crate::connection::{Completion, Connection, count};
 use crate::frame::Incoming;
-use crate::place::Place;
+use crate::place::RunOn;
 use crate::startup::shutting_down;
 use crate::wire::WireError;
 
@@ -18,7 +18,7 @@ use crate::wire::WireError;
 const TAKEN_BYTES_MAX: usize = 1 << 20;
 
 /// Receives the data of COPY FROM STDIN. An error is returned at once, and the main loop discards any further data from the client.
-pub(crate) async fn copy_in(connection: &mut Connection, mut copy: Box<CopyIn>) -> Result<Result<Done, SqlError>, WireError> {
+pub(crate) async fn copy_in(connection: &mut Connection, mut copy: Box<CopyIn>) -> Result<Result<Completion, SqlError>, WireError> {
     let format = i8::from(copy.binary);
     let columns = match columns(copy.columns) {
         Ok(columns) => columns,
@@ -36,7 +36,7 @@ pub(crate) async fn copy_in(connection: &mut Connection, mut copy: Box<CopyIn>) 
                 biased;
                 () = connection.cancel.triggered() => return Ok(Err(SqlError::cancelled())),
                 incoming = connection.wire.read() => incoming?,
-                () = connection.door.stop.abandon.triggered() => return Err(WireError::Protocol(shutting_down())),
+                () = connection.shared.stop.abandon.triggered() => return Err(WireError::Protocol(shutting_down())),
             },
         };
         let Some(incoming) = incoming else { return Err(WireError::Io(std::io::ErrorKind::UnexpectedEof.into())) };
@@ -50,7 +50,7 @@ pub(crate) async fn copy_in(connection: &mut Connection, mut copy: Box<CopyIn>) 
             In::CopyData(CopyData { data, .. }) => {
                 let data = with_what_is_here(connection, data, &mut behind).await?;
                 // The future owns the COPY state while it runs.
-                let pushed = connection.guarded(Place::Apart, |session| {
+                let pushed = connection.guarded(RunOn::StatementThreads, |session| {
                     async move {
                         for data in data {
                             cancellable(&cancel, session.push_copy_data(&mut copy, data)).await?;
@@ -65,10 +65,11 @@ pub(crate) async fn copy_in(connection: &mut Connection, mut copy: Box<CopyIn>) 
                 }
             }
             In::CopyDone(_) => {
-                let finished = connection.guarded(Place::Apart, |session| async move { session.finish_copy(*copy).await }.boxed());
+                let finished =
+                    connection.guarded(RunOn::StatementThreads, |session| async move { session.finish_copy(*copy).await }.boxed());
                 return Ok(finished.await?.map(|tag| {
                     let rows = tag.rsplit(' ').next().and_then(|n| n.parse().ok()).unwrap_or(0);
-                    Done { tag: Some(tag), rows }
+                    Completion { tag: Some(tag), rows }
                 }));
             }
             In::CopyFail(fail) => return Ok(Err(connection.session.abort_copy(*copy, &fail.message))),
@@ -109,7 +110,7 @@ async fn with_what_is_here(
 }
 
 /// Streams the rows of COPY TO STDOUT to the client.
-pub(crate) async fn copy_out(connection: &mut Connection, mut copy: CopyOut) -> Result<Result<Done, SqlError>, WireError> {
+pub(crate) async fn copy_out(connection: &mut Connection, mut copy: CopyOut) -> Result<Result<Completion, SqlError>, WireError> {
     let format = i8::from(copy.binary);
     let columns = match columns(copy.columns) {
         Ok(columns) => columns,
@@ -125,7 +126,7 @@ pub(crate) async fn copy_out(connection: &mut Connection, mut copy: CopyOut) -> 
     }
     connection.wire.send(Out::CopyDone(CopyDone::new()));
     let rows = count(&copy.rows);
-    Ok(Ok(Done { tag: Some(format!("COPY {rows}")), rows }))
+    Ok(Ok(Completion { tag: Some(format!("COPY {rows}")), rows }))
 }
 
 fn columns(count: usize) -> Result<i16, SqlError> {

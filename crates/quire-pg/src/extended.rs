@@ -18,8 +18,8 @@ use quire_sql::{
     ValueResult, lost_transaction,
 };
 
-use crate::connection::{Connection, Done, Sent, tag_of};
-use crate::place::Place;
+use crate::connection::{Completion, Connection, Sent, tag_of};
+use crate::place::RunOn;
 use crate::results::Results;
 use crate::rows::Formats;
 use crate::wire::WireError;
@@ -114,7 +114,7 @@ impl Connection {
                 let began = clock::now();
                 let given = parse.type_oids;
                 let kept_as = name.clone();
-                let place = Place::of(self.session.prepares_briefly(&statement));
+                let place = RunOn::of(self.session.prepares_briefly(&statement));
                 match self.guarded(place, |session| async move { session.prepare(&kept_as, statement, &given).await }.boxed()).await? {
                     Ok(prepared) => {
                         self.session.remember(&prepared, bytes);
@@ -129,14 +129,14 @@ impl Connection {
             }
         };
         self.session.keep_statement(name, prepared, sent);
-        self.tell_proxy();
+        self.send_state_to_proxy();
         self.wire.send(Out::ParseComplete(ParseComplete::new()));
         Ok(())
     }
 
     /// Prepares again a statement that came with the session from another node. Returns false, after reporting the error, if that fails.
     pub(crate) async fn revive(&mut self, name: String) -> Result<bool, WireError> {
-        let revived = self.guarded(Place::Apart, |session| async move { session.revive(&name).await }.boxed()).await?;
+        let revived = self.guarded(RunOn::StatementThreads, |session| async move { session.revive(&name).await }.boxed()).await?;
         Ok(revived.inspect_err(|error| self.reject(error)).is_ok())
     }
 
@@ -220,7 +220,7 @@ impl Connection {
             },
             other => return self.reject(&SqlError::new(sqlstate::PROTOCOL_VIOLATION, format!("invalid CLOSE message subtype {other}"))),
         }
-        self.tell_proxy();
+        self.send_state_to_proxy();
         self.wire.send(Out::CloseComplete(CloseComplete::new()));
     }
 
@@ -260,13 +260,13 @@ impl Connection {
     }
 
     /// Runs the SQL command FETCH, MOVE or CLOSE on a protocol portal, which SQL sees as a cursor.
-    pub(crate) async fn on_portal(&mut self, name: String, command: PortalCommand) -> Result<Result<Done, SqlError>, WireError> {
+    pub(crate) async fn on_portal(&mut self, name: String, command: PortalCommand) -> Result<Result<Completion, SqlError>, WireError> {
         if self.session.transaction_status() == TransactionStatus::Failed {
             return Ok(Err(SqlError::aborted_block()));
         }
         let Some(mut portal) = self.extended.portals.remove(&name) else { return Ok(Err(no_portal(&name))) };
         let (PortalCommand::Fetch(rows) | PortalCommand::Move(rows)) = command else {
-            return Ok(Ok(Done { tag: Some("CLOSE CURSOR".into()), rows: 0 }));
+            return Ok(Ok(Completion { tag: Some("CLOSE CURSOR".into()), rows: 0 }));
         };
         let Some(columns) = portal.prepared.as_ref().and_then(|prepared| prepared.columns.clone()) else {
             return Ok(Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("portal \"{name}\" gives no rows"))));
@@ -292,7 +292,7 @@ impl Connection {
         portal: &mut Portal,
         columns: &[OutputColumn],
         rows: usize,
-    ) -> Result<Result<Done, SqlError>, WireError> {
+    ) -> Result<Result<Completion, SqlError>, WireError> {
         if let Err(error) = self.wire.send_description(columns, Some(&portal.formats)) {
             return Ok(Err(error));
         }
@@ -303,11 +303,11 @@ impl Connection {
                 portal.progress = Progress::Exhausted(results.tag);
             }
         }
-        Ok(sent.map(|(Sent::All(rows) | Sent::Some(rows))| Done { tag: Some(format!("FETCH {rows}")), rows }))
+        Ok(sent.map(|(Sent::All(rows) | Sent::Some(rows))| Completion { tag: Some(format!("FETCH {rows}")), rows }))
     }
 
     /// Skips up to `rows` rows of a portal, for MOVE.
-    async fn move_in(&mut self, portal: &mut Portal, rows: usize) -> Result<Result<Done, SqlError>, WireError> {
+    async fn move_in(&mut self, portal: &mut Portal, rows: usize) -> Result<Result<Completion, SqlError>, WireError> {
         let mut moved = 0;
         while moved < rows
             && let Progress::Rows(results) = &mut portal.progress
@@ -326,7 +326,7 @@ impl Connection {
             moved += piece.take(rows - moved).1;
             results.left = Some(piece).filter(|piece| !piece.is_taken());
         }
-        Ok(Ok(Done { tag: Some(format!("MOVE {moved}")), rows: 0 }))
+        Ok(Ok(Completion { tag: Some(format!("MOVE {moved}")), rows: 0 }))
     }
 
     /// Builds a temporary portal with the next rows of a DECLARE cursor, which clients may execute like a portal.
@@ -341,10 +341,10 @@ impl Connection {
     }
 
     /// Executes a bound portal. Returns `None` if the portal now has rows to send.
-    async fn start(&mut self, portal: &mut Portal) -> Result<Result<Option<Done>, SqlError>, WireError> {
+    async fn start(&mut self, portal: &mut Portal) -> Result<Result<Option<Completion>, SqlError>, WireError> {
         let Some(prepared) = &portal.prepared else {
             self.wire.send(Out::EmptyQueryResponse(EmptyQueryResponse::new()));
-            return Ok(Ok(Some(Done { tag: None, rows: 0 })));
+            return Ok(Ok(Some(Completion { tag: None, rows: 0 })));
         };
         let ran = self.run_request(Request::new(prepared, std::mem::take(&mut portal.parameters))).await?;
         portal.progress = Progress::Done;
@@ -363,18 +363,18 @@ impl Connection {
                 portal.progress = Progress::Rows(results);
                 None
             })),
-            Ok(Response::Count(command, count)) => Ok(Ok(Some(Done { tag: Some(tag_of((command, true), count)), rows: 0 }))),
-            Ok(Response::Complete(tag)) => Ok(Ok(Some(Done { tag: Some(tag), rows: 0 }))),
+            Ok(Response::Count(command, count)) => Ok(Ok(Some(Completion { tag: Some(tag_of((command, true), count)), rows: 0 }))),
+            Ok(Response::Complete(tag)) => Ok(Ok(Some(Completion { tag: Some(tag), rows: 0 }))),
             Ok(Response::Empty) => {
                 self.wire.send(Out::EmptyQueryResponse(EmptyQueryResponse::new()));
-                Ok(Ok(Some(Done { tag: None, rows: 0 })))
+                Ok(Ok(Some(Completion { tag: None, rows: 0 })))
             }
             Ok(Response::CopyIn(copy)) => Ok(Box::pin(copy::copy_in(self, copy)).await?.map(Some)),
             Ok(Response::CopyOut(copy)) => Ok(Box::pin(copy::copy_out(self, copy)).await?.map(Some)),
         }
     }
 
-    async fn advance(&mut self, portal: &mut Portal, limit: usize) -> Result<Result<Done, SqlError>, WireError> {
+    async fn advance(&mut self, portal: &mut Portal, limit: usize) -> Result<Result<Completion, SqlError>, WireError> {
         if matches!(portal.progress, Progress::Bound) {
             // Statements between two Syncs share an implicit transaction. A lone statement needs none, and can then be retried
             // transparently.
@@ -392,7 +392,7 @@ impl Connection {
         }
         let results = match &mut portal.progress {
             Progress::Rows(results) => results,
-            Progress::Exhausted(tag) => return Ok(Ok(Done { tag: Some(tag_of(*tag, 0)), rows: 0 })),
+            Progress::Exhausted(tag) => return Ok(Ok(Completion { tag: Some(tag_of(*tag, 0)), rows: 0 })),
             Progress::Bound | Progress::Done => {
                 return Ok(Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, "portal cannot be run again")));
             }
@@ -402,11 +402,11 @@ impl Connection {
             Ok(Sent::All(count)) => {
                 let tag = results.tag;
                 portal.progress = Progress::Exhausted(tag);
-                Ok(Ok(Done { tag: Some(tag_of(tag, count)), rows: count }))
+                Ok(Ok(Completion { tag: Some(tag_of(tag, count)), rows: count }))
             }
             Ok(Sent::Some(count)) => {
                 self.wire.send(Out::PortalSuspended(PortalSuspended::new()));
-                Ok(Ok(Done { tag: None, rows: count }))
+                Ok(Ok(Completion { tag: None, rows: count }))
             }
             Err(error) => Ok(Err(error)),
         }

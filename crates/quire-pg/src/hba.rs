@@ -30,7 +30,7 @@ pub(crate) struct Caller<'a> {
 
 /// The TLS features that the server has configured. An HBA rule that needs a missing feature is an error.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Means {
+pub(crate) struct TlsFeatures {
     pub(crate) tls: bool,
     pub(crate) client_authorities: bool,
 }
@@ -81,14 +81,14 @@ impl Word {
 
 impl Rules {
     /// Parses HBA rules; an error names its line. Rules for local and replication connections, which Quire lacks, are skipped and logged.
-    pub(crate) fn read(text: &str, means: Means) -> Result<Rules, String> {
+    pub(crate) fn read(text: &str, tls_features: TlsFeatures) -> Result<Rules, String> {
         let mut rules = vec![];
         for (number, line) in (1..).zip(text.lines()) {
             let fields = fields(line).map_err(|error| format!("line {number}: {error}"))?;
             if fields.is_empty() {
                 continue;
             }
-            match rule(&fields, means).map_err(|error| format!("line {number}: {error}"))? {
+            match rule(&fields, tls_features).map_err(|error| format!("line {number}: {error}"))? {
                 Some(rule) => rules.push(rule),
                 None => tracing::info!(line = number, "a rule for local or replication connections does nothing: there are none"),
             }
@@ -96,7 +96,7 @@ impl Rules {
         if rules.is_empty() {
             return Err("it has no rule, so nobody could come in".into());
         }
-        if means.client_authorities && !rules.iter().any(|rule| rule.method == Method::Certificate) {
+        if tls_features.client_authorities && !rules.iter().any(|rule| rule.method == Method::Certificate) {
             return Err("no rule has the method cert, which --tls-client-ca is for".into());
         }
         Ok(Rules(rules))
@@ -176,12 +176,12 @@ fn word(text: &str) -> Result<(Word, &str), String> {
 }
 
 /// Parses the fields of one HBA rule. Returns `None` for a rule about local or replication connections.
-fn rule(fields: &[Vec<Word>], means: Means) -> Result<Option<Rule>, String> {
+fn rule(fields: &[Vec<Word>], tls_features: TlsFeatures) -> Result<Option<Rule>, String> {
     let [kind, rest @ ..] = fields else { return Err("it is empty".into()) };
     let encrypted = match only(kind)? {
         "local" => return Ok(None),
         "host" => None,
-        "hostssl" if !means.tls => return Err("hostssl needs --tls-cert".into()),
+        "hostssl" if !tls_features.tls => return Err("hostssl needs --tls-cert".into()),
         "hostssl" => Some(true),
         "hostnossl" => Some(false),
         other => return Err(format!("\"{other}\" is not supported: write host, hostssl, hostnossl or local")),
@@ -195,7 +195,7 @@ fn rule(fields: &[Vec<Word>], means: Means) -> Result<Option<Rule>, String> {
         "trust" => Method::Trust,
         "reject" => Method::Reject,
         "scram-sha-256" => Method::Password,
-        "cert" if !means.client_authorities => return Err("cert needs --tls-client-ca".into()),
+        "cert" if !tls_features.client_authorities => return Err("cert needs --tls-client-ca".into()),
         "cert" if encrypted != Some(true) => return Err("cert is for hostssl".into()),
         "cert" => Method::Certificate,
         other => return Err(format!("the method \"{other}\" is not supported: write scram-sha-256, cert, trust or reject")),
@@ -272,7 +272,7 @@ fn bits_of(address: IpAddr, mask: IpAddr) -> Option<u32> {
 mod tests {
     use super::*;
 
-    const ALL: Means = Means { tls: true, client_authorities: false };
+    const ALL: TlsFeatures = TlsFeatures { tls: true, client_authorities: false };
 
     #[test]
     fn the_first_rule_that_fits_decides() {
@@ -332,7 +332,7 @@ host    staff     +staff 0.0.0.0/0 scram-sha-256
             ("10.0.0.0 255.255.255.0", "10.0.1.7", false),
             ("ff00:: ff00::", "ffff::1", true),
         ] {
-            let rules = Rules::read(&format!("host all all {address} trust"), Means::default()).unwrap();
+            let rules = Rules::read(&format!("host all all {address} trust"), TlsFeatures::default()).unwrap();
             let (from, to) = (from.parse().unwrap(), "192.0.2.1".parse().unwrap());
             let caller = Caller { role: "r", groups: &[], database: "d", from, to, is_encrypted: false };
             assert_eq!(rules.method(&caller).is_some(), expected, "{address} {from}");
@@ -366,10 +366,10 @@ host    staff     +staff 0.0.0.0/0 scram-sha-256
             let error = Rules::read(&format!("# rules\nhost all all all trust\n{line}\n"), ALL).unwrap_err();
             assert!(error.starts_with("line 3: ") && error.contains(expected), "{line}: {error}");
         }
-        let with = |line: &str, means| Rules::read(line, means).unwrap_err();
-        assert!(with("hostssl all all all trust", Means::default()).contains("--tls-cert"));
+        let with = |line: &str, tls_features| Rules::read(line, tls_features).unwrap_err();
+        assert!(with("hostssl all all all trust", TlsFeatures::default()).contains("--tls-cert"));
         assert!(with("# nothing\nlocal all all trust", ALL).contains("no rule"));
-        let certificates = Means { client_authorities: true, ..ALL };
+        let certificates = TlsFeatures { client_authorities: true, ..ALL };
         assert!(with("host all all all cert", certificates).contains("hostssl"));
         assert!(with("host all all all trust", certificates).contains("--tls-client-ca"));
         assert!(Rules::read("hostssl all all all cert", certificates).is_ok());

@@ -42,7 +42,7 @@ mod proxy;
 pub use proxy::{ProxyOptions, Scale, Scaling};
 
 mod console_sessions;
-pub use console_sessions::{Browser, Failure, Outcome, Visitor};
+pub use console_sessions::{Browser, ConsoleUser, Failure, Outcome};
 
 mod tokens;
 pub use tokens::TOKEN_LIFETIME;

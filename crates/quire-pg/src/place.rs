@@ -8,18 +8,18 @@ use quire_kit::{clock, threads};
 
 /// The most time that work may spend on the connection's thread before it is moved. Longer work was misjudged as brief: its table has
 /// grown, or has a new trigger.
-const HERE_MAX: Duration = Duration::from_millis(5);
+const INLINE_TIME_MAX: Duration = Duration::from_millis(5);
 
-pub(crate) enum Place {
+pub(crate) enum RunOn {
     /// Runs on the connection's thread. Work that turns out not to be brief moves to the statement threads at its next await.
-    Here,
+    ConnectionThread,
     /// Runs on the statement threads.
-    Apart,
+    StatementThreads,
 }
 
-impl Place {
-    pub(crate) fn of(is_brief: bool) -> Place {
-        if is_brief { Place::Here } else { Place::Apart }
+impl RunOn {
+    pub(crate) fn of(is_brief: bool) -> RunOn {
+        if is_brief { RunOn::ConnectionThread } else { RunOn::StatementThreads }
     }
 
     pub(crate) async fn run<T: Send + 'static>(self, work: impl Future<Output = T> + Send + 'static) -> T {
@@ -30,9 +30,9 @@ impl Place {
             if polled.is_pending() {
                 spent += clock::since(began);
             }
-            if spent > HERE_MAX { Poll::Ready(None) } else { polled.map(Some) }
+            if spent > INLINE_TIME_MAX { Poll::Ready(None) } else { polled.map(Some) }
         });
-        if matches!(self, Place::Here)
+        if matches!(self, RunOn::ConnectionThread)
             && let Some(done) = here.await
         {
             return done;

@@ -14,9 +14,9 @@ use quire_sql::{Encryption, Login, Session, SessionOptions, SqlError, StateEntry
 use serde::{Deserialize, Serialize};
 
 use crate::connection::Connection;
-use crate::serve::{Door, Place};
+use crate::serve::{ServerState, SessionPermit};
 use crate::session_state::{LARGE_STATE, StateAccount};
-use crate::startup::{Who, open_session, refuse, shutting_down, welcome};
+use crate::startup::{ClientInfo, open_session, refuse, send_login_success, shutting_down};
 use crate::stream::Stream;
 use crate::wire::{Wire, WireError, protocol_violation};
 
@@ -94,11 +94,11 @@ pub(crate) struct Hello {
 
 impl Hello {
     /// Builds the hello for the session of a client that this process has authenticated.
-    pub(crate) fn of(door: &Door, options: SessionOptions) -> Hello {
+    pub(crate) fn of(shared: &ServerState, options: SessionOptions) -> Hello {
         let role = options.login.as_ref().and_then(Login::role_id);
         let SessionOptions { user, database, parameters, group, local, encryption, offers_tls, is_monitor, .. } = options;
         let (client, pid, secret) = (options.peer.parse().ok(), options.backend_pid, options.cancel_secret);
-        let (proxy, checks) = (door.node.name.clone(), door.access.checks());
+        let (proxy, checks) = (shared.node.name.clone(), shared.access.checks());
         Hello {
             proxy,
             checks,
@@ -120,15 +120,15 @@ impl Hello {
 }
 
 /// Serves a peer-port connection that carries a relayed session.
-pub(crate) async fn greet(door: &Arc<Door>, connection: quire_link::Connection) {
+pub(crate) async fn serve_connection(shared: &Arc<ServerState>, connection: quire_link::Connection) {
     let mut wire = Wire::over(match connection {
         quire_link::Connection::Plain(stream) => Stream::Clear(stream),
         quire_link::Connection::Encrypted(stream, _) => Stream::Encrypted(stream),
     });
-    let opened = clock::timeout(door.options.startup_timeout, Box::pin(open(door, &mut wire))).await;
+    let opened = clock::timeout(shared.options.startup_timeout, Box::pin(open(shared, &mut wire))).await;
     match opened.unwrap_or_else(|_| Err(protocol_violation("no startup packet in time"))) {
-        Ok((session, _place, who, relayed)) => {
-            let mut connection = Connection::new(door.clone(), wire, session, who);
+        Ok((session, _place, client_info, relayed)) => {
+            let mut connection = Connection::new(shared.clone(), wire, session, client_info);
             connection.relayed = Some(relayed);
             let ended = connection.run().await;
             connection.end(ended).await;
@@ -142,20 +142,20 @@ async fn read(wire: &mut Wire, kind: u8, bytes_max: usize) -> Result<Bytes, Wire
     if body.first() == Some(&kind) { Ok(body.slice(1..)) } else { Err(protocol_violation("this port is for Quire's own nodes")) }
 }
 
-async fn open(door: &Arc<Door>, wire: &mut Wire) -> Result<(Session, Option<Place>, Who, Relayed), WireError> {
+async fn open(shared: &Arc<ServerState>, wire: &mut Wire) -> Result<(Session, Option<SessionPermit>, ClientInfo, Relayed), WireError> {
     let hello = read(wire, HELLO, HELLO_BYTES_MAX).await?;
     let hello: Hello = serde_json::from_slice(&hello).map_err(|error| protocol_violation(format!("invalid startup packet: {error}")))?;
-    check(door, &hello).map_err(WireError::Protocol)?;
+    check(shared, &hello).map_err(WireError::Protocol)?;
     let mut state = vec![];
     for _ in 0..hello.entries {
         state
             .push(state_entry(&read(wire, STATE, ENTRY_BYTES_MAX).await?).ok_or_else(|| protocol_violation("invalid state of a session"))?);
     }
     // A proxy has counted its parked sessions as its clients.
-    let place = if door.proxy.is_some() { None } else { Some(door.place()?) };
+    let place = if shared.proxy.is_some() { None } else { Some(shared.place()?) };
     let Hello { user, database, parameters, group, client, local, encryption, offers_tls, pid, secret, is_monitor, .. } = hello;
     let peer = client.ok_or_else(|| protocol_violation("the session has no client"))?;
-    let who = Who { user: user.clone(), database: database.clone(), peer, pid };
+    let client_info = ClientInfo { user: user.clone(), database: database.clone(), peer, pid };
     let mut options = SessionOptions {
         user,
         database,
@@ -164,7 +164,7 @@ async fn open(door: &Arc<Door>, wire: &mut Wire) -> Result<(Session, Option<Plac
         local,
         encryption,
         offers_tls,
-        connections_max: door.options.connections_max,
+        connections_max: shared.options.connections_max,
         keepalive: wire.keepalive,
         backend_pid: pid,
         cancel_secret: secret.clone(),
@@ -174,7 +174,7 @@ async fn open(door: &Arc<Door>, wire: &mut Wire) -> Result<(Session, Option<Plac
         ..SessionOptions::default()
     };
     let mut session = if state.is_empty() {
-        let login = door.engine.login(&options.user).await.map_err(WireError::Protocol)?;
+        let login = shared.engine.login(&options.user).await.map_err(WireError::Protocol)?;
         if hello.role.is_some_and(|role| Some(role) != login.role_id()) {
             return Err(WireError::Protocol(SqlError::new(
                 sqlstate::INVALID_AUTHORIZATION_SPECIFICATION,
@@ -182,29 +182,29 @@ async fn open(door: &Arc<Door>, wire: &mut Wire) -> Result<(Session, Option<Plac
             )));
         }
         options.login = Some(login);
-        open_session(door, options)?
+        open_session(shared, options)?
     } else {
-        quire_sql::resume_session(&door.engine, options, &state).await.map_err(WireError::Protocol)?
+        quire_sql::resume_session(&shared.engine, options, &state).await.map_err(WireError::Protocol)?
     };
     put_control(&mut wire.output, ACCEPTED, &[]);
     if state.is_empty() {
-        welcome(wire, &session, pid, secret);
+        send_login_success(wire, &session, pid, secret);
     }
     hello.lost_block.into_iter().for_each(|is_untold| session.lose_block(is_untold));
-    Ok((session, place, who, Relayed { pin: None, state: StateAccount::new(&state), was_ready: !state.is_empty() }))
+    Ok((session, place, client_info, Relayed { pin: None, state: StateAccount::new(&state), was_ready: !state.is_empty() }))
 }
 
-fn check(door: &Door, hello: &Hello) -> Result<(), SqlError> {
-    if !is_same_secret(hello.token.as_bytes(), door.node.token.as_bytes()) {
+fn check(shared: &ServerState, hello: &Hello) -> Result<(), SqlError> {
+    if !is_same_secret(hello.token.as_bytes(), shared.node.token.as_bytes()) {
         // A node that has taken over another node's address may briefly receive that node's sessions.
         return Err(SqlError::new(sqlstate::CANNOT_CONNECT_NOW, "the token is not this node's"));
     }
-    let ((has_password, has_rules), (asks_password, asks_rules)) = (hello.checks, door.access.checks());
+    let ((has_password, has_rules), (asks_password, asks_rules)) = (hello.checks, shared.access.checks());
     if asks_password && !has_password || asks_rules && !has_rules {
         return Err(SqlError::new(sqlstate::INVALID_AUTHORIZATION_SPECIFICATION, "the proxy checks less than the compute node asks for")
             .with_hint("Give the proxy the --admin-password-file and --hba-file that compute nodes have."));
     }
-    if door.proxy.is_none() && door.stop.drain.is_triggered() {
+    if shared.proxy.is_none() && shared.stop.drain.is_triggered() {
         return Err(SqlError::new(sqlstate::CANNOT_CONNECT_NOW, shutting_down().into_fields().message));
     }
     Ok(())
@@ -220,7 +220,7 @@ pub(crate) struct Relayed {
 
 impl Connection {
     /// Sends the changes of the session's state and pin to the proxy, if the session is relayed.
-    pub(crate) fn tell_proxy(&mut self) {
+    pub(crate) fn send_state_to_proxy(&mut self) {
         let Some(relayed) = &mut self.relayed else { return };
         let entries = relayed.state.entries_to_send(self.session.take_state_changes());
         let pin = self.session.pin(relayed.state.withholds().then_some(LARGE_STATE));

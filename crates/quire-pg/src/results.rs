@@ -21,9 +21,9 @@ const ROW_BYTES: usize = 128;
 pub(crate) struct Results {
     /// The first word of the command tag, and whether a row count follows it.
     pub(crate) tag: (&'static str, bool),
-    pub(crate) pieces: BoxStream<'static, Result<Piece, SqlError>>,
+    pub(crate) pieces: BoxStream<'static, Result<RowChunk, SqlError>>,
     /// The unsent part of the chunk in which a row limit was reached.
-    pub(crate) left: Option<Piece>,
+    pub(crate) left: Option<RowChunk>,
     /// Whether the stream has no further chunks after the pending one.
     pub(crate) is_complete: bool,
 }
@@ -51,13 +51,13 @@ impl Results {
             bytes[start + 1..start + Output::HEADER_BYTES].copy_from_slice(&length.to_be_bytes());
             ends.push(bytes.len());
         }
-        let left = Some(Piece { bytes, ends, taken: 0 });
+        let left = Some(RowChunk { bytes, ends, taken: 0 });
         Ok(Results { tag: (values.tag, true), pieces: stream::empty().boxed(), left, is_complete: true })
     }
 }
 
 /// A chunk of rows encoded as DataRow messages.
-pub(crate) struct Piece {
+pub(crate) struct RowChunk {
     bytes: Vec<u8>,
     /// The end offset of each row's message. Bytes after the last offset belong to a row that failed, and are never sent.
     ends: Vec<usize>,
@@ -65,7 +65,7 @@ pub(crate) struct Piece {
     taken: usize,
 }
 
-impl Piece {
+impl RowChunk {
     /// Consumes up to `limit` rows, and returns their messages and their count.
     pub(crate) fn take(&mut self, limit: usize) -> (&[u8], usize) {
         let start = self.taken.checked_sub(1).map_or(0, |last| self.ends[last]);
@@ -92,12 +92,12 @@ struct Writer {
     failed: Option<SqlError>,
 }
 
-fn written(writer: Writer) -> BoxStream<'static, Result<Piece, SqlError>> {
+fn written(writer: Writer) -> BoxStream<'static, Result<RowChunk, SqlError>> {
     stream::unfold(writer, |mut writer| async move { writer.next().await.map(|piece| (piece, writer)) }).boxed()
 }
 
 impl Writer {
-    async fn next(&mut self) -> Option<Result<Piece, SqlError>> {
+    async fn next(&mut self) -> Option<Result<RowChunk, SqlError>> {
         if let Some(error) = self.failed.take() {
             return Some(Err(error));
         }
@@ -118,7 +118,7 @@ impl Writer {
         }
     }
 
-    fn piece(&mut self, batch: RecordBatch, mut at: usize) -> Result<Piece, SqlError> {
+    fn piece(&mut self, batch: RecordBatch, mut at: usize) -> Result<RowChunk, SqlError> {
         cancel::check()?;
         let rows = DataRows::new(&batch, &self.columns, &self.formats, self.style, self.encoding.as_deref());
         let (mut out, mut ends) = (Output::for_values((batch.num_rows() - at) * batch.num_columns()), Vec::new());
@@ -134,17 +134,17 @@ impl Writer {
             at += 1;
         }
         self.begun = self.failed.is_none().then_some((batch, at));
-        Ok(Piece { bytes: out.into_bytes(), ends, taken: 0 })
+        Ok(RowChunk { bytes: out.into_bytes(), ends, taken: 0 })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Piece;
+    use super::RowChunk;
 
     #[test]
     fn rows_are_taken_once() {
-        let mut piece = Piece { bytes: b"aabbbc".to_vec(), ends: vec![2, 5, 6], taken: 0 };
+        let mut piece = RowChunk { bytes: b"aabbbc".to_vec(), ends: vec![2, 5, 6], taken: 0 };
         assert_eq!(piece.take(0), (&b""[..], 0));
         assert_eq!(piece.take(2), (&b"aabbb"[..], 2));
         assert!(!piece.is_taken());

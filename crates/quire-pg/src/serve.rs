@@ -23,7 +23,7 @@ use crate::wire::WireError;
 use crate::{relayed, startup};
 
 /// How long a client that is being disconnected may take to read the final error.
-pub(crate) const FAREWELL: Duration = Duration::from_secs(1);
+pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The most cancel requests forwarded to other nodes at once. They need no authentication, and each costs a call to every node.
 const CANCELS_MAX: usize = 16;
 
@@ -53,10 +53,10 @@ pub struct Stop {
 
 /// The PostgreSQL protocol server of a compute node or proxy. Cheap to clone.
 #[derive(Clone)]
-pub struct Server(pub(crate) Arc<Door>);
+pub struct Server(pub(crate) Arc<ServerState>);
 
 /// The state that all connections of a server share.
-pub(crate) struct Door {
+pub(crate) struct ServerState {
     pub(crate) engine: Arc<Engine>,
     /// This node's entry in the node list.
     pub(crate) node: Peer,
@@ -68,23 +68,23 @@ pub(crate) struct Door {
     /// The number of open connections, including those still in startup.
     connections: AtomicUsize,
     sessions_open: AtomicUsize,
-    pub(crate) statements: Statements,
+    pub(crate) statements: StatementMetrics,
     next_pid: AtomicI32,
     cancels: Semaphore,
 }
 
 /// Handles to the statement metrics. They are cached because a lookup by name and labels takes longer than the update.
-pub(crate) struct Statements {
+pub(crate) struct StatementMetrics {
     pub(crate) ok: Counter,
     pub(crate) error: Counter,
     pub(crate) cancelled: Counter,
     pub(crate) seconds: Histogram,
 }
 
-impl Statements {
-    fn new() -> Statements {
+impl StatementMetrics {
+    fn new() -> StatementMetrics {
         let counter = |outcome: &'static str| metrics::counter!("quire_pg_statements_total", "outcome" => outcome);
-        Statements {
+        StatementMetrics {
             ok: counter("ok"),
             error: counter("error"),
             cancelled: counter("cancelled"),
@@ -94,39 +94,39 @@ impl Statements {
 }
 
 /// A guard that counts a connection as open until it is dropped.
-struct Counted(Arc<Door>);
+struct ConnectionGuard(Arc<ServerState>);
 
-impl Counted {
-    fn new(door: &Arc<Door>) -> Counted {
-        door.connections.fetch_add(1, Ordering::Relaxed);
-        Counted(door.clone())
+impl ConnectionGuard {
+    fn new(shared: &Arc<ServerState>) -> ConnectionGuard {
+        shared.connections.fetch_add(1, Ordering::Relaxed);
+        ConnectionGuard(shared.clone())
     }
 }
 
-impl Drop for Counted {
+impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         self.0.connections.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 /// A permit for one session within the connection limit, released when dropped.
-pub(crate) struct Place(Arc<Door>);
+pub(crate) struct SessionPermit(Arc<ServerState>);
 
-impl Drop for Place {
+impl Drop for SessionPermit {
     fn drop(&mut self) {
         metrics::gauge!("quire_pg_connections").decrement(1.0);
         self.0.sessions_open.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-impl Door {
+impl ServerState {
     /// Acquires a permit for one more session. Fails with 53300 if the connection limit is reached.
-    pub(crate) fn place(self: &Arc<Door>) -> Result<Place, WireError> {
+    pub(crate) fn place(self: &Arc<ServerState>) -> Result<SessionPermit, WireError> {
         let open = |open: usize| (open < self.options.connections_max).then_some(open + 1);
         let full = |_| WireError::Protocol(SqlError::new(sqlstate::TOO_MANY_CONNECTIONS, "sorry, too many clients already"));
         self.sessions_open.fetch_update(Ordering::Relaxed, Ordering::Relaxed, open).map_err(full)?;
         metrics::gauge!("quire_pg_connections").increment(1.0);
-        Ok(Place(self.clone()))
+        Ok(SessionPermit(self.clone()))
     }
 
     /// Returns the session options that do not depend on the client, including a new pid and a cancel key of `key_bytes` bytes.
@@ -166,13 +166,13 @@ impl Door {
     }
 
     /// Spawns a task that serves a connection, and counts the connection while the task runs.
-    fn spawn<F: Future<Output = ()> + Send + 'static>(self: &Arc<Door>, connection: impl FnOnce(Arc<Door>) -> F) {
-        let (counted, connection) = (Counted::new(self), connection(self.clone()));
+    fn spawn<F: Future<Output = ()> + Send + 'static>(self: &Arc<ServerState>, connection: impl FnOnce(Arc<ServerState>) -> F) {
+        let (counted, connection) = (ConnectionGuard::new(self), connection(self.clone()));
         task::spawn("connection", async move {
             let abandon = counted.0.stop.abandon.clone();
             let overdue = Signal::new(async move {
                 abandon.triggered().await;
-                clock::sleep(FAREWELL).await;
+                clock::sleep(CLOSE_TIMEOUT).await;
             });
             tokio::select! {
                 () = connection => {}
@@ -185,7 +185,7 @@ impl Door {
 impl Server {
     /// Creates a server. It accepts no connections before [`Server::serve`] is called.
     pub fn new(engine: Arc<Engine>, options: PgOptions, access: Arc<Access>, stop: Stop) -> Server {
-        Server(Arc::new(Door {
+        Server(Arc::new(ServerState {
             node: engine.peers().own(),
             proxy: options.proxy.clone().map(Proxy::new),
             engine,
@@ -195,7 +195,7 @@ impl Server {
             starting: ConnectionsStarting::default(),
             connections: AtomicUsize::new(0),
             sessions_open: AtomicUsize::new(0),
-            statements: Statements::new(),
+            statements: StatementMetrics::new(),
             // Pids start at random, because system views list the sessions of all nodes together and signals address them by pid.
             next_pid: AtomicI32::new(1000 + quire_kit::random::below(1 << 30) as i32),
             cancels: Semaphore::new(CANCELS_MAX),
@@ -206,15 +206,15 @@ impl Server {
     pub fn serve(self, listener: TcpListener, mut relayed: mpsc::Receiver<quire_link::Connection>) -> BoxFuture<'static, ()> {
         // Boxed here, so that the future is compiled in this crate and not again in the caller's.
         async move {
-            let door = &self.0;
+            let shared = &self.0;
             let take_relayed = async {
                 while let Some(connection) = relayed.recv().await {
-                    door.spawn(|door| async move { Box::pin(relayed::greet(&door, connection)).await });
+                    shared.spawn(|shared| async move { Box::pin(relayed::serve_connection(&shared, connection)).await });
                 }
             };
-            let follow = futures::future::OptionFuture::from(door.proxy.as_ref().map(|proxy| proxy.follow(door.engine.peers())));
+            let follow = futures::future::OptionFuture::from(shared.proxy.as_ref().map(|proxy| proxy.follow(shared.engine.peers())));
             tokio::select! {
-                () = accept(door, listener) => {}
+                () = accept(shared, listener) => {}
                 _ = futures::future::join(take_relayed, follow) => {}
             }
         }
@@ -222,14 +222,16 @@ impl Server {
     }
 }
 
-async fn accept(door: &Arc<Door>, listener: TcpListener) {
+async fn accept(shared: &Arc<ServerState>, listener: TcpListener) {
     for arrival in 0.. {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
-            () = door.stop.close.triggered() => break,
+            () = shared.stop.close.triggered() => break,
         };
         match accepted {
-            Ok((stream, peer)) => door.spawn(|door| async move { Box::pin(startup::greet(&door, stream, peer, arrival)).await }),
+            Ok((stream, peer)) => {
+                shared.spawn(|shared| async move { Box::pin(startup::serve_connection(&shared, stream, peer, arrival)).await })
+            }
             Err(error) => {
                 // Out of file descriptors, most likely: connections that end will make room.
                 tracing::warn!(%error, "cannot accept a connection");
@@ -239,7 +241,7 @@ async fn accept(door: &Arc<Door>, listener: TcpListener) {
     }
     drop(listener);
     // Each connection ends at the latest a moment after it is abandoned.
-    while door.connections.load(Ordering::Relaxed) > 0 {
+    while shared.connections.load(Ordering::Relaxed) > 0 {
         clock::sleep(Duration::from_millis(10)).await;
     }
 }

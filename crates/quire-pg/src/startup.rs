@@ -17,9 +17,9 @@ use crate::fields;
 use crate::hba::Caller;
 use crate::proxy::relay;
 use crate::relayed::Hello;
-use crate::serve::{Door, FAREWELL, Place};
+use crate::serve::{CLOSE_TIMEOUT, ServerState, SessionPermit};
 use crate::stream::Stream;
-use crate::tls::Encrypted;
+use crate::tls::TlsInfo;
 use crate::wire::{Wire, WireError, protocol_violation};
 
 /// The length of a cancel key in protocol 3.0. From 3.2 on, keys are longer.
@@ -32,12 +32,12 @@ const GSS_REQUEST: u32 = 80_877_104;
 /// The session options and connection permit of an authenticated client.
 struct Admitted {
     options: SessionOptions,
-    place: Place,
+    place: SessionPermit,
 }
 
 /// The user, database, address and pid of a connection, for logs.
 #[derive(Clone, Debug)]
-pub(crate) struct Who {
+pub(crate) struct ClientInfo {
     pub(crate) user: String,
     pub(crate) database: String,
     pub(crate) peer: SocketAddr,
@@ -45,16 +45,16 @@ pub(crate) struct Who {
 }
 
 /// Serves a client connection from startup to its end. `arrival` numbers connections in the order of acceptance.
-pub(crate) async fn greet(door: &Arc<Door>, stream: TcpStream, peer: SocketAddr, arrival: u64) {
+pub(crate) async fn serve_connection(shared: &Arc<ServerState>, stream: TcpStream, peer: SocketAddr, arrival: u64) {
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "cannot set TCP_NODELAY");
     }
     let mut wire = Wire::over(Stream::Clear(stream));
-    let starting = door.starting.enter(arrival, door.options.connections_max);
+    let starting = shared.starting.enter(arrival, shared.options.connections_max);
     let opening = tokio::select! {
-        opening = clock::timeout(door.options.startup_timeout, open(door, &mut wire, peer, &starting)) => opening,
+        opening = clock::timeout(shared.options.startup_timeout, open(shared, &mut wire, peer, &starting)) => opening,
         () = starting.displaced.triggered() => Ok(Err(WireError::Protocol(too_many_arrivals()))),
-        () = door.stop.drain.triggered() => Ok(Err(WireError::Protocol(shutting_down()))),
+        () = shared.stop.drain.triggered() => Ok(Err(WireError::Protocol(shutting_down()))),
     };
     drop(starting);
     let opened = match opening {
@@ -66,26 +66,26 @@ pub(crate) async fn greet(door: &Arc<Door>, stream: TcpStream, peer: SocketAddr,
         Ok(None) => return wire.close().await,
         Err(error) => return refuse(wire, error).await,
     };
-    if let Some(proxy) = &door.proxy {
+    if let Some(proxy) = &shared.proxy {
         let Some(client) = wire.into_pipe() else { return };
-        return Box::pin(relay::run(door, proxy, client, Hello::of(door, options))).await;
+        return Box::pin(relay::run(shared, proxy, client, Hello::of(shared, options))).await;
     }
     let (pid, secret) = (options.backend_pid, options.cancel_secret.clone());
-    let who = Who { user: options.user.clone(), database: options.database.clone(), peer, pid };
-    let session = match open_session(door, options) {
+    let client_info = ClientInfo { user: options.user.clone(), database: options.database.clone(), peer, pid };
+    let session = match open_session(shared, options) {
         Ok(session) => session,
         Err(error) => return refuse(wire, error).await,
     };
-    welcome(&mut wire, &session, pid, secret);
-    let mut connection = Connection::new(door.clone(), wire, session, who);
+    send_login_success(&mut wire, &session, pid, secret);
+    let mut connection = Connection::new(shared.clone(), wire, session, client_info);
     let ended = connection.run().await;
     connection.end(ended).await;
     drop(place);
 }
 
-pub(crate) fn open_session(door: &Door, options: SessionOptions) -> Result<Session, WireError> {
+pub(crate) fn open_session(shared: &ServerState, options: SessionOptions) -> Result<Session, WireError> {
     let peer = options.peer.clone();
-    let session = catch_unwind(AssertUnwindSafe(|| quire_sql::open_session(&door.engine, options))).unwrap_or_else(|_| {
+    let session = catch_unwind(AssertUnwindSafe(|| quire_sql::open_session(&shared.engine, options))).unwrap_or_else(|_| {
         tracing::error!(%peer, page = "docs/operating/statement-panic.md", "opening a session panicked");
         Err(SqlError::internal("the session could not be opened because of a bug; the server's log has more"))
     });
@@ -93,7 +93,7 @@ pub(crate) fn open_session(door: &Door, options: SessionOptions) -> Result<Sessi
 }
 
 /// Sends AuthenticationOk, the session's parameters and its cancel key. ReadyForQuery is left to the caller.
-pub(crate) fn welcome(wire: &mut Wire, session: &Session, pid: i32, secret: Vec<u8>) {
+pub(crate) fn send_login_success(wire: &mut Wire, session: &Session, pid: i32, secret: Vec<u8>) {
     wire.send(Out::Authentication(Authentication::Ok));
     for (name, value) in session.parameters() {
         wire.send(Out::ParameterStatus(ParameterStatus::new(name, value)));
@@ -108,7 +108,7 @@ pub(crate) async fn refuse(mut wire: Wire, error: WireError) {
         WireError::Protocol(error) => {
             tracing::info!(sqlstate = error.code, message = error.message, "connection refused");
             wire.send(Out::ErrorResponse(fields::error(&error, "FATAL")));
-            let told = clock::timeout(FAREWELL, async {
+            let told = clock::timeout(CLOSE_TIMEOUT, async {
                 wire.flush().await?;
                 wire.close().await;
                 // A client that violated the protocol may still be sending.
@@ -134,14 +134,14 @@ pub(crate) fn shutting_down() -> SqlError {
 }
 
 async fn open(
-    door: &Arc<Door>,
+    shared: &Arc<ServerState>,
     wire: &mut Wire,
     peer: SocketAddr,
     starting: &StartingConnection<'_>,
 ) -> Result<Option<Admitted>, WireError> {
     // Read once, so that a certificate reload affects only later connections.
-    let tls = door.access.tls();
-    let mut encrypted: Option<Encrypted> = None;
+    let tls = shared.access.tls();
+    let mut encrypted: Option<TlsInfo> = None;
     if let Some(tls) = &tls
         && wire.begins_with_tls().await?
     {
@@ -167,12 +167,12 @@ async fn open(
     }
     match wire.read_startup().await? {
         Some(In::CancelRequest(cancel)) => {
-            door.cancel(cancel.pid, secret_bytes(&cancel.secret_key)).await;
+            shared.cancel(cancel.pid, secret_bytes(&cancel.secret_key)).await;
             Ok(None)
         }
         Some(In::Startup(startup)) => {
             starting.moves_to(Stage::Served);
-            start(door, wire, peer, startup, encrypted.as_ref(), starting).await.map(Some)
+            start(shared, wire, peer, startup, encrypted.as_ref(), starting).await.map(Some)
         }
         Some(_) => Err(protocol_violation("expected a startup packet")),
         None => Ok(None),
@@ -187,11 +187,11 @@ fn secret_bytes(secret: &SecretKey) -> Vec<u8> {
 }
 
 async fn start(
-    door: &Arc<Door>,
+    shared: &Arc<ServerState>,
     wire: &mut Wire,
     peer: SocketAddr,
     startup: Startup,
-    encrypted: Option<&Encrypted>,
+    encrypted: Option<&TlsInfo>,
     starting: &StartingConnection<'_>,
 ) -> Result<Admitted, WireError> {
     if startup.protocol_number_major != 3 {
@@ -221,13 +221,13 @@ async fn start(
     // A listener on [::] sees IPv4 addresses mapped into IPv6.
     let local = wire.local_address()?;
     let (from, to) = (peer.ip().to_canonical(), local.ip().to_canonical());
-    let login = door.engine.login(user).await.map_err(WireError::Protocol)?;
+    let login = shared.engine.login(user).await.map_err(WireError::Protocol)?;
     let caller = Caller { role: user, groups: login.groups(), database, from, to, is_encrypted: encrypted.is_some() };
-    door.access.admit(wire, caller, &login, encrypted, starting).await?;
+    shared.access.admit(wire, caller, &login, encrypted, starting).await?;
     starting.moves_to(Stage::Served);
     // Taken only after authentication, so that rejected clients do not use up the limit.
-    let place = door.place()?;
-    if door.stop.drain.is_triggered() {
+    let place = shared.place()?;
+    if shared.stop.drain.is_triggered() {
         return Err(WireError::Protocol(SqlError::new(sqlstate::CANNOT_CONNECT_NOW, "the database system is shutting down")));
     }
     let mut options = SessionOptions {
@@ -242,10 +242,10 @@ async fn start(
             .collect(),
         peer: peer.to_string(),
         local: Some(local),
-        encryption: encrypted.map(Encrypted::shown),
+        encryption: encrypted.map(TlsInfo::shown),
         keepalive: wire.keepalive,
-        ..door.new_options(if version == ProtocolVersion::PROTOCOL3_2 { LONG_KEY_BYTES } else { KEY_BYTES })
+        ..shared.new_options(if version == ProtocolVersion::PROTOCOL3_2 { LONG_KEY_BYTES } else { KEY_BYTES })
     };
-    options.group = door.group_of(&options).map_err(WireError::Protocol)?;
+    options.group = shared.group_of(&options).map_err(WireError::Protocol)?;
     Ok(Admitted { options, place })
 }

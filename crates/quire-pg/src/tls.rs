@@ -32,7 +32,7 @@ pub(crate) struct Tls {
 }
 
 /// The results of a TLS handshake with a client.
-pub(crate) struct Encrypted {
+pub(crate) struct TlsInfo {
     /// The hash of the server's certificate, if SCRAM channel binding is available.
     pub(crate) certificate_hash: Option<Vec<u8>>,
     /// The common name in the client's certificate, if it presented a valid one.
@@ -42,7 +42,7 @@ pub(crate) struct Encrypted {
     suite: Option<SupportedCipherSuite>,
 }
 
-impl Encrypted {
+impl TlsInfo {
     /// Returns the connection's TLS details as `pg_stat_ssl` shows them.
     pub(crate) fn shown(&self) -> Encryption {
         let version = self.suite.and_then(|suite| suite.version().version.as_str()).unwrap_or_default().replace('_', ".");
@@ -90,12 +90,12 @@ impl Tls {
     }
 
     /// Performs the TLS handshake with a client.
-    pub(crate) async fn accept(&self, stream: &mut Stream) -> io::Result<Encrypted> {
+    pub(crate) async fn accept(&self, stream: &mut Stream) -> io::Result<TlsInfo> {
         let peer = stream.socket()?.peer_addr()?;
         let shaken = stream.encrypt(&self.acceptor).await;
         let connection: &ServerConnection = shaken.inspect_err(|error| tracing::info!(%peer, %error, "TLS handshake failed"))?;
         let client = connection.peer_certificates().and_then(|chain| chain.first());
-        Ok(Encrypted {
+        Ok(TlsInfo {
             certificate_hash: self.hash.clone(),
             client: client.and_then(|certificate| X509Certificate::from_der(certificate).ok()?.subject_common_name()),
             names_protocol: connection.alpn_protocol() == Some(PROTOCOL),

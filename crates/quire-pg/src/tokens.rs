@@ -13,12 +13,12 @@ use quire_sql::password::sign;
 use ring::hmac;
 
 use crate::hba::Caller;
-use crate::{Browser, Failure, Server, Visitor};
+use crate::{Browser, ConsoleUser, Failure, Server};
 
 /// The lifetime of a catalog token. A token also ends when the password changes or the whole cluster restarts.
 pub const TOKEN_LIFETIME: Duration = Duration::from_secs(8 * 3600);
 
-impl Visitor {
+impl ConsoleUser {
     fn claim(&self, secret: &[u8], expires: u64) -> (hmac::Key, String) {
         let (role, key) = &self.credentials;
         (
@@ -37,7 +37,7 @@ fn parts(token: &str) -> Option<(String, u64, Vec<u8>)> {
 
 impl Server {
     /// Issues a signed token for a logged-in user's role and database.
-    pub async fn token(&self, visitor: &Visitor) -> String {
+    pub async fn token(&self, visitor: &ConsoleUser) -> String {
         let expires = (clock::wall() + TOKEN_LIFETIME).as_secs();
         let (key, claim) = visitor.claim(&self.0.engine.peers().secret().await, expires);
         format!("{}.{expires}.{}", BASE64.encode(&visitor.user), BASE64.encode(hmac::sign(&key, claim.as_bytes())))
@@ -50,14 +50,14 @@ impl Server {
         token: &'a str,
         database: String,
         may_trust: bool,
-    ) -> BoxFuture<'a, Result<Visitor, Failure>> {
+    ) -> BoxFuture<'a, Result<ConsoleUser, Failure>> {
         async move {
             let invalid = || SqlError::new(sqlstate::INVALID_AUTHORIZATION_SPECIFICATION, "the token is invalid or has expired");
             // Twice the lifetime allows for another node's clock.
             let valid = clock::wall().as_secs()..(clock::wall() + 2 * TOKEN_LIFETIME).as_secs();
             let (user, expires, signature) = parts(token).filter(|(_, expires, _)| valid.contains(expires)).ok_or_else(invalid)?;
             let login = self.0.engine.login(&user).await?;
-            let visitor = Visitor { credentials: self.credentials(&user, &login), user, database };
+            let visitor = ConsoleUser { credentials: self.credentials(&user, &login), user, database };
             let (key, claim) = visitor.claim(&self.0.engine.peers().secret().await, expires);
             let is_signed = hmac::verify(&key, claim.as_bytes(), &signature).is_ok();
             // A role without a password got its token without any proof.

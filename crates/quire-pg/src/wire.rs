@@ -16,7 +16,7 @@ use crate::proxy::pipe::Pipe;
 use crate::relayed::{CONTROL, is_counted};
 use crate::rows::{Formats, row_description};
 use crate::stream::Stream;
-use crate::tls::{Encrypted, Tls};
+use crate::tls::{Tls, TlsInfo};
 
 /// The size limit of a client message. A COPY row or a parameter is well below it.
 const MESSAGE_BYTES_MAX: usize = 256 << 20;
@@ -125,7 +125,7 @@ impl Wire {
     /// Reads the next message. Returns `None` if the client closed the connection between messages. Cancel-safe.
     pub(crate) async fn read(&mut self) -> Result<Option<Incoming>, WireError> {
         loop {
-            if let Some(incoming) = self.at_hand()? {
+            if let Some(incoming) = self.next_buffered()? {
                 return Ok(Some(incoming));
             }
             if self.fill().await? == 0 {
@@ -135,7 +135,7 @@ impl Wire {
     }
 
     /// Returns the next message if it is completely in the input buffer.
-    pub(crate) fn at_hand(&mut self) -> Result<Option<Incoming>, WireError> {
+    pub(crate) fn next_buffered(&mut self) -> Result<Option<Incoming>, WireError> {
         let incoming = frame::split(&mut self.input, MESSAGE_BYTES_MAX, self.encoding.as_deref()).map_err(WireError::Protocol)?;
         self.taken += u64::from(incoming.as_ref().is_some_and(|incoming| is_counted(incoming.kind)));
         Ok(incoming)
@@ -246,7 +246,7 @@ impl Wire {
     }
 
     /// Performs the TLS handshake. All further traffic is encrypted.
-    pub(crate) async fn encrypt(&mut self, tls: &Tls) -> Result<Encrypted, WireError> {
+    pub(crate) async fn encrypt(&mut self, tls: &Tls) -> Result<TlsInfo, WireError> {
         Ok(tls.accept(&mut self.stream).await?)
     }
 

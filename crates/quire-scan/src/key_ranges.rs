@@ -47,18 +47,18 @@ struct Begin {
 
 /// The index ranges of the morsels that one stream reads next: first the out-of-order ones, then the in-order ones.
 #[derive(Debug, Default)]
-pub(crate) struct Taken {
+pub(crate) struct MorselRanges {
     pub strays: Range<usize>,
     pub in_order: Range<usize>,
 }
 
-impl Taken {
+impl MorselRanges {
     pub(crate) fn is_empty(&self) -> bool {
         self.strays.is_empty() && self.in_order.is_empty()
     }
 }
 
-impl Iterator for Taken {
+impl Iterator for MorselRanges {
     type Item = usize;
 
     fn next(&mut self) -> Option<usize> {
@@ -106,7 +106,7 @@ impl KeyRanges {
             return Ok(None);
         }
         for (first, rows) in spec.rows() {
-            let Some(beside) = Beside::of(first, rows, column) else { return Ok(None) };
+            let Some(beside) = SortedBatch::of(first, rows, column) else { return Ok(None) };
             beside.add_to(&mut ranges);
         }
         let mut morsels = vec![];
@@ -150,7 +150,7 @@ impl KeyRanges {
     }
 
     /// Returns the row group that begins a key range, or `None` if the range has rows outside segments.
-    fn portable_as(&self, range: &Taken) -> Option<(SegmentId, usize)> {
+    fn portable_as(&self, range: &MorselRanges) -> Option<(SegmentId, usize)> {
         if self.morsels[range.strays.clone()].iter().any(|stray| matches!(stray, Morsel::Rows { .. })) {
             return None;
         }
@@ -171,11 +171,11 @@ impl KeyRanges {
     }
 
     /// Returns the morsel indexes of the key range with this number. They are empty beyond the last range.
-    pub(crate) fn range(&self, number: usize) -> Taken {
+    pub(crate) fn range(&self, number: usize) -> MorselRanges {
         let end = self.morsels.len();
-        let Some(begin) = self.begins.get(number) else { return Taken::default() };
+        let Some(begin) = self.begins.get(number) else { return MorselRanges::default() };
         let next = self.begins.get(number + 1).map_or(end, |next| next.strays);
-        Taken { strays: begin.strays..begin.in_order, in_order: begin.in_order..next }
+        MorselRanges { strays: begin.strays..begin.in_order, in_order: begin.in_order..next }
     }
 }
 
@@ -266,20 +266,20 @@ fn add_row_group(ranges: &mut [KeyRange], group: &RowGroup) -> bool {
 }
 
 /// A batch of rows outside segments, with its keys and row positions in sorted order.
-struct Beside<'a> {
+struct SortedBatch<'a> {
     rows: &'a RecordBatch,
     first: RowId,
     keys: Vec<(i64, u32)>,
 }
 
-impl<'a> Beside<'a> {
+impl<'a> SortedBatch<'a> {
     /// Sorts the keys of a batch. Returns `None` if a key is NULL or not an integer.
-    fn of(first: RowId, rows: &'a RecordBatch, column: usize) -> Option<Beside<'a>> {
+    fn of(first: RowId, rows: &'a RecordBatch, column: usize) -> Option<SortedBatch<'a>> {
         let column = rows.column(column);
         let keys = Keys::of(column).filter(|_| column.null_count() == 0)?;
         let mut keys: Vec<(i64, u32)> = keys.widened().iter().copied().zip(0..).collect();
         keys.sort_unstable();
-        Some(Beside { rows, first, keys })
+        Some(SortedBatch { rows, first, keys })
     }
 
     /// Adds the batch's rows to the key ranges that they belong to, as strays.

@@ -12,7 +12,7 @@ use datafusion_common::cast::as_boolean_array;
 use quire_segment::unpack;
 use quire_vector::gather;
 
-use crate::tabulate::{Current, Tabulated};
+use crate::tabulate::{CurrentPredicate, Tabulated};
 use crate::{Predicate, ScanCounters, ScanError, ScanSpec};
 
 /// The cost of gathering one column value of a row, in bytes that a vector comparison reads in the same time. The next two are the costs of
@@ -28,14 +28,14 @@ const KEEPS_MOST: f64 = 0.8;
 
 /// The runtime statistics of one predicate in a scan: the rows seen and kept.
 #[derive(Debug, Default)]
-pub(crate) struct Tally {
+pub(crate) struct PredicateStatistics {
     generation: AtomicU64,
     seen: AtomicUsize,
     kept: AtomicUsize,
     tabulated: Tabulated,
 }
 
-impl Tally {
+impl PredicateStatistics {
     /// Whether an optional predicate keeps so many rows that it should be skipped from now on.
     fn is_useless(&self, predicate: &Predicate) -> bool {
         let seen = self.seen.load(Ordering::Relaxed);
@@ -126,8 +126,8 @@ impl Survivors {
 struct Step<'a> {
     ordinal: usize,
     predicate: &'a Predicate,
-    tally: &'a Tally,
-    current: Arc<Current>,
+    tally: &'a PredicateStatistics,
+    current: Arc<CurrentPredicate>,
     columns: Vec<ArrayRef>,
     cost: usize,
     /// The predicate's cost per dropped row, by which predicates are ordered.
@@ -137,7 +137,7 @@ struct Step<'a> {
 /// Selects the rows of a range that are not deleted and satisfy every predicate. Optional predicates that are not worth their cost are
 /// skipped. An error on a row that another predicate drops is ignored.
 pub(crate) fn select(
-    conditions: &[(&Predicate, &Tally)],
+    conditions: &[(&Predicate, &PredicateStatistics)],
     range: Range<usize>,
     undeleted: Option<BooleanBuffer>,
     pages: &HashMap<usize, ArrayRef>,

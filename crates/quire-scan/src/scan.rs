@@ -19,8 +19,8 @@ use futures::stream::{self, Stream, StreamExt};
 use parking_lot::Mutex;
 use quire_types::{ColumnDef, ColumnId, RowId, RowSet, SegmentId, SegmentMeta};
 
-use crate::key_ranges::Taken;
-use crate::mask::{Survivors, Tally, select};
+use crate::key_ranges::MorselRanges;
+use crate::mask::{PredicateStatistics, Survivors, select};
 use crate::morsel::{Morsel, Part, implicit_first, may_have_deletes};
 use crate::prune::Pruning;
 use crate::seek::Seek;
@@ -44,8 +44,8 @@ pub use first_rows::FirstRows;
 use member_bounds::MemberBounds;
 pub use output::Output;
 use output::Pending;
-use prefetch::Ahead;
-use pushdown::Pushed;
+use prefetch::PrefetchProgress;
+use pushdown::PushdownState;
 use unordered_rows::Strays;
 
 /// The most out-of-order rows that a stream keeps at the end of a key range, to merge them with the next range's rows.
@@ -73,8 +73,8 @@ pub struct Scan {
     morsels: Vec<Morsel>,
     /// The index of the next morsel to hand out, or of the next key range in an ordered scan.
     next: AtomicUsize,
-    ahead: Ahead,
-    pushed: Option<Pushed>,
+    ahead: PrefetchProgress,
+    pushed: Option<PushdownState>,
     /// The pages that this scan has fetched and counted, by segment, row group and column position. A prefetched page must not be counted
     /// again as a memory hit.
     moved: Mutex<HashSet<(SegmentId, usize, usize)>>,
@@ -96,7 +96,7 @@ pub struct Scan {
     /// In a top-k scan, the sort key value up to which enough rows have been found.
     last_wanted: Mutex<Option<ScalarValue>>,
     /// The runtime statistics of each predicate.
-    tallies: Vec<Tally>,
+    tallies: Vec<PredicateStatistics>,
     /// For each predicate, its equivalent over document parts, if it has one.
     by_parts: Vec<Option<ByParts>>,
     /// The document columns that need not be read if the listed parts are available.
@@ -166,11 +166,11 @@ impl Scan {
             row_ids: spec.projection.contains(&spec.table.columns.len()),
             row_ids_filter,
             deleted,
-            tallies: spec.predicates.iter().map(|_| Tally::default()).collect(),
+            tallies: spec.predicates.iter().map(|_| PredicateStatistics::default()).collect(),
             spared: documents::spared(&spec, &by_parts),
             member_bounds: MemberBounds::of(&spec, &by_parts)?,
             by_parts,
-            pushed: Pushed::of(&spec),
+            pushed: PushdownState::of(&spec),
             table_rows: spec.segments().map(|segment| segment.rows).sum(),
             has_found_many: AtomicBool::new(false),
             spec,
@@ -178,7 +178,7 @@ impl Scan {
             counters,
             morsels,
             next: AtomicUsize::new(0),
-            ahead: Ahead::default(),
+            ahead: PrefetchProgress::default(),
             moved: Mutex::default(),
             read_row_groups: AtomicUsize::new(0),
             survived_row_groups: AtomicUsize::new(0),
@@ -202,7 +202,7 @@ impl Scan {
         let key = self.spec.ordered_by();
         let reader = Reader {
             scan: self.clone(),
-            taken: Taken::default(),
+            taken: MorselRanges::default(),
             strays: key.map(|key| Strays::new(key, RecordBatch::new_empty(self.output.clone()))),
             at_strays: false,
             output,
@@ -215,11 +215,11 @@ impl Scan {
     }
 
     /// Takes the next morsel or key range for one stream. The result is empty when all are taken.
-    fn take(&self) -> Taken {
+    fn take(&self) -> MorselRanges {
         let next = self.next.fetch_add(1, Ordering::Relaxed);
         match &self.spec.ordered {
             Some(ranges) => ranges.range(next),
-            None => Taken { strays: 0..0, in_order: next..self.morsels.len().min(next + 1) },
+            None => MorselRanges { strays: 0..0, in_order: next..self.morsels.len().min(next + 1) },
         }
     }
 
@@ -370,7 +370,7 @@ fn consecutive_ids(first: RowId, rows: usize) -> ArrayRef {
 struct Reader {
     scan: Arc<Scan>,
     /// The morsels that this stream has taken and not yet started.
-    taken: Taken,
+    taken: MorselRanges,
     /// In an ordered scan, the out-of-order rows that are merged into the output.
     strays: Option<Strays>,
     /// Whether the current morsel consists of out-of-order rows.

@@ -36,12 +36,12 @@ const LISTS_MAX: usize = 8;
 /// A cache of the current form in which a scan evaluates one predicate.
 #[derive(Debug, Default)]
 pub(crate) struct Tabulated {
-    current: Mutex<Option<Arc<Current>>>,
+    current: Mutex<Option<Arc<CurrentPredicate>>>,
 }
 
 /// A predicate in its current generation, with its lookup table and its test on packed columns, if it has them.
 #[derive(Debug)]
-pub(crate) struct Current {
+pub(crate) struct CurrentPredicate {
     generation: u64,
     expr: Arc<dyn PhysicalExpr>,
     costly: bool,
@@ -61,7 +61,7 @@ struct Table {
 
 impl Tabulated {
     /// Returns the predicate's current form, which is cached until its runtime filter changes.
-    pub(crate) fn current(&self, predicate: &Predicate, spec: &ScanSpec) -> Result<Arc<Current>, ScanError> {
+    pub(crate) fn current(&self, predicate: &Predicate, spec: &ScanSpec) -> Result<Arc<CurrentPredicate>, ScanError> {
         let generation = if predicate.is_optional() { snapshot_generation(&predicate.expr) } else { 0 };
         let mut held = self.current.lock();
         if let Some(current) = held.as_ref().filter(|current| current.generation == generation) {
@@ -71,7 +71,7 @@ impl Tabulated {
         let costly = spec.tabulated && !predicate.calls_user_function && is_of_a_number(predicate) && is_costly(&expr)?;
         let table = if costly { Table::over(predicate, spec) } else { None };
         let packed = if predicate.calls_user_function || is_volatile(&expr) { None } else { PackedTest::of(&expr, &predicate.schema) };
-        let current = Arc::new(Current { generation, expr, costly, table, packed });
+        let current = Arc::new(CurrentPredicate { generation, expr, costly, table, packed });
         *held = Some(current.clone());
         Ok(current)
     }
@@ -116,7 +116,7 @@ fn is_any(expr: &Arc<dyn PhysicalExpr>, such: impl Fn(&Arc<dyn PhysicalExpr>) ->
     expr.exists(|node| Ok(such(node))).map_err(ScanError::from)
 }
 
-impl Current {
+impl CurrentPredicate {
     /// Evaluates the predicate on a batch of its columns. Rows answered by a lookup table or by runs are added to `counters`.
     pub(crate) fn evaluate(&self, predicate: &Predicate, batch: &RecordBatch, counters: &ScanCounters) -> Result<BooleanBuffer, ScanError> {
         let answered = match batch.columns() {
@@ -194,7 +194,7 @@ impl Table {
 
     /// Evaluates the predicate through the lookup table. Returns `None`, so that rows are evaluated singly, if a value is outside the table
     /// (as in delta rows) or the predicate fails for any value of its block.
-    fn look_up<T>(&self, current: &Current, predicate: &Predicate, values: &[T::Native]) -> Option<BooleanBuffer>
+    fn look_up<T>(&self, current: &CurrentPredicate, predicate: &Predicate, values: &[T::Native]) -> Option<BooleanBuffer>
     where
         T: ArrowPrimitiveType,
         T::Native: Into<i64> + TryFrom<i64>,
@@ -215,7 +215,7 @@ impl Table {
     }
 
     /// Computes one block of the lookup table. Two threads may do so at once, with the same result.
-    fn fill<T>(&self, current: &Current, predicate: &Predicate, block: usize) -> Result<(), ScanError>
+    fn fill<T>(&self, current: &CurrentPredicate, predicate: &Predicate, block: usize) -> Result<(), ScanError>
     where
         T: ArrowPrimitiveType,
         T::Native: TryFrom<i64>,

@@ -17,7 +17,7 @@ use axum::{Json, Router};
 use parking_lot::Mutex;
 use quire_error::sqlstate;
 use quire_kit::clock::{self, Instant};
-use quire_pg::{Access, Browser, Failure, Server, Visitor};
+use quire_pg::{Access, Browser, ConsoleUser, Failure, Server};
 use quire_sql::SqlError;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -56,7 +56,7 @@ struct Console {
     server: Server,
     access: Arc<Access>,
     /// The console's logins by token: the role's name, the authenticated client, and the time of last use.
-    logins: Mutex<HashMap<String, (String, Visitor, Instant)>>,
+    logins: Mutex<HashMap<String, (String, ConsoleUser, Instant)>>,
 }
 
 /// The JSON body of a request to the console's API. Each endpoint uses some of the fields.
@@ -193,7 +193,7 @@ impl Console {
         Ok(json!({ "token": token, "user": user, "database": database }))
     }
 
-    fn visitor(&self, token: &str) -> Result<Visitor, SqlError> {
+    fn visitor(&self, token: &str) -> Result<ConsoleUser, SqlError> {
         let mut logins = self.logins.lock();
         let login = logins.get_mut(token).filter(|(.., used)| clock::since(*used) < IDLE_MAX);
         let (_, visitor, used) = login.ok_or_else(|| SqlError::new(sqlstate::INVALID_AUTHORIZATION_SPECIFICATION, "log in first"))?;

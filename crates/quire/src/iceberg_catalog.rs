@@ -13,7 +13,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get, post};
 use axum::{Json, RequestPartsExt, Router};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use quire_pg::{Access, Browser, Failure, Server, TOKEN_LIFETIME, Visitor};
+use quire_pg::{Access, Browser, ConsoleUser, Failure, Server, TOKEN_LIFETIME};
 use quire_sql::Engine;
 use quire_types::{FIRST_ROLE, TableId};
 use serde_json::{Value, json};
@@ -179,12 +179,12 @@ impl Request {
         pair.split_once(':').map(|(user, password)| (user.into(), password.into()))
     }
 
-    async fn with_password(&self, user: String, password: String) -> Result<Visitor, ErrorResponse> {
+    async fn with_password(&self, user: String, password: String) -> Result<ConsoleUser, ErrorResponse> {
         let login = [user, password, self.path["database"].clone()];
         Ok(self.catalog.server.log_in(self.browser, login, is_local(self.browser, &self.headers)).await?)
     }
 
-    async fn visitor(&self) -> Result<Visitor, ErrorResponse> {
+    async fn visitor(&self) -> Result<ConsoleUser, ErrorResponse> {
         let (Catalog { server, engine, access }, is_local) = (&self.catalog, is_local(self.browser, &self.headers));
         // PyIceberg sends the token "None" when it has no credentials.
         match (self.authorization("bearer").filter(|token| *token != "None"), self.basic()) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use comfy_table::{Table, presets};
-use quire_client::{CatchingUp, ClientError, MembersWish, NodeStatus, StorageClient};
+use quire_client::{CatchingUp, ClientError, MembershipChange, NodeStatus, StorageClient};
 use quire_kit::{clock, say};
 use quire_link::Trust;
 use quire_types::NodeId;
@@ -41,9 +41,11 @@ struct Member {
 pub(crate) async fn run(args: Members) -> anyhow::Result<ExitCode> {
     let (wish, storage) = match args.change {
         None => return show(&args.shown.storage, args.shown.format).await,
-        Some(ChangeMembers::Add { nodes, reader, storage }) => (MembersWish { add: nodes, readers: reader, remove: vec![] }, storage),
-        Some(ChangeMembers::Remove { nodes, storage }) => (MembersWish { remove: nodes, ..MembersWish::default() }, storage),
-        Some(ChangeMembers::Replace { old, new, storage }) => (MembersWish { add: vec![new], readers: false, remove: vec![old] }, storage),
+        Some(ChangeMembers::Add { nodes, reader, storage }) => (MembershipChange { add: nodes, readers: reader, remove: vec![] }, storage),
+        Some(ChangeMembers::Remove { nodes, storage }) => (MembershipChange { remove: nodes, ..MembershipChange::default() }, storage),
+        Some(ChangeMembers::Replace { old, new, storage }) => {
+            (MembershipChange { add: vec![new], readers: false, remove: vec![old] }, storage)
+        }
     };
     let client = StorageClient::trusting(storage.storage.clone(), storage.node.open()?);
     change(&client, &wish).await?;
@@ -70,7 +72,7 @@ async fn wait_for_leader(client: &StorageClient) {
 }
 
 /// Requests a change of the storage group's members, and polls and prints its progress until it is complete.
-pub(crate) async fn change(client: &StorageClient, wish: &MembersWish) -> anyhow::Result<()> {
+pub(crate) async fn change(client: &StorageClient, wish: &MembershipChange) -> anyhow::Result<()> {
     let mut said = None;
     let mut answered = clock::now();
     loop {

@@ -5,7 +5,7 @@ use anyhow::{Context, Result, bail, ensure};
 use super::args::LoadArgs;
 use super::copy_text::{Conversion, Family};
 use super::dates::{DateOrder, FIRST_YEAR};
-use super::inference::{Profile, Readings, Spellings};
+use super::inference::{Interpretations, Profile, Spellings};
 use super::losses;
 use super::numbers::DecimalMark;
 use super::value::{COLUMNS_MAX, Class};
@@ -110,9 +110,9 @@ impl Columns {
     /// files again.
     pub(super) fn decide(&self, args: &LoadArgs, notes: &mut Vec<String>) -> Result<Vec<Target>> {
         let profiles = |class| self.list.iter().filter(move |column| column.class() == class).map(|column| &column.profile);
-        let common = Common {
-            mark: Readings::common(profiles(Class::Number).map(|profile| &profile.marks)),
-            order: Readings::common(profiles(Class::Date).map(|profile| &profile.orders)),
+        let common = SharedFormats {
+            mark: Interpretations::common(profiles(Class::Number).map(|profile| &profile.marks)),
+            order: Interpretations::common(profiles(Class::Date).map(|profile| &profile.orders)),
         };
         let lower: Vec<String> = self.list.iter().map(|column| column.name.to_lowercase()).collect();
         let (mut targets, mut errors) = (vec![], vec![]);
@@ -143,7 +143,7 @@ impl Columns {
 }
 
 /// The decimal mark and date order that the unambiguous columns agree on. Ambiguous columns adopt them.
-struct Common {
+struct SharedFormats {
     mark: Option<(usize, Spellings)>,
     order: Option<(usize, Spellings)>,
 }
@@ -158,7 +158,7 @@ impl Column {
         self.declared.as_ref().map_or_else(|| self.profile.class(), |sql_type| Family::of(sql_type).class())
     }
 
-    fn decide(&self, name: String, args: &LoadArgs, common: &Common) -> Result<Target> {
+    fn decide(&self, name: String, args: &LoadArgs, common: &SharedFormats) -> Result<Target> {
         let (mut mark, mut order) = (DecimalMark::Point, DateOrder::Ymd);
         if self.class() == Class::Number {
             let given = args.decimal_mark.map(|mark| mark as usize);

@@ -67,9 +67,9 @@ fn described(error: &DbError) -> String {
 
 /// The error that describes the row that the server rejected. It ends the pass that searches the files for the row.
 #[derive(Debug)]
-struct Found(String);
+struct RejectedRow(String);
 
-impl std::fmt::Display for Found {
+impl std::fmt::Display for RejectedRow {
     fn fmt(&self, formatter: &mut std::fmt::Formatter) -> std::fmt::Result {
         formatter.write_str(&self.0)
     }
@@ -78,7 +78,7 @@ impl std::fmt::Display for Found {
 fn found(input: &Input, line: u64, error: &DbError) -> anyhow::Error {
     let unit = if input.text.is_some() { "line" } else { "row" };
     let column = row_in_context(error).map_or("", |(_, column)| column);
-    anyhow!(Found(format!("{}: {unit} {line}{column}: {}", input.source.name, described(error))))
+    anyhow!(RejectedRow(format!("{}: {unit} {line}{column}: {}", input.source.name, described(error))))
 }
 
 struct Loader<'a> {
@@ -143,7 +143,7 @@ impl Loader<'_> {
         });
         self.progress.clear();
         match searched {
-            Err(found) if found.is::<Found>() => return found,
+            Err(found) if found.is::<RejectedRow>() => return found,
             Err(failure) => eprintln!("note: the search for the row failed: {failure:#}"),
             Ok(()) => {}
         }
@@ -151,7 +151,7 @@ impl Loader<'_> {
         error.context(input.map_or("COMMIT", |input| &input.source.name).to_string())
     }
 
-    /// Finds the file's line for the row number `wanted` that the server reported, and fails with it as [`Found`].
+    /// Finds the file's line for the row number `wanted` that the server reported, and fails with it as [`RejectedRow`].
     fn count_to(&self, input: &Input, wanted: u64, error: &DbError) -> Result<()> {
         let Some(text) = &input.text else { return Err(found(input, wanted, error)) };
         self.progress.begin("searching", input.source.bytes);
@@ -164,7 +164,7 @@ impl Loader<'_> {
     }
 
     /// Searches for the row behind an error without a line number, as when the server checks constraints for many rows at once. Resends the
-    /// rows chunk by chunk in a transaction that never commits, and fails with [`Found`] at the first rejected row.
+    /// rows chunk by chunk in a transaction that never commits, and fails with [`RejectedRow`] at the first rejected row.
     fn replay(&self, error: &DbError) -> Result<()> {
         self.progress.clear();
         eprintln!("note: searching for the row behind this error: {}", described(error));

@@ -43,7 +43,7 @@ impl Origin<'_> {
 
 /// The evidence for `N` competing interpretations of a column's values: decimal marks or date orders. The strings are example values for
 /// messages.
-pub(super) struct Readings<const N: usize> {
+pub(super) struct Interpretations<const N: usize> {
     /// For each interpretation, the first value that it cannot parse but another interpretation can.
     refuted_by: [Option<String>; N],
     /// The first value that two interpretations parse to different results.
@@ -56,13 +56,13 @@ pub(super) struct Readings<const N: usize> {
 /// A bit set of date separators. Evidence is tracked per separator, because `01/31/2024` proves nothing about `01.02.2024`.
 pub(super) type Spellings = u8;
 
-impl<const N: usize> Default for Readings<N> {
+impl<const N: usize> Default for Interpretations<N> {
     fn default() -> Self {
-        Readings { refuted_by: [const { None }; N], ambiguous: None, doubted: 0, proven: 0 }
+        Interpretations { refuted_by: [const { None }; N], ambiguous: None, doubted: 0, proven: 0 }
     }
 }
 
-impl<const N: usize> Readings<N> {
+impl<const N: usize> Interpretations<N> {
     /// Records the results of parsing one value under each interpretation. Returns whether any interpretation could parse the value.
     fn observe<T: PartialEq>(&mut self, values: &[Option<T>; N], spelling: Spellings, example: &impl Fn() -> String) -> bool {
         let Some(first) = values.iter().flatten().next() else { return false };
@@ -177,8 +177,8 @@ impl Digits {
 pub(super) struct Profile {
     /// The number of values of each class, with the first example.
     classes: BTreeMap<Class, (u64, String)>,
-    pub(super) marks: Readings<2>,
-    pub(super) orders: Readings<3>,
+    pub(super) marks: Interpretations<2>,
+    pub(super) orders: Interpretations<3>,
     digits: [Digits; 2],
     /// Whether the column has the type `real`. Only then are values checked for fitting `real`, which is slow.
     is_for_real: bool,

@@ -21,10 +21,10 @@ pub(super) struct Source {
     pub(super) name: String,
     /// The file's stored size, before decompression.
     pub(super) bytes: u64,
-    place: Place,
+    place: Location,
 }
 
-enum Place {
+enum Location {
     /// A file on disk. It is reopened for each pass, because a glob may match more files than can be open at once.
     Disk(PathBuf),
     Spool(Extent),
@@ -65,7 +65,7 @@ impl Spool {
         };
         let start = file.stream_position()?;
         let bytes = write(file).with_context(|| format!("cannot copy {name} to {}", std::env::temp_dir().display()))?;
-        Ok(Source { name, bytes, place: Place::Spool(Extent { file: file.clone(), start, end: start + bytes }) })
+        Ok(Source { name, bytes, place: Location::Spool(Extent { file: file.clone(), start, end: start + bytes }) })
     }
 
     fn add_all(&mut self, name: String, mut reader: impl Read) -> Result<Source> {
@@ -97,7 +97,7 @@ pub(super) fn find(arguments: &[String], progress: &Progress) -> Result<Vec<Sour
     }
     let mut names = HashSet::new();
     for source in &mut sources {
-        let name = if let Place::Disk(path) = &source.place { path.canonicalize()? } else { source.name.clone().into() };
+        let name = if let Location::Disk(path) = &source.place { path.canonicalize()? } else { source.name.clone().into() };
         ensure!(names.insert(name), "{} is named twice, perhaps through a link", source.name);
         // Parquet is read from its end, which a compressed stream does not allow.
         if source.is_parquet().with_context(|| source.name.clone())? && !head(source.stored()?)?.starts_with(b"PAR1") {
@@ -156,7 +156,11 @@ fn on_disk(path: &Path, spool: &mut Spool) -> Result<Source> {
     let (name, file) = (path.display().to_string(), File::open(path)?);
     let metadata = file.metadata()?;
     ensure!(!metadata.is_dir(), "it is a directory: name its files with a glob, such as '{}'", path.join("*.csv").display());
-    if metadata.is_file() { Ok(Source { name, bytes: metadata.len(), place: Place::Disk(path.into()) }) } else { spool.add_all(name, file) }
+    if metadata.is_file() {
+        Ok(Source { name, bytes: metadata.len(), place: Location::Disk(path.into()) })
+    } else {
+        spool.add_all(name, file)
+    }
 }
 
 fn head(reader: impl Read) -> Result<Vec<u8>> {
@@ -189,8 +193,8 @@ impl Source {
     /// Returns the file's raw bytes, without decompression.
     pub(super) fn stored(&self) -> Result<Extent> {
         match &self.place {
-            Place::Spool(extent) => Ok(extent.clone()),
-            Place::Disk(path) => {
+            Location::Spool(extent) => Ok(extent.clone()),
+            Location::Disk(path) => {
                 let file = File::open(path)?;
                 ensure!(file.metadata()?.len() == self.bytes, "the file changed during the load");
                 Ok(Extent { file: Arc::new(file), start: 0, end: self.bytes })

@@ -10,7 +10,7 @@ use arrow::datatypes::DataType;
 use datafusion::common::{DataFusionError, Result};
 
 use super::backlog::Backlog;
-use super::frames::{Bound, Frame, Place};
+use super::frames::{Bound, Frame, RowPosition};
 use crate::sort::check_cancelled;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +59,7 @@ impl Accumulator {
         aggregate: Aggregate,
         ty: &DataType,
         frame: Frame,
-        places: &[Place],
+        places: &[RowPosition],
         argument: &mut Backlog,
         sum_overflow: fn() -> DataFusionError,
     ) -> Result<ArrayRef> {

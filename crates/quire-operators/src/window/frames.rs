@@ -55,8 +55,8 @@ impl Frame {
 
     /// Returns the range of rows in a row's frame. Neither end moves back from one row to the next.
     #[inline]
-    pub(super) fn rows(self, place: &Place) -> Range<usize> {
-        let Place { row, partition, peers } = place;
+    pub(super) fn rows(self, place: &RowPosition) -> Range<usize> {
+        let RowPosition { row, partition, peers } = place;
         let start = match self.start {
             Bound::Partition => partition.start,
             Bound::Peers => peers.start,
@@ -72,7 +72,7 @@ impl Frame {
 }
 
 /// A row's number with the ranges of its partition and its peer group, as far as they have been received.
-pub(super) struct Place {
+pub(super) struct RowPosition {
     pub(super) row: usize,
     pub(super) partition: Range<usize>,
     pub(super) peers: Range<usize>,
@@ -128,7 +128,7 @@ impl Boundaries {
     }
 
     /// Returns the partition and peer group of each of the next rows. The caller must ask for each row once, in order.
-    pub(super) fn places(&mut self, rows: Range<usize>) -> Vec<Place> {
+    pub(super) fn places(&mut self, rows: Range<usize>) -> Vec<RowPosition> {
         let mut places = Vec::with_capacity(rows.len());
         let (mut partition, mut peers) = (0..0, 0..0);
         for row in rows {
@@ -138,7 +138,7 @@ impl Boundaries {
             if row >= peers.end {
                 peers = self.peers.advance(row, self.received);
             }
-            places.push(Place { row, partition: partition.clone(), peers: peers.clone() });
+            places.push(RowPosition { row, partition: partition.clone(), peers: peers.clone() });
         }
         places
     }

@@ -10,7 +10,7 @@ use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use quire_types::with_few_buffers;
 
 use super::backlog::Backlog;
-use super::frames::{Frame, Place};
+use super::frames::{Frame, RowPosition};
 use crate::sort::check_cancelled;
 
 #[derive(Default)]
@@ -31,7 +31,7 @@ impl Growing {
         &mut self,
         aggregate: &AggregateFunctionExpr,
         frame: Frame,
-        places: &[Place],
+        places: &[RowPosition],
         arguments: &mut Backlog,
         reserved: &MemoryReservation,
     ) -> Result<ArrayRef> {

@@ -10,7 +10,7 @@ use datafusion::physical_expr::window::WindowExpr;
 use quire_types::{bytes_of, bytes_of_rows, concatenated, rows_with_few_buffers};
 
 use super::backlog::Backlog;
-use super::frames::Place;
+use super::frames::RowPosition;
 use crate::sort::check_cancelled;
 
 /// The number of copies of a partition that are in memory while its batches are concatenated or its results are computed.
@@ -33,13 +33,13 @@ impl ByPartition {
     pub(super) fn evaluate(
         &mut self,
         call: &dyn WindowExpr,
-        places: &[Place],
+        places: &[RowPosition],
         arguments: &mut Backlog,
         reserved: &MemoryReservation,
     ) -> Result<ArrayRef> {
         let mut parts = vec![];
         for places in places.chunk_by(|one, next| one.partition == next.partition) {
-            let Place { row, partition, .. } = &places[0];
+            let RowPosition { row, partition, .. } = &places[0];
             if *row == partition.start {
                 let results = call.evaluate(&gathered(partition.clone(), arguments, reserved)?)?;
                 arguments.release_before(partition.end, None);

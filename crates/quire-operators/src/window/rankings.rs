@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, Float64Array, UInt64Array};
 
-use super::frames::Place;
+use super::frames::RowPosition;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Ranking {
@@ -23,9 +23,9 @@ pub(super) enum Share {
 }
 
 /// Computes `row_number`, `rank` or `dense_rank` for each row in `places`. `rank` carries the previous row's result.
-pub(super) fn ranks(ranking: Ranking, places: &[Place], rank: &mut usize) -> ArrayRef {
+pub(super) fn ranks(ranking: Ranking, places: &[RowPosition], rank: &mut usize) -> ArrayRef {
     let mut ranks = Vec::with_capacity(places.len());
-    for Place { row, partition, peers } in places {
+    for RowPosition { row, partition, peers } in places {
         *rank = match ranking {
             Ranking::RowNumber => row - partition.start + 1,
             Ranking::Rank => peers.start - partition.start + 1,
@@ -37,19 +37,21 @@ pub(super) fn ranks(ranking: Ranking, places: &[Place], rank: &mut usize) -> Arr
     Arc::new(UInt64Array::from(ranks))
 }
 
-pub(super) fn shares(share: Share, places: &[Place]) -> ArrayRef {
-    let fractions = |of: fn(&Place) -> (usize, usize)| -> ArrayRef {
+pub(super) fn shares(share: Share, places: &[RowPosition]) -> ArrayRef {
+    let fractions = |of: fn(&RowPosition) -> (usize, usize)| -> ArrayRef {
         Arc::new(Float64Array::from_iter_values(places.iter().map(of).map(|(part, whole)| part as f64 / whole as f64)))
     };
     match share {
-        Share::PercentRank => fractions(|Place { partition, peers, .. }| (peers.start - partition.start, (partition.len() - 1).max(1))),
-        Share::CumeDist => fractions(|Place { partition, peers, .. }| (peers.end - partition.start, partition.len())),
+        Share::PercentRank => {
+            fractions(|RowPosition { partition, peers, .. }| (peers.start - partition.start, (partition.len() - 1).max(1)))
+        }
+        Share::CumeDist => fractions(|RowPosition { partition, peers, .. }| (peers.end - partition.start, partition.len())),
         Share::Tile(groups) => Arc::new(UInt64Array::from_iter_values(places.iter().map(|place| tile(place, groups) as u64 + 1))),
     }
 }
 
 /// Returns a row's zero-based `ntile` group. The first groups each get one of the leftover rows.
-fn tile(place: &Place, groups: usize) -> usize {
+fn tile(place: &RowPosition, groups: usize) -> usize {
     let (row, rows) = (place.row - place.partition.start, place.partition.len());
     let (size, larger) = (rows / groups, rows % groups);
     if row < larger * (size + 1) { row / (size + 1) } else { (row - larger) / size }

@@ -5,7 +5,7 @@ use arrow::compute::interleave;
 use datafusion::common::Result;
 
 use super::backlog::Backlog;
-use super::frames::{Bound, Frame, Place};
+use super::frames::{Bound, Frame, RowPosition};
 use crate::sort::unshared;
 
 #[derive(Clone, Copy, Debug)]
@@ -16,7 +16,7 @@ pub(super) enum Pick {
 }
 
 /// Returns the picked value of each row's frame, or the single value of `default` if the frame has no such row.
-pub(super) fn picked(pick: Pick, default: &ArrayRef, frame: Frame, places: &[Place], arguments: &mut Backlog) -> Result<ArrayRef> {
+pub(super) fn picked(pick: Pick, default: &ArrayRef, frame: Frame, places: &[RowPosition], arguments: &mut Backlog) -> Result<ArrayRef> {
     let mut sources = vec![default.clone()];
     let (mut picks, mut source_rows) = (Vec::with_capacity(places.len()), 0..0);
     for place in places {

@@ -59,7 +59,7 @@ impl<'a> Estimated<'a> {
 
 /// The cost and runtime filters of the operators between a plan node and the final aggregate, without a partial aggregate.
 #[derive(Clone)]
-pub(super) struct Above {
+pub(super) struct CostAbove {
     /// The fewest input rows for which a partial aggregate is considered.
     pub(super) rows_min: f64,
     /// The time of the operators above that is proportional to the node's row count.
@@ -75,19 +75,19 @@ struct RunningFilter {
     build_share: f64,
 }
 
-impl Above {
+impl CostAbove {
     /// Creates the cost context that consists of the final aggregate alone.
-    pub(super) fn new(keys: &[&Expr], calls: &[Expr], input: &Estimated<'_>, rows_min: f64) -> Result<Above> {
+    pub(super) fn new(keys: &[&Expr], calls: &[Expr], input: &Estimated<'_>, rows_min: f64) -> Result<CostAbove> {
         let mut columns = vec![];
         for key in keys {
             columns.push((key.get_type(input.plan.schema().as_ref())?, input.column(key)));
         }
-        Ok(Above { rows_min, time_ns: input.estimate.rows * row_ns(&columns, calls)?, filters: vec![] })
+        Ok(CostAbove { rows_min, time_ns: input.estimate.rows * row_ns(&columns, calls)?, filters: vec![] })
     }
 
     /// Extends the cost context by `join`, for its input number `side`. `node` is the join with its estimates, and `partial` determines its
     /// output columns.
-    pub(super) fn with_join(&self, join: &Join, node: &Estimated<'_>, side: usize, partial: &Partial) -> Above {
+    pub(super) fn with_join(&self, join: &Join, node: &Estimated<'_>, side: usize, partial: &Partial) -> CostAbove {
         let (own, other) = (&node.inputs[side], &node.inputs[1 - side]);
         let drops_unmatched = matches!(
             (join.join_type, side),

@@ -88,7 +88,7 @@ pub(crate) fn calls(aggregate: &Aggregate) -> Result<Option<Vec<&AggregateFuncti
 /// The parts of aggregate calls that are deferred to the final step, where both sides of a join are available. DISTINCT calls are always
 /// deferred.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Late {
+pub(crate) struct DeferredCalls {
     /// Whether the conditions of FILTER and CASE are deferred: `sum(CASE WHEN c THEN x END)` becomes `sum(CASE WHEN c THEN state END)`
     /// above `sum(x)`.
     conditions: bool,
@@ -96,12 +96,12 @@ pub(crate) struct Late {
     extremes: bool,
 }
 
-impl Late {
-    pub(super) const ALL: [Late; 4] = [
-        Late { conditions: false, extremes: false },
-        Late { conditions: true, extremes: false },
-        Late { conditions: false, extremes: true },
-        Late { conditions: true, extremes: true },
+impl DeferredCalls {
+    pub(super) const ALL: [DeferredCalls; 4] = [
+        DeferredCalls { conditions: false, extremes: false },
+        DeferredCalls { conditions: true, extremes: false },
+        DeferredCalls { conditions: false, extremes: true },
+        DeferredCalls { conditions: true, extremes: true },
     ];
 }
 
@@ -118,7 +118,7 @@ pub(crate) struct Split {
 
 impl Split {
     /// Splits the aggregate calls returned by [`calls`], whose arguments read `schema`, into partial and final calls.
-    pub(crate) fn new(calls: &[&AggregateFunction], late: Late, schema: &DFSchema) -> Result<Split> {
+    pub(crate) fn new(calls: &[&AggregateFunction], late: DeferredCalls, schema: &DFSchema) -> Result<Split> {
         let mut split = Split::default();
         for &call in calls {
             let (whole, name) = (Expr::AggregateFunction(call.clone()), call.func.name());

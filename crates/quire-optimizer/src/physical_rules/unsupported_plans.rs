@@ -21,9 +21,9 @@ use quire_walk::Walk;
 /// The physical rule that replaces operators which DataFusion would refuse to run. It must run after orders are final and have been
 /// checked.
 #[derive(Debug)]
-pub(super) struct Refused;
+pub(super) struct ReplaceUnsupported;
 
-impl PhysicalOptimizerRule for Refused {
+impl PhysicalOptimizerRule for ReplaceUnsupported {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
         if !plan.exists(|node| Ok(accepted(node).is_some()))? {
             return Ok(plan);

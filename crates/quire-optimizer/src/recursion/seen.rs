@@ -14,18 +14,23 @@ use datafusion::physical_plan::aggregates::order::GroupOrdering;
 use super::EqualBy;
 use super::steps::MEMORY_STEP_BYTES;
 
-pub(super) struct Seen {
+pub(super) struct SeenRows {
     rows: Box<dyn GroupValues>,
     equal_by: EqualBy,
     numbers: Vec<usize>,
     memory: MemoryReservation,
 }
 
-impl Seen {
-    pub(super) fn new(schema: &Schema, equal_by: EqualBy, memory: &MemoryReservation) -> Result<Seen> {
+impl SeenRows {
+    pub(super) fn new(schema: &Schema, equal_by: EqualBy, memory: &MemoryReservation) -> Result<SeenRows> {
         let key = |field: &Arc<Field>| Ok(Field::new("", equal_by(field, &new_empty_array(field.data_type()))?.data_type().clone(), true));
         let keys = Schema::new(schema.fields().iter().map(key).collect::<Result<Vec<_>>>()?);
-        Ok(Seen { rows: new_group_values(Arc::new(keys), &GroupOrdering::None)?, equal_by, numbers: vec![], memory: memory.new_empty() })
+        Ok(SeenRows {
+            rows: new_group_values(Arc::new(keys), &GroupOrdering::None)?,
+            equal_by,
+            numbers: vec![],
+            memory: memory.new_empty(),
+        })
     }
 
     /// Returns the rows of `batch` that have not been seen before, and remembers them. The batch has the columns of `schema`.

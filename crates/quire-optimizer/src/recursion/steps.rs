@@ -16,7 +16,7 @@ use quire_types::bytes_of_rows;
 use super::EqualBy;
 use super::plan::PlannedTerm;
 use super::rows::RowTerm;
-use super::seen::Seen;
+use super::seen::SeenRows;
 
 /// The rows per output batch, as in other operators.
 pub(super) const BATCH_ROWS: usize = 8192;
@@ -35,7 +35,7 @@ pub(super) struct Steps {
     /// The stream of the non-recursive term, until it is exhausted.
     first: Option<SendableRecordBatchStream>,
     term: Term,
-    seen: Option<Seen>,
+    seen: Option<SeenRows>,
     /// The batches that the current step has produced so far.
     given: Vec<RecordBatch>,
     given_bytes: usize,
@@ -64,7 +64,7 @@ impl Steps {
             None => Term::Planned(planned),
         };
         let memory = MemoryConsumer::new("Recursion").register(context.memory_pool());
-        let seen = query.is_distinct().then(|| Seen::new(&schema, equal_by, &memory)).transpose()?;
+        let seen = query.is_distinct().then(|| SeenRows::new(&schema, equal_by, &memory)).transpose()?;
         Ok(Steps {
             first: Some(query.static_term().execute(0, context)?),
             term,

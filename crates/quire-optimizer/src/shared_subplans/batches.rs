@@ -12,7 +12,7 @@ const AHEAD_BATCHES: usize = 4;
 
 /// A buffered batch of a shared subplan, in memory or in a spill file.
 #[derive(Clone)]
-pub(super) enum Kept {
+pub(super) enum BufferedBatch {
     Memory {
         batch: RecordBatch,
         /// The memory reserved for the batch.
@@ -41,7 +41,7 @@ enum End {
 /// The buffered batches of a shared partition, from the first that a reader still needs to the last produced. Positions count from the
 /// first batch ever produced.
 pub(super) struct Batches {
-    kept: VecDeque<Kept>,
+    kept: VecDeque<BufferedBatch>,
     /// The number of batches that were discarded before those in `kept`.
     dropped: usize,
     readers: Vec<Reader>,
@@ -86,7 +86,7 @@ impl Batches {
             && let Some(kept) = self.kept.pop_front()
         {
             self.dropped += 1;
-            if let Kept::Memory { bytes, .. } = kept {
+            if let BufferedBatch::Memory { bytes, .. } = kept {
                 freed += bytes;
             }
         }
@@ -104,7 +104,7 @@ impl Batches {
     }
 
     /// Returns the batch at `position`, which must still be buffered, or `None` after the last batch.
-    pub(super) fn at(&self, position: usize) -> Result<Option<Kept>> {
+    pub(super) fn at(&self, position: usize) -> Result<Option<BufferedBatch>> {
         assert!(position >= self.dropped, "a batch is kept until its last reader has it");
         match (self.kept.get(position - self.dropped), &self.end) {
             (Some(kept), _) => Ok(Some(kept.clone())),
@@ -131,7 +131,7 @@ impl Batches {
     }
 
     /// Appends a batch to the buffer. Returns the bytes of memory freed, for instance if all readers have left.
-    pub(super) fn push(&mut self, kept: Kept) -> usize {
+    pub(super) fn push(&mut self, kept: BufferedBatch) -> usize {
         self.kept.push_back(kept);
         self.drop_read()
     }
@@ -139,8 +139,8 @@ impl Batches {
     /// Returns the position of the first batch in memory, and all batches in memory, which are the latest ones.
     pub(super) fn in_memory(&self) -> (usize, Vec<RecordBatch>) {
         let in_memory = self.kept.iter().filter_map(|kept| match kept {
-            Kept::Memory { batch, .. } => Some(batch.clone()),
-            Kept::File { .. } => None,
+            BufferedBatch::Memory { batch, .. } => Some(batch.clone()),
+            BufferedBatch::File { .. } => None,
         });
         let in_memory: Vec<RecordBatch> = in_memory.collect();
         (self.made() - in_memory.len(), in_memory)
@@ -150,13 +150,13 @@ impl Batches {
     pub(super) fn moved(&mut self, first: usize, file: &Arc<dyn SpillFile>) -> usize {
         let mut freed = 0;
         for position in first.max(self.dropped)..self.made() {
-            let in_file = Kept::File { file: file.clone(), place: position - first };
-            if let Kept::Memory { bytes, .. } = std::mem::replace(&mut self.kept[position - self.dropped], in_file) {
+            let in_file = BufferedBatch::File { file: file.clone(), place: position - first };
+            if let BufferedBatch::Memory { bytes, .. } = std::mem::replace(&mut self.kept[position - self.dropped], in_file) {
                 freed += bytes;
             }
         }
         let place = self.made() - first;
-        freed + self.push(Kept::File { file: file.clone(), place })
+        freed + self.push(BufferedBatch::File { file: file.clone(), place })
     }
 
     /// Marks the stream as complete or failed. Only the first call counts.

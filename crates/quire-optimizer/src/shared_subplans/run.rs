@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use quire_types::bytes_of_rows;
 use tokio::sync::watch;
 
-use super::batches::{Batches, Kept};
+use super::batches::{Batches, BufferedBatch};
 
 /// One execution of a shared subplan.
 ///
@@ -121,7 +121,7 @@ impl Partition {
         }
         let bytes = bytes_of_rows(&batch);
         if self.memory.try_grow(bytes).is_ok() {
-            self.change(|batches| batches.push(Kept::Memory { batch, bytes }));
+            self.change(|batches| batches.push(BufferedBatch::Memory { batch, bytes }));
             return Ok(());
         }
         // Out of memory: spill this batch and those already in memory, to make room for the next ones.
@@ -186,8 +186,8 @@ impl Reader {
         };
         let batch = match kept {
             None => return Ok(None),
-            Some(Kept::Memory { batch, .. }) => batch,
-            Some(Kept::File { file, place }) => self.spilled(file, place).await?,
+            Some(BufferedBatch::Memory { batch, .. }) => batch,
+            Some(BufferedBatch::File { file, place }) => self.spilled(file, place).await?,
         };
         self.position += 1;
         self.partition.change(|batches| batches.advance(self.consumer, self.position));

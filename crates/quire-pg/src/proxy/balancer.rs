@@ -40,7 +40,7 @@ struct Node {
 }
 
 /// A session's assignment to a compute node. It counts towards the node's load until dropped.
-pub(crate) struct Seat {
+pub(crate) struct NodeAssignment {
     balancer: Arc<Balancer>,
     pub(crate) peer: Peer,
     /// Triggered when the compute node has left the node list.
@@ -49,9 +49,9 @@ pub(crate) struct Seat {
 }
 
 /// The balancer's decision on whether an idle session stays, moves or is parked.
-pub(crate) enum Advice {
+pub(crate) enum MoveDecision {
     Stay,
-    MoveTo(Box<Seat>),
+    MoveTo(Box<NodeAssignment>),
     /// Park the session in the proxy: its node is draining, and the group has no other.
     Park,
 }
@@ -79,9 +79,9 @@ impl Node {
         self.avoided_until.is_some_and(|until| clock::now() < until)
     }
 
-    fn seat(&mut self, balancer: &Arc<Balancer>) -> Seat {
+    fn seat(&mut self, balancer: &Arc<Balancer>) -> NodeAssignment {
         self.seats += 1;
-        Seat { balancer: balancer.clone(), peer: self.peer.clone(), gone: self.gone.clone(), is_counted: true }
+        NodeAssignment { balancer: balancer.clone(), peer: self.peer.clone(), gone: self.gone.clone(), is_counted: true }
     }
 }
 
@@ -123,24 +123,26 @@ impl Balancer {
     }
 
     /// Assigns a session to the least loaded node of a group, excluding the nodes in `tried`.
-    pub(super) fn seat(self: &Arc<Self>, group: &str, tried: &[u64]) -> Option<Seat> {
+    pub(super) fn seat(self: &Arc<Self>, group: &str, tried: &[u64]) -> Option<NodeAssignment> {
         Some(self.state.lock().best(group, |node| !tried.contains(&node.peer.id))?.seat(self))
     }
 }
 
-impl Seat {
+impl NodeAssignment {
     /// Decides whether the session should move. A moving session counts on its new node at once, so that other sessions do not follow it
     /// needlessly.
-    pub(super) fn advice(&mut self) -> Advice {
+    pub(super) fn advice(&mut self) -> MoveDecision {
         let mut state = self.balancer.state.lock();
-        let Some((seats, is_draining)) = state.node(self.peer.id).map(|own| (own.seats, own.peer.is_draining)) else { return Advice::Stay };
+        let Some((seats, is_draining)) = state.node(self.peer.id).map(|own| (own.seats, own.peer.is_draining)) else {
+            return MoveDecision::Stay;
+        };
         let better = match state.best(&self.peer.group, |node| !node.is_avoided() && (is_draining || node.seats + 1 < seats)) {
             Some(better) => better.seat(&self.balancer),
-            None => return if is_draining { Advice::Park } else { Advice::Stay },
+            None => return if is_draining { MoveDecision::Park } else { MoveDecision::Stay },
         };
         state.node(self.peer.id).into_iter().for_each(|own| own.seats -= 1);
         self.is_counted = false;
-        Advice::MoveTo(Box::new(better))
+        MoveDecision::MoveTo(Box::new(better))
     }
 
     /// Counts the session on its current node again after a failed move.
@@ -155,7 +157,7 @@ impl Seat {
     }
 }
 
-impl Drop for Seat {
+impl Drop for NodeAssignment {
     fn drop(&mut self) {
         // A node that left the list and came back has a fresh count.
         if self.is_counted && !self.gone.is_triggered() {
@@ -173,10 +175,10 @@ mod tests {
     }
 
     /// Lets all sessions decide before any moves, and returns the number of sessions on each of three nodes.
-    fn rebalance(seats: &mut [Seat]) -> [usize; 3] {
-        let advice: Vec<Advice> = seats.iter_mut().map(Seat::advice).collect();
+    fn rebalance(seats: &mut [NodeAssignment]) -> [usize; 3] {
+        let advice: Vec<MoveDecision> = seats.iter_mut().map(NodeAssignment::advice).collect();
         for (seat, advice) in seats.iter_mut().zip(advice) {
-            if let Advice::MoveTo(better) = advice {
+            if let MoveDecision::MoveTo(better) = advice {
                 *seat = *better;
             }
         }
@@ -187,7 +189,7 @@ mod tests {
     fn sessions_spread_to_new_nodes_and_leave_those_that_drain() {
         let balancer = Arc::new(Balancer::new(std::iter::empty()));
         balancer.update(&[peer(1, false)]);
-        let mut seats: Vec<Seat> = (0..12).filter_map(|_| balancer.seat(DEFAULT_GROUP, &[])).collect();
+        let mut seats: Vec<NodeAssignment> = (0..12).filter_map(|_| balancer.seat(DEFAULT_GROUP, &[])).collect();
         balancer.update(&[peer(1, false), peer(2, false), peer(3, false)]);
         assert_eq!(rebalance(&mut seats), [4, 4, 4]);
         balancer.update(&[peer(1, true), peer(2, false), peer(3, false)]);
@@ -197,7 +199,7 @@ mod tests {
         balancer.update(&[]);
         assert!(seats.iter().all(|seat| seat.gone.is_triggered() == (seat.peer.id == 3)));
         assert!(seats.iter_mut().all(|seat| if seat.peer.id == 2 {
-            matches!(seat.advice(), Advice::Park)
+            matches!(seat.advice(), MoveDecision::Park)
         } else {
             seat.gone.is_triggered()
         }));

@@ -16,12 +16,12 @@ use quire_sql::{SqlError, terminated};
 
 use crate::frame::HEADER_BYTES;
 use crate::proxy::Proxy;
-use crate::proxy::balancer::Advice;
+use crate::proxy::balancer::MoveDecision;
 use crate::proxy::pipe::{Pipe, header};
 use crate::proxy::requests::{HEAD_BYTES, Next, Requests, is_one_request, next_request, unknown_outcome};
-use crate::proxy::upstream::{Refusal, Upstream, error_message};
+use crate::proxy::upstream::{OpenError, Upstream, error_message};
 use crate::relayed::{ANSWERED, CONTROL, ENDED, Hello, PIN, STATE, is_counted, state_entry};
-use crate::serve::{Door, FAREWELL};
+use crate::serve::{CLOSE_TIMEOUT, ServerState};
 use crate::session_state::{LARGE_STATE, STATE_BYTES_MAX, State};
 use crate::startup::shutting_down;
 
@@ -41,7 +41,7 @@ const IN_BLOCK: u8 = b'T';
 const FAILED: u8 = b'E';
 
 struct Relay<'a> {
-    door: &'a Door,
+    shared: &'a ServerState,
     proxy: &'a Proxy,
     hello: Hello,
     client: Pipe,
@@ -59,7 +59,7 @@ struct Relay<'a> {
 }
 
 /// The relay's state for the time that a session spends on one node.
-struct Stay {
+struct NodeSession {
     upstream: Upstream,
     requests: Requests,
     /// The number of client messages that the node's next ReadyForQuery answers, as the node reported it.
@@ -93,8 +93,8 @@ enum Event {
 /// The end of a relayed session, with an optional last message for the client.
 struct End(Option<Bytes>);
 
-impl From<Refusal> for End {
-    fn from(refusal: Refusal) -> End {
+impl From<OpenError> for End {
+    fn from(refusal: OpenError) -> End {
         End(Some(refusal.message))
     }
 }
@@ -106,36 +106,36 @@ impl From<SqlError> for End {
 }
 
 /// A guard that decrements the gauge of proxy sessions when dropped.
-struct Counted;
+struct ConnectionGuard;
 
-impl Drop for Counted {
+impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         metrics::gauge!("quire_proxy_sessions").decrement(1);
     }
 }
 
 /// Relays an authenticated client's session until it ends.
-pub(crate) async fn run(door: &Arc<Door>, proxy: &Proxy, client: Pipe, hello: Hello) {
+pub(crate) async fn run(shared: &Arc<ServerState>, proxy: &Proxy, client: Pipe, hello: Hello) {
     metrics::gauge!("quire_proxy_sessions").increment(1);
-    let _counted = Counted;
-    let listed = door.engine.relayed_session(hello.pid);
+    let _counted = ConnectionGuard;
+    let listed = shared.engine.relayed_session(hello.pid);
     let (state, status, terminate) = (State::default(), None, listed.terminate.clone());
     let mut relay =
-        Relay { door, proxy, hello, client, state, status, is_skipping: false, should_look: false, has_repeated: false, terminate };
+        Relay { shared, proxy, hello, client, state, status, is_skipping: false, should_look: false, has_repeated: false, terminate };
     let Err(End(last)) = tokio::select! {
         ended = Box::pin(relay.serve()) => ended,
-        () = door.stop.abandon.triggered() => Err(shutting_down().into()),
+        () = shared.stop.abandon.triggered() => Err(shutting_down().into()),
     };
     relay.client.output.extend_from_slice(&last.unwrap_or_default());
-    if !matches!(clock::timeout(FAREWELL, relay.client.drain()).await, Ok(Ok(()))) {
+    if !matches!(clock::timeout(CLOSE_TIMEOUT, relay.client.drain()).await, Ok(Ok(()))) {
         tracing::debug!("the client did not wait for the last message");
     }
 }
 
-impl Stay {
-    fn new(upstream: Upstream, state: &State) -> Stay {
+impl NodeSession {
+    fn new(upstream: Upstream, state: &State) -> NodeSession {
         let (requests, pin) = (Requests::default(), None);
-        Stay {
+        NodeSession {
             upstream,
             requests,
             answered: 0,
@@ -177,7 +177,7 @@ impl Stay {
 impl Relay<'_> {
     async fn serve(&mut self) -> Result<std::convert::Infallible, End> {
         self.proxy.check_group(&self.hello.group)?;
-        let (mut changes, drain, terminate) = (self.proxy.balancer.changes(), self.door.stop.drain.clone(), self.terminate.clone());
+        let (mut changes, drain, terminate) = (self.proxy.balancer.changes(), self.shared.stop.drain.clone(), self.terminate.clone());
         let mut stay = self.open_anywhere().await?;
         loop {
             let (gone, is_draining, is_terminated) = (stay.gone(), drain.is_triggered(), terminate.is_triggered());
@@ -196,7 +196,7 @@ impl Relay<'_> {
             stay = match event {
                 Event::ClientGone => {
                     // A client may send a statement and leave without waiting for it.
-                    let _late = clock::timeout(FAREWELL, stay.upstream.pipe.drain()).await;
+                    let _late = clock::timeout(CLOSE_TIMEOUT, stay.upstream.pipe.drain()).await;
                     return Err(End(None));
                 }
                 Event::InvalidLength => return Err(SqlError::new(sqlstate::PROTOCOL_VIOLATION, "invalid message length").into()),
@@ -210,41 +210,41 @@ impl Relay<'_> {
     }
 
     /// Opens the session on a node of its group, or parks it in the proxy if there is none.
-    async fn open_anywhere(&mut self) -> Result<Stay, End> {
-        let upstream = match self.proxy.open(self.door, &self.hello, &self.state).await? {
+    async fn open_anywhere(&mut self) -> Result<NodeSession, End> {
+        let upstream = match self.proxy.open(self.shared, &self.hello, &self.state).await? {
             Some(upstream) => upstream,
-            None => Upstream::here(self.door, &self.hello, &self.state).await?,
+            None => Upstream::here(self.shared, &self.hello, &self.state).await?,
         };
-        Ok(Stay::new(upstream, &self.state))
+        Ok(NodeSession::new(upstream, &self.state))
     }
 
     /// Moves the session if its node is draining or has too many sessions. If it cannot be opened elsewhere, it stays and retries later.
-    async fn rebalance(&mut self, mut stay: Stay) -> Stay {
+    async fn rebalance(&mut self, mut stay: NodeSession) -> NodeSession {
         self.should_look = false;
         let may_move = stay.pin().is_none();
         let Some(seat) = stay.upstream.seat.as_mut().filter(|_| may_move) else { return stay };
         let moved = match seat.advice() {
-            Advice::Stay => return stay,
-            Advice::MoveTo(better) => Upstream::on(self.door, *better, &self.hello, &self.state).await,
-            Advice::Park => Upstream::here(self.door, &self.hello, &self.state).await,
+            MoveDecision::Stay => return stay,
+            MoveDecision::MoveTo(better) => Upstream::on(self.shared, *better, &self.hello, &self.state).await,
+            MoveDecision::Park => Upstream::here(self.shared, &self.hello, &self.state).await,
         };
         let Ok(upstream) = moved else {
             seat.stay();
             return stay;
         };
         metrics::counter!("quire_proxy_moves_total").increment(1);
-        Stay::new(upstream, &self.state)
+        NodeSession::new(upstream, &self.state)
     }
 
     /// Waits for a compute node and moves a parked session to it. If no node becomes available, the pending request fails.
-    async fn wake(&mut self, parked: Stay) -> Result<Stay, End> {
+    async fn wake(&mut self, parked: NodeSession) -> Result<NodeSession, End> {
         let woken = tokio::select! {
-            woken = self.proxy.wake(self.door, &self.hello, &self.state) => woken?,
-            () = self.door.engine.cancellation(self.hello.pid) => Err(SqlError::cancelled()),
+            woken = self.proxy.wake(self.shared, &self.hello, &self.state) => woken?,
+            () = self.shared.engine.cancellation(self.hello.pid) => Err(SqlError::cancelled()),
             () = self.terminate.triggered() => return Err(terminated().into()),
         };
         let error = match woken {
-            Ok(upstream) => return Ok(Stay::new(upstream, &self.state)),
+            Ok(upstream) => return Ok(NodeSession::new(upstream, &self.state)),
             Err(error) => error,
         };
         // The refused request might end a block, or begin the one that the requests behind it are meant for.
@@ -264,7 +264,7 @@ impl Relay<'_> {
     }
 
     /// Reopens the session elsewhere after its node was lost, and resends or fails the unanswered requests.
-    async fn recover(&mut self, lost: Stay) -> Result<Stay, End> {
+    async fn recover(&mut self, lost: NodeSession) -> Result<NodeSession, End> {
         // No error can be sent in the middle of a message.
         if lost.is_ended || lost.upstream.pipe.rest > 0 {
             return Err(End(None));
@@ -312,7 +312,7 @@ impl Relay<'_> {
 
     /// Forwards bytes in both directions until an event needs handling. Neither direction waits for the other, because a client may write
     /// and read at once.
-    fn poll_pass(&mut self, stay: &mut Stay, context: &mut Context<'_>) -> Poll<Event> {
+    fn poll_pass(&mut self, stay: &mut NodeSession, context: &mut Context<'_>) -> Poll<Event> {
         // The greeting comes together with the node's acceptance of the session.
         if self.pass_answers(stay).is_none() {
             return Poll::Ready(Event::NodeGone);
@@ -357,7 +357,7 @@ impl Relay<'_> {
         }
     }
 
-    fn pass_requests(&mut self, stay: &mut Stay) -> Option<Event> {
+    fn pass_requests(&mut self, stay: &mut NodeSession) -> Option<Event> {
         loop {
             self.client.pass_rest(stay.takes_rest.then_some(&mut stay.upstream.pipe.output));
             stay.takes_rest &= self.client.rest > 0;
@@ -415,7 +415,7 @@ impl Relay<'_> {
     }
 
     /// Forwards the node's buffered messages to the client and handles its control messages. Returns `None` on a protocol violation.
-    fn pass_answers(&mut self, stay: &mut Stay) -> Option<()> {
+    fn pass_answers(&mut self, stay: &mut NodeSession) -> Option<()> {
         loop {
             let node = &mut stay.upstream.pipe;
             node.pass_rest((!stay.drops_rest).then_some(&mut self.client.output));

@@ -12,16 +12,16 @@ use quire_sql::SqlError;
 use crate::fields;
 use crate::frame::HEADER_BYTES;
 use crate::proxy::Proxy;
-use crate::proxy::balancer::Seat;
+use crate::proxy::balancer::NodeAssignment;
 use crate::proxy::pipe::Pipe;
 use crate::relayed::{ACCEPTED, CONTROL, HELLO, Hello, put_control, put_state};
-use crate::serve::Door;
+use crate::serve::ServerState;
 use crate::session_state::State;
 
 /// The timeout for connecting to a compute node. A live node on the same network answers in microseconds.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often a statement that waits for a node retries the nodes that refused it and checks the wake.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The size limit of a node's first message. An error may quote the startup packet, which has up to 10,000 bytes.
 const FIRST_MESSAGE_BYTES_MAX: usize = 64 << 10;
 
@@ -29,11 +29,11 @@ const FIRST_MESSAGE_BYTES_MAX: usize = 64 << 10;
 pub(crate) struct Upstream {
     pub(crate) pipe: Pipe,
     /// The session's assignment to a compute node, or `None` for a session in this process.
-    pub(crate) seat: Option<Seat>,
+    pub(crate) seat: Option<NodeAssignment>,
 }
 
 /// The error with which opening an upstream session failed.
-pub(crate) struct Refusal {
+pub(crate) struct OpenError {
     /// The encoded ErrorResponse for the client.
     pub(crate) message: Bytes,
     /// Whether the failure is specific to the node, so that another node may accept the session.
@@ -53,22 +53,22 @@ pub(crate) fn field(message: &[u8], kind: u8) -> Option<String> {
     fields.find_map(|field| Some(String::from_utf8_lossy(field.strip_prefix(&[kind])?).into_owned()))
 }
 
-impl From<SqlError> for Refusal {
-    fn from(error: SqlError) -> Refusal {
-        Refusal { message: error_message(&error, "FATAL"), is_of_node: true }
+impl From<SqlError> for OpenError {
+    fn from(error: SqlError) -> OpenError {
+        OpenError { message: error_message(&error, "FATAL"), is_of_node: true }
     }
 }
 
 impl Upstream {
     /// Opens a session in this process's own engine.
-    pub(crate) async fn here(door: &Door, hello: &Hello, state: &State) -> Result<Upstream, Refusal> {
-        let own = Peer { address: door.options.own_address.to_string(), ..door.node.clone() };
-        Ok(Upstream { pipe: open(door, &own, hello, state).await?, seat: None })
+    pub(crate) async fn here(shared: &ServerState, hello: &Hello, state: &State) -> Result<Upstream, OpenError> {
+        let own = Peer { address: shared.options.own_address.to_string(), ..shared.node.clone() };
+        Ok(Upstream { pipe: open(shared, &own, hello, state).await?, seat: None })
     }
 
-    pub(super) async fn on(door: &Door, seat: Seat, hello: &Hello, state: &State) -> Result<Upstream, Refusal> {
+    pub(super) async fn on(shared: &ServerState, seat: NodeAssignment, hello: &Hello, state: &State) -> Result<Upstream, OpenError> {
         let opened = tokio::select! {
-            opened = open(door, &seat.peer, hello, state) => opened,
+            opened = open(shared, &seat.peer, hello, state) => opened,
             () = seat.gone.triggered() => Err(unreachable_node(&seat.peer, "it has left the cluster").into()),
         };
         if let Err(refusal) = &opened {
@@ -85,14 +85,14 @@ fn unreachable_node(node: &Peer, reason: impl ToString) -> SqlError {
     SqlError::new(sqlstate::CANNOT_CONNECT_NOW, format!("compute node \"{}\" cannot be reached: {}", node.name, reason.to_string()))
 }
 
-async fn open(door: &Door, node: &Peer, hello: &Hello, state: &State) -> Result<Pipe, Refusal> {
-    let connected = clock::timeout(CONNECT_TIMEOUT, door.engine.peers().connect_session(&node.address)).await;
+async fn open(shared: &ServerState, node: &Peer, hello: &Hello, state: &State) -> Result<Pipe, OpenError> {
+    let connected = clock::timeout(CONNECT_TIMEOUT, shared.engine.peers().connect_session(&node.address)).await;
     let io = connected.map_err(|error| unreachable_node(node, error))?.map_err(|error| unreachable_node(node, error))?;
     let mut pipe = Pipe::new(io, BytesMut::new(), BytesMut::new());
     let hello = Hello { token: node.token.clone(), entries: state.entries().len(), ..hello.clone() };
     put_control(&mut pipe.output, HELLO, &[&serde_json::to_vec(&hello).expect("a hello is plain data")]);
     state.entries().iter().for_each(|(key, value)| put_state(&mut pipe.output, key, value));
-    let answer = clock::timeout(door.options.startup_timeout, async {
+    let answer = clock::timeout(shared.options.startup_timeout, async {
         pipe.drain().await?;
         // The buffer has grown to the size of the state.
         pipe.output = BytesMut::new();
@@ -104,7 +104,7 @@ async fn open(door: &Door, node: &Peer, hello: &Hello, state: &State) -> Result<
     let message = answer.await.map_err(|error| unreachable_node(node, error))?.map_err(|error| unreachable_node(node, error))?;
     match (message[0], message.get(HEADER_BYTES)) {
         (CONTROL, Some(&ACCEPTED)) => Ok(pipe),
-        (b'E', _) => Err(Refusal {
+        (b'E', _) => Err(OpenError {
             is_of_node: matches!(field(&message, b'C').as_deref(), Some(sqlstate::CANNOT_CONNECT_NOW | sqlstate::TOO_MANY_CONNECTIONS)),
             message,
         }),
@@ -125,11 +125,11 @@ impl Proxy {
     }
 
     /// Opens a session on a node of its group, or returns `None` if no node accepts it now. A new session is refused if all nodes are full.
-    pub(super) async fn open(&self, door: &Door, hello: &Hello, state: &State) -> Result<Option<Upstream>, Refusal> {
+    pub(super) async fn open(&self, shared: &ServerState, hello: &Hello, state: &State) -> Result<Option<Upstream>, OpenError> {
         let (mut tried, mut full) = (vec![], None);
         while let Some(seat) = self.balancer.seat(&hello.group, &tried) {
             tried.push(seat.peer.id);
-            match Upstream::on(door, seat, hello, state).await {
+            match Upstream::on(shared, seat, hello, state).await {
                 Ok(upstream) => return Ok(Some(upstream)),
                 Err(refusal) if !refusal.is_of_node => return Err(refusal),
                 Err(refusal)
@@ -145,10 +145,10 @@ impl Proxy {
 
     /// Opens a session like [`Proxy::open`], but wakes the group and waits for a node. The inner error explains why no node became
     /// available.
-    pub(crate) async fn wake(&self, door: &Door, hello: &Hello, state: &State) -> Result<Result<Upstream, SqlError>, Refusal> {
+    pub(crate) async fn wake(&self, shared: &ServerState, hello: &Hello, state: &State) -> Result<Result<Upstream, SqlError>, OpenError> {
         let (began, mut changes, group) = (clock::now(), self.balancer.changes(), &hello.group);
         loop {
-            if let Some(upstream) = self.open(door, hello, state).await? {
+            if let Some(upstream) = self.open(shared, hello, state).await? {
                 return Ok(Ok(upstream));
             }
             if let Some(Err(reason)) = self.scaler.as_ref().map(|scaler| scaler.wake(group)) {
@@ -161,7 +161,7 @@ impl Proxy {
                 return Ok(Err(SqlError::new(sqlstate::CANNOT_CONNECT_NOW, message)
                     .with_hint("The proxy's log says why nodes have refused it, if there are any.")));
             }
-            let _unchanged = clock::timeout(LOOK_EVERY, changes.changed()).await;
+            let _unchanged = clock::timeout(RETRY_INTERVAL, changes.changed()).await;
         }
     }
 }

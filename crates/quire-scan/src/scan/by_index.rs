@@ -195,7 +195,7 @@ impl Scan {
 }
 
 /// The candidate rows that an index found in a row group, with those that satisfy every predicate.
-pub(super) struct Chosen {
+pub(super) struct IndexCandidates {
     /// The number of candidate rows, including deleted ones.
     found: usize,
     positions: UInt32Array,
@@ -204,7 +204,7 @@ pub(super) struct Chosen {
     survivors: Survivors,
 }
 
-impl Chosen {
+impl IndexCandidates {
     /// Returns the number of candidate rows that satisfy every predicate.
     pub(super) fn left(&self) -> usize {
         self.survivors.count()
@@ -220,7 +220,7 @@ impl Reader {
         (row_group, first_row): (usize, u64),
         positions: Vec<u32>,
         columns: &mut HashMap<usize, ArrayRef>,
-    ) -> Result<Chosen, ScanError> {
+    ) -> Result<IndexCandidates, ScanError> {
         let scan = self.scan.clone();
         let found = positions.len();
         let mut taken: HashMap<usize, ArrayRef> = HashMap::with_capacity(scan.filter_columns.len() + scan.payload_columns.len());
@@ -237,7 +237,7 @@ impl Reader {
             }
             survivors = self.select(0..positions.len(), None, &taken)?;
         }
-        Ok(Chosen { found, positions, taken, survivors })
+        Ok(IndexCandidates { found, positions, taken, survivors })
     }
 
     /// Reads the remaining columns of the candidates that satisfy the predicates, and outputs them. Row group counters are updated only if
@@ -246,13 +246,13 @@ impl Reader {
         &mut self,
         segment: &Arc<SegmentMeta>,
         row_group: usize,
-        chosen: Chosen,
+        chosen: IndexCandidates,
         is_first_part: bool,
         columns: &mut HashMap<usize, ArrayRef>,
     ) -> Result<(), ScanError> {
         let scan = self.scan.clone();
         let left = chosen.left();
-        let Chosen { found, positions, mut taken, survivors } = chosen;
+        let IndexCandidates { found, positions, mut taken, survivors } = chosen;
         ScanCounters::add(&scan.counters.rows_by_index, found);
         ScanCounters::add(&scan.counters.rows_scanned, found);
         ScanCounters::add(&scan.counters.rows_filtered, found - left);

@@ -12,7 +12,7 @@ use quire_types::{ColumnDef, SegmentMeta};
 
 use super::Scan;
 use crate::document_parts::{Part, has_none};
-use crate::mask::Tally;
+use crate::mask::PredicateStatistics;
 use crate::{Predicate, ScanError, ScanSpec, Tier};
 
 /// A document part is computed for a whole row group if at least one in this many rows needs it.
@@ -21,12 +21,12 @@ const ROWS_PER_ASKED: usize = 4;
 /// A predicate rewritten to read document parts, with its runtime statistics.
 pub(super) struct ByParts {
     pub(super) predicate: Predicate,
-    tally: Tally,
+    tally: PredicateStatistics,
 }
 
 impl ByParts {
     pub(super) fn new(predicate: Predicate) -> ByParts {
-        ByParts { predicate, tally: Tally::default() }
+        ByParts { predicate, tally: PredicateStatistics::default() }
     }
 }
 
@@ -52,7 +52,7 @@ fn numbered(member: &Member) -> (usize, ColumnDef) {
 
 impl Scan {
     /// Returns each predicate with its statistics, in its form over document parts if `columns` has those parts.
-    pub(super) fn conditions(&self, columns: &HashMap<usize, ArrayRef>) -> Vec<(&Predicate, &Tally)> {
+    pub(super) fn conditions(&self, columns: &HashMap<usize, ArrayRef>) -> Vec<(&Predicate, &PredicateStatistics)> {
         let plain = self.spec.predicates.iter().zip(&self.tallies);
         let chosen = plain.zip(&self.by_parts).map(|(plain, by_parts)| match by_parts {
             Some(ByParts { predicate, tally }) if predicate.columns.iter().all(|column| columns.contains_key(column)) => (predicate, tally),

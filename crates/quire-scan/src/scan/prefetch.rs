@@ -35,7 +35,7 @@ const SPREAD_ABOVE: f64 = 0.5;
 
 /// The progress of a scan's prefetching.
 #[derive(Default)]
-pub(super) struct Ahead {
+pub(super) struct PrefetchProgress {
     /// Whether the first pages have been requested.
     begun: AtomicBool,
     /// One past the index of the last morsel that was started. It is 0 before the first, while prefetching must not go beyond the initial
@@ -214,7 +214,7 @@ impl Scan {
             return Ok(());
         }
         for (index, column) in missing {
-            let under_way = UnderWay::new(self.clone(), bytes_of(&column) as usize);
+            let under_way = InFlightBytes::new(self.clone(), bytes_of(&column) as usize);
             let (segment, row_group) = (segment.clone(), *row_group);
             quire_kit::task::spawn("prefetch", async move {
                 let scan = &under_way.scan;
@@ -239,19 +239,19 @@ impl Scan {
 }
 
 /// A guard that counts a prefetched page's bytes as in flight until it is dropped.
-struct UnderWay {
+struct InFlightBytes {
     scan: Arc<Scan>,
     bytes: usize,
 }
 
-impl UnderWay {
-    fn new(scan: Arc<Scan>, bytes: usize) -> UnderWay {
+impl InFlightBytes {
+    fn new(scan: Arc<Scan>, bytes: usize) -> InFlightBytes {
         scan.ahead.in_flight.fetch_add(bytes, Ordering::Relaxed);
-        UnderWay { scan, bytes }
+        InFlightBytes { scan, bytes }
     }
 }
 
-impl Drop for UnderWay {
+impl Drop for InFlightBytes {
     fn drop(&mut self) {
         self.scan.ahead.in_flight.fetch_sub(self.bytes, Ordering::Relaxed);
     }

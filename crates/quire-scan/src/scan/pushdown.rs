@@ -29,11 +29,11 @@ const ROWS_PER_FOUND: usize = 16;
 const PAGE_BYTES_MIN: u64 = 128 << 10;
 
 /// The rows that storage returned: their positions in the row group, and their columns by position in the table.
-pub(super) type Found = (UInt32Array, HashMap<usize, ArrayRef>);
-type Answer = Shared<BoxFuture<'static, Option<Found>>>;
+pub(super) type StorageRows = (UInt32Array, HashMap<usize, ArrayRef>);
+type Answer = Shared<BoxFuture<'static, Option<StorageRows>>>;
 
 /// The conditions that a scan pushes down to storage, and the state of its requests.
-pub(super) struct Pushed {
+pub(super) struct PushdownState {
     /// The conditions for storage to evaluate. Their columns, like that of `top`, are positions in the table.
     conditions: Vec<Condition>,
     top: Option<TopRows>,
@@ -46,9 +46,9 @@ pub(super) struct Pushed {
     late: Mutex<HashMap<(SegmentId, usize), Vec<usize>>>,
 }
 
-impl Pushed {
+impl PushdownState {
     /// Prepares pushdown for a scan. Returns `None` for a scan that reads only pages.
-    pub(super) fn of(spec: &ScanSpec) -> Option<Pushed> {
+    pub(super) fn of(spec: &ScanSpec) -> Option<PushdownState> {
         if spec.pushdown == Pushdown::Off || spec.ordered.is_some() || !spec.parts.is_empty() {
             return None;
         }
@@ -59,12 +59,12 @@ impl Pushed {
         let are_all = conditions.len() == required.count() && conditions.iter().all(|condition| is_stored(condition.column));
         let top = spec.top.filter(|top| are_all && is_stored(top.column) && is_selectable(spec.schema.field(top.column).data_type()));
         let conditions = conditions.into_iter().filter(|condition| is_stored(condition.column)).collect();
-        Some(Pushed { conditions, top, is_given_up: AtomicBool::new(false), answers: Mutex::default(), late: Mutex::default() })
+        Some(PushdownState { conditions, top, is_given_up: AtomicBool::new(false), answers: Mutex::default(), late: Mutex::default() })
     }
 }
 
 impl Scan {
-    fn pushing(&self) -> Option<&Pushed> {
+    fn pushing(&self) -> Option<&PushdownState> {
         self.pushed.as_ref().filter(|pushed| !pushed.is_given_up.load(Ordering::Relaxed))
     }
 
@@ -114,7 +114,7 @@ impl Scan {
     }
 
     /// Waits for the rows that storage returned for a row group. Returns `None` if storage did not filter it.
-    pub(super) async fn pushed_rows(self: &Arc<Self>, morsel: &Morsel) -> Option<Found> {
+    pub(super) async fn pushed_rows(self: &Arc<Self>, morsel: &Morsel) -> Option<StorageRows> {
         let Morsel::RowGroup { segment, row_group, .. } = morsel else { return None };
         let pushed = self.pushed.as_ref().filter(|_| self.is_pushed(morsel))?;
         let answer = pushed.answers.lock().insert((segment.id, *row_group), None);
@@ -142,7 +142,7 @@ impl Scan {
         Some(([tested, columns].concat(), selection))
     }
 
-    async fn ask(&self, segment: &SegmentMeta, row_group: usize, columns: Vec<usize>, selection: Selection) -> Option<Found> {
+    async fn ask(&self, segment: &SegmentMeta, row_group: usize, columns: Vec<usize>, selection: Selection) -> Option<StorageRows> {
         let filter = RowFilter {
             table: self.spec.table.id,
             segment: segment.id,
@@ -170,7 +170,7 @@ impl Scan {
     }
 
     /// Fetches the non-predicate columns of the surviving rows from storage. Returns `None` if storage does not send them.
-    pub(super) async fn late_rows(&self, segment: &SegmentMeta, row_group: usize, survivors: &mut Survivors) -> Option<Found> {
+    pub(super) async fn late_rows(&self, segment: &SegmentMeta, row_group: usize, survivors: &mut Survivors) -> Option<StorageRows> {
         let columns = Some(self.late_columns(segment, row_group)).filter(|columns| !columns.is_empty())?;
         if survivors.count() > self.rows_max(segment, row_group) {
             self.give_up_pushdown();
@@ -188,7 +188,7 @@ impl Scan {
     async fn complete(
         &self,
         (segment, row_group, first_row): (&Arc<SegmentMeta>, usize, u64),
-        (positions, columns): &mut Found,
+        (positions, columns): &mut StorageRows,
         wanted: &[usize],
         pages: &mut HashMap<usize, ArrayRef>,
     ) -> Result<(), ScanError> {
@@ -207,7 +207,7 @@ impl Scan {
 
 impl Reader {
     /// Outputs those rows returned by storage that are not deleted and satisfy all predicates.
-    pub(super) async fn give_pushed(&mut self, place: (&Arc<SegmentMeta>, usize, u64), mut found: Found) -> Result<(), ScanError> {
+    pub(super) async fn give_pushed(&mut self, place: (&Arc<SegmentMeta>, usize, u64), mut found: StorageRows) -> Result<(), ScanError> {
         let (scan, mut survivors) = (self.scan.clone(), Survivors::default());
         if !found.0.is_empty() {
             let wanted = [scan.filter_columns.as_slice(), &scan.payload_columns].concat();
@@ -228,7 +228,7 @@ impl Reader {
     pub(super) async fn give_late(
         &mut self,
         place: (&Arc<SegmentMeta>, usize, u64),
-        mut found: Found,
+        mut found: StorageRows,
         pages: &mut HashMap<usize, ArrayRef>,
     ) -> Result<(), ScanError> {
         self.scan.complete(place, &mut found, &self.scan.spec.projection, pages).await?;

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use quire_client::{ClientError, MembersWish, StorageClient};
+use quire_client::{ClientError, MembershipChange, StorageClient};
 use quire_kit::{Shutdown, clock};
 use quire_storage::{KnownGroup, known_group};
 use quire_types::NodeId;
@@ -111,7 +111,7 @@ async fn add_missing(nodes: &[NodeId], addresses: &[String]) -> anyhow::Result<(
         }
     };
     let missing = nodes.iter().copied().zip(addresses.iter().cloned()).filter(|(node, _)| !voters.contains(node));
-    let wish = MembersWish { add: missing.collect(), ..MembersWish::default() };
+    let wish = MembershipChange { add: missing.collect(), ..MembershipChange::default() };
     if wish.add.is_empty() {
         return Ok(());
     }

@@ -11,7 +11,9 @@ use std::time::Duration;
 use arrow::record_batch::RecordBatch;
 use foldhash::HashSet;
 use parking_lot::{Mutex, MutexGuard};
-use quire_client::{IfLocked, ListedLock, LockError, LockSession, Patience, StorageClient, Taken, TransactionLocks, View, WantedLock};
+use quire_client::{
+    AcquiredLocks, IfLocked, ListedLock, LockError, LockSession, LockWaitOptions, StorageClient, TransactionLocks, View, WantedLock,
+};
 use quire_error::sqlstate;
 use quire_kit::clock::{self, Instant};
 use quire_node::open_sessions::{OpenSession, Wait, Waiting};
@@ -149,11 +151,11 @@ impl Held {
         self.locker.is_releasing.fetch_or(is_being_told, Ordering::Relaxed);
     }
 
-    async fn ask(&self, request: Request<'_>, if_locked: IfLocked, timeout: Option<Duration>) -> Result<Taken, SqlError> {
+    async fn ask(&self, request: Request<'_>, if_locked: IfLocked, timeout: Option<Duration>) -> Result<AcquiredLocks, SqlError> {
         let set = self.locker.settings.lock().in_force().clone();
         let timeout = timeout.into_iter().chain(set.lock_timeout).min();
         let patience =
-            Patience { if_locked, timeout, deadlock_timeout: set.deadlock_timeout, on_wait: &|name| self.locker.show_wait(name) };
+            LockWaitOptions { if_locked, timeout, deadlock_timeout: set.deadlock_timeout, on_wait: &|name| self.locker.show_wait(name) };
         let taken = match request {
             Request::Named(wanted) => self.owner.take(wanted, patience).await,
             Request::Rows(table, rows, mode) => self.owner.take_rows(table, rows, mode, patience).await,
@@ -162,7 +164,7 @@ impl Held {
     }
 
     /// Likewise, with the view that goes with the locks.
-    async fn ask_with_view(&self, request: Request<'_>, if_locked: IfLocked, timeout: Option<Duration>) -> Result<Taken, SqlError> {
+    async fn ask_with_view(&self, request: Request<'_>, if_locked: IfLocked, timeout: Option<Duration>) -> Result<AcquiredLocks, SqlError> {
         let taken = self.ask(request, if_locked, timeout).await?;
         let client = &self.locker.client;
         // A cached table lock, too, is newer than a view from before the node had it.
@@ -244,16 +246,16 @@ impl Locks {
 
     /// Takes locks in the order given: 55P03, 40P01. Afterwards [`Locks::newest`] has the commits of all earlier holders, unless `seen`
     /// has them: the LSN of a view that the caller has.
-    pub(crate) async fn take(&self, wanted: &[WantedLock], if_locked: IfLocked, seen: Lsn) -> Result<Taken, SqlError> {
+    pub(crate) async fn take(&self, wanted: &[WantedLock], if_locked: IfLocked, seen: Lsn) -> Result<AcquiredLocks, SqlError> {
         let skips = if let IfLocked::Skip { enough } = if_locked { Some(enough) } else { None };
         let done = skips.unwrap_or(usize::MAX).min(wanted.len());
-        let Some(held) = self.0.as_ref().filter(|_| done > 0) else { return Ok(Taken { done, ..Taken::default() }) };
+        let Some(held) = self.0.as_ref().filter(|_| done > 0) else { return Ok(AcquiredLocks { done, ..AcquiredLocks::default() }) };
         if skips.is_none()
             && if_locked != IfLocked::Outwait
             && let Some(since) = held.owner.take_at_once(wanted)
         {
             held.locker.client.known_view().filter(|_| since > seen).into_iter().for_each(|view| held.note_view(view));
-            return Ok(Taken { done, since, ..Taken::default() });
+            return Ok(AcquiredLocks { done, since, ..AcquiredLocks::default() });
         }
         if matches!(if_locked, IfLocked::Skip { .. } | IfLocked::Fail) {
             self.keep_marks_of(wanted);
@@ -321,20 +323,26 @@ impl Locks {
     }
 
     /// Likewise for a caller that takes a snapshot afterwards in any case.
-    pub(crate) async fn take_before_snapshot(&self, wanted: &[WantedLock], if_locked: IfLocked) -> Result<Taken, SqlError> {
-        let Some(held) = &self.0 else { return Ok(Taken::default()) };
+    pub(crate) async fn take_before_snapshot(&self, wanted: &[WantedLock], if_locked: IfLocked) -> Result<AcquiredLocks, SqlError> {
+        let Some(held) = &self.0 else { return Ok(AcquiredLocks::default()) };
         Box::pin(held.ask(Request::Named(wanted), if_locked, None)).await
     }
 
     /// Likewise with waits of at most so long, and no longer than `lock_timeout`: 55P03.
-    pub(crate) async fn take_within(&self, wanted: &[WantedLock], timeout: Duration) -> Result<Taken, SqlError> {
-        let Some(held) = &self.0 else { return Ok(Taken::default()) };
+    pub(crate) async fn take_within(&self, wanted: &[WantedLock], timeout: Duration) -> Result<AcquiredLocks, SqlError> {
+        let Some(held) = &self.0 else { return Ok(AcquiredLocks::default()) };
         Box::pin(held.ask_with_view(Request::Named(wanted), IfLocked::Wait, Some(timeout))).await
     }
 
     /// Locks rows by a bitmap of their ids.
-    pub(super) async fn take_set(&self, table: TableId, rows: &RowSet, mode: LockMode, if_locked: IfLocked) -> Result<Taken, SqlError> {
-        let Some(held) = &self.0 else { return Ok(Taken::default()) };
+    pub(super) async fn take_set(
+        &self,
+        table: TableId,
+        rows: &RowSet,
+        mode: LockMode,
+        if_locked: IfLocked,
+    ) -> Result<AcquiredLocks, SqlError> {
+        let Some(held) = &self.0 else { return Ok(AcquiredLocks::default()) };
         self.take_postponed().await?;
         Box::pin(held.ask_with_view(Request::Rows(table, rows, mode), if_locked, None)).await
     }
