@@ -1,4 +1,4 @@
-//! Functions of geometric types. Each operator is one of them, called as in PostgreSQL's catalogs.
+//! Functions of geometric types. Each operator is one of these functions, named as in PostgreSQL's catalogs.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::functions::base::column_builders::{Row, bools, float8s, int4s};
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Form, Function, Gives, Kind, form};
 
-/// What a function takes.
+/// An argument type of geometric functions, which can be read from a row of an Arrow array.
 trait Taken: Sized {
     const KIND: Kind;
 
@@ -30,7 +30,7 @@ impl<S: Shape> Taken for S {
     }
 }
 
-/// A plain number, which is no shape.
+/// A `double precision` argument of a geometric function.
 struct Number(f64);
 
 impl Taken for Number {
@@ -51,7 +51,7 @@ impl Taken for Count {
     }
 }
 
-/// What a function gives.
+/// A result type of geometric functions, whose values can be collected into an Arrow array.
 trait Given: Sized {
     const KIND: Kind;
 
@@ -96,7 +96,7 @@ impl Given for i32 {
     }
 }
 
-/// NULL where an argument is.
+/// Applies `of` to the first argument of each row. A NULL argument yields NULL.
 fn each<'a, A: Taken, R>(call: &'a Call, of: impl Fn(A) -> Row<R> + 'a) -> impl Iterator<Item = Row<R>> + 'a {
     let array = &call.arrays[0];
     (0..call.rows).map(move |row| if array.is_null(row) { Ok(None) } else { of(A::take(array, row)?) })
@@ -111,7 +111,7 @@ fn both<'a, A: Taken, B: Taken, R>(call: &'a Call, of: impl Fn(A, B) -> Row<R> +
     )
 }
 
-/// `name: |a: Type, b: Type| -> Type { … }`, where what stands in the braces is an optional value or an error.
+/// Defines overloads of geometric functions as `name: |a: Type, b: Type| -> Type { … }`. The body returns an optional value or an error.
 macro_rules! functions {
     ($($name:ident: |$a:ident: $A:ty $(, $b:ident: $B:ty)?| -> $R:ty $of:block)*) => {
         vec![$((stringify!($name), functions!(@form $a: $A, $($b: $B,)? $R, $of))),*]
@@ -126,7 +126,7 @@ macro_rules! functions {
     };
 }
 
-/// The same where all that is said is a value, which every argument has one of.
+/// Defines overloads of geometric functions that never fail and return NULL only for NULL arguments.
 macro_rules! plain {
     ($($name:ident($a:ident: $A:ty $(, $b:ident: $B:ty)?) -> $R:ty = $of:expr;)*) => {
         functions! { $($name: |$a: $A $(, $b: $B)?| -> $R { Ok(Some($of)) })* }
@@ -143,7 +143,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     named.into_iter().map(|(name, forms)| Function::udf(name, forms)).collect()
 }
 
-/// `length`, of which texts and others have forms, too.
+/// Returns the overloads of `length` for line segments and paths. Texts and other types have their overloads elsewhere.
 pub(crate) fn lengths() -> Vec<Form> {
     let forms = plain! {
         length(s: Segment) -> f64 = s.length();
@@ -154,7 +154,7 @@ pub(crate) fn lengths() -> Vec<Form> {
 
 type Named = Vec<(&'static str, Form)>;
 
-/// 22012.
+/// Checks a point that is used as a divisor. Fails with 22012 (division by zero) for the origin.
 fn divisor(by: Point) -> std::result::Result<Point, SqlError> {
     if by.x == 0.0 && by.y == 0.0 { Err(SqlError::new(sqlstate::DIVISION_BY_ZERO, "division by zero")) } else { Ok(by) }
 }
@@ -219,7 +219,7 @@ fn segments() -> Named {
     all
 }
 
-/// NULL where there is no distance.
+/// Returns the closest point, or NULL if its distance is NaN.
 fn known_point((point, distance): (Point, f64)) -> Row<Point> {
     Ok(Some(point).filter(|_| !distance.is_nan()))
 }
@@ -390,7 +390,7 @@ fn circle_places() -> Named {
     }
 }
 
-/// `<->`
+/// Returns the functions that implement the distance operator `<->`.
 fn distances() -> Named {
     let mut all = plain! {
         point_distance(a: Point, b: Point) -> f64 = a.distance(b);
@@ -424,7 +424,7 @@ fn distances() -> Named {
     all
 }
 
-/// What makes one type of another, or of its parts.
+/// Returns the functions that convert one geometric type to another, or build a value from its parts.
 fn conversions() -> Named {
     let mut all = plain! {
         point(x: Number, y: Number) -> Point = Point { x: x.0, y: y.0 };

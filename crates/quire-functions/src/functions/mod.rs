@@ -1,4 +1,4 @@
-//! Functions of our own: those of Postgres that the planner lacks and that depend on nothing but their arguments.
+//! PostgreSQL's functions that DataFusion lacks or computes differently, and that depend only on their arguments.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -44,15 +44,15 @@ pub use term_conditions::{Indexed, each_term, wanted_terms};
 mod variadic;
 pub use variadic::VARIADIC;
 
-/// The release of Postgres that Quire is like, as `server_version` tells it.
+/// The PostgreSQL release that Quire is compatible with, as reported by `server_version`.
 pub const SERVER_VERSION: &str = "15.0";
 
-/// What `version()` says.
+/// Returns the result of the SQL function `version()`.
 pub fn version() -> String {
     format!("PostgreSQL {SERVER_VERSION} (Quire {})", env!("CARGO_PKG_VERSION"))
 }
 
-/// All of them. Those with a name that the planner knows take its place.
+/// All of Quire's scalar and aggregate functions. They replace DataFusion's functions of the same names.
 pub struct Functions {
     scalar: Vec<ScalarUDF>,
     aggregate: Vec<AggregateUDF>,
@@ -81,20 +81,20 @@ impl Default for Functions {
 }
 
 impl Functions {
-    /// The scalar functions.
+    /// Returns the scalar functions.
     pub fn scalar(&self) -> &[ScalarUDF] {
         &self.scalar
     }
 
-    /// The aggregates.
+    /// Returns the aggregate functions.
     pub fn aggregate(&self) -> &[AggregateUDF] {
         &self.aggregate
     }
 
-    /// Adds them to a state. For every state anew: one that is made from another has its functions in no order, and a function of the
-    /// planner that has one of our names for an alias may have come back under it.
+    /// Registers the functions in a DataFusion session. Every new session state needs this again: a state that is copied from another
+    /// registers its functions in arbitrary order, so a DataFusion function that has one of our names as an alias may have replaced ours.
     pub fn register(&self, context: &SessionContext) {
-        // What gives rows is called by another name where it gives an array.
+        // The array-valued variants of these set-returning functions have other names.
         for name in ["generate_series", "range"] {
             context.deregister_udf(name);
         }
@@ -107,7 +107,7 @@ impl Functions {
     }
 }
 
-/// All scalar functions.
+/// Builds all of Quire's scalar functions.
 fn scalar_functions() -> Vec<ScalarUDF> {
     let mut all = [
         casts::udfs(),
@@ -132,23 +132,23 @@ fn scalar_functions() -> Vec<ScalarUDF> {
     all
 }
 
-/// The scalar function with a name, if there is one. The functions are made once: that takes as long as planning a small query.
+/// Looks up a scalar function by name. The functions are built only once, because that takes as long as planning a small query.
 pub fn scalar_function(name: &str) -> Option<&'static Arc<ScalarUDF>> {
     static ALL: OnceLock<HashMap<String, Arc<ScalarUDF>>> = OnceLock::new();
     ALL.get_or_init(|| scalar_functions().into_iter().map(|f| (f.name().to_string(), Arc::new(f))).collect()).get(name)
 }
 
-/// A scalar function that the caller knows to exist.
+/// Returns the scalar function with this name. Panics if there is none.
 pub fn registered(name: &str) -> Arc<ScalarUDF> {
     scalar_function(name).unwrap_or_else(|| unreachable!("{name} is one of our functions")).clone()
 }
 
-/// A call of a [`registered`] function.
+/// Builds an expression that calls the [`registered`] function `name`.
 pub fn operator_call(name: &str, args: Vec<Expr>) -> Expr {
     Expr::ScalarFunction(ScalarFunction::new_udf(registered(name), args))
 }
 
-/// A function without arguments that always gives the same text.
+/// A SQL function without arguments that always returns the same text.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Constant {
     name: &'static str,

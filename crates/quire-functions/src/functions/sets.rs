@@ -19,7 +19,7 @@ pub(super) fn udfs() -> [ScalarUDF; 2] {
     ]
 }
 
-/// The offsets and the elements of lists in which each NULL is an empty list.
+/// Returns the offsets and elements of a list array, with each NULL list replaced by an empty list.
 fn without_nulls(lists: &ArrayRef) -> Result<(OffsetBuffer<i32>, ArrayRef)> {
     let offsets = lists.as_list::<i32>().value_offsets();
     let places = (0..lists.len()).map(|row| if lists.is_null(row) { 0..0 } else { offsets[row] as u32..offsets[row + 1] as u32 });
@@ -27,14 +27,14 @@ fn without_nulls(lists: &ArrayRef) -> Result<(OffsetBuffer<i32>, ArrayRef)> {
     Ok((OffsetBuffer::from_lengths(places.map(|places| places.len())), elements))
 }
 
-/// `ARRAY(SELECT …)` of no rows is empty, where `array_agg` is NULL.
+/// Replaces NULL arrays with empty arrays: `ARRAY(SELECT …)` of no rows is empty, whereas `array_agg` is NULL.
 fn or_empty(call: &Call) -> Result<ArrayRef> {
     let (DataType::List(item), 1..) = (call.arrays[0].data_type(), call.arrays[0].null_count()) else { return Ok(call.arrays[0].clone()) };
     let (offsets, elements) = without_nulls(&call.arrays[0])?;
     Ok(Arc::new(ListArray::try_new(item.clone(), offsets, elements, None)?))
 }
 
-/// A list of structs from one list for each field, all equally long. The caller supplies the result's field.
+/// Zips lists of equal length, one for each field, into a list of structs. The caller supplies the result's field.
 fn zipped(call: &Call) -> Result<ArrayRef> {
     let DataType::List(item) = call.returns.data_type() else { return internal_err!("a set is a list") };
     let DataType::Struct(fields) = item.data_type() else { return internal_err!("a record is a struct") };

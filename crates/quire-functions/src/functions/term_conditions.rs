@@ -1,4 +1,4 @@
-//! What a GIN index is for: the [terms](quire_values::terms) of values, and the conditions that ask for some.
+//! GIN indexes: extracts the [terms](quire_values::terms) of values, and derives from a condition the terms that matching rows must have.
 
 use std::sync::Arc;
 
@@ -20,10 +20,10 @@ use crate::functions::base::native::sql_error;
 use crate::functions::json::jsonb::CONTAINS;
 use crate::functions::text::trigram_terms;
 
-/// The term of an array without items, which every other array contains.
+/// The index term of an empty array, which every other array contains.
 const NO_ITEMS: &[u8] = &[];
 
-/// Calls `take` with each row's number and each of its terms, with some of them more than once.
+/// Calls `take` with the row number and each index term of every value. A term may be reported more than once.
 pub fn each_term(scheme: Scheme, values: &ArrayRef, take: &mut dyn FnMut(usize, &[u8])) -> Result<()> {
     let (mut hashes, mut bytes) = (vec![], vec![]);
     match scheme {
@@ -50,8 +50,8 @@ pub fn each_term(scheme: Scheme, values: &ArrayRef, take: &mut dyn FnMut(usize, 
     }
 }
 
-/// The terms that an indexed value has if an operator is true of it and the first row of `operand`. `threshold` is that of an
-/// operator of pg_trgm.
+/// Returns the terms that an indexed value must have for `operator` to be true of that value and the first row of `operand`. `threshold` is
+/// the similarity threshold of a pg_trgm operator.
 pub fn wanted_terms(scheme: Scheme, operator: &str, indexed_is_left: bool, operand: &ArrayRef, threshold: Option<f64>) -> Wanted {
     match () {
         () if !scheme.answers(operator, indexed_is_left) => Wanted::ANYTHING,
@@ -104,7 +104,8 @@ fn each_item_term(values: &ArrayRef, item: SqlType, take: &mut dyn FnMut(usize, 
     Ok(())
 }
 
-/// A number is its own term, and a string has its hash. NULL has none: it equals nothing.
+/// Returns the index term of each array element: a number is its own term, and a string's term is its hash. NULL equals nothing and has no
+/// term.
 fn item_terms(items: &ArrayRef) -> Result<Vec<Option<u64>>> {
     Ok(match items.data_type() {
         DataType::Utf8View => items.as_string_view().iter().map(|item| item.map(str::as_bytes).map(page_checksum)).collect(),
@@ -124,7 +125,7 @@ fn wanted_items(item: &DataType, operator: &str, indexed_is_left: bool, operand:
     })
 }
 
-/// The terms of constants as items of a type; `None` where they are compared as values of another.
+/// Returns the index terms of constants as elements of the type `item`; `None` if the comparison would be made in another type.
 fn asked_for(constants: &ArrayRef, item: &DataType) -> Option<Vec<Wanted>> {
     let given = constants.data_type();
     let is_alike = given == item || given.is_integer() && item.is_integer() || given.is_string() && item.is_string();
@@ -135,16 +136,16 @@ fn asked_for(constants: &ArrayRef, item: &DataType) -> Option<Vec<Wanted>> {
 
 type Operand = Arc<dyn PhysicalExpr>;
 
-/// An expression whose values have terms.
+/// An expression that has a GIN index, with the scheme that turns its values into terms.
 pub struct Indexed<'a> {
-    /// Whether an operand is this expression.
+    /// Tests whether an operand is the indexed expression.
     pub is_it: &'a dyn Fn(&Operand) -> bool,
-    /// How its values become terms.
+    /// How the indexed values become terms.
     pub scheme: Scheme,
 }
 
 impl Indexed<'_> {
-    /// The terms that its value has in every row of which a condition is true.
+    /// Returns the terms that the indexed value must have in every row that satisfies `condition`.
     pub fn wanted(&self, condition: &Operand) -> Wanted {
         if let Some(binary) = condition.downcast_ref::<BinaryExpr>().filter(|binary| binary.op().is_logic_operator()) {
             let sides = vec![self.wanted(binary.left()), self.wanted(binary.right())];
@@ -164,7 +165,7 @@ impl Indexed<'_> {
         (self.is_it)(operand) || lowered.is_some_and(|call| self.has_terms_of(&call.args()[0]))
     }
 
-    /// The operator of SQL that a condition is, and its operands.
+    /// Decomposes a condition into its SQL operator and two operands; `None` for conditions that no GIN index supports.
     fn operation<'e>(&self, condition: &'e Operand) -> Option<(&'static str, &'e Operand, &'e Operand)> {
         if let Some(binary) = condition.downcast_ref::<BinaryExpr>() {
             return (*binary.op() == Operator::Eq).then(|| ("=", binary.left(), binary.right()));
@@ -184,7 +185,7 @@ impl Indexed<'_> {
     }
 }
 
-/// The threshold that the kernel of an operator of pg_trgm has as its third argument.
+/// Returns the similarity threshold of a pg_trgm operator, which its kernel takes as a constant third argument.
 fn threshold_of(condition: &Operand) -> Option<f64> {
     match condition.downcast_ref::<ScalarFunctionExpr>()?.args().get(2)?.downcast_ref::<Literal>()?.value() {
         ScalarValue::Float64(threshold) => *threshold,

@@ -1,4 +1,4 @@
-//! `f(a, VARIADIC array)`: a function that takes any number of arguments, with those that an array has.
+//! `f(a, VARIADIC array)`: calls a variadic function with the elements of an array as its last arguments.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,13 +16,13 @@ use quire_error::{SqlError, sqlstate};
 use crate::functions::base::array_arguments::{arrays_of, item_field};
 use crate::functions::base::native::sql_error;
 
-/// Its first argument is the name of the function to call, its last one the array.
+/// Name of the kernel for VARIADIC calls. Its first argument is the name of the function to call, and its last is the array.
 pub const VARIADIC: &str = "quire_variadic";
 
-/// Each item becomes an argument, which is a column of its own.
+/// The most elements of a VARIADIC array. Each element becomes an argument, which is a column of its own.
 const ITEMS_MAX: usize = 1 << 16;
 
-/// To this one no array is as good as an empty one.
+/// The only variadic function that treats a NULL array as an empty array.
 const TAKES_NULL: &str = "format";
 
 pub(crate) fn udf() -> ScalarUDF {
@@ -42,7 +42,7 @@ fn called(name: Option<&ScalarValue>) -> Result<&'static Arc<ScalarUDF>> {
     })
 }
 
-/// The field of the array's items. 42804 for what is no array.
+/// Returns the field of an array's elements. Fails with 42804 if the field is not an array.
 fn item(array: &Field) -> Result<FieldRef> {
     match array.data_type() {
         DataType::List(item) | DataType::LargeList(item) | DataType::FixedSizeList(item, _) => Ok(Arc::new(item_field(array, item))),
@@ -91,7 +91,7 @@ impl ScalarUDFImpl for Variadic {
                 rows_of.entry(length).or_default().push(row as u32);
             }
         }
-        // What is not called gives NULL, which is the first of these.
+        // Rows for which the function is not called are NULL, taken from the first array here.
         let mut results: Vec<ArrayRef> = vec![new_null_array(args.return_field.data_type(), 1)];
         let mut places = vec![(0, 0); args.number_rows];
         let item = item(field)?;

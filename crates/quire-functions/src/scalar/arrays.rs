@@ -7,11 +7,11 @@ use quire_values::{Dimension, RowValue};
 use super::form::{FormCall, MakeForm, ScalarForm, binary, lenient, strict, unary};
 use super::strings::RESULT_BYTES_MAX;
 
-/// Elements are compared pair by pair up to this many pairs. The kernel has a hash table.
+/// The most pairs of elements that a scalar form compares one by one. Larger arrays go to the kernel, which uses a hash table.
 const PAIRS_MAX: usize = 512;
 
 impl ScalarForm {
-    /// The form of `array[i][j]`.
+    /// Returns the scalar form of the subscript expression `array[i][j]`.
     pub fn of_subscripts(element: SqlType) -> Option<ScalarForm> {
         strict(move |values| {
             let found = match values {
@@ -46,7 +46,7 @@ pub(super) fn operator(name: &str, operands: &[SqlType], result: SqlType) -> Opt
     }
 }
 
-/// The functions that have scalar forms.
+/// The array functions that have scalar forms, by name.
 pub(super) const FUNCTIONS: &[(&str, MakeForm)] = &[
     ("array_append array_prepend array_cat", |call| operator("||", call.arguments, call.result)),
     ("cardinality", cardinality),
@@ -68,7 +68,7 @@ fn of_dimension(call: &FormCall<'_>, measure: fn(Dimension) -> i32) -> Option<Sc
     })
 }
 
-/// Each operand is an array or an element.
+/// Returns the scalar form of array concatenation (`||`). Each operand is an array or an element.
 fn concatenation(operands: [SqlType; 2], element: SqlType) -> Option<ScalarForm> {
     let fits = |ty: &SqlType| RowValue::is_unchanged_by_cast(ty.element().unwrap_or(*ty), element);
     if element == SqlType::Composite(TypeId::RECORD) || !operands.iter().all(fits) {

@@ -11,12 +11,12 @@ use super::numbers::float;
 use super::strings::RESULT_BYTES_MAX;
 
 impl ScalarForm {
-    /// The cast from `char(length)` to `bpchar`, which keeps its blanks.
+    /// Returns the scalar form of the cast from `char(length)` to `bpchar`, which keeps the trailing blanks.
     pub fn padding(length: u32) -> Option<ScalarForm> {
         unary(move |value| printed(value, Char(length), "UTC", Style::default()))
     }
 
-    /// The cast from `bpchar` to another type of strings.
+    /// Returns the scalar form of the cast from `bpchar` to another string type, which drops the trailing blanks.
     pub fn trimming(to: SqlType) -> Option<ScalarForm> {
         matches!(to, Text | Varchar(_) | Char(_)).then(|| unary(move |value| fitted(value.without_blanks(), to)))?
     }
@@ -58,7 +58,7 @@ pub(super) fn is_printed(ty: SqlType) -> bool {
 }
 
 pub(super) fn printed(value: &RowValue, ty: SqlType, zone: &str, style: Style) -> Option<RowValue> {
-    /// Numbers and timestamps are shorter.
+    /// Initial size of the output buffer, enough for numbers and timestamps.
     const USUAL_BYTES: usize = 48;
     let mut out = Vec::with_capacity(USUAL_BYTES);
     value.write_text(ty, zone, style, &mut out).then(|| RowValue::text(&String::from_utf8_lossy(&out)))

@@ -15,14 +15,15 @@ use crate::functions::datetime::extract::{Named, of_day, truncate, truncate_in};
 use crate::functions::datetime::intervals::times;
 use crate::functions::datetime::timestamps::between;
 
-/// About 5,000 years around 1970. The kernels decide about the infinities and the ends of the calendar.
+/// The furthest from 1970, in days (about 5,000 years), that scalar forms compute. The kernels handle infinities and the ends of the
+/// calendar.
 const ORDINARY_DAYS_MAX: i64 = 2_000_000;
 
 fn ordinary(micros: i64) -> Option<i64> {
     (-ORDINARY_DAYS_MAX * DAY..ORDINARY_DAYS_MAX * DAY).contains(&micros).then_some(micros)
 }
 
-/// The microseconds of a timestamp, or of a date's midnight.
+/// Returns a timestamp, or a date's midnight, in microseconds since 1970; `None` for extreme values.
 fn micros(value: &RowValue, ty: SqlType) -> Option<i64> {
     ordinary(if matches!(ty, Date) { value.as_int()?.checked_mul(DAY)? } else { value.as_int()? })
 }
@@ -42,13 +43,13 @@ fn converted(value: &RowValue, from: SqlType, to: SqlType, zone: &str) -> Option
     }))
 }
 
-/// A cast between two different types.
+/// Returns the scalar form of a cast between two different date or time types.
 pub(super) fn cast(from: SqlType, to: SqlType, time_context: LazyTimeContext<'_>) -> Option<ScalarForm> {
     let time_context = matches!((from, to), (Date | Timestamp | Timestamptz, Date | Time | Timestamp | Timestamptz)).then(time_context)?;
     unary(move |value| converted(value, from, to, time_context.zone()))
 }
 
-/// A cast, followed by the precision of its type.
+/// Wraps the scalar form of a cast to a time or timestamp so that the result is rounded to `digits` fractional digits.
 pub(super) fn rounded(cast: ScalarForm, ty: SqlType, digits: u8) -> Option<ScalarForm> {
     let round: fn(i64, i32) -> i64 = match ty {
         Time => rounded_time,
@@ -91,7 +92,7 @@ pub(super) fn operator(name: &str, operands: &[SqlType], time_context: LazyTimeC
     }
 }
 
-/// The functions that have scalar forms.
+/// The date and time functions that have scalar forms, by name.
 pub(super) const FUNCTIONS: &[(&str, MakeForm)] = &[
     ("clock_timestamp", |_| lenient(|_| Some(RowValue::Int(now())))),
     ("timezone", timezone),

@@ -15,9 +15,9 @@ use crate::functions::json::building::iso_moment;
 use crate::functions::json::json_parts::leave;
 use crate::functions::{as_json, sql_error};
 
-/// The kernel searches a longer document for a key, which is quicker than reading it member by member.
+/// The longest JSON object that a scalar form scans member by member. The kernel's search for a key is faster in longer documents.
 const SCANNED_BYTES_MAX: usize = 4096;
-/// A document's buffer begins with so many bytes for each value and its key.
+/// Bytes to reserve for each value and its key when a JSON document is built.
 const MEMBER_BYTES: usize = 48;
 
 pub(super) fn operator(name: &str, operands: &[SqlType]) -> Option<ScalarForm> {
@@ -35,7 +35,7 @@ pub(super) fn operator(name: &str, operands: &[SqlType]) -> Option<ScalarForm> {
     }
 }
 
-/// The functions that have scalar forms.
+/// The JSON functions that have scalar forms, by name.
 pub(super) const FUNCTIONS: &[(&str, MakeForm)] = &[
     ("json_typeof jsonb_typeof", |_| unary(|document| Some(RowValue::text(kind(trimmed(document.as_str()?)).name())))),
     ("json_array_length jsonb_array_length", |_| {
@@ -47,16 +47,16 @@ fn of_kind(document: &RowValue, wanted: Kind) -> Option<&str> {
     Some(trimmed(document.as_str()?)).filter(|text| text.len() <= RESULT_BYTES_MAX && kind(text) == wanted)
 }
 
-/// The member of a short object, if there is one. In a `json` the last of several counts.
+/// Looks up a key in a short JSON object. The outer `None` leaves the lookup to the kernel. In a `json`, the last of duplicate keys wins.
 fn member<'d>(document: &'d RowValue, key: &str, ty: SqlType) -> Option<Option<&'d str>> {
     let object = of_kind(document, Kind::Object).filter(|object| object.len() <= SCANNED_BYTES_MAX)?;
     let mut found = members(object).filter(|(name, _)| plain(name) == key).map(|(_, value)| value);
     Some(if ty == Jsonb { found.next() } else { found.last() })
 }
 
-/// A document whose keys are known beforehand. Those of a `jsonb` are sorted once, so the result is not parsed again.
+/// A template for JSON documents whose keys are known in advance. The keys of a `jsonb` are sorted once, so the result is not parsed again.
 pub struct JsonTemplate {
-    /// The text before each value, and the value's place among the arguments.
+    /// For each value of the document: the text that precedes it, and its index among the arguments.
     parts: Vec<(String, usize)>,
     brackets: [&'static str; 2],
     types: Vec<SqlType>,
@@ -65,18 +65,19 @@ pub struct JsonTemplate {
 }
 
 impl JsonTemplate {
-    /// `to_json` or `to_jsonb` of one value. `result` says which.
+    /// Creates the template for `to_json` or `to_jsonb` of one value. `result` is `json` or `jsonb`.
     pub fn value(ty: SqlType, result: SqlType, time_context: TimeContext<'static>) -> JsonTemplate {
         JsonTemplate { brackets: ["", ""], ..JsonTemplate::array(vec![ty], result, time_context) }
     }
 
-    /// `json_build_array`
+    /// Creates the template for `json_build_array` with arguments of these types.
     pub fn array(types: Vec<SqlType>, result: SqlType, time_context: TimeContext<'static>) -> JsonTemplate {
         let parts = (0..types.len()).map(|place| (if place == 0 { "" } else { ", " }.to_string(), place)).collect();
         JsonTemplate { parts, brackets: ["[", "]"], types, is_jsonb: result == Jsonb, time_context }
     }
 
-    /// Makes an array the object with these keys: that of a row, or that of `json_build_object`, which has more blanks.
+    /// Turns an array template into an object template with these keys. `is_row` selects the spacing of a converted row;
+    /// `json_build_object` has more blanks.
     pub fn with_keys(self, keys: &[&str], is_row: bool) -> JsonTemplate {
         let (comma, colon, places): (_, _, Vec<usize>) = match (self.is_jsonb, is_row) {
             (true, _) => {
@@ -91,7 +92,7 @@ impl JsonTemplate {
         JsonTemplate { parts: places.into_iter().enumerate().map(part).collect(), brackets: ["{", "}"], ..self }
     }
 
-    /// The document of these values.
+    /// Builds the JSON document by filling the template with these values.
     pub fn fill(&self, values: &[&RowValue]) -> Result<RowValue> {
         let [opening, closing] = self.brackets;
         if opening.is_empty() && values[0].is_null() {
@@ -110,7 +111,7 @@ impl JsonTemplate {
         Ok(RowValue::text(str::from_utf8(&out).expect("whole texts were appended")))
     }
 
-    /// Appends a value that needs no array, and says whether it did.
+    /// Appends a value as JSON if that is possible without an Arrow array. Returns whether the value was appended.
     fn write_plain(&self, value: &RowValue, ty: SqlType, out: &mut Vec<u8>) -> bool {
         let print = |out: &mut Vec<u8>| value.write_text(ty, self.time_context.zone(), Style::default(), out);
         match (value, ty) {

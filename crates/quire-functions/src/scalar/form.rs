@@ -13,23 +13,23 @@ pub struct FormCall<'a> {
     pub arguments: &'a [SqlType],
     /// The type of the result.
     pub result: SqlType,
-    /// Makes the settings that the form keeps.
+    /// Creates the time context (time zone and output settings) for a scalar form that needs it.
     pub time_context: LazyTimeContext<'a>,
 }
 
 /// Makes the scalar form of one function; `None` if the function has no form for the call's types.
 pub type MakeForm = fn(&FormCall<'_>) -> Option<ScalarForm>;
 
-/// The built-in functions that have scalar forms. Each item has names, separated by blanks.
+/// Returns the built-in functions that have scalar forms: a blank-separated list of names, with the constructor of the form.
 pub fn function_forms() -> impl Iterator<Item = (&'static str, MakeForm)> {
     [numbers::FUNCTIONS, arrays::FUNCTIONS, strings::FUNCTIONS, datetime::FUNCTIONS, documents::FUNCTIONS].into_iter().flatten().copied()
 }
 
-/// Computes one row of a kernel. It keeps the settings with which it was made, but never a time.
+/// A function that computes a kernel's result for one row. It captures the settings with which it was made, but never the current time.
 pub struct ScalarForm(Box<dyn Fn(&[&RowValue]) -> Option<RowValue> + Send + Sync>);
 
 impl ScalarForm {
-    /// The form of a built-in operator. Values of one type are compared by their keys instead.
+    /// Returns the scalar form of a built-in operator, if there is one. Comparisons of values of one type use keys instead.
     pub fn of_operator(name: &str, operands: &[SqlType], result: SqlType, time_context: LazyTimeContext<'_>) -> Option<ScalarForm> {
         numbers::operator(name, operands, result)
             .or_else(|| arrays::operator(name, operands, result))
@@ -38,7 +38,7 @@ impl ScalarForm {
             .or_else(|| documents::operator(name, operands))
     }
 
-    /// The form of a cast in any context. `second_digits` is the precision of a time or a timestamp.
+    /// Returns the scalar form of an explicit, implicit or assignment cast. `second_digits` is the precision of a time or a timestamp.
     pub fn of_cast(from: SqlType, to: SqlType, second_digits: Option<u8>, time_context: LazyTimeContext<'_>) -> Option<ScalarForm> {
         match second_digits {
             None => casts::cast(from, to, time_context),
@@ -46,19 +46,20 @@ impl ScalarForm {
         }
     }
 
-    /// The result; `None` if the Arrow kernel has to decide.
+    /// Computes the result for one row. Returns `None` if the row must be left to the Arrow kernel.
     #[inline]
     pub fn apply(&self, arguments: &[&RowValue]) -> Option<RowValue> {
         (self.0)(arguments)
     }
 }
 
-/// A form that also sees NULLs. Like its kin it returns what the searches return.
+/// Makes a scalar form that is also called with NULL arguments. The result is always `Some`, so that lookups of forms can return it
+/// directly.
 pub(super) fn lenient(run: impl Fn(&[&RowValue]) -> Option<RowValue> + Send + Sync + 'static) -> Option<ScalarForm> {
     Some(ScalarForm(Box::new(run)))
 }
 
-/// A form that is NULL if an argument is.
+/// Makes a scalar form that returns NULL if any argument is NULL.
 pub(super) fn strict(run: impl Fn(&[&RowValue]) -> Option<RowValue> + Send + Sync + 'static) -> Option<ScalarForm> {
     lenient(move |values| if values.iter().any(|value| value.is_null()) { Some(RowValue::Null) } else { run(values) })
 }
@@ -76,12 +77,12 @@ pub(super) fn binary(run: impl Fn(&RowValue, &RowValue) -> Option<RowValue> + Se
 pub struct Comparison(u8);
 
 impl Comparison {
-    /// `=`
+    /// The operator `=`.
     pub const EQUAL: Comparison = Comparison(0b010);
-    /// `<>`
+    /// The operator `<>`.
     pub const NOT_EQUAL: Comparison = Comparison(0b101);
 
-    /// The comparison that an operator's name means.
+    /// Returns the comparison for an operator name such as `<=`; `None` for other operators.
     pub fn named(name: &str) -> Option<Comparison> {
         Some(match name {
             "=" => Comparison::EQUAL,
@@ -94,13 +95,13 @@ impl Comparison {
         })
     }
 
-    /// Whether the comparison holds for operands in this order.
+    /// Whether the comparison is true of two operands that compare as `order`.
     #[inline]
     pub fn holds(self, order: Ordering) -> bool {
         (self.0 >> (order as i8 + 1)) & 1 == 1
     }
 
-    /// The truth for two keys; `None` if one is NULL.
+    /// Applies the comparison to two keys. Returns `None` if either key is NULL.
     #[inline]
     pub fn test(self, left: &RowValue, right: &RowValue) -> Option<bool> {
         (!left.is_null() && !right.is_null()).then(|| self.holds(left.cmp(right)))

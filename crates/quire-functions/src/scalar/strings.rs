@@ -18,10 +18,10 @@ use crate::functions::datetime::to_char;
 use crate::functions::text::basic::{cut, formatted, part, quoted_literal};
 use crate::functions::text::patterns::matches_like;
 
-/// A longer result is left to the kernel, which counts its memory.
+/// The longest result of a scalar form. Longer results are left to the kernel, which accounts for their memory.
 pub(super) const RESULT_BYTES_MAX: usize = 1 << 20;
 
-/// Concatenates texts. The error is 54000 if a value cannot be that long.
+/// Concatenates strings. Fails with 54000 if the result exceeds the maximum size of a value.
 pub fn joined_texts(parts: &[&str]) -> Result<RowValue, SqlError> {
     Ok(RowValue::text(&joined(parts.iter().copied(), "")?))
 }
@@ -34,7 +34,7 @@ fn length(number: usize) -> Option<RowValue> {
     Some(RowValue::Int(number as i64))
 }
 
-/// A text that is short enough to be copied without counting.
+/// Returns the value's text if it is short enough to be copied without memory accounting.
 fn short(value: &RowValue) -> Option<&str> {
     value.as_str().filter(|text| text.len() <= RESULT_BYTES_MAX)
 }
@@ -59,9 +59,9 @@ fn concatenated(left: &RowValue, right: &RowValue) -> Option<RowValue> {
     (left.heap_bytes() + right.heap_bytes() <= RESULT_BYTES_MAX).then(|| RowValue::Text(left.followed_by(right)))
 }
 
-/// LIKE. The kernel gets the patterns that could take long this way.
+/// Evaluates LIKE. Returns `None`, which leaves the row to the kernel, if matching could take long.
 fn is_like(text: &str, pattern: &str) -> Option<bool> {
-    /// So many steps take about as long as the kernel needs to compile a regular expression.
+    /// The most matching steps for LIKE. They take about as long as the kernel needs to compile a regular expression.
     const STEPS_MAX: usize = 1 << 16;
     if pattern.ends_with('\\') || text.len().saturating_mul(pattern.len()) > STEPS_MAX {
         return None;
@@ -69,12 +69,12 @@ fn is_like(text: &str, pattern: &str) -> Option<bool> {
     Some(matches_like(text, pattern))
 }
 
-/// ILIKE, which is LIKE over the lower case of both operands.
+/// Evaluates ILIKE, as LIKE over the lower case of both operands.
 fn is_like_in_any_case(text: &str, pattern: &str) -> Option<bool> {
     (text.len().max(pattern.len()) <= RESULT_BYTES_MAX).then(|| is_like(&without_case(text), &without_case(pattern)))?
 }
 
-/// The functions that have scalar forms.
+/// The string functions that have scalar forms, by name.
 pub(super) const FUNCTIONS: &[(&str, MakeForm)] = &[
     ("length char_length character_length", |call| of_text(call, |own| length(count(own)))),
     ("octet_length", |call| of_text(call, |own| length(own.len()))),
@@ -152,13 +152,13 @@ fn split_part(own: &str, separator: &str, rest: &[&RowValue]) -> Option<RowValue
     text(own.split(separator).nth(before).unwrap_or_default())
 }
 
-/// The form of a function of one text.
+/// Returns the scalar form of a function with one text argument.
 fn of_text(call: &FormCall<'_>, step: fn(&str) -> Option<RowValue>) -> Option<ScalarForm> {
     let [Text] = call.arguments else { return None };
     unary(move |value| step(short(value)?))
 }
 
-/// The form of a function of two texts, followed by arguments of the types `others`.
+/// Returns the scalar form of a function with two text arguments, followed by arguments of the types `others`.
 fn of_texts(call: &FormCall<'_>, others: &[SqlType], step: fn(&str, &str, &[&RowValue]) -> Option<RowValue>) -> Option<ScalarForm> {
     if !matches!(call.arguments, [Text, Text, rest @ ..] if rest == others) {
         return None;
@@ -166,20 +166,20 @@ fn of_texts(call: &FormCall<'_>, others: &[SqlType], step: fn(&str, &str, &[&Row
     strict(move |values| step(short(values[0])?, short(values[1])?, &values[2..]))
 }
 
-/// The form of a function of a text, an integer and an optional third argument.
+/// Returns the scalar form of a function that takes a text, an integer and an optional third argument.
 fn of_text_and_count(call: &FormCall<'_>, step: fn(&str, i32, Option<&RowValue>) -> Option<RowValue>) -> Option<ScalarForm> {
     let [Text, Int4, ..] = call.arguments else { return None };
     strict(move |values| step(short(values[0])?, values[1].as_int()? as i32, values.get(2).copied()))
 }
 
-/// What is kept of a text, and what fills it up to a length.
+/// For `lpad` and `rpad`: returns the text truncated to `length` characters, and the padding that fills it up to that length.
 fn padding<'t>(text: &'t str, length: i32, fill: Option<&RowValue>) -> Option<(&'t str, String)> {
     let length = usize::try_from(length).ok().filter(|length| *length <= RESULT_BYTES_MAX / size_of::<char>())?;
     let kept = &text[..prefix_bytes(text, length)];
     Some((kept, fill.map_or(Some(" "), RowValue::as_str)?.chars().cycle().take(length - count(kept)).collect()))
 }
 
-/// The functions that take the output of values of any type.
+/// Returns the scalar form of a function such as `concat`, which works on the text output of arguments of any type.
 fn of_outputs(call: &FormCall<'_>, step: fn(&[Option<&str>]) -> Option<String>) -> Option<ScalarForm> {
     if call.arguments.is_empty() || !call.arguments.iter().all(|ty| is_printed(*ty)) {
         return None;

@@ -12,7 +12,7 @@ use crate::functions::base::overloads::{Form, Function, Gives, Kind, form};
 
 use Kind::{Macaddr, Macaddr8};
 
-/// Bytes of either type.
+/// Builds a `macaddr` or `macaddr8` column, of the first argument's type, from the bytes of each row.
 fn addresses(call: &Call, value: impl Fn(usize) -> Row<Vec<u8>>) -> Result<ArrayRef> {
     let width = call.arrays[0].as_fixed_size_binary().value_length();
     let mut out = FixedSizeBinaryBuilder::with_capacity(call.rows, width);
@@ -25,14 +25,14 @@ fn addresses(call: &Call, value: impl Fn(usize) -> Row<Vec<u8>>) -> Result<Array
     Ok(Arc::new(out.finish()))
 }
 
-/// Each byte becomes another by its place.
+/// Maps each byte of a MAC address column through `of`, which also receives the byte's position.
 fn changed(call: &Call, of: fn(usize, u8) -> u8) -> Result<ArrayRef> {
     let given = call.arrays[0].as_fixed_size_binary();
     let value = |row| given.is_valid(row).then(|| given.value(row).iter().enumerate().map(|(at, byte)| of(at, *byte)).collect());
     addresses(call, |row| Ok(value(row)))
 }
 
-/// Byte with byte.
+/// Combines two MAC address columns byte by byte.
 fn paired(call: &Call, of: fn(u8, u8) -> u8) -> Result<ArrayRef> {
     let [one, other] = [0, 1].map(|side| call.arrays[side].as_fixed_size_binary());
     addresses(call, |row| {
@@ -41,25 +41,25 @@ fn paired(call: &Call, of: fn(u8, u8) -> u8) -> Result<ArrayRef> {
     })
 }
 
-/// `~`
+/// Returns the overloads of bitwise NOT (`~`) for MAC addresses.
 pub(crate) fn opposites() -> [Form; 2] {
     let run = |call: &Call| changed(call, |_, byte| !byte);
     [form(&[Macaddr], Gives::Is(Macaddr), run), form(&[Macaddr8], Gives::Is(Macaddr8), run)]
 }
 
-/// `&`
+/// Returns the overloads of bitwise AND (`&`) for MAC addresses.
 pub(crate) fn and() -> [Form; 2] {
     let run = |call: &Call| paired(call, |one, other| one & other);
     [form(&[Macaddr, Macaddr], Gives::Is(Macaddr), run), form(&[Macaddr8, Macaddr8], Gives::Is(Macaddr8), run)]
 }
 
-/// `|`
+/// Returns the overloads of bitwise OR (`|`) for MAC addresses.
 pub(crate) fn or() -> [Form; 2] {
     let run = |call: &Call| paired(call, |one, other| one | other);
     [form(&[Macaddr, Macaddr], Gives::Is(Macaddr), run), form(&[Macaddr8, Macaddr8], Gives::Is(Macaddr8), run)]
 }
 
-/// `trunc`: the manufacturer's part.
+/// Returns the overloads of `trunc` for MAC addresses, which keeps only the manufacturer's prefix.
 pub(crate) fn manufacturers() -> [Form; 2] {
     let run = |call: &Call| changed(call, |at, byte| if at < 3 { byte } else { 0 });
     [form(&[Macaddr], Gives::Is(Macaddr), run), form(&[Macaddr8], Gives::Is(Macaddr8), run)]

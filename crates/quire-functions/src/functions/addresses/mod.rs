@@ -5,7 +5,7 @@ use datafusion::logical_expr::ScalarUDF;
 pub(crate) mod macaddr;
 pub(crate) mod network;
 
-/// The scalar functions of this folder.
+/// Returns the scalar functions of network and MAC addresses.
 pub(super) fn udfs() -> Vec<ScalarUDF> {
     let mut all = vec![];
     all.extend(network::operators());

@@ -55,7 +55,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     ]
 }
 
-/// What << <<= >> >>= && + - & | are planned as where one side is an address.
+/// Returns the kernels of the operators `<<`, `<<=`, `>>`, `>>=`, `&&`, `+`, `-`, `&` and `|` for network addresses.
 pub(crate) fn operators() -> Vec<ScalarUDF> {
     let truth = Gives::Is(Kind::Bool);
     vec![
@@ -87,12 +87,12 @@ pub(crate) fn operators() -> Vec<ScalarUDF> {
     ]
 }
 
-/// The operator ~ of an address.
+/// Computes the bitwise NOT (`~`) of network addresses.
 pub(crate) fn opposite(call: &Call) -> Result<ArrayRef> {
     inets(each(call, 0, |a| Ok(Some(a.with(!a.bits)))))
 }
 
-/// Addresses of an argument, which has the form's type.
+/// Reads the network address in one row of an argument; `None` for NULL.
 fn address(call: &Call, argument: usize, row: usize) -> Option<Address> {
     let bytes = call.arrays[argument].as_fixed_size_binary();
     bytes.is_valid(row).then(|| Address::of_bytes(bytes.value(row)))
@@ -133,7 +133,7 @@ fn cidrs(rows: impl Iterator<Item = Row<Address>>) -> Result<ArrayRef> {
     fixed::<{ CIDR_BYTES as usize }>(rows.map(|row| row.map(|address| address.map(Address::to_cidr))))
 }
 
-/// `10.1/16`: without bytes of zeros at the end, which the prefix does not reach.
+/// Writes a `cidr` in abbreviated form, such as `10.1/16`: without the trailing zero bytes that the prefix does not cover.
 fn write_short(address: Address, out: &mut Vec<u8>) {
     if address.is_6 {
         return write_address(address, true, out);
@@ -163,7 +163,7 @@ fn one_family(a: Address, b: Address, what: &str) -> std::result::Result<(), Sql
     if a.is_6 == b.is_6 { Ok(()) } else { Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, what)) }
 }
 
-/// The smallest network that has both.
+/// Returns the smallest network that contains both networks (`inet_merge`).
 fn merged(a: Address, b: Address) -> Row<Address> {
     one_family(a, b, "cannot merge addresses from different families")?;
     let common = (a.bits ^ b.bits).leading_zeros().min(a.prefix.min(b.prefix).into()) as u8;
@@ -181,7 +181,7 @@ fn out_of_range() -> SqlError {
     SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "result is out of range")
 }
 
-/// The address so many further.
+/// Adds an integer to network addresses, or subtracts it if `sign` is -1.
 fn moved(call: &Call, sign: i128) -> Result<ArrayRef> {
     let steps = call.int8(1);
     inets((0..call.rows).map(|row| {

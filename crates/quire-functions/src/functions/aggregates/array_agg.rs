@@ -1,4 +1,4 @@
-//! `array_agg`: of arrays it makes one with a dimension more, where the planner's would be a list of lists.
+//! `array_agg`. Aggregating arrays yields an array with one more dimension, where DataFusion's function would yield a list of lists.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -25,18 +25,19 @@ pub(crate) fn array_agg() -> AggregateUDF {
     AggregateUDF::from(ArrayAgg { function: array_agg_udaf(), name: "array_agg" })
 }
 
-/// The same, with one of the rows that are equal in its ORDER BY: DISTINCT of values that compare by keys, or have become something else.
+/// Returns a variant of `array_agg` that keeps one row for each distinct ORDER BY key. It implements DISTINCT for values that compare by
+/// keys or were converted.
 pub fn array_agg_once() -> Arc<AggregateUDF> {
     Arc::new(AggregateUDF::from(ArrayAgg { function: array_agg_udaf(), name: ONCE }))
 }
 
-/// `array_agg` for a reader that does not care about the order of the items. The planner keeps no order of rows for it.
+/// Returns a variant of `array_agg` for consumers that ignore the order of the elements. The planner preserves no row order for it.
 pub fn array_agg_unordered() -> Arc<AggregateUDF> {
     Arc::new(AggregateUDF::from(ArrayAgg { function: array_agg_udaf(), name: "quire_array_agg_unordered" }))
 }
 
-/// The function's accumulator. The planner turns an aggregate round to use the order that rows have; with DISTINCT the values are sorted
-/// at the end, and would stay turned.
+/// Creates an aggregate's accumulator that keeps the requested order. The planner may reverse an aggregate to use the input's order; with
+/// DISTINCT the values are sorted at the end, and would stay reversed.
 pub(crate) fn in_asked_order(function: &AggregateUDF, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
     if !(args.is_distinct && args.is_reversed) {
         return function.accumulator(args);
@@ -78,7 +79,8 @@ impl AggregateUDFImpl for ArrayAgg {
         }
     }
 
-    /// Of what type texts are only their field says, and so must that of their array.
+    /// Returns the field of the resulting array. Types that are stored as text are told apart only by field metadata, so the array's field
+    /// carries it too.
     fn return_field(&self, given: &[FieldRef]) -> Result<FieldRef> {
         let types: Vec<DataType> = given.iter().map(|field| field.data_type().clone()).collect();
         let plain = Field::new(self.name(), self.return_type(&types)?, true);
@@ -111,7 +113,7 @@ impl AggregateUDFImpl for ArrayAgg {
         Ok(Box::new(GatheringGroups { size: Size::default(), inner }))
     }
 
-    /// Its accumulators sort: nobody has to before them.
+    /// Declares that the input need not be sorted, because the accumulators sort.
     fn order_sensitivity(&self) -> AggregateOrderSensitivity {
         AggregateOrderSensitivity::Beneficial
     }
@@ -134,8 +136,8 @@ impl AggregateUDFImpl for ArrayAgg {
     }
 }
 
-/// An accumulator's memory, which is asked for after each batch. DataFusion's accumulators look at all their batches to measure it, so they
-/// are measured only when they may have grown by an eighth.
+/// A cached estimate of an accumulator's memory, which is requested after each batch. DataFusion's accumulators visit all their batches to
+/// measure it, so they are measured only when they may have grown by an eighth.
 #[derive(Debug, Default)]
 struct Size {
     measured: AtomicUsize,
@@ -238,7 +240,7 @@ impl GroupsAccumulator for GatheringGroups {
     }
 }
 
-/// Gathered values as arrays.
+/// Converts aggregated lists to stored SQL arrays. A list of arrays becomes an array with one more dimension.
 fn whole(gathered: &ListArray) -> Result<ListArray> {
     let Some(inner) = gathered.values().as_list_opt::<i32>() else { return Ok(Arrays::new(gathered.clone(), None).into_stored()) };
     let inner = Arrays::of(inner);
@@ -248,7 +250,7 @@ fn whole(gathered: &ListArray) -> Result<ListArray> {
         let shape = if gathered.is_valid(row) { stacked(&inner, from, to).map_err(sql_error)? } else { Shape::default() };
         shapes.push(shape);
     }
-    // Each of the arrays has items, so that theirs come one after the other.
+    // No inner array is NULL or empty, so their elements are contiguous.
     let ends = gathered.value_offsets().iter().map(|end| inner.lists.value_offsets()[*end as usize]);
     let DataType::List(item) = inner.lists.data_type() else { return Err(sql_error(SqlError::internal("arrays are lists"))) };
     let offsets = arrow::buffer::OffsetBuffer::new(ends.collect());
@@ -256,7 +258,7 @@ fn whole(gathered: &ListArray) -> Result<ListArray> {
     Ok(Arrays::new(lists, Some(shapes)).into_stored())
 }
 
-/// The shape of an array of these arrays, which are all alike.
+/// Returns the shape of the array whose elements are the arrays `from..to`. Fails if any of them is NULL, empty or of a different shape.
 fn stacked(arrays: &Arrays, from: usize, to: usize) -> std::result::Result<Shape, SqlError> {
     let first = arrays.shape(from);
     for row in from..to {

@@ -17,7 +17,7 @@ use crate::functions::base::fold::{Fold, Rows, grouped, single};
 use crate::functions::base::native::{no_function, sql_error};
 use crate::functions::binary::bits::joined;
 
-/// `bit_and`, `bit_or` and `bit_xor`: the planner's, which know integers only, and of bit strings ours.
+/// Returns the aggregates `bit_and`, `bit_or` and `bit_xor`. They use DataFusion's implementation for integers and ours for bit strings.
 pub(crate) fn aggregates() -> impl Iterator<Item = AggregateUDF> {
     let signature = || Signature::user_defined(Volatility::Immutable);
     [bit_and_udaf(), bit_or_udaf(), bit_xor_udaf()]

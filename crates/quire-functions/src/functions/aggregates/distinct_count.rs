@@ -18,12 +18,12 @@ use quire_types::{list_items, with_own_items};
 
 use crate::functions::base::fold::{Fold, Rows, grouped, lists, single};
 
-/// What a value takes in a set beside its bytes.
+/// Memory overhead of each value in a distinct set, in bytes.
 const VALUE_BYTES: usize = 48;
-/// What a set takes with its first value: a node of the tree has room for eleven.
+/// Memory that a distinct set allocates for its first value: one B-tree node, with room for eleven values.
 const NODE_BYTES: usize = 192;
 
-/// `count` for a call with DISTINCT. Without DISTINCT, to which the optimizer may rewrite the call, it is DataFusion's `count`.
+/// Returns the aggregate for `count(DISTINCT x)`. If the optimizer rewrites the call without DISTINCT, it behaves as DataFusion's `count`.
 pub fn distinct_count() -> Arc<AggregateUDF> {
     Arc::new(AggregateUDF::from(DistinctCount { plain: count_udaf() }))
 }
@@ -33,7 +33,7 @@ struct DistinctCount {
     plain: Arc<AggregateUDF>,
 }
 
-/// The type of the values, if the call needs our sets.
+/// Returns the argument's type if the call is DISTINCT over texts, bytes, arrays or rows, which need our own sets.
 fn kept_type<'a>(args: &'a AccumulatorArgs) -> Option<&'a DataType> {
     use DataType::{Binary, BinaryView, LargeBinary, LargeUtf8, List, Struct, Utf8, Utf8View};
     let ty = args.expr_fields[0].data_type();
@@ -69,7 +69,7 @@ impl AggregateUDFImpl for DistinctCount {
         self.plain.state_fields(args)
     }
 
-    /// For a single group of texts, DataFusion's hash table is quicker.
+    /// Creates the accumulator for a single group. Only arrays and rows use our sets: for texts, DataFusion's hash table is faster.
     fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
         match kept_type(&args).filter(|ty| ty.is_nested()).cloned() {
             Some(ty) => Ok(single(Sets::of(ty)?)),
@@ -104,7 +104,7 @@ impl Sets {
     }
 }
 
-/// The values of one group, in Arrow's row format.
+/// The distinct values of one group, in Arrow's row format.
 #[derive(Debug, Default)]
 struct Set {
     values: BTreeSet<Box<[u8]>>,

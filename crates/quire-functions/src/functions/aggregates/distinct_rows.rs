@@ -1,4 +1,4 @@
-//! DISTINCT for any aggregate: its arguments are gathered, one row of those that are equal, and given to it in their order at the end.
+//! DISTINCT for any aggregate: collects the distinct argument rows, and passes them to the aggregate in sorted order at the end.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,12 +17,12 @@ use super::interval_sums::lengths_of_addends;
 use crate::functions::base::fold::{Fold, Rows, grouped, lists};
 use crate::functions::comparison::canonical::as_compared;
 
-/// What a row takes in the set beside its bytes.
+/// Memory overhead of each row in a distinct set, in bytes.
 const ROW_BYTES: usize = 80;
-/// What a set takes with its first row: a node of the tree has room for eleven.
+/// Memory that a distinct set allocates for its first row: one B-tree node, with room for eleven rows.
 const NODE_BYTES: usize = 368;
 
-/// The accumulator of a call, which may say DISTINCT, given that of all rows.
+/// Wraps the accumulator `of_all` so that it sees only distinct rows, if the call has DISTINCT.
 pub(crate) fn accumulator(args: &AccumulatorArgs, of_all: Box<dyn Accumulator>) -> Result<Box<dyn Accumulator>> {
     if !args.is_distinct {
         return Ok(of_all);
@@ -30,7 +30,7 @@ pub(crate) fn accumulator(args: &AccumulatorArgs, of_all: Box<dyn Accumulator>) 
     Ok(DistinctRows::before(of_all, Format::new(args.expr_fields, SortOptions::default(), as_compared)?))
 }
 
-/// The same for many groups.
+/// Wraps the groups accumulator `of_all` so that it sees only each group's distinct rows, if the call has DISTINCT.
 pub(crate) fn groups_accumulator(args: &AccumulatorArgs, of_all: Box<dyn GroupsAccumulator>) -> Result<Box<dyn GroupsAccumulator>> {
     if !args.is_distinct {
         return Ok(of_all);
@@ -38,7 +38,7 @@ pub(crate) fn groups_accumulator(args: &AccumulatorArgs, of_all: Box<dyn GroupsA
     Ok(grouped(DistinctGroups { of_all, format: Format::new(args.expr_fields, SortOptions::default(), as_compared)? }))
 }
 
-/// Its partial results, if the call says DISTINCT.
+/// Returns the fields of a DISTINCT aggregate's partial state; `None` if the call has no DISTINCT.
 pub(crate) fn state_fields(args: &StateFieldsArgs) -> Option<Vec<FieldRef>> {
     args.is_distinct.then(|| vec![rows_field(args.name)])
 }
@@ -47,7 +47,8 @@ fn rows_field(function: &str) -> FieldRef {
     Field::new_list(format!("{function}.rows"), Field::new_list_field(DataType::LargeBinary, true), true).into()
 }
 
-/// What a function is with DISTINCT and an order by its arguments, where its own would tell them apart by their bytes. Called without the two.
+/// Returns a variant of an aggregate that applies DISTINCT and orders by its arguments, for types whose equal values can differ in their
+/// bytes. Call the variant without DISTINCT and ORDER BY.
 pub fn of_distinct(function: Arc<AggregateUDF>, order: SortOptions) -> Arc<AggregateUDF> {
     Arc::new(AggregateUDF::from(OfDistinct {
         name: format!("quire_distinct_{}", function.name()),
@@ -57,7 +58,8 @@ pub fn of_distinct(function: Arc<AggregateUDF>, order: SortOptions) -> Arc<Aggre
     }))
 }
 
-/// Likewise a function of [what is added up](crate::functions::INTERVAL_ADDEND) for intervals: those that are as long are one.
+/// Returns a DISTINCT variant of an aggregate over [interval addends](crate::functions::INTERVAL_ADDEND). Intervals of equal length count
+/// as one.
 pub fn of_distinct_intervals(function: Arc<AggregateUDF>) -> Arc<AggregateUDF> {
     let name = format!("quire_distinct_interval_{}", function.name());
     Arc::new(AggregateUDF::from(OfDistinct { name, function, order: SortOptions::default(), takes_intervals: true }))
@@ -117,10 +119,10 @@ impl OfDistinct {
     }
 }
 
-/// What tells whether two values of an argument are equal.
+/// A function that maps an argument's values to the keys by which DISTINCT compares them.
 type Key = fn(&ArrayRef) -> Result<ArrayRef>;
 
-/// Turns the arguments of rows into bytes, and back.
+/// Converts an aggregate's argument rows to Arrow's row format and back.
 #[derive(Debug)]
 struct Format {
     key: Key,
@@ -137,7 +139,7 @@ impl Format {
         Ok(Format { key, keys, values })
     }
 
-    /// The keys of rows, and their values.
+    /// Encodes argument rows in Arrow's row format. Returns their comparison keys and their values.
     fn encoded(&self, values: &[ArrayRef]) -> Result<(Encoded, Encoded)> {
         let keys = values.iter().map(self.key).collect::<Result<Vec<_>>>()?;
         Ok((self.keys.convert_columns(&keys)?, self.values.convert_columns(values)?))
@@ -149,7 +151,7 @@ impl Format {
     }
 }
 
-/// The first row with each key, by these keys.
+/// The distinct rows of a group: a map from each key to the first row with that key.
 #[derive(Debug, Default)]
 struct Seen {
     rows: BTreeMap<Box<[u8]>, Box<[u8]>>,
@@ -170,7 +172,7 @@ struct DistinctRows {
     of_all: Box<dyn Accumulator>,
     format: Format,
     seen: Seen,
-    /// The keys of the rows that `of_all` has had: a window asks for its result again and again.
+    /// The keys of the rows already passed to the inner accumulator. A window evaluates the accumulator repeatedly.
     given: BTreeSet<Box<[u8]>>,
 }
 
@@ -215,7 +217,7 @@ impl Accumulator for DistinctRows {
 }
 
 struct DistinctGroups {
-    /// It holds groups only while their results are made.
+    /// The inner accumulator. It holds groups only while their results are computed.
     of_all: Box<dyn GroupsAccumulator>,
     format: Format,
 }

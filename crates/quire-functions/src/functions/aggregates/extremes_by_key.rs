@@ -1,4 +1,5 @@
-//! `min` and `max` of values that Arrow orders otherwise: intervals, whose months come first there, and arrays of enums and of documents.
+//! `min` and `max` of types that Arrow orders differently from PostgreSQL: intervals (Arrow compares months first), and arrays of enums and
+//! of JSON documents.
 
 use std::slice;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use quire_types::with_own_items;
 use crate::functions::base::fold::{Fold, Kept, Rows, grouped, single};
 use crate::functions::comparison::canonical::as_compared;
 
-/// `min` or `max` of its first argument, by what its last one [compares as](as_compared).
+/// Returns an aggregate for `min` or `max` of its first argument, ordered by the [comparison form](as_compared) of its last argument.
 pub fn extreme_by_key(greatest: bool) -> Arc<AggregateUDF> {
     Arc::new(AggregateUDF::from(Extreme { greatest, signature: Signature::variadic_any(Volatility::Immutable) }))
 }
@@ -39,7 +40,7 @@ impl AggregateUDFImpl for Extreme {
         Ok(given[0].clone())
     }
 
-    /// With what is noted of the items' type.
+    /// Returns the first argument's field, including the metadata about the element type.
     fn return_field(&self, given: &[FieldRef]) -> Result<FieldRef> {
         Ok(given[0].as_ref().clone().with_name(self.name()).with_nullable(true).into())
     }
@@ -68,13 +69,13 @@ struct Furthest {
     fields: Vec<FieldRef>,
 }
 
-/// The row that is furthest so far.
+/// The row with the least or greatest key that a group has seen so far.
 #[derive(Debug, Default)]
 struct Found {
-    /// Its key in Arrow's row format, in which no key is empty.
+    /// The row's key in Arrow's row format. No key is empty, so an empty vector means that there is no row yet.
     key: Vec<u8>,
     arguments: Vec<Kept>,
-    /// Its number in the batch at hand, until its arguments are copied.
+    /// The row's index in the current batch, until its arguments are copied.
     row: Option<usize>,
 }
 
@@ -93,7 +94,7 @@ impl Fold for Furthest {
         let keys = RowConverter::new(vec![order])?.convert_columns(slice::from_ref(&compared))?;
         rows.each(compared.nulls(), |found, row| {
             let (key, known) = (keys.row(row).data(), found.key.as_slice());
-            // Of equal ones it is the last.
+            // Among equal keys, the last row wins.
             let is_as_far = if self.greatest { key >= known } else { key <= known };
             if is_as_far || known.is_empty() {
                 key.clone_into(&mut found.key);

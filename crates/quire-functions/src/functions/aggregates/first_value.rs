@@ -15,7 +15,7 @@ use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, Grou
 use super::gathered_in_order::{InOrder, OneGroup, state_of_rows};
 use crate::functions::base::fold::{Fold, Kept, Rows, grouped, left_out};
 
-/// The first value of a group in the call's order; any without one.
+/// Returns the aggregate `first_value`: a group's first value in the call's order, or any value if the call has no order.
 pub fn first_value() -> Arc<AggregateUDF> {
     Arc::new(AggregateUDF::from(FirstValue { function: first_value_udaf() }))
 }
@@ -90,7 +90,8 @@ fn takes_any(args: &AccumulatorArgs) -> bool {
     args.order_bys.is_empty() && !args.ignore_nulls
 }
 
-/// The first value that comes, of this type. A partial result has DataFusion's columns: the value, and whether there is one.
+/// An aggregate that keeps the first value that it sees, of the given type. Its partial state has DataFusion's columns: the value, and
+/// whether there is one.
 struct AnyValue(DataType);
 
 fn keep_first(first: &mut Option<Kept>, values: &ArrayRef, row: usize) -> Result<()> {

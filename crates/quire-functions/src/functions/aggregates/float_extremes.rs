@@ -1,5 +1,5 @@
-//! `min` and `max` of floats in groups. DataFusion's begin with the greatest finite number, which is all that is left of infinity, and
-//! keep whichever comes last beside NaN. Here NaN is greater than all others, as in PostgreSQL.
+//! `min` and `max` of floats with GROUP BY. DataFusion's accumulators start from the largest finite number, which loses infinities, and
+//! keep whichever value comes last when one is NaN. Here NaN is greater than all other values, as in PostgreSQL.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::AggregateOrderSensitivity;
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, Signature};
 
-/// The planner's `min` or `max`, for an argument that is a float.
+/// Wraps DataFusion's `min` or `max` for a float argument, so that NaN and infinities behave as in PostgreSQL.
 pub fn float_extreme(function: Arc<AggregateUDF>) -> Arc<AggregateUDF> {
     Arc::new(AggregateUDF::from(Extreme { function }))
 }
@@ -66,7 +66,7 @@ impl AggregateUDFImpl for Extreme {
 struct Extremes {
     is_max: bool,
     ty: DataType,
-    /// For each group.
+    /// The minimum or maximum of each group so far.
     found: Vec<Option<f64>>,
 }
 
@@ -99,7 +99,7 @@ impl GroupsAccumulator for Extremes {
         self.update_batch(values, groups, None, count)
     }
 
-    /// The values, with NULL for those that the filter leaves out.
+    /// Converts input rows to partial states: the values, with NULL for rows that the filter rejects.
     fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
         let Some(filter) = filter else { return Ok(vec![values[0].clone()]) };
         let left_out: BooleanArray = filter.iter().map(|passes| Some(passes != Some(true))).collect();

@@ -1,7 +1,8 @@
-//! What `array_agg` and `string_agg` gather with an ORDER BY, and so do `json_agg` and percentiles of texts and intervals; and what `first_value` keeps of it.
+//! The accumulator for aggregates with ORDER BY: `array_agg`, `string_agg`, `json_agg`, percentiles of texts and intervals, and
+//! `first_value`.
 //!
-//! DataFusion 55.2 keeps each value and each key as an object of its own, which takes twenty times as long as to sort them. Here a group is one
-//! run of bytes, which is also its state: its rows' keys, in a form that sorts, and their values.
+//! DataFusion 55.2 stores each value and each key as a separate object, which takes twenty times as long as sorting them. Here a group is
+//! one byte buffer, which is also its partial state: its rows' sortable keys and their values.
 
 use std::sync::Arc;
 
@@ -20,12 +21,13 @@ use crate::functions::base::native::sql_error;
 use crate::functions::base::result_limits::requested;
 use crate::functions::comparison::canonical::as_compared;
 
-/// Whether a call is gathered here. Different values are sorted by the planner's own accumulator.
+/// Whether an aggregate call has ORDER BY and no DISTINCT, and so uses our sorting accumulator. DataFusion's accumulator sorts DISTINCT
+/// calls.
 pub(crate) fn is_ordered(args: &AccumulatorArgs) -> bool {
     !args.is_distinct && !args.order_bys.is_empty()
 }
 
-/// The state of such a call; `None` of any other.
+/// Returns the fields of the partial state for a call with ORDER BY and no DISTINCT; `None` for any other call.
 pub(crate) fn state_fields(args: &StateFieldsArgs) -> Option<Vec<FieldRef>> {
     (!args.is_distinct && !args.ordering_fields.is_empty()).then(|| state_of_rows(args.name))
 }
@@ -34,28 +36,28 @@ pub(crate) fn state_of_rows(call: &str) -> Vec<FieldRef> {
     vec![Field::new(format!("{call}[rows]"), DataType::LargeBinary, true).into()]
 }
 
-/// Which rows of a group count.
+/// Which rows of a group an ordered aggregate retains.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Kept {
     All,
-    /// One of those with equal keys.
+    /// Retains one row for each distinct key.
     Once,
     First,
 }
 
-/// The rows of groups.
+/// An accumulator that collects the rows of each group and sorts them by the call's ORDER BY.
 #[derive(Debug)]
 pub(crate) struct InOrder {
     keys: RowConverter,
     values: RowConverter,
     value_type: DataType,
-    /// The keys come behind so many arguments.
+    /// The number of the aggregate's arguments. The sort keys follow them in the input columns.
     arguments: usize,
     ignores_nulls: bool,
     kept: Kept,
-    /// What stands between texts that are joined; `None` for a list.
+    /// The delimiter with which `string_agg` joins the values; `None` if the result is a list.
     between: Option<String>,
-    /// Each row is its key and its value, both behind their lengths.
+    /// The encoded rows of each group. A row is its key and its value, each prefixed with its length.
     groups: Vec<Vec<u8>>,
     bytes: usize,
 }
@@ -65,19 +67,19 @@ impl InOrder {
         InOrder::of(args, between, Kept::All)
     }
 
-    /// Lists with one row for each key.
+    /// Creates an accumulator that returns sorted lists with one value for each distinct key.
     pub(crate) fn once(args: &AccumulatorArgs) -> Result<InOrder> {
         InOrder::of(args, None, Kept::Once)
     }
 
-    /// In place of each list, its first value.
+    /// Creates an accumulator that returns only the first value of each group in sort order.
     pub(crate) fn first(args: &AccumulatorArgs) -> Result<InOrder> {
         InOrder::of(args, None, Kept::First)
     }
 
     fn of(args: &AccumulatorArgs, between: Option<String>, kept: Kept) -> Result<InOrder> {
         let keys = args.order_bys.iter().map(|key| {
-            // The planner turns an aggregate round to use the order that rows have.
+            // The planner may reverse an aggregate to use the input's order.
             let options = if args.is_reversed { !key.options } else { key.options };
             let keys = sorted_by(&new_empty_array(&key.expr.data_type(args.schema)?), kept)?;
             Ok(SortField::new_with_options(keys.data_type().clone(), options))
@@ -96,7 +98,7 @@ impl InOrder {
         })
     }
 
-    /// Gives each row that passes the filter, by its place, with its key and its value.
+    /// Calls `take` with the index, encoded key and encoded value of each row that passes the filter.
     fn each_row(&self, given: &[ArrayRef], filter: Option<&BooleanArray>, mut take: impl FnMut(usize, [&[u8]; 2])) -> Result<()> {
         let keys = given[self.arguments..].iter().map(|keys| sorted_by(keys, self.kept)).collect::<Result<Vec<_>>>()?;
         let (keys, values) = (self.keys.convert_columns(&keys)?, self.values.convert_columns(&given[..1])?);
@@ -113,7 +115,7 @@ impl InOrder {
         groups
     }
 
-    /// A list for each group; NULL for one without rows. Rows with equal keys stay as they came.
+    /// Returns each group's values as a sorted list, or NULL for a group without rows. The sort is stable.
     fn lists(&self, groups: &[Vec<u8>]) -> Result<ListArray> {
         let (mut sorted, mut values, mut lengths) = (vec![], vec![], Vec::with_capacity(groups.len()));
         for group in groups {
@@ -134,7 +136,7 @@ impl InOrder {
     }
 }
 
-/// Keys that are to be told equal have one spelling.
+/// Returns the sort keys, in canonical form if rows with equal keys are to be deduplicated.
 fn sorted_by(keys: &ArrayRef, kept: Kept) -> Result<ArrayRef> {
     if kept == Kept::Once { as_compared(keys) } else { Ok(keys.clone()) }
 }
@@ -163,7 +165,7 @@ fn rows_of(mut group: &[u8]) -> impl Iterator<Item = [&[u8]; 2]> {
     std::iter::from_fn(move || Some([part()?, part()?]))
 }
 
-/// The texts of each list as one, without its NULLs.
+/// Joins the non-null texts of each list with the delimiter `between`.
 fn joined(lists: &ListArray, between: &str) -> Result<ArrayRef> {
     let texts = cast(lists.values(), &DataType::Utf8View)?;
     let texts = texts.as_string_view();
@@ -227,7 +229,7 @@ impl GroupsAccumulator for InOrder {
     }
 }
 
-/// Without GROUP BY.
+/// The accumulator of an ordered aggregate without GROUP BY, where all rows form one group.
 #[derive(Debug)]
 pub(crate) struct OneGroup(InOrder);
 

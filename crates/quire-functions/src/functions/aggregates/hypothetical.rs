@@ -1,7 +1,7 @@
-//! `rank(3) WITHIN GROUP (ORDER BY x)` and its kind: the place that a row would have among the rows of a group.
+//! Hypothetical-set aggregates such as `rank(3) WITHIN GROUP (ORDER BY x)`: the rank that a row would have among the rows of a group.
 //!
-//! The first argument is the array of the group's sort keys, as structs. Three arguments follow for each key: its value in the
-//! hypothetical row, whether it descends, and whether NULLs come first.
+//! The first argument is the array of the group's sort keys, as structs. Three arguments follow for each key: its value in the hypothetical
+//! row, whether it descends, and whether NULLs come first.
 
 use arrow::array::{Array, AsArray};
 use arrow::compute::SortOptions;
@@ -27,7 +27,7 @@ pub(super) fn udfs() -> [ScalarUDF; 4] {
     ]
 }
 
-/// The rows of one group, by how they compare with the hypothetical row.
+/// How many rows of a group sort before the hypothetical row, how many tie with it, and how many there are.
 struct Counts {
     before: usize,
     peers: usize,

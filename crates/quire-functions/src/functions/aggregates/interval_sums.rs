@@ -1,8 +1,8 @@
-//! `sum` and `avg` of intervals, which the planner would add up without a look at overflow: ten million trips of twenty minutes have more
-//! nanoseconds than 64 bits.
+//! `sum` and `avg` of intervals. DataFusion would add them without checking for overflow: ten million intervals of twenty minutes have more
+//! nanoseconds than fit in 64 bits.
 //!
-//! Each interval becomes one wide number, in which its months, days and microseconds lie far enough apart for the sums of 2⁴⁰ rows. So groups,
-//! windows and DISTINCT add up numbers, and the parts are taken out of the sum in the end.
+//! Each interval is packed into one wide number, in which its months, days and microseconds lie far enough apart for the sums of 2⁴⁰ rows.
+//! Groups, windows and DISTINCT add up these numbers, and the final sum is unpacked.
 
 use std::sync::Arc;
 
@@ -18,15 +18,15 @@ use crate::functions::base::native::{Call, Native, plain, sql_error};
 use crate::functions::datetime::calendar::out_of_range;
 use crate::functions::datetime::intervals::INTERVAL;
 
-/// What is added up for an interval.
+/// Name of the kernel that packs an interval into a 256-bit number for summing.
 pub const INTERVAL_ADDEND: &str = "quire_interval_addend";
-/// The interval that a sum of these stands for.
+/// Name of the kernel that unpacks a sum of packed intervals into an interval.
 pub const INTERVAL_SUM: &str = "quire_interval_sum";
-/// Their average, of their sum and their number.
+/// Name of the kernel that computes the average interval from a sum of packed intervals and their count.
 pub const INTERVAL_AVERAGE: &str = "quire_interval_average";
 
 const WIDE: DataType = DataType::Decimal256(76, 0);
-/// Bits of the lowest part, and of the next. Months have the rest.
+/// Width of the microseconds, the lowest part of a packed interval. The days come next, and the months have the remaining bits.
 const MICROS_BITS: u8 = 96;
 const DAYS_BITS: u8 = 72;
 
@@ -48,9 +48,9 @@ fn joined(span: IntervalMonthDayNano) -> i256 {
     (i256::from_i128(days) << MICROS_BITS).wrapping_add(i256::from(span.nanoseconds / 1000))
 }
 
-/// Months, days and microseconds.
+/// Unpacks a sum of packed intervals into months, days and microseconds.
 fn parts(sum: i256) -> [i128; 3] {
-    // The lowest bits as a number with a sign, and what is above them.
+    // Splits off the lowest bits as a signed number.
     let split = |number: i256, bits: u8| {
         let low = (number.as_i128() << (128 - bits)) >> (128 - bits);
         (number.wrapping_sub(i256::from_i128(low)) >> bits, low)
@@ -60,7 +60,7 @@ fn parts(sum: i256) -> [i128; 3] {
     [months.as_i128(), days, micros]
 }
 
-/// In microseconds.
+/// Returns the length of each packed interval in microseconds, counting a month as 30 days.
 pub(crate) fn lengths_of_addends(addends: &ArrayRef) -> ArrayRef {
     let length = |addend| {
         let [months, days, micros] = parts(addend);

@@ -1,4 +1,4 @@
-//! Aggregates, but for the sums of numbers.
+//! Aggregate functions, except the sums of numbers.
 
 use datafusion::logical_expr::ScalarUDF;
 
@@ -32,7 +32,7 @@ pub use window_counts::with_any_count;
 pub use distinct_rows::{of_distinct, of_distinct_intervals};
 pub use moving_frames::over_frames;
 
-/// The scalar functions of this folder.
+/// Returns the scalar functions that prepare the input of aggregates or finish their results.
 pub(super) fn udfs() -> Vec<ScalarUDF> {
     let mut all = vec![];
     all.extend(interval_sums::udfs());

@@ -1,8 +1,8 @@
-//! Aggregates over frames whose start moves on: `sum(x) OVER (ORDER BY i ROWS 10 PRECEDING)`.
+//! Aggregates over sliding window frames: `sum(x) OVER (ORDER BY i ROWS 10 PRECEDING)`.
 //!
-//! The planner's accumulators subtract what leaves the frame. Of integers and numerics that is exact; of floats it is not (a large one takes the
-//! digits of the others with it when it goes, and infinity minus infinity is no number), and some aggregates cannot do it at all. Those are computed
-//! from all that is in the frame, as PostgreSQL does it.
+//! DataFusion's accumulators subtract the rows that leave the frame. That is exact for integers and numerics, but not for floats: a large
+//! value absorbs the digits of the others, and infinity minus infinity is NaN. Some aggregates cannot subtract at all. In these cases the
+//! result is recomputed from the whole frame, as in PostgreSQL.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,12 +18,13 @@ use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, Reve
 use datafusion::physical_expr::{PhysicalExpr, PhysicalSortExpr};
 use quire_types::bytes_of;
 
-/// Aggregates that lose nothing when a float leaves.
+/// The aggregates that stay exact when a float is retracted from a window frame.
 const EXACT: [&str; 4] = ["count", "min", "max", "regr_count"];
-/// Pieces of a frame that are kept apart. Rows come one by one: each is taken up by the large piece so many rows later.
+/// The most separate chunks in which a window frame's rows are buffered. Rows arrive one by one; beyond this count the chunks are
+/// concatenated.
 const PIECES_MAX: usize = 32;
 
-/// The aggregate, as a window needs it.
+/// Wraps an aggregate for use as a window function, so that sliding frames give exact results.
 pub fn over_frames(function: Arc<AggregateUDF>) -> Arc<AggregateUDF> {
     match function.inner().is::<Moving>() {
         true => function,
@@ -71,7 +72,7 @@ impl AggregateUDFImpl for Moving {
 
     fn create_sliding_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
         let has_floats = args.expr_fields.iter().any(|field| field.data_type().is_floating());
-        // That one does not know when no value is left.
+        // `bit_xor` cannot tell when its frame has become empty.
         let is_exact = EXACT.contains(&self.name()) || !has_floats && self.name() != "bit_xor";
         let template = Template::of(&self.function, &args);
         if is_exact {
@@ -91,8 +92,8 @@ impl AggregateUDFImpl for Moving {
         self.function.order_sensitivity()
     }
 
-    /// To spare a sort the planner gives a window its rows from the last to the first. `array_agg` and `string_agg` turn their values around only
-    /// where they have an ORDER BY of their own, so a window's would be backwards.
+    /// Forbids reversing an order-sensitive aggregate. To save a sort, the planner may feed a window its rows backwards, but `array_agg`
+    /// and `string_agg` undo that only if they have their own ORDER BY.
     fn reverse_expr(&self) -> ReversedUDAF {
         match self.function.reverse_udf() {
             ReversedUDAF::Reversed(_) => ReversedUDAF::NotSupported,
@@ -108,13 +109,14 @@ impl AggregateUDFImpl for Moving {
         self.function.supports_null_handling_clause()
     }
 
-    /// Others are NULL until the first value comes, and the planner would take that for the end of their order.
+    /// Reports monotonicity only for aggregates that are never NULL. Others are NULL until their first value, which the planner would take
+    /// for the end of their order.
     fn set_monotonicity(&self, data_type: &DataType) -> SetMonotonicity {
         if self.function.is_nullable() { SetMonotonicity::NotMonotonic } else { self.function.inner().set_monotonicity(data_type) }
     }
 }
 
-/// What makes an accumulator, again and again.
+/// The arguments needed to create fresh accumulators of an aggregate call.
 #[derive(Debug)]
 struct Template {
     function: Arc<AggregateUDF>,
@@ -160,14 +162,14 @@ impl Template {
     }
 }
 
-/// Begins anew when rows have left.
+/// A sliding-window accumulator that recomputes the aggregate from the whole frame after rows have left it.
 #[derive(Debug)]
 struct Recomputed {
     template: Template,
     current: Box<dyn Accumulator>,
-    /// The arguments of the rows that are in the frame, in pieces as they came.
+    /// The arguments of the rows in the window frame, in the chunks in which they arrived.
     frame: VecDeque<Vec<ArrayRef>>,
-    /// Whether `current` has seen these rows and no others.
+    /// Whether the accumulator `current` has seen exactly the rows that are in the frame.
     is_current: bool,
 }
 
@@ -207,7 +209,7 @@ impl Accumulator for Recomputed {
         Ok(())
     }
 
-    /// The oldest rows leave first.
+    /// Removes as many of the oldest rows from the frame as `values` has.
     fn retract_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
         let mut leaving = rows_of(values);
         self.is_current &= leaving == 0;
@@ -263,7 +265,7 @@ mod tests {
 
     use super::*;
 
-    /// Sums over the last `width` rows.
+    /// Returns the moving sum over the last `width` rows, for each row.
     fn sums(values: &[f64], width: usize) -> Vec<f64> {
         let field: FieldRef = Field::new("x", DataType::Float64, true).into();
         let schema = Schema::new(vec![field.clone()]);

@@ -71,7 +71,7 @@ fn item(args: &ReturnFieldArgs) -> Result<Field> {
     }
 }
 
-/// What lies between two values: an interval, or a number in double precision.
+/// Returns the result field of `percentile_cont`: `interval` for intervals, otherwise `double precision`.
 fn point(args: &ReturnFieldArgs) -> Result<Field> {
     plain(if item_of(args.arg_fields[0].data_type()) == Some(&INTERVAL) { INTERVAL } else { DataType::Float64 })
 }
@@ -84,13 +84,13 @@ fn items(args: &ReturnFieldArgs) -> Result<Field> {
     Ok(args.arg_fields[0].as_ref().clone().with_nullable(true))
 }
 
-/// The places of a row's items.
+/// Returns the range of a row's elements in the list array's values.
 fn span(lists: &ListArray, row: usize) -> Range<usize> {
     let start = lists.value_offsets()[row] as usize;
     start..start + if lists.is_null(row) { 0 } else { lists.value_length(row) as usize }
 }
 
-/// The places of a row's values, NULLs left out.
+/// Returns the indexes of a row's non-null elements in the list array's values.
 fn places(lists: &ListArray, row: usize) -> Vec<usize> {
     match lists.values().nulls() {
         Some(nulls) => span(lists, row).filter(|place| nulls.is_valid(*place)).collect(),
@@ -98,14 +98,15 @@ fn places(lists: &ListArray, row: usize) -> Vec<usize> {
     }
 }
 
-/// The keys of unsorted values, counted in the call's memory.
+/// Builds sort keys for unsorted values, and charges their memory to the call.
 fn keys_of(call: &Call, values: &ArrayRef) -> Result<Keys> {
     let keys = Keys::of(values)?;
     call.room.take(keys.size()).map_err(sql_error)?;
     Ok(keys)
 }
 
-/// The answer to each fraction of each row, which has one of them or an array. It is `None` for NULL, and for a row without values.
+/// Calls `answer` for each percentile fraction of each row; a row has one fraction or an array of them. The result is `None` for a NULL
+/// fraction and for a row without values.
 fn each_fraction<T>(call: &Call, lists: &ListArray, answer: impl Fn(&mut Ranked, f64) -> T) -> Result<Vec<Option<T>>> {
     let keys = (call.arrays.len() > 2).then(|| keys_of(call, lists.values())).transpose()?;
     let several = several(call)?;
@@ -131,12 +132,12 @@ fn each_fraction<T>(call: &Call, lists: &ListArray, answer: impl Fn(&mut Ranked,
     Ok(answers)
 }
 
-/// The arrays of fractions, if a call has such.
+/// Returns the percentile fractions as arrays; `None` if the call has one fraction for each row.
 fn several(call: &Call) -> Result<Option<Arrays>> {
     item_of(call.arrays[1].data_type()).map(|_| arrays_of(&call.arrays[1])).transpose()
 }
 
-/// The answers, arranged as the fractions are.
+/// Arranges percentile results in the shape of the fractions argument: single values or arrays.
 fn arranged(call: &Call, lists: &ListArray, answers: ArrayRef) -> Result<ArrayRef> {
     let (Some(fractions), DataType::List(item)) = (several(call)?, call.returns.data_type()) else { return Ok(answers) };
     let offsets = OffsetBuffer::from_lengths((0..call.rows).map(|row| span(&fractions.lists, row).len()));
@@ -172,14 +173,15 @@ fn continuous(call: &Call) -> Result<ArrayRef> {
     arranged(call, lists, answers)
 }
 
-/// One value of each row's list, or NULL.
+/// Gathers the list elements at the indexes `picks`, with NULL for `None`.
 fn picked(lists: &ListArray, picks: Vec<Option<usize>>) -> Result<ArrayRef> {
     let null = arrow::array::new_null_array(lists.values().data_type(), 1);
     let picks: Vec<(usize, usize)> = picks.into_iter().map(|p| p.map_or((1, 0), |at| (0, at))).collect();
     Ok(interleave(&[lists.values(), &null], &picks)?)
 }
 
-/// The values of each group. Arrays have become one of more dimensions, whose items are no answer.
+/// Returns the aggregated values of each group. Fails if the values are arrays, because aggregation has merged them into one
+/// multidimensional array.
 fn gathered(call: &Call, function: &str) -> Result<ListArray> {
     let arrays = arrays_of(&call.arrays[0])?;
     if arrays.are_plain() { Ok(arrays.lists) } else { Err(sql_error(SqlError::unsupported(format!("{function} of arrays")))) }

@@ -1,7 +1,7 @@
 //! `corr`, the covariances and the `regr_` aggregates.
 //!
-//! DataFusion 55's ignore DISTINCT, and its `corr` of groups subtracts sums of squares, which leaves nothing of values that are large beside their
-//! differences. These keep sums of deviations, as [`variance`](super::variance) does.
+//! DataFusion 55's versions ignore DISTINCT, and its grouped `corr` subtracts sums of squares, which loses all precision if the values are
+//! large compared with their differences. The versions here keep sums of deviations, as [`variance`](super::variance) does.
 
 use std::sync::Arc;
 
@@ -17,10 +17,10 @@ use super::distinct_rows;
 use crate::functions::base::fold::{Fold, Rows, grouped, single};
 use crate::functions::base::native::sql_error;
 
-/// The one that gives a `bigint`, and 0 of no rows.
+/// Name of the only regression aggregate that returns a `bigint`, and 0 for no rows.
 const COUNT: &str = "regr_count";
 
-/// What each makes of the sums of one pair or more.
+/// Each regression aggregate's name, with the function that computes its result from the sums of at least one pair.
 const RESULTS: [(&str, fn(&Sums) -> Option<f64>); 11] = [
     ("corr", |s| (s.xx != 0.0 && s.yy != 0.0).then(|| s.xy / (s.xx * s.yy).sqrt())),
     ("covar_pop", |s| Some(s.xy / s.pairs)),
@@ -85,7 +85,8 @@ impl AggregateUDFImpl for Regression {
     }
 }
 
-/// Of the values, and of the products of their deviations from the means.
+/// The state of a regression aggregate: the number of pairs, the sums of x and y, and the sums of the products of their deviations from the
+/// means.
 #[derive(Clone, Copy, Debug, Default)]
 struct Sums {
     pairs: f64,
@@ -105,7 +106,7 @@ impl Sums {
             self.yy += of_y * of_y * share;
             self.xy += of_x * of_y * share;
         }
-        // From what is no finite number nothing deviates by a number.
+        // Deviations from an infinite or NaN value are NaN.
         if !x.is_finite() {
             (self.xx, self.xy) = (f64::NAN, f64::NAN);
         }
@@ -143,7 +144,7 @@ impl Sums {
 
 #[derive(Debug)]
 struct Pairs {
-    /// `None` where they are only counted.
+    /// Computes the aggregate's result from the sums; `None` for `regr_count`, which only counts pairs.
     result: Option<fn(&Sums) -> Option<f64>>,
 }
 
@@ -153,7 +154,7 @@ impl Pairs {
     }
 }
 
-/// The rows that lack one of the two values.
+/// Returns a null mask that marks the rows in which either argument is NULL.
 fn incomplete(values: &[ArrayRef]) -> Option<NullBuffer> {
     NullBuffer::union(values[0].nulls(), values[1].nulls())
 }

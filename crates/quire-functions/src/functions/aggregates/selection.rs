@@ -16,9 +16,9 @@ use quire_kit::cancel;
 use crate::functions::base::native::sql_error;
 use crate::functions::base::result_limits::Room;
 
-/// Each selection may pass over all values. After so many of them, one sort is cheaper than more passes.
+/// The most quickselect passes over a group's values. Beyond this count, one sort is cheaper.
 const SELECTIONS_MAX: usize = 16;
-/// Counting looks at its memory and for a cancel after so many values, which take about a millisecond.
+/// How many values `mode` counts between checks of memory and cancellation: about a millisecond of work.
 const COUNTED_AT_ONCE: usize = 1 << 14;
 
 /// Keys that sort as Arrow sorts a column's values.
@@ -71,7 +71,7 @@ impl Keys {
     }
 }
 
-/// An order of the places in a column.
+/// A sort order over the row indexes of a column.
 #[derive(Clone, Copy)]
 pub(crate) struct Order<'a> {
     pub(crate) keys: &'a Keys,
@@ -88,8 +88,8 @@ impl Order<'_> {
         }
     }
 
-    /// The place of the most frequent value; of several such values, the first in this order. Values count as one if `equal` has one key for
-    /// them (1.5 and 1.50), and the last of them in this order stands for all.
+    /// Returns the index of the most frequent value; ties go to the first in this order. Values with the same key in `equal` (1.5 and 1.50)
+    /// count as one, and the last of them in this order represents all.
     pub(crate) fn most_frequent(self, places: &[usize], equal: &Keys, room: &Room) -> Result<Option<usize>> {
         let mut counts: HashMap<Key, (usize, usize)> = HashMap::default();
         for places in places.chunks(COUNTED_AT_ONCE) {
@@ -108,10 +108,10 @@ impl Order<'_> {
     }
 }
 
-/// Places in a column, which are put in order only as far as their ranks are asked for.
+/// Row indexes of a column, which are sorted lazily: only as far as the requested ranks require.
 pub(crate) struct Ranked<'a> {
     places: Vec<usize>,
-    /// `None` if the places are sorted.
+    /// The order to sort by; `None` once the indexes are fully sorted.
     order: Option<Order<'a>>,
     /// The ranks at which `places` is partitioned, ascending.
     settled: Vec<usize>,
@@ -126,7 +126,7 @@ impl<'a> Ranked<'a> {
         self.places.len()
     }
 
-    /// The place of the value that has `rank` others before it.
+    /// Returns the row index of the value at the zero-based `rank` in sort order.
     pub(crate) fn at(&mut self, rank: usize) -> usize {
         if let (Some(order), Err(next)) = (self.order, self.settled.binary_search(&rank)) {
             let compare = |one: &usize, other: &usize| order.compare(*one, *other);

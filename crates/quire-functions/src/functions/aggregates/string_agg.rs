@@ -1,4 +1,4 @@
-//! `string_agg` of texts, whose result is no longer than a value may be.
+//! `string_agg` of texts, with a check that the result does not exceed the maximum size of a value.
 
 use std::sync::Arc;
 
@@ -68,7 +68,7 @@ impl AggregateUDFImpl for Bounded {
         Ok(Box::new(BoundedTexts { inner: self.function.create_groups_accumulator(args)? }))
     }
 
-    /// Its accumulators sort: nobody has to before them.
+    /// Declares that the input need not be sorted, because the accumulators sort.
     fn order_sensitivity(&self) -> AggregateOrderSensitivity {
         AggregateOrderSensitivity::Beneficial
     }
@@ -85,7 +85,7 @@ impl AggregateUDFImpl for Bounded {
     }
 }
 
-/// With a constant between the texts: other calls are planned as lists.
+/// Creates the accumulator for `string_agg` with ORDER BY. The delimiter must be a constant; other calls are planned as lists.
 fn in_order(args: &AccumulatorArgs) -> Result<InOrder> {
     let between = args.exprs.get(1).and_then(|between| between.downcast_ref::<Literal>());
     let between = between.ok_or_else(|| sql_error(SqlError::unsupported("this delimiter of string_agg")))?;
@@ -98,7 +98,7 @@ struct BoundedText {
 }
 
 impl BoundedText {
-    /// What grows has room for up to twice its length.
+    /// Fails if the accumulated text exceeds the maximum size of a value. A growing buffer may be up to twice as large as its contents.
     fn check(&self) -> Result<()> {
         requested(Some(self.inner.size() / 2)).map(|_| ()).map_err(sql_error)
     }

@@ -1,4 +1,4 @@
-//! Variances and standard deviations: of integers and numerics exactly, and as numeric; of floats as floats.
+//! Variances and standard deviations: exact and of type numeric for integers and numerics, floating-point for floats.
 
 use std::sync::Arc;
 
@@ -17,10 +17,10 @@ use super::distinct_rows;
 use crate::functions::base::fold::{Fold, Rows, grouped, single};
 use crate::functions::base::native::{is_decimal, is_float, is_int, no_function, sql_error};
 
-/// Digits that a sum may have.
+/// The decimal precision of the partial sums of a variance.
 const SUM_DIGITS: u8 = 76;
 
-/// Aggregates under all their names.
+/// Returns the variance and standard deviation aggregates under all their names.
 pub(crate) fn udafs() -> Vec<AggregateUDF> {
     let of = |name, root, sample| {
         AggregateUDF::from(Variance { name, measure: Measure { root, sample }, signature: Signature::user_defined(Volatility::Immutable) })
@@ -44,9 +44,9 @@ struct Variance {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Measure {
-    /// The square root of the variance.
+    /// Whether the result is the standard deviation, the square root of the variance.
     root: bool,
-    /// Over one less than the number of values.
+    /// Whether this is the sample variance, which divides by one less than the number of values.
     sample: bool,
 }
 
@@ -119,7 +119,8 @@ fn overflow() -> DataFusionError {
 }
 
 impl Measure {
-    /// Appends the result for `count` values. `short` has their sum and the sum of their squares if both fit; else `long` makes them.
+    /// Appends the variance or standard deviation of `count` values. `short` has their sum and the sum of their squares if both fit;
+    /// otherwise `long` computes them.
     fn push(self, column: &mut Column, count: i64, short: Option<(Short, Short)>, long: &dyn Fn() -> (Exact, Exact)) -> Result<()> {
         let degrees = count - i64::from(self.sample);
         if degrees <= 0 {
@@ -158,7 +159,7 @@ fn square(value: i128) -> i256 {
     i256::from_parts(low, high as i128)
 }
 
-/// Integers and numerics of one scale are added up unscaled.
+/// The variance aggregate for integers and fixed-scale numerics, which sums their unscaled values.
 #[derive(Debug)]
 struct OfDecimals {
     measure: Measure,
@@ -208,7 +209,7 @@ impl Fold for OfDecimals {
     }
 }
 
-/// Numerics of any length.
+/// The variance aggregate for numerics of arbitrary precision.
 #[derive(Debug)]
 struct OfNumerics(Measure);
 
@@ -260,7 +261,7 @@ impl Fold for OfNumerics {
     }
 }
 
-/// The algorithm of Youngs and Cramer, which PostgreSQL has too: count, sum, and sum of squared deviations.
+/// The state of a float variance by the Youngs-Cramer algorithm, as in PostgreSQL: count, sum, and sum of squared deviations.
 #[derive(Debug, Default)]
 struct Floating {
     count: f64,
@@ -302,7 +303,7 @@ impl Floating {
     }
 }
 
-/// Floats cannot be retracted without loss: see [`moving_frames`](super::moving_frames).
+/// The variance aggregate for floats. Floats cannot be retracted without loss: see [`moving_frames`](super::moving_frames).
 #[derive(Debug)]
 struct OfFloats(Measure);
 

@@ -1,7 +1,7 @@
 //! `lag`, `lead`, `nth_value` and `ntile` with a count that is NULL, out of range, or differs from row to row, or with a computed default.
 //!
-//! DataFusion's functions take a constant only, and NULL for 0. They need less of a partition at once, so they do the work wherever the count
-//! turns out to be a constant that they get right.
+//! DataFusion's functions accept only a constant count, and treat NULL as 0. They buffer less of a partition, so they are used whenever the
+//! count turns out to be a constant that they handle correctly.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -27,12 +27,12 @@ enum Kind {
 }
 
 impl Kind {
-    /// Which argument counts.
+    /// Returns the index of the window function's count or offset argument.
     fn at(self) -> usize {
         usize::from(self != Kind::Tile)
     }
 
-    /// Whether DataFusion's function is to have the constant. Its `nth_value` counts a negative one from the frame's end.
+    /// Whether DataFusion's window function handles this constant count. Its `nth_value` counts a negative number from the frame's end.
     fn is_plain(self, count: &ScalarValue) -> bool {
         let count = count.data_type().is_integer().then(|| count.cast_to(&DataType::Int64));
         let Some(Ok(ScalarValue::Int64(Some(count)))) = count else { return false };
@@ -44,7 +44,8 @@ impl Kind {
     }
 }
 
-/// The function that gets a call with these arguments right.
+/// Returns DataFusion's window function `plain` if it handles these arguments correctly, or else a wrapper that accepts any count and
+/// default.
 pub fn with_any_count(plain: Arc<WindowUDF>, args: &[Expr]) -> Arc<WindowUDF> {
     let kind = match plain.name() {
         "lag" => Kind::Lag,
@@ -102,11 +103,11 @@ impl WindowUDFImpl for Counted {
     }
 }
 
-/// Works on one whole partition.
+/// Evaluates a window function whose count may differ by row, over one whole partition.
 #[derive(Debug)]
 struct ByRow {
     kind: Kind,
-    /// The one whose frame comes next.
+    /// The index of the row whose frame is evaluated next.
     row: usize,
 }
 
@@ -145,7 +146,7 @@ fn positive(count: i64, code: &'static str, function: &str) -> Result<usize> {
     usize::try_from(count).ok().filter(|count| *count > 0).ok_or_else(refused)
 }
 
-/// Of each row the value so many rows away, or the default where there is none.
+/// Computes `lag` or `lead`: for each row, the value at that row's offset, or the default if the offset leaves the partition.
 fn shifted(args: &[ArrayRef], away: fn(i64, i64) -> Option<i64>) -> Result<ArrayRef> {
     let (values, defaults) = (&args[0], args.get(2));
     let null = arrow::array::new_null_array(values.data_type(), 1);
@@ -163,7 +164,8 @@ fn shifted(args: &[ArrayRef], away: fn(i64, i64) -> Option<i64>) -> Result<Array
     Ok(interleave(&sources, &picks)?)
 }
 
-/// The rows' groups, of which there are as many as the first count says that is not NULL. The first groups have the rows that are left over.
+/// Computes `ntile`: the bucket number of each row. The first non-null count is the number of buckets, and the first buckets take the
+/// leftover rows.
 fn tiles(counts: &Int64Array) -> Result<ArrayRef> {
     let rows = counts.len();
     let Some(first) = counts.iter().position(|count| count.is_some()) else { return Ok(Arc::new(UInt64Array::new_null(rows))) };

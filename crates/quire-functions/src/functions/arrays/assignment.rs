@@ -1,4 +1,4 @@
-//! `SET a[2] = 5`, `SET a[1:2] = '{8,9}'`: the array with other items in some places. Of one dimension it grows to where these are.
+//! Assignment to array elements and slices: `SET a[2] = 5`, `SET a[1:2] = '{8,9}'`. A one-dimensional array grows to cover the subscripts.
 
 use std::ops::Range;
 
@@ -17,9 +17,9 @@ use Kind::{Any, Int4, Text};
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     vec![
-        // The array, the item, and its numbers.
+        // Arguments: the array, the new element, and its subscripts.
         Function::udf("quire_set_item", vec![variadic(&[Kind::Array, Any, Int4], Gives::By(same), item)]),
-        // The array, the items, which bounds are given, and those.
+        // Arguments: the array, the new elements, a text that says which bounds are given, and those bounds.
         Function::udf("quire_set_slice", vec![variadic(&[Kind::Array, Any, Text, Int4], Gives::By(same), slice)]),
     ]
 }
@@ -73,7 +73,8 @@ fn slice(call: &Call) -> Result<ArrayRef> {
     gathered(call, &item, rows)
 }
 
-/// The lower and the upper bound of each slice, where they are given: the text has a letter for each that is.
+/// Returns the lower and upper bound of each slice in a row; `None` for an omitted bound. A text argument has one character for each bound,
+/// `-` if omitted.
 fn bounds(call: &Call, row: usize) -> Result<Vec<(Option<i64>, Option<i64>)>> {
     let mut given = 3..call.arrays.len();
     let mut bound = |is_given: u8| -> Result<Option<i64>> {
@@ -85,7 +86,7 @@ fn bounds(call: &Call, row: usize) -> Result<Vec<(Option<i64>, Option<i64>)>> {
     call.text(2).value(row).as_bytes().chunks(2).map(|pair| Ok((bound(pair[0])?, bound(pair[1])?))).collect()
 }
 
-/// What slices are of an array: from which number to before which, in each of its dimensions.
+/// Resolves slice bounds against an array's shape. Returns the half-open range of subscripts in each dimension.
 fn sliced(bounds: &[(Option<i64>, Option<i64>)], shape: &Shape) -> Checked<Vec<Range<i64>>> {
     let dimensions = shape.dimensions();
     if dimensions.is_empty() && bounds.iter().any(|(lower, upper)| lower.is_none() || upper.is_none()) {
@@ -107,7 +108,7 @@ fn sliced(bounds: &[(Option<i64>, Option<i64>)], shape: &Shape) -> Checked<Vec<R
     Ok(places)
 }
 
-/// The array with others of its items in those places, which are as many as these have.
+/// Returns the array with the elements at the subscript ranges `places` replaced by `new`, which has one element for each position.
 fn placed(call: &Call, (shape, old): (Shape, &ArrayRef), places: &[Range<i64>], new: &ArrayRef) -> Result<(Shape, ArrayRef)> {
     let grown = grown(&shape, places).map_err(sql_error)?;
     call.room.fits(grown.items().saturating_mul(item_bytes(old.data_type()) + size_of::<(usize, usize)>())).map_err(sql_error)?;
@@ -115,21 +116,21 @@ fn placed(call: &Call, (shape, old): (Shape, &ArrayRef), places: &[Range<i64>], 
         ([one], [other]) => (i64::from(one.first) - i64::from(other.first)) as usize,
         _ => 0,
     };
-    // As loops fill arrays, one item after the other. Texts would be left in ever more buffers.
+    // Fast path for loops that fill an array one element at a time. Not for texts, which would accumulate ever more buffers.
     if let ([place], 0, 1, true) = (places, before, new.len(), old.data_type().is_primitive())
         && let Some(at) = grown.place(&[place.start]).filter(|at| *at <= old.len())
     {
         let behind = old.len().min(at + 1);
         return Ok((grown, concat(&[&old.slice(0, at), new, &old.slice(behind, old.len() - behind)])?));
     }
-    // Behind the items there is a NULL for those that nobody gave.
+    // The third source is a NULL, for positions that have no element.
     let mut picks: Vec<(usize, usize)> = vec![(2, 0); grown.items()];
     (0..old.len()).for_each(|at| picks[before + at] = (0, at));
     let mut numbers: Vec<i64> = places.iter().map(|place| place.start).collect();
     for at in 0..new.len() {
         let place = grown.place(&numbers).ok_or_else(|| sql_error(outside()))?;
         picks[place] = (1, at);
-        // The last number counts first.
+        // The last subscript varies fastest.
         for (number, place) in numbers.iter_mut().zip(places).rev() {
             *number += 1;
             if *number < place.end {
@@ -141,7 +142,8 @@ fn placed(call: &Call, (shape, old): (Shape, &ArrayRef), places: &[Range<i64>], 
     Ok((grown, interleave(&[old, new, &new_null_array(old.data_type(), 1)], &picks)?))
 }
 
-/// The shape that has room for the places: of no items theirs, of a list a longer one. One of several dimensions does not grow.
+/// Returns the array shape that covers the subscript ranges `places`. Only empty and one-dimensional arrays grow; others fail if a
+/// subscript is out of range.
 fn grown(shape: &Shape, places: &[Range<i64>]) -> Checked<Shape> {
     let dimension = |place: Range<i64>| {
         let length = i32::try_from(place.end - place.start).unwrap_or(i32::MAX);

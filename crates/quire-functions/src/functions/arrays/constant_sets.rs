@@ -1,4 +1,4 @@
-//! `x = ANY (constant)` and `x <> ALL (constant)`: a look into a set that is made once.
+//! `x = ANY (constant)` and `x <> ALL (constant)` as a lookup in a hash set that is built once.
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -24,17 +24,18 @@ use super::items::{meet, values_as};
 use crate::functions::base::array_arguments::arrays_of;
 use crate::functions::base::session::time_context_of;
 
-/// The function's names, by which estimates know it: its second argument says how many items there are.
+/// Name of the set-membership function. Row estimates recognize this name, and read the set's size from the second argument.
 const AMONG: &str = "quire_among";
 const NOT_AMONG: &str = "quire_not_among";
-/// Scans look for so many values one by one, if they are a list.
+/// The largest set that is turned into an IN list, whose values scans look up one by one.
 const LISTED_MAX: usize = 1024;
-/// Fewer rows are compared with all items sooner than a set is made of these.
+/// The fewest rows for which building a hash set is faster than comparing each row with all elements.
 const SET_ROWS_MIN: usize = 16;
 
-/// `op ANY (array)` or `op ALL (array)` where op and array are constants; `None` where a call is as good.
+/// Simplifies `op ANY (array)` or `op ALL (array)` with a constant operator and array; `None` if the plain call is as good.
 ///
-/// Of other comparisons only a few items are left. `args` are the operator, the value and the array. An array that cannot be read is told of where the function runs.
+/// `= ANY` and `<> ALL` become set lookups; other comparisons keep only the few elements that decide. `args` are the operator, the value
+/// and the array. An invalid array is reported when the function runs.
 pub(crate) fn with_constant(args: &[Expr], info: &SimplifyContext, any: bool) -> Result<Option<Expr>> {
     let [Expr::Literal(op, _), value, Expr::Literal(array, _)] = args else { return Ok(None) };
     if array.is_null() || value.is_volatile() {
@@ -60,7 +61,8 @@ pub(crate) fn with_constant(args: &[Expr], info: &SimplifyContext, any: bool) ->
     Ok(function.map(|function| function.call(vec![args[0].clone(), value.clone(), list])))
 }
 
-/// The same where the array is one for all rows of a batch, and known only now: that of a subquery, say.
+/// Evaluates `= ANY` or `<> ALL` with a hash set if the array is the same for all rows of a batch but only known at run time, such as a
+/// subquery's result.
 pub(crate) fn with_one_array(args: &ScalarFunctionArgs, any: bool) -> Result<Option<ColumnarValue>> {
     let [ColumnarValue::Scalar(op), ColumnarValue::Array(values), ColumnarValue::Scalar(array)] = args.args.as_slice() else {
         return Ok(None);
@@ -75,13 +77,13 @@ pub(crate) fn with_one_array(args: &ScalarFunctionArgs, any: bool) -> Result<Opt
     among.has(values).map(Some)
 }
 
-/// Of an operator that asks whether a value is in a set, or is not: which of the two.
+/// Returns `Some(false)` for `= ANY`, `Some(true)` for `<> ALL`, and `None` for operators that are no membership test.
 fn is_negated_set(op: &str, any: bool) -> Option<bool> {
     (op == if any { "=" } else { "<>" }).then_some(!any)
 }
 
-/// Items in the type in which they are compared: that of the values, where these are whole numbers, which then need no cast. What such a type
-/// does not hold equals none of them.
+/// Casts a set's elements to the type in which they are compared. For integers that is the type of the tested values, which then need no
+/// cast; elements out of its range equal no value and are dropped.
 fn in_type(items: &ArrayRef, met: &DataType, compared: &DataType, time_context: &TimeContext<'_>) -> Option<ArrayRef> {
     if items.data_type().is_integer() && compared.is_integer() {
         let narrow = cast_with_options(items, compared, &Default::default()).ok()?;
@@ -92,13 +94,14 @@ fn in_type(items: &ArrayRef, met: &DataType, compared: &DataType, time_context: 
     values_as(items, met, time_context).ok().map(|items| canonical_array(&items))
 }
 
-/// The items that decide for all: the least or the greatest, or two that differ; and one NULL, if there is any.
+/// Returns the elements that decide an ANY or ALL comparison: the least or the greatest, or two that differ; plus one NULL, if there is
+/// any.
 fn telling(items: &ArrayRef, op: &str, any: bool) -> Option<ArrayRef> {
     let descending = match op {
         "<" | "<=" => any,
         ">" | ">=" => !any,
         "=" | "<>" => false,
-        // Each pattern tells something else.
+        // With pattern operators, every element matters.
         _ => return None,
     };
     let sorted = sort_to_indices(items, Some(SortOptions { descending, nulls_first: false }), None).ok()?;
@@ -115,21 +118,21 @@ fn one_list(items: ArrayRef) -> arrow::array::ListArray {
     arrow::array::ListArray::new(field, arrow::buffer::OffsetBuffer::from_lengths([items.len()]), items, None)
 }
 
-/// Whether its argument is among the items, or is not.
+/// A scalar function that tests whether its argument is in a constant set, or is not if `negated`.
 #[derive(Debug)]
 struct Among {
     items: ArrayRef,
     negated: bool,
-    /// The same, over a column of that type.
+    /// The membership test as an IN list, over a single column of the elements' type.
     set: InListExpr,
     schema: Arc<Schema>,
     signature: Signature,
 }
 
 impl Among {
-    /// For values of a field; `None` where a call is as good.
+    /// Builds the membership test of `items` for values of `field`; `None` if the plain call is as good.
     fn of(items: &ArrayRef, field: &Field, negated: bool, time_context: &TimeContext<'_>) -> Result<Option<Among>> {
-        // Of no items it is false even for NULL.
+        // With an empty array the result is false even for NULL.
         let ty = meet(items.data_type(), field.data_type()).filter(|_| !items.is_empty());
         let Some(items) = ty.and_then(|ty| in_type(items, &ty, field.data_type(), time_context)) else { return Ok(None) };
         let schema = Arc::new(Schema::new(vec![Field::new("value", items.data_type().clone(), true)]));
@@ -138,7 +141,7 @@ impl Among {
     }
 
     fn has(&self, values: &ArrayRef) -> Result<ColumnarValue> {
-        // Their types have met without texts that would be read.
+        // No text is parsed in this cast, so it needs no time context.
         let values = canonical_array(&values_as(values, self.items.data_type(), &TimeContext::unknown())?);
         self.set.evaluate(&RecordBatch::try_new(self.schema.clone(), vec![values])?)
     }
@@ -187,7 +190,7 @@ impl ScalarUDFImpl for Among {
     }
 }
 
-/// A condition with IN lists in the places of small sets, where scans look for their items.
+/// Replaces lookups in small constant sets with IN lists, whose values scans can search for.
 pub fn with_in_lists(condition: Arc<dyn PhysicalExpr>, schema: &Schema) -> Result<Arc<dyn PhysicalExpr>> {
     let listed = condition.transform_up(|expr| {
         let Some(call) = expr.downcast_ref::<ScalarFunctionExpr>() else { return Ok(Transformed::no(expr)) };
@@ -217,7 +220,7 @@ mod tests {
 
     use super::*;
 
-    /// What `value op ANY or ALL (array)` gives for three integers, as a set.
+    /// Evaluates `value op ANY (array)` or `ALL` as a set lookup, for the values 1, 5 and NULL.
     fn found(op: &str, any: bool, array: ScalarValue) -> Vec<Option<bool>> {
         let schema = Schema::new(vec![Field::new("a", DataType::Int32, true)]);
         let info = SimplifyContext::builder().with_schema(Arc::new(DFSchema::try_from(schema.clone()).expect("a schema"))).build();

@@ -1,4 +1,4 @@
-//! Arrays in functions: how their items meet other types, how arguments are taken apart, and how results are put together.
+//! Helpers for array functions: finding a common element type, reading array arguments, and building array results.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::functions::base::native::{Call, is_decimal, is_text, no_function_of, 
 use crate::functions::casts::kindred::kindred;
 use crate::functions::numbers::arithmetic::common;
 
-/// The type that an array's items and another value meet at: the items' own when the value has none yet.
+/// Returns the common type of an array's elements and another value. A value that has no type yet takes the elements' type.
 pub(crate) fn meet(item: &DataType, other: &DataType) -> Option<DataType> {
     let is_same = if is_range(item) { item == other } else { item.equals_datatype(other) };
     if is_same || *other == DataType::Null || matches!(other, DataType::Utf8) && *item != DataType::Null {
@@ -47,7 +47,7 @@ pub(crate) fn meet(item: &DataType, other: &DataType) -> Option<DataType> {
     common(item, other)
 }
 
-/// Likewise where both become items of one array: numerics keep the digits that each of them shows.
+/// Returns the common type of two values that become elements of one array. Numerics keep their own scales.
 pub(crate) fn side_by_side(item: &DataType, other: &DataType) -> Option<DataType> {
     let ty = meet(item, other)?;
     let are_unlike = is_decimal(&ty) && item.is_numeric() && other.is_numeric() && scale(item) != scale(other);
@@ -63,7 +63,8 @@ fn met(args: &ReturnFieldArgs, list: usize, item: usize) -> Result<Field> {
     plain(list_of(item_for(args.arg_fields[list].data_type(), args.arg_fields[item].data_type()).ok_or_else(refused)?))
 }
 
-/// The type at which an array's items meet a value. An array in quotes is one of such values, and its numbers keep their own digits.
+/// Returns the common type of an array's elements and a value. A quoted array literal takes the value's type, and its numbers keep their
+/// own scales.
 fn item_for(list: &DataType, value: &DataType) -> Option<DataType> {
     match list {
         DataType::Utf8 if is_decimal(value) => Some(DataType::LargeBinary),
@@ -77,7 +78,7 @@ pub(crate) fn list_then_item(args: &ReturnFieldArgs) -> Result<Field> {
     met(args, 0, 1)
 }
 
-/// Of an array and two values.
+/// Returns the result field of a function that takes an array and two values: an array of their common type.
 pub(crate) fn list_then_items(args: &ReturnFieldArgs) -> Result<Field> {
     let first = met(args, 0, 1)?;
     let item = item_of(first.data_type()).and_then(|item| side_by_side(item, args.arg_fields[2].data_type()));
@@ -101,7 +102,7 @@ pub(crate) fn same(args: &ReturnFieldArgs) -> Result<Field> {
     plain(args.arg_fields[0].data_type().clone())
 }
 
-/// Values in another type, by Postgres' casts; what has none by Arrow's.
+/// Casts values to the Arrow type `to`, by PostgreSQL's cast if both types are SQL types, otherwise by Arrow's.
 pub(crate) fn values_as(array: &ArrayRef, to: &DataType, time_context: &TimeContext<'_>) -> Result<ArrayRef> {
     if array.data_type() == to {
         return Ok(array.clone());
@@ -116,7 +117,7 @@ pub(crate) fn values_as(array: &ArrayRef, to: &DataType, time_context: &TimeCont
     }
 }
 
-/// An argument as arrays with items of that type.
+/// Returns the call's argument `i` as arrays with elements of the type `item`.
 pub(crate) fn list_as(call: &Call, i: usize, item: &DataType) -> Result<Arrays> {
     let array = &call.arrays[i];
     if is_text(array.data_type()) && *array.data_type() != DataType::Null {
@@ -131,14 +132,14 @@ pub(crate) fn list_as(call: &Call, i: usize, item: &DataType) -> Result<Arrays> 
     Ok(arrays.with_lists(lists))
 }
 
-/// The arrays in the first argument and the value in another, in the type that they meet at.
+/// Returns the arrays of the first argument and the values of the argument `value`, both cast to their common element type.
 pub(crate) fn list_and_value(call: &Call, value: usize) -> Result<(Arrays, ArrayRef)> {
     let ty = item_for(call.fields[0].data_type(), call.fields[value].data_type());
     let ty = ty.ok_or_else(|| no_function_of("array function", call.fields))?;
     Ok((list_as(call, 0, &ty)?, values_as(&call.arrays[value], &ty, call.time_context)?))
 }
 
-/// Two arrays with items of one type.
+/// Returns the call's two array arguments, cast to a common element type.
 pub(crate) fn lists_alike(call: &Call) -> Result<(Arrays, Arrays)> {
     let item = |i: usize| item_of(call.arrays[i].data_type()).cloned().unwrap_or(DataType::Null);
     let ty = meet(&item(0), &item(1)).ok_or_else(|| no_function_of("array operator", call.fields))?;
@@ -149,20 +150,20 @@ pub(crate) fn result_item(call: &Call) -> DataType {
     item_of(call.returns.data_type()).cloned().unwrap_or(DataType::Null)
 }
 
-/// What a function gives for a row: how its array is arranged, and the items.
+/// An array function's result for one row: the array's shape and elements, or `None` for NULL.
 pub(crate) type Made = Option<(Shape, ArrayRef)>;
 
-/// A plain list of items.
+/// Makes a one-dimensional array of `items`, with a lower bound of 1.
 pub(crate) fn listed(items: ArrayRef) -> Made {
     Some((Shape::list(items.len()), items))
 }
 
-/// An array of a column as it is.
+/// Returns the shape and elements of the array in one row; `None` for NULL.
 pub(crate) fn whole(arrays: &Arrays, row: usize) -> Made {
     arrays.lists.is_valid(row).then(|| (arrays.shape(row), arrays.lists.value(row)))
 }
 
-/// A column of the rows' arrays.
+/// Builds an array column from each row's shape and elements, and charges its memory to the call.
 pub(crate) fn gathered(call: &Call, item: &DataType, rows: Vec<Made>) -> Result<ArrayRef> {
     let lengths: Vec<usize> = rows.iter().map(|row| row.as_ref().map_or(0, |(_, items)| items.len())).collect();
     for length in &lengths {
@@ -188,7 +189,7 @@ pub(crate) fn requested_items(items: usize) -> std::result::Result<usize, SqlErr
     if items > ITEMS_MAX { Err(too_many_items().into()) } else { Ok(items) }
 }
 
-/// What an item takes at least.
+/// Returns the minimum size of one array element of this type, in bytes.
 pub(crate) fn item_bytes(item: &DataType) -> usize {
     item.primitive_width().unwrap_or(16)
 }

@@ -1,4 +1,4 @@
-//! Arrays put together: `||` and the functions that it is planned as.
+//! Array concatenation: `||` and the functions that implement it.
 
 use arrow::array::{Array, ArrayRef};
 use arrow::compute::concat;
@@ -51,7 +51,7 @@ fn prepend(call: &Call) -> Result<ArrayRef> {
     gathered(call, &item, rows)
 }
 
-/// An array with one item more, which begins with the number that it began with; of no items the item alone.
+/// Adds one element to a row's array with `joined`, keeping the lower bound. An empty array becomes an array of `item` alone.
 fn with_item(arrays: &Arrays, row: usize, joined: impl Fn(&ArrayRef) -> Result<ArrayRef>, item: ArrayRef) -> Result<Made> {
     match arrays.shape(row).dimensions() {
         [] => Ok(listed(item)),
@@ -86,7 +86,7 @@ fn cat(call: &Call) -> Result<ArrayRef> {
     gathered(call, &item, rows)
 }
 
-/// Two arrays one after the other, or one as a further item of the other, which has one dimension more.
+/// Returns the shape of two concatenated arrays. An array with one dimension fewer becomes an element of the other.
 fn joined_shape(one: &[Dimension], other: &[Dimension]) -> std::result::Result<Shape, SqlError> {
     let refused =
         |detail: String| Err(SqlError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, "cannot concatenate incompatible arrays").with_detail(detail));

@@ -1,4 +1,4 @@
-//! Arrays made of values and of other arrays: `ARRAY[a, b]` where these are arrays, `array_fill`, `trim_array`.
+//! Array constructors: `ARRAY[a, b]` of values or of arrays, `array_fill` and `trim_array`.
 
 use std::sync::Arc;
 
@@ -32,11 +32,11 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     ]
 }
 
-/// What `ARRAY[…]` of arrays is planned as.
+/// Name of the kernel for `ARRAY[…]` whose elements are arrays.
 pub const STACKED: &str = "quire_stacked";
-/// `ARRAY[a, b]` of one or more values that are no arrays.
+/// Name of the kernel for `ARRAY[a, b]` of one or more values that are not arrays.
 pub const ARRAY: &str = "quire_array_of";
-/// What gives the elements of an array of any dimensions as a list, of which `unnest` makes rows.
+/// Name of the kernel that flattens an array of any dimensions into a list, from which `unnest` makes rows.
 pub const ELEMENTS: &str = "quire_elements";
 
 pub(crate) fn operators() -> Vec<ScalarUDF> {
@@ -47,7 +47,7 @@ pub(crate) fn operators() -> Vec<ScalarUDF> {
     ]
 }
 
-/// With all that is noted of the array.
+/// Returns the first argument's field, with all its metadata, as the nullable result field.
 fn as_it_is(args: &ReturnFieldArgs) -> Result<Field> {
     Ok(args.arg_fields[0].as_ref().clone().with_nullable(true))
 }
@@ -80,7 +80,7 @@ fn stacked(call: &Call) -> Result<ArrayRef> {
     gathered(call, &item, rows)
 }
 
-/// So many arrays of a shape as the items of another.
+/// Returns the shape of an array that consists of `count` arrays of the shape `inner`.
 pub(crate) fn stack(inner: Shape, count: usize) -> std::result::Result<Shape, SqlError> {
     let outer = Dimension { first: 1, length: requested_items(count)? as i32 };
     let dimensions: Vec<Dimension> = std::iter::once(outer).chain(inner.dimensions().iter().copied()).collect();
@@ -107,7 +107,7 @@ fn fill(call: &Call) -> Result<ArrayRef> {
     gathered(call, &item, rows)
 }
 
-/// What the two arrays of numbers say: how long the dimensions are, and with what they begin.
+/// Returns the shape that `array_fill` is asked for in a row, from its arrays of dimension lengths and lower bounds.
 fn filled_shape(lengths: &Arrays, firsts: Option<&Arrays>, row: usize) -> std::result::Result<Shape, SqlError> {
     if lengths.lists.is_null(row) || firsts.is_some_and(|firsts| firsts.lists.is_null(row)) {
         return Err(SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "dimension array or low bound array cannot be null"));
@@ -135,7 +135,7 @@ fn filled_shape(lengths: &Arrays, firsts: Option<&Arrays>, row: usize) -> std::r
     Ok(Shape::new(&dimensions)?)
 }
 
-/// Without the last items of the outermost dimension. What is left begins with 1.
+/// Computes `trim_array`: removes the last elements of the outermost dimension. The result's lower bounds are 1.
 fn trim(call: &Call) -> Result<ArrayRef> {
     let (arrays, counts) = (arrays_of(&call.arrays[0])?, call.int4(1));
     let row = |row: usize| -> Result<Made> {

@@ -1,4 +1,4 @@
-//! What is asked of an array but its items: how many there are, in how many dimensions, and from where to where these go.
+//! Functions of an array's shape: its number of elements, its dimensions and their bounds.
 
 use std::sync::Arc;
 
@@ -39,24 +39,25 @@ fn dimensions(shape: Shape) -> Option<i32> {
     Some(shape.dimensions().len() as i32).filter(|count| *count > 0)
 }
 
-/// A number about each array.
+/// Computes an integer from the shape of each array in the first argument.
 fn whole(call: &Call, of: impl Fn(Shape) -> Option<i32>) -> Result<ArrayRef> {
     let arrays = arrays_of(&call.arrays[0])?;
     int4s((0..call.rows).map(|row| Ok(arrays.lists.is_valid(row).then(|| of(arrays.shape(row))).flatten())))
 }
 
-/// A dimension by its number from 1.
+/// Returns an array's dimension by its one-based number.
 fn numbered(shape: Shape, number: i32) -> Option<Dimension> {
     shape.dimensions().get(usize::try_from(number).ok()?.checked_sub(1)?).copied()
 }
 
-/// Gives a dimension of the first argument its bounds: a vector of the system catalogs is stored from 1 and counts from 0.
+/// Returns a function that corrects the bounds of the first argument's dimensions: a vector of the system catalogs is stored from 1 but
+/// counts from 0.
 fn rebased(call: &Call) -> impl Fn(Dimension) -> Dimension + Copy + use<> {
     let shift = i32::from(call.fields.first().is_some_and(|field| is_catalog_vector(field)));
     move |dimension| Dimension { first: dimension.first - shift, ..dimension }
 }
 
-/// A number about a dimension of each array.
+/// Computes an integer from one dimension of each array. The second argument is the dimension's number.
 fn each(call: &Call, of: impl Fn(Dimension) -> i32) -> Result<ArrayRef> {
     let (arrays, numbers) = (arrays_of(&call.arrays[0])?, call.int4(1));
     let rebased = rebased(call);
@@ -76,7 +77,7 @@ fn bounds(call: &Call) -> Result<ArrayRef> {
     }))
 }
 
-/// All numbers of a dimension, the last one first where that is asked for.
+/// Computes `generate_subscripts`: lists all subscripts of a dimension, in reverse if the third argument is true.
 fn subscripts(call: &Call) -> Result<ArrayRef> {
     let (arrays, numbers) = (arrays_of(&call.arrays[0])?, call.int4(1));
     let rebased = rebased(call);

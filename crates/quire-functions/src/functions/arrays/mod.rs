@@ -1,4 +1,4 @@
-//! Arrays.
+//! Array functions and operators.
 
 use datafusion::logical_expr::ScalarUDF;
 
@@ -17,7 +17,7 @@ pub(crate) mod subscripts;
 pub use constant_sets::with_in_lists;
 pub use making::{ARRAY, ELEMENTS, STACKED};
 
-/// The scalar functions of this folder.
+/// Returns the scalar functions of arrays.
 pub(super) fn udfs() -> Vec<ScalarUDF> {
     let mut all = vec![];
     all.extend(search::operators());

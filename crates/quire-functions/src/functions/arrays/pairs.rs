@@ -1,5 +1,5 @@
-//! The items of each row's array, compared with a value of that row or with the items of another array. One comparator serves a whole batch: most
-//! arrays are so short that a kernel's start would take longer than its work.
+//! Compares the elements of each row's array with a value of that row, or with the elements of another array. One comparator serves a whole
+//! batch: most arrays are so short that starting an Arrow kernel would take longer than its work.
 
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -16,15 +16,15 @@ use crate::functions::casts::representations::element_field;
 use crate::functions::comparison::canonical::as_compared;
 use crate::functions::comparison::keys::keys;
 
-/// How the values and items of a call's arguments are compared.
+/// Converts the values and array elements of a call's arguments to comparison keys.
 pub(crate) struct Order<'a> {
-    /// `None` if the values are keys already.
+    /// The field of the array's elements; `None` if the values are comparison keys already.
     element: Option<Field>,
     time_context: &'a TimeContext<'a>,
 }
 
 impl<'a> Order<'a> {
-    /// The order of the elements of the first argument, if that is an array.
+    /// Creates the key conversion for the element type of the call's first argument, if that is an array.
     pub(crate) fn of(call: &'a Call<'a>) -> Order<'a> {
         Order { element: element_field(&call.fields[0]), time_context: call.time_context }
     }
@@ -44,11 +44,11 @@ impl<'a> Order<'a> {
     }
 }
 
-/// Values as they are compared, and which of them belong to each row.
+/// Comparison keys of array elements or of single values, with the range that belongs to each row.
 pub(crate) struct Items<'a> {
     values: ArrayRef,
     nulls: Option<NullBuffer>,
-    /// `None`: each row has one.
+    /// The offsets of each row's elements; `None` if each row has exactly one value.
     offsets: Option<&'a [i32]>,
 }
 
@@ -62,7 +62,7 @@ impl Items<'_> {
     }
 }
 
-/// What is looked for, and among what.
+/// The values to search for and the array elements to search in, with a comparator between them.
 pub(crate) struct Pairs<'a> {
     sought: Items<'a>,
     items: Items<'a>,
@@ -75,29 +75,29 @@ impl<'a> Pairs<'a> {
         Ok(Pairs { sought, items, compare })
     }
 
-    /// Of a function whose first argument has the arrays, and whose second a value for each row.
+    /// Prepares the search for each row's value in the row's array, for a call whose first argument is the array.
     pub(crate) fn of_call(call: &Call, values: &ArrayRef, lists: &'a ListArray) -> Result<Pairs<'a>> {
         let order = Order::of(call);
         Pairs::new(order.values(values)?, order.items(lists)?)
     }
 
-    /// For each item of a row, whether it is the row's value, NULL being equal to NULL.
+    /// Returns, for each element of a row's array, whether it equals the row's value. NULL equals NULL.
     pub(crate) fn matches(&self, row: usize) -> impl Iterator<Item = bool> {
         self.items.of_row(row).map(move |item| (self.compare)(row, item).is_eq())
     }
 
-    /// Likewise those that are not, as a filter.
+    /// Returns a filter that selects the elements of a row's array that differ from the row's value.
     pub(crate) fn others(&self, row: usize) -> BooleanArray {
         self.matches(row).map(|is_it| Some(!is_it)).collect()
     }
 
-    /// How a row's value compares with each of its items; `None` where either is NULL.
+    /// Compares a row's value with each element of the row's array. An item is `None` if either side is NULL.
     pub(crate) fn orders(&self, row: usize) -> impl Iterator<Item = Option<Ordering>> {
         let is_null = self.sought.is_null(row);
         self.items.of_row(row).map(move |item| (!is_null && !self.items.is_null(item)).then(|| (self.compare)(row, item)))
     }
 
-    /// For each that a row looks for, whether it is among the row's items. NULLs are equal to nothing.
+    /// Returns, for each value that a row searches for, whether the row's array contains it. NULL equals nothing.
     pub(crate) fn found(&self, row: usize) -> impl Iterator<Item = bool> {
         let items = self.items.of_row(row);
         self.sought

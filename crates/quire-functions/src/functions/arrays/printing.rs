@@ -1,4 +1,4 @@
-//! Arrays as text: `array_to_string`, and what `string_agg` makes of what was gathered.
+//! Joining array elements into text: `array_to_string`, and the final step of `string_agg` over collected values.
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray};
 use arrow::compute::{cast, nullif};
@@ -37,7 +37,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     ]
 }
 
-/// The items that are there, of all dimensions, and for NULL a text of its own or nothing.
+/// Computes `array_to_string`: joins the elements of all dimensions. NULL elements are skipped, or replaced by the third argument.
 fn to_string(call: &Call) -> Result<ArrayRef> {
     if *call.arrays[0].data_type() == DataType::Null {
         return call.texts((0..call.rows).map(|_| Ok(None::<String>)));
@@ -57,7 +57,7 @@ fn to_string(call: &Call) -> Result<ArrayRef> {
     }))
 }
 
-/// Likewise, but NULL where there is no item but NULL.
+/// Joins array elements like `array_to_string`, but returns NULL if all elements are NULL.
 fn join_texts(call: &Call) -> Result<ArrayRef> {
     let joined = to_string(call)?;
     let Some(lists) = call.arrays[0].as_list_opt::<i32>().filter(|lists| lists.values().logical_null_count() > 0) else {
@@ -67,7 +67,7 @@ fn join_texts(call: &Call) -> Result<ArrayRef> {
     Ok(nullif(&joined, &has_none)?)
 }
 
-/// Texts, each but the first with the text of the other array before it.
+/// Joins an array of texts, with a second array that holds the delimiter before each text. The first text has no delimiter.
 fn join_gathered(call: &Call) -> Result<ArrayRef> {
     let (texts, between) = (list_of_texts(&call.arrays[0])?, list_of_texts(&call.arrays[1])?);
     call.texts(each2(texts, between, |texts, between| {
@@ -84,7 +84,7 @@ fn has_bytes(ty: &DataType) -> bool {
     matches!(ty, DataType::List(item) if is_bytes(item.data_type()))
 }
 
-/// Bytes of bytes, and a text of all else.
+/// Returns the result field of joining an array: `bytea` for `bytea` elements, otherwise `text`.
 fn of_items(args: &ReturnFieldArgs) -> Result<Field> {
     plain(if has_bytes(args.arg_fields[0].data_type()) { SqlType::Bytea } else { SqlType::Text }.arrow())
 }
@@ -93,7 +93,7 @@ fn gives_bytes(call: &Call) -> bool {
     has_bytes(call.arrays[0].data_type())
 }
 
-/// Bytes, each but the first with a constant before it, or with the bytes of the other array.
+/// Joins an array of `bytea` values. The delimiter is a constant, or a second array with one delimiter for each value.
 fn join_bytes(call: &Call) -> Result<ArrayRef> {
     let as_lists = |array| cast(array, &DataType::new_list(DataType::BinaryView, true));
     let values = as_lists(&call.arrays[0])?;
@@ -114,7 +114,7 @@ fn join_bytes(call: &Call) -> Result<ArrayRef> {
     }))
 }
 
-/// Adds bytes to those that are there, with a delimiter between them.
+/// Appends `bytes` to `joined`, after the delimiter `between` unless they are the first value.
 fn append(joined: &mut Option<Vec<u8>>, between: &[u8], bytes: &[u8]) -> std::result::Result<(), SqlError> {
     let between = if joined.is_some() { between } else { &[] };
     let joined = joined.get_or_insert_default();
@@ -124,7 +124,7 @@ fn append(joined: &mut Option<Vec<u8>>, between: &[u8], bytes: &[u8]) -> std::re
     Ok(())
 }
 
-/// A delimiter in quotes, beside bytes.
+/// Parses a quoted literal as `bytea`, for use as a delimiter.
 fn as_bytes(text: &str) -> std::result::Result<Vec<u8>, SqlError> {
     Ok(parse_text(SqlType::Bytea, text, &TimeContext::unknown())?.as_binary_view().value(0).to_vec())
 }

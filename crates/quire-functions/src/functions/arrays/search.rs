@@ -1,4 +1,4 @@
-//! Looking for values in arrays: `array_position`, `array_remove`, `&&`, `@>`, ANY and ALL.
+//! Searching arrays: `array_position`, `array_remove`, `&&`, `@>`, ANY and ALL.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     ]
 }
 
-/// What && @> <@, ANY and ALL are planned as.
+/// Returns the kernels of the array operators `&&`, `@>` and `<@`, and of ANY and ALL.
 pub(crate) fn operators() -> Vec<ScalarUDF> {
     let truth = Gives::Is(Kind::Bool);
     vec![
@@ -50,7 +50,7 @@ pub(crate) fn operators() -> Vec<ScalarUDF> {
     ]
 }
 
-/// 0A000 for an array of several dimensions; else the number of its first item.
+/// Returns the lower bound of a row's array. Fails with 0A000 for a multidimensional array.
 fn first_of(arrays: &Arrays, row: usize, doing: &str) -> Result<i32> {
     match arrays.shape(row).dimensions() {
         [] => Ok(1),
@@ -99,7 +99,7 @@ fn positions(call: &Call) -> Result<ArrayRef> {
     Ok(Arc::new(builder.finish()))
 }
 
-/// `width_bucket(value, thresholds)`: how many of the thresholds, which are in order, the value has reached.
+/// Computes `width_bucket(value, thresholds)`: how many of the sorted thresholds are less than or equal to the value.
 fn reached(call: &Call) -> Result<ArrayRef> {
     let item = item_of(call.arrays[1].data_type()).cloned().unwrap_or(DataType::Null);
     let refused = || no_function_of("width_bucket", call.fields);
@@ -156,7 +156,7 @@ fn replace(call: &Call) -> Result<ArrayRef> {
     gathered(call, &item, rows)
 }
 
-/// Whether two arrays share an item, or the first has all items of the second. NULLs are equal to nothing.
+/// Computes whether two arrays overlap (if `any`), or whether the first contains all elements of the second. NULL equals nothing.
 fn sets(call: &Call, any: bool) -> Result<ArrayRef> {
     let (one, other) = lists_alike(call)?;
     let (one, other) = (one.lists, other.lists);
@@ -174,14 +174,14 @@ fn sets(call: &Call, any: bool) -> Result<ArrayRef> {
     bools(out.into_iter())
 }
 
-/// With an array, or with one that is written in quotes and takes the value's type.
+/// Builds the function for `x op ANY (array)` or `x op ALL (array)`. A quoted array literal takes the value's type.
 fn quantifier<const ANY: bool>(name: &'static str) -> ScalarUDF {
     let over = |takes| form(takes, Gives::Is(Kind::Bool), |call| quantified(call, ANY));
     let forms = vec![over(&[Kind::Text, Any, Kind::Array])];
     Function::simplified(name, forms, |args, info| with_constant(args, info, ANY), |args| with_one_array(args, ANY))
 }
 
-/// 42883, for a value and items that are not compared.
+/// Returns the error 42883 for a value that cannot be compared with an array's elements.
 fn no_operator(call: &Call) -> DataFusionError {
     let op = call.text(0).iter().flatten().next().unwrap_or("=");
     let name = |field: &Field| SqlType::of_field(field).map_or_else(|| shown_type(field.data_type()), SqlType::unbounded_name);
@@ -191,12 +191,12 @@ fn no_operator(call: &Call) -> DataFusionError {
     sql_error(SqlError::new(sqlstate::UNDEFINED_FUNCTION, message).with_hint(hint))
 }
 
-/// `x op ANY (array)` and `x op ALL (array)`, where NULL may make the answer unknown.
+/// Computes `x op ANY (array)` or `x op ALL (array)`, in three-valued logic.
 fn quantified(call: &Call, any: bool) -> Result<ArrayRef> {
     let refused = || no_operator(call);
 
     let item = item_of(call.arrays[2].data_type()).cloned().unwrap_or(DataType::Null);
-    // What an array has is never an array, of however many dimensions it is.
+    // An element is never an array, whatever the array's dimensions.
     let ty = meet(&item, call.fields[1].data_type()).filter(|ty| !ty.is_nested() || is_range(ty)).ok_or_else(refused)?;
     let (lists, value) = (list_as(call, 2, &ty)?.lists, values_as(&call.arrays[1], &ty, call.time_context)?);
 
@@ -219,7 +219,7 @@ fn quantified(call: &Call, any: bool) -> Result<ArrayRef> {
     bools(out.into_iter())
 }
 
-/// What ANY or ALL makes of truths.
+/// Combines booleans by ANY or ALL, in three-valued logic.
 fn decided(truths: impl Iterator<Item = Option<bool>>, any: bool) -> Option<bool> {
     let mut answer = Some(!any);
     for truth in truths {
@@ -243,7 +243,7 @@ fn comparison(op: &str) -> Option<fn(Ordering) -> bool> {
     })
 }
 
-/// What LIKE, `~` or one of their kinds says of one text and each of some patterns.
+/// Matches one text against each of several patterns, with a LIKE or regular expression operator.
 fn by_patterns(text: ArrayRef, patterns: &ArrayRef, op: &str, compiled: &mut regexp::Compiled) -> Result<BooleanArray> {
     let kernel = match op {
         "~~" | "~~*" => like,
@@ -257,7 +257,7 @@ fn by_patterns(text: ArrayRef, patterns: &ArrayRef, op: &str, compiled: &mut reg
     Ok(kernel(&Scalar::new(compared(&text)?), &compared(patterns)?)?)
 }
 
-/// What `~` or one of its kind says of one text and each of some patterns.
+/// Matches one text against each of several regular expressions, with `~`, `~*`, `!~` or `!~*`.
 fn matched(text: &ArrayRef, patterns: &ArrayRef, op: &str, compiled: &mut regexp::Compiled) -> Result<BooleanArray> {
     let (text, patterns) = (cast(text, &DataType::Utf8View)?, cast(patterns, &DataType::Utf8View)?);
     let text = text.as_string_view().iter().next().flatten();

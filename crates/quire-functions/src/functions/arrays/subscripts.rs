@@ -80,14 +80,15 @@ fn slices(call: &Call) -> Result<ArrayRef> {
     Ok(Arc::new(Arrays::new(lists, (!arrays.are_plain()).then_some(shapes)).into_stored()))
 }
 
-/// The lower and the upper bound of each slice, where they are given.
+/// Returns the lower and upper bound of each slice in a row; `None` for an omitted bound.
 fn bounds(call: &Call, row: usize) -> Vec<(Option<i64>, Option<i64>)> {
     let mut given = 2..call.arrays.len();
     let mut bound = |is_given: u8| if is_given == b'-' { None } else { number(call, given.next()?, row) };
     call.text(1).value(row).as_bytes().chunks(2).map(|pair| (bound(pair[0]), bound(pair[1]))).collect()
 }
 
-/// The part of an array within bounds, which begins with 1 in each dimension. Where its items are is added to `picked`, if the array's begin at `start`.
+/// Slices an array: returns the slice's shape, whose lower bounds are 1, and appends the indexes of its elements to `picked`. The array's
+/// elements begin at the index `start`.
 fn part(shape: &Shape, bounds: &[(Option<i64>, Option<i64>)], start: u64, picked: &mut Vec<u64>) -> Shape {
     let dimensions = shape.dimensions();
     if bounds.len() > dimensions.len() {

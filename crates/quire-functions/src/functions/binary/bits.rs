@@ -1,4 +1,4 @@
-//! Functions and operators of bit strings, which are kept as their digits.
+//! Functions and operators of bit strings, which are stored as texts of binary digits.
 
 use arrow::array::ArrayRef;
 use datafusion::common::Result;
@@ -11,7 +11,7 @@ use crate::functions::base::overloads::{Form, Function, Gives, Kind, each1, each
 
 use Kind::{Bits, Int4, Int8, Varbits};
 
-/// `&`, `|`, `#` and `~`, of which integers have forms, too.
+/// Returns the overload of `&` for bit strings. Integers have their overloads of `&`, `|`, `#` and `~` elsewhere.
 pub(crate) fn and() -> Form {
     form(&[Bits, Bits], Gives::Is(Bits), |call| paired(call, "AND"))
 }
@@ -32,7 +32,7 @@ pub(crate) fn opposite() -> Form {
     })
 }
 
-/// What `<<`, `>>` and `||` are planned as.
+/// Returns the kernels of `<<`, `>>` and `||` for bit strings.
 pub(crate) fn operators() -> Vec<ScalarUDF> {
     vec![
         Function::udf(
@@ -64,7 +64,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     )]
 }
 
-/// Lengths in bits and in bytes.
+/// Returns the overload that computes a bit string's length in bits.
 pub(crate) fn length() -> Form {
     form(&[Bits], Gives::Is(Int4), |call| int4s(each1(call.text(0), |bits| Ok(Some(bits.len() as i32)))))
 }
@@ -116,7 +116,7 @@ fn paired(call: &Call, operation: &str) -> Result<ArrayRef> {
     call.texts(each2(call.text(0), call.text(1), |one, other| joined(one, other, operation)))
 }
 
-/// To the left; by a number below 0 to the right.
+/// Shifts a bit string to the left, or to the right if `by` is negative.
 fn shifted(bits: &str, by: i32) -> String {
     let lost = (by.unsigned_abs() as usize).min(bits.len());
     let zeros = "0".repeat(lost);

@@ -146,7 +146,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     ]
 }
 
-/// Values as the protocol has them in binary.
+/// Encodes values in the wire protocol's binary format, for functions such as `int4send`.
 fn sent(call: &Call, ty: SqlType) -> Result<ArrayRef> {
     let value = &call.arrays[0];
     call.blobs((0..call.rows).map(|row| {
@@ -156,7 +156,7 @@ fn sent(call: &Call, ty: SqlType) -> Result<ArrayRef> {
     }))
 }
 
-/// As pgcrypto has it.
+/// Computes pgcrypto's `gen_random_bytes`: 1 to 1,024 random bytes.
 fn random(length: i32) -> Row<Vec<u8>> {
     let length = usize::try_from(length).ok().filter(|length| (1..=1024).contains(length));
     let length = length.ok_or_else(|| SqlError::new(sqlstate::EXTERNAL_ROUTINE_INVOCATION_EXCEPTION, "Length not in range"))?;
@@ -165,7 +165,7 @@ fn random(length: i32) -> Row<Vec<u8>> {
     Ok(Some(bytes))
 }
 
-/// As pgcrypto has it: the hash is named.
+/// Computes pgcrypto's `digest`: hashes the bytes with the algorithm `name`.
 fn digest(bytes: &[u8], name: &str) -> std::result::Result<Vec<u8>, SqlError> {
     Ok(match name.to_ascii_lowercase().as_str() {
         "md5" => md5::Md5::digest(bytes).to_vec(),
@@ -178,7 +178,7 @@ fn digest(bytes: &[u8], name: &str) -> std::result::Result<Vec<u8>, SqlError> {
     })
 }
 
-/// RFC 2104.
+/// Computes the HMAC (RFC 2104) of the bytes with the hash algorithm `name`.
 fn hmac(bytes: &[u8], key: &[u8], name: &str) -> std::result::Result<Vec<u8>, SqlError> {
     let block = if ["sha384", "sha512"].contains(&name.to_ascii_lowercase().as_str()) { 128 } else { 64 };
     let mut key = if key.len() > block { digest(key, name)? } else { key.to_vec() };
@@ -214,7 +214,7 @@ fn index(at: i64, length: usize) -> std::result::Result<usize, SqlError> {
         .ok_or_else(|| SqlError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, format!("index {at} out of valid range, 0..{}", length as i64 - 1)))
 }
 
-/// Text is UTF-8 throughout, so the only other encodings that are known are those that are a part of it.
+/// Checks that an encoding name means UTF-8. All text is UTF-8, and no conversion is supported.
 fn utf8(name: &str) -> std::result::Result<(), SqlError> {
     let plain: String = name.chars().filter(char::is_ascii_alphanumeric).collect::<String>().to_ascii_lowercase();
     match plain.as_str() {

@@ -1,4 +1,4 @@
-//! `hashtext` and `hashtextextended`, by which people make keys of advisory locks and partitions: PostgreSQL's own hash, number for number.
+//! `hashtext` and `hashtextextended`, which applications use for keys of advisory locks and partitions. The results equal PostgreSQL's.
 
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
@@ -28,7 +28,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     ]
 }
 
-/// `(percent, place)`: whether a row at that place among 2³² is in a sample of so many of a hundred rows.
+/// Name of the TABLESAMPLE kernel `(percent, position)`: whether a row at that position among 2³² is in a sample of that percentage.
 pub const IN_SAMPLE: &str = "quire_in_sample";
 
 fn in_sample(percent: f64, place: i64) -> Row<bool> {

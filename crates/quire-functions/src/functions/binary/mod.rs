@@ -11,7 +11,7 @@ pub(crate) mod uuids;
 
 pub use hashes::IN_SAMPLE;
 
-/// The scalar functions of this folder.
+/// Returns the scalar functions of binary strings, bit strings, hashes and UUIDs.
 pub(super) fn udfs() -> Vec<ScalarUDF> {
     let mut all = vec![];
     all.extend(bits::operators());

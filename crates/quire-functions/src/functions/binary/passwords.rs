@@ -9,14 +9,14 @@ use quire_error::{SqlError, sqlstate};
 use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, form};
 
 const PREFIX: &str = "$2a$";
-/// Characters of the salt itself.
+/// The number of characters of a bcrypt salt, without its prefix and cost.
 const SALT_LENGTH: usize = 22;
-/// Doubling the work, as `gen_salt` has it if nobody says how often.
+/// The default bcrypt cost of `gen_salt`. Each step doubles the work.
 const COST: i32 = 6;
-/// More takes so long that nobody could wait for it, and a hash under way cannot be cancelled.
+/// The highest bcrypt cost that is accepted. Higher costs take impractically long, and a running hash cannot be cancelled.
 const COST_MAX: u32 = 16;
 
-/// Bits that do not fit are passed over, as they are in PostgreSQL.
+/// The Base64 variant of bcrypt salts. Excess trailing bits are ignored, as in PostgreSQL.
 const BASE_64: GeneralPurpose = GeneralPurpose::new(&BCRYPT, NO_PAD.with_decode_allow_trailing_bits(true));
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {

@@ -42,7 +42,7 @@ pub(crate) fn random() -> Uuid {
     Builder::from_random_bytes(quire_kit::random::u128().to_be_bytes()).into_uuid()
 }
 
-/// By the time. Who made it is a random number, marked as such, not the machine's network address.
+/// Generates a version 1 (time-based) UUID. Its node id is random and marked as such, not the machine's MAC address.
 fn of_now() -> Uuid {
     let since_1970 = quire_kit::clock::wall().as_nanos() / 100;
     let [a, b, c, d, e, f, low, high] = quire_kit::random::u64().to_be_bytes();
@@ -50,7 +50,7 @@ fn of_now() -> Uuid {
     Builder::from_gregorian_timestamp(STEPS_TO_1970 + since_1970 as u64, u16::from_be_bytes([high, low]), &maker).into_uuid()
 }
 
-/// The hash of a name in a name space, which is a UUID too.
+/// Generates name-based UUIDs, by hashing a namespace UUID and a name.
 fn in_space(call: &Call, hashed: fn(&[u8]) -> Builder) -> Result<ArrayRef> {
     call.texts(each2(call.text(0), call.text(1), |space, name| {
         let space = Uuid::try_parse(space)

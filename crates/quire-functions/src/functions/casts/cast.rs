@@ -13,12 +13,12 @@ use crate::functions::base::call_name::call_name;
 use crate::functions::base::native::{sql_error, until_cancelled};
 use crate::functions::base::session::time_context_of;
 
-/// The explicit cast, which truncates a string that is too long.
+/// Name of the kernel for explicit casts, which truncates a string that is too long.
 pub const CAST: &str = "quire_cast";
-/// The assignment, which refuses a string that is too long.
+/// Name of the kernel for assignment casts, which fails on a string that is too long.
 pub const ASSIGN: &str = "quire_assign";
 
-/// The function [`CAST`].
+/// Returns the scalar function for explicit casts, [`CAST`].
 pub fn udf() -> ScalarUDF {
     named(CAST)
 }
@@ -80,12 +80,12 @@ impl ScalarUDFImpl for Conversion {
     }
 }
 
-/// Arrays and rows as text.
+/// Formats a column of arrays or rows as text.
 pub(crate) fn shown(array: &ArrayRef, from: &Field, time_context: &TimeContext<'_>) -> Result<ArrayRef> {
     quire_values::nested_text(array, from, time_context).map_err(sql_error)
 }
 
-/// Reads texts as arrays of a type.
+/// Parses a column of texts as arrays with elements of the type `item`.
 pub(crate) fn arrays_from_text(array: &ArrayRef, item: SqlType, time_context: &TimeContext<'_>) -> Result<ArrayRef> {
     quire_values::cast_to(array, &Field::new("", array.data_type().clone(), true), item.array(), time_context).map_err(sql_error)
 }

@@ -1,5 +1,5 @@
-//! Types that are kept in different ways, of which one becomes the other without being asked: a `cidr` beside an `inet`, a `time` beside one with a
-//! zone, an array of integers beside one of numerics. The planner finds no type for them, or one that shows other digits.
+//! Common types for implicit casts between types with different Arrow representations: `cidr` and `inet`, `time` and `timetz`, arrays of
+//! integers and of numerics. DataFusion finds no common type for them, or one with another scale.
 
 use arrow::datatypes::DataType;
 use quire_types::SqlType;
@@ -7,7 +7,8 @@ use quire_values::exact::is_exact;
 
 use crate::functions::base::array_arguments::item_of;
 
-/// The type at which values meet, if they are of several such types. NULL and literals in quotes have no say.
+/// Returns the common type of values that need one of these implicit casts, such as `cidr` with `inet`. NULL and quoted literals are
+/// ignored.
 pub(crate) fn kindred(types: &[DataType]) -> Option<SqlType> {
     let known = || types.iter().filter(|ty| !matches!(ty, DataType::Utf8 | DataType::Null));
     let first = known().next().filter(|first| known().any(|ty| ty != *first))?;
@@ -18,7 +19,7 @@ pub(crate) fn kindred(types: &[DataType]) -> Option<SqlType> {
     [[SqlType::Cidr, SqlType::Inet], [SqlType::Time, SqlType::Timetz]].into_iter().find(are_all).map(|[_, wider]| wider)
 }
 
-/// Likewise the items of arrays. Integers of several sizes the planner brings together.
+/// Returns the common type of differing array element types; `None` for integers, which DataFusion widens by itself.
 fn of_items(items: &[&DataType]) -> Option<SqlType> {
     let has = |ty: SqlType| items.contains(&&ty.arrow());
     if items.iter().all(|ty| *ty == items[0]) || items.iter().all(|ty| ty.is_integer()) {

@@ -11,7 +11,7 @@ pub use cast::{ASSIGN, CAST, cast_scalar, udf as cast_udf};
 pub use representations::{BYTES_AS_CHARACTERS, CHAR_CODE, REPRESENT, WITH_MODIFIER, element_field};
 pub use term::TERM;
 
-/// The scalar functions of this folder.
+/// Returns the scalar functions for casts and conversions.
 pub(super) fn udfs() -> Vec<ScalarUDF> {
     let mut all = vec![];
     all.extend([CAST, ASSIGN].map(cast::named));

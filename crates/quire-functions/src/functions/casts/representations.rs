@@ -14,15 +14,16 @@ use quire_values::{ValueError, map_elements};
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, form};
 
-/// Converts a value to the result's field.
+/// Name of the kernel that converts a value to the representation that the result's field describes.
 pub const REPRESENT: &str = "quire_represent";
-/// Applies the modifier of a time or of an interval.
+/// Name of the kernel that applies the type modifier of a time or an interval.
 pub const WITH_MODIFIER: &str = "quire_with_modifier";
-/// Gives each byte of a `bytea` as one character.
+/// Name of the kernel that converts each byte of a `bytea` to one character.
 pub const BYTES_AS_CHARACTERS: &str = "quire_bytes_as_characters";
-/// Casts between `"char"` and `integer`.
+/// Name of the kernel that casts between `"char"` and `integer`.
 pub const CHAR_CODE: &str = "quire_char_code";
-/// The result of a function that is only called through [`Typed`](crate::functions::Typed).
+/// The return type of an internal function, which is only called through [`Typed`](crate::functions::Typed): the caller supplies the
+/// result's field.
 pub(crate) const PINNED: Gives = Gives::By(|_| plan_err!("this function is internal"));
 
 pub(super) fn udfs() -> Vec<ScalarUDF> {
@@ -88,7 +89,8 @@ fn represent(array: &ArrayRef, from: &Field, to: &Field, call: &Call) -> Result<
     }
 }
 
-/// A `"char"` beyond ASCII is held as a backslash and three octal digits, and its code is negative.
+/// Casts `"char"` values to their integer codes. A `"char"` beyond ASCII is stored as a backslash and three octal digits, and its code is
+/// negative.
 fn codes_of_chars(call: &Call) -> Result<ArrayRef> {
     let byte = |text: &str| text.strip_prefix('\\').and_then(|octal| u8::from_str_radix(octal, 8).ok()).or(text.bytes().next());
     let codes = call.text(0).iter().map(|text| text.map(|text| i32::from(byte(text).unwrap_or(0) as i8)));

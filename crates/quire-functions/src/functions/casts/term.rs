@@ -5,7 +5,7 @@ use datafusion::logical_expr::ScalarUDF;
 use super::representations::PINNED;
 use crate::functions::base::overloads::{Function, Kind, form};
 
-/// The function's name.
+/// Name of the identity function that gives both terms of a recursive query the same field.
 pub const TERM: &str = "quire_term";
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {

@@ -16,16 +16,17 @@ use crate::functions::base::numeric_columns::Numerics;
 use crate::functions::base::overloads::{Function, Kind, form};
 use crate::functions::casts::representations::PINNED;
 
-/// The greatest value of the result's type that is not greater than the argument.
+/// Name of the kernel that returns the greatest value of the result's type that is not greater than the argument.
 pub const FLOOR_BOUND: &str = "quire_floor_bound";
-/// The least value of the result's type that is not less than the argument.
+/// Name of the kernel that returns the least value of the result's type that is not less than the argument.
 pub const CEILING_BOUND: &str = "quire_ceiling_bound";
-/// The argument in the result's type, or else a value that equals none of the type.
+/// Name of the kernel that converts its argument exactly to the result's type, or else returns a value that equals no valid value of that
+/// type.
 pub const EXACT_BOUND: &str = "quire_exact_bound";
-/// `quire_days_off(moment, days)`: a `timestamptz` as the `timestamp` in UTC, moved by whole days.
+/// Name of the kernel `quire_days_off(timestamptz, days)`, which returns the `timestamp` in UTC, shifted by whole days.
 pub const DAYS_OFF: &str = "quire_days_off";
 
-/// Lies between the last date and infinity.
+/// A day number that equals no date: it lies between the last date and infinity.
 const NO_DATE: i32 = i32::MAX - 1;
 
 pub(super) fn udfs() -> Vec<ScalarUDF> {
@@ -56,7 +57,7 @@ fn bounds(array: &ArrayRef, to: &DataType, cut: Option<Cut>) -> Result<ArrayRef>
     }
 }
 
-/// Saturates. NaN is greater than all numbers.
+/// Returns a row's numeric, rounded to `scale` by `cut`, as an unscaled integer. The result saturates, and NaN is greater than all numbers.
 fn unscaled(numbers: &Numerics<'_>, row: usize, scale: i8, cut: Cut) -> Result<i128> {
     if let Some(short) = numbers.short(row).and_then(|short| short.cut(scale.into(), cut)) {
         return Ok(short.unscaled);

@@ -1,4 +1,4 @@
-//! `quire_canonical(x)`: x with one NaN and one zero, for whatever tells values apart by their bits.
+//! `quire_canonical(x)`: x with a single representation of NaN and of zero, for operators that compare values by their bits.
 
 use std::sync::Arc;
 
@@ -12,14 +12,15 @@ use quire_values::keys::canonical_array;
 
 use crate::functions::datetime::intervals::lengths;
 
-/// The function's name.
+/// Name of the kernel that normalizes NaN and negative zero, so that equal values have equal bits.
 pub const CANONICAL: &str = "quire_canonical";
 
 pub(crate) fn udf() -> ScalarUDF {
     ScalarUDF::from(Canonical { signature: Signature::any(1, Volatility::Immutable) })
 }
 
-/// Values as Arrow has to compare them: intervals by their lengths, ranges by their bytes, and so the items of arrays.
+/// Converts values to a form that Arrow compares as PostgreSQL would: intervals to their lengths and ranges to bytes, also as elements of
+/// arrays.
 pub fn as_compared(array: &ArrayRef) -> Result<ArrayRef> {
     Ok(match array.data_type() {
         DataType::Interval(_) => lengths(array)?,

@@ -1,4 +1,4 @@
-//! `citext` keeps its spelling and compares by its lower case: its keys, and the functions that look for one text in another.
+//! Case-insensitive search functions for `citext`, which keeps its spelling but compares by its lower case.
 
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
@@ -7,7 +7,7 @@ use regex::{NoExpand, Regex};
 
 use crate::functions::base::overloads::{Function, Gives, Kind, each3, form};
 
-/// `replace` and `split_part` without regard to case.
+/// Returns the case-insensitive variants of `replace` and `split_part`.
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     let text = Gives::Is(Kind::Text);
     vec![
@@ -35,7 +35,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     ]
 }
 
-/// Matches each character of the text in its lower and in its upper case, as `~*` does.
+/// Builds a regular expression that matches the text literally, with each character in lower or upper case, as `~*` does.
 fn anywhere(text: &str) -> std::result::Result<Regex, SqlError> {
     let cases = |letter| format!(r"[\x{{{:X}}}\x{{{:X}}}]", u32::from(lower_letter(letter)), u32::from(upper_letter(letter)));
     Regex::new(&text.chars().map(cases).collect::<String>())

@@ -27,12 +27,14 @@ pub(crate) fn udfs() -> [ScalarUDF; 4] {
     ]
 }
 
-/// A `coalesce` that the optimizer turns into a CASE, which its rules understand. The CASE has each argument but the last twice.
+/// Builds a `coalesce` call that the optimizer turns into a CASE, which its rules understand. The CASE has each argument but the last
+/// twice.
 pub fn coalesce_as_case(arguments: Vec<Expr>) -> Expr {
     Coalesce::udf(true).call(arguments)
 }
 
-/// The registered function stays a call. Where later arguments compute something, the planner makes that call lazy after optimization.
+/// The function `coalesce`. Unless `becomes_case`, it stays a call, which the planner makes lazy after optimization if later arguments
+/// compute something.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Coalesce {
     signature: Signature,
@@ -102,7 +104,7 @@ fn extreme(call: &Call, stays: fn(Ordering) -> bool) -> Result<ArrayRef> {
     extreme_by(&call.arrays, &|argument| keys_of(call, argument), stays)
 }
 
-/// The greatest or least of some values, by the keys of each. Of equal values the first one is the result.
+/// Returns the greatest or least of several columns in each row, compared by their keys. Among equal values the first wins.
 pub(crate) fn extreme_by(
     values: &[ArrayRef],
     keys_of: &dyn Fn(usize) -> Result<ArrayRef>,

@@ -27,7 +27,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     ]
 }
 
-/// Where values stand in their type.
+/// Returns the position of each enum value among its type's labels.
 pub(crate) fn places_of(values: &ArrayRef, id: TypeId, time_context: &TimeContext<'_>) -> Result<ArrayRef> {
     let labels = time_context.labels(id).map_err(|e| sql_error(SqlError::from(e)))?;
     let places: HashMap<&str, i32> = labels.iter().map(String::as_str).zip(0..).collect();
@@ -36,7 +36,7 @@ pub(crate) fn places_of(values: &ArrayRef, id: TypeId, time_context: &TimeContex
     int4s(values.as_string_view().iter().map(|value| value.map(place).transpose()))
 }
 
-/// The enum that a call is about: of the first argument that is one.
+/// Returns the type of the first argument that is an enum. Fails if there is none.
 fn enum_of(fields: &[FieldRef]) -> Result<TypeId> {
     let id = fields.iter().find_map(|field| if let Some(SqlType::Enum(id)) = SqlType::of_field(field) { Some(id) } else { None });
     id.ok_or_else(|| {
@@ -69,7 +69,7 @@ fn each_row(call: &Call, of: impl Fn(&[String]) -> Option<&String>) -> Result<Ar
     Ok(Arc::new(StringViewArray::from_iter_values(std::iter::repeat_n(label, call.rows))))
 }
 
-/// All values, or those from the first argument to the second, of which either may be NULL.
+/// Computes `enum_range`: all labels, or the labels from the first argument to the second. A NULL bound is open.
 fn range(call: &Call) -> Result<ArrayRef> {
     let labels = labels(call)?;
     let bounds = call.arrays.iter().map(|array| cast(array, &DataType::Utf8View)).collect::<std::result::Result<Vec<_>, _>>()?;

@@ -1,4 +1,4 @@
-//! The key of a value of any type: Arrow finds two keys equal, and orders them, as PostgreSQL does their values.
+//! Comparison keys for values of any type: Arrow compares two keys as PostgreSQL compares their values.
 
 use std::sync::Arc;
 
@@ -20,9 +20,9 @@ use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Function, Kind, form};
 use crate::functions::casts::representations::{PINNED, element_field, without_blanks};
 
-/// A value's key.
+/// Name of the kernel that computes a value's comparison key.
 pub const KEY: &str = "quire_key";
-/// The array of the keys of an array's elements.
+/// Name of the kernel that maps an array to the array of its elements' comparison keys.
 pub const ELEMENT_KEYS: &str = "quire_element_keys";
 
 pub(super) fn udfs() -> Vec<ScalarUDF> {
@@ -34,12 +34,12 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
     ]
 }
 
-/// Keys that need no catalog, and that serve only for equality.
+/// Returns keys for a column that serve only for equality and need no catalog.
 pub fn equal_by(field: &Field, column: &ArrayRef) -> Result<ArrayRef> {
     keys(column, field, None)
 }
 
-/// One `bytea` for each text, or for each array of texts. Two are equal if the collation finds the values equal.
+/// Returns a `bytea` key for each text, or for each array of texts. Two keys are equal if the collation finds the values equal.
 pub fn collation_keys(column: &ArrayRef, collation: &Collation) -> std::result::Result<ArrayRef, SqlError> {
     let keys = Collator::of(collation)?.keys(column)?;
     if !keys.data_type().is_nested() {
@@ -48,7 +48,8 @@ pub fn collation_keys(column: &ArrayRef, collation: &Collation) -> std::result::
     equal_by(&SqlType::Bytea.array().field("", true), &keys).map_err(|error| SqlError::internal(error.to_string()))
 }
 
-/// Without a session, an enum and a stored composite value are their own keys.
+/// Returns the comparison keys of a column. Without a time context there is no catalog, so enums and stored composite values are their own
+/// keys.
 pub(crate) fn keys(array: &ArrayRef, field: &Field, time_context: Option<&TimeContext<'_>>) -> Result<ArrayRef> {
     if array.as_list_opt::<i32>().is_some() {
         let arrays = Arrays::of(element_keys(array, field, time_context)?.as_list());
@@ -79,7 +80,7 @@ fn element_keys(array: &ArrayRef, field: &Field, time_context: Option<&TimeConte
     map_elements(array.as_list(), &|elements| keys(elements, &element, time_context))
 }
 
-/// Arrays of equal elements are ordered by their number of dimensions, then by the lengths, and then by the lower bounds.
+/// Returns keys that order arrays with equal elements: by their number of dimensions, then by the lengths, and then by the lower bounds.
 pub(crate) fn shapes(arrays: &Arrays) -> ArrayRef {
     let numbers = |row: usize| {
         let shape = arrays.shape(row);
@@ -90,7 +91,8 @@ pub(crate) fn shapes(arrays: &Arrays) -> ArrayRef {
     Arc::new(ListArray::from_iter_primitive::<Int32Type, _, _>((0..arrays.lists.len()).map(numbers)))
 }
 
-/// Bytes that sort as the columns do, with NULL last. They are NULL where `values` are.
+/// Encodes each row of `columns` as bytes that sort as the columns do, with NULL last. A row's result is NULL if `values` is NULL in that
+/// row.
 pub(crate) fn as_bytes(columns: &[ArrayRef], values: &ArrayRef) -> Result<ArrayRef> {
     let last = SortOptions { descending: false, nulls_first: false };
     let fields = columns.iter().map(|column| SortField::new_with_options(column.data_type().clone(), last)).collect();

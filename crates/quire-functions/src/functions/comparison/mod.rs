@@ -17,7 +17,7 @@ pub use coalesce::coalesce_as_case;
 pub use keys::{ELEMENT_KEYS, KEY, collation_keys, equal_by};
 pub use row_sets::{SET_COLUMNS_MAX, among_rows};
 
-/// The scalar functions of this folder.
+/// Returns the scalar functions for comparing and ordering values.
 pub(super) fn udfs() -> Vec<ScalarUDF> {
     let mut all = vec![canonical::udf()];
     all.extend(keys::udfs());

@@ -13,15 +13,15 @@ use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
 use parking_lot::Mutex;
 
-/// The NULLs of a row are the bits of one word.
+/// The most columns in a row-valued IN set: a row's null mask must fit in one 64-bit word.
 pub const SET_COLUMNS_MAX: usize = 64;
 
-/// Whether the columns are equal to one of the rows, by their bytes.
+/// Builds an expression that tests whether `columns` equal one of the constant `rows`, compared by their bytes.
 pub fn among_rows(columns: Vec<Expr>, rows: &[Vec<ScalarValue>]) -> Result<Expr> {
     Ok(ScalarUDF::from(AmongRows::new(rows)?).call(columns))
 }
 
-/// Whether a row is one of some constant ones.
+/// A scalar function that tests whether its arguments equal one of a list of constant rows.
 #[derive(Debug, Clone)]
 struct AmongRows {
     signature: Signature,
@@ -78,20 +78,20 @@ impl ScalarUDFImpl for AmongRows {
     }
 }
 
-/// The constant rows.
+/// The constant rows of a row-valued IN list, prepared for lookups.
 #[derive(Debug)]
 struct ListedRows {
     columns: Vec<ArrayRef>,
     converters: Vec<RowConverter>,
-    /// Of each column.
+    /// The values of each column in Arrow's row format.
     bytes: Vec<Rows>,
-    /// Of each row, the columns that are NULL.
+    /// For each row, a bit mask of its NULL columns.
     nulls: Vec<u64>,
-    /// By the columns that are NULL in a row that is looked for: made when the first such row comes.
+    /// Cached lookup sets, by the null mask of the row that is searched for. Each is built on first use.
     sets: Mutex<HashMap<u64, Arc<Sets>>>,
 }
 
-/// Listed rows by the columns that can be compared, each as the bytes that it has there.
+/// Hash sets of constant rows, one for each mask of ignored (NULL) columns. A row is stored as the bytes of its other columns.
 type Sets = Vec<(u64, HashSet<Vec<u8>>)>;
 
 fn bytes_of(converters: &[RowConverter], columns: &[ArrayRef]) -> Result<Vec<Rows>> {
@@ -103,7 +103,7 @@ fn nulls_of(columns: &[ArrayRef], row: usize) -> u64 {
     columns.iter().enumerate().filter(|(_, column)| column.is_null(row)).fold(0, |nulls, (at, _)| nulls | 1 << at)
 }
 
-/// A row's bytes in the columns that are not left out.
+/// Writes a row's lookup key into `key`: the bytes of the columns that are not in the mask `left_out`.
 fn key(bytes: &[Rows], row: usize, left_out: u64, key: &mut Vec<u8>) {
     key.clear();
     for (_, rows) in bytes.iter().enumerate().filter(|(at, _)| left_out & 1 << at == 0) {
@@ -136,7 +136,7 @@ impl ListedRows {
         Ok(found.collect())
     }
 
-    /// What a row with such NULLs is looked for in; what is compared as a whole comes first.
+    /// Returns the sets in which to look up a row with the null mask `nulls`. The set that compares all columns comes first.
     fn sets(&self, nulls: u64) -> Arc<Sets> {
         let make = || {
             let mut sets: Sets = vec![];

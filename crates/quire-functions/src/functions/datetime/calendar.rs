@@ -1,4 +1,4 @@
-//! The calendar that functions of dates and times share: a moment taken apart, units by name, and moments moved by intervals.
+//! Calendar arithmetic shared by the date and time functions: the fields of a timestamp, unit names, and adding intervals.
 
 use arrow::datatypes::IntervalMonthDayNano;
 use quire_error::{SqlError, sqlstate};
@@ -67,7 +67,7 @@ impl Unit {
         })
     }
 
-    /// A unit by name, for a value of this type: 22023 when there is none.
+    /// Parses the name of a time unit. Fails with 22023 for an unknown unit; `ty` is the type name for the message.
     pub(crate) fn named(text: &str, ty: &str) -> Result<Unit, SqlError> {
         Unit::parse(text).ok_or_else(|| {
             SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("unit \"{}\" not recognized for type {ty}", text.to_lowercase()))
@@ -75,12 +75,12 @@ impl Unit {
     }
 }
 
-/// 0A000.
+/// Returns the error 0A000 for a time unit that the type `ty` does not support.
 pub(crate) fn unit_not_supported(text: &str, ty: &str) -> SqlError {
     SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("unit \"{}\" not supported for type {ty}", text.to_lowercase()))
 }
 
-/// A local moment taken apart.
+/// A local timestamp split into year, month, day and time of day.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Civil {
     pub(crate) year: i64,
@@ -95,7 +95,7 @@ impl Civil {
         Civil { time: micros.rem_euclid(DAY), ..Civil::of_day(micros.div_euclid(DAY)) }
     }
 
-    /// Dates go on where moments end.
+    /// Splits a number of days since 1970 into a calendar date. Works for dates beyond the range of timestamps.
     #[inline]
     pub(crate) fn of_day(days: i64) -> Civil {
         let (year, month, day) = civil_from_days(days);
@@ -107,12 +107,12 @@ impl Civil {
         days_from_civil(self.year, self.month as u32, self.day as u32)
     }
 
-    /// `None` beyond the range of timestamps.
+    /// Returns the local timestamp in microseconds since 1970; `None` beyond the range of timestamps.
     pub(crate) fn micros(self) -> Option<i64> {
         self.days().checked_mul(DAY)?.checked_add(self.time)
     }
 
-    /// 0 for Sunday.
+    /// Returns the day of the week, with 0 for Sunday.
     pub(crate) fn day_of_week(self) -> i64 {
         day_of_week(self.days())
     }
@@ -121,7 +121,7 @@ impl Civil {
         self.days() - days_from_civil(self.year, 1, 1) + 1
     }
 
-    /// ISO 8601's year and week.
+    /// Returns the ISO 8601 year and week number.
     pub(crate) fn iso_week(self) -> (i64, i64) {
         // A week belongs to the year of its Thursday.
         let thursday = self.days() - (self.day_of_week() + 6) % 7 + 3;
@@ -151,13 +151,13 @@ pub(crate) fn is_infinite_date(days: i32) -> bool {
     days == i32::MAX || days == i32::MIN
 }
 
-/// 22008.
+/// Returns the error 22008 for a date, time or interval that is out of range.
 pub(crate) fn out_of_range(ty: SqlType) -> SqlError {
     let name = if matches!(ty, SqlType::Timestamp | SqlType::Timestamptz) { "timestamp".to_string() } else { ty.name() };
     SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, format!("{name} out of range"))
 }
 
-/// A zone as AT TIME ZONE takes it, in a form that conversions understand: a bare offset counts west of Greenwich, by POSIX.
+/// Normalizes a time zone as written in AT TIME ZONE for the conversion functions. A bare offset counts west of Greenwich, as in POSIX.
 pub(crate) fn at_zone(zone: &str) -> String {
     let zone = zone.trim();
     if let Some(name) = Zone::abbreviated(zone).and_then(Zone::name) {
@@ -171,17 +171,18 @@ pub(crate) fn at_zone(zone: &str) -> String {
     }
 }
 
-/// The local time in a zone.
+/// Converts a UTC timestamp to local time in `zone`, in microseconds.
 pub(crate) fn to_local(micros: i64, zone: &str) -> Result<i64, SqlError> {
     utc_to_local(micros, zone).ok_or_else(|| unknown_zone(zone))
 }
 
-/// The moment of a local time in a zone.
+/// Converts a local time in `zone` to a UTC timestamp, in microseconds.
 pub(crate) fn to_utc(micros: i64, zone: &str) -> Result<i64, SqlError> {
     local_to_utc(micros, zone).ok_or_else(|| unknown_zone(zone))
 }
 
-/// A local time moved by an interval: months first, where a day past the month's end becomes its last, then days, then time.
+/// Adds an interval to a local timestamp: first the months, clamping the day to the month's end, then the days, then the time. Returns
+/// `None` on overflow.
 pub(crate) fn add_interval(micros: i64, span: IntervalMonthDayNano) -> Option<i64> {
     if is_infinite(micros) {
         return Some(micros);
@@ -197,7 +198,7 @@ pub(crate) fn add_interval(micros: i64, span: IntervalMonthDayNano) -> Option<i6
     day.checked_add(span.days.into())?.checked_mul(DAY)?.checked_add(micros.rem_euclid(DAY))?.checked_add(span.nanoseconds / 1000)
 }
 
-/// A moment moved by an interval, where months and days are those of a zone.
+/// Adds an interval to a UTC timestamp. Months and days are added in the local time of `zone`.
 #[inline]
 pub(crate) fn add_interval_in(micros: i64, span: IntervalMonthDayNano, zone: &mut Offsets) -> Result<i64, SqlError> {
     let range = || out_of_range(SqlType::Timestamptz);

@@ -1,4 +1,4 @@
-//! What time it is: of the transaction and its statements, which stands still, and of the clock, which does not.
+//! The current time: the fixed start times of the transaction and the statement, and the running clock.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -44,15 +44,15 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     ]
 }
 
-/// Whose beginning a function tells.
+/// Whether a function returns the start time of the transaction or of the statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Since {
     Transaction,
     Statement,
 }
 
-/// Adds those that tell when the session's transaction began, and its statement. From its configuration functions learn these, too, and what memory
-/// and what types there are.
+/// Registers the functions that return the start time of the session's transaction or statement. Also stores these times, the user-defined
+/// types and the memory pool in the session's configuration, where kernels read them.
 pub fn register_moments(context: &SessionContext, moments: &Moments, types: &InTypes) {
     let functions: [(&'static str, &[&str], SqlType, Since); 7] = [
         ("now", &["current_timestamp"], SqlType::Timestamptz, Since::Transaction),
@@ -81,7 +81,8 @@ pub fn register_moments(context: &SessionContext, moments: &Moments, types: &InT
     }
 }
 
-/// A time that stands still, in one of its types. A precision, if there is one, rounds nothing away that matters.
+/// A function such as `now` or `current_date`, which returns the start time of the transaction or statement as one type. A precision
+/// argument is ignored.
 struct Moment {
     name: &'static str,
     aliases: Vec<String>,
@@ -149,7 +150,7 @@ impl ScalarUDFImpl for Moment {
         Ok(self.ty.arrow())
     }
 
-    /// A constant from the plan on: rows may still come when another statement has begun.
+    /// Replaces the call with a constant at planning time, because the plan may still produce rows after another statement has begun.
     fn simplify(&self, _: Vec<Expr>, info: &SimplifyContext) -> Result<ExprSimplifyResult> {
         Ok(ExprSimplifyResult::Simplified(Expr::Literal(self.value(info.config_options())?, None)))
     }

@@ -1,4 +1,4 @@
-//! Days that are counted: `date + integer`, `date - integer`, `date - date`, and timestamps that move by an interval.
+//! Date arithmetic: `date + integer`, `date - integer`, `date - date`, and adding intervals to timestamps.
 
 use std::sync::Arc;
 
@@ -15,16 +15,17 @@ use crate::functions::base::overloads::{Form, Function, Gives, Kind, each2, form
 
 use Kind::{Date, Int4, Int8, Interval, Time, Timestamp};
 
-/// What `date + integer` is planned as.
+/// Name of the kernel for `date + integer`.
 const LATER_DAY: &str = "quire_later_day";
-/// What `date - integer` is planned as.
+/// Name of the kernel for `date - integer`.
 const EARLIER_DAY: &str = "quire_earlier_day";
 
-/// Postgres' first day and the one behind its last, counted from 1970.
+/// PostgreSQL's first date, in days since 1970. `END` is the day after its last date.
 const FIRST: i64 = -JULIAN_EPOCH;
 const END: i64 = 2_147_483_494 - JULIAN_EPOCH;
 
-/// Arrow's calendar ends about 260,000 years from 1970. These bounds are 146,000, 25,000 and 25,000 years, so no sum within them leaves it.
+/// The largest timestamp for the fast path of adding intervals, about 146,000 years. Months and days are each bounded at 25,000 years, so
+/// no sum leaves Arrow's calendar, which ends about 260,000 years from 1970.
 const ORDINARY_MICROS_MAX: u64 = 1 << 62;
 const ORDINARY_MONTHS_MAX: u32 = 300_000;
 const ORDINARY_DAYS_MAX: u32 = 9_000_000;
@@ -48,7 +49,7 @@ pub(crate) fn operators() -> [ScalarUDF; 4] {
     ]
 }
 
-/// Days from one date to another.
+/// Returns the overload for `date - date`: the number of days between two dates.
 pub(crate) fn between() -> Form {
     form(&[Date, Date], Gives::Is(Int4), |call| {
         int4s(each2(call.date(0), call.date(1), |later, earlier| {
@@ -69,8 +70,8 @@ pub(crate) fn moved(day: i32, count: Option<i64>) -> Row<i32> {
     moved.and_then(|day| i32::try_from(day).ok()).map(Some).ok_or_else(|| out_of_range(SqlType::Date))
 }
 
-/// A column of timestamps without a zone, plus or minus a constant interval. `None` for other arguments and for extreme values, which are
-/// left to Arrow's kernel: it gives the same sums, but converts each row to a date and time.
+/// Fast path for a column of timestamps without a zone, plus or minus a constant interval. Returns `None` for other arguments and for
+/// extreme values, which are left to Arrow's kernel: it gives the same sums, but converts each row to a date and time.
 fn moved_timestamps(args: &[ColumnarValue], is_back: bool) -> Option<ArrayRef> {
     let [ColumnarValue::Array(column), ColumnarValue::Scalar(ScalarValue::IntervalMonthDayNano(Some(span)))] = args else { return None };
     let moments = column.as_primitive_opt::<TimestampMicrosecondType>().filter(|moments| moments.timezone().is_none())?;
@@ -90,7 +91,7 @@ fn moved_timestamps(args: &[ColumnarValue], is_back: bool) -> Option<ArrayRef> {
     Some(Arc::new(TimestampMicrosecondArray::new(values.into(), column.nulls().cloned())))
 }
 
-/// Adds an interval to a value without a time zone, or subtracts it.
+/// Builds the function that adds an interval to a value without a time zone, or subtracts it if `BACK`.
 fn shifting<const BACK: bool>(name: &'static str) -> ScalarUDF {
     let forms = vec![
         form(&[Timestamp, Interval], Gives::Is(Timestamp), |call| {
