@@ -1,8 +1,8 @@
 //! Sessions, catalog, planning and writes: everything between a SQL string and storage.
 //!
-//! An [`Engine`] is a compute node's, a [`Session`] a connection's. A statement goes down through the folders: `session` (which way it goes),
-//! quire-syntax (its text), quire-binder (its names and types), `lower` and `planner` or, for few rows, `program`,
-//! then quire-table (reads) and `transaction` (what is committed). Each folder uses only those below it: `tests/tidy/modules.rs` has the list.
+//! A compute node has one [`Engine`], and each connection a [`Session`]. A statement passes down through `session` (dispatch), quire-syntax
+//! (parsing), quire-binder (names and types), `lower` and `planner` or, for few rows, `program`, then quire-table (reads) and `transaction`
+//! (writes and commit). Each folder uses only the folders below it: `tests/tidy/modules.rs` has the list.
 #![forbid(unsafe_code)]
 // The compiler proves `Send` through all nested futures of a statement, from the session down to the reading of a page.
 #![recursion_limit = "256"]

@@ -1,4 +1,4 @@
-//! What a statement has cost, added to its node's counters, totals and profiles.
+//! Adds the cost of each statement to the node's counters, statement statistics and profiles.
 
 use std::sync::atomic::Ordering;
 
@@ -11,7 +11,8 @@ use crate::SqlError;
 use crate::session::connection::Session;
 
 impl Session {
-    /// What the last statement cost, which took so long and gave so many rows. Ask once its rows have been sent: a plan counts while it runs.
+    /// Returns the cost of the last statement, and adds that cost to the node's statistics. `outcome` is the statement's row count or
+    /// error. Call this after the rows have been sent, because a plan counts while it runs.
     pub fn take_work(&mut self, seconds: f64, outcome: Result<u64, &SqlError>) -> Work {
         let (mut running, costs) = (std::mem::take(&mut self.statement.work), std::mem::take(&mut *self.listed.costs.lock()));
         running.plan = costs.plan.or(running.plan).map(|plan| quire_distributed::shown_plan(&plan));

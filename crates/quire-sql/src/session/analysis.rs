@@ -23,8 +23,8 @@ use crate::session::prepared::{Analysed, KeptStatement, Prepared};
 use crate::session::show;
 
 impl Session {
-    /// Prepares a client's statement. `given` are the types that the client has fixed. A statement without a name runs at once, so
-    /// its literals are read when it runs.
+    /// Prepares a client's statement: infers its parameter types and result columns. `given` are the parameter types that the client has
+    /// specified. An unnamed statement runs at once, so its literals are evaluated when it runs.
     pub(crate) async fn analyse(&mut self, name: &str, parsed: Arc<Parsed>, given: Vec<Type>) -> Result<Arc<Prepared>, SqlError> {
         if let Some(name) = parsed.command.sql().and_then(|statement| self.dormant_in(statement)) {
             self.revive(&name).await?;
@@ -38,7 +38,8 @@ impl Session {
         self.analyse_in_scope(name, parsed, given)
     }
 
-    /// Like `analyse`, in the scope that the session is in.
+    /// Infers a statement's parameter types and result columns in the session's current scope, without taking a snapshot. Reuses an earlier
+    /// analysis of the same text if that is still valid.
     pub(crate) fn analyse_in_scope(&self, name: &str, parsed: Arc<Parsed>, given: Vec<Type>) -> Result<Arc<Prepared>, SqlError> {
         static PREPARED: LazyLock<metrics::Counter> = LazyLock::new(|| metrics::counter!("quire_sql_descriptions_reused_total"));
         let (now, catalog) = (self.now(), self.statement.cell.catalog());
@@ -61,7 +62,7 @@ impl Session {
         Ok(prepared)
     }
 
-    /// What a statement takes and returns.
+    /// Binds a statement to find its parameter types and result columns.
     fn described(&self, parsed: Arc<Parsed>, given: Parameters, analysed: Option<Analysed>) -> Result<Prepared, SqlError> {
         let env = given.environment(&self.statement.cell);
         let mut columns = None;
@@ -88,7 +89,8 @@ impl Session {
         };
         let parameters = types.iter().map(|ty| WireType::new(*ty, &env.catalog)).collect();
         let statement = Arc::new(KeptStatement::new(parsed, Parameters::new(types, vec![], given.sender)));
-        // A tree in which types were inferred may have parameters from before their types were known. A refusal comes again with the run.
+        // A tree in which types were inferred may contain parameters that were bound before their types were known. An error is ignored
+        // here, because execution reports it again.
         if let Some(bound) = bound.filter(|bound| statement.is_of_rows && bound.findings.parameters == given.types)
             && let Ok(executable) = Executable::new(&self.statement, bound, &statement.parameters, &env)
         {
@@ -110,7 +112,8 @@ impl Session {
     }
 }
 
-/// Binds a statement and leaves its parameters in it. Where PostgreSQL cannot determine a parameter's type, Quire takes `text`.
+/// Binds a statement and infers the types of its parameters, which stay in the tree. Where PostgreSQL cannot determine a parameter's type,
+/// Quire uses `text`.
 pub(super) fn inferred(env: &SessionEnvironment<'_>, given: &Parameters, bind: Bind<'_>) -> Result<Bound, SqlError> {
     let mut binder = given.binder(env, Options { expands: true, infers_parameters: true, ..Options::default() });
     let (statement, findings) = (bind(&mut binder)?, binder.finish());
@@ -124,7 +127,8 @@ fn with_text_for_unknown(types: &[Type]) -> Vec<Type> {
     types.iter().map(|ty| if *ty == Type::UNKNOWN { Type::TEXT } else { *ty }).collect()
 }
 
-/// The part of a utility statement that may have parameters.
+/// Returns the query or DML statement inside EXPLAIN, DECLARE or CREATE TABLE AS. Only that part of a utility statement can have
+/// parameters.
 fn statement_within(statement: &Statement) -> Option<Statement> {
     match statement {
         Statement::Explain { statement, .. } if is_of_rows(statement) => Some(Statement::clone(statement)),

@@ -1,4 +1,4 @@
-//! A connection: its state, and what its client can ask of it.
+//! `Session`: the state of a client connection, and the calls that the protocol layer makes on it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,52 +46,53 @@ use crate::transaction::locks::advisory_locks::AdvisoryLocks;
 use crate::transaction::locks::transaction_locks::Locker;
 use crate::transaction::temporary_tables::TempObjects;
 
-/// One connection's state.
+/// The state of one client connection: its transaction, settings, prepared statements and cursors.
 pub struct Session {
-    /// What its statements run with.
+    /// The context in which the session's statements run.
     pub(crate) statement: WriteContext,
-    /// What ROLLBACK returns the settings to.
+    /// The settings at the start of the transaction block, which ROLLBACK restores.
     pub(crate) settings_before_block: Option<Settings>,
     pub(crate) block: Block,
-    /// The modes that AND CHAIN has begun the block with: it has them again when it fails.
+    /// The transaction modes with which AND CHAIN began the block. They apply again if the block fails.
     pub(crate) chained: Option<Modes>,
-    /// Of the block, oldest first. They outlive its failure.
+    /// The savepoints of the transaction block, oldest first. They remain when the block fails.
     pub(crate) savepoints: Vec<Savepoint>,
-    /// What statements share a transaction that are not in a block.
+    /// Which statements outside a transaction block currently share an implicit transaction: those of a query string or of a pipeline.
     pub(crate) shared: Option<Shared>,
-    /// The block is no more than that transaction.
+    /// Whether the open block is an implicit transaction, and was not started by BEGIN.
     pub(crate) implicit: bool,
     pub(crate) statements: Statements,
     pub(crate) advisory_locks: AdvisoryLocks,
     pub(crate) locker: Arc<Locker>,
-    /// The text of the statement under way, for the positions in errors.
+    /// The text of the current statement, used to compute error positions.
     pub(crate) source: SourceText,
     shapes: LastShapes,
-    /// Of the last statement that has run.
+    /// The normalized form of the last executed statement, under which its statistics are recorded.
     pub(super) shape: Option<Shape>,
     pub(super) texts: KnownTexts,
-    /// The latest catalog of all databases that the session has seen, and its own database's part of that.
+    /// The latest catalog of all databases that the session has seen, and the part of that catalog for the session's database.
     pub(super) likely_catalogs: Option<(Arc<Catalog>, Arc<Catalog>)>,
-    /// The snapshot of the last Parse message. It serves the next statement too, if the client had sent that statement before.
+    /// The snapshot taken for the last Parse message. The next statement reuses it if the client sent that statement before the snapshot
+    /// was taken.
     pub(super) parse_snapshot: Option<Arc<View>>,
     pub(super) sql_bodies: SqlBodies,
-    /// The statement under way is no reason to keep compute nodes running.
+    /// Whether the current statement does not count as activity that keeps compute nodes running.
     pub(super) is_lightweight: bool,
-    /// The value of `is_superuser` that the client knows.
+    /// The value of `is_superuser` that was last reported to the client.
     pub(super) told_superuser: bool,
-    /// Of a session that a proxy relays.
+    /// The state needed to move the session to another node. Set only if a proxy relays the session.
     pub(super) mobility: Option<Box<Mobility>>,
-    /// How long the last text took to parse, until its first statement begins.
+    /// The time spent parsing the last query string. It is deducted from the timeout of the string's first statement.
     parsed_in: Duration,
     pub(super) cancel: CancelHandle,
-    /// What others see of it.
+    /// The session's entry in the node's list of open sessions, which other sessions can see.
     pub(crate) listed: SessionRegistration,
-    /// Its temporary tables, as of the last commit.
+    /// The session's temporary objects, as of the last commit.
     pub(crate) temp: TempObjects,
     pub(crate) procedural: Procedural,
 }
 
-/// What other crates call gives boxed futures: whoever waits for one that is not compiles it, and with it all that it calls, once more.
+/// Public methods return boxed futures, because a crate that awaits an unboxed future compiles that future again, with everything it calls.
 impl Session {
     pub(crate) fn open(engine: Arc<Engine>, options: SessionOptions) -> Result<Session, SqlError> {
         let database = engine.database(&options.database)?;
@@ -111,7 +112,7 @@ impl Session {
         Ok(session)
     }
 
-    /// A part of another session, in which functions run that its statements call.
+    /// Creates a nested session, which runs the functions that another session's statements call.
     pub(crate) fn of(statement: StatementContext) -> Session {
         let cancel = CancelHandle::default();
         let listed = OpenSession::new(&statement.options, statement.settings.clone(), cancel.clone());
@@ -152,18 +153,18 @@ impl Session {
         session
     }
 
-    /// For CancelRequest.
+    /// Returns the handle through which a CancelRequest cancels the session's current statement.
     pub fn cancel_handle(&self) -> CancelHandle {
         self.cancel.clone()
     }
 
-    /// Completes when another session has ended this one, with what its client is told.
+    /// Returns a future that completes when another session terminates this session. Its output is the error for the client.
     pub fn is_to_end(&self) -> BoxFuture<'static, SqlError> {
         let listed = self.listed.shared();
         async move { listed.is_to_end().await }.boxed()
     }
 
-    /// For ReadyForQuery.
+    /// Returns the transaction status to report in ReadyForQuery.
     pub fn transaction_status(&self) -> TransactionStatus {
         match &self.block {
             Block::None => TransactionStatus::Idle,
@@ -172,12 +173,12 @@ impl Session {
         }
     }
 
-    /// ParameterStatus messages to send after authentication.
+    /// Returns the ParameterStatus messages to send after authentication.
     pub fn parameters(&self) -> Vec<(String, String)> {
         self.statement.settings.lock().reported()
     }
 
-    /// ParameterStatus messages that have become due since the last call.
+    /// Returns ParameterStatus messages for the reported settings that have changed since the last call.
     pub fn take_parameter_changes(&mut self) -> Vec<(String, String)> {
         let mut settings = self.statement.settings.lock();
         let (mut changes, is_superuser) = (settings.take_changes(), settings.is_superuser());
@@ -187,14 +188,14 @@ impl Session {
         changes
     }
 
-    /// Notices that have become due since the last call; send them before the statement's CommandComplete.
+    /// Returns the notices raised since the last call. Send them before the statement's CommandComplete.
     pub fn take_notices(&mut self) -> Vec<Notice> {
         let mut notices = std::mem::take(&mut self.statement.notices);
         notices.extend(self.statement.settings.lock().take_notices());
         notices
     }
 
-    /// Splits a query string into statements. 42601 with a position when it does not parse (and then the session is failed if in a block).
+    /// Parses a query string into statements. A syntax error has code 42601 and a position, and fails the open transaction block.
     pub fn parse(&mut self, sql: Arc<str>) -> BoxFuture<'_, Result<Vec<Parsed>, SqlError>> {
         let cut = long_names::cut(&sql);
         for (name, cut) in cut.iter().flat_map(|(_, names)| names) {
@@ -227,13 +228,14 @@ impl Session {
         .boxed()
     }
 
-    /// That of what begins now. To parse a text has been part of its first statement's time.
+    /// Starts cancellation and the statement timeout for a new statement. The time spent parsing a query string counts toward its first
+    /// statement.
     fn lifetime(&mut self) -> Lifetime {
         let spent = std::mem::take(&mut self.parsed_in);
         self.cancel.renew(self.statement.in_force().statement_timeout.map(|timeout| timeout.saturating_sub(spent)))
     }
 
-    /// Analyses a statement that will have that name; `parameters` are the oids that the client has fixed, or 0.
+    /// Prepares the statement of a Parse message. `parameters` are the type oids that the client has specified, with 0 for unspecified.
     pub fn prepare<'a>(
         &'a mut self,
         name: &'a str,
@@ -258,32 +260,33 @@ impl Session {
         .boxed()
     }
 
-    /// An error with its position in the text of the statement under way.
+    /// Adds to an error its position in the current statement's text, and the names of user-defined types.
     fn located(&self, error: SqlError) -> SqlError {
         self.in_users_words(error).located_in(&self.source)
     }
 
-    /// An error with the names of types that users define.
+    /// Fills in the names of user-defined types in an error's text.
     pub fn in_users_words(&self, error: SqlError) -> SqlError {
         user_types::named_error(&self.statement.cell.catalog(), &self.statement.search_path(), error)
     }
 
-    /// The connection has handled all that the client has sent. What comes next may have been sent after any snapshot.
+    /// Records that all messages from the client have been handled. The next message may have been sent after any existing snapshot, so no
+    /// snapshot is reused.
     pub fn await_client(&mut self) {
         self.parse_snapshot = None;
     }
 
-    /// Writes the rows of a [`Response::Values`].
+    /// Returns the printer that encodes the rows of a [`Response::Values`] for the client.
     pub fn printer<'a>(&self, columns: &'a [OutputColumn], are_binary: &'a [bool]) -> RowPrinter<'a> {
         RowPrinter { columns, are_binary, settings: self.statement.in_force() }
     }
 
-    /// Runs a statement. Errors have already failed the transaction block, if in one.
+    /// Runs a statement. An error also fails the open transaction block.
     pub fn execute(&mut self, request: Request) -> BoxFuture<'_, Result<Response, SqlError>> {
         self.run_request(request).boxed()
     }
 
-    /// Runs a statement within its time, and shows it to others.
+    /// Runs a client's statement under its timeout, and shows the statement in the list of open sessions.
     async fn run_request(&mut self, Request { statement, values, source, expected }: Request) -> Result<Response, SqlError> {
         (self.statement.work, self.source, self.is_lightweight) = (Running::default(), source, statement.is_lightweight);
         self.parse_snapshot.take_if(|_| !statement.is_of_rows);
@@ -304,7 +307,7 @@ impl Session {
         if self.take_loss() && ended.is_err() {
             ended = Err(lost_transaction());
         }
-        // A session that waits for its client does not keep a text.
+        // An idle session does not hold on to the statement's text.
         let source = std::mem::take(&mut self.source);
         let shape = statement.shape.get_or_init(|| {
             self.shapes.note(&source);
@@ -328,7 +331,8 @@ impl Session {
         }
     }
 
-    /// The connection itself writes only a few values of plain types, in UTF-8.
+    /// Converts a result of single values to a stream of batches, unless the connection can encode the result directly: only a few values
+    /// of plain types, in UTF-8.
     fn for_client(&self, response: Response) -> Result<Response, SqlError> {
         match response {
             Response::Values(values) if !values.is_printable() || !are_small(values.rows.values()) || self.client_encoding().is_some() => {
@@ -338,13 +342,14 @@ impl Session {
         }
     }
 
-    /// Runs a statement of a session that has advisory locks, if it still has them.
+    /// Confirms that the session still holds its advisory locks, then runs a statement.
     async fn guarded_by_locks(&mut self, job: Job<'_>) -> Result<Response, SqlError> {
         self.advisory_locks.confirm().await?;
         self.dispatch(job).await
     }
 
-    /// What functions of the statement before changed takes effect; what they changed for its transaction alone ends.
+    /// Starts a new statement: applies the settings that the previous statement's functions changed, and resets transaction-local settings
+    /// if the transaction has ended.
     fn begin_statement(&mut self) {
         self.statement.cell.moments.begin_statement();
         if matches!(self.block, Block::None) {
@@ -354,7 +359,7 @@ impl Session {
         self.apply_settings();
     }
 
-    /// A result stream ended with an error: fails the transaction block, if in one.
+    /// Handles an error, such as that of a result stream: fails the open transaction block and releases the locks of the failed part.
     pub fn fail(&mut self) {
         self.leave_own_block();
         if matches!(self.block, Block::Open(_)) {
@@ -368,8 +373,8 @@ impl Session {
         self.release_advisory_locks();
     }
 
-    /// Releases the advisory locks that have ended with the statement, its transaction, or the part of the transaction that has failed.
-    /// Gives whether the session has used advisory locks at all.
+    /// Releases the advisory locks that end with the statement, its transaction, or the failed part of the transaction. Returns whether the
+    /// session has ever used advisory locks.
     pub(super) fn release_advisory_locks(&self) -> bool {
         self.advisory_locks.end_statement(match self.block {
             Block::None => Some(0),
@@ -378,15 +383,15 @@ impl Session {
         })
     }
 
-    /// Releases those locks, and waits until other sessions can take them.
+    /// Releases the advisory locks that end with the statement or its transaction, and waits until other sessions can take them.
     pub(super) async fn settle_advisory_locks(&mut self) {
         if self.release_advisory_locks() {
             Box::pin(self.advisory_locks.await_release()).await;
         }
     }
 
-    /// Lets go of the rows that the last statement saw, which may have been deleted or rolled back since and count against the memory limit.
-    /// Call it when no result is being sent.
+    /// Drops the references to the rows that the last statement saw. Those rows may have been deleted or rolled back since, and count
+    /// against the memory limit. Call this when no result is being sent.
     pub fn release_rows(&mut self) {
         self.statement.work.plan = None;
         // A cursor's query may still call functions, which read through the scope.
@@ -395,7 +400,7 @@ impl Session {
         }
     }
 
-    /// The client is gone: rolls back.
+    /// Ends the session after the client has disconnected: rolls back its transaction and releases its locks.
     pub fn close(&mut self) {
         self.block = Block::None;
         self.savepoints.clear();

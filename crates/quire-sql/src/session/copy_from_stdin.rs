@@ -1,4 +1,4 @@
-//! COPY FROM STDIN within a session: its transaction is the session's, or one of its own.
+//! Runs COPY FROM STDIN in the session's transaction block, or in a transaction of its own.
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -14,14 +14,14 @@ use crate::session::transactions::transaction_block::Block;
 use crate::transaction::state::Transaction;
 
 impl Session {
-    /// Fails the transaction, and gives the error as the client may see it.
+    /// Fails the transaction after an error in COPY, and returns the error with only the values that the client may see.
     fn failed_copy(&mut self, error: SqlError) -> SqlError {
         self.fail();
         with_readable_values(&self.statement, error, &self.statement.cell.catalog())
     }
 
-    /// Takes a CopyData payload. Waits when encoding and uploading cannot keep up (back-pressure).
-    /// After an error the rest of the client's data is to be discarded and the error sent.
+    /// Consumes the payload of a CopyData message. Waits when encoding and uploading cannot keep up (back-pressure). After an error, the
+    /// caller must discard the rest of the client's data and send the error.
     pub fn push_copy_data<'a>(&'a mut self, copy: &'a mut CopyIn, data: Bytes) -> BoxFuture<'a, Result<(), SqlError>> {
         async move {
             let result = self.take_copy_data(copy, &data).await;
@@ -30,10 +30,10 @@ impl Session {
         .boxed()
     }
 
-    /// CopyDone: writes the rows (and commits when not in a block); gives the tag `COPY n`.
+    /// Handles CopyDone: writes the remaining rows, commits unless a transaction block is open, and returns the tag `COPY n`.
     pub fn finish_copy(&mut self, copy: CopyIn) -> BoxFuture<'_, Result<String, SqlError>> {
         async move {
-            // Who stops it while it commits is told that the outcome is not known.
+            // A cancel during the commit reports that the outcome is unknown.
             let lifetime = self.cancel.renew(None);
             let result = lifetime.run(Box::pin(self.write_and_commit_copy(copy))).await.map_err(|error| self.failed_copy(error));
             self.settle_advisory_locks().await;
@@ -42,7 +42,8 @@ impl Session {
         .boxed()
     }
 
-    /// Takes the transaction out of its place, and tells whether it is the COPY's own. A block counts as failed until it has it back.
+    /// Takes the transaction of a COPY out of the COPY or the session's block, and returns whether the COPY owns it. The block counts as
+    /// failed until the transaction is put back.
     fn copy_transaction(&mut self, copy: &mut CopyIn) -> Result<(Box<Transaction>, bool), SqlError> {
         if let Some(own) = copy.own.take() {
             return Ok((own, true));
@@ -75,7 +76,7 @@ impl Session {
         Ok(format!("COPY {rows}"))
     }
 
-    /// CopyFail or a lost client: 57014 'COPY from stdin failed: …'.
+    /// Handles CopyFail or a lost client: fails the transaction and returns the error 57014, "COPY from stdin failed".
     pub fn abort_copy(&mut self, _abandoned: CopyIn, reason: &str) -> SqlError {
         self.fail();
         SqlError::new(sqlstate::QUERY_CANCELED, format!("COPY from stdin failed: {reason}"))

@@ -1,4 +1,4 @@
-//! Cursors: a query's rows, fetched a few at a time, within one transaction block or, WITH HOLD, beyond it.
+//! SQL cursors: DECLARE, FETCH, MOVE and CLOSE. A cursor lasts until the end of its transaction block or, WITH HOLD, beyond it.
 
 use std::sync::Arc;
 
@@ -26,11 +26,11 @@ use crate::transaction::cursor_rows::{Behind, Cursor, ScrolledRows, Wanted, want
 use crate::transaction::named_statements::ListedCursor;
 use crate::transaction::state::Transaction;
 
-/// Cursors that a session may have open; each holds a plan under way.
+/// The maximum number of open cursors in a session. Each cursor holds a running plan.
 const CURSORS_MAX: usize = 1000;
 
 impl Session {
-    /// DECLARE name CURSOR FOR query. The query runs on the snapshot it is declared at. A query that locks rows runs to its end at once.
+    /// Runs DECLARE CURSOR. The query reads the snapshot of the DECLARE. A query that locks rows runs to completion at once.
     pub(crate) async fn declare(&mut self, mut declared: Vec<Declare>, transaction: &mut Transaction) -> Result<Response, SqlError> {
         let Some(declare) = declared.pop() else { return Err(SqlError::internal("a DECLARE of nothing")) };
         let (Some(name), Some(query)) = (declare.names.first().map(fold), declare.for_query) else {
@@ -94,7 +94,8 @@ impl Session {
         Ok(Response::Complete("DECLARE CURSOR".into()))
     }
 
-    /// All rows of a brief query without side effects, if they are small. Functions open such cursors in each call.
+    /// Runs a cursor's query at once and returns all its rows, if the query is cheap, has no side effects and has a small result. Functions
+    /// open such cursors in each call.
     async fn few_rows(&mut self, query: Query, transaction: &mut Transaction) -> Result<Option<Rows>, SqlError> {
         let query = Box::new(PreparedQuery::new(&self.statement, query));
         if !query.is_brief() || query.may_have_effects() {
@@ -120,12 +121,13 @@ impl Session {
             .ok_or_else(|| SqlError::new(sqlstate::INVALID_CURSOR_NAME, format!("cursor \"{name}\" does not exist")))
     }
 
-    /// The columns of a cursor that DECLARE has made, for clients that describe it as a portal.
+    /// Returns the columns of a cursor created by DECLARE, for clients that describe the cursor as a portal.
     pub fn cursor_columns(&self, name: &str) -> Option<Arc<Vec<OutputColumn>>> {
         self.statement.cursors.lock().get(name).map(|cursor| cursor.columns.clone())
     }
 
-    /// The next rows of such a cursor, for clients that execute it as a portal. 34000 when there is none.
+    /// Fetches up to `limit` rows from a cursor created by DECLARE, for clients that execute it as a portal. Fails with 34000 if the cursor
+    /// does not exist.
     pub fn execute_cursor(&mut self, name: &str, limit: usize) -> Result<Rows, SqlError> {
         if matches!(self.block, Block::Failed) {
             return Err(SqlError::aborted_block());
@@ -134,19 +136,19 @@ impl Session {
         Ok(Rows { tag: "SELECT", ..self.fetched(&cursor, Wanted::Forward(limit)) })
     }
 
-    /// Closes a cursor or does nothing, as the protocol's Close.
+    /// Closes a cursor if it exists, as the protocol's Close message does.
     pub fn forget_cursor(&mut self, name: &str) {
         if self.statement.cursors.lock().remove(name).is_some() {
             self.statement.cell.listed.cursors.lock().remove(name);
         }
     }
 
-    /// When the oldest one was declared.
+    /// Returns the time at which the session's oldest open cursor was declared.
     pub(crate) fn oldest_cursor(&self) -> Option<i64> {
         self.statement.cell.listed.cursors.lock().values().map(|cursor| cursor.made).min()
     }
 
-    /// Closes those of which `stays` does not say so.
+    /// Closes the cursors for which `stays` returns false.
     pub(crate) fn keep_cursors(&self, mut stays: impl FnMut(&str, &mut Cursor) -> bool) {
         for (name, _) in self.statement.cursors.lock().extract_if(|name, cursor| !stays(name, cursor)) {
             self.statement.cell.listed.cursors.lock().remove(&name);
@@ -157,7 +159,7 @@ impl Session {
         self.keep_cursors(|_, _| false);
     }
 
-    /// The transaction is over: with it go its cursors, but for those WITH HOLD of one that has committed.
+    /// Closes the cursors of a transaction that has ended. Cursors WITH HOLD stay open if the transaction has committed.
     pub(crate) fn end_cursors(&mut self, committed: bool) {
         self.keep_cursors(|_, cursor| {
             cursor.is_kept |= cursor.is_held && committed;
@@ -189,7 +191,7 @@ impl Session {
         Rows { columns, style, stream, tag: "FETCH", counted: true, run }
     }
 
-    /// CLOSE name, CLOSE ALL.
+    /// Runs CLOSE name or CLOSE ALL.
     pub(crate) fn close_cursor(&mut self, cursor: &CloseCursor) -> Result<Response, SqlError> {
         match cursor {
             CloseCursor::All => {
@@ -206,19 +208,19 @@ impl Session {
     }
 }
 
-/// What a statement asks of a cursor that a portal of the protocol can do, too.
+/// A cursor command that can also be applied to a portal of the extended protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PortalCommand {
-    /// FETCH of so many of the next rows.
+    /// FETCH of this number of following rows.
     Fetch(usize),
-    /// MOVE past them.
+    /// MOVE forward by this number of rows.
     Move(usize),
-    /// CLOSE.
+    /// CLOSE of the cursor or portal.
     Close,
 }
 
 impl Request {
-    /// The cursor or portal of such a statement, and what it asks.
+    /// Returns the cursor or portal name and the command, if the statement is a forward FETCH, a forward MOVE or a CLOSE.
     pub fn portal_command(&self) -> Option<(String, PortalCommand)> {
         let forward = |direction| if let Ok(Wanted::Forward(count)) = wanted(direction) { Some(count) } else { None };
         match &self.statement.parsed.command {
@@ -234,7 +236,7 @@ impl Request {
     }
 }
 
-/// What a direction asks for. Counts have a sign: `FETCH FORWARD -2` goes back.
+/// Converts the direction of FETCH or MOVE to a cursor movement. Counts are signed: `FETCH FORWARD -2` moves backward.
 fn wanted(direction: &FetchDirection) -> Result<Wanted, SqlError> {
     let number = |limit: &ValueWithSpan| -> Result<i64, SqlError> {
         let Value::Number(digits, _) = &limit.value else { return Err(SqlError::syntax("FETCH needs a number")) };

@@ -40,7 +40,8 @@ use crate::session::transactions::transaction_block::{Block, is_transaction_cont
 use crate::transaction::state::Transaction;
 
 impl Session {
-    /// Runs a statement. Its future, and those below, are boxed where they are made: what waits for them is compiled without all that they call.
+    /// Runs a statement of any kind. This future and those below it are boxed where they are created, so that code which awaits them is
+    /// compiled without everything they call.
     pub(crate) fn dispatch<'a>(&'a mut self, job: Job<'a>) -> BoxFuture<'a, Result<Response, SqlError>> {
         match &job.statement.parsed.command {
             _ if job.statement.is_of_rows => self.in_transaction(job, None),
@@ -55,7 +56,8 @@ impl Session {
         if job.statement.is_of_rows { self.in_transaction(job, None) } else { self.run_nested_utility(job).boxed() }
     }
 
-    /// Such a statement may take long, or have effects that a restart does not undo. So the locks that were postponed are taken first.
+    /// Runs a utility statement of a function. Postponed locks are taken first, because the statement may take long or have effects that a
+    /// restart does not undo.
     async fn run_nested_utility(&mut self, job: Job<'_>) -> Result<Response, SqlError> {
         if let Some(action) = job.sql().and_then(change_of_session) {
             self.statement.cell.check_unrestricted(action)?;
@@ -110,7 +112,7 @@ impl Session {
             Statement::Fetch { name, direction, into: None, .. } => self.fetch(name, direction),
             Statement::Fetch { .. } => Err(SqlError::syntax("syntax error at or near \"INTO\"")),
             Statement::Close { cursor } => self.close_cursor(cursor),
-            // Pools say it of every connection that they take back.
+            // Connection pools send UNLISTEN for every connection that is returned to them.
             Statement::UNLISTEN { .. } if matches!(self.block, Block::None) && self.statement.cell.inbox.channels().is_empty() => {
                 Ok(Response::Complete("UNLISTEN".into()))
             }
@@ -127,7 +129,7 @@ impl Session {
         }
     }
 
-    /// For who looks up later who has allowed what.
+    /// Writes an audit record of a statement that changed roles, privileges or policies.
     fn note_rights(&self, source: &SourceText) {
         tracing::info!(role = self.statement.options.user, statement = &**source, "roles or rights changed");
     }
@@ -223,7 +225,7 @@ impl Session {
         }
     }
 
-    /// EXPLAIN, EXECUTE, or both.
+    /// Runs EXPLAIN, EXECUTE or EXPLAIN EXECUTE.
     async fn run_indirectly(&mut self, mut statement: Statement, transaction: &mut Transaction) -> Result<Response, SqlError> {
         let inner = match &mut statement {
             Statement::Explain { statement, .. } => statement.as_mut(),
@@ -290,7 +292,8 @@ impl Session {
     }
 }
 
-/// What a statement does to the state of the session, in the words of its refusal within a security-restricted operation.
+/// Describes how a statement changes session state, worded for the error that forbids it in a security-restricted operation. Returns `None`
+/// for other statements.
 fn change_of_session(statement: &Statement) -> Option<&'static str> {
     Some(match statement {
         Statement::Prepare { .. } => "execute PREPARE",

@@ -1,4 +1,4 @@
-//! A query or a change in the form in which it runs: bound with its parameters left in, authorized, and prepared.
+//! A query or DML statement that is ready to run: bound with its parameters left open, authorized and prepared.
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::program::prepared_query::PreparedQuery;
 use crate::transaction::state::Transaction;
 
-/// All that the runs of a statement in one binding context have in common.
+/// A bound, authorized and prepared statement, shared by all its executions in one binding context.
 pub(crate) struct Executable {
     context: BindingContext,
     validity: Validity,
@@ -37,12 +37,13 @@ pub(crate) struct Executable {
     pub(super) authorization: Authorization,
     pub(super) table_locks: Vec<(TableId, LockMode)>,
     pub(super) body: Body,
-    /// `pg_notify` and the functions of advisory locks act while rows are made, so all rows must be there before the commit.
+    /// Whether the statement calls `pg_notify` or an advisory lock function. Those act while rows are produced, so all rows must be
+    /// computed before the commit.
     pub(super) has_effects: bool,
     pub(super) exports_snapshot: bool,
-    /// The parameters whose values a client may give as names of objects.
+    /// The positions and types of the parameters whose values a client may give as object names, such as `regclass`.
     pub(super) named_parameters: Vec<(usize, Type)>,
-    /// The statement's one table is in the first schema of the search path, so no newer table can hide it.
+    /// Whether the statement's only table is in the first schema of the search path, so that no newer table can hide it.
     is_found_first: bool,
 }
 
@@ -51,17 +52,17 @@ pub(crate) enum Body {
     Change(Box<PreparedChange>),
 }
 
-/// For how long a bound statement holds within its context.
+/// How long a bound statement stays valid within its binding context.
 enum Validity {
     Always,
-    /// It has a literal such as `'today'`, which was read in the transaction that began then.
+    /// Valid only in the transaction that began at this time, because the statement has a literal such as `'today'`.
     Transaction(i64),
-    /// It has the position of a sequence.
+    /// Valid for one execution, because the statement contains the current position of a sequence.
     OneRun,
 }
 
 impl Executable {
-    /// Binds and prepares a statement in the current scope. After the binder's error, `reached` says how far the binder came.
+    /// Binds and prepares a statement in the current scope. If binding fails, `reached` holds what the binder had found up to the error.
     pub(super) fn bind(
         cx: &WriteContext,
         statement: &ast::Statement,
@@ -75,7 +76,7 @@ impl Executable {
         Executable::new(cx, Bound { statement: statement?, findings: std::mem::take(reached) }, parameters, &env)
     }
 
-    /// Prepares a statement that has been bound in this environment. 42501 if the session's role may not run it.
+    /// Prepares a statement that was bound in `env`. Fails with 42501 if the session's role may not run the statement.
     pub(super) fn new(
         cx: &WriteContext,
         Bound { mut statement, findings }: Bound,
@@ -112,7 +113,7 @@ impl Executable {
         })
     }
 
-    /// Whether the statement means the same in the current scope.
+    /// Whether this prepared form of a statement is still valid in the current scope.
     #[inline]
     pub(super) fn holds(&self, cx: &StatementContext) -> bool {
         let is_in_time = match self.validity {
@@ -123,7 +124,7 @@ impl Executable {
         is_in_time && cx.binding_context().is_ok_and(|context| context == self.context)
     }
 
-    /// Whether a run is bounded and cheap work.
+    /// Whether executing the statement is cheap and bounded work.
     pub(super) fn is_brief(&self) -> bool {
         match &self.body {
             Body::Query { query, .. } => query.is_brief(),
@@ -135,7 +136,7 @@ impl Executable {
         if let Body::Change(change) = &self.body { Some(change) } else { None }
     }
 
-    /// The rows that a run names by their keys, in a table that other sessions know.
+    /// Returns the rows that an execution with these parameter values addresses by key, if their table is visible to other sessions.
     pub(super) fn named_rows(&self, cx: &StatementContext, values: &[RowValue]) -> Option<NamedRows> {
         let rows = match &self.body {
             _ if !self.named_parameters.is_empty() => None,
@@ -145,7 +146,7 @@ impl Executable {
         rows.filter(|rows| cx.cell.with(|scope| scope.is_shared(rows.table)))
     }
 
-    /// Whether a run locks those rows in any case, and so may lock them together with its snapshot.
+    /// Whether the statement always locks the rows that it addresses by key, and so can request the locks together with its snapshot.
     pub(super) fn locks_ahead(&self) -> bool {
         match &self.body {
             Body::Query { namer, .. } => namer.as_ref().is_some_and(|namer| namer.locks_ahead),
@@ -153,8 +154,8 @@ impl Executable {
         }
     }
 
-    /// Whether a run reads only these rows, and nobody else can have changed them. A query of a table that the transaction has not
-    /// written takes a snapshot in any case, for the sake of its rights.
+    /// Whether the statement reads only `rows`, and the transaction holds their locks, so that no other session can have changed them. A
+    /// query of a table that the transaction has not written always takes a snapshot, to check its privileges.
     pub(super) fn reads_only_held(&self, rows: &NamedRows, transaction: &Transaction) -> bool {
         self.is_found_first
             && self
@@ -163,12 +164,13 @@ impl Executable {
             && rows.are_held(transaction.locks())
     }
 
-    /// Whether the statement inserts given values. If that succeeds on an older view it would on a new one, or else the log refuses it.
+    /// Whether the statement is an INSERT of given values. If such an INSERT succeeds on an older read view, it would succeed on a new one
+    /// too, or else the log rejects the commit.
     pub(super) fn inserts_values(&self) -> bool {
         self.is_found_first && self.named_parameters.is_empty() && self.change().is_some_and(PreparedChange::inserts_values)
     }
 
-    /// The values with the objects in the places of their names.
+    /// Returns the parameter values with object names, such as those given for `regclass`, resolved to the objects.
     pub(super) fn resolve_names(&self, cx: &StatementContext, values: &[RowValue]) -> Result<Vec<RowValue>, SqlError> {
         let (env, mut values) = (SessionEnvironment::new(&cx.cell), values.to_vec());
         for &(place, ty) in &self.named_parameters {
@@ -187,7 +189,7 @@ impl Body {
         match (changes_rows(&statement), statement) {
             (false, Statement::Query(query)) => {
                 let (columns, query) = (output_columns(&query.columns, catalog), Box::new(PreparedQuery::new(cx, *query)));
-                // Whoever may not lock rows must not hold up those who may.
+                // A role that may not lock rows must not block roles that may.
                 let may_lock = || query.keyed_row().is_some_and(|row| cx.may_lock(row.table.id));
                 let namer = RowNamer::of(&query).filter(|namer| !namer.locks_ahead || may_lock()).map(Box::new);
                 Body::Query { query, columns, namer }
@@ -204,7 +206,7 @@ impl Body {
     }
 }
 
-/// A client's value is read as one of the base type. A cast then checks its domain.
+/// Wraps each parameter of a domain type in a cast that checks the domain, because a client's value is parsed as the base type.
 fn check_domains(statement: &mut Statement, catalog: &Catalog) {
     let has_domain = |ty: Type| ty.is_domain(catalog) || ty.element(catalog).is_some_and(|element| element.is_domain(catalog));
     statement.walk_mut(&mut replacing(|expr| match expr.kind {

@@ -1,8 +1,8 @@
-//! What a session expects of a statement before the statement has its snapshot.
+//! Prepares a statement speculatively, before the statement has its snapshot.
 //!
-//! The statement is prepared under the definitions that were known last. That decides which rows it locks together with its snapshot, and
-//! whether it is *brief*: over so soon that it runs on the threads that serve. If the snapshot has other definitions, the statement is
-//! prepared again, and at worst has waited for nothing.
+//! The statement is prepared under the last known catalog. That decides which rows it locks together with its snapshot, and whether it is
+//! *brief*: cheap enough to run on the threads that serve connections. If the snapshot has other definitions, the statement is prepared
+//! again, and at worst has waited for nothing.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -22,11 +22,12 @@ use crate::session::executable::Executable;
 use crate::session::prepared::{KeptStatement, Request};
 use crate::session::transactions::transaction_block::{Block, is_transaction_control};
 
-/// A longer text is bound only on its snapshot, because a statement that fails here is bound twice.
+/// The maximum length of a statement that is bound before its snapshot. Longer ones are not, because a statement that fails early is bound
+/// twice.
 const TEXT_BYTES_MAX: usize = 16 << 10;
 
 impl Session {
-    /// Whether a run is brief.
+    /// Whether a request is cheap enough to run on the threads that serve connections.
     pub fn runs_briefly(&mut self, request: &mut Request) -> bool {
         let Request { statement, values, source, expected } = request;
         let Some(sql) = statement.parsed.command.sql() else { return false };
@@ -47,14 +48,15 @@ impl Session {
             }
     }
 
-    /// Whether [`Session::prepare`] is brief. Drivers prepare a statement for each execution.
+    /// Whether [`Session::prepare`] is cheap enough for this statement to run on the threads that serve connections. Drivers prepare a
+    /// statement for each execution.
     pub fn prepares_briefly(&self, parsed: &Parsed) -> bool {
         let known = self.texts.prepared.get(&parsed.source).and_then(|known| known.analysed.as_ref());
         known.is_some_and(|known| self.statement.binding_context().is_ok_and(|context| context == known.context))
             || is_short(&parsed.source) && parsed.command.sql().is_some_and(|sql| is_transaction_control(sql) || self.binds_briefly(sql))
     }
 
-    /// Whether the transaction can be ended in no time, and a row be changed in it.
+    /// Whether the open transaction, if any, is so small that ending it or changing a row in it is cheap.
     pub fn ends_briefly(&self) -> bool {
         match &self.block {
             Block::Open(transaction) => transaction.is_small(),
@@ -62,7 +64,7 @@ impl Session {
         }
     }
 
-    /// Whether a statement is a query or a change in which the binder has no view, policy or user's function to expand.
+    /// Whether a statement is a query or DML that is cheap to bind, because it has no view, policy or user-defined function to expand.
     pub(super) fn binds_briefly(&self, statement: &Statement) -> bool {
         let (catalog, path) = (self.statement.cell.catalog(), self.statement.search_path());
         let resolver = Resolver { catalog: &catalog, search_path: &path };
@@ -77,7 +79,8 @@ impl Session {
             && (catalog.functions.0.is_empty() || visit_expressions(statement, is_builtin).is_continue())
     }
 
-    /// The executable that a query or a change will most likely run as. If the statement is wrong, it says so when it runs.
+    /// Prepares a query or DML statement under the last known catalog, before its snapshot. Returns `None` for an invalid statement, whose
+    /// error is reported when it runs.
     pub(super) fn forecast(&mut self, statement: &KeptStatement) -> Option<Arc<Executable>> {
         statement.is_of_rows.then(|| self.forecast_if(statement, &|_| statement.parsed.source.len() <= TEXT_BYTES_MAX))?
     }
@@ -91,7 +94,8 @@ impl Session {
         })
     }
 
-    /// Enters the likely scope with the latest rows too, since programs are chosen by the sizes of tables.
+    /// Sets the scope to the latest known catalog and table data, because row programs are chosen by table size. Returns `None` if they are
+    /// not known.
     pub(super) fn enter_scope_to_prepare(&mut self) -> Option<()> {
         self.apply_settings();
         match &self.block {
@@ -101,7 +105,7 @@ impl Session {
         self.enter_likely_scope()
     }
 
-    /// Gives the scope the definitions that the next statement will most likely see; `None` if they are not known.
+    /// Sets the scope to the catalog that the next statement will most likely see. Returns `None` if that catalog is not known.
     pub(super) fn enter_likely_scope(&mut self) -> Option<()> {
         let cell = &self.statement.cell;
         let is_current = |catalog: &Arc<Catalog>| cell.with(|scope| Arc::ptr_eq(&scope.catalog, catalog));

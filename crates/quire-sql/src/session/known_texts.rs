@@ -1,4 +1,4 @@
-//! Spares the parser and the binder for a text that a session has sent before, or that differs from such a text only in its constants.
+//! Skips parsing and binding for a statement text that the session has seen before, or that differs from such a text only in its constants.
 
 use std::sync::Arc;
 
@@ -24,10 +24,11 @@ use crate::session::templates::Template;
 use crate::session::text_cache::{TEXT_BYTES_MAX, TriedTemplate};
 use crate::session::transactions::transaction_block::is_transaction_control;
 
-/// Forms of one template: for `5` and `5.5`, and for a few roles in turn.
+/// The maximum number of prepared forms cached for one statement template: for constants of different types (`5` and `5.5`), and for a few
+/// roles.
 const FORMS_MAX: usize = 4;
 
-/// The types whose literals mean the same as the texts of their parameters.
+/// The types for which a literal means the same as a parameter with the literal's text.
 const PLAIN_TYPES: [Type; 16] = [
     Type::BOOL,
     Type::INT2,
@@ -48,12 +49,12 @@ const PLAIN_TYPES: [Type; 16] = [
 ];
 
 impl Session {
-    /// The statement of a Parse message, if its text is known.
+    /// Returns the cached parse of the text of a Parse message.
     pub fn known_statement(&self, sql: &str) -> Option<Arc<Parsed>> {
         self.texts.prepared.get(sql).map(|known| known.statement.parsed.clone())
     }
 
-    /// Takes note of the statement of a Parse message, whose text had so many bytes.
+    /// Caches the prepared statement of a Parse message if its text recurs. `bytes` is the length of the text as sent.
     pub fn remember(&mut self, prepared: &Arc<Prepared>, bytes: usize) {
         let text = &prepared.statement.parsed.source;
         let is_known = self.texts.prepared.get(text).is_some_and(|known| Arc::ptr_eq(known, prepared));
@@ -62,7 +63,8 @@ impl Session {
         }
     }
 
-    /// The runs of the statements of a query string, which had so many bytes.
+    /// Creates a request for each statement of a query string, and caches a single statement that recurs. `bytes` is the length of the
+    /// string as sent.
     pub fn requests(&mut self, statements: Vec<Parsed>, bytes: usize) -> Vec<Request> {
         let requests: Vec<Request> =
             statements.into_iter().map(|parsed| Request::of(Arc::new(KeptStatement::of(parsed)), vec![])).collect();
@@ -75,8 +77,8 @@ impl Session {
         requests
     }
 
-    /// Whether a statement is of a kind that recurs, and its syntax tree depends on its text alone. A text is shorter than it was sent if a
-    /// name in it was truncated, which the client is told each time.
+    /// Whether a statement may be cached by its text: it is of a kind that recurs, and its syntax tree depends on the text alone. A text
+    /// that is shorter than the `bytes` sent had a name truncated, and the client must get that notice each time.
     fn may_keep(&self, statement: &KeptStatement, bytes: usize) -> bool {
         let Parsed { command, source } = &*statement.parsed;
         let (text, database) = (source.to_lowercase().replace('"', ""), self.statement.options.database.to_lowercase());
@@ -85,7 +87,7 @@ impl Session {
             && !text.contains(&format!("{database}."))
     }
 
-    /// The run of a query string that need not be parsed.
+    /// Returns a request for a query string without parsing it, if the string or its template is cached.
     pub fn known_request(&mut self, sql: &str) -> Option<Request> {
         if let Some(known) = self.texts.simple.get(sql) {
             return Some(Request::of(known.clone(), vec![]));
@@ -122,7 +124,8 @@ impl Session {
         prepared
     }
 
-    /// Prepares a template if it is brief, and has the same bound tree as the text. If the text is wrong, it says so when it runs.
+    /// Prepares a statement template if it is cheap to run and binds to the same tree as the original text. Returns `None` for an invalid
+    /// text, whose error is reported when it runs.
     fn try_template(&self, sql: &str, template: &Template<'_>, given: Vec<Type>) -> Option<Prepared> {
         if !is_short(sql) || long_names::cut(sql).is_some() {
             return None;
@@ -146,7 +149,8 @@ impl Session {
         Some(Prepared { statement: Arc::new(statement), parameters, columns: None, analysed: None })
     }
 
-    /// `None` leaves a constant to the binder, whose errors have positions.
+    /// Parses a template's constants as values of its parameter types. Returns `None` to leave a constant to the binder, whose errors have
+    /// positions.
     fn read_constants(&self, template: &Template<'_>, types: &[WireType]) -> Option<Vec<RowValue>> {
         let read = |text: &str, ty: WireType| match ty.read_plain_text(text) {
             None if !is_transient(text, ty.stored()) => {

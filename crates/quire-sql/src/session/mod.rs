@@ -1,4 +1,4 @@
-//! A connection: its transaction blocks, settings, prepared statements and cursors; and the node's engine.
+//! Client sessions, with their transaction blocks, settings, prepared statements and cursors, and the startup of the node's engine.
 
 mod accounting;
 pub(crate) mod analysis;

@@ -1,8 +1,8 @@
-//! A session that a proxy relays can move to another node between transactions, also when its node has died.
+//! Moves a session that a proxy relays to another node between transactions, also when its node has died.
 //!
-//! So the session tells the proxy each change of its state, as entries of a map. The proxy does not read them, and hands the whole map to the
-//! next node. Values are JSON that other versions of Quire read: a new field needs a default. Prepared statements arrive *dormant*, and are
-//! analysed when they are first used, so that a move costs the same however many there are.
+//! The session reports each change of its state to the proxy, as entries of a map. The proxy does not read the entries, and hands the whole
+//! map to the next node. Values are JSON that other versions of Quire read: a new field needs a default. Prepared statements arrive
+//! *dormant*, and are analysed on first use, so that a move costs the same however many there are.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -35,13 +35,13 @@ use crate::transaction::own_sequences::SequencesState;
 const IDENTITY: &str = "identity";
 const SETTINGS: &str = "settings";
 const SEQUENCES: &str = "sequences";
-/// The key of a prepared statement is its name behind this prefix.
+/// The prefix that, followed by a prepared statement's name, forms that statement's key in a relayed session's state.
 pub const STATEMENT_KEY: &str = "statement ";
 
-/// A key and its value. An empty value removes the key.
+/// A key and value of the session state that a proxy stores. An empty value removes the key.
 pub type StateEntry = (String, Vec<u8>);
 
-/// What a session has told its proxy, and what it still has to.
+/// The session state that has been reported to the proxy, and the changes still to be reported.
 #[derive(Default)]
 pub(crate) struct Mobility {
     changes: Vec<StateEntry>,
@@ -49,11 +49,12 @@ pub(crate) struct Mobility {
     settings: Option<SettingsState>,
     sequences: SequencesState,
     dormant: HashMap<String, StatementState>,
-    /// The block has failed because its node was lost, and the client has not been told yet.
+    /// Whether the transaction block has failed because its node was lost, and the client has not been told yet.
     pub(super) is_lost: bool,
 }
 
-/// By ids, because a name may come to mean another role or database while the session lasts.
+/// The role, database and start time of a relayed session. Ids are stored because a name may come to mean another role or database during
+/// the session.
 #[derive(Serialize, Deserialize)]
 struct IdentityState {
     role: RoleId,
@@ -64,25 +65,26 @@ struct IdentityState {
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct StatementState {
-    /// As the client sent it.
+    /// The statement's text as the client sent it.
     text: String,
-    /// The text with its passwords masked, if it has any.
+    /// The statement's text with its passwords masked, if it has any.
     shown: Option<String>,
-    /// The text has a PREPARE of this statement.
+    /// Whether the statement was created by SQL's PREPARE, which the text then contains.
     is_by_sql: bool,
     made: i64,
-    /// The oids that the client gave for parameters, and those that it was told of parameters and columns.
+    /// The parameter type oids that the client specified. `parameters` and `columns` are the oids that were reported to the client.
     given: Vec<u32>,
     parameters: Vec<u32>,
     columns: Option<Vec<u32>>,
 }
 
-/// The text in the entry of a prepared statement; `None` for a statement of PREPARE, which is a query or a change of rows.
+/// Extracts the SQL text from a prepared statement's state entry. Returns `None` for a statement created by PREPARE, which is always a
+/// query or DML.
 pub fn statement_text(value: &[u8]) -> Option<String> {
     serde_json::from_slice::<StatementState>(value).ok().filter(|state| !state.is_by_sql).map(|state| state.text)
 }
 
-/// 40001.
+/// Returns the error 40001 for a transaction that was rolled back because its compute node was lost.
 pub fn lost_transaction() -> SqlError {
     SqlError::new(sqlstate::SERIALIZATION_FAILURE, "the transaction was rolled back because its compute node was lost")
         .with_hint("The transaction might succeed if retried.")
@@ -136,18 +138,19 @@ impl Session {
         Ok(())
     }
 
-    /// The session had a transaction block on a node that was lost. If the client does not know yet, its next statement tells it.
+    /// Marks the transaction block as failed because its node was lost. If `is_untold`, the next statement reports the loss to the client.
     pub fn lose_block(&mut self, is_untold: bool) {
         self.block = Block::Failed;
         self.mobility.get_or_insert_default().is_lost = is_untold;
     }
 
-    /// Whether the client has yet to hear that its transaction is lost. From now on it counts as told.
+    /// Returns whether the client has yet to be told that its transaction was lost with a node, and clears that flag.
     pub fn take_loss(&mut self) -> bool {
         self.mobility.as_mut().is_some_and(|mobility| std::mem::take(&mut mobility.is_lost))
     }
 
-    /// What keeps the session on this node, beside a transaction. `of_connection` is a reason that the session itself does not know of.
+    /// Returns and records the reason, other than a transaction, why the session cannot move to another node. `of_connection` is a reason
+    /// that only the connection knows.
     pub fn pin(&self, of_connection: Option<&'static str>) -> Option<&'static str> {
         let pins = [
             (self.temp.schema.is_some(), "temporary objects"),
@@ -160,7 +163,8 @@ impl Session {
         pin
     }
 
-    /// The entries that have changed since the last call. In a block the settings are those that a rollback would bring back.
+    /// Returns the entries of the session's state that have changed since the last call, for the proxy. Inside a transaction block, the
+    /// settings are those that a rollback would restore.
     pub fn take_state_changes(&mut self) -> Vec<StateEntry> {
         let Some(mobility) = &mut self.mobility else { return vec![] };
         let cell = &self.statement.cell;
@@ -185,7 +189,7 @@ impl Session {
         std::mem::take(&mut mobility.changes)
     }
 
-    /// Takes note of a new prepared statement. `sent` is the text and the oids of a Parse message.
+    /// Records a new prepared statement in the state for the proxy. `sent` is the text and the type oids of a Parse message.
     pub(super) fn note_prepared(&mut self, name: &str, prepared: Option<&Prepared>, sent: Option<(String, Vec<u32>)>) {
         let Some(mobility) = &mut self.mobility else { return };
         let (source, is_by_sql) = (prepared.map_or("", |prepared| &prepared.statement.parsed.source), sent.is_none());
@@ -197,7 +201,7 @@ impl Session {
         mobility.changes.push(encoded(&format!("{STATEMENT_KEY}{name}"), &state));
     }
 
-    /// Takes note of a prepared statement that is about to be closed, if there is one of that name.
+    /// Records in the state for the proxy that a prepared statement is about to be closed, if it exists.
     pub(super) fn note_closed(&mut self, name: &str) {
         if let Some(mobility) = &mut self.mobility
             && (mobility.dormant.remove(name).is_some() || self.statements.contains_key(name))
@@ -210,12 +214,13 @@ impl Session {
         self.mobility.as_ref().map(|mobility| mobility.dormant.keys()).unwrap_or_default()
     }
 
-    /// Whether the prepared statement has to be [revived](Session::revive) before it is used.
+    /// Whether a prepared statement came from another node and must be [analysed again](Session::revive) before use.
     pub fn is_dormant(&self, name: &str) -> bool {
         self.mobility.as_ref().is_some_and(|mobility| mobility.dormant.contains_key(name))
     }
 
-    /// Analyses a dormant statement. 0A000 if its result is no longer what the client was told.
+    /// Analyses a prepared statement that came from another node. Fails with 0A000 if its result columns differ from those reported to the
+    /// client.
     pub fn revive<'a>(&'a mut self, name: &'a str) -> BoxFuture<'a, Result<(), SqlError>> {
         async move {
             let Some(state) = self.mobility.as_ref().and_then(|mobility| mobility.dormant.get(name)).cloned() else { return Ok(()) };
@@ -240,7 +245,8 @@ impl Session {
         .boxed()
     }
 
-    /// The statement and the types that were given for its parameters; `None` for an empty one.
+    /// Parses a prepared statement from its saved state, and returns it with its declared parameter types. Returns `None` for an empty
+    /// statement.
     async fn statement_of(&mut self, name: &str, state: &StatementState) -> Result<Option<(Parsed, Vec<Type>)>, SqlError> {
         let mut statements = self.parse(state.text.as_str().into()).await?;
         if !state.is_by_sql {
@@ -257,7 +263,8 @@ impl Session {
         Ok(Some((statement, self.parameter_types(&types)?)))
     }
 
-    /// The dormant statement that an EXECUTE names.
+    /// Returns the name of the prepared statement that an EXECUTE refers to, if that statement came from another node and is not analysed
+    /// yet.
     pub(super) fn dormant_in(&self, statement: &Statement) -> Option<String> {
         match statement {
             Statement::Execute { name: Some(name), .. } => split(name).ok().map(|(_, name)| name).filter(|name| self.is_dormant(name)),
@@ -267,7 +274,8 @@ impl Session {
     }
 }
 
-/// Opens a session that has been on another node. Its role has logged in long ago, so limits and rights to connect do not apply again.
+/// Restores a session that has moved from another node. Its role has already logged in, so connection limits and the CONNECT privilege are
+/// not checked again.
 pub fn resume_session<'a>(
     engine: &'a Arc<Engine>,
     options: SessionOptions,

@@ -1,4 +1,4 @@
-//! LISTEN, UNLISTEN, NOTIFY and `pg_notify`: all of them count once their transaction has committed.
+//! LISTEN, UNLISTEN, NOTIFY and `pg_notify`. All take effect when their transaction commits.
 
 use std::sync::Arc;
 
@@ -15,19 +15,19 @@ use crate::pg_catalog::functions::session_functions::notification;
 use crate::session::connection::Session;
 use crate::transaction::state::Transaction;
 
-/// All that a transaction says of channels, from before it commits until its outcome is known.
+/// A transaction's LISTEN and UNLISTEN commands, held from the start of its commit until the outcome is known.
 pub(crate) struct Listens {
     said: Vec<ListenCommand>,
     before: Before,
 }
 
 impl Session {
-    /// Where what others tell this session comes in.
+    /// Returns the queue in which the session receives notifications.
     pub fn inbox(&self) -> Arc<Inbox> {
         self.statement.cell.inbox.clone()
     }
 
-    /// LISTEN, and UNLISTEN with a name or an asterisk.
+    /// Runs LISTEN or UNLISTEN by recording the command in the transaction.
     pub(crate) fn listen(&self, statement: &Statement, transaction: &mut Transaction) -> Response {
         let (said, tag) = match statement {
             Statement::LISTEN { channel } => (ListenCommand::Listen(fold(channel)), "LISTEN"),
@@ -47,7 +47,7 @@ impl Session {
         Ok(Response::Complete("NOTIFY".into()))
     }
 
-    /// A transaction that says something of channels is about to commit.
+    /// Starts applying a transaction's LISTEN and UNLISTEN commands, just before the transaction commits.
     pub(crate) async fn begin_listening(&self, said: Vec<ListenCommand>) -> Result<Listens, SqlError> {
         let inbox = &self.statement.cell.inbox;
         let listens = said.iter().any(|said| matches!(said, ListenCommand::Listen(_)));
@@ -60,14 +60,14 @@ impl Session {
         Ok(Listens { said, before })
     }
 
-    /// It has committed, or has not.
+    /// Makes a transaction's LISTEN and UNLISTEN commands final if it has committed, and undoes them otherwise.
     pub(crate) fn end_listening(&self, listens: Option<Listens>, committed: bool) {
         if let Some(Listens { said, before }) = listens {
             self.statement.cell.inbox.settle(before, &said, committed);
         }
     }
 
-    /// What the session has told itself comes before the answer to its COMMIT.
+    /// Waits until the notifications that the session sent to itself have arrived, so that they precede the reply to its COMMIT.
     pub(crate) async fn hear_own(&self, told: &[Notification], lsn: Lsn) {
         if self.statement.cell.inbox.listens_to_any(told) {
             self.statement.engine.listeners.heard(lsn).await;

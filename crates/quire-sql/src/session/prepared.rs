@@ -1,4 +1,4 @@
-//! A statement that may run many times, what a client is told of it, and one of its runs.
+//! Statements that may run many times, their descriptions for clients, and requests to execute them.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -21,16 +21,18 @@ use crate::planner::parameters::Parameters;
 use crate::planner::statement_context::StatementContext;
 use crate::session::executable::Executable;
 
-/// A statement of a client or of a function. A query or a change is prepared when it first runs, and again when its context has changed.
+/// A reusable statement of a client or function, with its cached executable. A query or DML statement is prepared on its first execution,
+/// and again when its binding context changes.
 pub(crate) struct KeptStatement {
     pub(crate) parsed: Arc<Parsed>,
-    /// Their values, if any, are only samples that give the fields of anonymous rows.
+    /// The statement's parameters. Their values, if any, are only samples that show the fields of anonymous records.
     pub(crate) parameters: Parameters,
-    /// It is a query or a change.
+    /// Whether the statement is a query or DML, as opposed to a utility statement.
     pub(super) is_of_rows: bool,
-    /// It is no reason to keep compute nodes running.
+    /// Whether the statement does not count as activity that keeps compute nodes running.
     pub(super) is_lightweight: bool,
-    /// It stands for texts that have constants in the places of its parameters, but only in the context of its first executable.
+    /// Whether the statement stands for texts that have constants in place of its parameters. That holds only in the binding context of its
+    /// first executable.
     pub(super) is_template: bool,
     pub(super) shape: OnceLock<Option<Shape>>,
     executable: Mutex<Option<Arc<Executable>>>,
@@ -49,12 +51,12 @@ impl KeptStatement {
         }
     }
 
-    /// A statement without parameters.
+    /// Creates a reusable statement without parameters.
     pub(crate) fn of(parsed: Parsed) -> KeptStatement {
         KeptStatement::new(Arc::new(parsed), Parameters::default())
     }
 
-    /// The executable, if there is one that holds in the current scope.
+    /// Returns the statement's cached executable, if it is still valid in the current scope.
     #[inline]
     pub(super) fn executable(&self, cx: &StatementContext) -> Option<Arc<Executable>> {
         self.executable.lock().as_ref().filter(|executable| executable.holds(cx)).cloned()
@@ -65,18 +67,18 @@ impl KeptStatement {
     }
 }
 
-/// A parsed and analysed statement.
+/// A prepared statement, with its parameter types and result columns.
 pub struct Prepared {
     pub(crate) statement: Arc<KeptStatement>,
-    /// Types of `$1`, `$2`, ….
+    /// The types of the parameters `$1`, `$2`, ….
     pub parameters: Vec<WireType>,
-    /// Columns of the result; `None` when it has no rows.
+    /// The result columns; `None` if the statement returns no rows.
     pub columns: Option<Arc<Vec<OutputColumn>>>,
-    /// Set if another analysis of the same text may be spared.
+    /// The inputs of the statement's analysis. Set if the analysis can be reused for the same text.
     pub(super) analysed: Option<Analysed>,
 }
 
-/// All that the analysis of a text depends on.
+/// Everything besides its text that the analysis of a statement depends on.
 #[derive(PartialEq)]
 pub(crate) struct Analysed {
     pub(super) context: BindingContext,
@@ -85,27 +87,27 @@ pub(crate) struct Analysed {
 }
 
 impl Prepared {
-    /// The statement's text, shortened, for logs.
+    /// Returns the statement's text, shortened for logs.
     pub fn summary(&self) -> String {
         self.statement.parsed.summary()
     }
 }
 
-/// A session's prepared statements by name; the unnamed one is named "". None for an empty query string.
+/// A session's prepared statements by name. The unnamed statement has the name "". The value is `None` for an empty query string.
 pub(crate) type Statements = HashMap<String, Option<Arc<Prepared>>, foldhash::fast::RandomState>;
 
-/// A run that a client has asked for.
+/// A client's request to execute a statement with given parameter values.
 pub struct Request {
     pub(super) statement: Arc<KeptStatement>,
     pub(super) values: Vec<RowValue>,
-    /// The text as the client sent it.
+    /// The statement's text as the client sent it.
     pub(super) source: SourceText,
-    /// The statement as it was prepared before its snapshot.
+    /// The executable that was prepared speculatively, before the statement's snapshot.
     pub(super) expected: Option<Arc<Executable>>,
 }
 
 impl Request {
-    /// A run with a value for each parameter.
+    /// Creates a request to execute a prepared statement, with one value for each parameter.
     pub fn new(prepared: &Prepared, values: Vec<RowValue>) -> Request {
         Request::of(prepared.statement.clone(), values)
     }
@@ -114,18 +116,18 @@ impl Request {
         Request { source: statement.parsed.source.clone(), statement, values, expected: None }
     }
 
-    /// The statement's text, shortened, for logs.
+    /// Returns the statement's text, shortened for logs.
     pub fn summary(&self) -> String {
         quire_syntax::parse::summary(&self.source)
     }
 }
 
-/// One run of a statement.
+/// One execution of a statement, with its parameter values.
 #[derive(Clone, Copy)]
 pub(crate) struct Job<'a> {
     pub(crate) statement: &'a KeptStatement,
     pub(crate) values: &'a [RowValue],
-    /// A query gives, and locks, no more rows than these.
+    /// The maximum number of rows that a query returns and locks.
     pub(crate) rows_max: Option<usize>,
 }
 
@@ -135,12 +137,12 @@ impl<'a> Job<'a> {
         Job { statement, values, rows_max: None }
     }
 
-    /// The statement, if sqlparser knows its kind.
+    /// Returns the statement's syntax tree, if it is of a kind that sqlparser supports.
     pub(crate) fn sql(self) -> Option<&'a Statement> {
         self.statement.parsed.command.sql()
     }
 
-    /// The statement, if sqlparser does not know its kind.
+    /// Returns the statement's syntax tree, if it is of a PostgreSQL kind that sqlparser does not support.
     pub(crate) fn pg(self) -> Option<&'a PgStatement> {
         if let Command::Pg(statement) = &self.statement.parsed.command { Some(statement) } else { None }
     }

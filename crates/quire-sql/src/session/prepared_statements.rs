@@ -1,4 +1,4 @@
-//! Prepared statements: one store a session, for PREPARE and for the extended protocol's Parse.
+//! A session's prepared statements, shared by SQL's PREPARE and the extended protocol's Parse.
 
 use std::sync::Arc;
 
@@ -25,11 +25,11 @@ use crate::session::prepared::{Prepared, Request};
 use crate::transaction::named_statements::ListedStatement;
 use crate::transaction::state::Transaction;
 
-/// Statements a session may hold: far more than any driver keeps, and a bound on its memory.
+/// The maximum number of prepared statements in a session. It bounds memory, and is far more than any driver keeps.
 const STATEMENTS_MAX: usize = 100_000;
 
 impl Session {
-    /// The prepared statement of that name; 26000 when there is none.
+    /// Returns the prepared statement with this name. Fails with 26000 if there is none.
     pub fn statement_named(&self, name: &str) -> Result<Option<Arc<Prepared>>, SqlError> {
         let missing = || {
             let shown = if name.is_empty() { "unnamed prepared statement".into() } else { format!("prepared statement \"{name}\"") };
@@ -38,7 +38,8 @@ impl Session {
         self.statements.get(name).cloned().ok_or_else(missing)
     }
 
-    /// Whether a statement of that name may be made: 42P05 when it exists (the unnamed one is replaced), 53400 when there are too many.
+    /// Checks that a prepared statement with this name may be created. Fails with 42P05 if it exists (the unnamed statement is replaced),
+    /// and with 53400 if there are too many.
     pub fn check_statement_name(&self, name: &str) -> Result<(), SqlError> {
         if !name.is_empty() && (self.statements.contains_key(name) || self.is_dormant(name)) {
             return Err(SqlError::new(sqlstate::DUPLICATE_PREPARED_STATEMENT, format!("prepared statement \"{name}\" already exists")));
@@ -52,7 +53,8 @@ impl Session {
         Ok(())
     }
 
-    /// Keeps a prepared statement under a name that was checked. A session that may move needs `sent`: the Parse message's text and oids.
+    /// Stores a prepared statement under a name that was already checked. A session that can move needs `sent`: the Parse message's text
+    /// and type oids.
     pub fn keep_statement(&mut self, name: String, prepared: Option<Arc<Prepared>>, sent: Option<(String, Vec<u32>)>) {
         self.note_prepared(&name, prepared.as_deref(), sent);
         self.keep(name, prepared, false);
@@ -67,7 +69,7 @@ impl Session {
         self.statements.insert(name, prepared);
     }
 
-    /// Forgets all.
+    /// Closes all prepared statements of the session.
     pub(crate) fn close_statements(&mut self) {
         for name in self.statements.keys().chain(self.dormant_names()).cloned().collect::<Vec<_>>() {
             self.note_closed(&name);
@@ -76,7 +78,7 @@ impl Session {
         self.statement.cell.listed.statements.lock().clear();
     }
 
-    /// Forgets one; there need not be one.
+    /// Closes a prepared statement, if it exists.
     pub fn close_statement(&mut self, name: &str) {
         self.note_closed(name);
         self.statements.remove(name);
@@ -85,7 +87,7 @@ impl Session {
         }
     }
 
-    /// PREPARE name (types) AS statement.
+    /// Runs `PREPARE name (types) AS statement`.
     pub(crate) async fn prepare_named(&mut self, name: &Ident, types: &[DataType], statement: Statement) -> Result<Response, SqlError> {
         let name = fold(name);
         self.check_statement_name(&name)?;
@@ -101,7 +103,7 @@ impl Session {
         Ok(Response::Complete("PREPARE".into()))
     }
 
-    /// The prepared statement that an EXECUTE with so many expressions names.
+    /// Returns the prepared statement that an EXECUTE names, and checks that it has `given` parameters.
     fn meant_by(&self, name: &ast::ObjectName, given: usize) -> Result<Arc<Prepared>, SqlError> {
         let (_, name) = quire_syntax::identifiers::split(name)?;
         let Some(prepared) = self.statement_named(&name)? else { return Err(SqlError::syntax("the prepared statement is empty")) };
@@ -113,11 +115,12 @@ impl Session {
         Ok(prepared)
     }
 
-    /// An EXECUTE whose arguments are plain constants needs no snapshot for them, and runs like a statement that came by the protocol.
+    /// Converts an EXECUTE whose arguments are all plain constants to a request like those of the protocol, since such arguments need no
+    /// snapshot. Returns `None` for other arguments.
     pub(crate) fn executed_with_constants(&self, name: &ast::ObjectName, given: &[Expr]) -> Result<Option<Request>, SqlError> {
         let (prepared, env) = (self.meant_by(name, given.len())?, SessionEnvironment::new(&self.statement.cell));
         let mut binder = Binder::new(&env, Options::default(), vec![]);
-        // If an argument is wrong, `executed` says so.
+        // An invalid argument is reported later, when the arguments are evaluated.
         let values = given.iter().zip(&prepared.parameters).map(|(expr, ty)| {
             let value = binder.expr_in(expr, Clause::ExecuteParameter).ok().filter(|_| ty.bound.is_builtin())?;
             let value = binder.coerce(value, ty.bound, CastContext::Assignment).ok()??;
@@ -129,7 +132,7 @@ impl Session {
         Ok(values.filter(|_| !env.has_transient_literal()).map(|values| Request::new(&prepared, values)))
     }
 
-    /// Evaluates the arguments of an EXECUTE, and makes them the parameters of the statement under way. Gives the prepared statement.
+    /// Evaluates the arguments of an EXECUTE, makes them the parameters of the current statement, and returns the prepared statement.
     pub(crate) async fn executed(
         &mut self,
         name: &ast::ObjectName,
@@ -146,13 +149,13 @@ impl Session {
         statement.cloned().ok_or_else(|| SqlError::unsupported("EXECUTE of a utility statement with computed arguments"))
     }
 
-    /// The types behind PREPARE's name, at the current scope.
+    /// Resolves the parameter types listed in a PREPARE, in the current scope.
     pub(super) fn parameter_types(&self, types: &[DataType]) -> Result<Vec<Type>, SqlError> {
         let (catalog, path) = (self.statement.cell.catalog(), self.statement.search_path());
         types.iter().map(|ty| Type::named(ty, &catalog, &path)).collect()
     }
 
-    /// DEALLOCATE name, DEALLOCATE ALL.
+    /// Runs DEALLOCATE name or DEALLOCATE ALL.
     pub(crate) fn deallocate(&mut self, name: &Ident) -> Result<Response, SqlError> {
         if name.quote_style.is_none() && fold(name) == "all" {
             self.close_statements();
@@ -167,7 +170,7 @@ impl Session {
     }
 }
 
-/// `SELECT arguments`, each of its parameter's type.
+/// Binds the arguments of an EXECUTE as `SELECT arguments`, each cast to its parameter's type.
 fn bind_arguments(binder: &mut Binder<'_>, prepared: &Prepared, given: &[Expr]) -> Result<tree::Statement, SqlError> {
     let mut values = vec![];
     for (expr, parameter) in given.iter().zip(&prepared.parameters) {

@@ -49,7 +49,7 @@ impl Session {
     }
 
     async fn prepare_to_run(&self, statement: &KeptStatement, transaction: &mut Transaction) -> Result<Arc<Executable>, SqlError> {
-        // Only the executable that was expected can do without a snapshot.
+        // Only the speculatively prepared executable can run without a snapshot.
         if transaction.is_at_hand() && !transaction.is_within_statement {
             transaction.refresh(self.snapshot().await?)?;
             self.statement.cell.set(transaction.scope());
@@ -91,7 +91,7 @@ impl Session {
                 complete => return Ok(complete),
             },
         };
-        // A statement that locks rows, or acts while it makes them, answers when it has them all.
+        // A statement that locks rows, or has side effects while it produces them, responds only when it has all rows.
         if locks_rows || executable.has_effects {
             rows = Box::pin(cx.all_locked(rows)).await?;
         }

@@ -1,4 +1,4 @@
-//! CREATE SCHEMA with what it is to hold: each is made in it, by its owner.
+//! CREATE SCHEMA with schema elements, which are created in the new schema as its owner.
 
 use quire_error::{quoted, sqlstate};
 use quire_syntax::identifiers::split;
@@ -44,7 +44,7 @@ impl Session {
         filled.map(|()| response)
     }
 
-    /// The schema comes first on the search path.
+    /// Puts a schema first on the search path.
     fn enter(&mut self, name: &str) -> Result<(), SqlError> {
         let path = self.statement.search_path();
         let path: Vec<String> = std::iter::once(name).chain(path.iter().map(String::as_str)).map(quoted).collect();
@@ -63,7 +63,7 @@ impl Session {
     }
 }
 
-/// 42P15 for one that names another schema.
+/// Checks an element of CREATE SCHEMA. Fails with 42P15 if the element names another schema.
 fn check_schema(element: &Command, schema: &str) -> Result<(), SqlError> {
     if let Command::Pg(statement) = element
         && let Some(what) = statement.non_transactional_name()

@@ -1,4 +1,4 @@
-//! SET, RESET, DISCARD, and what of the settings the planner is told.
+//! SET, RESET and DISCARD, and passing settings on to the planner.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,27 +35,28 @@ use crate::transaction::access::restricted_settings::{is_restricted, needs_super
 use crate::transaction::temporary_tables::TempObjects;
 
 impl Session {
-    /// What the client's socket is to do.
+    /// Returns the TCP keepalive settings for the client's socket.
     pub fn keepalive(&self) -> Keepalive {
         self.statement.in_force().keepalive
     }
 
-    /// What the client's texts are in, and what it gets; `None` for UTF-8.
+    /// Returns the encoding of the text exchanged with the client; `None` for UTF-8.
     pub fn client_encoding(&self) -> Option<Arc<Encoding>> {
         self.statement.in_force().encoding.clone()
     }
 
-    /// Where and when text that the client sends is read: in its transaction, and outside of one now.
+    /// Returns the time zone and current time for parsing the client's values. Inside a transaction, the current time is the transaction's
+    /// start.
     pub fn time_context(&self) -> TimeContext<'static> {
         self.statement.time_context_at(self.now())
     }
 
-    /// What `now` means between statements.
+    /// Returns the time that `now` means between statements: the start of the open transaction, or else the wall clock.
     pub(super) fn now(&self) -> i64 {
         match &self.block {
             Block::Open(transaction) => transaction.began(),
             Block::None => {
-                // What SET LOCAL set for the statement before is over, as it is when the next one begins.
+                // SET LOCAL of the previous statement ends here, as it does when the next statement begins.
                 self.statement.settings.lock().end_local();
                 clock::wall().as_micros() as i64
             }
@@ -63,7 +64,7 @@ impl Session {
         }
     }
 
-    /// Tells the planner what it needs to know of the settings, when they have changed. Names are resolved before it sees them.
+    /// Copies the session's settings into DataFusion's configuration if they have changed. Names are resolved before DataFusion sees them.
     pub(crate) fn apply_settings(&mut self) {
         let Some(now) = self.share_modes() else { return };
         let state = self.statement.context.state_ref();
@@ -84,7 +85,8 @@ impl Session {
         self.statement.applied = Some(now);
     }
 
-    /// Tells functions what the transaction is, and does what they made of it. Gives the settings if the planner has others.
+    /// Synchronizes the transaction modes between the transaction and the settings, which functions can read and change. Returns the
+    /// current settings if the planner does not have them yet.
     fn share_modes(&mut self) -> Option<Arc<EffectiveSettings>> {
         let mut settings = self.statement.settings.lock();
         let modes = match &mut self.block {
@@ -92,24 +94,24 @@ impl Session {
                 transaction.read_only |= settings.modes().is_some_and(Modes::makes_read_only);
                 Some(transaction.modes())
             }
-            // Another one may be chained to it.
+            // Another transaction may be chained to the failed one.
             Block::Failed => settings.modes().cloned(),
             Block::None => None,
         };
-        // Those of a session within another are only how it keeps to its caller's snapshot.
+        // A nested session's modes only serve to keep it on its caller's snapshot.
         if self.statement.depth == 0 {
             settings.share_modes(modes);
         }
         Some(settings.in_force()).filter(|now| !self.statement.applied.as_ref().is_some_and(|applied| Arc::ptr_eq(applied, now))).cloned()
     }
 
-    /// The run-time parameters that there are, for the manual.
+    /// Returns all run-time parameters, for generating the manual.
     pub fn known_parameters() -> Vec<&'static Parameter> {
         parameters::all()
     }
 
-    /// The client is told that the session is ready, which rests from now on. For how long the client may be silent, and what it is told when that
-    /// is over.
+    /// Marks the session as idle, when the client is told that it is ready. Returns the idle timeout, if any, and the error to send when it
+    /// expires.
     pub fn silence(&self) -> Option<(Duration, SqlError)> {
         let state = match self.block {
             Block::None => State::Idle,
@@ -132,7 +134,7 @@ impl Session {
         Some((limit?, SqlError::new(code, format!("terminating connection due to {what} timeout"))))
     }
 
-    /// A catalog with the roles of now, and those that the transaction has made.
+    /// Returns a catalog with the current roles, including those that the transaction has created.
     pub(super) async fn current_roles(&self) -> Result<Arc<Catalog>, SqlError> {
         match &self.block {
             Block::Open(transaction) if transaction.has_changes() => Ok(transaction.catalog().clone()),
@@ -140,7 +142,7 @@ impl Session {
         }
     }
 
-    /// SET, in all its forms but SET ROLE and SET SESSION AUTHORIZATION.
+    /// Runs every form of SET except SET ROLE and SET SESSION AUTHORIZATION.
     pub(crate) async fn run_set(&mut self, set: &Set) -> Result<Response, SqlError> {
         if let Set::SingleAssignment { variable, .. } = set
             && !self.may_set(variable).await?
@@ -153,15 +155,15 @@ impl Session {
         Ok(response)
     }
 
-    /// Whether the current role may change a parameter. If not, the answer is 42501, or `false` with a warning.
+    /// Whether the current role may change a parameter. If not, fails with 42501 or returns `false` with a warning.
     async fn may_set(&self, name: &ObjectName) -> Result<bool, SqlError> {
         let Some(parameter) = needs_superuser(&name_of(name)) else { return Ok(true) };
         let roles = self.current_roles().await?;
         self.statement.cell.may_set(parameter, &roles.access)
     }
 
-    /// Refuses a SET that the session's role has no right to, or that names an object which does not exist. Gives the catalog in which
-    /// a right was checked.
+    /// Rejects a SET for which the session's role lacks the privilege, or that names an object which does not exist. Returns the catalog in
+    /// which a privilege was checked.
     async fn check_set(&self, set: &Set) -> Result<Option<Arc<Catalog>>, SqlError> {
         match set {
             Set::SingleAssignment { variable, values, .. } if is_restricted(&name_of(variable)) => {
@@ -236,7 +238,7 @@ impl Session {
         Ok(Response::Complete("SET".into()))
     }
 
-    /// SET ROLE, SET SESSION AUTHORIZATION, and their RESET: as what the session is from now on.
+    /// Runs SET ROLE, SET SESSION AUTHORIZATION or their RESET.
     pub(crate) async fn become_role(&mut self, what: Identity, local: bool, role: Option<&Ident>) -> Result<(), SqlError> {
         let name = role.map(fold);
         let roles = if name.is_some() { Some(self.current_roles().await?) } else { None };
@@ -245,7 +247,7 @@ impl Session {
         }
         self.assign(what.parameter(), name.as_deref(), local)?;
         if what == Identity::SessionAuthorization {
-            // Another user begins as himself.
+            // A new session user starts without a SET ROLE.
             self.assign("role", None, local)?;
         }
         roles.iter().for_each(|roles| self.statement.cell.bind_roles(&roles.access));
@@ -253,7 +255,7 @@ impl Session {
         Ok(())
     }
 
-    /// SET [LOCAL] name = value, or DEFAULT for `None`.
+    /// Sets a run-time parameter as `SET [LOCAL]` does. `None` means DEFAULT.
     pub(super) fn assign(&mut self, name: &str, value: Option<&str>, local: bool) -> Result<(), SqlError> {
         let in_block = matches!(self.block, Block::Open(_));
         if local && !self.is_in_block() {
@@ -263,7 +265,7 @@ impl Session {
             return Ok(());
         }
         if let Some(mode) = parameter(name).filter(|parameter| in_block && is_mode(parameter.name)) {
-            // It is the transaction's, not the session's.
+            // A transaction mode is stored in the transaction, not in the session's settings.
             let value = match value {
                 Some(value) => mode.check(value)?,
                 None => mode.default.to_string(),
@@ -307,7 +309,7 @@ impl Session {
         Ok(Response::Complete("RESET".into()))
     }
 
-    /// DISCARD ALL: the session as it was when it began.
+    /// Runs DISCARD. DISCARD ALL resets the session to its initial state.
     pub(crate) fn discard(&mut self, what: &DiscardObject) -> Result<Response, SqlError> {
         if matches!(what, DiscardObject::ALL) {
             if !matches!(self.block, Block::None) {
@@ -332,7 +334,7 @@ impl Session {
                 Block::None | Block::Failed => self.temp = TempObjects::default(),
             }
         }
-        // They are the node's, and a pool that hands a connection on says DISCARD ALL.
+        // DISCARD ALL keeps the plans: the cache is shared by the node, and pools send DISCARD ALL whenever they reuse a connection.
         if *what == DiscardObject::PLANS {
             self.statement.engine.plans.clear();
             self.texts = KnownTexts::default();
@@ -350,7 +352,7 @@ fn is_mode(name: &str) -> bool {
     matches!(name, "transaction_isolation" | "transaction_read_only" | "transaction_deferrable")
 }
 
-/// Of a value that was checked.
+/// Converts an already validated value of `transaction_read_only` or `transaction_isolation` to a transaction mode.
 fn transaction_mode(name: &str, value: &str) -> TransactionMode {
     if name == "transaction_read_only" {
         return TransactionMode::AccessMode(if value == "on" { TransactionAccessMode::ReadOnly } else { TransactionAccessMode::ReadWrite });

@@ -1,4 +1,4 @@
-//! SHOW.
+//! SHOW, and the conversion of SET's values to text.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use crate::base::wire_type::WireType;
 use crate::dml::response::Response;
 use crate::session::connection::Session;
 
-/// A setting's value as the syntax tree has it, as text.
+/// Converts the syntax tree of a setting's value to text.
 pub(crate) fn setting_text(value: &Expr) -> String {
     match value {
         Expr::Value(value) => match &value.value {
@@ -33,12 +33,12 @@ pub(crate) fn setting_text(value: &Expr) -> String {
     }
 }
 
-/// What SET gives a parameter: a text, or `None` for DEFAULT.
+/// Returns the text that SET assigns to a parameter, or `None` for DEFAULT.
 pub(crate) fn setting_value(name: &str, values: &[Expr]) -> Result<Option<String>, SqlError> {
     let parameter = parameter(name);
     match values {
         [Expr::Identifier(word)] if word.quote_style.is_none() && word.value.eq_ignore_ascii_case("default") => Ok(None),
-        // Each is a name, whatever is in it.
+        // Each value is a schema name, whatever characters it contains.
         values if parameter.is_some_and(|p| matches!(p.kind, Kind::Schemas)) => {
             let name = |value: &Expr| match value {
                 Expr::Identifier(ident) => quoted(&fold(ident)),
@@ -66,7 +66,7 @@ pub(crate) fn text_column(name: &str) -> OutputColumn {
     OutputColumn { name: name.to_string(), ty: WireType::of(SqlType::Text), table_oid: 0, column_number: 0, collation: None }
 }
 
-/// The columns of SHOW.
+/// Returns the result columns of SHOW.
 pub(crate) fn columns(variable: &[Ident]) -> Vec<OutputColumn> {
     let name = setting_name(variable);
     if name == "all" {
@@ -75,7 +75,7 @@ pub(crate) fn columns(variable: &[Ident]) -> Vec<OutputColumn> {
     vec![text_column(&quire_settings::settings::display_name(&name))]
 }
 
-/// SHOW name, SHOW ALL.
+/// Runs SHOW name or SHOW ALL.
 pub(crate) fn variable(session: &Session, variable: &[Ident]) -> Result<Response, SqlError> {
     let name = setting_name(variable);
     if name == "all" {

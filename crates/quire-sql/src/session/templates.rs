@@ -1,25 +1,27 @@
-//! Takes the constants out of a statement's text, so that statements which differ only in them can share their preparation.
+//! Replaces the constants in a statement's text by parameters, so that statements which differ only in constants can share their
+//! preparation.
 //!
-//! Only constants are taken that are compared, assigned, added or listed. The scan is a guess: the session uses a template only after the
-//! binder has made the same tree of it as of the text.
+//! Only constants that are compared, assigned, added or listed are replaced. The scan is a heuristic: the session uses a template only
+//! after checking that it binds to the same tree as the text.
 
 use std::borrow::Cow;
 use std::fmt::Write;
 
 use quire_binder::Type;
 
-/// A statement with more constants is a bulk statement, whose length seldom recurs.
+/// The maximum number of constants in a statement template. A statement with more is a bulk statement, whose length seldom recurs.
 const CONSTANTS_MAX: usize = 128;
 
-/// A statement with parameters in the places of constants.
+/// A statement's text with parameters in place of its constants.
 pub(crate) struct Template<'a> {
     pub(crate) text: String,
-    /// Each with the type that the binder gives it; `unknown` for a string.
+    /// The extracted constants, each with the type that the binder gives it: `unknown` for a string.
     pub(crate) constants: Vec<(Cow<'a, str>, Type)>,
 }
 
 impl<'a> Template<'a> {
-    /// `None` if the text has no such constant, or has a comment, a parameter, a dollar quote or a backslash.
+    /// Replaces a statement's constants by parameters. Returns `None` if the text has no suitable constant, or has a comment, a parameter,
+    /// a dollar quote or a backslash.
     pub(crate) fn of(sql: &'a str) -> Option<Template<'a>> {
         let mut template = Template { text: String::with_capacity(2 * sql.len()), constants: vec![] };
         // For each open parenthesis, whether it has the list of IN or a row of VALUES.
@@ -56,7 +58,7 @@ impl<'a> Template<'a> {
     }
 }
 
-/// The length of the first token. Each token ends at an ASCII character, so at the boundary of a character.
+/// Returns the byte length of the first SQL token in `text`. Each token ends at an ASCII character, and so at a character boundary.
 fn token_length(text: &[u8], expects_value: bool) -> Option<usize> {
     let run = |goes_on: fn(&u8) -> bool| 1 + text[1..].iter().take_while(|byte| goes_on(byte)).count();
     let is_of_word = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'.' | 0x80..);

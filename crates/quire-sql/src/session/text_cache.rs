@@ -1,4 +1,4 @@
-//! The statements that a session has sent more than once, by their texts.
+//! Caches of the statements that a session has received more than once, keyed by text.
 
 use std::collections::HashMap;
 use std::hash::BuildHasher;
@@ -10,33 +10,35 @@ use quire_binder::Type;
 use crate::planner::binding_context::BindingContext;
 use crate::session::prepared::{KeptStatement, Prepared};
 
-/// The texts of one cache. A statement's trees take some 100 times the bytes of its text, and each session has its own.
+/// The maximum total bytes of statement text in one cache. A statement's trees take about 100 times the bytes of its text, and each session
+/// has its own caches.
 const BYTES_MAX: usize = 32 << 10;
-/// A longer text would push out too many others.
+/// The maximum length of a cached statement text. A longer text would evict too many others.
 pub(super) const TEXT_BYTES_MAX: usize = BYTES_MAX / 8;
-/// Added to each text's length, since the trees of the shortest statement take several KiB.
+/// The overhead added to the length of each cached statement text, since the trees of the shortest statement take several KiB.
 const ENTRY_BYTES: usize = 64;
-/// The hashes of so many texts tell those that come for the second time.
+/// The number of recent statement texts whose hashes are stored, to recognize a text that arrives a second time.
 const SEEN_MAX: usize = 512;
 
-/// A session's caches.
+/// A session's statement caches, keyed by text.
 #[derive(Default)]
 pub(crate) struct KnownTexts {
-    /// Of Parse messages.
+    /// The cached statements of Parse messages.
     pub(super) prepared: TextCache<Arc<Prepared>>,
-    /// Of query strings.
+    /// The cached statements of simple query strings.
     pub(super) simple: TextCache<Arc<KeptStatement>>,
-    /// Of query strings without their constants. The constants may have other types from one text to the next.
+    /// The cached templates: query strings without their constants. Each has several forms, because the constants' types may differ between
+    /// texts.
     pub(super) templates: TextCache<Vec<TriedTemplate>>,
 }
 
-/// A template that has been compared with one of its texts.
+/// The cached result of checking whether a statement template can replace its texts, for one binding context and set of constant types.
 #[derive(Clone)]
 pub(crate) struct TriedTemplate {
     pub(super) context: BindingContext,
-    /// The types of the constants.
+    /// The types of the template's constants.
     pub(super) given: Vec<Type>,
-    /// `None` if the template cannot stand for its texts.
+    /// The prepared template; `None` if the template cannot replace its texts.
     pub(super) prepared: Option<Arc<Prepared>>,
 }
 
@@ -57,7 +59,7 @@ impl<T> TextCache<T> {
         if text.len() <= TEXT_BYTES_MAX { self.entries.get(text) } else { None }
     }
 
-    /// Notes a text, and says whether it is worth an entry.
+    /// Records that a statement text was seen, and returns whether it has been seen before and so is worth caching.
     pub(super) fn recurs(&mut self, text: &str) -> bool {
         if text.len() > TEXT_BYTES_MAX {
             return false;
@@ -73,7 +75,7 @@ impl<T> TextCache<T> {
         false
     }
 
-    /// Adds or replaces an entry. Random entries make room: a client that cycles through too many texts still finds most of them.
+    /// Adds or replaces a cache entry. Eviction is random, so that a client that cycles through too many texts still finds most of them.
     pub(super) fn insert(&mut self, text: &str, entry: T) {
         if self.entries.remove(text).is_none() {
             self.bytes += ENTRY_BYTES + text.len();

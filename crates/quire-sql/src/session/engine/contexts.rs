@@ -43,7 +43,7 @@ pub(crate) fn nested_context(
     Ok(StatementContext::new(engine, options, settings, cell, planner))
 }
 
-/// A planner for one session, reading names from `cell`.
+/// Creates the DataFusion context of one session, which resolves names through `cell`.
 fn open_planner(engine: &Engine, cell: &Arc<ScopeCell>) -> datafusion::common::Result<SessionContext> {
     let database = Arc::new(Database { system: RwLock::default() });
     let mut state = SessionStateBuilder::new_from_existing(engine.template.clone())

@@ -1,4 +1,4 @@
-//! One budget for decoded pages and for what queries work with: pages have what queries leave.
+//! One memory limit for the page cache and for queries: decoded pages get the memory that queries do not use.
 
 use std::fmt;
 
@@ -9,29 +9,30 @@ use datafusion::physical_plan::repartition::RepartitionExec;
 use parking_lot::Mutex;
 use quire_cache::PageCache;
 
-/// Pages keep this share of the limit however much queries want: a scan needs some to read ahead.
+/// The page cache always keeps 1/`PAGES_MIN` of the memory limit, because a scan needs room to read ahead.
 const PAGES_MIN: usize = 16;
-/// Pages give and get room in steps of this share of the limit.
+/// The page cache is resized in steps of 1/`STEP` of the memory limit.
 const STEP: usize = 64;
-/// Once half of the limit is taken, the rows that wait in an exchange have this share of it, and go to files beyond it. They would take all
-/// that is left, and nothing makes them give it to an operator that cannot spill.
+/// Once half of the memory limit is in use, rows buffered in an exchange may take 1/`EXCHANGED_MAX` of the limit, and spill beyond that.
+/// Otherwise they would take all free memory, and never yield it to an operator that cannot spill.
 const EXCHANGED_MAX: usize = 8;
 
-/// A pool that takes from the page cache what queries reserve, and gives it back.
+/// A memory pool that shrinks the page cache when queries reserve memory, and grows the cache again when they release it.
 pub(crate) struct Budget {
     queries: FairSpillPool,
     cache: PageCache,
     limit: usize,
-    /// What may wait for one partition of an exchange then.
+    /// The bytes that one partition of an exchange may buffer once half of the memory limit is in use.
     exchanged_max: usize,
-    /// The most that pages may have.
+    /// The maximum size of the page cache, in bytes.
     pages_max: usize,
-    /// What they may have now.
+    /// The current capacity of the page cache, in bytes.
     pages: Mutex<usize>,
 }
 
 impl Budget {
-    /// `limit` bytes for both; `pages_max` of them, when queries leave so much, for decoded pages in `cache`.
+    /// Creates a pool of `limit` bytes for queries and the page cache together. `cache` gets up to `pages_max` bytes when queries leave
+    /// that much.
     pub(crate) fn new(limit: usize, pages_max: usize, partitions: usize, cache: PageCache) -> Budget {
         let pages_max = pages_max.min(limit);
         let queries = FairSpillPool::new(limit - pages_max.min(limit / PAGES_MIN));
@@ -41,8 +42,8 @@ impl Budget {
         budget
     }
 
-    /// Brings the room for pages to what queries leave, in whole steps. The first step is always theirs: to change its size the cache starts
-    /// a thread for each shard and waits for them, which must not happen twice for every small query.
+    /// Resizes the page cache to the memory that queries leave, in whole steps. The first step is always left to queries: a resize starts a
+    /// thread for each shard and waits for them, which must not happen twice for every small query.
     fn fit(&self) {
         let step = (self.limit / STEP).max(1);
         let left = self.limit.saturating_sub(self.queries.reserved().max(1)) / step * step;

@@ -1,6 +1,6 @@
-//! Makes the computed runs that segments lack, in the background, and hands them to the leader, which knows no SQL.
+//! Builds the computed index runs that segments lack, in the background, and sends them to the leader, which cannot evaluate SQL.
 //!
-//! Each compute node looks at the views that its sessions fetch anyway. The leader lets one node at a time work on a segment.
+//! Each compute node inspects the read views that its sessions fetch anyway. The leader lets one node at a time work on a segment.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -30,17 +30,17 @@ use crate::session::engine::contexts::session_context;
 use crate::transaction::scope::{Scope, ScopeCell};
 use crate::{Engine, Login, Session, SessionOptions, SqlError};
 
-/// How often a node looks for work.
+/// How often a node looks for index runs to build.
 const TICK: Duration = Duration::from_millis(500);
-/// After so long a table begins no further segment, and the others have their turn.
+/// How long index runs are built for one table before the other tables get their turn. A segment that has been started is finished.
 const TURN: Duration = Duration::from_secs(2);
-/// After a failure a table waits. The reason may last, such as a leader of an earlier version.
+/// The first delay before a table's failed index build is retried. The cause may persist, such as a leader of an earlier version.
 const BACKOFF_FIRST: Duration = Duration::from_secs(2);
 const BACKOFF_MAX: Duration = Duration::from_secs(3600);
-/// For one turn: a function that never returns must not hold up the other tables.
+/// The timeout for one table's turn at building index runs, so that a function that never returns does not block the other tables.
 const BUILD_TIMEOUT: Duration = Duration::from_secs(1800);
 
-/// Starts the task, which ends with the engine.
+/// Starts the background task that builds index runs. The task ends with the engine.
 pub(crate) fn start(engine: &Arc<Engine>) {
     let (for_scopes, for_task) = (Arc::downgrade(engine), Arc::downgrade(engine));
     let open = move |catalog: Arc<Catalog>, table: &TableDef, parameters: SettingValues| {
@@ -50,9 +50,9 @@ pub(crate) fn start(engine: &Arc<Engine>) {
     task::spawn("build runs", run(for_task));
 }
 
-/// What the task knows of a table.
+/// The state of the background index build for one table.
 enum Progress {
-    /// This definition needs nothing more of these segments.
+    /// These segments have all index runs that this table definition needs.
     Done(Arc<TableDef>, Vec<SegmentId>),
     Failed(Instant, Backoff),
 }
@@ -108,16 +108,17 @@ fn failed(table: &TableDef, error: &SqlError, before: Option<Progress>) -> Progr
     Progress::Failed(clock::now() + backoff.next_delay(), backoff)
 }
 
-/// One turn of a table.
+/// One turn at building the missing index runs of a table.
 struct Job {
     engine: Arc<Engine>,
     table: TableId,
-    /// Whether somebody has asked for the table's runs. Only then does a clone get its own copy of a segment that it shares.
+    /// Whether a scan has found index runs of the table missing. Only then does a clone get its own copy of a shared segment.
     is_missed: bool,
 }
 
 impl Job {
-    /// Whether there was nothing to do. A panic ends only this job.
+    /// Builds a table's missing index runs on a worker thread, with a timeout. Returns whether none were missing. A panic fails only this
+    /// job.
     async fn run_apart(self) -> Result<bool, SqlError> {
         let work = std::panic::AssertUnwindSafe(threads::spawn_on_workers("build a run", self.run().boxed())).catch_unwind();
         let ended = clock::timeout(BUILD_TIMEOUT, work).await.map_err(|_| SqlError::internal("the keys of a segment take too long"))?;
@@ -180,7 +181,7 @@ fn read_error(error: quire_scan::ScanError) -> SqlError {
     SqlError::internal(error.to_string())
 }
 
-/// A security-restricted session of a table's owner that no client has.
+/// Opens an internal, security-restricted session as the owner of a table.
 fn owner_session(engine: &Arc<Engine>, catalog: Arc<Catalog>, table: &TableDef, parameters: SettingValues) -> Result<Session, SqlError> {
     let gone = || SqlError::internal("a table has no owner or no database");
     let owner = catalog.owner_of(RightsTarget::Relation(table.id));
@@ -200,7 +201,8 @@ fn owner_session(engine: &Arc<Engine>, catalog: Arc<Catalog>, table: &TableDef, 
     Ok(session)
 }
 
-/// A scope whose calls of users' functions run as the table's owner with these parameters, read-only, on the newest rows that the node knows.
+/// Creates the scope for evaluating index expressions. User-defined functions run read-only as the table's owner, with the given settings,
+/// on the node's newest read view.
 fn index_scope(engine: &Arc<Engine>, catalog: Arc<Catalog>, table: &TableDef, parameters: SettingValues) -> Result<ScopeCell, SqlError> {
     let owner = owner_session(engine, catalog.clone(), table, parameters)?.statement.cell.clone();
     let (cell, client) = (ScopeCell::new(engine.source.clone()).in_database(catalog.database), engine.client.clone());
@@ -209,7 +211,7 @@ fn index_scope(engine: &Arc<Engine>, catalog: Arc<Catalog>, table: &TableDef, pa
     Ok(cell)
 }
 
-/// Runs the functions of an index in a session of the table's owner, on the newest rows that the node knows.
+/// Runs the user-defined functions of an index in a session of the table's owner, on the node's newest read view.
 struct OwnerCalls {
     owner: Arc<ScopeCell>,
     client: StorageClient,

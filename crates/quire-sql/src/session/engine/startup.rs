@@ -1,4 +1,4 @@
-//! The engine's start, its sessions, and how it has DataFusion plan.
+//! Starts the engine, opens sessions, and configures DataFusion's planner.
 
 use std::sync::Arc;
 
@@ -54,7 +54,7 @@ use crate::transaction::old_snapshots::keep_readable;
 use crate::transaction::references::References;
 use crate::transaction::sequences::Sequences;
 
-/// Opens the caches and prepares to talk to storage (which need not be reachable yet).
+/// Starts the SQL engine of a compute node: opens the caches and creates the storage client. Storage need not be reachable yet.
 pub fn start_engine(options: EngineOptions) -> BoxFuture<'static, Result<Arc<Engine>, SqlError>> {
     async move {
         let client = StorageClient::trusting(options.storage.clone(), options.trust.clone());
@@ -121,7 +121,7 @@ pub fn start_engine(options: EngineOptions) -> BoxFuture<'static, Result<Arc<Eng
     .boxed()
 }
 
-/// Opens a session. 3D000 for an unknown database, 28000 for a role that is not there or may not log in.
+/// Opens a client's session. Fails with 3D000 for an unknown database, and with 28000 for a role that does not exist or may not log in.
 pub fn open_session(engine: &Arc<Engine>, options: SessionOptions) -> Result<Session, SqlError> {
     let refuse = |code, message| Err(SqlError::new(code, message));
     let Some(role) = options.login.as_ref().and_then(|login| login.role.as_ref()) else {
@@ -148,8 +148,8 @@ pub fn open_session(engine: &Arc<Engine>, options: SessionOptions) -> Result<Ses
     Session::open(engine.clone(), options)
 }
 
-/// How many of its files a sort that has spilled merges at once. DataFusion takes as many as there is room for, and leaves none for the other
-/// partitions and for the merge of them all. A file takes four batches, and one more in what is merged: 32 MiB where rows have 800 bytes.
+/// Returns how many spill files a sort merges at once. By default DataFusion merges as many as fit in memory, and leaves no room for the
+/// other partitions or for the final merge. A file takes four batches, plus one in the merged output: 32 MiB for rows of 800 bytes.
 fn files_merged(options: &EngineOptions) -> usize {
     (options.memory_limit_bytes as usize / options.target_partitions.max(1) / (32 << 20)).max(2)
 }
@@ -163,29 +163,29 @@ fn config(options: &EngineOptions) -> SessionConfig {
         .with_target_partitions(options.target_partitions.max(1));
     let inner = config.options_mut();
 
-    // An exchange that spills (`RepartitionExec`, 55.2) reads its files in turn, and would wait for ever at an open one while the batch is in
-    // another. So each is closed behind its batch. Sorts and groups have files of their own.
+    // An exchange that spills (`RepartitionExec`, 55.2) reads its files in turn, and would wait forever at an open file while the batch is
+    // in another. So each file is closed after one batch. Sorts and aggregations have their own files.
     inner.execution.max_spill_file_size_bytes = datafusion::config::ConfigNonZeroUsize::try_new(1).expect("1 is not 0");
-    // Rows in memory (VALUES, RETURNING, what a function gave) have an order: they stay one partition.
+    // Rows in memory (VALUES, RETURNING, function results) are ordered, so they stay in one partition.
     inner.optimizer.repartition_file_scans = false;
     // A filter pushed from a join to a scan is evaluated there, on every row.
     inner.execution.parquet.pushdown_filters = true;
-    // The rules are those of two passes: see `quire_optimizer::optimizer_rules`.
+    // The rule list already contains two passes: see `quire_optimizer::optimizer_rules`.
     inner.optimizer.max_passes = 1;
-    // Of what a UNION gives, plans and operators have the metadata of different inputs.
+    // For the output of a UNION, logical and physical plans take their metadata from different inputs.
     inner.execution.skip_physical_aggregate_schema_check = true;
     // A join looks integers up in an array in place of a hash table if the array fits the cache of a core, or has a key in every 16th slot.
     inner.execution.perfect_hash_join_small_build_threshold = 1 << 18;
     inner.execution.perfect_hash_join_min_key_density = 1.0 / 16.0;
     // See `Planner`.
     inner.optimizer.join_reordering = false;
-    // That rule takes a column that is computed for the one of its input that is called the same; no table has fields to read early.
+    // That rule confuses a computed column with an input column of the same name, and no table has fields to read early.
     inner.optimizer.enable_leaf_expression_pushdown = false;
     inner.extensions.insert(OptimizerOptions::default());
     config
 }
 
-/// Makes the last keys of joins, and decides by our estimates which side is kept in memory; all else is DataFusion's.
+/// The physical planner. It finalizes join keys and chooses each join's build side by Quire's estimates, then delegates to DataFusion.
 #[derive(Debug)]
 struct Planner;
 
@@ -221,7 +221,7 @@ impl QueryPlanner for Planner {
     }
 }
 
-/// DataFusion's rules and ours.
+/// Returns the physical optimizer rules: DataFusion's and Quire's.
 fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
     let mut rules = quire_optimizer::physical_rules(Arc::new(same_scan), Arc::new(scan_in_order));
     let place = rules.iter().position(|rule| rule.name() == "OrderedGrouping").expect("it is the first that replaces operators");
@@ -234,7 +234,7 @@ fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
     physical_until_cancelled(around_cut(rules))
 }
 
-/// The state that sessions are cloned from. It has no analyzer: lowering has made every cast.
+/// Builds the DataFusion state that each session clones. The state has no analyzer rules, because lowering has already inserted every cast.
 fn template(options: &EngineOptions, runtime: &Arc<RuntimeEnv>, functions: &Functions) -> SessionState {
     let state = SessionStateBuilder::new()
         .with_config(config(options))

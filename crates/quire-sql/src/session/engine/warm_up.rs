@@ -1,4 +1,5 @@
-//! Fills the tables of built-in types, operators, functions and relations when a node starts, so that no client's statement has to.
+//! Initializes the tables of built-in types, operators, functions and relations when a node starts, so that no client's statement pays for
+//! it.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use crate::planner::engine::Engine;
 use crate::session::engine::contexts::session_context;
 use crate::session::executable::Executable;
 
-/// These statements are prepared and never run, so storage need not answer yet.
+/// The statements that are prepared at startup to initialize the built-in tables. They never run, so storage need not be reachable yet.
 const STATEMENTS: &str = "
     SELECT sum(n + 1.5), max(initcap(t)) FROM (VALUES (1, 'a')) AS v (n, t) WHERE n BETWEEN 1 AND 2::bigint AND now() > '2000-01-01';
     SELECT relname FROM pg_class WHERE oid = 1 ORDER BY 1 LIMIT 1";

@@ -1,4 +1,4 @@
-//! Expressions of operators, written as PostgreSQL's EXPLAIN writes them.
+//! Formats physical expressions as PostgreSQL's EXPLAIN does.
 
 use std::sync::{Arc, LazyLock};
 
@@ -19,7 +19,7 @@ use regex::{Captures, Regex};
 
 use crate::planner::plan_node::order_words;
 
-/// Functions that operators are planned as.
+/// The internal functions that implement SQL operators, each with the operator that EXPLAIN shows.
 const OPERATORS: [(&str, &str); 16] = [
     ("quire_array_contains", "@>"),
     ("quire_array_overlaps", "&&"),
@@ -54,7 +54,7 @@ pub(crate) fn written(expr: &Arc<dyn PhysicalExpr>) -> String {
             None => called(call.name(), call.args()),
         }
     } else if let Some(cast) = expr.downcast_ref::<CastExpr>() {
-        // Texts are kept in several ways, and are one type.
+        // Text has several Arrow representations but is one SQL type.
         let ty = SqlType::of_arrow(cast.cast_type()).filter(|ty| *ty != SqlType::Text);
         ty.map_or_else(operand, |ty| format!("({})::{}", operand(), ty.name()))
     } else if let Some(list) = expr.downcast_ref::<InListExpr>() {
@@ -80,13 +80,13 @@ pub(crate) fn written(expr: &Arc<dyn PhysicalExpr>) -> String {
     }
 }
 
-/// Conditions that all hold; `None` for none.
+/// Joins formatted conditions with AND. Returns `None` if there are none.
 pub(crate) fn all_of(conditions: impl Iterator<Item = String>) -> Option<String> {
     let mut conditions: Vec<String> = conditions.collect();
     if conditions.len() > 1 { Some(format!("({})", conditions.join(" AND "))) } else { conditions.pop() }
 }
 
-/// With what is not the default of its direction.
+/// Formats a sort key for EXPLAIN, with its direction and null ordering where they are not the default.
 pub(super) fn sort_key(key: &PhysicalSortExpr) -> String {
     let collated = key.expr.downcast_ref::<ScalarFunctionExpr>().filter(|call| call.name() == KEY_FUNCTION);
     written(collated.map_or(&key.expr, |call| &call.args()[0])) + order_words(key.options.descending, key.options.nulls_first)
@@ -112,7 +112,7 @@ fn called(name: &str, arguments: &[Arc<dyn PhysicalExpr>]) -> String {
                 written(array)
             )
         }
-        // These say how a value is compared, or how it is held.
+        // These functions only determine how a value is compared or represented.
         (CANONICAL | KEY | ELEMENT_KEYS | "quire_jsonb_key" | REPRESENT | WITH_SCALE, [value, ..], _)
         | (FLOOR_BOUND | CEILING_BOUND | EXACT_BOUND, [value], _) => written(value),
         _ => format!("{}({})", name.trim_start_matches("quire_"), listed(arguments)),
@@ -140,13 +140,13 @@ fn constant(value: &ScalarValue) -> String {
     }
 }
 
-/// A field's name without the numbers that make it unique.
+/// Returns a field name without the `#n` suffixes that make it unique.
 pub(super) fn without_ids(name: &str) -> String {
     static ID: LazyLock<Regex> = LazyLock::new(|| Regex::new("#[0-9]+").expect("the pattern is a constant"));
     ID.replace_all(name, "").into_owned()
 }
 
-/// A line of a plan with its dates and timestamps in the session's style and time zone.
+/// Reformats the date and timestamp constants in a line of EXPLAIN in the session's date style and time zone.
 pub(super) fn with_moments_shown(line: &str, time_context: &TimeContext<'_>) -> String {
     const CONSTANT: &str = r"'([^']*)'::((?:(?:tstz|ts|date)(?:multi)?range|date|timestamp with(?:out)? time zone)(?:\[\])?)";
     static PATTERN: LazyLock<Regex> = LazyLock::new(|| Regex::new(CONSTANT).expect("the pattern is a constant"));

@@ -1,4 +1,4 @@
-//! What EXPLAIN tells, as text for people or as a tree of values for programs, in PostgreSQL's outline.
+//! Formats EXPLAIN's output in PostgreSQL's layout, as text or as a tree of values for JSON, YAML and XML.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,28 +13,28 @@ use crate::session::explain::operators;
 
 pub(super) const NOT_DISTRIBUTED: &str = "Not Distributed";
 
-/// A part of what there is to tell.
+/// One part of EXPLAIN's output.
 pub(crate) enum Part {
-    /// A change, and what finds its rows.
+    /// A DML operation on a table, with the plans that find its rows.
     Change { operation: &'static str, table: String, rows: Option<u64>, below: Vec<Part> },
-    /// How a query runs; `ran` when there is something to say of how it went.
+    /// A query's physical plan. `ran` is set if the plan was executed and has metrics.
     Plan { plan: Arc<dyn ExecutionPlan>, ran: bool },
-    /// A row program.
+    /// The plan of a statement that runs as a row program, without DataFusion.
     Program(Box<PlanNode>),
-    /// Why the plan before this part runs on one node.
+    /// The reason why the preceding plan runs on one node.
     NotDistributed(String),
-    /// The plan before it was optimized.
+    /// The text of the logical plan before optimization.
     Logical(String),
-    /// In place of a plan.
+    /// A text that EXPLAIN shows in place of a plan.
     Remark(&'static str),
-    /// A figure of the whole.
+    /// A named figure for the whole statement, such as its execution time.
     Note(&'static str, Figure),
-    /// The rows and the time of the whole, for a plan whose nodes must not tell their own.
+    /// The row count and time of the whole statement, for a plan whose nodes must not reveal their own.
     Total { rows: u64, time: Duration },
 }
 
 impl Part {
-    /// The rows that a statement gave or changed, if this part of its analysis has them.
+    /// Returns the number of rows that the statement returned or changed, if this part of EXPLAIN ANALYZE contains it.
     pub(crate) fn rows(&self) -> Option<u64> {
         match self {
             Part::Change { rows, .. } => *rows,
@@ -67,27 +67,27 @@ impl Figure {
     }
 }
 
-/// What an EXPLAIN asks for.
+/// The options of an EXPLAIN statement.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Asked {
     pub(crate) analyze: bool,
     pub(crate) verbose: bool,
-    /// What was expected.
+    /// Whether EXPLAIN shows estimated costs and row counts.
     pub(crate) costs: bool,
-    /// How long it took; by default when it runs.
+    /// Whether EXPLAIN shows planning and execution time. On by default with ANALYZE.
     pub(crate) summary: bool,
-    /// How long each node took.
+    /// Whether EXPLAIN shows the time of each node.
     pub(crate) timing: bool,
     pub(crate) buffers: bool,
-    /// The engine's operators, in the place of PostgreSQL's nodes: `quire.explain_operators`.
+    /// Whether EXPLAIN shows the engine's operators instead of PostgreSQL's nodes: `quire.explain_operators`.
     pub(crate) operators: bool,
-    /// A policy or a barrier view hides rows from the role.
+    /// Whether a row security policy or a security barrier view hides rows from the role.
     pub(crate) hides_rows: bool,
     pub(crate) format: Format,
 }
 
 impl Asked {
-    /// The rows of the answer: a line each, or all in one.
+    /// Formats EXPLAIN's result rows: one row for each line of text, or a single row in the other formats.
     pub(crate) fn written(&self, parts: Vec<Part>) -> Vec<String> {
         if self.operators {
             return operators::written(parts, self);
@@ -110,7 +110,7 @@ impl Asked {
         lines
     }
 
-    /// `indent` is where its arrow stands; the first node has none.
+    /// Appends the text lines of a plan node and its children. `indent` is the column of the node's arrow; the root has no arrow.
     fn add_lines(&self, node: &PlanNode, mut indent: Option<usize>, lines: &mut Vec<String>) {
         if let (Some(label), Some(indent)) = (&node.label, &mut indent) {
             lines.push(format!("{:indent$}{label}", "", indent = *indent));
@@ -200,7 +200,7 @@ impl Asked {
         tree
     }
 
-    /// Of a scan that has run.
+    /// Returns the counters of a scan node under EXPLAIN ANALYZE; `None` for other nodes or without ANALYZE.
     fn counted(&self, node: &PlanNode) -> Option<Counted> {
         let count = |name: &str| node.counted.iter().find(|(counter, _)| *counter == name).map(|(_, count)| *count);
         let pages_read = count("pages_disk")? + count("pages_remote")?;
@@ -208,14 +208,14 @@ impl Asked {
     }
 }
 
-/// What a scan counts, as far as PostgreSQL has a name for it.
+/// The counters of a scan that have an equivalent in PostgreSQL's EXPLAIN.
 struct Counted {
     removed: u64,
     pages_hit: u64,
     pages_read: u64,
 }
 
-/// The plans among some parts; times are added to `notes`.
+/// Converts the parts of EXPLAIN's output to plan nodes, and appends the timing figures to `notes`.
 fn gathered(parts: Vec<Part>, notes: &mut Vec<(&'static str, Figure)>) -> Vec<PlanNode> {
     let mut plans = vec![];
     for part in parts {

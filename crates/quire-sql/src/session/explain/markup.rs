@@ -1,4 +1,4 @@
-//! EXPLAIN's formats for programs: a tree of named values as JSON, YAML or XML.
+//! EXPLAIN's structured formats: serializes a tree of named values as JSON, YAML or XML.
 
 use quire_error::sqlstate;
 use quire_types::SqlType;
@@ -32,7 +32,7 @@ pub(super) fn decimal(number: f64, digits: usize) -> Value {
 }
 
 impl Format {
-    /// 22023 for one that PostgreSQL does not have.
+    /// Parses the value of EXPLAIN's FORMAT option. Fails with 22023 for a format that PostgreSQL does not have.
     pub(crate) fn named(name: &str) -> Result<Format, SqlError> {
         match name.to_lowercase().as_str() {
             "text" => Ok(Format::Text),
@@ -50,7 +50,7 @@ impl Format {
         if self == Format::Json { SqlType::Json } else { SqlType::Text }
     }
 
-    /// The whole answer, which is one row. Text is written from other things than a tree; here it is YAML.
+    /// Serializes EXPLAIN's tree into its single result row. The text format is not built from a tree, and yields YAML here.
     pub(crate) fn written(self, tree: Node) -> String {
         let mut out = String::new();
         match self {
@@ -66,7 +66,7 @@ impl Format {
     }
 }
 
-/// `Plan` has one node, and is not written as a list of one.
+/// Whether a key of EXPLAIN's output holds a single node instead of a list. Only `Plan` does.
 fn is_single(name: &str) -> bool {
     name == "Plan"
 }
@@ -116,7 +116,7 @@ fn yaml(nodes: &[Node], depth: usize, out: &mut String) {
     }
 }
 
-/// `lead` stands before the first line.
+/// Appends a plan node as YAML. `lead` is the prefix of the first line.
 fn yaml_node(node: &Node, depth: usize, lead: &mut String, out: &mut String) {
     for (name, value) in node {
         out.push_str(&format!("{lead}{name}: "));

@@ -1,5 +1,5 @@
-//! A plan in the nodes that PostgreSQL's EXPLAIN has. Operators that only move rows between threads, or compute columns, are none: their
-//! time counts for the node below them.
+//! Converts a physical plan to the nodes of PostgreSQL's EXPLAIN. Operators that only move rows between threads or compute columns get no
+//! node: their time is added to the node below them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,7 @@ use crate::planner::plan_node::{PlanNode, VARYING_BYTES};
 use crate::planner::query_size::expected_rows;
 use crate::session::explain::expressions::{all_of, sort_key, without_ids, written};
 
-/// Operators that are a node and have nothing more to say, by their names.
+/// The operators whose EXPLAIN node has no details, each with the name of that node.
 const PLAIN: [(&str, &str); 13] = [
     ("LockRowsExec", "LockRows"),
     ("UnionExec", "Append"),
@@ -41,12 +41,13 @@ const PLAIN: [(&str, &str); 13] = [
     ("EmptyExec", "Result"),
 ];
 
-/// The nodes of a plan.
+/// Converts a physical plan to a tree of EXPLAIN nodes.
 pub(crate) fn nodes(plan: &Arc<dyn ExecutionPlan>) -> PlanNode {
     node(plan, false)
 }
 
-/// Many operators take a limit on themselves. It is one node, above the first of them: `is_limited` says that it is there.
+/// Converts an operator and its inputs to EXPLAIN nodes. Several operators may apply the same limit, which is shown as one Limit node above
+/// the first: `is_limited` says that this node exists already.
 fn node(plan: &Arc<dyn ExecutionPlan>, is_limited: bool) -> PlanNode {
     let skip = plan.downcast_ref::<GlobalLimitExec>().map_or(0, GlobalLimitExec::skip);
     let limits = !is_limited && (plan.fetch().is_some() || skip > 0);
@@ -67,7 +68,7 @@ fn node(plan: &Arc<dyn ExecutionPlan>, is_limited: bool) -> PlanNode {
     PlanNode { rows: left(node.rows).max(1), actual_rows: node.actual_rows.map(left), ..PlanNode::over("Limit", node) }
 }
 
-/// The node below an operator that is none itself, with what that adds.
+/// Merges an operator that has no EXPLAIN node into the node of its input, adding the operator's filter or subqueries.
 fn folded(plan: &Arc<dyn ExecutionPlan>, is_limited: bool) -> PlanNode {
     let mut below = node(plan.children()[0], is_limited);
     if let Some(waiting) = plan.downcast_ref::<ScalarSubqueryExec>() {
@@ -89,7 +90,7 @@ fn of_link(link: &datafusion::physical_plan::scalar_subquery::ScalarSubqueryLink
     nodes(&link.plan)
 }
 
-/// `None` for an operator that is no node.
+/// Returns the EXPLAIN node of an operator, or `None` if the operator has no node of its own.
 fn own_node(plan: &Arc<dyn ExecutionPlan>) -> Option<PlanNode> {
     let below = || plan.children().into_iter().map(nodes).collect::<Vec<_>>();
     if let Some(scan) = plan.downcast_ref::<ScanExec>() {
@@ -123,7 +124,7 @@ fn own_node(plan: &Arc<dyn ExecutionPlan>) -> Option<PlanNode> {
 fn scan_node(scan: &ScanExec, metrics: &MetricsSet) -> PlanNode {
     let (table, index) = (scan.table_name(), scan.indexes().into_iter().next());
     let node = PlanNode { rows_passed: if index.is_some() { 0 } else { scan.rows_left_out() }, ..PlanNode::scan(table, index.as_deref()) };
-    // What joins and sorts tell it while the query runs is nothing that the query says.
+    // Dynamic filters, which joins and sorts push down at run time, are not part of the query.
     let filters = scan.filters().0.iter().filter(|filter| !DynamicFilterTracking::classify(filter).contains_dynamic_filter());
     let node = node.with("Filter", all_of(filters.map(written)));
     let counted =
@@ -132,7 +133,7 @@ fn scan_node(scan: &ScanExec, metrics: &MetricsSet) -> PlanNode {
     PlanNode { actual_rows: Some(count("rows_scanned") - count("rows_filtered")), counted, ..node }
 }
 
-/// Its two halves, of which each thread has the first, are one node.
+/// Returns the EXPLAIN node of an aggregation. Its partial and final phases are shown as one node.
 fn aggregate_node(aggregate: &AggregateExec) -> PlanNode {
     let below = nodes(aggregate.input());
     let is_second = matches!(aggregate.mode(), AggregateMode::Final | AggregateMode::FinalPartitioned);
@@ -149,7 +150,7 @@ fn aggregate_node(aggregate: &AggregateExec) -> PlanNode {
     node.known_by("Strategy", strategy).with_list("Group Key", keys)
 }
 
-/// The side that is kept in memory is an operator's first, and a node's second.
+/// Returns the EXPLAIN node of a join, or `None` for another operator. The build side is the operator's first input, but the node's second.
 fn join_node(plan: &Arc<dyn ExecutionPlan>) -> Option<PlanNode> {
     type Keys = [(Arc<dyn PhysicalExpr>, Arc<dyn PhysicalExpr>)];
     let equal = |keys: &Keys| all_of(keys.iter().map(|(kept, other)| format!("({} = {})", written(other), written(kept))));

@@ -10,10 +10,10 @@ use crate::planner::query_size::expected_rows;
 use crate::session::explain::format::{Asked, Figure, NOT_DISTRIBUTED, Part};
 use crate::session::explain::markup::{Format, Node, Value, count};
 
-/// Stands for a change that has run without operators.
+/// The name that EXPLAIN shows for a statement that ran as a row program, without operators.
 const ROW_PROGRAM: &str = "Row Program";
 
-/// The rows of the answer: a line each, or all in one.
+/// Formats the result rows of EXPLAIN with the engine's operators: one row for each line of text, or a single row in the other formats.
 pub(crate) fn written(parts: Vec<Part>, asked: &Asked) -> Vec<String> {
     match asked.format {
         Format::Text => parts.iter().flat_map(|part| part.lines(asked)).collect(),
@@ -48,7 +48,7 @@ impl Part {
     }
 }
 
-/// A plan's lines, each with the number of rows that the planner expected of its node.
+/// Splits a displayed plan into lines and, if `costs` is set, appends each operator's estimated row count.
 fn with_estimates(plan: &Arc<dyn ExecutionPlan>, shown: &str, costs: bool) -> Vec<String> {
     let mut estimates = vec![];
     estimate(plan, &mut estimates);
@@ -62,13 +62,13 @@ fn with_estimates(plan: &Arc<dyn ExecutionPlan>, shown: &str, costs: bool) -> Ve
     lines
 }
 
-/// Rows expected of a node and of those below it, in the order in which they are shown.
+/// Appends the estimated row counts of an operator and its inputs, in display order.
 fn estimate(plan: &Arc<dyn ExecutionPlan>, out: &mut Vec<Option<usize>>) {
     out.push(expected_rows(plan));
     plan.children().into_iter().for_each(|child| estimate(child, out));
 }
 
-/// One plan and the figures of the whole.
+/// Builds the tree for EXPLAIN's structured formats: one plan, and the figures of the whole statement.
 fn outline(parts: Vec<Part>, costs: bool) -> Node {
     let (mut plans, mut notes) = (vec![], vec![]);
     gather(parts, costs, &mut plans, &mut notes);

@@ -29,14 +29,14 @@ use crate::transaction::state::Transaction;
 
 const NO_PLAN: &str = "Rows from no table: no plan";
 
-/// The columns of EXPLAIN with these options.
+/// Returns the result columns of EXPLAIN with these options.
 pub(crate) fn columns(options: Option<&[UtilityOption]>) -> Result<Vec<OutputColumn>, SqlError> {
     let ty = Asked::of(options.unwrap_or_default())?.format.column_type();
     Ok(vec![OutputColumn { ty: WireType::of(ty), ..text_column("QUERY PLAN") }])
 }
 
 impl Asked {
-    /// 42601 for an option that PostgreSQL does not have either. SETTINGS and WAL have nothing to show.
+    /// Parses EXPLAIN's options. Fails with 42601 for an option that PostgreSQL does not have. SETTINGS and WAL have nothing to show.
     fn of(options: &[UtilityOption]) -> Result<Asked, SqlError> {
         let mut asked = Asked { costs: true, timing: true, ..Asked::default() };
         let (mut summary, mut of_a_run) = (None, None);
@@ -83,7 +83,7 @@ fn switch(option: &UtilityOption, name: &str) -> Result<bool, SqlError> {
     }
 }
 
-/// EXPLAIN [ANALYZE] [VERBOSE] statement.
+/// Runs `EXPLAIN [ANALYZE] [VERBOSE] statement`.
 pub(crate) async fn explain(session: &mut Session, statement: Statement, transaction: &mut Transaction) -> Result<Response, SqlError> {
     let Statement::Explain { analyze, verbose, statement, options, format, .. } = statement else {
         return Err(SqlError::internal("not an EXPLAIN"));
@@ -108,7 +108,7 @@ pub(crate) async fn explain(session: &mut Session, statement: Statement, transac
     text_rows(columns, vec![lines.iter().map(String::as_str).collect()], "EXPLAIN")
 }
 
-/// The query or change that EXPLAIN shows of a statement.
+/// Returns the query or DML statement that EXPLAIN shows for a statement, such as the query of a DECLARE.
 fn explainable(statement: Statement, asked: &Asked) -> Result<Statement, SqlError> {
     let query = match &statement {
         Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Merge(_) => {
@@ -123,8 +123,8 @@ fn explainable(statement: Statement, asked: &Asked) -> Result<Statement, SqlErro
 }
 
 impl Session {
-    /// For a statement from which rows are hidden: the plan as it is before it runs, and the rows and the time of the whole. The counts
-    /// of a node, the bounds that a join hands to a scan, and a change of the plan under way would all tell of hidden rows.
+    /// Runs EXPLAIN ANALYZE for a statement from which rows are hidden. Shows only the plan before execution, and the total rows and time.
+    /// Counts of single nodes, the bounds that a join passes to a scan, and plan changes at run time would all reveal hidden rows.
     async fn analyzed_as_a_whole(
         &mut self,
         statement: tree::Statement,
@@ -155,7 +155,7 @@ impl Session {
         }
     }
 
-    /// A query's plan, and how it went.
+    /// Explains a query, as a row program if it compiles to one. With ANALYZE the query also runs.
     async fn explained_query(&mut self, query: tree::Query, asked: &Asked, transaction: &mut Transaction) -> Result<Vec<Part>, SqlError> {
         let began = clock::now();
         if let Some(program) = Explained::of(&self.statement, &query).filter(|_| !asked.operators) {
@@ -176,11 +176,11 @@ impl Session {
         self.explained_operators(query, asked).await
     }
 
-    /// The same for a query that DataFusion runs.
+    /// Explains a query that DataFusion executes. With ANALYZE the query also runs.
     async fn explained_operators(&mut self, statement: tree::Query, asked: &Asked) -> Result<Vec<Part>, SqlError> {
         let began = clock::now();
         let Runnable { query: planned, physical, origin } = match asked.verbose && asked.operators {
-            // What it shows is the plan before it was optimized.
+            // VERBOSE also shows the logical plan before optimization.
             true => Box::pin(query::plan_and_optimize(&self.statement.context, &self.statement.cell, statement)).await?.into(),
             false => Box::pin(self.statement.planned(statement)).await?,
         };
@@ -217,7 +217,7 @@ impl Session {
         Ok(parts)
     }
 
-    /// What a statement's changes would do: the queries that find their rows.
+    /// Explains the DML operations of a statement without running them, by showing the queries that find their rows.
     async fn explained_changes(
         &mut self,
         statement: tree::Statement,
@@ -238,7 +238,7 @@ impl Session {
         Ok(parts)
     }
 
-    /// Makes the change, and tells how it went.
+    /// Runs a DML statement for EXPLAIN ANALYZE, and returns its plan and row count.
     async fn analyzed_change(&mut self, change: tree::Change, asked: &Asked, transaction: &mut Transaction) -> Result<Vec<Part>, SqlError> {
         let began = clock::now();
         let (operation, table) = heading(&change);

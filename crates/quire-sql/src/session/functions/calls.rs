@@ -1,4 +1,4 @@
-//! Functions that statements call: their own statements run here, in a session within the session.
+//! Calls of user-defined functions, whose statements run in a session nested within the caller's.
 
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::sync::{Arc, Weak};
@@ -36,16 +36,16 @@ use crate::session::transactions::transaction_block::Block;
 use crate::transaction::scope::{Scope, ScopeCell};
 use crate::transaction::state::Transaction;
 
-/// Functions that call each other may be so many deep: each has a planner of its own.
+/// The maximum nesting depth of function calls. Each level has its own planner.
 const DEPTH_MAX: usize = 200;
 
-/// What a session had before a function's own role and parameters.
+/// The role and settings that a session had before a function switched to its own.
 struct Before {
     acting: Option<RoleId>,
     settings: Option<Box<Settings>>,
 }
 
-/// Counts for `pg_trigger_depth` until it is dropped, also by a cancel.
+/// A guard that adds one to `pg_trigger_depth` until it is dropped, also on cancellation.
 struct WithinTrigger(Arc<AtomicI32>);
 
 impl WithinTrigger {
@@ -89,7 +89,7 @@ impl ReadOnlySessions {
     async fn run(self: Arc<Self>, call: FunctionCall) -> Result<ArrayRef, SqlError> {
         let gone = || SqlError::internal("the session of this function is gone");
         let (engine, caller) = (self.engine.upgrade().ok_or_else(gone)?, self.caller.upgrade().ok_or_else(gone)?);
-        // Several calls run at once, so each has parameters and cursors of its own.
+        // Several calls run at once, so each has its own settings and cursors.
         let (known, given) = (self.free.lock().pop(), self.settings.lock().clone());
         let mut session = match known {
             Some(session) => session,
@@ -146,7 +146,7 @@ impl Session {
         Ok(Session::of(statement))
     }
 
-    /// A function's rows of arguments, one after the other.
+    /// Calls a function once for each row of arguments, in order, and returns the results as an array.
     async fn run_rows(&mut self, call: &FunctionCall) -> Result<ArrayRef, SqlError> {
         let mut values = Vec::with_capacity(call.rows);
         for row in 0..call.rows {
@@ -156,7 +156,7 @@ impl Session {
         self.results(&call.function, &values, &call.gives)
     }
 
-    /// A function's results as an array, within their domain.
+    /// Collects a function's results into an array, and checks them against the domain that the function returns.
     fn results(&self, function: &FunctionDef, values: &[RowValue], gives: &FieldRef) -> Result<ArrayRef, SqlError> {
         let array = RowValue::array_for(values.iter(), gives, &self.statement.cell.catalog())?;
         if let Some(domain) = unchecked_domain(function) {
@@ -166,7 +166,7 @@ impl Session {
         Ok(array)
     }
 
-    /// CALL of a procedure that may end the transaction: it runs here, where that is.
+    /// Runs CALL of a procedure that may commit or roll back. The procedure runs in this session, which owns the transaction.
     pub(crate) fn run_call(&mut self, call: Expr, parameters: Arc<Parameters>) -> BoxFuture<'_, Result<Response, SqlError>> {
         let call = Arc::new(call);
         let work: Work<'_> = Box::new(move |session| {
@@ -192,7 +192,7 @@ impl Session {
         Ok(planned)
     }
 
-    /// Runs a function as whom and with what parameters it says.
+    /// Calls a function once, under the function's own role and settings.
     async fn run_once(&mut self, function: &Arc<FunctionDef>, arguments: &[RowValue], gives: &FieldRef) -> Result<RowValue, SqlError> {
         self.check_execute(function)?;
         let (before, set) = self.assume(function);
@@ -207,7 +207,7 @@ impl Session {
         ran
     }
 
-    /// Takes the role and the parameters that a function runs with. Gives those of before.
+    /// Switches to the role and settings that a function runs with, and returns the previous ones.
     fn assume(&mut self, function: &FunctionDef) -> (Before, Result<(), SqlError>) {
         let (settings, acting) = (&self.statement.settings, *self.statement.cell.acting.lock());
         let before = Before { acting, settings: (!function.settings.is_empty()).then(|| Box::new(settings.lock().clone())) };
@@ -232,7 +232,8 @@ impl Session {
         }
     }
 
-    /// Has a transaction for as long as a function runs in it. Gives whether another function had it before.
+    /// Takes over the caller's transaction for the duration of a function call. Returns whether the transaction was already inside a
+    /// statement's call.
     fn enter_call(&mut self, acting: Option<RoleId>, mut transaction: Transaction, is_procedure: bool) -> bool {
         *self.statement.cell.acting.lock() = acting;
         let was_within = transaction.is_within_statement;
@@ -245,7 +246,7 @@ impl Session {
         was_within
     }
 
-    /// The transaction with what the function did in it.
+    /// Ends a function call, and returns its result together with the transaction, which includes the function's changes.
     fn leave_call<T>(&mut self, was_within: bool, ran: Result<T, SqlError>) -> Result<(T, Transaction), SqlError> {
         self.release_rows();
         match std::mem::replace(&mut self.block, Block::None) {
@@ -257,12 +258,13 @@ impl Session {
         }
     }
 
-    /// Checks the catalog's definition: `function` may be a copy with the types and the collation of one call.
+    /// Checks that a function is still defined as in the scope's catalog. The catalog's definition is used, because `function` may be a
+    /// copy with the types and collation of one call.
     fn check_still_defined(&self, function: &FunctionDef) -> Result<(), SqlError> {
         self.statement.check_still_defined(self.statement.cell.catalog().functions.get(function.id).map_or(function, AsRef::as_ref))
     }
 
-    /// 42501 unless the session's role may call it.
+    /// Fails with 42501 unless the current role may execute the function.
     fn check_execute(&self, function: &FunctionDef) -> Result<(), SqlError> {
         let role = self.statement.cell.identity()?.current;
         if role == FIRST_ROLE.0 {
@@ -285,7 +287,7 @@ fn arguments_of(call: &FunctionCall, row: usize) -> Vec<RowValue> {
         .collect()
 }
 
-/// The domain that a SQL function returns. PL/pgSQL checks the domain of its result itself.
+/// Returns the domain that a SQL function's result must still be checked against. PL/pgSQL checks the domain of its result itself.
 fn unchecked_domain(function: &FunctionDef) -> Option<Type> {
     let FunctionType::Value(_, Some(domain)) = function.returns else { return None };
     (function.language == "sql" && !function.is_procedure()).then(|| Type::new(domain.0))

@@ -1,4 +1,4 @@
-//! The statements of the SQL functions that a session has called.
+//! A session's cache of the parsed bodies of SQL functions.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,9 +14,10 @@ use crate::planner::parameters::{Parameters, Sender, is_anonymous};
 use crate::session::prepared::KeptStatement;
 use crate::transaction::scope::ScopeCell;
 
-/// More than an application calls. Only a session that keeps defining functions gets here, and then begins anew.
+/// The maximum number of SQL functions whose bodies a session caches. Only a session that keeps defining functions reaches it, and the
+/// cache is then cleared.
 const FUNCTIONS_MAX: usize = 1024;
-/// Of one function: for the types and collations of its arguments, and from before it was replaced.
+/// The maximum number of cached bodies of one SQL function: for different argument types and collations, and for replaced definitions.
 const BODIES_MAX: usize = 8;
 
 #[derive(Default)]
@@ -28,7 +29,7 @@ struct Body {
 }
 
 impl SqlBodies {
-    /// The statements for a call with these arguments.
+    /// Returns the parsed statements of a SQL function for a call with these arguments, from the cache if possible.
     pub(crate) fn of(
         &mut self,
         function: &Arc<FunctionDef>,

@@ -1,4 +1,4 @@
-//! Runs a function in the language SQL, and makes its result of the rows of its last statement.
+//! Runs a function in the language SQL, and builds its result from the rows of its last statement.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use crate::session::connection::Session;
 use crate::session::prepared::Job;
 use crate::session::transactions::transaction_block::is_transaction_control;
 
-/// The last statement's result: its columns, and its rows.
+/// The columns and rows that the last statement of a SQL function returned.
 struct Given {
     columns: Arc<Vec<OutputColumn>>,
     batches: Vec<RecordBatch>,
@@ -59,7 +59,7 @@ impl Session {
         Ok(if array.is_valid(0) && array.data_type().is_nested() { RowValue::Other(array, 0) } else { RowValue::from_array(&array, 0, ty) })
     }
 
-    /// What a function gives, of its last statement's rows: the first, or all of them where it gives rows.
+    /// Builds a SQL function's result from its last statement's rows: the first row, or all rows if the function returns a set.
     fn value_of(&self, function: &FunctionDef, given: Option<Given>, gives: &FieldRef) -> Result<ArrayRef, SqlError> {
         if function.returns == FunctionType::VOID && function.results().next().is_none() {
             return Ok(new_null_array(gives.data_type(), 1));
@@ -91,7 +91,7 @@ impl Session {
         }
     }
 
-    /// A result's rows as values of one type; `None` if the result has too many columns, or too few.
+    /// Casts each row of a result to one value of the wanted type. Returns `None` if the result has the wrong number of columns.
     fn rows_as(&self, columns: &[OutputColumn], batch: &RecordBatch, wanted: &Field) -> Result<Option<ArrayRef>, SqlError> {
         let time_context = self.statement.statement_time_context();
         let assigned = |values: &ArrayRef, from: &Field, to: &Field| {
@@ -126,7 +126,7 @@ impl Session {
     }
 }
 
-/// Whether the first value of a statement's result is the function's result as it is.
+/// Whether the first value of a statement's result can be returned as the function's result without a cast.
 fn needs_no_cast(values: &ValueResult, function: &FunctionDef, gives: &Field) -> bool {
     let ([column], false) = (&values.columns[..], function.returns_set || function.is_procedure()) else { return false };
     let wanted = value_type(function.returns);

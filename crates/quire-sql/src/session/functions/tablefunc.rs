@@ -1,5 +1,5 @@
-//! `crosstab` and `connectby` of the extension `tablefunc`. Like PostgreSQL's, they run the queries that they are given as text, take each
-//! value as its text, and read that as the type of its result column.
+//! `crosstab` and `connectby` of the extension `tablefunc`. As in PostgreSQL, they run queries given as text, convert each value to text,
+//! and parse that text as the type of its result column.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use crate::session::prepared::{Job, KeptStatement};
 
 type TextRow = Vec<Option<String>>;
 
-/// Rows as texts, counted against the node's memory.
+/// Rows of text values, counted against the node's memory limit.
 struct TextTable {
     types: Vec<SqlType>,
     rows: Vec<TextRow>,
@@ -53,7 +53,7 @@ impl TextTable {
         Ok(())
     }
 
-    /// A list with all rows, as a function returns a set. Short rows end in NULLs.
+    /// Parses the text rows into one list of records, the form in which a function returns a set. Short rows are padded with nulls.
     fn into_set(self, item: &FieldRef, fields: &Fields, time_context: &TimeContext<'_>) -> Result<ArrayRef, SqlError> {
         let mut columns = Vec::with_capacity(self.types.len());
         for (place, ty) in self.types.iter().enumerate() {
@@ -73,14 +73,14 @@ impl TextTable {
     }
 }
 
-/// The arguments of `connectby`. The first four are pieces of SQL.
+/// The arguments of `connectby`. The first four are fragments of SQL.
 struct Tree<'a> {
     relation: &'a str,
     key: &'a str,
     parent: &'a str,
     order: Option<&'a str>,
     start: &'a str,
-    /// No limit unless it is above 0.
+    /// The maximum depth that `connectby` descends to. Zero or less means no limit.
     depth_max: i64,
     delimiter: Option<&'a str>,
 }
@@ -93,7 +93,8 @@ impl<'a> Tree<'a> {
         Some(Tree { relation: text(0)?, key: text(1)?, parent: text(2)?, order, start, depth_max, delimiter })
     }
 
-    /// The result has the key, its parent and its level, then the branch if there is a delimiter, and a position if there is an order.
+    /// Checks the result columns of `connectby`: key, parent key and level, then the branch if there is a delimiter, and a position if
+    /// there is an order.
     fn check_result(&self, types: &[SqlType]) -> Result<(), SqlError> {
         let others = [Some(SqlType::Int4), self.delimiter.map(|_| SqlType::Text), self.order.map(|_| SqlType::Int4)];
         if types.len() != 2 + others.iter().flatten().count() {
@@ -116,7 +117,8 @@ impl<'a> Tree<'a> {
 }
 
 impl Session {
-    /// Runs the one of these functions that takes such arguments. `gives` is a list of the records that the call's column definitions describe.
+    /// Runs `crosstab` or `connectby`, chosen by the arguments. `gives` is a list of the records that the call's column definitions
+    /// describe.
     pub(super) async fn run_tablefunc(&mut self, arguments: &[RowValue], gives: &FieldRef) -> Result<RowValue, SqlError> {
         let no_columns =
             || SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "function returning record called in context that cannot accept type record");
@@ -141,7 +143,7 @@ impl Session {
         TextTable { types, rows: vec![], memory: MemoryConsumer::new("function").register(&self.statement.engine.memory()) }
     }
 
-    /// The rows of the last query in a text.
+    /// Runs the queries in a string, and returns the rows of the last query as text.
     async fn query_texts(&mut self, sql: &str) -> Result<TextTable, SqlError> {
         let mut table = self.text_table(vec![]);
         for parsed in parse::split(&Arc::<str>::from(sql).into()).map_err(SqlError::without_place)? {
@@ -162,7 +164,7 @@ impl Session {
         Ok(table)
     }
 
-    /// Walks the tree depth first, with one query for the children of each row.
+    /// Runs `connectby`: walks the tree depth first, with one query for the children of each row.
     async fn connect(&mut self, tree: &Tree<'_>, result: &mut TextTable) -> Result<(), SqlError> {
         tree.check_result(&result.types)?;
         let (mut pending, mut branch) = (vec![(0, vec![Some(tree.start.to_string()), None])], Vec::<String>::new());
@@ -189,7 +191,7 @@ impl Session {
     }
 }
 
-/// `crosstab(source)`: neighbours with one name give one row, whose columns they fill from the left.
+/// Implements `crosstab(source)`: consecutive rows with the same row name become one row, whose columns their values fill from the left.
 fn in_order(source: &TextTable, result: &mut TextTable) -> Result<(), SqlError> {
     if source.rows.is_empty() {
         return Ok(());
@@ -207,7 +209,8 @@ fn in_order(source: &TextTable, result: &mut TextTable) -> Result<(), SqlError> 
     Ok(())
 }
 
-/// `crosstab(source, categories)`: each value goes into its category's column. Other columns come from the first row of a name.
+/// Implements `crosstab(source, categories)`: each value goes into its category's column. The other columns come from the first row with
+/// that row name.
 fn by_category(source: &TextTable, categories: &TextTable, result: &mut TextTable) -> Result<(), SqlError> {
     if result.types.len() < 2 {
         return Err(SqlError::syntax("query-specified return tuple and crosstab function are not compatible"));
@@ -250,7 +253,7 @@ fn places_of(categories: &TextTable) -> Result<HashMap<&str, usize>, SqlError> {
     Ok(places)
 }
 
-/// Lengths and digits do not count.
+/// Whether two types are the same, ignoring length and precision.
 fn is_same(one: SqlType, other: SqlType) -> bool {
     quire_values::oid_of(one) == quire_values::oid_of(other)
 }

@@ -1,4 +1,4 @@
-//! What assignments of PL/pgSQL compute: casts, and values with one part replaced.
+//! Evaluates PL/pgSQL assignments: casts, and replacing an element or field of a value.
 
 use quire_binder::tree::{CastContext, Expr};
 use quire_binder::{Binder, Type};
@@ -17,17 +17,17 @@ use crate::session::procedural::values::{RECORD, shown};
 /// The number of targets for which a session keeps compiled assignments.
 const TARGETS_MAX: usize = 1000;
 
-/// A type, the oid and modifier that it is declared with, and the part of a value that is assigned to.
+/// The target of a PL/pgSQL assignment: its type, its declared oid and modifier, and the path to the assigned element or field.
 pub(super) type Target = (SqlType, Option<(u32, i32)>, Vec<AccessExpr>);
 
 impl SessionHost<'_> {
-    /// A value as a variable of that type has it.
+    /// Casts a value for assignment to a PL/pgSQL variable of the given type.
     pub(super) fn assigned(&mut self, value: Value, to: SqlType, declared: Option<(u32, i32)>) -> Result<Value, SqlError> {
         let ty = || declared.map_or_else(|| Type::of(to), |(oid, modifier)| Type { oid, modifier });
         self.computed_assignment(&[value], (to, declared, vec![]), &|binder| assignment(binder, ty()))
     }
 
-    /// A value as a column of a result or of a table has it. There a record is its text.
+    /// Casts a PL/pgSQL value for a column of a result or table. An anonymous record becomes its text.
     pub(super) fn stored(&mut self, value: &Value, ty: SqlType) -> Result<RowValue, SqlError> {
         match &value.datum {
             Datum::Null => Ok(RowValue::Null),
@@ -40,7 +40,7 @@ impl SessionHost<'_> {
         }
     }
 
-    /// A variable's value with one of its parts replaced.
+    /// Returns a variable's value with one element, slice or field replaced.
     pub(super) fn with_part(&mut self, whole: Value, parts: &[Part], with: Value) -> Result<Value, SqlError> {
         let (ty, mut values, mut chain) = (whole.ty, vec![with, whole], vec![]);
         let mut given = |value: &Value| {
@@ -68,7 +68,8 @@ impl SessionHost<'_> {
         })
     }
 
-    /// Computes an expression over `values`, of which the first is assigned to the target.
+    /// Evaluates an assignment's expression over `values`, the first of which is the value assigned to `target`. The compiled expression is
+    /// cached.
     fn computed_assignment(
         &mut self,
         values: &[Value],
@@ -93,7 +94,7 @@ fn parameter(number: usize) -> ast::Expr {
     ast::Expr::Value(ast::Value::Placeholder(format!("${number}")).into())
 }
 
-/// The first parameter as a value of a type. Where there is no cast, PL/pgSQL reads the value's text.
+/// Binds the first parameter cast to `ty`. If there is no such cast, PL/pgSQL converts the value through text.
 fn assignment(binder: &mut Binder<'_>, ty: Type) -> Result<Expr, SqlError> {
     let value = binder.expr(&parameter(1))?;
     for context in [CastContext::Assignment, CastContext::Explicit] {

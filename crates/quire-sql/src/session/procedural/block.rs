@@ -1,4 +1,4 @@
-//! DO, and how a block of statements has its transaction: one that the client has begun, or one of its own, which it may end itself.
+//! DO, and the transaction in which a PL/pgSQL block runs: the client's, or its own, which the block may commit or roll back.
 
 use std::sync::Arc;
 
@@ -16,16 +16,16 @@ use crate::session::procedural::host::SessionHost;
 use crate::session::procedural::types::SessionParseContext;
 use crate::session::transactions::transaction_block::{Block, Shared};
 
-/// Calls within each other, each of which takes some of the stack.
+/// The maximum nesting depth of PL/pgSQL calls. Each level takes stack space.
 const DEPTH_MAX: usize = 64;
-/// How often a block of its own is tried that loses to others.
+/// The maximum number of attempts for a DO or CALL in its own transaction that conflicts with other transactions.
 const ATTEMPTS_MAX: usize = 100;
 
-/// What may take several statements.
+/// The body of a DO or CALL, as a closure that may run several statements and may be retried.
 pub(crate) type Work<'a> = Box<dyn for<'b> Fn(&'b mut Session) -> BoxFuture<'b, Result<Response, SqlError>> + Send + Sync + 'a>;
 
 impl Session {
-    /// DO.
+    /// Runs a DO statement.
     pub(crate) fn run_do<'a>(&'a mut self, block: &'a DoBlock) -> BoxFuture<'a, Result<Response, SqlError>> {
         async move {
             match block.language.as_deref() {
@@ -52,7 +52,7 @@ impl Session {
         .boxed()
     }
 
-    /// An error of the text with its place in the statement.
+    /// Converts a parse error in the body of a DO to a SQL error with its position in the statement.
     fn in_body(&self, error: Error, block: &DoBlock) -> SqlError {
         let at = error.at;
         let error = outer(error);
@@ -63,8 +63,8 @@ impl Session {
         }
     }
 
-    /// Runs what may take several statements: in the transaction that there is, or in one of its own, which is tried again while it loses to others
-    /// and has not ended one itself.
+    /// Runs the body of a DO or CALL in the open transaction, or else in a new one. A new transaction is retried after a conflict, unless
+    /// the body has committed or rolled back.
     pub(crate) fn with_transaction<'a>(&'a mut self, work: Work<'a>) -> BoxFuture<'a, Result<Response, SqlError>> {
         async move {
             let is_outside = matches!(self.block, Block::None);
@@ -110,7 +110,7 @@ impl Session {
         .boxed()
     }
 
-    /// Forgets the block of a statement that was stopped, or that has panicked.
+    /// Resets the PL/pgSQL state, and discards the transaction owned by a DO or CALL that was cancelled or has panicked.
     pub(crate) fn leave_own_block(&mut self) {
         self.procedural.depth = 0;
         self.end_shared_snapshots();
@@ -123,7 +123,7 @@ impl Session {
         }
     }
 
-    /// Runs a function in the open transaction.
+    /// Runs a PL/pgSQL function in the open transaction.
     pub(super) async fn call_plpgsql(&mut self, function: &Function, call: Call<'_>) -> Result<Returned, SqlError> {
         if self.procedural.depth >= DEPTH_MAX {
             let error = SqlError::new(sqlstate::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded");
@@ -138,7 +138,8 @@ impl Session {
     }
 }
 
-/// The place of a byte of a string constant in the text in which it stands, if it stands there as it is.
+/// Maps the byte offset `at` in a string constant to a character position in the source text, assuming that the constant is written there
+/// verbatim.
 pub(crate) fn body_position(source: &str, (line, column): (u64, u64), body: &str, at: usize) -> Option<usize> {
     let start = character_position(source, line as usize, column as usize)?;
     let written: String = source.chars().skip(start - 1).take(100).collect();

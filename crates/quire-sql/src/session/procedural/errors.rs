@@ -1,4 +1,4 @@
-//! Errors on their way between the interpreter and the session.
+//! Converts errors between the PL/pgSQL interpreter and the session.
 
 use quire_error::ErrorFields;
 use quire_plpgsql::Error;
@@ -6,7 +6,7 @@ use quire_values::intern_sqlstate;
 
 use crate::SqlError;
 
-/// What the interpreter is told of an error of a statement.
+/// Converts a statement's error to an error of the PL/pgSQL interpreter.
 pub(crate) fn inner(error: SqlError) -> Error {
     let ErrorFields { code, message, detail, hint, context, object, inner, .. } = error.into_fields();
     Error {
@@ -23,7 +23,8 @@ pub(crate) fn inner(error: SqlError) -> Error {
     }
 }
 
-/// Likewise, with the place in that text, in front of which so many characters were put.
+/// Converts a statement's error to a PL/pgSQL error with its position in `text`. `put_before` is the number of characters that were
+/// prepended to `text`.
 pub(crate) fn inner_in(error: SqlError, text: &str, put_before: usize) -> Error {
     let position = error.position.and_then(|position| position.checked_sub(put_before)).filter(|position| *position > 0);
     let mut error = inner(error);
@@ -33,7 +34,7 @@ pub(crate) fn inner_in(error: SqlError, text: &str, put_before: usize) -> Error 
     error
 }
 
-/// What a client is told of a function's error.
+/// Converts an error of the PL/pgSQL interpreter to a SQL error for the client.
 pub(crate) fn outer(error: Error) -> SqlError {
     let mut out = SqlError::new(intern_sqlstate(error.code.as_str()), error.message);
     (out.detail, out.hint, out.context) = (error.detail, error.hint, error.context);

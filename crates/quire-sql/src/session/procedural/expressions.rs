@@ -1,4 +1,4 @@
-//! Expressions of PL/pgSQL that read no table. They are compiled once, and computed without a statement around them.
+//! PL/pgSQL expressions that read no table. They are compiled once, and evaluated without running a statement.
 
 use std::sync::Arc;
 
@@ -22,19 +22,19 @@ use crate::session::procedural::variants::Variant;
 use crate::session::transactions::transaction_block::Block;
 use crate::transaction::scope::ScopeCell;
 
-/// A compiled expression, or the finding that it needs a query; and for how long that holds.
+/// The cached result of compiling a PL/pgSQL expression, which may be that it needs a query, and the context in which that result is valid.
 pub(super) struct Compilation {
     context: BindingContext,
-    /// The start of the transaction in which a literal such as `'today'` was read.
+    /// The start time of the transaction in which a literal such as `'today'` was evaluated.
     began: Option<i64>,
     compiled: Option<Arc<Compiled>>,
 }
 
 pub(super) struct Compiled {
     expr: RowExpr,
-    /// The one column of the result.
+    /// The single column of the expression's result.
     columns: Columns,
-    /// For `array || element`: the array's place among the parameters, and the element with its type.
+    /// If the expression is `array || element`: the array's position among the parameters, and the element with its type.
     appended: Option<(usize, RowExpr, SqlType)>,
 }
 
@@ -77,7 +77,7 @@ fn needs_statement(expr: &Expr) -> bool {
 }
 
 impl Compilation {
-    /// Compiles the `SELECT expression` that `bind` yields.
+    /// Compiles the `SELECT expression` that `bind` returns, or records that it needs a query.
     #[cold]
     fn of(statement: &StatementContext, context: BindingContext, parameters: &Parameters, bind: Bind<'_>) -> Result<Compilation, SqlError> {
         let (cell, env) = (&statement.cell, parameters.environment(&statement.cell));
@@ -97,7 +97,7 @@ impl Compilation {
 }
 
 impl Variant {
-    /// The expression as it is compiled in this context; `None` if it needs a query.
+    /// Returns the PL/pgSQL expression compiled for this binding context, from the cache if possible. Returns `None` if it needs a query.
     #[inline]
     pub(super) fn compiled(
         &self,
@@ -125,14 +125,15 @@ impl SessionHost<'_> {
         Ok(*self.context.insert(self.session.statement.binding_context()?))
     }
 
-    /// After an error the expression runs as a query, which may get a newer snapshot, and reports the error if that is still there.
+    /// Returns a compiled PL/pgSQL expression, or `None` if it must run as a query. That includes compile errors: the query may get a newer
+    /// snapshot, and reports the error if it persists.
     #[inline]
     fn compiled<'v>(&mut self, text: &Text, variant: &'v Variant) -> Option<MappedMutexGuard<'v, Arc<Compiled>>> {
         let (query, context) = (text.expression()?, self.context().ok()?);
         variant.compiled(&self.session.statement, context, &mut |binder| binder.statement(query)).ok()?
     }
 
-    /// See [`quire_plpgsql::Host::compute`].
+    /// Evaluates a PL/pgSQL expression without a query, if it has no side effects. Implements [`quire_plpgsql::Host::compute`].
     #[inline]
     pub(super) fn computed(&mut self, text: &Text, query: &Query<'_>, list: Option<usize>) -> Result<Computed, SqlError> {
         let variant = text.variants.load(query, &mut self.values)?;
@@ -151,9 +152,10 @@ impl SessionHost<'_> {
         Ok(computed)
     }
 
-    /// An expression that calls users' functions or `nextval`, if the transaction's view suffices for it.
+    /// Returns the compiled form of an expression that calls user-defined functions or `nextval`, if it can run on the transaction's
+    /// current read view.
     pub(super) fn callable(&mut self, text: &Text, variant: &Variant) -> Option<Arc<Compiled>> {
-        // What has needed a query once is not bound a second time for each new context.
+        // An expression that has needed a query once is not bound a second time for each new context.
         let may_compile = text.expression().is_some() && variant.compilation.lock().as_ref().is_none_or(|known| known.compiled.is_some());
         let has_view = matches!(&self.session.block, Block::Open(transaction) if transaction.is_within_statement);
         if may_compile && has_view && !self.session.needs_snapshot(true) {
@@ -163,7 +165,8 @@ impl SessionHost<'_> {
         }
     }
 
-    /// Computes such an expression over the loaded parameters. An error fails the transaction, as that of a statement does.
+    /// Evaluates a compiled expression that calls user-defined functions or `nextval`, over the loaded parameters. An error fails the
+    /// transaction, as a statement's error does.
     pub(super) async fn called(&mut self, compiled: &Compiled) -> Result<Outcome, SqlError> {
         self.context = None;
         let Block::Open(mut transaction) = std::mem::replace(&mut self.session.block, Block::Failed) else {

@@ -1,4 +1,4 @@
-//! What a session keeps of PL/pgSQL: parsed functions with their prepared SQL, and the state of the calls under way.
+//! A session's PL/pgSQL state: cached functions with their prepared SQL, and the calls in progress.
 
 use std::sync::Arc;
 
@@ -17,33 +17,34 @@ use crate::session::procedural::types::row_type;
 use crate::session::procedural::variants::Variants;
 use crate::session::text_cache::TextCache;
 
-/// More than an application calls. A session that gets here begins anew.
+/// The maximum number of PL/pgSQL functions that a session caches, more than an application calls. The cache is cleared when it is full.
 const FUNCTIONS_MAX: usize = 1024;
-/// Of one function: for the types and collations of its arguments, and from before it was replaced.
+/// The maximum number of cached instances of one PL/pgSQL function: for different argument types and collations, and for replaced
+/// definitions.
 const INSTANCES_MAX: usize = 16;
 
-/// What a session keeps of its functions.
+/// A session's PL/pgSQL state: cached functions and the calls in progress.
 #[derive(Default)]
 pub(crate) struct Procedural {
-    /// Cursors that have got a name by themselves.
+    /// The counter used to name unnamed cursors.
     pub(super) portals: u32,
-    /// Transactions that functions have ended.
+    /// The number of transactions that PL/pgSQL code has committed or rolled back.
     pub(super) ended: u64,
-    /// Calls under way.
+    /// The number of nested PL/pgSQL calls in progress.
     pub(crate) depth: usize,
-    /// The function under way may end the transaction.
+    /// Whether the running PL/pgSQL code may commit or roll back.
     pub(super) may_commit: bool,
-    /// The block is that of a statement, and ends with it however that ends.
+    /// Whether the open transaction block belongs to a DO or CALL, and ends with that statement whatever its outcome.
     pub(super) owns_block: bool,
-    /// When the statements of the client's DO or CALL have last taken a snapshot.
+    /// When the statements of the client's DO or CALL last took a snapshot.
     pub(super) snapshot_at: Option<Instant>,
     pub(super) assignments: HashMap<Target, Variants>,
-    /// The definitions by which `functions` and `row_types` were read.
+    /// The catalog under which the cached functions and row types were resolved.
     catalog: Option<Arc<Catalog>>,
-    /// A trigger's function is read once for each table.
+    /// The cache of parsed PL/pgSQL functions. A trigger function is parsed once for each table.
     functions: HashMap<(FunctionId, Option<TableId>), Vec<(Arc<FunctionDef>, Arc<Function>)>>,
     row_types: HashMap<TypeId, Option<Arc<RowType>>>,
-    /// The texts that EXECUTE has run more than once.
+    /// The cache of dynamic SQL that PL/pgSQL's EXECUTE has run more than once.
     dynamic: TextCache<Arc<Text>>,
 }
 
@@ -59,7 +60,7 @@ impl Procedural {
         Ok(text)
     }
 
-    /// Forgets what was read, unless names of relations and types still mean the same.
+    /// Switches to a new catalog, and clears the cached functions and row types unless names of relations and types still mean the same.
     fn move_to(&mut self, now: &Arc<Catalog>) {
         if self.catalog.as_ref().is_some_and(|then| Arc::ptr_eq(then, now)) {
             return;
@@ -90,7 +91,7 @@ impl Session {
         Ok(new)
     }
 
-    /// The fields of a composite type or of a relation's rows.
+    /// Returns the fields of a composite type or of a relation's row type, from the session's cache if possible.
     pub(super) fn row_type(&mut self, id: TypeId) -> Option<Arc<RowType>> {
         let statement = &self.statement;
         statement.cell.with(|scope| self.procedural.move_to(&scope.catalog));

@@ -1,4 +1,4 @@
-//! Functions in PL/pgSQL, as statements call them.
+//! Parses PL/pgSQL functions, and runs them for the statements that call them.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::session::procedural::host::SessionHost;
 use crate::session::procedural::types::{SessionParseContext, described, in_call};
 use crate::session::procedural::values::{RECORD, type_of};
 
-/// Reads the body of a function in PL/pgSQL, with the checks that CREATE FUNCTION does.
+/// Parses the body of a PL/pgSQL function. `checks` enables the checks of CREATE FUNCTION.
 pub(crate) fn read(statement: &StatementContext, function: &FunctionDef, checks: bool) -> Result<quire_plpgsql::Function, SqlError> {
     let FunctionBody::Text(body) = &function.body else { return Err(SqlError::internal("a function in PL/pgSQL has no text")) };
     let (catalog, path, collation) = (statement.cell.catalog(), statement.search_path(), function.call_collation.as_ref());
@@ -57,7 +57,8 @@ pub(crate) fn read(statement: &StatementContext, function: &FunctionDef, checks:
 }
 
 impl Session {
-    /// Runs a function with a row of arguments. A row comes back as the list of its fields, and a set as the list of its rows.
+    /// Runs a PL/pgSQL function with one row of arguments. A record is returned as the list of its fields, and a set as the list of its
+    /// rows.
     pub(crate) async fn run_plpgsql(
         &mut self,
         function: &Arc<FunctionDef>,
@@ -88,13 +89,13 @@ impl Session {
     }
 }
 
-/// What the caller of a function expects of one result.
+/// The form in which the caller of a PL/pgSQL function expects one result value.
 enum ResultForm {
-    /// A value of the declared type, to which the interpreter has cast it.
+    /// A value of the function's declared type, to which the interpreter has already cast it.
     Declared,
     /// A record with fields of these types.
     Fields(Vec<SqlType>),
-    /// A record whose fields the caller does not know.
+    /// A record returned as text, because the caller does not know its fields.
     Text,
 }
 

@@ -1,4 +1,4 @@
-//! The session as the interpreter sees it.
+//! Implements the PL/pgSQL interpreter's `Host` on a session.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -32,20 +32,20 @@ use crate::session::procedural::variants::Variant;
 use crate::session::transactions::transaction_block::Block;
 use crate::transaction::cursor_rows::Wanted;
 
-/// What a message for the client takes beside its texts.
+/// The memory charged for each pending notice, in addition to its texts.
 const NOTICE_BYTES: usize = 200;
 
-/// The host of one call.
+/// Gives the PL/pgSQL interpreter access to the session during one call.
 pub(super) struct SessionHost<'a> {
     pub(super) session: &'a mut Session,
-    /// The context in which expressions are bound. It is forgotten whenever SQL runs, which may change it.
+    /// The cached binding context for expressions. It is cleared whenever SQL runs, which may change the context.
     pub(super) context: Option<BindingContext>,
-    /// The parameters of the SQL under way.
+    /// The parameter values of the SQL that is being run.
     pub(super) values: Vec<RowValue>,
     memory: Option<MemoryReservation>,
-    /// Bytes of messages that wait for the client.
+    /// The bytes of the notices that have not been sent to the client yet.
     noticed: usize,
-    /// Savepoints below those of the blocks under way.
+    /// For each active block with an exception handler, the number of savepoints that existed when the block began.
     begun: Vec<usize>,
 }
 
@@ -72,7 +72,7 @@ impl<'a> SessionHost<'a> {
         text.error(self.session.in_users_words(error))
     }
 
-    /// Finds SQL and its variant for the arguments, which become the parameters.
+    /// Returns a PL/pgSQL query's parsed SQL and its variant for the argument types, and loads the arguments as parameter values.
     fn load(&mut self, query: &Query<'_>) -> Result<(Arc<Text>, Arc<Variant>), Error> {
         let text = match query {
             Query::Prepared(prepared, _) => text_of(prepared).clone(),
@@ -303,7 +303,7 @@ impl Host for SessionHost<'_> {
 }
 
 impl Session {
-    /// A name that no cursor has: functions that call each other count apart.
+    /// Generates a cursor name that is not in use. The name is checked because nested sessions have separate counters.
     fn unnamed_portal(&mut self) -> String {
         loop {
             self.procedural.portals += 1;
@@ -314,7 +314,7 @@ impl Session {
         }
     }
 
-    /// COMMIT or ROLLBACK of a function that runs on.
+    /// Runs COMMIT or ROLLBACK inside PL/pgSQL code, and begins the next transaction.
     async fn end_within(&mut self, commits: bool, chains: bool) -> Result<(), SqlError> {
         let modes = match &self.block {
             Block::Open(transaction) if chains => Some((transaction.isolation, transaction.read_only)),
@@ -323,7 +323,7 @@ impl Session {
         let is_shared = self.implicit;
         let locks = if let Block::Open(transaction) = &self.block { transaction.locks().clone() } else { Default::default() };
         let ended = self.finish(commits).await;
-        // The copy of the transaction that was kept for a second run would keep them.
+        // Otherwise the copy of the transaction that was saved for a restart would keep the locks.
         locks.end();
         if is_shared {
             self.begin_shared().await?;

@@ -1,4 +1,4 @@
-//! PL/pgSQL in a session: what the interpreter of `quire-plpgsql` asks of it, DO, and functions and triggers of users.
+//! PL/pgSQL in a session: the host of the `quire-plpgsql` interpreter, DO, and user-defined functions and triggers.
 
 mod assignments;
 pub(crate) mod block;

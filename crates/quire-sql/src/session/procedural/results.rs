@@ -1,4 +1,4 @@
-//! What statements give, as functions take it: a few rows at once, or one after the other.
+//! Converts statement results for PL/pgSQL: the first row with a count, or a source of all rows.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use crate::session::procedural::errors::inner;
 use crate::session::procedural::values::from_result;
 use crate::transaction::cursor_rows::{CursorRows, Wanted, wanted_rows};
 
-/// So many rows at a time get their types, which doubles their size.
+/// The number of rows converted to typed PL/pgSQL values at a time. The conversion doubles their size.
 const TYPED_ROWS_MAX: usize = 256;
 
 pub(super) fn columns_of(columns: &[OutputColumn]) -> Columns {
@@ -30,7 +30,7 @@ pub(super) fn columns_of(columns: &[OutputColumn]) -> Columns {
         .collect()
 }
 
-/// A variable may outlive the page that its value is read from.
+/// Converts a row to owned, typed PL/pgSQL values, because a variable may outlive the page that its value was read from.
 fn typed(row: &[RowValue], columns: &[Column]) -> Vec<Value> {
     row.iter().zip(columns).map(|(value, column)| Value::of(column.ty, value.clone().into_owned())).collect()
 }
@@ -39,7 +39,7 @@ fn converted(batch: &RecordBatch, row: usize, columns: &[Column], catalog: &Arc<
     batch.columns().iter().zip(columns).map(|(array, column)| from_result(array, row, column.ty, catalog).map_err(inner)).collect()
 }
 
-/// The rows of a statement, made where statements run.
+/// Returns a statement's batches as a stream, computed on the query threads unless they are already in memory.
 fn stream(rows: Rows) -> BoxStream<'static, Result<RecordBatch, SqlError>> {
     if rows.run.is_at_hand { rows.stream } else { threads::stream_on_workers("result", rows.stream).boxed() }
 }
@@ -78,7 +78,7 @@ pub(super) fn outcome_without_rows(response: &Response) -> Result<Outcome, Error
     Ok(Outcome { count, ..Outcome::default() })
 }
 
-/// Rows that are all there.
+/// A PL/pgSQL row source over rows that are all in memory.
 pub(super) struct Listed {
     pub(super) columns: Columns,
     pub(super) rows: ValueRows,
@@ -97,7 +97,7 @@ impl RowSource for Listed {
     }
 }
 
-/// Rows that come as they are asked for.
+/// A PL/pgSQL row source that pulls batches from a stream on demand.
 pub(super) struct Streamed {
     columns: Columns,
     batches: BoxStream<'static, Result<RecordBatch, SqlError>>,
@@ -129,7 +129,7 @@ impl RowSource for Streamed {
     }
 }
 
-/// Rows of a cursor on each of which it stands while that is looked at: `WHERE CURRENT OF` may ask.
+/// A PL/pgSQL row source that advances a cursor one row at a time, so that `WHERE CURRENT OF` sees the current row.
 pub(super) struct Stepped {
     pub(super) columns: Columns,
     pub(super) rows: Arc<CursorRows>,

@@ -1,4 +1,4 @@
-//! The statements of a client's DO or CALL run as those of a function do: they share snapshots, and postpone their locks.
+//! Runs the statements of a client's DO or CALL like those of a function: they share snapshots and postpone their locks.
 
 use std::time::Duration;
 
@@ -13,12 +13,13 @@ use crate::session::connection::Session;
 use crate::session::procedural::block::Work;
 use crate::session::transactions::transaction_block::Block;
 
-/// At READ COMMITTED a statement gets a new snapshot if the last one is this old, so a loop that polls sees other transactions. A
-/// snapshot takes about a fiftieth of this time.
+/// The snapshot age after which a statement in a DO or CALL at READ COMMITTED takes a new snapshot, so that a polling loop sees other
+/// transactions. Taking a snapshot costs about a fiftieth of this time.
 const SNAPSHOT_AGE_MAX: Duration = Duration::from_millis(10);
 
 impl Session {
-    /// Runs a block, and once more with each lock taken at once if a postponed one was contended.
+    /// Runs the body of a DO or CALL with its locks postponed. If a postponed lock was contended, runs the body again, taking each lock at
+    /// once.
     pub(super) async fn run_as_one_statement(&mut self, work: &Work<'_>) -> Result<Response, SqlError> {
         let Block::Open(transaction) = &self.block else { return work(self).await };
         let (before, locks, ended) = (transaction.clone(), transaction.locks().clone(), self.procedural.ended);
@@ -43,8 +44,8 @@ impl Session {
         done
     }
 
-    /// Whether [`Session::share_snapshot`] has to come before the next statement. A utility statement always gets a new snapshot, and
-    /// takes the transaction's first one itself, since SET TRANSACTION and LOCK take none.
+    /// Whether the next statement of a DO or CALL needs [`Session::share_snapshot`] first. A utility statement always gets a new snapshot,
+    /// but takes the transaction's first snapshot itself, since SET TRANSACTION and LOCK take none.
     #[inline]
     pub(super) fn needs_snapshot(&self, is_of_rows: bool) -> bool {
         let is_old = || self.procedural.snapshot_at.is_none_or(|then| clock::now() - then > SNAPSHOT_AGE_MAX);
@@ -70,14 +71,14 @@ impl Session {
         .boxed()
     }
 
-    /// The transaction's next statement takes a snapshot of its own again.
+    /// Ends the sharing of snapshots in a DO or CALL, so that the transaction's next statement takes its own.
     pub(super) fn end_shared_snapshots(&mut self) {
         if let (Block::Open(transaction), 0) = (&mut self.block, self.statement.depth) {
             transaction.is_within_statement = false;
         }
     }
 
-    /// Comes before a step that a restart could not undo.
+    /// Takes the transaction's postponed locks. Call this before a step that a restart could not undo.
     pub(super) async fn take_postponed_locks(&mut self) -> Result<(), SqlError> {
         match &self.block {
             Block::Open(transaction) if transaction.locks().end_postponing() => {

@@ -1,4 +1,4 @@
-//! SQL of a function: read once, with its variables as parameters.
+//! The SQL inside a PL/pgSQL function, parsed once, with the function's variables as parameters.
 
 use std::sync::Arc;
 
@@ -19,21 +19,21 @@ use crate::session::procedural::types::collation_of;
 use crate::session::procedural::variants::Variants;
 use crate::session::transactions::transaction_block::is_transaction_control;
 
-/// What stands before an expression, to make a query of it.
+/// The prefix that turns a PL/pgSQL expression into a query.
 const SELECT: &str = "SELECT ";
 
-/// A statement of a function.
+/// A parsed SQL statement or expression of a PL/pgSQL function.
 pub(crate) struct Text {
     pub(crate) parsed: Arc<Parsed>,
-    /// The text as the function has it.
+    /// The SQL text as written in the function.
     shown: Arc<str>,
-    /// Characters that were put before that text.
+    /// The number of characters that were prepended to the function's SQL text before parsing.
     put_before: usize,
     pub(super) variants: Variants,
 }
 
 impl Text {
-    /// 42601 unless it is one statement.
+    /// Parses a SQL statement or expression of a PL/pgSQL function. Fails with 42601 unless the text is exactly one statement.
     pub(crate) fn read(sql: &str, kind: Sql, from: TextSource) -> Result<Text, Error> {
         let put_before = if kind == Sql::Expression { SELECT.len() } else { 0 };
         let text = if kind == Sql::Expression { format!("{SELECT}{sql}") } else { sql.to_string() };
@@ -46,7 +46,7 @@ impl Text {
         }
     }
 
-    /// Lets the binder find these variables.
+    /// Declares the PL/pgSQL variables that the SQL mentions, so that the binder resolves them as parameters.
     pub(crate) fn with_variables(self, mentions: Vec<Mention>, conflict: Conflict, statement: &StatementContext) -> Result<Text, Error> {
         let conflict = match conflict {
             Conflict::Error => VariableConflict::Error,
@@ -64,7 +64,7 @@ impl Text {
         Ok(Text { variants: Variants::new(Parameters { sender, collations, ..Parameters::default() }, declared), ..self })
     }
 
-    /// 0A000 for what a function cannot run.
+    /// Fails with 0A000 if the statement is a transaction command, which PL/pgSQL cannot run as SQL.
     pub(super) fn allowed(self) -> Result<Text, Error> {
         let is_refused = |sql: &Statement| {
             is_transaction_control(sql) || matches!(sql, Statement::Savepoint { .. } | Statement::ReleaseSavepoint { .. })
@@ -75,18 +75,18 @@ impl Text {
         Ok(self)
     }
 
-    /// An error of the statement, with its place in the function's text.
+    /// Converts an error of this statement to a PL/pgSQL error with its position in the function's SQL text.
     pub(crate) fn error(&self, error: SqlError) -> Error {
         inner_in(error.located_in(&self.parsed.source), &self.shown, self.put_before)
     }
 
-    /// The query around an expression; `None` for a statement.
+    /// Returns the SELECT that wraps a PL/pgSQL expression; `None` if the text is a statement.
     #[inline]
     pub(super) fn expression(&self) -> Option<&Statement> {
         self.parsed.command.sql().filter(|_| self.put_before > 0)
     }
 
-    /// DECLARE of the query.
+    /// Builds a DECLARE CURSOR statement for this query.
     pub(crate) fn declared_as(&self, name: &str, scroll: Option<bool>) -> Result<Arc<Parsed>, Error> {
         let Some(Statement::Query(query)) = self.parsed.command.sql() else {
             return Err(Error::new(sqlstate::INVALID_CURSOR_DEFINITION, "cannot open non-SELECT query as cursor"));

@@ -1,4 +1,4 @@
-//! Functions in PL/pgSQL, as triggers call them.
+//! Runs PL/pgSQL trigger functions.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::session::connection::Session;
 use crate::session::procedural::host::SessionHost;
 use crate::transaction::row_events::Operation;
 
-/// A trigger runs for so many rows, about a millisecond, before other tasks get their turn.
+/// The number of rows, about a millisecond of work, after which a row trigger yields to other tasks.
 const ROWS_AT_ONCE: usize = 256;
 
 impl Session {
@@ -52,7 +52,7 @@ impl Session {
         comes_before.then(|| Ok((BooleanArray::from(stays), with_changes(batch, &changed, &fired.table)?))).transpose()
     }
 
-    /// A row that a trigger has returned, in the table's columns.
+    /// Casts a row that a trigger has returned to the table's column types.
     fn table_row(&mut self, row: &Row, table: &TableDef) -> Result<Vec<RowValue>, SqlError> {
         if row.fields.len() != table.columns.len() {
             return Err(SqlError::new(
@@ -87,7 +87,7 @@ fn trigger_call<'a>(fired: &'a FiredTrigger, function: &Function, rows: Arc<RowT
     })
 }
 
-/// TG_ARGV, whose subscripts begin at 0.
+/// Builds the array TG_ARGV, whose subscripts begin at 0.
 fn argument_array(arguments: &[String]) -> Result<Value, SqlError> {
     let items: Vec<String> = arguments.iter().map(|item| format!("\"{}\"", item.replace('\\', "\\\\").replace('"', "\\\""))).collect();
     let text = if items.is_empty() { "{}".to_string() } else { format!("[0:{}]={{{}}}", items.len() - 1, items.join(",")) };
@@ -100,7 +100,7 @@ fn row_value(batch: &RecordBatch, row: usize, table: &TableDef, ty: &Arc<RowType
     Value::row(ty, columns.map(|(array, column)| Value::of(column.ty, RowValue::from_array(array, row, column.ty))))
 }
 
-/// A batch with some of its rows replaced. Only the columns in which they differ are built anew.
+/// Returns a batch with some rows replaced. Only the columns that differ are rebuilt.
 fn with_changes(batch: &RecordBatch, changed: &[(usize, Vec<RowValue>)], table: &TableDef) -> Result<RecordBatch, SqlError> {
     let column = |(place, array): (usize, &ArrayRef)| {
         let ty = table.columns[place].ty;

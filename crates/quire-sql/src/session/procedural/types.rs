@@ -1,4 +1,4 @@
-//! Types by the names that functions have for them.
+//! Resolves the type names and collations that PL/pgSQL functions use.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::session::procedural::errors::inner;
 use crate::session::procedural::sql_text::Text;
 
-/// A variable's collation, unless that is the database's.
+/// Returns the collation of a PL/pgSQL variable; `None` for the database's default.
 pub(super) fn collation_of(cx: &StatementContext, mention: &Mention) -> Result<Option<Collation>, SqlError> {
     let catalog = cx.cell.catalog();
     Ok(match &mention.collation {
@@ -44,7 +44,7 @@ fn collation_of_field(cx: &StatementContext, row: TypeId, name: &str, catalog: &
     }
 }
 
-/// The type of that name: `integer`, `t.a%TYPE`, `t%ROWTYPE`, `record`, `void`. 42704 and so on.
+/// Resolves a PL/pgSQL type name such as `integer`, `t.a%TYPE`, `t%ROWTYPE`, `record` or `void`. Fails with 42704 for an unknown type.
 pub(crate) fn type_named(cx: &StatementContext, text: &str) -> Result<Type, SqlError> {
     let (path, catalog) = (cx.search_path(), cx.cell.catalog());
     let resolver = Resolver { catalog: &catalog, search_path: &path };
@@ -67,7 +67,7 @@ pub(crate) fn type_named(cx: &StatementContext, text: &str) -> Result<Type, SqlE
     }
 }
 
-/// The fields of a composite type or of a relation's rows.
+/// Returns the fields of a composite type or of a relation's row type.
 pub(crate) fn row_type(id: TypeId, catalog: &Catalog, path: &[String]) -> Option<Arc<RowType>> {
     let ty = BoundType::new(id.0);
     let fields = ty.attributes(catalog)?.into_iter().map(|(name, ty)| {
@@ -77,7 +77,7 @@ pub(crate) fn row_type(id: TypeId, catalog: &Catalog, path: &[String]) -> Option
     Some(Arc::new(RowType { name: ty.visible_name(catalog, path).into(), id, fields: fields.collect() }))
 }
 
-/// What a variable of a type is.
+/// Converts a binder type to the type of a PL/pgSQL variable.
 pub(crate) fn described(ty: BoundType, catalog: &Catalog, path: &[String]) -> Type {
     match ty {
         BoundType::VOID => Type::Void,
@@ -95,7 +95,7 @@ fn scalar(ty: BoundType, catalog: &Catalog, path: &[String]) -> Scalar {
     Scalar { ty: held, name: ty.full_name(catalog, path).into(), has_own_cast, declared, collation: CollationSource::Type }
 }
 
-/// A type whose values get their collation from a source, unless the type has a source already or takes no collation.
+/// Sets the source of a type's collation, unless the type already has one or is not collatable.
 fn with_collation(ty: Type, collation: CollationSource) -> Type {
     match ty {
         Type::Scalar(own) if own.collation == CollationSource::Type && own.ty.is_collatable() => Type::Scalar(Scalar { collation, ..own }),
@@ -103,12 +103,12 @@ fn with_collation(ty: Type, collation: CollationSource) -> Type {
     }
 }
 
-/// The type of an argument or a variable in a call with this collation.
+/// Applies the collation of a function call to the type of an argument or variable.
 pub(super) fn in_call(ty: Type, collation: Option<&Collation>) -> Type {
     with_collation(ty, collation.cloned().map_or(CollationSource::Type, CollationSource::Resolved))
 }
 
-/// A type as SQL writes it.
+/// Parses the text of a SQL type name.
 fn data_type(text: &str) -> Result<DataType, SqlError> {
     let refused = || SqlError::syntax(format!("syntax error at or near \"{text}\""));
     let mut statements = parse::parse(&format!("SELECT CAST(NULL AS {text})"))?;
@@ -120,12 +120,12 @@ fn data_type(text: &str) -> Result<DataType, SqlError> {
     }
 }
 
-/// What a function's text may name.
+/// Resolves types and checks SQL for the PL/pgSQL parser, in a session's scope.
 pub(crate) struct SessionParseContext<'a> {
     pub(crate) statement: &'a StatementContext,
-    /// `check_function_bodies`
+    /// Whether the SQL in a function body is checked for syntax errors: `check_function_bodies`.
     pub(crate) checks: bool,
-    /// The collation of the call, unless that is the database's.
+    /// The collation of the function call; `None` for the database's default.
     pub(crate) collation: Option<&'a Collation>,
 }
 
@@ -156,7 +156,7 @@ impl ParseContext for SessionParseContext<'_> {
             return Ok(());
         }
         let Err(mut error) = Text::read(sql, kind, parse::TextSource::User) else { return Ok(()) };
-        // As a byte of the text.
+        // Convert the character position to a byte offset.
         let place = error.inner.take().map(|(_, position)| position - 1);
         error.at = place.map(|place| sql.char_indices().nth(place).map_or(sql.len(), |(at, _)| at));
         Err(error)

@@ -1,4 +1,4 @@
-//! Values of the engine as the interpreter has them, and back.
+//! Converts values between the engine and the PL/pgSQL interpreter.
 
 use std::sync::Arc;
 
@@ -19,13 +19,15 @@ pub(super) fn type_of(field: &Field) -> SqlType {
     SqlType::of_rows(field).or_else(|| SqlType::of_field(field)).unwrap_or(SqlType::Text)
 }
 
-/// A value of a result's column. Some columns of the system catalogs have names for a `regproc`.
+/// Reads one value of a result column as a PL/pgSQL value. Some `regproc` columns of the system catalogs hold names, which are read as
+/// text.
 pub(super) fn from_result(array: &ArrayRef, row: usize, ty: SqlType, catalog: &Arc<Catalog>) -> Result<Value, SqlError> {
     let ty = if matches!(ty, SqlType::Reg(_)) && array.data_type().is_string() { SqlType::Text } else { ty };
     Ok(Value::of(ty, RowValue::from_result(array, row, ty, catalog)?))
 }
 
-/// A row with its fields at hand. A record that is held as its text has no known fields, and stays as it is.
+/// Expands a composite value into a PL/pgSQL row with separate fields. A record stored as text has no known fields, and is returned
+/// unchanged.
 pub(super) fn expanded(row: &RowValue, declared: Option<&Arc<RowType>>, catalog: &Arc<Catalog>) -> Result<Value, SqlError> {
     match (declared, row) {
         (Some(ty), _) => {
@@ -42,7 +44,7 @@ pub(super) fn expanded(row: &RowValue, declared: Option<&Arc<RowType>>, catalog:
     }
 }
 
-/// What FOREACH goes through: the elements of an array, or its slices of so many dimensions.
+/// Returns the items that FOREACH iterates over: an array's elements, or its slices of `slice` dimensions.
 pub(super) fn items(value: &Value, slice: usize) -> Result<Vec<Value>, SqlError> {
     let Some((element, array)) = value.ty.element().zip(value.datum.as_single()) else {
         return Err(SqlError::new(
@@ -80,7 +82,7 @@ fn shown_single(value: &RowValue, ty: SqlType, time_context: &TimeContext<'_>) -
     Ok(String::from_utf8_lossy(&text).into_owned())
 }
 
-/// A value as text. `None` for NULL.
+/// Formats a PL/pgSQL value as text. Returns `None` for null.
 pub(super) fn shown(value: &Value, time_context: &TimeContext<'_>) -> Result<Option<String>, SqlError> {
     let row = match &value.datum {
         Datum::Null => return Ok(None),

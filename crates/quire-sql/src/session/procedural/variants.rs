@@ -1,4 +1,5 @@
-//! SQL of a function is prepared once for each shape of its arguments: a record may have other fields from one run to the next.
+//! Prepares the SQL of a PL/pgSQL function once for each shape of its arguments, because a record may have different fields in each
+//! execution.
 
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
@@ -23,29 +24,30 @@ use crate::session::procedural::expressions::Compilation;
 use crate::session::procedural::results::columns_of;
 use crate::session::procedural::values::RECORD;
 
-/// A trigger's SQL sees three shapes, since NEW or OLD may be NULL. Beyond this many the oldest variant but the first goes.
+/// The maximum number of prepared variants of one piece of PL/pgSQL's SQL. Beyond it, the oldest variant except the first is evicted. A
+/// trigger's SQL needs three, since NEW or OLD may be null.
 const VARIANTS_MAX: usize = 8;
-/// A loop can put a record into itself again and again, and shapes are compared by recursion.
+/// The maximum nesting depth of a record argument. A loop can nest a record in itself repeatedly, and shapes are compared recursively.
 const NESTING_MAX: usize = 64;
 
-/// All that the binder knows of an argument.
+/// The type structure of an argument of PL/pgSQL's SQL: everything about it that affects binding.
 enum Shape {
     Single(SqlType),
-    /// An anonymous record, or an array of them, with the Arrow type that tells its fields.
+    /// An anonymous record, or an array of them, with the Arrow type that describes the fields.
     Anonymous(SqlType, DataType),
     Row(SqlType, Vec<(Arc<str>, Shape)>),
-    /// A field that its record does not have, with the code of that error.
+    /// A reference to a field that the record lacks, with the SQLSTATE of that error.
     Missing(Sqlstate),
 }
 
-/// The variants of one piece of SQL.
+/// The prepared variants of one piece of SQL in a PL/pgSQL function, one for each shape of its arguments.
 #[derive(Default)]
 pub(super) struct Variants {
-    /// What the parameters of all variants have in common.
+    /// The parameter properties that all prepared variants share.
     common: Parameters,
-    /// The types of those variables whose values do not tell them, such as `refcursor`.
+    /// The declared types of the variables whose type cannot be told from their value, such as `refcursor`.
     declared: Vec<Option<Type>>,
-    /// Most SQL has no other variant, and finds this one without a lock.
+    /// The first prepared variant. Most SQL has no other, and finds this one without taking a lock.
     first: OnceLock<Arc<Variant>>,
     others: Mutex<Vec<Arc<Variant>>>,
 }
@@ -55,7 +57,7 @@ pub(super) struct Variant {
     pub(super) parameters: Parameters,
     pub(super) compilation: Mutex<Option<Compilation>>,
     statement: OnceLock<KeptStatement>,
-    /// The columns of the last result, and the same for the interpreter.
+    /// The columns of the last result, and their cached conversion for the PL/pgSQL interpreter.
     columns: Mutex<Option<(Arc<Vec<OutputColumn>>, Columns)>>,
 }
 
@@ -64,7 +66,7 @@ impl Variants {
         Variants { common, declared, ..Variants::default() }
     }
 
-    /// The variant for a query's arguments. `values` become those of its parameters.
+    /// Returns the prepared variant that fits a query's arguments, creating it if needed, and fills `values` with the parameter values.
     #[inline]
     pub(super) fn load(&self, query: &Query<'_>, values: &mut Vec<RowValue>) -> Result<Cow<'_, Arc<Variant>>, SqlError> {
         match self.first.get() {
@@ -106,7 +108,7 @@ impl Variants {
     }
 }
 
-/// NULLs that tell the binder the fields of anonymous records; none if no value is such a record.
+/// Returns null arrays whose types show the binder the fields of anonymous records. Returns an empty list if no value is such a record.
 fn samples(types: &[Type], values: &[RowValue]) -> Result<Vec<ArrayRef>, SqlError> {
     let is_sampled = |(ty, value): &(&Type, &RowValue)| is_anonymous(**ty) && !value.is_null();
     let sample = |pair: (&Type, &RowValue)| {
@@ -118,7 +120,7 @@ fn samples(types: &[Type], values: &[RowValue]) -> Result<Vec<ArrayRef>, SqlErro
 }
 
 impl Variant {
-    /// Whether the arguments have this variant's shapes. If so, `values` are now those of the parameters.
+    /// Whether a query's arguments have the shapes that this variant was prepared for. If so, `values` now holds the parameter values.
     fn takes(&self, query: &Query<'_>, values: &mut Vec<RowValue>) -> bool {
         values.clear();
         values.resize_with(self.parameters.types.len(), RowValue::default);
@@ -143,7 +145,8 @@ impl Variant {
 }
 
 impl Shape {
-    /// The shape of the parameter at a place. The fields of a row are appended to the parameters.
+    /// Returns the shape of the argument at `place`, and records its type in `parameters`. The fields of a row are appended as further
+    /// parameters.
     fn of(ty: SqlType, datum: &Datum, (place, depth): (usize, usize), parameters: &mut Parameters) -> Result<Shape, SqlError> {
         parameters.types[place] = Type::of(ty);
         let row = match datum {
@@ -164,7 +167,7 @@ impl Shape {
         Ok(Shape::Row(ty, fields))
     }
 
-    /// Puts a value of this shape in its place, and the fields of a row from `next` on.
+    /// Returns whether a value has this shape. Stores the value in `values` at `place`, and the fields of a row from `next` on.
     fn takes(&self, ty: &SqlType, datum: &Datum, (place, next): (usize, &mut usize), values: &mut [RowValue]) -> bool {
         if let Datum::Single(value) = datum {
             values[place] = value.clone();

@@ -1,11 +1,11 @@
-//! Transactions that read the database as it was: `quire.as_of`.
+//! Transactions that read the database at an earlier point: `quire.as_of`.
 //!
-//! Rows and definitions are those of then, rights and policies those of now: who has lost a right does not get it back by looking back. Such a
-//! transaction changes nothing, so none of what it has seen is ever certified. Who may read which point:
-//! [`earlier_rights`](crate::transaction::access::earlier_rights).
+//! Rows and definitions are those of that point, but privileges and policies are the current ones, so a role cannot regain a revoked
+//! privilege by reading the past. Such a transaction writes nothing, so its reads are never certified. See
+//! [`earlier_rights`](crate::transaction::access::earlier_rights) for which roles may read which points.
 //!
-//! A transaction that exports its snapshot holds a shared lock on the LSN at the storage leader. By that lock any compute node tells an
-//! exported snapshot from a name that somebody has made up.
+//! A transaction that exports its snapshot holds a shared lock on the LSN at the storage leader. By that lock any compute node can tell an
+//! exported snapshot from an invented name.
 
 use std::sync::Arc;
 
@@ -22,11 +22,11 @@ use crate::session::transactions::transaction_block::Block;
 use crate::transaction::access::earlier_rights::reads_history;
 use crate::transaction::state::Transaction;
 
-/// The setting.
+/// The name of the setting that makes transactions read the database at an earlier point.
 pub(crate) const AS_OF: &str = "quire.as_of";
 
 impl Session {
-    /// A snapshot for a transaction: of now, or of the point that it reads.
+    /// Returns a snapshot of the given past point, or a current snapshot for `None`.
     pub(crate) async fn snapshot_at(&self, point: Option<PastPoint>) -> Result<Arc<View>, SqlError> {
         match point {
             None => self.snapshot().await,
@@ -51,7 +51,7 @@ impl Session {
         self.statement.of_database(&View { lsn: past.lsn, catalog, tables: past.tables.clone() })
     }
 
-    /// A block reads at one point: which, is said before it reads.
+    /// Checks that `quire.as_of` may still be set: a transaction block reads at one point, which must be chosen before its first query.
     pub(crate) fn check_point(&self) -> Result<(), SqlError> {
         match &self.block {
             Block::Open(transaction) if transaction.queried => {
@@ -61,7 +61,7 @@ impl Session {
         }
     }
 
-    /// SET TRANSACTION SNAPSHOT: the block reads at the point that `pg_export_snapshot` has named.
+    /// Runs SET TRANSACTION SNAPSHOT: the block reads at the point that `pg_export_snapshot` has named.
     pub(crate) fn import_snapshot(&mut self, name: &str) -> Result<(), SqlError> {
         match &self.block {
             Block::Open(transaction) if transaction.queried => {
@@ -77,11 +77,12 @@ impl Session {
         }
     }
 
-    /// 22023 unless an open transaction has exported the snapshot, or the session may read any earlier point.
+    /// Checks SET TRANSACTION SNAPSHOT. Fails with 22023 unless an open transaction has exported the snapshot, or the session may read any
+    /// earlier point.
     pub(crate) async fn check_import(&self, name: &str) -> Result<(), SqlError> {
         let may_import = matches!(&self.block, Block::Open(block) if !block.queried && block.isolation != Isolation::ReadCommitted);
         if !may_import {
-            // `import_snapshot` says why.
+            // `import_snapshot` reports the error.
             return Ok(());
         }
         let (lsn, roles) = (imported(name)?, self.current_roles().await?);
@@ -101,14 +102,14 @@ impl Session {
     /// Lets other sessions import the statement's snapshot until the transaction ends.
     pub(crate) async fn export_snapshot(&self, transaction: &mut Transaction) -> Result<(), SqlError> {
         let mut locks = self.statement.engine.client.session_locks(self.locker.session).await.map_err(client_error)?;
-        // The lock is shared, and nobody can ask for it otherwise: it is granted at once.
+        // The lock is only ever requested in shared mode, so it is granted at once.
         let taken = locks.take(snapshot_lock(transaction.view().lsn), self.statement.in_force().deadlock_timeout).await;
         taken.map_err(|lost| client_error(ClientError::Unavailable { reason: lost.to_string() }))?;
         transaction.exported.push(Arc::new(Mutex::new(locks)));
         Ok(())
     }
 
-    /// The block under way reads at the point that the setting has now.
+    /// Makes the open transaction block read at the point that `quire.as_of` now names.
     pub(crate) fn take_point(&mut self) {
         let set = self.statement.in_force();
         if let Block::Open(transaction) = &mut self.block {

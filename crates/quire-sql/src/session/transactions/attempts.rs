@@ -1,4 +1,4 @@
-//! One statement in its transaction: the rows that it locks before it runs, and its restarts.
+//! Runs one statement in its transaction: locks rows in advance, and restarts the statement when its locks require it.
 
 use std::sync::Arc;
 
@@ -17,19 +17,21 @@ use crate::session::prepared::Job;
 use crate::transaction::locks::transaction_locks::Locks;
 use crate::transaction::state::Transaction;
 
-/// A statement that changes many rows has them all after a restart or two, unless new rows keep coming that are changed at once. After so
-/// many restarts it keeps the table's other writers out until it has ended.
+/// The number of restarts after which a statement that changes many rows locks out the table's other writers until it ends. One or two
+/// restarts suffice, unless new rows keep arriving that are changed at once.
 const LARGE_RESTARTS_MAX: usize = 4;
 
 impl Session {
-    /// Locks the rows that a statement names with the request for the statement's snapshot, and gives that snapshot if there was a request.
+    /// Locks the rows that a statement addresses by key, and gets its snapshot in the same request to the leader. Returns the snapshot if a
+    /// request was needed.
     pub(super) async fn lock_ahead(&self, rows: Option<&NamedRows>, locks: &Locks) -> Result<Option<Arc<View>>, SqlError> {
         let Some(rows) = rows else { return Ok(None) };
         let taken = locks.take(&wanted_ahead(rows, locks), IfLocked::WaitAhead, Lsn(u64::MAX)).await?;
         locks.newest(Lsn(0)).filter(|_| taken.has_asked).map(|view| self.statement.of_database(&view)).transpose()
     }
 
-    /// Runs a statement, and again whenever its locks ask for that. In the first attempt its functions postpone their locks to its end.
+    /// Runs a statement, and restarts it whenever its locks require that. In the first attempt, its functions postpone their locks to the
+    /// statement's end.
     pub(crate) async fn attempts(&mut self, job: Job<'_>, transaction: &mut Transaction) -> Result<Response, SqlError> {
         let (may_restart, is_outermost) = (transaction.may_restart, !transaction.is_within_statement);
         // Functions that only read run beside the statement that calls them, and share its locks.
@@ -82,7 +84,7 @@ impl Session {
         }
     }
 
-    /// Whether the statement is the client's own, can be undone, and may call functions that write.
+    /// Whether a statement's locks may be postponed to its end: it comes from the client, can be undone, and may call functions that write.
     fn may_postpone(&self, job: Job<'_>, transaction: &Transaction) -> bool {
         (job.statement.is_of_rows || matches!(job.sql(), Some(Statement::Execute { .. })))
             && self.statement.depth + self.procedural.depth == 0
@@ -91,7 +93,7 @@ impl Session {
             && !job.statement.executable(&self.statement).is_some_and(|known| known.is_brief())
     }
 
-    /// Readies a transaction for a restart. Gives the table lock that it has taken for the rest of the statement, if any.
+    /// Moves a transaction to a newer read view for a restart. Returns the table lock that was taken for the rest of the statement, if any.
     async fn move_to_newer_view(&self, transaction: &mut Transaction, escalates: bool) -> Result<Option<(LockName, LockMode)>, SqlError> {
         let (locks, mut escalated) = (transaction.locks(), None);
         if escalates && let Some(table) = locks.release_large() {
@@ -99,7 +101,7 @@ impl Session {
             escalated = (!locks.holds(name, mode)).then_some((name, mode));
             locks.take(&[WantedLock::new(name, mode)], IfLocked::Wait, Lsn(0)).await?;
         }
-        // A view that was at hand is no snapshot, and a cached table lock brings none.
+        // A borrowed view is not a snapshot, and a cached table lock does not bring a new view.
         let view = match locks.newest(transaction.view().lsn).filter(|_| !transaction.is_at_hand()) {
             Some(newest) => self.statement.of_database(&newest)?,
             None => self.snapshot().await?,
@@ -108,14 +110,15 @@ impl Session {
     }
 }
 
-/// Whether an error may come of definitions that have changed since a view: types, unlike tables, have no locks.
+/// Whether an error may be caused by definitions that have changed since the read view. Types, unlike tables, have no locks.
 fn may_be_outdated(error: &SqlError) -> bool {
     error.code.starts_with("22")
         || error.code.starts_with("42")
         || matches!(error.code, sqlstate::NOT_NULL_VIOLATION | sqlstate::CHECK_VIOLATION)
 }
 
-/// The table's lock and the rows'. The transaction takes note of those that are new, to release them if the rows are not there.
+/// Returns the table lock and row locks to request before a statement runs. The transaction records the new row locks, to release them if
+/// the rows do not exist.
 pub(super) fn wanted_ahead(rows: &NamedRows, locks: &Locks) -> SmallVec<[WantedLock; 2]> {
     let new = rows.names.iter().filter(|name| !locks.holds(**name, rows.mode)).map(|name| (*name, rows.mode));
     let new: SmallVec<[_; 1]> = new.collect();

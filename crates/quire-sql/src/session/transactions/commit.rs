@@ -1,4 +1,4 @@
-//! A session's commit: deferred checks, the way to the log, and further attempts after keys have been checked again.
+//! Commits a session's transaction: runs the deferred checks, sends the commit to the log, and retries after rechecking keys.
 
 use quire_client::StorageClient;
 use quire_types::Outcome;
@@ -12,7 +12,8 @@ use crate::dml::constraints::rechecks::recheck_keys;
 use crate::session::connection::Session;
 use crate::transaction::state::Transaction;
 
-/// A large load holds up the commits of others while it checks its keys again, so only commits that were under way can come first.
+/// The maximum number of times that a commit rechecks its keys after a conflict. A large load blocks other commits while it rechecks, so
+/// only commits already in flight can overtake it.
 const RECHECKS_MAX: usize = 8;
 
 impl Session {
@@ -34,8 +35,8 @@ impl Session {
         committed
     }
 
-    /// Fires the deferred triggers and checks the deferred constraints. At READ COMMITTED that is a statement like any other: it has a new
-    /// snapshot, and is restarted if a lock asks for that.
+    /// Fires the deferred triggers and checks the deferred constraints. At READ COMMITTED this runs like a statement: on a new snapshot,
+    /// and with a restart if a lock requires one.
     pub(super) async fn check_deferred(&mut self, transaction: &mut Transaction) -> Result<(), SqlError> {
         if transaction.is_repeatable() {
             return check_deferred(&mut self.statement, None, transaction).await;
@@ -58,7 +59,7 @@ impl Session {
         self.write_out(Before::Commit, &mut transaction).await?;
         let temp = transaction.temp();
         if self.advisory_locks.are_held() {
-            // What they guarded while the statement ran, they must still guard.
+            // The advisory locks that protected the statement must still be held at the commit.
             Box::pin(self.advisory_locks.confirm()).await?;
         }
         transaction.settle_sequences(&self.statement.cell.own_sequences().lock());
@@ -83,7 +84,7 @@ impl Session {
             rechecks += 1;
             match Box::pin(recheck_keys(&mut self.statement, &mut transaction)).await {
                 Ok(()) => {}
-                // The transaction would have acted otherwise had it seen the other's key.
+                // The transaction would have acted differently had it seen the other transaction's key.
                 Err(error) if error.code.starts_with("23") && transaction.depends_on_absent_keys() => return Err(conflict),
                 Err(error) => return Err(with_readable_values(&self.statement, error, transaction.catalog())),
             }
@@ -91,7 +92,7 @@ impl Session {
     }
 }
 
-/// What the log says to a transaction.
+/// Sends a transaction's commit to the log, and returns the outcome.
 pub(crate) async fn send(client: &StorageClient, transaction: &Transaction) -> Result<Outcome, SqlError> {
     client.commit_holding(transaction.to_commit()?, transaction.locks().owner()).await.map_err(client_error)
 }

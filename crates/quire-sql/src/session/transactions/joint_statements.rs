@@ -1,4 +1,4 @@
-//! Which statements run in [joint transactions](crate::transaction::joint), and what each does there.
+//! Decides which statements run in [joint transactions](crate::transaction::joint), and runs them there as host or guest.
 
 use std::time::Duration;
 
@@ -22,11 +22,12 @@ use crate::session::transactions::commit::send;
 use crate::transaction::joint::{Guest, Host, Part, Verdict, WAIT_MAX};
 use crate::transaction::state::Transaction;
 
-/// For all guests together: a cancel cannot take back what has run.
+/// The time limit for all guest statements of a joint transaction together, because a cancel cannot undo what has already run.
 const GUESTS_TIME_MAX: Duration = Duration::from_millis(100);
 
 impl Session {
-    /// Whether a statement outside a block that names its rows is likely to do nothing but change them.
+    /// Whether an autocommit statement that addresses rows by key may share a joint transaction, because it will likely do nothing but
+    /// change those rows.
     pub(super) fn may_join(&self, expected: &Executable) -> bool {
         let is_patient = self.statement.in_force().lock_timeout.is_none_or(|limit| limit >= WAIT_MAX);
         // The transaction of another session lacks this session's temporary tables.
@@ -36,7 +37,8 @@ impl Session {
             && expected.change().is_some_and(PreparedChange::may_join)
     }
 
-    /// Runs it together with others. `None` when nothing has come of that: it is to run alone.
+    /// Runs a statement in a joint transaction with other sessions' statements. Returns `None` if the statement had no effect and must run
+    /// alone.
     pub(super) async fn jointly(&mut self, job: Job<'_>, rows: &NamedRows) -> Result<Option<Response>, SqlError> {
         let done = match self.statement.engine.hosts.join(&rows.names) {
             Part::Host(host) => self.as_host(host, job, rows).await,
@@ -77,7 +79,7 @@ impl Session {
         };
         let (verdict, _committing) = (verdict.shared(), self.cancel.committing());
         for guest in guests {
-            // Its client may have left.
+            // The guest's client may have disconnected.
             let _gone = guest.send(verdict.clone());
         }
         if_committed(verdict, response).await
@@ -106,13 +108,15 @@ impl Session {
         Ok(done)
     }
 
-    /// After the statement has run: a default, a check or a policy may call anything.
+    /// Whether a transaction can still be shared with other sessions after a statement has run in it. A default, a check or a policy may
+    /// have called anything.
     fn can_be_joined(&self, transaction: &Transaction) -> bool {
         transaction.changes_few_rows_only() && !self.advisory_locks.are_held()
     }
 }
 
-/// Why the log has refused them all, each learns by itself: it may be for another's rights.
+/// Returns the response if the joint transaction has committed. Otherwise returns `None`, and each statement finds its own error by running
+/// alone, because the rejection may concern another session's privileges.
 async fn if_committed(verdict: Verdict, response: Response) -> Result<Option<Response>, SqlError> {
     Ok(verdict.await?.committed().map(|_| response))
 }

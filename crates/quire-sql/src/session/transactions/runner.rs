@@ -1,4 +1,4 @@
-//! Runs statements in transactions: the block's, or one of their own that is tried again when it loses to another.
+//! Runs statements in the open transaction block, or in an autocommit transaction that is retried after a conflict.
 
 use std::sync::Arc;
 
@@ -20,13 +20,13 @@ use crate::session::prepared::Job;
 use crate::session::transactions::transaction_block::Block;
 use crate::transaction::state::Transaction;
 
-/// Fresh snapshots that a single statement is tried on before its client is told of the conflict. Locks leave few conflicts: deadlocks,
-/// and those of definitions, of the higher isolation levels, and of a log below level 7.
+/// The maximum number of attempts, each on a new snapshot, before an autocommit statement reports a conflict to its client. Locks leave few
+/// conflicts: deadlocks, and those of definitions, of the higher isolation levels, and of a log below level 7.
 const ATTEMPTS_MAX: usize = 100;
 
 impl Session {
-    /// Runs a statement in the open block, or in a transaction of its own that is retried while it loses to others.
-    /// `expected` is its [forecast](crate::session::forecast), if the caller has one.
+    /// Runs a statement in the open block, or in its own transaction, which is retried after a conflict. `expected` is the statement's
+    /// [forecast](crate::session::forecast), if the caller has one.
     pub(crate) fn in_transaction<'a>(
         &'a mut self,
         job: Job<'a>,
@@ -71,7 +71,7 @@ impl Session {
         Ok(response)
     }
 
-    /// Gives a block the view for its next statement, with at most one request to the leader.
+    /// Sets a transaction block's read view for its next statement, with at most one request to the leader.
     async fn take_view(&mut self, job: Job<'_>, expected: Option<&Executable>, transaction: &mut Transaction) -> Result<(), SqlError> {
         if let Some(expected) = expected.filter(|_| !transaction.is_repeatable() && !transaction.read_only) {
             let (rows, locks) = (expected.named_rows(&self.statement, job.values), transaction.locks());
@@ -93,7 +93,7 @@ impl Session {
         transaction.refresh(view)
     }
 
-    /// A snapshot that was taken after the client had sent the statement under way.
+    /// Returns a snapshot that was taken after the client sent the current statement, reusing that of the Parse message if possible.
     async fn statement_snapshot(&mut self, point: Option<PastPoint>) -> Result<Arc<View>, SqlError> {
         match self.parse_snapshot.take() {
             Some(view) => Ok(view),
@@ -148,7 +148,7 @@ impl Session {
                 Ok(response) => self.commit(transaction).await.map(|()| response),
                 Err(error) => Err(error),
             };
-            // Its functions may have left some open.
+            // The statement's functions may have left cursors open.
             self.end_cursors(result.is_ok());
             match result {
                 Err(error)
@@ -176,14 +176,14 @@ impl Session {
         }
     }
 
-    /// Whether a statement that is a transaction of its own may run again after this error. The victim of a deadlock may, because its locks
-    /// are released. Advisory locks may outlast the transaction, so a session that holds one would close the same cycle again.
+    /// Whether an autocommit statement may be retried after this error. A deadlock victim may, because its locks are released. Advisory
+    /// locks may outlast the transaction, so a session that holds one would deadlock again.
     pub(crate) fn may_retry(&self, error: &SqlError) -> bool {
         is_retryable(error) || error.code == sqlstate::DEADLOCK_DETECTED && !self.advisory_locks.are_held()
     }
 
-    /// Makes segments of the rows of many small statements. A function's session does not: the statement that has called the function
-    /// may hold ids of those rows.
+    /// Writes the rows that many small statements have buffered in the transaction to segments. A function's nested session does not,
+    /// because the calling statement may hold ids of those rows.
     pub(super) async fn write_out(&self, before: Before, transaction: &mut Transaction) -> Result<(), SqlError> {
         if self.statement.depth == 0 && has_rows_to_write_out(transaction, before) {
             Box::pin(write_out(transaction, before, &self.statement.engine.client)).await?;
@@ -196,7 +196,7 @@ impl Session {
         self.statement.of_database(&view)
     }
 
-    /// Puts the statement to be analysed into the scope it will run in (or one like it).
+    /// Sets the scope in which the next statement is analysed to the one it will run in, or an equivalent. Takes a snapshot if needed.
     pub(crate) async fn enter_scope(&mut self) -> Result<(), SqlError> {
         match &mut self.block {
             Block::Open(transaction) if !transaction.is_within_statement && (!transaction.is_repeatable() || !transaction.queried) => {

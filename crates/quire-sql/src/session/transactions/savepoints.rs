@@ -1,7 +1,7 @@
-//! Savepoints: a block's state as it was, to go back to.
+//! Savepoints: saved states of a transaction block to roll back to.
 //!
-//! A savepoint is a copy of the transaction, so that going back is forgetting: but for its locks, nothing of a transaction is anywhere
-//! else before it commits (segments that it uploaded in between stay as orphans). Rows are shared between the copies.
+//! A savepoint is a copy of the transaction, and a rollback discards the newer state. Apart from its locks, a transaction exists nowhere
+//! else before it commits (segments that it uploaded in between stay as orphans). The copies share their rows.
 
 use std::sync::Arc;
 
@@ -16,18 +16,19 @@ use crate::dml::response::Response;
 use crate::session::connection::Session;
 use crate::session::transactions::transaction_block::{Block, Savepoint};
 
-/// Savepoints in one block. Drivers that set one before every statement keep them all: far more statements than a block should have.
+/// The maximum number of savepoints in a transaction block. It is high because some drivers set one before every statement and never
+/// release them.
 const SAVEPOINTS_MAX: usize = 65_536;
 
 impl Session {
-    /// SAVEPOINT name. An older one of the same name is hidden until this one is released.
+    /// Runs SAVEPOINT. An older savepoint of the same name is hidden until the new one is released.
     pub(crate) async fn savepoint(&mut self, name: &Ident) -> Result<Response, SqlError> {
         self.in_explicit_block("SAVEPOINT")?;
         self.set_savepoint(fold(name)).await?;
         Ok(Response::Complete("SAVEPOINT".into()))
     }
 
-    /// Likewise for a block of a function that handles errors: nobody else names it.
+    /// Creates a savepoint, for SAVEPOINT or, with an empty name, for a PL/pgSQL block that handles exceptions.
     pub(crate) async fn set_savepoint(&mut self, name: String) -> Result<(), SqlError> {
         let Block::Open(transaction) = &self.block else { return Err(SqlError::aborted_block()) };
         if self.savepoints.len() >= SAVEPOINTS_MAX {
@@ -38,7 +39,7 @@ impl Session {
         }
         let mut transaction = transaction.as_ref().clone();
         if transaction.isolation != Isolation::ReadCommitted && !transaction.queried {
-            // Going back must not take the one snapshot back with it.
+            // A rollback to the savepoint must not discard the transaction's only snapshot.
             transaction.refresh(self.snapshot_at(transaction.as_of).await?)?;
         }
         transaction.queried = true;
@@ -52,11 +53,11 @@ impl Session {
         Ok(())
     }
 
-    /// RELEASE name: it and those after it are forgotten, what was done since stays.
+    /// Runs RELEASE SAVEPOINT: removes the savepoint and all later ones, and keeps the changes made since.
     pub(crate) fn release(&mut self, name: &Ident) -> Result<Response, SqlError> {
         self.in_explicit_block("RELEASE SAVEPOINT")?;
         let at = self.savepoint_named(name)?;
-        // Whether it only reads is said for as long as a savepoint is there; what else was set since stays.
+        // The read-only mode reverts with the savepoint; other settings made since stay.
         if let Block::Open(transaction) = &mut self.block {
             transaction.read_only = self.savepoints[at].transaction.read_only;
         }
@@ -64,14 +65,14 @@ impl Session {
         Ok(Response::Complete("RELEASE".into()))
     }
 
-    /// ROLLBACK TO name: the block as it was, also when it has failed since. The savepoint stays.
+    /// Runs ROLLBACK TO SAVEPOINT, which also recovers a failed block. The savepoint remains.
     pub(crate) fn rollback_to(&mut self, name: &Ident) -> Result<Response, SqlError> {
         self.in_explicit_block("ROLLBACK TO SAVEPOINT")?;
         self.go_back_to(self.savepoint_named(name)?);
         Ok(Response::Complete("ROLLBACK".into()))
     }
 
-    /// The block as it was at a savepoint, which stays.
+    /// Restores the transaction block to the savepoint at index `at`. The savepoint remains.
     pub(crate) fn go_back_to(&mut self, at: usize) {
         self.savepoints.truncate(at + 1);
         let Savepoint { transaction, settings, cursors, advisory_locks, mark, .. } = &self.savepoints[at];
@@ -85,7 +86,7 @@ impl Session {
         self.apply_settings();
     }
 
-    /// 25P01 outside a block, and where only a query string of several statements makes one.
+    /// Fails with 25P01 unless the session is in a transaction block that BEGIN started. An implicit transaction does not count.
     fn in_explicit_block(&self, what: &str) -> Result<(), SqlError> {
         if self.implicit || matches!(self.block, Block::None) {
             return Err(SqlError::new(sqlstate::NO_ACTIVE_SQL_TRANSACTION, format!("{what} can only be used in transaction blocks")));

@@ -1,4 +1,4 @@
-//! A transaction block as a session has it, its savepoints, and the statements that begin and end one.
+//! The types for a session's transaction block and savepoints, and tests for the statements that begin and end a block.
 
 use std::sync::Weak;
 
@@ -9,55 +9,55 @@ use sqlparser::ast::{DiscardObject, Statement};
 use crate::transaction::cursor_rows::CursorRows;
 use crate::transaction::state::Transaction;
 
-/// Where the session stands with its transaction.
+/// The state of a session's transaction block.
 pub(crate) enum Block {
-    /// Not in one.
+    /// No transaction block is open.
     None,
-    /// In one.
+    /// An open transaction block, with its transaction.
     Open(Box<Transaction>),
-    /// In one that has failed: only its end, or a savepoint to go back to, is accepted.
+    /// A failed transaction block, which accepts only its end or a rollback to a savepoint.
     Failed,
 }
 
-/// What shares a transaction without a block.
+/// The group of statements that shares an implicit transaction outside a transaction block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shared {
     /// The statements of one query string.
     QueryString,
-    /// Those of the extended protocol up to Sync.
+    /// The statements of the extended protocol up to the next Sync.
     Pipeline,
 }
 
-/// For ReadyForQuery.
+/// The transaction status that ReadyForQuery reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransactionStatus {
-    /// `I`: not in a block.
+    /// `I`: not in a transaction block.
     Idle,
-    /// `T`: in a block.
+    /// `T`: in a transaction block.
     InBlock,
-    /// `E`: in a failed block.
+    /// `E`: in a failed transaction block.
     Failed,
 }
 
-/// A place in a block to go back to.
+/// The saved state of a transaction block, which ROLLBACK TO restores.
 pub(crate) struct Savepoint {
     pub(crate) name: String,
     pub(crate) transaction: Transaction,
     pub(crate) settings: Settings,
-    /// The cursors that were open. Those that were closed since stay so.
+    /// The cursors that were open at the savepoint. A rollback does not reopen those closed since.
     pub(crate) cursors: Vec<(String, Weak<CursorRows>)>,
-    /// Where the transaction's advisory locks go back to.
+    /// The position in the transaction's advisory locks to which a rollback to the savepoint returns.
     pub(crate) advisory_locks: usize,
-    /// The mark of the other locks that the transaction has taken since.
+    /// The lock mark of the table and row locks that the transaction has taken since the savepoint.
     pub(crate) mark: u64,
 }
 
-/// What a failed block accepts: its end, and going back to before the failure.
+/// Whether a statement is accepted in a failed transaction block: COMMIT, ROLLBACK or ROLLBACK TO.
 pub(crate) fn leaves_failure(statement: &Statement) -> bool {
     matches!(statement, Statement::Commit { .. } | Statement::Rollback { .. })
 }
 
-/// Likewise, with those that the parser does not know.
+/// Whether a command is accepted in a failed transaction block: COMMIT, ROLLBACK, ROLLBACK TO or a two-phase commit command.
 pub(crate) fn leaves_failed_block(command: &Command) -> bool {
     match command {
         Command::Sql(statement) => leaves_failure(statement),
@@ -65,7 +65,7 @@ pub(crate) fn leaves_failed_block(command: &Command) -> bool {
     }
 }
 
-/// What begins and ends transactions, or is none of theirs.
+/// Whether a statement begins or ends a transaction, or must run outside one (DISCARD ALL).
 pub(crate) fn is_transaction_control(statement: &Statement) -> bool {
     let is_begin = matches!(statement, Statement::StartTransaction { .. });
     is_begin || leaves_failure(statement) || matches!(statement, Statement::Discard { object_type: DiscardObject::ALL })

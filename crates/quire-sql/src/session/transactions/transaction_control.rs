@@ -1,7 +1,7 @@
-//! Where a session stands with its transaction: blocks, and the transactions that statements share without one.
+//! Begins and ends transaction blocks and implicit transactions.
 //!
-//! A query string of several statements is one transaction, and so is what the extended protocol runs up to Sync. BEGIN makes a block of it, with
-//! what was done before; COMMIT and ROLLBACK end it, and what follows them shares the next.
+//! A query string of several statements is one implicit transaction, and so are the statements of the extended protocol up to Sync. BEGIN
+//! turns it into a block, including the earlier statements. COMMIT and ROLLBACK end it, and the statements after them share the next one.
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -19,7 +19,8 @@ use crate::session::transactions::as_of::AS_OF;
 use crate::session::transactions::transaction_block::{Block, Shared};
 use crate::transaction::state::Transaction;
 
-/// A BEGIN without modes, or a COMMIT without a chain. These two are spared the large future of all other utility statements.
+/// A BEGIN without modes, or a COMMIT without AND CHAIN. These two take a fast path that avoids the large future of the other utility
+/// statements.
 #[derive(Clone, Copy)]
 pub(crate) enum Control {
     Begin,
@@ -27,7 +28,7 @@ pub(crate) enum Control {
 }
 
 impl Session {
-    /// The statement as a [`Control`], if the session has nothing to check before it.
+    /// Recognizes a plain BEGIN or COMMIT that can take the fast path. Returns `None` in a failed block.
     pub(crate) fn plain_control(&self, statement: &Parsed) -> Option<Control> {
         let control = match statement.command.sql()? {
             Statement::StartTransaction { modes, begin: true, .. } if modes.is_empty() => Control::Begin,
@@ -44,12 +45,13 @@ impl Session {
         }
     }
 
-    /// From here on statements share a transaction, unless they are in a block or say otherwise.
+    /// Makes the following statements share an implicit transaction, unless they are in a block or control the transaction themselves.
     pub fn begin_implicit(&mut self, shared: Shared) {
         self.shared = Some(shared);
     }
 
-    /// Ends what [`Session::begin_implicit`] began: commits, or rolls back when a statement failed. A block that was begun stays open.
+    /// Ends the implicit transaction of [`Session::begin_implicit`]: commits, or rolls back if a statement failed. A block started by BEGIN
+    /// stays open.
     pub fn end_implicit(&mut self) -> BoxFuture<'_, Result<(), SqlError>> {
         async move {
             (self.shared, self.parse_snapshot) = (None, None);
@@ -63,7 +65,7 @@ impl Session {
         .boxed()
     }
 
-    /// Begins the transaction that statements share, if they do and it has not begun.
+    /// Opens the implicit transaction, if statements are to share one and it has not begun yet.
     pub(crate) async fn begin_shared(&mut self) -> Result<(), SqlError> {
         if self.shared.is_some() && matches!(self.block, Block::None) {
             let transaction = self.next_transaction().await?;
@@ -73,13 +75,14 @@ impl Session {
         Ok(())
     }
 
-    /// Whether what makes sense in a block only does so here. To PostgreSQL a query string of several statements is one, and a pipeline is not.
+    /// Whether commands that require a transaction block are allowed. As in PostgreSQL, a query string of several statements counts as a
+    /// block, and a pipeline does not.
     pub(crate) fn is_in_block(&self) -> bool {
         let is_of_pipeline = self.implicit && self.shared == Some(Shared::Pipeline);
         !matches!(self.block, Block::None) && !is_of_pipeline
     }
 
-    /// 25001 for what cannot be a part of a transaction.
+    /// Fails with 25001 if the statement cannot run inside a transaction and one is open.
     pub(crate) fn check_alone(&self, statement: &Statement) -> Result<(), SqlError> {
         match statement {
             Statement::Discard { object_type: DiscardObject::ALL } => self.check_outside("DISCARD ALL"),
@@ -99,11 +102,11 @@ impl Session {
         }
     }
 
-    /// BEGIN and START TRANSACTION.
+    /// Runs BEGIN or START TRANSACTION.
     pub(crate) async fn begin(&mut self, modes: &[TransactionMode], tag: &str) -> Result<Response, SqlError> {
         if matches!(self.block, Block::None) {
             let mut transaction = self.next_transaction().await?;
-            // Refused modes leave no block behind.
+            // Rejected modes must not leave a block open.
             apply_modes(&mut transaction, modes, false)?;
             self.open_block(transaction);
             return Ok(Response::Complete(tag.into()));
@@ -118,7 +121,7 @@ impl Session {
         Ok(Response::Complete(tag.into()))
     }
 
-    /// One whose first statement takes a snapshot of its own.
+    /// Creates a transaction on the last known read view. Its first statement takes a snapshot.
     pub(crate) async fn next_transaction(&self) -> Result<Transaction, SqlError> {
         let view = match self.statement.engine.client.known_view() {
             // PL/pgSQL binds expressions before any statement. If the database is gone, the first statement says so.
@@ -144,7 +147,7 @@ impl Session {
         }
     }
 
-    /// COMMIT and ROLLBACK.
+    /// Runs COMMIT or ROLLBACK, optionally with AND CHAIN.
     pub(crate) async fn end(&mut self, commit: bool, chain: bool) -> Result<Response, SqlError> {
         if self.implicit || matches!(self.block, Block::None) {
             if chain {
@@ -158,7 +161,8 @@ impl Session {
         }
         let modes = match &self.block {
             Block::Open(transaction) => Some(transaction.modes()),
-            // What fails behind a savepoint ends only what began there, and the transaction keeps its modes. Without one it has lost those that were said.
+            // A failure after a savepoint aborts only the subtransaction, so the transaction keeps its modes. Without a savepoint, the
+            // modes that were set are lost.
             Block::Failed if !self.savepoints.is_empty() => self.statement.settings.lock().modes().cloned(),
             Block::Failed => self.chained.clone(),
             Block::None => None,
@@ -179,7 +183,8 @@ impl Session {
         Ok(Response::Complete(tag.into()))
     }
 
-    /// Ends the transaction, if there is one. Whether all has gone as it was wanted: what has failed is rolled back.
+    /// Commits or rolls back the open transaction, if any; a failed one is always rolled back. Returns whether a commit was requested and
+    /// succeeded.
     pub(crate) fn finish(&mut self, commit: bool) -> BoxFuture<'_, Result<bool, SqlError>> {
         self.finished(commit).boxed()
     }
@@ -193,7 +198,7 @@ impl Session {
             Block::Open(_) | Block::Failed => Ok(false),
         };
         self.end_cursors(matches!(committed, Ok(true)));
-        // The reply is awaited once the statement is over: one that is stopped meanwhile would be told that nothing was committed.
+        // The reply is awaited only after the statement: a cancel while waiting here would wrongly report that nothing was committed.
         self.advisory_locks.roll_back(0);
         match committed {
             Ok(true) => {
@@ -206,7 +211,7 @@ impl Session {
         committed
     }
 
-    /// What the end of a transaction has left that was stopped before it was over: its cursors, and what it had set.
+    /// Cleans up after a transaction whose end was interrupted: closes its cursors and restores the settings.
     pub(crate) fn forget_stopped_end(&mut self) {
         self.end_cursors(false);
         self.restore_settings();
@@ -220,7 +225,7 @@ impl Session {
     }
 }
 
-/// Changes a transaction's modes. What it has read cannot be certified afterwards, so they are said before it reads.
+/// Changes a transaction's modes. Most must be set before the first query, because earlier reads cannot be certified afterwards.
 fn apply_modes(transaction: &mut Transaction, modes: &[TransactionMode], in_savepoint: bool) -> Result<(), SqlError> {
     let too_late = |message: &str| Err(SqlError::new(sqlstate::ACTIVE_SQL_TRANSACTION, message));
     for mode in modes {

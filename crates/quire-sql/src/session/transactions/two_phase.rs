@@ -1,4 +1,4 @@
-//! Two-phase commit, which is switched off as it is in PostgreSQL unless somebody asks for it.
+//! Two-phase commit, which is disabled, as it is by default in PostgreSQL.
 
 use quire_error::sqlstate;
 use quire_syntax::statements::TwoPhase;
@@ -8,7 +8,7 @@ use crate::dml::response::Response;
 use crate::session::connection::Session;
 use crate::session::transactions::transaction_block::Block;
 
-/// Bytes of a name that PostgreSQL has room for.
+/// The maximum length in bytes of a prepared transaction's name in PostgreSQL.
 const NAME_BYTES_MAX: usize = 199;
 
 impl Session {
@@ -25,7 +25,8 @@ impl Session {
         Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("prepared transaction with identifier \"{name}\" does not exist")))
     }
 
-    /// Refused as with `max_prepared_transactions = 0`. The transaction is over all the same: its client takes it for ended, and would go on in it.
+    /// Rejects PREPARE TRANSACTION as PostgreSQL does with `max_prepared_transactions = 0`. The transaction is rolled back, because the
+    /// client considers it ended and would otherwise continue inside it.
     async fn prepare_transaction(&mut self, name: &str) -> Result<Response, SqlError> {
         if self.implicit || matches!(self.block, Block::None) {
             self.statement.notice("WARNING", sqlstate::NO_ACTIVE_SQL_TRANSACTION, "there is no transaction in progress");

@@ -4,7 +4,7 @@ use quire_types::{
     AccessChange, Catalog, CatalogChange, FIRST_ROLE, FunctionChange, ObjectKind, RightsTarget, RoleId, SchemaId, TypeChange,
 };
 
-/// What a change makes: the object, its kind and its schema.
+/// Returns the object that a catalog change creates, with its kind and schema.
 fn made_by(change: &CatalogChange, before: &Catalog) -> Option<(RightsTarget, ObjectKind, Option<SchemaId>)> {
     match change {
         CatalogChange::CreateSchema(schema) => Some((RightsTarget::Schema(schema.id), ObjectKind::Schema, None)),
@@ -23,7 +23,7 @@ fn made_by(change: &CatalogChange, before: &Catalog) -> Option<(RightsTarget, Ob
     }
 }
 
-/// What else a change says when a role makes it: whose the new object is, and who may do what with it by ALTER DEFAULT PRIVILEGES.
+/// Returns the catalog changes that give a new object its owner, `role`, and the privileges from ALTER DEFAULT PRIVILEGES.
 pub(crate) fn first_rights(change: &CatalogChange, before: &Catalog, role: RoleId) -> Vec<CatalogChange> {
     let Some((target, kind, schema)) = made_by(change, before) else { return vec![] };
     let owner = (role != FIRST_ROLE.0).then_some(AccessChange::Owner { of: target, was: FIRST_ROLE.0, now: role });

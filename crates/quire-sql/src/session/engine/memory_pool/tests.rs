@@ -1,5 +1,5 @@
 #![allow(clippy::unwrap_used)]
-//! Pages and queries share one limit.
+//! Tests that the page cache and queries share one memory limit.
 
 use std::sync::Arc;
 
@@ -15,10 +15,10 @@ use crate::session::engine::memory_pool::Budget;
 
 const MIB: usize = 1 << 20;
 const LIMIT: usize = 64 * MIB;
-/// Decoded; a shard of the cache has room for several even when queries have nearly all.
+/// The size of a decoded page. A cache shard has room for several pages even when queries hold nearly all memory.
 const PAGE: usize = MIB / 16;
 
-/// A page counts until the last one who reads it is gone.
+/// The bytes by which the cache may exceed its limit, because a page counts until its last reader drops it.
 const SLACK: usize = MIB;
 
 struct Source;
@@ -38,7 +38,7 @@ fn decode(_: Bytes) -> Result<ArrayRef, String> {
     Ok(Arc::new(Int64Array::from_value(7, PAGE / 8)))
 }
 
-/// Reads so many different pages into the cache.
+/// Reads `pages` distinct pages into the cache.
 async fn read(cache: &PageCache, pages: usize) {
     for n in 0..pages {
         let page = PageId { segment: SegmentId(1), row_group: n as u32, column: ColumnId(1) };
@@ -66,7 +66,7 @@ impl Shared {
         MemoryConsumer::new("query").register(&self.pool)
     }
 
-    /// MiB that pages may have.
+    /// Returns the capacity of the page cache, in MiB.
     fn room(&self) -> usize {
         *self.budget.pages.lock() / MIB
     }
