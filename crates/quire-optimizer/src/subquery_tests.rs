@@ -18,7 +18,7 @@ use datafusion::prelude::{SessionConfig, SessionContext};
 
 use crate::{OptimizerOptions, TableStatistics, optimizer_rules};
 
-/// What tables are said to hold, by the name of their first column.
+/// Claimed table statistics, by the name of the table's first column.
 #[derive(Debug, Default)]
 struct Claims(HashMap<String, Arc<Statistics>>);
 
@@ -28,7 +28,7 @@ impl TableStatistics for Claims {
     }
 }
 
-/// A session with our rules, and these of ours on.
+/// Creates a session with Quire's optimizer rules and the given options.
 fn session(claims: Claims, options: OptimizerOptions) -> SessionContext {
     let mut config = SessionConfig::new().with_target_partitions(2).with_option_extension(options);
     config.options_mut().optimizer.max_passes = 1;

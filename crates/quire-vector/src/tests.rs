@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 use crate::{Integers, Numbers, Operation, count, gather, positions, rows_of_entries};
 
-/// Columns whose values have up to some number of bits.
+/// Generates columns whose values have up to a random number of bits.
 fn column(rows: usize) -> impl Strategy<Value = Vec<Option<i64>>> {
     (prop::collection::vec(prop::option::weighted(0.9, any::<i64>()), rows), 0..64, any::<bool>()).prop_map(|(values, shift, has_nulls)| {
         values.into_iter().map(|value| value.or((!has_nulls).then_some(0)).map(|value| value >> shift)).collect()

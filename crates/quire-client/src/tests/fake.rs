@@ -1,4 +1,4 @@
-//! A storage node that does what a test tells it.
+//! A fake storage node with faults that a test can inject.
 
 use std::collections::HashMap;
 use std::pin::Pin;
@@ -20,19 +20,19 @@ use tonic::{Request, Response, Status, Streaming};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     None,
-    /// Once: the next commit happens and its reply is lost.
+    /// The next commit succeeds, but its reply is lost. Happens once.
     CommitThenLoseTheReply,
     NeverAnswerCommits,
     RefuseCommits,
-    /// Refuses requests that carry this transaction.
+    /// Rejects commit requests that contain this transaction.
     RefuseCommit(u128),
-    /// Does not know yet what this transaction brings.
+    /// Answers that it cannot commit this transaction yet.
     NotYet(u128),
-    /// Back-pressure holds up this transaction.
+    /// Delays this transaction with back-pressure.
     HoldUp(u128),
-    /// Knows no calls that stay open.
+    /// Does not support long-lived streaming calls, so each request needs its own call.
     CallForEachRequest,
-    /// Ends them after one answer.
+    /// Closes each long-lived streaming call after one reply.
     EndCalls,
     NeverAnswerPages,
     FailUploads,
@@ -43,13 +43,13 @@ pub(super) enum Fault {
 pub(super) struct Inner {
     pub(super) hold_snapshots: AtomicBool,
     pub(super) snapshots: AtomicUsize,
-    /// Calls for snapshots that were to stay open.
+    /// The number of long-lived streaming calls opened for snapshots.
     pub(super) snapshot_calls: AtomicUsize,
     pub(super) commit_calls: AtomicUsize,
     pub(super) page_requests: AtomicUsize,
     /// How many segments each request asked to describe.
     pub(super) described: Mutex<Vec<usize>>,
-    /// What full snapshots name.
+    /// The segments that the fake node lists in full snapshots.
     pub(super) named: Mutex<v1::NamedSegments>,
     released: Notify,
     state: Mutex<State>,
@@ -61,18 +61,18 @@ struct State {
     log_id: String,
     lsn: u64,
     hint: Option<String>,
-    /// The term in which it says that it leads; 0 for none.
+    /// The Raft term in which the fake node claims to be the leader; 0 if it does not.
     term: u64,
     known: Vec<u64>,
     commits: Vec<u128>,
-    /// Transactions of each request that was not refused.
+    /// The transactions of each commit request that was not rejected.
     requests: Vec<Vec<u128>>,
     outcomes: HashMap<u128, u64>,
     pages: HashMap<PageId, Bytes>,
     uploads: HashMap<u64, Bytes>,
 }
 
-/// Stops when dropped.
+/// A running fake storage node, which stops when dropped.
 #[derive(Debug)]
 pub(super) struct Fake {
     inner: Arc<Inner>,
@@ -88,7 +88,7 @@ impl std::ops::Deref for Fake {
     }
 }
 
-/// A request for a page that holds `content`.
+/// Builds a read request for a page that contains `content`.
 pub(super) fn read(segment: u64, row_group: u32, content: &[u8]) -> PageRead {
     PageRead {
         page: PageId { segment: SegmentId(segment), row_group, column: ColumnId(1) },
@@ -300,7 +300,7 @@ impl v1::storage_server::Storage for Service {
         Err(Status::unimplemented("an earlier version"))
     }
 
-    /// The next commit's notification, and then it goes away.
+    /// Streams the next commit's notification, and then ends the stream.
     async fn listen(&self, request: Request<v1::ListenRequest>) -> Result<Response<Self::ListenStream>, Status> {
         self.0.leads()?;
         let lsn = request.into_inner().after_lsn + 1;

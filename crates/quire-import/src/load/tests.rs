@@ -16,7 +16,8 @@ struct Command {
     args: LoadArgs,
 }
 
-/// The new table's columns, the rows that COPY gets with `|` between values, and the notes, with ` / ` between all of them.
+/// Plans a load of the files and describes the result: the new table's columns, the rows that COPY gets with `|` between values, and the
+/// notes, all joined by ` / `.
 fn outcome(files: &[&[u8]], options: &str, table: &[(&str, &str)]) -> String {
     let directory = tempfile::tempdir().expect("there is a temporary directory");
     let prefix = format!("{}/", directory.path().display());
@@ -40,7 +41,7 @@ fn outcome(files: &[&[u8]], options: &str, table: &[(&str, &str)]) -> String {
     run().unwrap_or_else(|error| format!("{error:#}")).replace(&prefix, "")
 }
 
-/// Each case is a file, options, and the outcome, or its start before `…`.
+/// Checks the outcome of loading each case. A case is a file, options, and the expected outcome, or its prefix before `…`.
 fn check<F: AsRef<[u8]>>(table: &[(&str, &str)], cases: &[(F, &str, &str)]) {
     let mut wrong = vec![];
     for (file, options, expected) in cases {

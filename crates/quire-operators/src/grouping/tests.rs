@@ -46,7 +46,7 @@ const QUERIES: [&str; 11] = [
     "SELECT k, v, count(s) FROM (SELECT * FROM t ORDER BY v, k LIMIT 999) GROUP BY k, v",
 ];
 
-/// Packs the batches of an odd number of rows.
+/// Returns a plan's output as a stream in which the batches with an odd number of rows are packed.
 fn packed_rows(plan: &dyn ExecutionPlan, partition: usize) -> Option<Result<SendableRecordBatchStream>> {
     let pack = |column: &ArrayRef| match column.data_type() {
         _ if column.len().is_multiple_of(2) || column.null_count() == column.len() => column.clone(),
@@ -77,7 +77,7 @@ fn session(rows: &[Row], partitions: usize, batch_rows: usize, memory: usize) ->
     session
 }
 
-/// The sorted rows of each partition, and the plan that has run.
+/// Runs a query, and returns the sorted rows of each partition and the executed plan.
 fn answer(session: &SessionContext, query: &str, is_ours: bool) -> (Vec<Vec<Vec<String>>>, Arc<dyn ExecutionPlan>) {
     tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
         let plan = Box::pin(session.query(query).unwrap().create_physical_plan()).await.unwrap();

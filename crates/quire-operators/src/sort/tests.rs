@@ -17,7 +17,7 @@ use quire_kit::cancel::Cancel;
 
 use super::*;
 
-/// The same random cases in each run.
+/// Generates `count` random test cases from a fixed seed.
 pub(crate) fn cases<S: Strategy>(count: usize, strategy: S) -> Vec<S::Value> {
     let mut runner = TestRunner::deterministic();
     (0..count).map(|_| strategy.new_tree(&mut runner).unwrap().current()).collect()
@@ -27,7 +27,7 @@ pub(crate) fn seeds(rows: u64) -> Vec<u64> {
     (0..rows).map(|row| row.wrapping_mul(0x9e37_79b9_7f4a_7c15)).collect()
 }
 
-/// A row for each seed. `id` numbers the rows, and the other columns have NULLs and ties.
+/// Builds a test table with a row for each seed. `id` numbers the rows, and the other columns have NULLs and ties.
 pub(crate) fn table(seeds: &[u64], batch_rows: usize) -> Vec<RecordBatch> {
     let floats = [f64::NEG_INFINITY, -1.5, 0.0, 2.0, f64::NAN];
     let text = |n: u64| "long\0prefix".repeat(n as usize / 4) + ["", "\0", "a", "é"][n as usize % 4];
@@ -64,7 +64,7 @@ pub(crate) async fn all(rows: SendableRecordBatchStream) -> Result<RecordBatch> 
     Ok(concat_batches(&schema, &batches)?)
 }
 
-/// A column, whether it descends, and whether its NULLs come first.
+/// A sort key: the column, whether it is descending, and whether NULLs come first.
 type Key = (&'static str, bool, bool);
 
 fn operator(batches: &[RecordBatch], keys: &[Key]) -> SortExec {
@@ -76,7 +76,7 @@ fn operator(batches: &[RecordBatch], keys: &[Key]) -> SortExec {
     SortExec::new(LexOrdering::new(keys.iter().map(key)).unwrap(), input)
 }
 
-/// Compares with DataFusion's sort by the keys and `id`, and tells how often ours has spilled.
+/// Checks Quire's sort against DataFusion's sort by the keys and `id`. Returns how often Quire's sort spilled.
 async fn compare(batches: Vec<RecordBatch>, keys: &[Key], ours: Arc<TaskContext>) -> usize {
     let mut stable = keys.to_vec();
     stable.push(("id", false, false));

@@ -51,7 +51,7 @@ const CALLS: &[&str] = &[
     "ntile(4)",
     "nth_value(t, 3)",
 ];
-/// Calls that need DataFusion's accumulators, or a whole partition.
+/// Window function calls that need DataFusion's accumulators, or a whole partition.
 const OTHER_CALLS: &[&str] = &[
     "max(t) OVER ({w} ROWS UNBOUNDED PRECEDING)",
     "min(t) OVER ({w} ROWS BETWEEN UNBOUNDED PRECEDING AND 2 PRECEDING)",
@@ -73,7 +73,7 @@ async fn plan(batches: &[RecordBatch], sql: &str) -> Arc<dyn ExecutionPlan> {
     Box::pin(query.create_physical_plan()).await.unwrap()
 }
 
-/// The topmost window operator for a select list. Its input has all columns.
+/// Plans a select list and returns its topmost window operator, whose input has all columns.
 async fn operator(batches: &[RecordBatch], list: &str) -> Arc<dyn ExecutionPlan> {
     let mut node = plan(batches, &format!("SELECT *, {list} FROM r")).await;
     while !node.name().ends_with("WindowAggExec") {
@@ -82,7 +82,7 @@ async fn operator(batches: &[RecordBatch], list: &str) -> Arc<dyn ExecutionPlan>
     node
 }
 
-/// The rows, and whether the window has spilled.
+/// Runs Quire's window operator. Returns its rows, and whether it spilled.
 async fn ours_and_spill(operator: &Arc<dyn ExecutionPlan>, batch_rows: usize, memory_bytes: usize) -> Result<(RecordBatch, bool)> {
     let rows = theirs(operator.children()[0]).await;
     let batch = |start: usize| rows.slice(start, batch_rows.min(rows.num_rows() - start));

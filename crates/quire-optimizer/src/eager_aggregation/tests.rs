@@ -19,17 +19,18 @@ use proptest::test_runner::{RngAlgorithm, TestRng, TestRunner};
 use crate::OptimizerOptions;
 use crate::fixture::{Known, context, optimized, tpch};
 
-/// A table has a primary key `k`, and these columns: two integers, a numeric, a text and a float. Each name begins with the table's.
+/// The columns of each test table besides its primary key `k`: two integers, a numeric, a text and a float. Each name is prefixed with the
+/// table's.
 const COLUMNS: [(&str, DataType); 5] =
     [("a", DataType::Int64), ("b", DataType::Int64), ("n", DataType::Decimal128(7, 2)), ("t", DataType::Utf8), ("x", DataType::Float64)];
 const TABLES: [&str; 3] = ["f", "d", "e"];
 
 type Row = [Option<i64>; 5];
 
-/// What a table is said to hold: rows, and distinct values of each column but the key.
+/// The statistics claimed for a table: its rows, and the distinct values of each non-key column.
 type Claim = (usize, usize);
 
-/// A fact table and two dimensions.
+/// The claimed statistics of a star schema: a fact table and two dimensions.
 const STAR: [Claim; 3] = [(10_000_000, 20), (20, 20), (20, 20)];
 
 fn session(tables: &[Vec<Row>; 3], claims: [Claim; 3], eager_aggregation: bool) -> Result<SessionContext> {
@@ -59,7 +60,7 @@ fn session(tables: &[Vec<Row>; 3], claims: [Claim; 3], eager_aggregation: bool) 
     Ok(session)
 }
 
-/// The fields of a plan's result, and its rows, sorted.
+/// Runs a plan, and returns its result's fields and sorted rows.
 async fn answer(session: &SessionContext, plan: &LogicalPlan) -> Result<(Fields, Vec<String>)> {
     let operators = DefaultPhysicalPlanner::default().create_physical_plan(plan, &session.state()).await?;
     let fields = operators.schema().fields().clone();
@@ -73,7 +74,8 @@ fn aggregates(plan: &LogicalPlan) -> usize {
     plan.to_string().matches("Aggregate:").count()
 }
 
-/// Compares answers with and without the rules. For a [`STAR`], a rule must fire and leave so many aggregates.
+/// Checks that each query has the same result with and without eager aggregation. For a [`STAR`], a rule must fire and leave `expected`
+/// aggregates.
 async fn compare(queries: &[&str], tables: &[Vec<Row>; 3], claims: [Claim; 3], expected: usize) -> Result<()> {
     let [plain, star, any] = [session(tables, STAR, false)?, session(tables, STAR, true)?, session(tables, claims, true)?];
     for query in queries {

@@ -5,7 +5,7 @@ use datafusion::logical_expr::{Expr, col, lit};
 use super::*;
 use crate::fixture::{optimized, tpch, tpch_statistics};
 
-/// Rows that are estimated for a query.
+/// Returns the estimated row count of a query.
 async fn rows(sql: &str) -> f64 {
     let plan = optimized(&tpch(false), sql).await;
     let estimate = Estimator::new(tpch_statistics()).estimate(&plan);

@@ -22,7 +22,7 @@ const PARTITIONS: usize = 3;
 const ROWS: usize = 300;
 const ROWS_OF_A_KEY: usize = 3;
 const BATCH_ROWS: usize = 16;
-/// What scans say of their rows; half as many keys.
+/// The row count that the test's scans claim. They claim half as many keys.
 const MANY: usize = 10_000_000;
 
 fn schema() -> SchemaRef {
@@ -45,7 +45,7 @@ fn read(partition: usize, in_order: bool) -> BoxStream<'static, Result<RecordBat
     stream::iter(batches).boxed()
 }
 
-/// A table `t (k, v, w)` that can be read in the order of `k`, and that is said to have so many rows.
+/// Builds a table `t (k, v, w)` that can be read in the order of `k`, and that claims to have `rows` rows.
 fn keyed(rows: usize) -> StubTable {
     let distinct = |count| ColumnStatistics::new_unknown().with_distinct_count(Precision::Inexact(count));
     let statistics = Statistics {
@@ -74,7 +74,7 @@ async fn plan(context: &SessionContext, query: &str) -> String {
     displayable(plan.as_ref()).indent(false).to_string()
 }
 
-/// The lines of an answer, sorted.
+/// Runs a query and returns the sorted lines of its printed result.
 async fn answer(context: &SessionContext, query: &str) -> Vec<String> {
     let batches = context.query(query).unwrap().collect().await.unwrap();
     let mut lines: Vec<String> = pretty_format_batches(&batches).unwrap().to_string().lines().map(str::to_string).collect();
@@ -82,7 +82,8 @@ async fn answer(context: &SessionContext, query: &str) -> Vec<String> {
     lines
 }
 
-/// So many groupings of a query are in order, rows are divided by a hash so often, and the answer is what it is without the rule.
+/// Checks that a query's plan has `in_order` ordered groupings and `divided` hash repartitions, and that the rule does not change the
+/// result.
 async fn check(query: &str, in_order: usize, divided: usize) {
     let (with, without) = (context(MANY, true), context(MANY, false));
     let shown = plan(&with, query).await;

@@ -39,7 +39,8 @@ fn find(plan: &Arc<dyn ExecutionPlan>) -> Option<&RecursionExec> {
     plan.downcast_ref::<RecursionExec>().or_else(|| plan.children().into_iter().find_map(find))
 }
 
-/// The rows are those that DataFusion's operator gives; returns whether the recursive term needs no operators for them.
+/// Asserts that a recursive query returns the same rows as with DataFusion's operator. Returns whether its recursive term ran without
+/// operators.
 async fn check(sql: &str) -> bool {
     let mut shown = vec![];
     let mut by_rows = false;

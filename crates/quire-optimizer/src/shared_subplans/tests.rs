@@ -28,12 +28,12 @@ const PARTITIONS: usize = 2;
 const BATCHES: usize = 10;
 const BATCH_ROWS: usize = 100;
 
-/// What a scan gives after its batches.
+/// The behavior of a test scan after its last batch.
 #[derive(Clone, Copy)]
 enum After {
     End,
     Error,
-    /// Neither batches nor an end.
+    /// The scan hangs: it neither returns batches nor ends.
     Silence,
 }
 
@@ -95,14 +95,14 @@ fn context(table: &Counted, shared_subplans: bool) -> SessionContext {
     context
 }
 
-/// The answer, and how many partitions were read for it.
+/// Runs a query, and returns its result and the number of partitions that were read.
 async fn answer(query: &str, table: &Counted, shared_subplans: bool) -> (String, usize) {
     let before = table.read();
     let batches = context(table, shared_subplans).query(query).unwrap().collect().await.unwrap();
     (pretty_format_batches(&batches).unwrap().to_string(), table.read() - before)
 }
 
-/// The query reads the table `times` times less when its parts are shared, and answers the same.
+/// Checks how often a query reads the table with shared subplans (`shared`) and without (`alone`), and that the results are equal.
 async fn reads(query: &str, shared: usize, alone: usize) {
     let table = Counted::new(BATCHES, After::End);
     let (with, read_with) = answer(query, &table, true).await;
@@ -185,7 +185,7 @@ async fn an_error_fails_the_query() {
     assert!(error.to_string().contains("the scan failed"), "{error}");
 }
 
-/// The operator itself, in so many places.
+/// Builds `count` operators that all read one shared scan of the table.
 fn places(table: &Counted, count: usize) -> Vec<Arc<dyn ExecutionPlan>> {
     let input: Arc<dyn ExecutionPlan> = Arc::new(StubScan::new(table.table.clone(), vec![0, 1], false));
     let shared = Arc::new(Shared::new(1));

@@ -19,7 +19,7 @@ use crate::OptimizerOptions;
 /// A row of r (ra, rb, rc), s (sa, sb, sc) or t (ta, tb, tc).
 type Row = (Option<i64>, Option<i64>, Option<i64>);
 
-/// What a table is said to hold: rows, and distinct values of each column.
+/// The statistics claimed for a table: its rows, and the distinct values of each column.
 type Claim = (usize, (usize, usize, usize));
 
 const QUERIES: [&str; 28] = [
@@ -60,7 +60,7 @@ const QUERIES: [&str; 28] = [
         where ra = sa and ra in (select ta from t where tb = 1)",
 ];
 
-/// Queries whose sub-query has far more groups than are asked for, if r is small and t large.
+/// Queries whose subquery has far more groups than the outer query needs, if r is small and t large.
 const RESTRICTED: [&str; 3] = [
     "select * from r, s where ra = sa and sb = 1 and rc < (select avg(tc) from t where ta = ra)",
     "select * from r left join (select ta, count(*) as n from t group by ta) g on ra = ta where rb = 1",
@@ -101,7 +101,7 @@ fn create(context: &SessionContext, table: &str, rows: &[Row]) {
     register(context, table, schema, Some(batch));
 }
 
-/// The answer's rows, sorted.
+/// Runs a query and returns its rows, sorted.
 async fn answer(context: &SessionContext, query: &str) -> Vec<String> {
     let batches = context.query(query).unwrap().collect().await.unwrap();
     let text = pretty_format_batches(&batches).unwrap().to_string();
@@ -151,7 +151,7 @@ fn a_small_outer_side_restricts_the_aggregates() {
     });
 }
 
-/// Checks, on seeded rows, each query's answer and how often its plan has a word.
+/// Checks, on seeded rows, each query's result and how often a word occurs in its plan.
 fn check_reduced(queries: &[(&str, &str, usize)]) {
     let mut runner = TestRunner::deterministic();
     for _ in 0..3 {

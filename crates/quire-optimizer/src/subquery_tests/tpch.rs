@@ -15,7 +15,7 @@ use crate::OptimizerOptions;
 
 #[derive(Clone, Copy)]
 enum Kind {
-    /// A key, from 1 on.
+    /// A key column, numbered from 1.
     Key,
     Int,
     Number,
@@ -24,7 +24,7 @@ enum Kind {
 }
 use Kind::*;
 
-/// Name, rows, and each column's name, kind and distinct values.
+/// The TPC-H tables: name, row count, and each column's name, kind and number of distinct values.
 const TABLES: [(&str, usize, &[(&str, Kind, usize)]); 8] = [
     ("region", 5, &[("r_regionkey", Key, 5), ("r_name", Text, 5)]),
     ("nation", 25, &[("n_nationkey", Key, 25), ("n_name", Text, 25), ("n_regionkey", Key, 5)]),
@@ -154,7 +154,7 @@ fn column(kind: Kind, distinct: usize) -> ColumnStatistics {
     }
 }
 
-/// The query's plan with these rules on.
+/// Returns a query's optimized plan under the given options.
 async fn plan(query: &str, options: OptimizerOptions) -> LogicalPlan {
     let mut claims = Claims::default();
     for (_, rows, columns) in TABLES {
@@ -173,7 +173,7 @@ async fn plan(query: &str, options: OptimizerOptions) -> LogicalPlan {
     context.query(query).unwrap().into_optimized_plan().unwrap()
 }
 
-/// The tables that a plan reads, in the order of their names.
+/// Returns the sorted names of the tables that a plan reads.
 fn tables(plan: &LogicalPlan) -> Vec<String> {
     let mut tables = vec![];
     plan.apply(|node| {
@@ -187,7 +187,7 @@ fn tables(plan: &LogicalPlan) -> Vec<String> {
     tables
 }
 
-/// Of each semi and anti join the tables below its kept input, and below its other.
+/// Returns, for each semi and anti join, the tables below its filtered input and those below its other input.
 fn semi_joins(plan: &LogicalPlan) -> Vec<(Vec<String>, Vec<String>)> {
     let mut joins = vec![];
     plan.apply(|node| {

@@ -13,7 +13,7 @@ fn verifier() -> Verifier {
     Verifier::derive(PASSWORD, BASE64_STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap(), ITERATIONS)
 }
 
-/// What a client with this password says last.
+/// Computes the final SCRAM message of a client with this password.
 fn last(exchange: &Exchange<'_>, password: &[u8], channel: &[u8], nonce: &str) -> String {
     let mut salted: Key = [0; _];
     pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, exchange.verifier.iterations, &exchange.verifier.salt, password, &mut salted);
@@ -108,7 +108,7 @@ fn last_messages_that_are_refused() {
     {
         assert_eq!(begin("n", MECHANISM).finish(message.as_bytes()).err().map(|error| error.code), Some("08P01"), "{message:?}");
     }
-    // Somebody in between has a certificate of his own.
+    // A man in the middle has a different certificate.
     let exchange = begin(BINDING_FLAG, MECHANISM_PLUS);
     let last = last(&exchange, PASSWORD, &[BINDING_FLAG.as_bytes(), b",,another hash"].concat(), "abcdef");
     assert_eq!(exchange.finish(last.as_bytes()).err().map(|error| error.code), Some("28000"));

@@ -27,26 +27,26 @@ use crate::{ColumnSource, IndexSearch, OwnRows, Predicate, Scan, ScanCounters, S
 
 /// A row of the table: the key `k`, and `v`.
 type Row = (i32, i64);
-/// A row that a scan gives, with its id.
+/// A row that a scan returns, with its row id.
 type Given = (i32, i64, i64);
 
-/// Row ids that a segment has for itself.
+/// The number of row ids reserved for each test segment.
 const SEGMENT_IDS: u64 = 10_000;
 /// The id of the delta's first row.
 const DELTA_IDS: u64 = 1_000_000;
 
-/// Segments in memory: of each the rows of its row groups.
+/// An in-memory test table: each segment's rows by row group, and the rows outside segments.
 #[derive(Clone, Debug, Default)]
 struct Segments {
     segments: Vec<Vec<Vec<Row>>>,
-    /// Batches of rows that are in no segment: of the delta, and the transaction's own.
+    /// The delta's batches of rows, which are in no segment. `own` has the transaction's own rows.
     delta: Vec<Vec<Row>>,
     own: Vec<Vec<Row>>,
-    /// Deleted rows, counted over all segments and the delta.
+    /// The positions of the deleted rows, counted over all segments and the delta.
     deleted: Vec<usize>,
-    /// Whether row ids are in a column, where they descend.
+    /// Whether row ids are stored in a column, in descending order.
     reordered: bool,
-    /// Whether nobody knows that they are sorted.
+    /// Whether the segments hide the fact that their rows are sorted.
     unknown: bool,
 }
 
@@ -106,13 +106,13 @@ fn schema() -> SchemaRef {
 }
 
 impl Segments {
-    /// One segment with row groups of two rows: the least key and the greatest.
+    /// Builds one segment whose row groups have two rows each: the minimum and the maximum key.
     fn of(groups: &[Row]) -> Segments {
         let groups = groups.iter().map(|(min, max)| vec![(*min, 0), (*max as i32, 0)]).collect();
         Segments { segments: vec![groups], ..Segments::default() }
     }
 
-    /// The row ids of a segment's rows, in the order in which they lie.
+    /// Returns the row ids of a segment's rows, in storage order.
     fn ids(&self, segment: usize) -> Vec<u64> {
         let first = segment as u64 * SEGMENT_IDS;
         let ids = first..first + self.segments[segment].iter().map(Vec::len).sum::<usize>() as u64;
@@ -179,7 +179,7 @@ impl Segments {
         KeyRanges::of(spec, self).unwrap()
     }
 
-    /// What each of some streams gives when they are read in these turns first, and then by turns to the end.
+    /// Scans the table with several streams, polled first in the given turns and then round-robin. Returns each stream's rows.
     fn read(
         &self,
         filters: &[Arc<dyn PhysicalExpr>],
@@ -208,14 +208,14 @@ impl Segments {
     }
 }
 
-/// Rows of the table as it is, without ids.
+/// Builds a batch of the table's rows, without row ids.
 fn batch_of(rows: &[Row]) -> RecordBatch {
     let keys: ArrayRef = Arc::new(Int32Array::from_iter_values(rows.iter().map(|row| row.0)));
     let values: ArrayRef = Arc::new(Int64Array::from_iter_values(rows.iter().map(|row| row.1)));
     RecordBatch::try_new(table().arrow_schema(), vec![keys, values]).unwrap()
 }
 
-/// Batches whose rows have ids from this one on.
+/// Builds batches with consecutive row ids that start at `first`.
 fn with_ids(batches: &[Vec<Row>], first: u64) -> Vec<(RowId, RecordBatch)> {
     let mut next = first;
     let batches = batches.iter().map(|rows| {
@@ -232,8 +232,8 @@ fn rows_of(batch: &RecordBatch) -> Vec<Given> {
     (0..batch.num_rows()).map(|row| (keys.value(row), values.value(row), ids.value(row))).collect()
 }
 
-/// Each range with its strays in brackets, and the numbers of its row groups: with the least key where it is not the first part, and with
-/// what keys are below where it is not the last.
+/// Formats key ranges: each range's out-of-order morsels in brackets, and the numbers of its row groups. A part of a row group shows its
+/// lower key bound unless it is the first, and its upper bound unless it is the last.
 fn shown(ranges: &KeyRanges) -> String {
     let morsel = |index: usize| match &ranges.morsels()[index] {
         Morsel::RowGroup { row_group, part, .. } => {
@@ -351,7 +351,7 @@ fn tests() -> impl Strategy<Value = Vec<Test>> {
     prop::collection::vec((0..2usize, op, 0..100i32), 0..3)
 }
 
-/// Cuts into pieces of these lengths, in turn.
+/// Splits items into pieces, cycling through the given lengths.
 fn cut<T: Clone>(mut items: &[T], lengths: &[usize]) -> Vec<Vec<T>> {
     let mut pieces = vec![];
     for length in lengths.iter().cycle() {
@@ -365,7 +365,7 @@ fn cut<T: Clone>(mut items: &[T], lengths: &[usize]) -> Vec<Vec<T>> {
     pieces
 }
 
-/// Rows with keys anywhere, few of them beside those of [`in_order`]: in segments, the delta and the transaction.
+/// Generates rows with arbitrary keys, a few of them outside the keys of [`in_order`], in segments, the delta and the transaction.
 fn strays() -> impl Strategy<Value = Segments> {
     let rows = || prop::collection::vec((-15..90i32, 0..100i64), 0..15);
     let batches = || prop::collection::vec(rows(), 0..3);
@@ -379,7 +379,7 @@ fn strays() -> impl Strategy<Value = Segments> {
     })
 }
 
-/// Row groups of few rows, and keys of many: some keys are in several row groups. And strays, unless they would be too many.
+/// Generates small row groups in which some keys span several row groups, plus out-of-order rows unless they would be too many.
 fn segments() -> impl Strategy<Value = Segments> {
     (in_order(), strays()).prop_map(|(segments, strays)| {
         let mut with_them = segments.clone();

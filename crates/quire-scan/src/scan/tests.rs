@@ -29,7 +29,7 @@ use crate::{ColumnSource, IndexSearch, OwnRows, Predicate, ScanCounters, ScanErr
 /// A row of the table: `a` and `b` have indexes, `c` has none.
 type Row = (Option<i32>, Option<i32>, i32);
 
-/// One conjunct: positions of columns, and numbers that stand for their values.
+/// One conjunct of a test filter, as column indexes and numbers that stand for column values.
 #[derive(Clone, Debug)]
 enum Test {
     Compare(usize, Operator, i32),
@@ -67,7 +67,7 @@ impl ColumnSource for Pages {
     }
 }
 
-/// What an index finds in a page.
+/// Emulates an index search on a page by sorting it, and returns the positions of the matching rows.
 pub(crate) fn found_by_sorting(page: &ArrayRef, sought: &Sought, most: usize) -> Result<Option<Vec<u32>>, ScanError> {
     let order = arrow::compute::sort_to_indices(page, None, None)?.slice(page.null_count(), page.len() - page.null_count());
     let Some(ranks) = sought.among_sorted(&arrow::compute::take(page, &order, None)?, most)? else { return Ok(None) };
@@ -79,9 +79,9 @@ pub(crate) fn found_by_sorting(page: &ArrayRef, sought: &Sought, most: usize) ->
 /// The rows of a table with one segment.
 struct Rows {
     groups: Vec<Vec<Row>>,
-    /// Deleted rows, by the order in which they lie.
+    /// The positions of the deleted rows, in storage order.
     deleted: Vec<usize>,
-    /// Whether row ids are in a column.
+    /// Whether row ids are stored in a column.
     reordered: bool,
 }
 
@@ -112,7 +112,7 @@ fn schema() -> SchemaRef {
     Arc::new(Schema::new(fields))
 }
 
-/// The value of a column that a number stands for.
+/// Converts a test number to a value of the given column's type.
 fn value(column: usize, n: Option<i32>) -> ScalarValue {
     match column {
         0 => ScalarValue::Int32(n),
@@ -157,7 +157,7 @@ impl Rows {
         ]
     }
 
-    /// The row ids of a group; in a column they descend.
+    /// Returns the row ids of a row group. They are descending if stored in a column.
     fn ids(&self, group: usize) -> Vec<u64> {
         let before = self.groups[..group].iter().map(Vec::len).sum::<usize>() as u64;
         let rows = self.groups[group].len() as u64;
@@ -199,7 +199,7 @@ impl Rows {
         }
     }
 
-    /// What a scan with these predicates gives, and how many rows orders found for it.
+    /// Scans the table with these predicates. Returns the result, and the number of rows found by indexes.
     fn scan(&self, tests: &[Test], ordered: bool) -> (RecordBatch, u64) {
         let (batch, counters) = self.counted(tests, ordered, true);
         (batch, count(&counters, "rows_by_index"))
@@ -245,7 +245,7 @@ fn count(counters: &ScanCounters, name: &str) -> u64 {
     counters.all().into_iter().find(|(other, _)| *other == name).unwrap().1
 }
 
-/// 640 rows in which `a` and `b` are 0 to 639, in no order, and `c` is what `a` is in tens.
+/// Builds 640 rows in which `a` and `b` are 0 to 639, unordered, and `c` is `a / 10`.
 fn scattered() -> Rows {
     let group = (0..640).map(|i| i * 7 % 640).map(|n| (Some(n), Some((n * 3) % 640), n / 10)).collect();
     Rows { groups: vec![group], deleted: vec![], reordered: false }
@@ -367,7 +367,7 @@ impl std::fmt::Debug for Rows {
     }
 }
 
-/// Pages that are elsewhere: it is noted which are asked for, by row group and column, and none comes.
+/// A source of remote pages that records the requested pages, by row group and column, and never delivers any.
 #[derive(Default)]
 struct Elsewhere {
     asked: Mutex<BTreeSet<(usize, u32)>>,
@@ -394,20 +394,21 @@ impl ColumnSource for Elsewhere {
     }
 }
 
-/// How a scan of [`Elsewhere`] begins.
+/// How far a test drives a scan of [`Elsewhere`].
 #[derive(Clone, Copy)]
 enum Reading {
-    /// There is no stream yet.
+    /// No stream has been created yet.
     Unread,
-    /// Its stream is gone again.
+    /// The scan's stream has been created and dropped.
     Dropped,
-    /// There is a stream, which nobody has asked for rows.
+    /// The scan's stream has been created but not polled.
     Begun,
-    /// Rows have been asked for.
+    /// The scan's stream has been polled for rows.
     Asked,
 }
 
-/// Which pages are asked for of eight row groups with a small and two large ones each; `b` has values from everywhere in all of them.
+/// Returns the pages that a scan requests from eight row groups with one small and two large pages each. `b` covers its whole range in
+/// every row group.
 async fn asked_for(filters: Vec<Arc<dyn PhysicalExpr>>, limit: Option<usize>, far: bool, reading: Reading) -> Vec<(usize, u32)> {
     let group = |from: i32| (from..from + 10).map(|n| (Some(n), Some((n - from) * 8), n)).collect();
     let rows = Rows { groups: (0..8).map(|i| group(i * 10)).collect(), deleted: vec![], reordered: false };

@@ -15,11 +15,11 @@ use crate::fixture::{Known, context};
 
 type Row = [Option<i64>; 3];
 
-/// Tables `t0`, `t1` and so on, with columns a, b and c and the table's number behind.
+/// Test tables `t0`, `t1` and so on, with columns a, b and c suffixed by the table's number.
 #[derive(Clone, Debug)]
 struct Tables {
     rows: Vec<Vec<Row>>,
-    /// What statistics say: rows, and different values of every column. They need not be right.
+    /// Each table's claimed statistics, which may be wrong: its rows, and the distinct values of every column.
     claimed: Vec<(usize, usize)>,
 }
 
@@ -44,7 +44,7 @@ impl Tables {
     }
 }
 
-/// A query's rows, in no order.
+/// Runs a query and returns its rows, in unspecified order.
 async fn run(session: &SessionContext, sql: &str) -> Result<Vec<String>> {
     let frame = session.query(sql)?;
     let batches = Box::pin(frame.collect()).await?;
@@ -53,7 +53,7 @@ async fn run(session: &SessionContext, sql: &str) -> Result<Vec<String>> {
     Ok(lines)
 }
 
-/// Asserts that a query gives the same with and without the rule, if it can be run at all.
+/// Asserts that a query has the same result with and without join reordering, if it can run at all.
 fn check(tables: &Tables, sql: &str) {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     runtime.block_on(async {
@@ -63,7 +63,7 @@ fn check(tables: &Tables, sql: &str) {
     });
 }
 
-/// A column of a table.
+/// Returns the qualified SQL name of a test table's column.
 fn column(table: usize, index: usize) -> String {
     format!("t{table}.{}{table}", ["a", "b", "c"][index])
 }
@@ -71,11 +71,11 @@ fn column(table: usize, index: usize) -> String {
 /// A join graph and further predicates.
 #[derive(Clone, Debug)]
 struct Query {
-    /// For each table but the first: an earlier one that it is joined with (by remainder), and the two columns.
+    /// The join of each table but the first: an earlier table (modulo their number), and the two join columns.
     joins: Vec<(usize, usize, usize)>,
-    /// Two columns, and how they are compared.
+    /// Additional predicates: each has two columns and the kind of comparison.
     more: Vec<(usize, usize, usize, usize, u8)>,
-    /// A column, the column of a sub-query and the form of that.
+    /// Subquery predicates: each has an outer column, the subquery's column and the form of the subquery.
     semis: Vec<(usize, usize, usize, usize, u8)>,
     star: bool,
 }
@@ -145,7 +145,7 @@ fn nulls_are_equal_only_where_they_are_not_distinct() {
     check(&Tables { rows, claimed }, sql);
 }
 
-/// A key of three tables: what flattens joins must not lose it.
+/// Flattening joins must not lose a join key that spans three tables.
 #[test]
 fn a_key_of_three_tables_is_not_lost() {
     let rows = [
@@ -174,7 +174,7 @@ proptest! {
     }
 }
 
-/// Four tables in which most things match, the first said to be the largest.
+/// Returns four tables in which most rows match. The first is claimed to be the largest.
 fn four_tables() -> Tables {
     let value = |seed: usize| match (seed * 7 + seed / 3) % 5 {
         4 => None,

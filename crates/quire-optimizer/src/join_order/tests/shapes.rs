@@ -44,7 +44,7 @@ fn tables(plan: &LogicalPlan) -> BTreeSet<String> {
     tables
 }
 
-/// All joins: their types and the tables that they join; for semi and anti joins, those of the side that is filtered.
+/// Returns each join's type and the tables that it joins; for semi and anti joins, the tables of the filtered side.
 fn joins(plan: &LogicalPlan) -> Vec<(JoinType, BTreeSet<String>)> {
     let mut joins = vec![];
     plan.apply(|node| {
@@ -125,7 +125,7 @@ async fn off_means_off() {
     assert!(rule.rewrite(plan, &OptimizerContext::new()).unwrap().transformed, "nothing to do with Q5, so nothing was switched off");
 }
 
-/// The cost of the best order of the first cluster in a plan.
+/// Returns the cost of the best join order of the first cluster in a plan.
 fn best_cost(plan: &LogicalPlan) -> f64 {
     let mut cost = None;
     plan.apply(|node| {
@@ -169,7 +169,7 @@ async fn more_relations_than_can_be_enumerated_are_joined_greedily() {
     assert!(best_cost(&optimized(&tpch(false), &sql).await).is_finite());
 }
 
-/// What is computed of two tables and equals a column of a third is a key of the join with that.
+/// An equality between an expression over two tables and a column of a third becomes a key of the join with the third.
 #[tokio::test]
 async fn an_equality_of_three_tables_is_a_key() {
     for sql in [
@@ -185,7 +185,7 @@ async fn an_equality_of_three_tables_is_a_key() {
     }
 }
 
-/// All joins that have no keys.
+/// Counts the joins in a plan that have no keys.
 fn without_keys(plan: &LogicalPlan) -> usize {
     let mut count = 0;
     plan.apply(|node| {
@@ -196,7 +196,7 @@ fn without_keys(plan: &LogicalPlan) -> usize {
     count
 }
 
-/// Tables that are listed in an order in which neighbours have nothing to do with each other.
+/// The FROM list is ordered so that adjacent tables have no join condition.
 #[tokio::test]
 async fn a_list_becomes_joins_by_keys() {
     let list = "select count(*) from region, customer, nation, orders where r_regionkey = n_regionkey and c_nationkey = n_nationkey

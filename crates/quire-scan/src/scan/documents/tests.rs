@@ -22,7 +22,7 @@ use quire_types::{
 use super::Scan;
 use crate::{ColumnSource, OwnRows, Predicate, ScanCounters, ScanError, ScanSpec, TakenMember, Tier};
 
-/// Two row groups of numbers in text, which stand for documents. What is cast to a number is kept.
+/// A test source with two row groups of numbers as text, which stand in for documents. Their casts to numbers are cached.
 #[derive(Default)]
 struct Documents {
     groups: Vec<Vec<&'static str>>,
@@ -95,7 +95,7 @@ fn segment(groups: &[Vec<&str>]) -> SegmentMeta {
     }
 }
 
-/// The numbers of documents of which some conditions are true: `data::int > 5`, and below which id they are.
+/// Scans for the documents with `data::int > above` and an id below `ids_below`, and returns their numbers.
 fn numbers(source: &Arc<Documents>, above: i32, ids_below: i32) -> Result<Vec<i32>, ScanError> {
     let schema = table().arrow_schema();
     let number = || cast(col("data", &schema).unwrap(), &schema, DataType::Int32).unwrap();
@@ -131,7 +131,7 @@ fn numbers(source: &Arc<Documents>, above: i32, ids_below: i32) -> Result<Vec<i3
 fn documents_are_read_once() {
     let source = Arc::new(Documents { groups: vec![vec!["7", "5", "6"], vec!["1", "12", "9"]], ..Documents::default() });
     assert_eq!(numbers(&source, 5, 100).unwrap(), [7, 6, 12, 9]);
-    // Whoever reads these gets other answers.
+    // A scan that read these documents would return a different result.
     let unread = Documents { groups: vec![vec!["much"; 3]; 2], kept: Mutex::new(source.kept.lock().clone()) };
     assert_eq!(numbers(&Arc::new(unread), 6, 2).unwrap(), [7, 12]);
 }
