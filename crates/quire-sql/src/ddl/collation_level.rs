@@ -1,4 +1,4 @@
-//! COLLATE and LOCALE during a rolling upgrade. While the log has no place for them, they are accepted and dropped.
+//! COLLATE and LOCALE during a rolling upgrade. While the log's level cannot store them, they are accepted and dropped.
 
 use quire_error::sqlstate;
 use quire_settings::locale;
@@ -11,7 +11,7 @@ use crate::planner::statement_context::StatementContext;
 /// The first level of the log that stores the collations of columns, domains and databases.
 const COLLATIONS_LEVEL: u32 = 9;
 
-/// Asks the leader, because a snapshot does not tell the level.
+/// Whether the log's level can store collations. Asks the leader, because a snapshot does not include the level.
 pub(super) async fn log_keeps_collations(cx: &mut StatementContext) -> Result<bool, SqlError> {
     Ok(Box::pin(cx.engine.client.leader_status()).await.map_err(client_error)?.level >= COLLATIONS_LEVEL)
 }
@@ -31,7 +31,7 @@ pub(super) async fn fit_collations_to_level(cx: &mut StatementContext, columns: 
     Ok(())
 }
 
-/// Drops the collations of a partition key that the log cannot store. Bytes then compare the bounds.
+/// Drops the collations of a partition key if the log cannot store them. The bounds are then compared bytewise.
 pub(super) async fn fit_partition_key_to_level(cx: &mut StatementContext, key: Option<&mut PartitionKey>) -> Result<(), SqlError> {
     let Some(key) = key.filter(|key| key.parts.iter().any(|part| part.collation.is_some())) else { return Ok(()) };
     if !log_keeps_collations(cx).await? {
@@ -40,7 +40,7 @@ pub(super) async fn fit_partition_key_to_level(cx: &mut StatementContext, key: O
     Ok(())
 }
 
-/// Drops, with a notice, a language's locale of libc. An ICU locale stays, for the log to refuse.
+/// Drops a database's libc language locale, with a notice, if the log cannot store it. An ICU locale stays, so that the log refuses it.
 pub(super) async fn fit_locale_to_level(cx: &mut StatementContext, database: &mut DatabaseDef) -> Result<(), SqlError> {
     let language = database.settings.iter().find(|(name, value)| name != COLLATION_SETTING && names_language(name, value));
     let Some((_, language)) = language.cloned() else { return Ok(()) };

@@ -31,7 +31,7 @@ pub(crate) fn comment_on(
         CommentObject::Extension(name) => return comment_on_extension(name, text, transaction.catalog()),
         CommentObject::Database(name) => match databases::named(name, transaction.catalog()) {
             Ok(database) => CommentTarget::Database(database.id),
-            // A dump may be of a database with another name.
+            // A dump may come from a database with another name.
             Err(error) => {
                 cx.notice("WARNING", sqlstate::INVALID_CATALOG_NAME, error.into_fields().message);
                 return Ok(done);
@@ -46,10 +46,10 @@ pub(crate) fn comment_on(
     if let Some(owned) = owned(&target) {
         cx.require(owned, Rights::OWNERSHIP, transaction)?;
     }
-    // An empty text is none.
+    // An empty comment means no comment.
     let text = text.filter(|text| !text.is_empty());
     let text = match &target {
-        // There is one from the beginning, which this one hides.
+        // The schema has a built-in comment, which an empty one must hide.
         CommentTarget::Schema(id) if *id == DEFAULT_SCHEMA.0 => Some(text.unwrap_or_default()),
         _ => text,
     };
@@ -57,7 +57,7 @@ pub(crate) fn comment_on(
     Ok(done)
 }
 
-/// A role that the session's may say something of.
+/// Resolves the role of COMMENT ON ROLE, and checks that the current role may comment on it.
 fn commented_role(cx: &StatementContext, name: &Ident, transaction: &Transaction) -> Result<RoleId, SqlError> {
     let access = &transaction.catalog().access;
     let id = role_named(cx, &RoleName::Named(name.clone()), transaction.catalog())?;
@@ -70,7 +70,7 @@ fn commented_role(cx: &StatementContext, name: &Ident, transaction: &Transaction
     }
 }
 
-/// Whose owner may say something of it.
+/// Returns the object that a role must own in order to comment on `target`; `None` for a comment on a role.
 fn owned(target: &CommentTarget) -> Option<RightsTarget> {
     Some(match target {
         CommentTarget::Role(_) => return None,
@@ -87,7 +87,7 @@ fn owned(target: &CommentTarget) -> Option<RightsTarget> {
     })
 }
 
-/// What is meant, and is there.
+/// Resolves the object of a COMMENT ON. Fails if it does not exist or is of another kind.
 fn target(on: &CommentObject, resolver: &Resolver<'_>) -> Result<CommentTarget, SqlError> {
     let relation =
         |name: &ObjectName| -> Result<Relation, SqlError> { resolver.find_relation(name)?.ok_or_else(|| resolver.missing(name)) };

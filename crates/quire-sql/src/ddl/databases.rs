@@ -31,13 +31,13 @@ pub(super) fn missing(name: &str) -> SqlError {
     SqlError::new(sqlstate::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist"))
 }
 
-/// The database that a statement names.
+/// Looks up a database by name, and fails if it does not exist.
 pub(crate) fn named(name: &Ident, catalog: &Catalog) -> Result<Arc<DatabaseDef>, SqlError> {
     let name = fold(name);
     catalog.database_named(&name).cloned().ok_or_else(|| missing(&name))
 }
 
-/// 42501 unless the role has CREATEDB.
+/// Fails with 42501 unless the role is a superuser or has CREATEDB.
 pub(super) fn check_creates_databases(role: RoleId, access: &Access, verb: &str) -> Result<(), SqlError> {
     match access.is_superuser(role) || access.roles.get(&role).is_some_and(|role| role.creates_databases) {
         true => Ok(()),
@@ -45,7 +45,7 @@ pub(super) fn check_creates_databases(role: RoleId, access: &Access, verb: &str)
     }
 }
 
-/// The number that CONNECTION LIMIT gives; -1 is none.
+/// Parses the value of CONNECTION LIMIT. -1 means no limit.
 fn connection_limit(value: &OptionValue) -> Result<Option<u32>, SqlError> {
     match value.text().as_str() {
         "-1" => Ok(None),
@@ -146,7 +146,7 @@ pub(crate) async fn create_database(
     Ok(Response::Complete(WHAT.into()))
 }
 
-/// Options that change nothing, and locales that Quire does not know.
+/// Validates a database option that has no effect in Quire. An unknown locale gives a notice.
 fn check_option(cx: &mut StatementContext, option: &str, value: &OptionValue) -> Result<(), SqlError> {
     let text = value.text();
     let is = |known: &[&str]| known.iter().any(|known| known.eq_ignore_ascii_case(&text));
@@ -198,7 +198,7 @@ pub(crate) async fn drop_database(
     Ok(done)
 }
 
-/// Drops all that is in a database, for the statement `what`. With `force` the database's sessions on this node end.
+/// Drops all objects in a database, for the statement `what`. With `force`, ends the database's sessions on this node.
 pub(super) async fn drop_contents(
     cx: &mut StatementContext,
     what: &str,
@@ -214,12 +214,13 @@ pub(super) async fn drop_contents(
         return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot {verb} a template database")));
     }
     leave_database(cx, &database.name, force)?;
-    // Its definitions are not among those of this session's database.
+    // That database's definitions are not in this session's catalog.
     let view = cx.engine.client.snapshot().await.map_err(client_error)?;
     contents(&view.catalog.of_database(database.id)).into_iter().try_for_each(|change| transaction.change(what, change))
 }
 
-/// 55006 while others are in a database, unless they are to go. Those of other compute nodes find it gone with their next statement.
+/// Fails with 55006 if sessions on this node are connected to a database, or ends them with `force`. Sessions on other compute nodes notice
+/// at their next statement that the database is gone.
 fn leave_database(cx: &StatementContext, name: &str, force: bool) -> Result<(), SqlError> {
     let sessions = cx.engine.open_sessions.all();
     let sessions: Vec<_> = sessions.iter().filter(|session| session.database == name).collect();
@@ -273,7 +274,7 @@ pub(crate) fn alter_database(
             return Err(SqlError::new(sqlstate::CANT_CHANGE_RUNTIME_PARAM, format!("parameter \"{parameter}\" cannot be changed")));
         }
         DatabaseAction::Setting(RoleSetting::Set(parameter, value)) if parameter.eq_ignore_ascii_case(ICEBERG_SETTING) => {
-            // No right holds for those who read the bucket.
+            // No privilege check applies to readers of the bucket.
             if !transaction.catalog().access.is_superuser(cx.cell.identity()?.current) {
                 return Err(SqlError::new(
                     sqlstate::INSUFFICIENT_PRIVILEGE,
@@ -293,10 +294,10 @@ pub(crate) fn alter_database(
     Ok(Response::Complete(WHAT.into()))
 }
 
-/// The comment that the schema `public` begins with.
+/// The initial comment on the schema `public`.
 pub(super) const PUBLIC_COMMENT: &str = "standard public schema";
 
-/// The schema of an empty database. As in PostgreSQL everybody may look into it.
+/// Creates the schema `public` of a new, empty database. As in PostgreSQL, every role gets USAGE on it.
 fn create_public(database: DatabaseId, owner: RoleId, transaction: &mut Transaction) -> Result<(), SqlError> {
     let id = SchemaId(new_oid());
     let (on, mut grants) = (RightsTarget::Schema(id), ObjectKind::Schema.first_grants(owner));
@@ -315,7 +316,7 @@ pub(super) fn set_owner(of: RightsTarget, now: RoleId, transaction: &mut Transac
     if was == now { Ok(()) } else { change(transaction, "CREATE DATABASE", AccessChange::Owner { of, was, now }) }
 }
 
-/// What takes everything away that is in a database, what needs others first.
+/// Returns the catalog changes that drop all objects of a database, dependent objects first.
 fn contents(catalog: &Catalog) -> Vec<CatalogChange> {
     let views = catalog.views.keys().map(|id| CatalogChange::DropView(*id));
     let tables = catalog.tables.values().map(|table| CatalogChange::DropTable { id: table.id, version: table.version });

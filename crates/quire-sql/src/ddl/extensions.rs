@@ -1,4 +1,4 @@
-//! CREATE, ALTER and DROP EXTENSION. The functions of those that are built in are always there: these say which a database is to have.
+//! CREATE, ALTER and DROP EXTENSION. The functions of all extensions are built in; these statements record which extensions a database has.
 
 use quire_error::sqlstate;
 use quire_syntax::identifiers::fold;
@@ -53,7 +53,7 @@ pub(crate) fn change_extension(
     Ok(Response::Complete(ALTER.into()))
 }
 
-/// Of each there is one version.
+/// Sends a notice if the requested version of an extension is not the single built-in version.
 fn tell_version(cx: &mut StatementContext, name: &str, wanted: Option<&str>) {
     if let Some(known) = extension(name).filter(|known| wanted.is_some_and(|wanted| wanted != known.version)) {
         cx.notice(
@@ -118,7 +118,8 @@ pub(crate) async fn drop_extensions(
     Ok(Response::Complete("DROP EXTENSION".into()))
 }
 
-/// Drops what uses the types, functions and other objects of an extension; 2BP01 without CASCADE. Gives what went, described.
+/// Drops the objects that use an extension's types, functions or other objects, and returns their descriptions. Fails with 2BP01 without
+/// CASCADE.
 pub(super) async fn drop_users_of_extension(
     cx: &mut StatementContext,
     name: &str,
@@ -156,7 +157,7 @@ fn drop_moddatetime_triggers(cx: &StatementContext, cascade: bool, transaction: 
     Ok(users)
 }
 
-/// What is said about an extension is its own: dumps say it again.
+/// Runs COMMENT ON EXTENSION. Only the extension's built-in comment is accepted, which dumps repeat.
 pub(crate) fn comment_on_extension(name: &Ident, text: Option<&str>, catalog: &Catalog) -> Result<Response, SqlError> {
     if text != Some(installed(&fold(name), catalog)?.comment) {
         return Err(SqlError::unsupported("another comment on an extension"));
@@ -164,7 +165,7 @@ pub(crate) fn comment_on_extension(name: &Ident, text: Option<&str>, catalog: &C
     Ok(Response::Complete("COMMENT".into()))
 }
 
-/// 42704 for one that the database has not.
+/// Returns an extension that is installed in the database. Fails with 42704 otherwise.
 fn installed(name: &str, catalog: &Catalog) -> Result<&'static Extension, SqlError> {
     let known = extension(name).filter(|_| name == PLPGSQL || catalog.extension(name).is_some());
     known.ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("extension \"{name}\" does not exist")))

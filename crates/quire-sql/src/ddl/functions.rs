@@ -35,9 +35,9 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 use crate::transaction::temporary_tables::is_temporary_relation;
 
-/// Arguments of a function, as in PostgreSQL.
+/// The most arguments that a function may have, as in PostgreSQL.
 const ARGUMENTS_MAX: usize = 100;
-/// Languages that functions can be in.
+/// The languages in which user-defined functions can be written.
 const LANGUAGES: [&str; 2] = ["sql", "plpgsql"];
 
 fn invalid(message: impl Into<String>) -> SqlError {
@@ -104,7 +104,7 @@ fn create_routine(cx: &mut StatementContext, create: &CreateRoutine, transaction
     Ok(Response::Complete(what.into()))
 }
 
-/// Replaces the defaults of arguments, and a body that is not in quotes, by their stored texts.
+/// Binds a function's argument defaults, and its body unless that is a string, and replaces them by their stored texts.
 fn bind_routine(cx: &StatementContext, function: &mut FunctionDef) -> Result<(), SqlError> {
     let env = SessionEnvironment::new(&cx.cell);
     for argument in &mut function.arguments {
@@ -125,7 +125,8 @@ fn bind_routine(cx: &StatementContext, function: &mut FunctionDef) -> Result<(),
     Ok(())
 }
 
-/// Makes a function, or puts it in the place of the one that there is.
+/// Records a new function or, with `or_replace`, replaces the function with the same signature. Then validates the body if
+/// `check_function_bodies` is on.
 fn put_routine(
     cx: &mut StatementContext,
     what: &str,
@@ -149,7 +150,7 @@ fn put_routine(
     let now = Arc::new(function);
     transaction.change(what, CatalogChange::Function(FunctionChange { was, now: Some(now.clone()) }))?;
     if cx.settings.lock().get("check_function_bodies")? == "on" {
-        // It may call itself.
+        // The function may call itself.
         cx.cell.set(transaction.scope());
         match now.language.as_str() {
             "sql" => cx.check_body(&now)?,
@@ -212,7 +213,7 @@ fn create_aggregate(cx: &mut StatementContext, create: &CreateAggregate, transac
     Ok(Response::Complete(WHAT.into()))
 }
 
-/// The schema that a name says, in which the session's role may make something.
+/// Resolves the schema for a new routine, and checks that the current role may create objects in it.
 fn schema_for_routine(cx: &mut StatementContext, name: &ObjectName, transaction: &mut Transaction) -> Result<SchemaId, SqlError> {
     let path = cx.search_path();
     let schema = cx.resolver(transaction, &path).target_schema(split(name)?.0.as_deref())?;
@@ -259,7 +260,7 @@ fn set_option(cx: &StatementContext, function: &mut FunctionDef, option: &Routin
     Ok(())
 }
 
-/// The routine that a statement names, of which the session's role must be the owner. 42883.
+/// Resolves a routine, which the current role must own. Fails with 42883 if it does not exist.
 fn owned_routine(cx: &mut StatementContext, routine: &RoutineName, transaction: &mut Transaction) -> Result<Arc<FunctionDef>, SqlError> {
     let path = cx.search_path();
     let resolver = cx.resolver(transaction, &path);
@@ -318,7 +319,7 @@ async fn drop_routines(
         let path = cx.search_path();
         let resolver = cx.resolver(transaction, &path);
         let found = match resolver.find_routine(routine) {
-            // A type that is not there has no functions either.
+            // A type that does not exist has no functions either.
             Err(error) if if_exists && [sqlstate::UNDEFINED_OBJECT, sqlstate::INVALID_SCHEMA_NAME].contains(&error.code) => {
                 cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{}, skipping", error.message));
                 continue;
@@ -340,7 +341,7 @@ async fn drop_routines(
     Ok(Response::Complete(format!("DROP {}", kind.name().to_uppercase())))
 }
 
-/// 2BP01 while something is made with them, or with CASCADE that goes, too.
+/// Drops functions. Fails with 2BP01 if other objects depend on them, or with CASCADE drops those objects too.
 pub(crate) async fn drop_functions(
     cx: &mut StatementContext,
     going: &BTreeSet<FunctionId>,
@@ -349,7 +350,7 @@ pub(crate) async fn drop_functions(
 ) -> Result<(), SqlError> {
     let mut dropped = vec![];
     for id in going {
-        // With CASCADE one may have gone with another.
+        // With CASCADE, a function may have been dropped with an earlier one.
         let Some(function) = transaction.catalog().functions.get(*id).cloned() else { continue };
         dropped.extend(Box::pin(drop_users_of_function(cx, &function, going, cascade, transaction)).await?);
         if transaction.catalog().functions.get(*id).is_some() {
@@ -398,7 +399,7 @@ fn arguments_of(given: &[ArgumentSyntax], is_procedure: bool, resolver: &Resolve
     Ok(arguments)
 }
 
-/// What a function gives: what it says, or what its OUT arguments make of it.
+/// Determines a function's result type from its RETURNS clause or its OUT arguments.
 fn returns_of(create: &CreateRoutine, arguments: &[ArgumentDef], resolver: &Resolver<'_>) -> Result<FunctionType, SqlError> {
     let results: Vec<&ArgumentDef> = arguments.iter().filter(|argument| argument.mode.is_result()).collect();
     if create.is_procedure {
@@ -421,7 +422,7 @@ fn returns_of(create: &CreateRoutine, arguments: &[ArgumentDef], resolver: &Reso
     }
 }
 
-/// What CREATE OR REPLACE leaves as it is, since others rely on it.
+/// Checks that CREATE OR REPLACE keeps a routine's kind, result type, parameter names and defaults, on which callers rely.
 fn check_replacement(old: &FunctionDef, new: &FunctionDef, shown: &str) -> Result<(), SqlError> {
     let hint = |error: SqlError| error.with_hint(format!("Use DROP {} {shown} first.", old.kind_name().to_uppercase()));
     if old.kind_name() != new.kind_name() {

@@ -1,4 +1,5 @@
-//! VACUUM, ANALYZE, REINDEX and CLUSTER. They have no work to do here: they check names and rights, and wait for locks as in PostgreSQL.
+//! VACUUM, ANALYZE, REINDEX and CLUSTER. They have no work to do in Quire: they check names and privileges, and wait for locks as in
+//! PostgreSQL.
 
 use std::sync::Arc;
 
@@ -17,11 +18,12 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
 
-/// REINDEX CONCURRENTLY outwaits the table's holders in these modes, one phase after the other: first the writers, and then all who may
-/// use the old index, before it is retired and before it is dropped.
+/// The lock modes for which REINDEX CONCURRENTLY waits out a table's current holders, one per phase: first the writers, then twice all
+/// users of the old index, before it is retired and before it is dropped.
 const REINDEX_PHASES: [LockMode; 3] = [LockMode::Share, LockMode::AccessExclusive, LockMode::AccessExclusive];
 
-/// REINDEX. Indexes are in memory, and made of the rows when they are first used: names and their owner are checked.
+/// Runs REINDEX, which only checks names and ownership and takes the locks. Indexes need no rebuild, because they are derived from the
+/// rows.
 pub(crate) async fn run_reindex(cx: &StatementContext, reindex: &Reindex, transaction: &mut Transaction) -> Result<Response, SqlError> {
     let owned = reindexed(cx, reindex, transaction)?;
     cx.require(owned, Rights::OWNERSHIP, transaction)?;
@@ -61,7 +63,8 @@ fn reindexed(cx: &StatementContext, reindex: &Reindex, transaction: &Transaction
     }
 }
 
-/// CLUSTER: rows are sorted by the primary key anyway, and only by it. Names and their owner are checked.
+/// Runs CLUSTER, which only checks names and ownership and takes the locks. Rows are always sorted by the primary key, and by no other
+/// index.
 pub(crate) async fn run_cluster(
     cx: &StatementContext,
     Cluster { table, index }: &Cluster,
@@ -88,7 +91,8 @@ pub(crate) async fn run_cluster(
     Ok(Response::Complete("CLUSTER".into()))
 }
 
-/// VACUUM and ANALYZE. Storage compacts by itself, and the writers of segments keep statistics.
+/// Runs VACUUM or ANALYZE, which only check names and ownership and take the locks. Storage compacts by itself, and statistics are
+/// collected when segments are written.
 pub(crate) async fn run_vacuum(cx: &mut StatementContext, vacuum: &Vacuum, transaction: &Transaction) -> Result<Response, SqlError> {
     let (path, scope, what) = (cx.search_path(), transaction.scope(), vacuum.tag.to_lowercase());
     let resolver = cx.resolver(transaction, &path);
@@ -120,7 +124,7 @@ pub(crate) async fn run_vacuum(cx: &mut StatementContext, vacuum: &Vacuum, trans
     Ok(Response::Complete(vacuum.tag.into()))
 }
 
-/// Gives the SQLSTATE and the reason if the table is skipped.
+/// Takes a table's lock for VACUUM or ANALYZE. Returns the SQLSTATE and the reason if the table is skipped.
 async fn lock_for_vacuum(
     cx: &StatementContext,
     vacuum: &Vacuum,
@@ -144,8 +148,8 @@ async fn lock_for_vacuum(
     Ok((is_gone && scope.is_shared(table.id)).then_some((sqlstate::UNDEFINED_TABLE, "relation no longer exists")))
 }
 
-/// Locks a table until the end of the block. Outside a block each table has a transaction of its own in PostgreSQL, so the lock is
-/// released at once.
+/// Locks a table until the end of the transaction block. Outside a block, PostgreSQL uses one transaction per table, so the lock is
+/// released immediately.
 async fn lock_in_turn(cx: &StatementContext, scope: &Scope, table: &TableDef, mode: LockMode, if_locked: IfLocked) -> Result<(), SqlError> {
     let wanted = missing(scope, &[(table.id, mode)]);
     scope.locks.take(&wanted, if_locked, scope.view.lsn).await?;

@@ -103,14 +103,14 @@ pub(crate) async fn refresh_view(cx: &mut StatementContext, asked: &Refresh, tra
     Ok(Response::Complete(REFRESH.into()))
 }
 
-/// The statement goes on in the transaction's present scope and as its own role, whatever the view's functions ran as.
+/// Restores the statement's scope and role after a materialized view's query, whose functions may have run as another role.
 fn resume_after_query(cx: &StatementContext, transaction: &mut Transaction) -> Result<(), SqlError> {
     cx.cell.set(transaction.scope());
     transaction.acts_as(cx.cell.identity()?.current, []);
     Ok(())
 }
 
-/// Replaces the rows of a materialized view, in a context of its owner.
+/// Replaces the rows of a materialized view by its query's result. `cx` must act as the view's owner.
 async fn refill(cx: &mut WriteContext, table: &Arc<TableDef>, has_data: bool, transaction: &mut Transaction) -> Result<(), SqlError> {
     cx.allow(&[], transaction).await?;
     cx.cell.permits.add_owned(table.id);

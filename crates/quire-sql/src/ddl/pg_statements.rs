@@ -1,4 +1,4 @@
-//! Runs statements that the parser does not know.
+//! Dispatches the statements that sqlparser does not know and Quire parses itself.
 
 use quire_syntax::statements::PgStatement;
 
@@ -71,7 +71,7 @@ pub(crate) async fn run_pg(cx: &mut WriteContext, statement: &PgStatement, trans
         PgStatement::Vacuum(vacuum) => Box::pin(run_vacuum(cx, vacuum, transaction)).await,
         PgStatement::TextObject(statement) => Box::pin(change_text_object(cx, statement, transaction)).await,
         PgStatement::Extension(extension) => change_extension(cx, extension, transaction),
-        // What is acknowledged is durable: there is nothing to flush.
+        // Every acknowledged commit is durable, so there is nothing to flush.
         PgStatement::Checkpoint => Ok(Response::Complete("CHECKPOINT".into())),
         PgStatement::Access(_)
         | PgStatement::Copy(_)

@@ -9,7 +9,7 @@ use crate::base::builtin::TEMP_SCHEMA;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// 42P07.
+/// Fails with 42P07 if the schema already has a relation with this name.
 pub(crate) fn check_free(transaction: &Transaction, schema: SchemaId, name: &str) -> Result<(), SqlError> {
     if transaction.catalog().name_taken(schema, name) {
         return Err(relation_exists(name));
@@ -17,12 +17,13 @@ pub(crate) fn check_free(transaction: &Transaction, schema: SchemaId, name: &str
     Ok(())
 }
 
-/// 42501 for a temporary relation within a security-restricted operation: the relation could hide one that the session uses later.
+/// Fails with 42501 if a security-restricted operation creates a temporary relation, which could hide a relation that the session uses
+/// later.
 pub(super) fn check_creates_in(cx: &StatementContext, schema: SchemaId) -> Result<(), SqlError> {
     if schema == TEMP_SCHEMA { cx.cell.check_unrestricted("create temporary table") } else { Ok(()) }
 }
 
-/// 42710 for a relation that is called like a type.
+/// Fails with 42710 if the name of a new relation is taken by a type in the schema.
 pub(super) fn check_row_type(catalog: &Catalog, schema: SchemaId, name: &str) -> Result<(), SqlError> {
     match catalog.types.named(schema, name) {
         None => Ok(()),

@@ -1,4 +1,4 @@
-//! DDL statements: what they check at the session's snapshot, and the changes they record.
+//! CREATE TABLE, CREATE VIEW, and CREATE and ALTER SCHEMA: the checks at the session's snapshot, and the catalog changes.
 
 use std::sync::Arc;
 
@@ -128,7 +128,7 @@ async fn create_table_as(
     Ok(Response::Complete(format!("SELECT {rows}")))
 }
 
-/// A new table of a query's columns, with its rows, and how many they are.
+/// Creates a table with a query's columns and fills it with the query's rows. Returns the table and the number of rows.
 pub(crate) async fn table_of_query(
     cx: &mut WriteContext,
     source: &ast::Query,
@@ -289,7 +289,7 @@ pub(crate) fn create_schema(
     Ok(Response::Complete("CREATE SCHEMA".into()))
 }
 
-/// ALTER SCHEMA … RENAME TO. What is in it knows it by its id.
+/// Runs ALTER SCHEMA … RENAME TO. The schema's objects refer to it by id and need no change.
 pub(crate) fn rename_schema(
     cx: &mut StatementContext,
     name: &Ident,
@@ -308,13 +308,13 @@ pub(crate) fn rename_schema(
     Ok(Response::Complete(WHAT.into()))
 }
 
-/// Whether a view's query reads something temporary there.
+/// Whether a relation that a view reads is a temporary table or view.
 pub(crate) fn is_temporary(read: &ViewRead, catalog: &Catalog) -> bool {
     let of_table = catalog.tables.get(&read.id).is_some_and(|table| table.schema == TEMP_SCHEMA);
     of_table || catalog.views.get(&read.id).is_some_and(|view| view.schema == TEMP_SCHEMA)
 }
 
-/// 42P06, 42939.
+/// Checks the name of a new schema. Fails with 42P06 if it is taken, and with 42939 if it is reserved.
 fn check_schema_name(name: &str, catalog: &Catalog) -> Result<(), SqlError> {
     if name.starts_with("pg_") {
         return Err(SqlError::new(sqlstate::RESERVED_NAME, format!("unacceptable schema name \"{name}\""))
@@ -326,8 +326,9 @@ fn check_schema_name(name: &str, catalog: &Catalog) -> Result<(), SqlError> {
     }
 }
 
-/// CREATE OR REPLACE VIEW may add columns at the end, and change nothing of those that are there.
-/// An earlier release may have stored another type than the old query has now: such a column keeps the stored one.
+/// Checks that CREATE OR REPLACE VIEW only appends columns and changes none of the existing ones.
+///
+/// An earlier release may have stored another type than the old query has now. Such a column keeps the stored type.
 fn check_replacement(cell: &ScopeCell, old: &ViewDef, new: &mut [(String, SqlType)]) -> Result<(), SqlError> {
     if new.len() < old.columns.len() {
         return Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, "cannot drop columns from view"));

@@ -1,4 +1,4 @@
-//! Changes the bound expressions of all definitions: their texts name the labels of enums and the attributes of composite types.
+//! Rewrites the stored expressions of all definitions, whose texts name enum labels and attributes of composite types.
 
 use std::sync::Arc;
 
@@ -12,16 +12,17 @@ use crate::SqlError;
 use crate::ddl::tables::expressions::texts;
 use crate::lower::definitions::{bound_body, if_meaningful};
 
-/// A change of expressions.
+/// An edit that is applied to every stored expression in the catalog.
 pub(crate) struct Rewriting<'a> {
-    /// Has the catalog under which the texts were stored.
+    /// The binder's environment, with the catalog under which the texts were stored.
     pub(super) env: &'a dyn Environment,
-    /// Is called for each expression, and says whether it has changed that one.
+    /// The function that edits each expression and returns whether it has changed it.
     pub(super) edit: &'a dyn Fn(&mut Expr) -> bool,
 }
 
 impl Rewriting<'_> {
-    /// The changes of views, triggers, domains and functions, and the new definitions of the tables that change.
+    /// Applies the edit to all definitions. Returns the catalog changes for views, triggers, domains and functions, and the new definitions
+    /// of the changed tables.
     pub(super) fn all(&self) -> Result<(Vec<CatalogChange>, Vec<TableDef>), SqlError> {
         let (catalog, mut changes, mut tables) = (self.env.catalog(), vec![], vec![]);
         for was in catalog.types.0.values() {
@@ -54,7 +55,7 @@ impl Rewriting<'_> {
         Ok((changes, tables))
     }
 
-    /// The view with its new text, if that differs.
+    /// Applies the edit to a view's query. Returns the new definition, or `None` if nothing changed.
     pub(super) fn view(&self, view: &ViewDef) -> Result<Option<ViewDef>, SqlError> {
         let Some((mut query, _)) = if_meaningful(stored::view(self.env, view))? else { return Ok(None) };
         if !self.changes(|visit| query.walk_mut(visit)) {
@@ -102,7 +103,7 @@ impl Rewriting<'_> {
         Ok(())
     }
 
-    /// Edits the expressions of a walk, and says whether any has changed.
+    /// Applies the edit to each expression that `walk` visits, and returns whether any changed.
     fn changes(&self, walk: impl FnOnce(&mut VisitMut<'_>)) -> bool {
         let mut is_changed = false;
         walk(&mut |node| {

@@ -1,4 +1,4 @@
-//! CREATE, ALTER and DROP SEQUENCE, and what becomes of sequences when their owners go.
+//! CREATE, ALTER and DROP SEQUENCE, and the dropping of sequences with the tables that own them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -109,7 +109,7 @@ pub(crate) fn alter_sequence(
     Ok(done)
 }
 
-/// ALTER TABLE changes the sequence of an identity column.
+/// Changes the options of an identity column's sequence, for ALTER TABLE.
 pub(crate) fn alter_identity(
     cx: &mut StatementContext,
     id: TableId,
@@ -130,7 +130,7 @@ fn replace_sequence(cx: &mut StatementContext, old: &SequenceDef, new: SequenceD
     transaction.redefine_sequence(old, new)
 }
 
-/// TRUNCATE … RESTART IDENTITY: the sequences of a table's columns begin again.
+/// Restarts the sequences that a table's columns own, for TRUNCATE … RESTART IDENTITY.
 pub(crate) fn restart_owned_sequences(cx: &mut StatementContext, table: TableId, transaction: &mut Transaction) -> Result<(), SqlError> {
     let sequences = transaction.catalog().sequences.values();
     let owned: Vec<_> = sequences.filter(|sequence| sequence.owner.is_some_and(|(owner, _)| owner == table)).cloned().collect();
@@ -209,7 +209,8 @@ pub(crate) fn drop_sequences(
     Ok(Response::Complete("DROP SEQUENCE".into()))
 }
 
-/// Defaults of other tables that need a sequence which goes with its owner: 2BP01, or with CASCADE they go too. Gives what went, described.
+/// Drops the defaults of other tables, and the views, that use a sequence owned by a dropped table. Returns their descriptions. Fails with
+/// 2BP01 without CASCADE.
 pub(crate) fn drop_foreign_users(
     cx: &mut StatementContext,
     owners: &[(TableId, Option<ColumnId>)],
@@ -233,7 +234,7 @@ pub(crate) fn drop_foreign_users(
     Ok([drop_defaults(&ids, &gone, transaction)?, drop_dependent_views(cx, &ids, what, cascade, transaction)?].concat())
 }
 
-/// Drops the sequences that these tables, or a column of one, own.
+/// Drops the sequences that the given tables own; for an entry with a column, only that column's sequences.
 pub(crate) fn drop_owned_sequences(owners: &[(TableId, Option<ColumnId>)], transaction: &mut Transaction) -> Result<(), SqlError> {
     let owned = |s: &&Arc<SequenceDef>| {
         s.owner.is_some_and(|(table, column)| owners.iter().any(|(t, c)| *t == table && c.is_none_or(|c| c == column)))
@@ -245,7 +246,8 @@ pub(crate) fn drop_owned_sequences(owners: &[(TableId, Option<ColumnId>)], trans
     Ok(())
 }
 
-/// Columns whose values come from any of the sequences: table, column, sequence, and whether it is an identity column.
+/// Returns the columns whose values come from any of the sequences, as table, column name, sequence name, and whether it is an identity
+/// column.
 pub(crate) fn users_of(ids: &BTreeSet<TableId>, transaction: &Transaction) -> Vec<(Arc<TableDef>, String, String, bool)> {
     let catalog = transaction.catalog();
     let name = |id: &TableId| catalog.sequences.get(id).map(|s| s.name.clone()).unwrap_or_default();
@@ -266,7 +268,7 @@ pub(crate) fn users_of(ids: &BTreeSet<TableId>, transaction: &Transaction) -> Ve
     users
 }
 
-/// Takes away the defaults that need any of the sequences, but for tables that go too; which, described.
+/// Drops the column defaults that use any of the sequences, except in the tables `also_dropped`. Returns their descriptions.
 pub(crate) fn drop_defaults(
     ids: &BTreeSet<TableId>,
     also_dropped: &BTreeSet<TableId>,
@@ -291,7 +293,7 @@ pub(crate) fn drop_defaults(
     Ok(dropped)
 }
 
-/// OWNED BY table.column.
+/// Resolves the `table.column` of a sequence's OWNED BY. The table must be in the sequence's schema.
 fn owner_named(owner: &ObjectName, schema: SchemaId, resolver: &Resolver<'_>) -> Result<(TableId, ColumnId), SqlError> {
     let mut table = owner.clone();
     let column = match table.0.pop() {

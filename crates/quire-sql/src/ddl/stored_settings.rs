@@ -13,13 +13,13 @@ use crate::planner::statement_context::StatementContext;
 /// When stored settings take effect.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Applied {
-    /// At each login, with the rights of the role that has stored them.
+    /// The settings apply at each login, with the privileges of the role that stored them.
     AtLogin,
-    /// At each call of a function, with the rights of the role that the function runs as.
+    /// The settings apply at each call of a function, with the privileges of the role that the function runs as.
     AtCall,
 }
 
-/// Changes the settings that a role, a database or a function stores. 42501 for a parameter that the current role may not set.
+/// Changes the settings that a role, a database or a function stores. Fails with 42501 for a parameter that the current role may not set.
 pub(super) fn change_stored_settings(
     cx: &StatementContext,
     stored: &mut Vec<Entry>,
@@ -55,7 +55,7 @@ pub(super) fn change_stored_settings(
     Ok(())
 }
 
-/// Whether the current role may replace or remove the entry of a name. An entry `options` sets other parameters.
+/// Whether the current role may replace or remove the stored setting `name`. An `options` entry counts as the parameters that it sets.
 fn may_change_stored(cx: &StatementContext, stored: &[Entry], name: &str, access: &Access) -> Result<bool, SqlError> {
     let mut set = stored.iter().filter(|(other, _)| other.eq_ignore_ascii_case(name)).flat_map(assignments);
     let restricted = superusers_parameter(name).or_else(|| set.find_map(|(name, _)| superusers_parameter(&name)));

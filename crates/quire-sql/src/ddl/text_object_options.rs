@@ -1,4 +1,4 @@
-//! The definitions that the options of collations, text search configurations and text search dictionaries stand for.
+//! Builds the definitions of collations, text search configurations and text search dictionaries from their options.
 
 use quire_binder::text_objects::TextNames;
 use quire_error::sqlstate;
@@ -13,10 +13,10 @@ use sqlparser::ast::ObjectName;
 
 use crate::SqlError;
 
-/// The dictionaries for one type of token, as in PostgreSQL.
+/// The most dictionaries that a text search configuration may map one token type to, as in PostgreSQL.
 const DICTIONARIES_MAX: usize = 100;
 
-/// The definition of a new object with an oid.
+/// Builds the definition of a new collation, text search configuration or dictionary from its options.
 pub(super) fn definition(kind: TextObjectKind, oid: u32, options: &Options, names: TextNames<'_>) -> Result<TextObjectDef, SqlError> {
     match (kind, &options[..]) {
         (TextObjectKind::Collation, [(option, Some(source))]) if option == "from" => copied_collation(oid, names.collation(source)?, names),
@@ -113,14 +113,14 @@ fn dictionary(options: &Options) -> Result<DictionaryDef, SqlError> {
     Ok(dictionary)
 }
 
-/// Sets the options that have a value, and removes the others.
+/// Sets the dictionary options that have a value, and removes those listed without one.
 pub(super) fn change_options(dictionary: &mut DictionaryDef, options: &Options) -> Result<(), SqlError> {
     dictionary.options.retain(|(name, _)| options.iter().all(|(changed, _)| changed != name));
     dictionary.options.extend(options.iter().filter_map(|(name, value)| Some((name.clone(), text(value.as_ref()?)))));
     check_dictionary(dictionary)
 }
 
-/// Changes the mappings of the types of tokens with these aliases. Returns the notices.
+/// Changes a text search configuration's mappings for the token types named by `aliases`. Returns the notices for the client.
 pub(super) fn change_mappings(
     mappings: &mut Mappings,
     aliases: &[String],

@@ -70,7 +70,7 @@ fn schema_for_text_object(cx: &mut StatementContext, name: Option<&str>, transac
     cx.require(RightsTarget::Schema(schema), Rights::CREATE, transaction).map(|()| schema)
 }
 
-/// The object with a name, which the current role must own; `None` for a built-in one.
+/// Looks up a collation or text search object, which the current role must own. Returns `None` for a built-in object.
 fn owned_text_object(
     cx: &StatementContext,
     kind: TextObjectKind,
@@ -121,7 +121,7 @@ fn altered_text_object(
     Ok(object)
 }
 
-/// The oids of the objects that a DROP names.
+/// Resolves the collations or text search objects that a DROP names to their OIDs.
 fn dropped_text_objects(
     cx: &mut StatementContext,
     kind: TextObjectKind,
@@ -149,7 +149,8 @@ fn dropped_text_objects(
     Ok(oids)
 }
 
-/// Drops the objects that pass a test, and with CASCADE what depends on them. Returns what else has gone, described.
+/// Drops the collations and text search objects for which `is_dropped` is true, and with CASCADE their dependents. Returns the dependents'
+/// descriptions.
 pub(super) async fn drop_text_objects(
     cx: &mut StatementContext,
     is_dropped: &(dyn Fn(&TextObject) -> bool + Sync),
@@ -201,12 +202,12 @@ pub(super) fn change(was: Option<Arc<TextObject>>, now: Option<TextObject>) -> C
     CatalogChange::TextObject(TextObjectChange { was, now: now.map(Arc::new) })
 }
 
-/// An object's kind and name, for messages.
+/// Describes a collation or text search object by kind and name, for messages.
 pub(super) fn described(catalog: &Catalog, path: &[String], object: &TextObject) -> String {
     format!("{} {}", object.kind().name(), TextNames { catalog, path }.shown(object.kind(), object.oid))
 }
 
-/// REASSIGN OWNED
+/// Transfers a role's collations and text search objects to another owner, for REASSIGN OWNED.
 pub(super) fn reassign(from: RoleId, owner: RoleId, transaction: &mut Transaction) -> Result<(), SqlError> {
     let catalog = transaction.catalog().clone();
     for was in catalog.own_text_objects().filter(|object| object.owner == from) {
@@ -215,7 +216,8 @@ pub(super) fn reassign(from: RoleId, owner: RoleId, transaction: &mut Transactio
     Ok(())
 }
 
-/// PostgreSQL leaves a repeated name of text search to the unique index of its catalog, and installers catch that error.
+/// Fails if another object of the same kind has the name. A new text search object gets a unique violation, as from PostgreSQL's catalog
+/// index, because installers catch that error.
 fn check_name(object: &TextObject, catalog: &Catalog) -> Result<(), SqlError> {
     let kind = object.kind();
     if catalog.text_object_named(kind, object.schema, &object.name).is_none_or(|other| other.oid == object.oid) {

@@ -1,4 +1,4 @@
-//! CREATE, ALTER and DROP TRIGGER, and which triggers are on.
+//! CREATE, ALTER and DROP TRIGGER, and enabling and disabling triggers.
 
 use std::sync::Arc;
 
@@ -63,7 +63,7 @@ pub(crate) fn change_trigger(
     }
 }
 
-/// The table or view that a statement about triggers names.
+/// Resolves the table or view of a trigger statement, and checks a privilege on it. Returns its id, its name, and whether it is a view.
 fn triggered(
     cx: &mut StatementContext,
     name: &ObjectName,
@@ -93,7 +93,7 @@ fn owned_trigger(
     found.ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("trigger \"{name}\" for table \"{table}\" does not exist")))
 }
 
-/// The function that a trigger calls: it takes nothing and returns `trigger`.
+/// Resolves a trigger's function, which must take no arguments and return `trigger`.
 fn trigger_function(cx: &StatementContext, name: &ObjectName, transaction: &Transaction) -> Result<FunctionId, SqlError> {
     let path = cx.search_path();
     let resolver = cx.resolver(transaction, &path);
@@ -116,7 +116,7 @@ fn create_trigger(cx: &mut StatementContext, create: &CreateTrigger, transaction
     check_transition_tables(create, &table_name, is_view)?;
     let function = trigger_function(cx, &create.function, transaction)?;
     if transaction.catalog().functions.get(function).is_some() {
-        // Whoever fires it later is not asked.
+        // EXECUTE is checked only now, not for the roles that fire the trigger later.
         cx.require(RightsTarget::Function(function), Rights::EXECUTE, transaction)?;
     }
     let catalog = transaction.catalog().clone();
@@ -159,7 +159,8 @@ fn create_trigger(cx: &mut StatementContext, create: &CreateTrigger, transaction
     put_trigger("CREATE TRIGGER", was, Some(trigger), transaction)
 }
 
-/// Records a change of a trigger. Its table gets a new version: whoever planned a change of its rows without it must plan it again.
+/// Records the creation, change or drop of a trigger. Its table gets a new version, so that statements that change its rows are planned
+/// again.
 fn put_trigger(
     what: &str,
     was: Option<Arc<TriggerDef>>,
@@ -174,7 +175,7 @@ fn put_trigger(
     Ok(Response::Complete(what.into()))
 }
 
-/// ALTER TABLE … ENABLE and DISABLE TRIGGER, of one or of all.
+/// Runs ALTER TABLE … ENABLE or DISABLE TRIGGER, for one trigger or for ALL or USER.
 pub(crate) fn enable_triggers(
     table: TableId,
     name: &Ident,
@@ -204,7 +205,7 @@ fn invalid(message: &str) -> Result<(), SqlError> {
     Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, message))
 }
 
-/// What tables and views can have.
+/// Checks that a new trigger's timing, level and events are allowed on a table or on a view.
 fn check_kind(create: &CreateTrigger, table: &str, is_view: bool) -> Result<(), SqlError> {
     let wrong = |detail: &str| {
         let kind = if is_view { "view" } else { "table" };
@@ -231,7 +232,7 @@ fn check_kind(create: &CreateTrigger, table: &str, is_view: bool) -> Result<(), 
     }
 }
 
-/// REFERENCING
+/// Validates the REFERENCING clause of a new trigger.
 fn check_transition_tables(create: &CreateTrigger, table: &str, is_view: bool) -> Result<(), SqlError> {
     let (old, new) = (create.old_table.as_ref().map(fold), create.new_table.as_ref().map(fold));
     if old.is_none() && new.is_none() {
@@ -266,7 +267,7 @@ fn check_transition_tables(create: &CreateTrigger, table: &str, is_view: bool) -
     Ok(())
 }
 
-/// The stored text of WHEN.
+/// Binds and validates a trigger's WHEN condition, and returns its stored text.
 fn condition_text(cell: &ScopeCell, create: &CreateTrigger, table: &TableDef, written: &str) -> Result<String, SqlError> {
     let env = SessionEnvironment::new(cell);
     let mut bound = Site::Trigger(table).bind(&env, &parse_sql_expression(written)?).map_err(SqlError::without_place)?;
@@ -280,7 +281,7 @@ fn condition_text(cell: &ScopeCell, create: &CreateTrigger, table: &TableDef, wr
     check_rows(create, old, new).map(|()| sql)
 }
 
-/// Whether the trigger has the rows that its condition reads.
+/// Checks that a trigger has the OLD and NEW rows that its WHEN condition reads.
 fn check_rows(create: &CreateTrigger, old: bool, new: bool) -> Result<(), SqlError> {
     if !create.for_each_row && (old || new) {
         return invalid("statement trigger's WHEN condition cannot reference column values");
@@ -294,13 +295,13 @@ fn check_rows(create: &CreateTrigger, old: bool, new: bool) -> Result<(), SqlErr
     Ok(())
 }
 
-/// 42710.
+/// Builds the error 42710 for a trigger name that the table already has.
 fn taken(name: &str, table: &ObjectName) -> SqlError {
     let table = split(table).map(|(_, name)| name).unwrap_or_default();
     SqlError::new(sqlstate::DUPLICATE_OBJECT, format!("trigger \"{name}\" for relation \"{table}\" already exists"))
 }
 
-/// The conditions of a table's triggers follow a column to its new name.
+/// Updates the WHEN conditions of a table's triggers for a renamed column.
 pub(super) fn rename_column(
     cell: &ScopeCell,
     table: &TableDef,
@@ -320,7 +321,7 @@ pub(super) fn rename_column(
     Ok(())
 }
 
-/// The triggers of a table that name a column, in UPDATE OF or in WHEN.
+/// Returns the triggers of a table that use a column in UPDATE OF or in WHEN.
 pub(super) fn using(cell: &ScopeCell, table: &TableDef, column: ColumnId, catalog: &Catalog) -> Result<Vec<Arc<TriggerDef>>, SqlError> {
     let (env, mut using) = (SessionEnvironment::new(cell), vec![]);
     for trigger in catalog.triggers_on(table.id) {

@@ -1,4 +1,4 @@
-//! GRANT and REVOKE of rights, and ALTER DEFAULT PRIVILEGES.
+//! GRANT and REVOKE of privileges, and ALTER DEFAULT PRIVILEGES.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,19 +21,20 @@ use crate::names::user_types::missing_type;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// What happens to a list of grants.
+/// One GRANT or REVOKE, as an edit of an object's list of grants.
 struct Step {
     to: Vec<RoleId>,
     by: RoleId,
     rights: Rights,
     revokes: bool,
-    /// The right to give them to others, too; of a REVOKE, only that.
+    /// Whether GRANT also gives the grant option, or REVOKE removes only the grant option.
     option: bool,
     cascade: bool,
 }
 
 impl Step {
-    /// 2BP01 when others have from one of these what he may not give any more.
+    /// Applies the GRANT or REVOKE to a list of grants. Without CASCADE, fails with 2BP01 if a grantee has passed on a privilege whose
+    /// grant option is revoked.
     fn apply(&self, grants: &mut Vec<Grant>) -> Result<(), SqlError> {
         for to in &self.to {
             if !self.revokes {
@@ -47,7 +48,7 @@ impl Step {
             if !self.option {
                 grant.rights = grant.rights & !self.rights;
             }
-            // What is had from somebody else, too, is had.
+            // A grant option that the role also has from another grantor remains.
             let left = grants.iter().filter(|grant| grant.to == *to).fold(Rights::NONE, |left, grant| left | grant.grantable);
             self.revoke_dependent(*to, lost & !left, grants)?;
         }
@@ -116,7 +117,7 @@ pub(crate) fn grant(cx: &mut StatementContext, statement: &GrantStatement, trans
     Ok(())
 }
 
-/// Who loses a right on a table loses it on its columns.
+/// Revokes privileges on all columns of a table, as a REVOKE on the table implies.
 fn revoke_of_columns(
     cx: &mut StatementContext,
     id: TableId,
@@ -142,7 +143,7 @@ fn grantees(cx: &StatementContext, grant: &GrantClause, catalog: &Catalog) -> Re
     Ok(to)
 }
 
-/// Gives or takes rights on one thing, as far as the session's role may.
+/// Grants or revokes privileges on one object, as far as the current role may. Warns about the privileges that it may not grant.
 fn regrant(
     cx: &mut StatementContext,
     on: RightsTarget,
@@ -183,7 +184,8 @@ fn regrant(
     }
 }
 
-/// In whose name rights are given: the owner's by who has his rights, else that of a role which may give most of them.
+/// Chooses the role that is recorded as grantor: the owner if the current role has the owner's privileges, otherwise the inherited role
+/// with the most matching grant options.
 fn grantor(
     cx: &StatementContext,
     named: Option<&RoleName>,
@@ -246,7 +248,7 @@ fn granted_on(cx: &StatementContext, on: &GrantObjects, transaction: &Transactio
             let all: Vec<(SchemaId, TableId)> = match kind {
                 ObjectKind::Table => tables.chain(views).collect(),
                 ObjectKind::Sequence => sequences.collect(),
-                // Nobody can make others.
+                // No objects of the other kinds can exist.
                 _ => vec![],
             };
             Ok(all.into_iter().filter(|(schema, _)| schemas.contains(schema)).map(|(_, id)| RightsTarget::Relation(id)).collect())
@@ -299,7 +301,7 @@ pub(crate) fn change_defaults(
             let mut grants = was.as_deref().map_or_else(|| first.clone(), <[Grant]>::to_vec);
             let step = Step { to: to.clone(), by: owner, rights, revokes: grant.revokes, option: grant.option, cascade: grant.cascade };
             step.apply(&mut grants)?;
-            // As it would be without: nothing is kept.
+            // Default privileges that equal the initial ones are not stored.
             let now = (grants != first).then(|| Arc::from(grants));
             if was != now {
                 change(transaction, "ALTER DEFAULT PRIVILEGES", AccessChange::Defaults { of, was, now })?;
@@ -309,12 +311,12 @@ pub(crate) fn change_defaults(
     Ok(())
 }
 
-/// Takes a role out of all grants.
+/// Removes all grants and default privileges to or from a role in the current database.
 pub(crate) fn forget_rights_of(role: RoleId, transaction: &mut Transaction) -> Result<(), SqlError> {
     let access = transaction.catalog().access.clone();
     let without =
         |grants: &Arc<[Grant]>| grants.iter().filter(|grant| grant.to != role && grant.by != role).copied().collect::<Arc<[Grant]>>();
-    // What is in other databases stays as it is.
+    // Objects in other databases are not affected.
     let catalog = transaction.catalog().clone();
     for on in access.uses(role).granted().filter(|on| catalog.has_target(*on)) {
         let was = access.grants.get(&on).cloned();
@@ -351,7 +353,7 @@ fn relation(name: &ObjectName, is_sequence: bool, resolver: &Resolver<'_>) -> Re
     }
 }
 
-/// 42703.
+/// Resolves a column name of a table or view. Fails with 42703 if there is no such column.
 fn column_of(target: RightsTarget, name: &Ident, catalog: &Catalog) -> Result<ColumnId, SqlError> {
     let RightsTarget::Relation(id) = target else {
         return Err(SqlError::new(sqlstate::INVALID_GRANT_OPERATION, "column privileges are only valid for relations"));
@@ -384,7 +386,7 @@ mod tests {
         step(4, 3, false, false, false).apply(&mut grants).expect("nothing depends on a grant");
         let error = step(2, 1, true, true, false).apply(&mut grants.clone()).expect_err("role 3 has it from role 2");
         assert_eq!(error.code, "2BP01");
-        // Only the option goes, and with it what others have.
+        // Only the grant option is revoked, and with it the dependent grants.
         step(2, 1, true, true, true).apply(&mut grants).expect("others lose it, too");
         assert_eq!(grants, [Grant { to: RoleId(2), by: RoleId(1), rights: Rights::SELECT, grantable: Rights::NONE }]);
         step(2, 1, true, false, false).apply(&mut grants).expect("nobody else has it");

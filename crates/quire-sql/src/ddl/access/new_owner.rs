@@ -9,7 +9,7 @@ use crate::ddl::access::role_access::{change, denied, role_named};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// The same within an ALTER TABLE that does more.
+/// Runs the OWNER TO action of an ALTER TABLE, which may have other actions too.
 pub(crate) fn give_to(
     cx: &mut StatementContext,
     table: TableId,
@@ -25,7 +25,7 @@ pub(crate) fn give_to(
     give(cx, "ALTER TABLE", RightsTarget::Relation(table), owner, transaction)
 }
 
-/// Gives something to another owner: by its owner, who must be a member of the new one.
+/// Changes the owner of an object and of the sequences that it owns. The current role must own the object and be a member of the new owner.
 pub(crate) fn give(
     cx: &mut StatementContext,
     what: &str,
@@ -45,14 +45,14 @@ pub(crate) fn give(
     Ok(())
 }
 
-/// A table with the sequences that its columns own.
+/// Returns an object and, for a table, the sequences that its columns own.
 fn with_sequences(target: RightsTarget, catalog: &Catalog) -> Vec<RightsTarget> {
     let RightsTarget::Relation(id) = target else { return vec![target] };
     let owned = catalog.sequences.values().filter(|sequence| sequence.owner.is_some_and(|(table, _)| table == id));
     std::iter::once(target).chain(owned.map(|sequence| RightsTarget::Relation(sequence.id))).collect()
 }
 
-/// The new owner has the grants of the old one, too.
+/// Records an object's new owner without checking privileges, and transfers the old owner's grants to the new owner.
 pub(super) fn set_owner(what: &str, of: RightsTarget, now: RoleId, transaction: &mut Transaction) -> Result<(), SqlError> {
     let catalog = transaction.catalog().clone();
     let was = catalog.owner_of(of);

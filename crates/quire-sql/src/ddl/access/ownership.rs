@@ -1,4 +1,4 @@
-//! Who owns what: ALTER … OWNER TO, REASSIGN OWNED and DROP OWNED.
+//! Ownership of objects: ALTER … OWNER TO, REASSIGN OWNED and DROP OWNED.
 
 use std::collections::BTreeSet;
 
@@ -125,7 +125,7 @@ pub(super) fn reassign_owned(
                 "cannot reassign ownership of objects owned by role quire because they are required by the database system",
             ));
         }
-        // What is in other databases stays as it is.
+        // Objects in other databases are not affected.
         let catalog = transaction.catalog();
         let owned: Vec<RightsTarget> = catalog.access.uses(from).owned().filter(|target| catalog.has_target(*target)).collect();
         for target in owned {
@@ -144,7 +144,7 @@ pub(super) fn check_member(cx: &StatementContext, of: &[RoleId], what: &str, cat
     }
 }
 
-/// DROP OWNED: what a role has in the database goes, and so do its rights.
+/// Runs DROP OWNED: drops the roles' objects in the current database and revokes the roles' privileges.
 pub(super) async fn drop_owned(
     cx: &mut StatementContext,
     roles: &[RoleName],
@@ -198,7 +198,7 @@ pub(super) async fn drop_relations_of(
             RightsTarget::Database(_) | RightsTarget::Column(..) => {}
         }
     }
-    // What reads others goes first; with CASCADE it may be gone by then.
+    // Dependent objects are dropped first. With CASCADE, a later object may be gone already.
     drop_views(cx, &views, true, cascade, transaction)?;
     drop_materialized_views(cx, &materialized, true, cascade, transaction)?;
     drop_tables(cx, &tables, true, cascade, transaction)?;

@@ -23,7 +23,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 
-/// Whether a statement changes who sees which rows.
+/// Whether a statement creates, alters or drops a policy, or switches row-level security on or off.
 pub(crate) fn changes_policies(statement: &Statement) -> bool {
     let is_switch = |operation: &AlterTableOperation| {
         matches!(
@@ -41,7 +41,7 @@ pub(crate) fn changes_policies(statement: &Statement) -> bool {
     }
 }
 
-/// A policy, and the table that it is on.
+/// A policy, identified by its table and its name.
 pub(crate) type PolicyOf = (TableId, String);
 
 pub(crate) fn create_policy(cx: &mut StatementContext, create: CreatePolicy, transaction: &mut Transaction) -> Result<Response, SqlError> {
@@ -137,7 +137,7 @@ fn table_with_policies(cx: &StatementContext, name: &ObjectName, transaction: &T
     cx.resolver(transaction, &path).table(name)
 }
 
-/// TO: everybody, if nobody is named.
+/// Resolves the TO list of a policy. An empty list means PUBLIC.
 fn policy_roles(cx: &mut StatementContext, to: Option<Vec<Owner>>, transaction: &Transaction) -> Result<Vec<RoleId>, SqlError> {
     let mut roles = vec![];
     for role in to.into_iter().flatten() {
@@ -158,7 +158,7 @@ fn policy_roles(cx: &mut StatementContext, to: Option<Vec<Owner>>, transaction: 
     Ok(roles)
 }
 
-/// Puts a policy in the place of another, or of none.
+/// Removes the policy named `old` from a table and adds `new`. Either may be absent.
 fn replace_policy(
     what: &str,
     table: &TableDef,
@@ -174,7 +174,7 @@ fn replace_policy(
     redefined(what, def, transaction)
 }
 
-/// Takes policies away; what went, described.
+/// Drops policies, and returns their descriptions for a notice.
 pub(crate) fn drop_policies(
     transaction: &mut Transaction,
     what: &str,
@@ -191,7 +191,7 @@ pub(crate) fn drop_policies(
     Ok(described)
 }
 
-/// Takes a role out of all policies. Those for nobody else go.
+/// Removes a role from all policies, and drops the policies that applied to no other role.
 pub(crate) fn forget_in_policies(transaction: &mut Transaction, what: &str, role: RoleId) -> Result<(), SqlError> {
     let named: Vec<Arc<TableDef>> = transaction.catalog().tables.values().filter(|table| table.row_security.names(role)).cloned().collect();
     for table in named {
@@ -203,12 +203,12 @@ pub(crate) fn forget_in_policies(transaction: &mut Transaction, what: &str, role
     Ok(())
 }
 
-/// `policy p on table t`
+/// Describes a policy for messages, as in `policy p on table t`.
 pub(crate) fn described(catalog: &Catalog, path: &[String], (table, policy): &PolicyOf) -> String {
     format!("policy {policy} on {}", dependencies::described(catalog, path, *table))
 }
 
-/// The policies of other tables that name one of the relations.
+/// Returns the policies of other tables that read one of the relations.
 pub(crate) fn policies_reading(catalog: &Catalog, relations: &BTreeSet<TableId>) -> Vec<PolicyOf> {
     let mut found = vec![];
     for table in catalog.tables.values().filter(|table| !relations.contains(&table.id)) {
@@ -218,19 +218,19 @@ pub(crate) fn policies_reading(catalog: &Catalog, relations: &BTreeSet<TableId>)
     found
 }
 
-/// A name as the statement says it.
+/// Formats a possibly qualified name as the statement wrote it, with case folded.
 fn shown(name: &ObjectName) -> String {
     name.0.iter().filter_map(|part| part.as_ident()).map(fold).collect::<Vec<_>>().join(".")
 }
 
-/// Records a new version of a table that keeps its constraints.
+/// Records a new version of a table's definition whose constraints keep their ordinals.
 pub(crate) fn redefined(what: &str, mut def: TableDef, transaction: &mut Transaction) -> Result<(), SqlError> {
     def.version += 1;
     let ordinals: Vec<Option<u32>> = (0..def.constraints.len() as u32).map(Some).collect();
     transaction.redefine(what, def, &ordinals)
 }
 
-/// 42710 for a name that is taken.
+/// Returns the folded name for a new policy. Fails with 42710 if the table has a policy of that name.
 fn free_name(name: &Ident, table: &TableDef) -> Result<String, SqlError> {
     let name = fold(name);
     match table.row_security.policies.iter().any(|policy| policy.name == name) {
@@ -239,7 +239,7 @@ fn free_name(name: &Ident, table: &TableDef) -> Result<String, SqlError> {
     }
 }
 
-/// A condition with what its text names, the policy's own table first.
+/// Binds a policy's condition. Returns its stored text and the relations that it reads, the policy's own table first.
 fn condition(expr: Option<Expr>, table: &TableDef, cell: &ScopeCell) -> Result<Option<PolicyExpr>, SqlError> {
     let Some(expr) = expr else { return Ok(None) };
     let env = SessionEnvironment::new(cell);

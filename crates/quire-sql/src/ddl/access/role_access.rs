@@ -14,12 +14,12 @@ pub(crate) fn denied(message: impl Into<String>) -> SqlError {
     SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message)
 }
 
-/// 42704.
+/// Builds the error 42704 for a role that does not exist.
 pub(super) fn no_role(name: &str) -> SqlError {
     SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist"))
 }
 
-/// The role that a statement names.
+/// Resolves a role name, CURRENT_USER or SESSION_USER to a role. PUBLIC is not accepted.
 pub(crate) fn role_named(cx: &StatementContext, name: &RoleName, catalog: &Catalog) -> Result<RoleId, SqlError> {
     let identity = cx.cell.identity()?;
     match name {
@@ -34,14 +34,12 @@ pub(crate) fn role_named(cx: &StatementContext, name: &RoleName, catalog: &Catal
     }
 }
 
-/// Likewise, with everybody.
+/// Resolves the name of a grantee, which is a role or PUBLIC.
 pub(crate) fn grantee(cx: &StatementContext, name: &RoleName, catalog: &Catalog) -> Result<RoleId, SqlError> {
     if matches!(name, RoleName::Public) { Ok(PUBLIC) } else { role_named(cx, name, catalog) }
 }
 
-// --- owners -------------------------------------------------------------------------------
-
-/// Records a change.
+/// Records a change of roles, owners or grants in the transaction.
 pub(crate) fn change(transaction: &mut Transaction, what: &str, change: AccessChange) -> Result<(), SqlError> {
     transaction.change(what, CatalogChange::Access(change))
 }

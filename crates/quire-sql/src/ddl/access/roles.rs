@@ -1,4 +1,4 @@
-//! CREATE, ALTER and DROP ROLE, and who is a member of what.
+//! CREATE, ALTER and DROP ROLE, and role membership.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use crate::dml::response::Response;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// Runs a statement about roles and rights.
+/// Runs a statement about roles, privileges or ownership.
 pub(crate) async fn change_access(
     cx: &mut StatementContext,
     statement: &AccessStatement,
@@ -97,7 +97,7 @@ fn create_role(cx: &mut StatementContext, name: &Ident, options: &[RoleOption], 
     join(cx, id, options, maker, transaction)
 }
 
-/// IN ROLE, ROLE and ADMIN.
+/// Adds the memberships that a role's IN ROLE, ROLE and ADMIN options ask for.
 fn join(
     cx: &mut StatementContext,
     role: RoleId,
@@ -155,7 +155,7 @@ fn apply_options(cx: &mut StatementContext, role: &mut RoleDef, options: &[RoleO
     Ok(())
 }
 
-/// What is kept of a password.
+/// Converts a password to the verifier that is stored. An empty or MD5-hashed password gives `None`, with a message to the client.
 fn stored(cx: &mut StatementContext, password: Option<&Secret>) -> Result<Option<StoredPassword>, SqlError> {
     let Some(Secret(password)) = password else { return Ok(None) };
     if password.is_empty() {
@@ -176,7 +176,8 @@ fn moment(cx: &StatementContext, text: &str) -> Result<i64, SqlError> {
     value.ok_or_else(|| SqlError::internal("a moment is no timestamp"))
 }
 
-/// A role that is altered, by one who may. `None` is for what everybody may of himself.
+/// Resolves a role to alter and checks that the current role may alter it. Also returns whether the current role is a superuser, or `None`
+/// if it lacks CREATEROLE and is only altering itself.
 fn altered(cx: &StatementContext, name: &RoleName, transaction: &Transaction) -> Result<(Arc<RoleDef>, Option<bool>), SqlError> {
     let catalog = transaction.catalog();
     let id = role_named(cx, name, catalog)?;
@@ -264,7 +265,7 @@ fn drop_roles(cx: &mut StatementContext, names: &[RoleName], if_exists: bool, tr
 
 // --- members ------------------------------------------------------------------------------
 
-/// Whether a role may say who is a member of a group.
+/// Checks that the role `by` may grant and revoke membership in `group`.
 fn check_admin(group: RoleId, by: RoleId, catalog: &Catalog) -> Result<(), SqlError> {
     let access = &catalog.access;
     let is_maker = access.roles.get(&by).is_some_and(|role| role.creates_roles) && !access.is_superuser(group);
@@ -328,7 +329,7 @@ fn change_members(cx: &mut StatementContext, statement: &MembershipStatement, tr
     Ok(())
 }
 
-/// 42710 for a name that is taken, 42939 for one that nobody can have.
+/// Returns the folded name for a new role. Fails with 42710 if the name is taken, and with 42939 if it is reserved.
 fn free_name(name: &Ident, catalog: &Catalog) -> Result<String, SqlError> {
     let name = fold(name);
     if name.starts_with("pg_") || ["public", "none"].contains(&name.as_str()) {
@@ -341,7 +342,7 @@ fn free_name(name: &Ident, catalog: &Catalog) -> Result<String, SqlError> {
     }
 }
 
-/// What keeps a role from being dropped, described.
+/// Describes the owned objects, privileges and policies that prevent a role from being dropped.
 fn dependents(catalog: &Catalog, role: RoleId) -> Vec<String> {
     let uses = catalog.access.uses(role);
     let described = |target: RightsTarget| {

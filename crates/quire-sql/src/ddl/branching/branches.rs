@@ -1,6 +1,7 @@
 //! CREATE DATABASE … TEMPLATE: a copy of a database's definitions under new ids, whose tables share their segments with the originals.
 //!
-//! An earlier point gets the rights of now. An object that has been dropped since has none now, and gets those that it had.
+//! A copy of an earlier point gets the current privileges. An object that has been dropped since has no current privileges, and gets those
+//! that it had then.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::access::earlier_rights::{check_copied, history_denied, owns, querying_policy_denied, reads_history, redefined};
 use crate::transaction::state::Transaction;
 
-/// All databases now, and at the point of a clause AS OF.
+/// Returns read views of all databases: the current one, and the one at an AS OF point. Without AS OF, both are current.
 pub(super) async fn now_and_then(cx: &StatementContext, as_of: Option<&str>) -> Result<(Arc<View>, Arc<View>), SqlError> {
     let now = cx.engine.client.snapshot().await.map_err(client_error)?;
     let Some(text) = as_of else { return Ok((now.clone(), now)) };
@@ -41,7 +42,8 @@ pub(super) async fn now_and_then(cx: &StatementContext, as_of: Option<&str>) -> 
     Ok((now, then))
 }
 
-/// The database to copy; `None` for an empty one, which everybody may have.
+/// Returns the read view of the template database to copy, after checking that the role may copy it. Returns `None` for an empty template,
+/// which any role may use.
 pub(crate) async fn branch_source(
     cx: &mut StatementContext,
     name: &str,
@@ -72,7 +74,8 @@ pub(crate) async fn branch_source(
     Ok(Some(View { lsn: then.lsn, catalog: Arc::new(catalog), tables: then.tables.clone() }))
 }
 
-/// A database at an earlier point, with the rights of now. 42501 unless its owner `role` may copy all its objects.
+/// Returns the read view of a database at an earlier point, with the current privileges. Fails with 42501 unless its owner `role` may copy
+/// all its objects.
 pub(super) async fn earlier_source(
     cx: &mut StatementContext,
     id: DatabaseId,
@@ -88,7 +91,7 @@ pub(super) async fn earlier_source(
     Ok(View { lsn: then.lsn, catalog: Arc::new(catalog), tables: then.tables.clone() })
 }
 
-/// 42501 unless the current role may copy these objects of one database at an earlier point.
+/// Fails with 42501 unless the current role may copy these objects of one database from an earlier point.
 pub(super) async fn check_earlier_copy(
     cx: &StatementContext,
     objects: &[RightsTarget],
@@ -113,7 +116,8 @@ pub(super) async fn check_earlier_copy(
     Ok(())
 }
 
-/// 42501 if a policy of another role's table would decide by the rows of an earlier point in a branch. The branch has the rights of now.
+/// Fails with 42501 if a policy on another role's table has a subquery or calls a user-defined function. In a branch, it would decide by
+/// the rows of an earlier point, while the privileges are current.
 fn check_copied_policies(cx: &StatementContext, role: RoleId, branch: &Catalog) -> Result<(), SqlError> {
     let env = SessionEnvironment::new(&cx.cell).with_catalog(Arc::new(branch.clone()));
     let is_exempt = |table: &TableDef| {
@@ -130,7 +134,7 @@ fn check_copied_policies(cx: &StatementContext, role: RoleId, branch: &Catalog) 
     Ok(())
 }
 
-/// Fills an empty database.
+/// Fills an empty database with copies of the definitions and rows in `source`.
 pub(crate) async fn branch(
     cx: &mut StatementContext,
     source: &View,
@@ -163,7 +167,7 @@ pub(crate) async fn branch(
     changes.extend(ids.rights(&objects));
     for (old, grants) in objects.own_defaults().filter(|(of, _)| of.schema.is_some() || of.database.is_some()) {
         let of = DefaultsFor { schema: old.schema.map(schema), database: old.database.map(|_| database), ..*old };
-        // A database that is rewound still has its own.
+        // A rewound database still has its own default privileges.
         if of != *old {
             changes.push(CatalogChange::Access(AccessChange::Defaults { of, was: None, now: Some(grants.clone()) }));
         }
@@ -172,20 +176,20 @@ pub(crate) async fn branch(
     clone_rows(cx, source, &ids, transaction).await
 }
 
-/// Moves sequences back over the values that this node has reserved and not given out, as `last_value` does.
+/// Moves each sequence's position back over the values that this node has reserved but not handed out, as `last_value` does.
 fn settle_sequences(cx: &StatementContext, objects: &mut Catalog) {
     for (id, sequence) in objects.sequences.clone().iter() {
         objects.sequences.insert(*id, Arc::new(SequenceDef { position: cx.cell.sequence_position(sequence), ..sequence.as_ref().clone() }));
     }
 }
 
-/// Gives objects of the catalog `then` the owners, grants and policies of now.
+/// Gives objects that were copied from the earlier catalog `then` their current owners, grants and policies.
 pub(super) fn take_rights(cx: &mut StatementContext, objects: &mut Catalog, then: &Catalog, now: &Catalog) {
     let is_role = |role: RoleId| role == PUBLIC || now.access.roles.contains_key(&role);
     let mut access = now.access.clone();
     for gone in objects.objects().filter(|object| !now.has_target(*object)) {
         if !is_role(then.owner_of(gone)) {
-            // It becomes a superuser's, and would lend those rights to the roles that may use it.
+            // The object passes to a superuser, whose privileges it would lend to the roles that may use it.
             access
                 .grants
                 .insert(gone, then.kind_of(gone).first_grants(FIRST_ROLE.0).into_iter().filter(|grant| grant.to != PUBLIC).collect());
@@ -236,7 +240,7 @@ pub(super) fn take_rights(cx: &mut StatementContext, objects: &mut Catalog, then
     }
 }
 
-/// Whether all that a policy of now names was there then.
+/// Whether every object and column that a current policy names also existed in the catalog `then`.
 fn fits(policy: &PolicyDef, then: &Catalog, now: &Catalog) -> bool {
     let has_columns = |read: &ViewRead| {
         let has = |catalog: &Catalog, column| catalog.has_target(RightsTarget::Column(read.id, column));
@@ -247,7 +251,8 @@ fn fits(policy: &PolicyDef, then: &Catalog, now: &Catalog) -> bool {
     ids.take_missing(now, then).is_none() && policy.exprs().flat_map(|expr| &expr.reads).all(has_columns)
 }
 
-/// Writes down what the first schemas have without a record. As in PostgreSQL, `public` goes from one database's owner to the other's.
+/// Makes the implicit owner, grants and comment of the initial schemas explicit, so that they can be copied. As in PostgreSQL, `public`
+/// passes from the template's owner to the new database's owner.
 fn settle_public(objects: &mut Catalog, owner: RoleId) {
     for schema in objects.schemas.clone().values().filter(|schema| schema.id.is_initial() || schema.name == DEFAULT_SCHEMA.1) {
         let (on, comment) = (RightsTarget::Schema(schema.id), CommentTarget::Schema(schema.id));

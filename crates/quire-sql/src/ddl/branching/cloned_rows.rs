@@ -24,11 +24,12 @@ use crate::dml::batches::new_segments::{SEGMENT_BYTES_MAX, take_rows, upload};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// Copied rows that travel in the commit, of all tables together: a third of what a commit may have. The others become segments.
+/// The most bytes of cloned rows that are sent in the commit, for all tables together: a third of a commit's limit. Further rows become
+/// segments.
 const LOGGED_BYTES_MAX: usize = 16 << 20;
 const WHAT: &str = "CREATE TABLE";
 
-/// Gives the copies of the tables in `source` their rows. The caller has checked the role's rights.
+/// Fills the copies of the tables in `source` with the originals' rows. The caller must have checked the role's privileges.
 pub(super) async fn clone_rows(
     cx: &StatementContext,
     source: &View,
@@ -61,7 +62,7 @@ pub(super) async fn clone_rows(
         logged_bytes += bytes;
         batches.into_iter().try_for_each(|batch| transaction.write(WHAT, new.id, new.version)?.push(batch, None))?;
     }
-    // Last of all, so that compaction has little time to take a named segment from its table.
+    // Segments are shared last, so that compaction has little time to remove a named segment from its table.
     let now = cx.engine.client.snapshot().await.map_err(client_error)?;
     let dropped = transaction.dropped_tables();
     for (old, new, rows) in shared {
@@ -80,7 +81,8 @@ pub(super) async fn clone_rows(
     Ok(())
 }
 
-/// A table's segments by name, as far as the table still has them `now`. That is `None` if the same commit drops the table.
+/// Lists a table's segments for a clone: by id if the table still has the segment in `now`, otherwise with its full description. `now` is
+/// `None` if the same commit drops the table.
 async fn shared_segments(
     cx: &StatementContext,
     table: &TableDef,
@@ -140,8 +142,8 @@ async fn upload_rows(
     Ok(())
 }
 
-/// Whether a copy in another database cannot share the segments. Values of `regclass` and its kind name other objects there, and cached
-/// pages of a user's ranges carry the id of their type.
+/// Whether a copy in another database cannot share a table's segments. Values of `regclass` and similar types name other objects there, and
+/// cached pages of user-defined ranges carry the id of their type.
 fn values_change(old: &TableDef, new: &TableDef, source: &Catalog) -> Result<bool, SqlError> {
     if let Some(column) = old.columns.iter().find(|column| has_oids_within(column.ty, source)) {
         return Err(SqlError::new(
@@ -153,7 +155,7 @@ fn values_change(old: &TableDef, new: &TableDef, source: &Catalog) -> Result<boo
     Ok(old.columns.iter().zip(&new.columns).any(|(old, new)| names_objects(old.ty) || old.ty.arrow() != new.ty.arrow()))
 }
 
-/// 0A000 for a table whose partitions' bounds would name objects of the source.
+/// Fails with 0A000 if a table is partitioned by `regclass` or a similar type, whose bounds would name objects of the source database.
 pub(crate) fn check_partition_key(table: &TableDef) -> Result<(), SqlError> {
     let has_oids = table.inheritance.key.iter().flat_map(|key| &key.parts).any(|key| match &key.part {
         KeyPart::Column(id) => table.columns.iter().any(|column| column.id == *id && names_objects(column.ty)),
@@ -182,7 +184,7 @@ fn live(rows: &RecordBatch, first: RowId, deleted: &RowSet) -> Result<RecordBatc
     filter_record_batch(rows, &BooleanArray::new(kept, None)).map_err(arrow_error)
 }
 
-/// Rows of the source as the copy has them.
+/// Converts a source table's rows for its copy. In a branch, object ids in the values are replaced by the new ids.
 fn renumbered(batches: Vec<RecordBatch>, table: &TableDef, of_branch: Option<&Renumbering>) -> Result<VecDeque<RecordBatch>, SqlError> {
     let rows = |rows: RecordBatch| {
         let columns = rows

@@ -1,4 +1,4 @@
-//! CREATE TABLE … CLONE: a table of now or of an earlier point under another name, with its partitions and the sequences that it owns.
+//! CREATE TABLE … CLONE: copies a table, as it is now or was at an earlier point, with its partitions and the sequences that it owns.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -45,7 +45,7 @@ pub(crate) async fn clone_table(
     }
     let (newest, all) = now_and_then(cx, clone.as_of.as_deref()).await?;
     let (then, now) = (all.catalog.of_database(cx.cell.database()), transaction.catalog().clone());
-    // The name means the table that has it now, unless that one is newer than the point.
+    // The name means the table that has it now, unless that table is newer than the point.
     let source = match present.and_then(|table| then.tables.get(&table.id).cloned()) {
         Some(table) => table,
         None => Resolver { catalog: &then, search_path: &path }.table(&clone.source).map_err(|error| match &clone.as_of {
@@ -67,8 +67,8 @@ pub(crate) async fn clone_table(
     Ok(Response::Complete(WHAT.into()))
 }
 
-/// Tables of `then` with their sequences, without foreign keys and triggers, in one schema under names that are free. The first table
-/// gets the given name, and the others are below it. 42501 unless the role owns them.
+/// Builds a catalog of tables from `then` and their sequences, moved to one schema under unused names, without foreign keys and triggers.
+/// The first table gets the given name, and the others are its descendants. Fails with 42501 unless the current role owns the tables.
 pub(super) fn placed(
     cx: &mut StatementContext,
     tables: &[Arc<TableDef>],
@@ -120,12 +120,13 @@ pub(super) fn placed(
     Ok(objects)
 }
 
-/// The rows of these tables.
+/// Returns a read view with the rows of `all` and only the definitions in `objects`.
 pub(crate) fn source_of(all: &View, objects: Catalog) -> View {
     View { lsn: all.lsn, catalog: Arc::new(objects), tables: all.tables.clone() }
 }
 
-/// The changes that make the copies. 55000 if what they need has been dropped or changed.
+/// Returns the catalog changes that create copies of `objects`. Fails with 55000 if an object that they need has been dropped or changed
+/// since.
 pub(crate) fn definitions(objects: &Catalog, ids: &Renumbering, then: &Catalog, now: &Catalog) -> Result<Vec<CatalogChange>, SqlError> {
     let changes = ids.definitions(objects);
     let mut columns = objects.tables.values().flat_map(|table| &table.columns);
@@ -139,7 +140,7 @@ pub(crate) fn definitions(objects: &Catalog, ids: &Renumbering, then: &Catalog, 
     .with_hint("CREATE DATABASE ... TEMPLATE ... AS OF brings back a whole database."))
 }
 
-/// A type whose values of then may be none now.
+/// Returns a user-defined type within a column's type whose values from `then` may be invalid in `now`.
 fn changed_type(ty: SqlType, domain: Option<TypeId>, then: &Catalog, now: &Catalog) -> Option<TypeId> {
     let id = domain.or(ty.of_user())?;
     match (&then.types.get(id)?.kind, &now.types.get(id)?.kind) {
@@ -154,7 +155,7 @@ fn changed_type(ty: SqlType, domain: Option<TypeId>, then: &Catalog, now: &Catal
     }
 }
 
-/// A table's parents and children as far as they are copied with it.
+/// Returns a table's inheritance, restricted to the parents and children that are among `tables`.
 fn among(table: &TableDef, tables: &[Arc<TableDef>]) -> Inheritance {
     let mut inheritance = table.inheritance.clone();
     [&mut inheritance.parents, &mut inheritance.children]
@@ -166,10 +167,10 @@ fn among(table: &TableDef, tables: &[Arc<TableDef>]) -> Inheritance {
     }
 }
 
-/// The wanted name, with a number if that is taken.
+/// Returns the first name that `take` accepts: `wanted`, or `wanted` with a number appended.
 fn free_name(wanted: &str, mut take: impl FnMut(&str) -> bool) -> String {
     let numbered = (1..).map(|number: u64| {
-        // The number counts for the length, and goes to the end.
+        // The number counts towards the length limit, and goes at the end.
         let number = number.to_string();
         format!("{}{number}", &cut_name(&format!("{number}{wanted}"))[number.len()..])
     });

@@ -1,4 +1,4 @@
-//! Copies of definitions under new ids. Ids stand in fields, in types, and in the SQL text of stored expressions and queries.
+//! Copies definitions under new ids. Ids occur in fields, in types, and in the SQL text of stored expressions and queries.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -14,14 +14,14 @@ use crate::base::oids::{FIRST_USER_OID, new_oid};
 use crate::names::user_calls;
 use crate::postgres::oids::{composite_class_oid, index_oid};
 
-/// What stands before an id in stored text, unless a cast to `regclass` or its kind stands behind the id.
+/// The prefixes that mark an object id in stored SQL text. An id is also recognized by a following cast to `regclass` or a similar type.
 const BEFORE_IDS: [&str; 8] = ["enum:", "composite:", "domain:", "range:", "ranges:", user_calls::PREFIX, "nextval(", "quire:query of "];
 
-/// New ids for the objects of a catalog. Ids of other objects stay.
+/// A mapping from the ids of a catalog's objects to the new ids of their copies. Ids of other objects are unchanged.
 #[derive(Default)]
 pub(crate) struct Renumbering {
     ids: HashMap<u32, u32>,
-    /// The other ids that were met: what the copies depend on.
+    /// The ids outside the mapping that copied definitions mention, which are the copies' dependencies.
     others: Mutex<BTreeSet<u32>>,
 }
 
@@ -37,12 +37,12 @@ pub(crate) fn oid_of(object: RightsTarget) -> u32 {
 }
 
 impl Renumbering {
-    /// Draws the ids. The log refuses one that is taken, and the statement runs again.
+    /// Generates a new id for each object of a catalog. The log refuses an id that is taken, and the statement then runs again.
     pub(crate) fn of(objects: &Catalog) -> Renumbering {
         let policies = objects.tables.values().flat_map(|table| &table.row_security.policies).map(|policy| policy.id);
         let old: BTreeSet<u32> =
             objects.objects().map(oid_of).chain(objects.triggers.values().map(|trigger| trigger.id)).chain(policies).collect();
-        // In the same order, so that the catalogs list the copies as they list the originals. A type needs the three ids after its own.
+        // The order is preserved, so that the catalogs list the copies like the originals. A type needs the three ids after its own.
         let mut new = BTreeSet::new();
         while new.len() < old.len() {
             new.insert(new_oid() & !3);
@@ -65,18 +65,18 @@ impl Renumbering {
         Renumbering { ids, others: Mutex::default() }
     }
 
-    /// The oid of an object's copy; that of any other object as it is.
+    /// Returns the OID of an object's copy, or `old` itself if the object is not copied.
     pub(crate) fn get(&self, old: u32) -> u32 {
         self.ids.get(&old).copied().unwrap_or(old)
     }
 
-    /// An object that the definitions which were copied since the last call need, and that `then` has and `now` lacks.
+    /// Returns an object that exists in `then` but not in `now`, and that the definitions copied since the last call depend on.
     pub(super) fn take_missing(&self, then: &Catalog, now: &Catalog) -> Option<RightsTarget> {
         let needed = std::mem::take(&mut *self.others.lock());
         then.objects().find(|object| needed.contains(&oid_of(*object)) && !now.has_target(*object))
     }
 
-    /// The changes that make copies of all types, functions, relations, triggers and comments.
+    /// Returns the catalog changes that create copies of all types, functions, relations, triggers and comments.
     pub(crate) fn definitions(&self, objects: &Catalog) -> Vec<CatalogChange> {
         let mut changes = vec![];
         changes.extend(
@@ -98,7 +98,7 @@ impl Renumbering {
         changes
     }
 
-    /// The changes that give the copies the owners and grants of the originals.
+    /// Returns the catalog changes that give the copies the owners and grants of the originals.
     pub(crate) fn rights(&self, objects: &Catalog) -> Vec<CatalogChange> {
         let mut changes = vec![];
         for object in objects.objects() {
@@ -290,7 +290,7 @@ impl Renumbering {
     }
 }
 
-/// Whether a text begins with a cast to `regclass` or its kind.
+/// Whether a text begins with a cast to `regclass` or another object identifier type.
 fn is_reg_cast(text: &str) -> bool {
     let Some(ty) = text.strip_prefix("::").or_else(|| text.strip_prefix(" AS ")) else { return false };
     let ty: String = ty.chars().filter(|c| *c != '"').take_while(|c| c.is_ascii_alphabetic() || "._".contains(*c)).collect();

@@ -1,7 +1,7 @@
-//! REWIND DATABASE: one commit drops what a database holds, and fills the same database with a branch of an earlier point.
+//! REWIND DATABASE: one commit drops a database's contents, and fills the same database with a branch of an earlier point.
 //!
-//! The database itself does not change, so its owner, grants, settings and comment stay. A database that has been dropped is made anew,
-//! with those that it had at the point.
+//! The database itself does not change, so its owner, grants, settings and comment stay. A dropped database is created again, with the
+//! owner, grants, settings and comment that it had at that point.
 
 use std::sync::Arc;
 
@@ -64,7 +64,7 @@ pub(crate) async fn rewind_database(
     Ok(Response::Complete(WHAT.into()))
 }
 
-/// Makes an empty database that is like the dropped one in the catalog `then`.
+/// Creates an empty database with the settings, owner, grants and comment that a dropped database had in the catalog `then`.
 fn create_again(
     cx: &mut StatementContext,
     dropped: &DatabaseDef,

@@ -67,7 +67,7 @@ fn warn(cx: &mut StatementContext, message: String) {
     cx.notice("WARNING", sqlstate::WARNING, message);
 }
 
-/// The newest drop of a table with this name, in the first schema of the search path that had one.
+/// Finds the most recent drop of a table with this name, in the first schema of the search path that had such a table.
 async fn last_drop(cx: &StatementContext, name: &ObjectName, through: Lsn) -> Result<Event, SqlError> {
     let (schema, name) = split(name)?;
     let drops = cx.engine.client.history(cx.cell.database(), through, Some(&name)).await.map_err(client_error)?.events;
@@ -79,7 +79,8 @@ async fn last_drop(cx: &StatementContext, name: &ObjectName, through: Lsn) -> Re
     })
 }
 
-/// Adds the foreign keys from and to the tables as ALTER TABLE does, since the other tables have gone on.
+/// Restores the foreign keys from and to undropped tables. They are added by ALTER TABLE and validated, because the other tables may have
+/// changed since.
 async fn restore_foreign_keys(
     cx: &mut StatementContext,
     restored: &[Arc<TableDef>],
@@ -124,7 +125,7 @@ async fn restore_foreign_keys(
     Ok(())
 }
 
-/// Runs an ALTER TABLE. If rows, definitions or rights stand against it, returns why, and leaves the transaction as it was.
+/// Runs an ALTER TABLE. If it fails because of rows, definitions or privileges, returns the error and leaves the transaction unchanged.
 async fn try_to_alter(cx: &mut StatementContext, sql: &str, transaction: &mut Transaction) -> Result<Option<SqlError>, SqlError> {
     let before = transaction.clone();
     cx.cell.set(transaction.scope());

@@ -12,7 +12,7 @@ use crate::transaction::state::Transaction;
 
 pub(crate) type ForeignKeyOf = (std::sync::Arc<TableDef>, String);
 
-/// Foreign keys of other tables that point at any of these columns of the table.
+/// Returns the foreign keys of other tables that reference any of the given columns of a table.
 pub(crate) fn foreign_keys_over(transaction: &Transaction, table: &TableDef, columns: &[ColumnId]) -> Vec<ForeignKeyOf> {
     let over = |kind: &ConstraintKind| match kind {
         ConstraintKind::ForeignKey { references, referenced, .. } => {
@@ -23,7 +23,7 @@ pub(crate) fn foreign_keys_over(transaction: &Transaction, table: &TableDef, col
     foreign_keys(transaction, over).into_iter().filter(|(other, _)| other.id != table.id).collect()
 }
 
-/// Foreign keys that point at just this key, those of the table itself included.
+/// Returns the foreign keys that reference exactly the columns `key` of a table, including the table's own foreign keys.
 pub(crate) fn foreign_keys_onto(transaction: &Transaction, table: &TableDef, key: &[ColumnId]) -> Vec<ForeignKeyOf> {
     let onto = |kind: &ConstraintKind| match kind {
         ConstraintKind::ForeignKey { references, referenced, .. } => {
@@ -42,7 +42,7 @@ fn foreign_keys(transaction: &Transaction, wanted: impl Fn(&ConstraintKind) -> b
     transaction.catalog().tables.values().flat_map(of).collect()
 }
 
-/// Takes foreign keys out of their tables; what went, described.
+/// Drops foreign keys from their tables, and returns their descriptions for a notice.
 pub(crate) fn drop_foreign_keys(keys: &[ForeignKeyOf], transaction: &mut Transaction) -> Result<Vec<String>, SqlError> {
     let mut dropped = vec![];
     for (table, name) in keys {
@@ -52,7 +52,7 @@ pub(crate) fn drop_foreign_keys(keys: &[ForeignKeyOf], transaction: &mut Transac
     Ok(dropped)
 }
 
-/// Takes the constraint or index of this name out of its table.
+/// Removes the constraint or index with the given name from a table's definition.
 pub(crate) fn take_out(table: TableId, name: &str, transaction: &mut Transaction) -> Result<(), SqlError> {
     let Some(current) = transaction.catalog().tables.get(&table).cloned() else { return Ok(()) };
     let mut def = current.as_ref().clone();
@@ -63,7 +63,8 @@ pub(crate) fn take_out(table: TableId, name: &str, transaction: &mut Transaction
     transaction.redefine("ALTER TABLE", def, &ordinals)
 }
 
-/// Foreign keys that point at a table about to be dropped: an error, or with CASCADE they go too. Gives what went, described.
+/// Drops the foreign keys that reference a table that is being dropped, and returns their descriptions. Without CASCADE, fails if there are
+/// any.
 pub(super) fn drop_references(
     table: &TableDef,
     also_dropped: &BTreeSet<TableId>,

@@ -21,7 +21,8 @@ use crate::names::resolver::Relation;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// Views on relations about to be dropped: 2BP01, or with CASCADE they go too. Gives what else was dropped, described.
+/// Drops the views and policies that depend on relations that are being dropped, and returns their descriptions. Without CASCADE, fails
+/// with 2BP01 if there are any.
 pub(crate) fn drop_dependent_views(
     cx: &mut StatementContext,
     of: &BTreeSet<TableId>,
@@ -63,7 +64,7 @@ pub(crate) fn drop_dependent_views(
     Ok(dropped)
 }
 
-/// The views that name a column.
+/// Returns the views that use a column.
 pub(crate) fn views_using(
     cx: &StatementContext,
     table: TableId,
@@ -78,7 +79,7 @@ pub(crate) fn views_using(
     Ok(using)
 }
 
-/// The policies that name a column.
+/// Returns the policies that use a column.
 pub(crate) fn policies_using(
     cx: &StatementContext,
     table: TableId,
@@ -99,7 +100,7 @@ pub(crate) fn policies_using(
     Ok(using)
 }
 
-/// The functions whose bound bodies name a column, each as messages call it.
+/// Returns the functions whose bound bodies use a column, each with its description for messages.
 pub(crate) fn functions_using(
     cx: &StatementContext,
     table: TableId,
@@ -117,7 +118,7 @@ pub(crate) fn functions_using(
     Ok(using)
 }
 
-/// The notice of a CASCADE.
+/// Sends the notice that lists the objects dropped by CASCADE.
 pub(crate) fn notice_cascade(cx: &mut StatementContext, dropped: &[String]) {
     match dropped {
         [] => {}
@@ -134,14 +135,15 @@ pub(crate) fn notice_cascade(cx: &mut StatementContext, dropped: &[String]) {
     }
 }
 
-/// 2BP01.
+/// Builds the error 2BP01 for an object that cannot be dropped. `lines` describe its dependents.
 pub(crate) fn depended_on(what: &str, lines: &[String]) -> SqlError {
     SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, format!("cannot drop {what} because other objects depend on it"))
         .with_detail(lines.join("\n"))
         .with_hint("Use DROP ... CASCADE to drop the dependent objects too.")
 }
 
-/// The relations that a DROP names, each once. 42P01 where there is none, 42809 where it is of another kind.
+/// Resolves the relations that a DROP names, without duplicates. Fails with 42P01 for a missing relation unless `if_exists`, and with 42809
+/// for a relation of another kind.
 pub(crate) fn dropped<T>(
     cx: &mut StatementContext,
     kind: &str,

@@ -29,7 +29,7 @@ use crate::names::user_types::shown;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// DROP of what the parser knows by one word.
+/// Runs DROP TABLE, VIEW, MATERIALIZED VIEW, SCHEMA, TYPE or SEQUENCE.
 pub(crate) async fn drop_objects(
     cx: &mut StatementContext,
     kind: ObjectType,
@@ -97,7 +97,7 @@ pub(crate) async fn drop_schemas(
         let ids: BTreeSet<TableId> =
             tables.iter().map(|t| t.id).chain(views.iter().map(|v| v.id)).chain(sequences.iter().map(|s| s.id)).collect();
         let types: Vec<_> = catalog.types.0.values().filter(|ty| ty.schema == schema.id).cloned().collect();
-        // What a table owns goes with it, unsaid, and so does a materialized view's query.
+        // Owned sequences and the queries of materialized views are dropped without being listed.
         let owned = |id: &TableId| {
             let is_query = catalog.views.get(id).is_some_and(|view| owner(view).is_some());
             is_query || catalog.sequences.get(id).is_some_and(|s| s.owner.is_some())

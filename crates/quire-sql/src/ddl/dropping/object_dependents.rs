@@ -33,21 +33,21 @@ use crate::transaction::state::Transaction;
 
 const TAG: &str = "DROP";
 
-/// The definitions that use an object themselves.
+/// The definitions that depend directly on an object.
 struct Dependents {
-    /// The tables of which a column, a default, a constraint, an index or the partition key uses the object.
+    /// The tables in which a column, a default, a constraint, an index or the partition key uses the object.
     tables: Vec<Arc<TableDef>>,
     views: Vec<Arc<ViewDef>>,
     triggers: Vec<Arc<TriggerDef>>,
     policies: Vec<PolicyOf>,
     types: Vec<Arc<TypeDef>>,
-    /// The types that stay, each with the names of the attributes or CHECKs that go.
+    /// The types that survive, each with the names of the attributes or CHECKs that must be dropped.
     parts_of_types: Vec<(Arc<TypeDef>, Vec<String>)>,
     functions: Vec<Arc<FunctionDef>>,
 }
 
 impl Dependents {
-    /// `going` are functions that the statement drops anyway.
+    /// Finds the definitions that use an object. `going` are functions that the statement drops anyway, and are skipped.
     fn of(catalog: &Catalog, used: Used<'_>, going: &BTreeSet<FunctionId>) -> Dependents {
         let uses_it = |table: &&Arc<TableDef>| {
             table.columns.iter().any(|column| used.is_needed_by_column(column) || used.is_in_default(column))
@@ -83,7 +83,7 @@ impl Dependents {
         tables.len() + views.len() + triggers.len() + policies.len() + types.len() + parts_of_types.len() + functions.len() == 0
     }
 
-    /// Each definition as messages call it.
+    /// Describes each dependent definition for messages.
     fn described(&self, cell: &ScopeCell, catalog: &Catalog, path: &[String], used: Used<'_>) -> Result<Vec<String>, SqlError> {
         let mut all = vec![];
         for table in &self.tables {
@@ -122,7 +122,7 @@ fn goes_whole(cell: &ScopeCell, table: &TableDef, used: Used<'_>) -> Result<bool
     Ok(false)
 }
 
-/// The columns that go with an object. Generated columns come before the columns that they read.
+/// Returns the columns of a table that must be dropped with an object. Generated columns come before the columns that they read.
 fn going_columns<'t>(cell: &ScopeCell, table: &'t TableDef, used: Used<'_>) -> Result<Vec<&'t ColumnDef>, SqlError> {
     let (mut generated, mut others) = (vec![], vec![]);
     for column in &table.columns {
@@ -137,7 +137,7 @@ fn going_columns<'t>(cell: &ScopeCell, table: &'t TableDef, used: Used<'_>) -> R
     Ok([generated, others].concat())
 }
 
-/// What goes of a table, as messages call it. A constraint or an index over a column that goes is not mentioned.
+/// Describes the parts of a table that are dropped with an object. A constraint or index over a dropped column is not listed.
 fn parts_described(cell: &ScopeCell, table: &TableDef, name: &str, used: Used<'_>) -> Result<Vec<String>, SqlError> {
     if goes_whole(cell, table, used)? {
         return Ok(vec![name.to_string()]);
@@ -165,7 +165,7 @@ fn constraint_described(constraint: &ConstraintDef, table: &str) -> String {
     if constraint.is_constraint() { format!("constraint {} on {table}", constraint.name) } else { format!("index {}", constraint.name) }
 }
 
-/// Drops the attributes of a composite type that use an object, or such CHECKs and such a default of a domain.
+/// Drops the attributes of a composite type, or the CHECKs and default of a domain, that use an object.
 fn drop_parts_of_type(id: TypeId, used: Used<'_>, transaction: &mut Transaction) -> Result<(), SqlError> {
     let Some(was) = transaction.catalog().types.get(id).cloned() else { return Ok(()) };
     let (mut now, names) = (was.as_ref().clone(), used.parts_of(&was));
@@ -185,7 +185,8 @@ fn drop_parts_of_type(id: TypeId, used: Used<'_>, transaction: &mut Transaction)
     transaction.change(TAG, CatalogChange::Type(TypeChange { was: Some(was), now: Some(Arc::new(now)) }))
 }
 
-/// Drops what uses a function; 2BP01 without CASCADE. `going` are functions that go as well. Gives what went, described.
+/// Drops the objects that depend on a function, and returns their descriptions. Fails with 2BP01 without CASCADE. `going` are functions
+/// that the statement drops anyway.
 pub(crate) async fn drop_users_of_function(
     cx: &mut StatementContext,
     function: &Arc<FunctionDef>,
@@ -197,7 +198,8 @@ pub(crate) async fn drop_users_of_function(
     drop_users(cx, Used::Function(function.id), &what, going, cascade, transaction).await
 }
 
-/// Drops what uses an object, which messages call `what`; 2BP01 without CASCADE. Gives what went, described.
+/// Drops the objects that depend on an object, and returns their descriptions. Fails with 2BP01 without CASCADE. `what` names the object in
+/// messages.
 pub(crate) async fn drop_users_of(
     cx: &mut StatementContext,
     used: Used<'_>,
@@ -228,21 +230,21 @@ async fn drop_users(
         transaction.change(TAG, CatalogChange::Trigger(TriggerChange { was: Some(trigger), now: None }))?;
     }
     users.extend(drop_views_with_readers(cx, &views, what, transaction)?);
-    // A domain that goes loses its default first: that default may call a function which needs the domain.
+    // A dropped domain loses its default first: that default may call a function which needs the domain.
     for ty in parts_of_types.iter().map(|(ty, _)| ty).chain(&types) {
         drop_parts_of_type(ty.id, used, transaction)?;
     }
     Box::pin(drop_functions(cx, &functions.iter().map(|function| function.id).collect(), true, transaction)).await?;
     Box::pin(drop_together(cx, types, true, transaction)).await?;
     Box::pin(drop_parts_of_tables(cx, &tables, used, transaction)).await?;
-    // The tables and views that went may have been the types of other things.
+    // Other objects may use the row types of the dropped tables and views.
     if !users.is_empty() {
         Box::pin(drop_users_of_rows(cx, &catalog, true, transaction)).await?;
     }
     Ok(users)
 }
 
-/// Gives the other views and the policies that went, described.
+/// Drops views, with the views and policies that read them. Returns the descriptions of those readers.
 fn drop_views_with_readers(
     cx: &mut StatementContext,
     views: &[Arc<ViewDef>],
@@ -261,7 +263,8 @@ fn drop_views_with_readers(
     Ok(readers)
 }
 
-/// Each step reads a table anew: an earlier one may have changed or dropped it.
+/// Drops the columns, defaults and constraints of tables that use an object, or a whole table if its partition key does. Each step looks
+/// the table up again, because an earlier step may have changed or dropped it.
 async fn drop_parts_of_tables(
     cx: &mut StatementContext,
     tables: &[Arc<TableDef>],
@@ -273,7 +276,7 @@ async fn drop_parts_of_tables(
         if goes_whole(&cx.cell, &table, used)? {
             drop_found_tables(cx, &[table], true, transaction)?;
         } else {
-            // The columns of these keys go too, in whatever order the tables come.
+            // The columns of these foreign keys are dropped too, in whatever order the tables come.
             let columns: Vec<ColumnId> = going_columns(&cx.cell, &table, used)?.iter().map(|column| column.id).collect();
             drop_foreign_keys(&foreign_keys_over(transaction, &table, &columns), transaction)?;
         }
@@ -307,7 +310,8 @@ async fn drop_parts_of_table(
     carry_out(cx, alteration, transaction).await
 }
 
-/// Drops what uses the rows of the relations that a DROP has taken from `before`; 2BP01 without CASCADE.
+/// Drops the objects that use the row type of a relation that was in the catalog `before` and has been dropped. Fails with 2BP01 without
+/// CASCADE.
 pub(crate) async fn drop_users_of_rows(
     cx: &mut StatementContext,
     before: &Catalog,
@@ -328,7 +332,7 @@ pub(crate) async fn drop_users_of_rows(
     }
     drop_functions(cx, &left.iter().map(|(id, ..)| *id).collect(), true, transaction).await?;
     let mut dropped: Vec<String> = left.into_iter().map(|(_, function, _)| function).collect();
-    // Few catalogs have a cast to a row type, and one look spares a look for each dropped relation.
+    // Few catalogs have a cast to a row type, and one search saves a search for each dropped relation.
     if !Dependents::of(transaction.catalog(), Used::RowTypes, &BTreeSet::new()).is_empty() {
         let gone: Vec<TableId> = before.tables.keys().chain(before.views.keys()).copied().filter(is_gone).collect();
         for id in gone {

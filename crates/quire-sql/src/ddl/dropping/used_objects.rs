@@ -16,7 +16,7 @@ use crate::names::function_calls::calls;
 use crate::names::functions::makes_ranges;
 use crate::postgres::operator_classes::{class_named, default_class, method_oid};
 
-/// An object that definitions can use.
+/// An object that is about to be dropped and that other definitions may depend on.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Used<'a> {
     Function(FunctionId),
@@ -30,7 +30,7 @@ pub(crate) enum Used<'a> {
 }
 
 impl Used<'_> {
-    /// Whether a stored text names the object.
+    /// Whether the stored SQL text of a definition references the object.
     pub(crate) fn is_in(self, sql: &str) -> bool {
         match self {
             Used::Function(id) => calls(sql, id),
@@ -107,7 +107,7 @@ impl Used<'_> {
         }
     }
 
-    /// The names of the attributes of a composite type, or of the CHECKs of a domain, that use the object.
+    /// Returns the names of a composite type's attributes, or of a domain's CHECKs, that use the object.
     pub(super) fn parts_of(self, ty: &TypeDef) -> Vec<String> {
         if let Some(domain) = ty.domain().filter(|_| self != Used::Type(ty.id)) {
             return domain.checks.iter().filter(|(_, sql)| self.is_in(sql)).map(|(name, _)| name.clone()).collect();
@@ -116,14 +116,14 @@ impl Used<'_> {
         using.map(|attribute| attribute.name.clone()).collect()
     }
 
-    /// Whether a function cannot exist without the object. A body in quotes needs nothing.
+    /// Whether a function cannot exist without the object. A body given as a string has no dependencies.
     pub(super) fn is_needed_by_function(self, function: &FunctionDef) -> bool {
         let is_it = |declared: FunctionType| match declared {
             FunctionType::Value(_, Some(domain)) => self == Used::Type(domain),
             FunctionType::Value(ty, None) => self.is_type(ty, None),
             FunctionType::System(_) => false,
         };
-        // The constructors of a range go with their type.
+        // A range's constructors are dropped with their type.
         self != Used::Function(function.id)
             && !makes_ranges(function)
             && (function.types().any(is_it)
@@ -133,7 +133,7 @@ impl Used<'_> {
     }
 }
 
-/// The users' types that a stored text names, also as the elements of arrays.
+/// Returns the user-defined types that a stored SQL text names, including the element types of arrays.
 fn user_types_in(sql: &str) -> impl Iterator<Item = TypeId> {
     sql.split('"').skip(1).filter_map(|name| {
         let (kind, rest) = name.split_once(':')?;
@@ -146,7 +146,7 @@ fn user_types_in(sql: &str) -> impl Iterator<Item = TypeId> {
     })
 }
 
-/// The tokens of a stored text, without blanks and comments.
+/// Tokenizes a stored SQL text, skipping whitespace and comments.
 fn tokens(sql: &str) -> Vec<Token> {
     let all = Tokenizer::new(&PgDialect, sql).tokenize().unwrap_or_default();
     all.into_iter().filter(|token| !matches!(token, Token::Whitespace(_))).collect()
@@ -178,7 +178,7 @@ fn calls_extension(sql: &str, extension: &str) -> bool {
     (0..tokens.len()).any(is_call)
 }
 
-/// Types in the order in which they can be dropped: each before those that it is made with, and multiranges, which go with their ranges, last.
+/// Orders types for dropping: each type before the types that it uses, and multiranges, which are dropped with their ranges, last.
 pub(crate) fn users_first(mut types: Vec<Arc<TypeDef>>) -> Vec<TypeId> {
     let multiranges: Vec<_> = types.extract_if(.., |ty| matches!(ty.kind, TypeKind::Multirange(_))).collect();
     let mut ordered = vec![];

@@ -1,5 +1,5 @@
-//! The end of CREATE UNIQUE INDEX CONCURRENTLY. The rows of the statement's snapshot have been checked while others went on writing.
-//! Writers are kept out only while the last rows that they have added are checked, and during the commit.
+//! The last phase of CREATE UNIQUE INDEX CONCURRENTLY. The rows of the statement's snapshot were checked while other transactions kept
+//! writing. Writers are blocked only while their last rows are checked, and during the commit.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::dml::constraints::rechecks::check_newer_rows;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// Checks the rows that came after the snapshot, and leaves the table locked against writers. 23505.
+/// Checks the rows committed after the snapshot against a new unique index, and leaves the table locked against writers. Fails with 23505.
 pub(super) async fn catch_up_with_writers(cx: &mut StatementContext, id: TableId, transaction: &mut Transaction) -> Result<(), SqlError> {
     let (scope, locks) = (transaction.scope(), [(id, LockMode::ShareRowExclusive)]);
     let (Some(table), Some(rows)) = (scope.catalog.tables.get(&id), scope.view.tables.get(&id)) else { return Ok(()) };
@@ -33,7 +33,7 @@ pub(super) async fn catch_up_with_writers(cx: &mut StatementContext, id: TableId
     Ok(())
 }
 
-/// Checks the keys of the rows from an id on, in the newest view. Gives the first id that this view lacks, and the view's LSN.
+/// Checks the unique keys of the rows from id `from` on, in the newest read view. Returns that view's next row id and its LSN.
 async fn check_rows_from(
     cx: &mut StatementContext,
     table: &Arc<TableDef>,

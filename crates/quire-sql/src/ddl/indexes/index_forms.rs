@@ -1,4 +1,4 @@
-//! Whether the keys of an index have operator classes.
+//! Checks that the keys of an index have operator classes.
 
 use quire_error::sqlstate;
 use quire_types::{Catalog, IndexKey, IndexMethod, KeyPart, SqlType, TableDef};
@@ -7,7 +7,7 @@ use crate::SqlError;
 use crate::base::builtin::{BTREE_GIN, BTREE_GIST};
 use crate::postgres::operator_classes::{class_named, default_class, method_name, method_oid};
 
-/// Refuses the keys that no index can be over.
+/// Checks that every key of a table's indexes has an operator class for its index method.
 pub(crate) fn check_indexes(table: &TableDef, catalog: &Catalog) -> Result<(), SqlError> {
     let mut forms = table.constraints.iter().filter_map(|constraint| constraint.kind.index_form());
     forms.try_for_each(|form| form.keys.iter().try_for_each(|key| check_class(table, key, form.method, catalog)))
@@ -20,7 +20,7 @@ pub(crate) fn type_of(table: &TableDef, key: &IndexKey) -> SqlType {
     }
 }
 
-/// Whether a key's values can be compared as the index asks.
+/// Checks that an index key's operator class accepts the key's type, or that the type has a default class for the method.
 fn check_class(table: &TableDef, key: &IndexKey, method: IndexMethod, catalog: &Catalog) -> Result<(), SqlError> {
     let ty = type_of(table, key);
     match &key.class {
@@ -32,7 +32,8 @@ fn check_class(table: &TableDef, key: &IndexKey, method: IndexMethod, catalog: &
     }
 }
 
-/// Whether a method can index a type without more said. `btree_gin` and `btree_gist` bring classes for what B-trees sort, `bloom` two of its own.
+/// Whether a type has a default operator class for an index method. `btree_gin` and `btree_gist` add classes for the types that B-trees
+/// sort, and `bloom` has two of its own.
 pub(crate) fn has_class(method: IndexMethod, ty: SqlType, catalog: &Catalog) -> bool {
     let has_default = |method| default_class(method_oid(method), ty).is_some();
     let is_there = |name: &str| catalog.extension(name).is_some();
@@ -45,7 +46,7 @@ pub(crate) fn has_class(method: IndexMethod, ty: SqlType, catalog: &Catalog) -> 
         }
 }
 
-/// 42704.
+/// Builds the error 42704 for a type without a default operator class.
 pub(crate) fn no_class(ty: &str, method: &str) -> SqlError {
     SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("data type {ty} has no default operator class for access method \"{method}\""))
         .with_hint("You must specify an operator class for the index or define a default operator class for the data type.")

@@ -1,4 +1,4 @@
-//! WITH (…) of an index: PostgreSQL's parameters of storage. None makes a difference here; who asks the catalogs gets them back.
+//! The WITH (…) clause of an index: PostgreSQL's storage parameters. They have no effect in Quire, but the system catalogs report them.
 
 use quire_syntax::identifiers::fold;
 use quire_syntax::storage_parameters;
@@ -8,7 +8,7 @@ use sqlparser::ast::{BinaryOperator, Expr, Ident, UnaryOperator, Value};
 
 use crate::SqlError;
 
-/// Names and values, as they were written.
+/// Validates the storage parameters of CREATE INDEX, and returns their names and values as written.
 pub(crate) fn index_options(method: IndexMethod, with: &[Expr]) -> Result<Vec<(String, String)>, SqlError> {
     let option = |option: &Expr| {
         Ok(match option {
@@ -24,7 +24,7 @@ pub(crate) fn index_options(method: IndexMethod, with: &[Expr]) -> Result<Vec<(S
     storage_parameters::check(Owner::Index(method), &options).map(|()| options)
 }
 
-/// The parameters of an ALTER … SET (…). A parameter without a value is `true`.
+/// Converts the parameters of ALTER … SET (…) to names and values. A parameter without a value is `true`.
 pub(crate) fn named_values(given: &[(Ident, Option<String>)]) -> Vec<(String, String)> {
     given.iter().map(|(name, value)| (fold(name), value.clone().unwrap_or_else(|| "true".into()))).collect()
 }

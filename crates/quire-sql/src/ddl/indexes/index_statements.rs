@@ -1,8 +1,7 @@
 //! CREATE INDEX, DROP INDEX, ALTER INDEX.
 //!
-//! An index is kept among the constraints of its table. A unique one is a key as UNIQUE makes it, or one that is computed
-//! (`table/key_form.rs`); any other is a promise that its keys will be looked up, and lets compute nodes prepare for it. No rows are
-//! written for either.
+//! An index is stored among the constraints of its table. A unique index is a key like UNIQUE, or a computed key (`KeyForm`). Any other
+//! index declares that its keys will be looked up, and lets compute nodes prepare for that. Neither kind writes rows.
 
 use quire_binder::Clause;
 use quire_error::sqlstate;
@@ -41,7 +40,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::postgres::operator_classes::{OperatorClass, class_named, default_class, method_name, method_oid};
 use crate::transaction::state::Transaction;
 
-/// Columns of an index, as in Postgres.
+/// The most columns that an index may have, as in PostgreSQL.
 const INDEX_COLUMNS_MAX: usize = 32;
 
 pub(crate) async fn create_index(
@@ -221,7 +220,7 @@ pub(crate) fn alter_index(
     Ok(Response::Complete("ALTER INDEX".into()))
 }
 
-/// A constraint's index and the constraint have one name.
+/// Renames an index, and with it the constraint that it backs, if any.
 pub(crate) fn rename_index(table: &TableDef, ordinal: u32, name: String, transaction: &mut Transaction) -> Result<(), SqlError> {
     check_free(transaction, table.schema, &name)?;
     if table.constraints.iter().any(|c| c.name == name) {
@@ -233,7 +232,7 @@ pub(crate) fn rename_index(table: &TableDef, ordinal: u32, name: String, transac
     redefine(def, transaction)
 }
 
-/// Sets parameters and takes others back. The index of a constraint keeps none.
+/// Sets and resets the storage parameters of an index. The index of a constraint stores none.
 fn change_options(
     table: &TableDef,
     ordinal: u32,
@@ -254,14 +253,14 @@ fn change_options(
     redefine(def, transaction)
 }
 
-/// A table's next definition, in which each constraint is what it was.
+/// Records a new version of a table's definition whose constraints keep their ordinals.
 fn redefine(mut def: TableDef, transaction: &mut Transaction) -> Result<(), SqlError> {
     def.version += 1;
     let ordinals: Vec<Option<u32>> = (0..def.constraints.len() as u32).map(Some).collect();
     transaction.redefine("ALTER INDEX", def, &ordinals)
 }
 
-/// A name without a schema.
+/// Returns an unqualified name. Fails with a syntax error if the name has a schema.
 fn bare(name: &ObjectName) -> Result<String, SqlError> {
     match split(name)? {
         (None, name) => Ok(name),
@@ -269,7 +268,7 @@ fn bare(name: &ObjectName) -> Result<String, SqlError> {
     }
 }
 
-/// EXCLUDE
+/// Adds an EXCLUDE constraint to a table's definition.
 pub(crate) fn add_exclusion(builder: &mut TableBuilder<'_>, exclusion: &Exclusion) -> Result<(), SqlError> {
     let form = asked_form(&exclusion.index, builder)?;
     let form = IndexForm { constraint: true, excluded: exclusion.operators.clone(), ..form };
@@ -278,13 +277,13 @@ pub(crate) fn add_exclusion(builder: &mut TableBuilder<'_>, exclusion: &Exclusio
     Ok(())
 }
 
-/// Whether rows are found by an index.
+/// Whether queries can use an index to find rows. Any other index is only a definition.
 fn is_served(form: &IndexForm, table: &TableDef) -> bool {
     let is_searched = |key: &IndexKey| Scheme::of(quire_table::partitions::part_type(table, &key.part), key.class.as_deref()).is_some();
     form.method.is_ordered() || matches!(form.method, IndexMethod::Gin | IndexMethod::Gist) && form.keys.iter().any(is_searched)
 }
 
-/// The index that a statement describes.
+/// Validates a CREATE INDEX statement and builds the definition of its index.
 fn asked_form(create: &CreateIndex, builder: &TableBuilder<'_>) -> Result<IndexForm, SqlError> {
     let method = match &create.using {
         None => "btree".to_string(),
@@ -408,7 +407,7 @@ fn key(column: &IndexColumn, builder: &TableBuilder<'_>, (method, method_name): 
     Ok(key)
 }
 
-/// See [`IndexKey::collation`].
+/// Determines the collation to store for an index key; see [`IndexKey::collation`].
 fn key_collation(
     part: &KeyPart,
     ty: SqlType,
@@ -424,7 +423,7 @@ fn key_collation(
     })
 }
 
-/// The column that an expression is, with parentheses or without.
+/// Returns the column name if an expression is a bare column, possibly in parentheses.
 fn plain(expr: &Expr) -> Option<&Ident> {
     match expr {
         Expr::Identifier(ident) => Some(ident),
@@ -433,7 +432,7 @@ fn plain(expr: &Expr) -> Option<&Ident> {
     }
 }
 
-/// Whether an expression needs no parentheses in an index: a call.
+/// Whether an expression is valid as an index key as written: it is parenthesized or has the form of a function call.
 fn stands_alone(expr: &Expr) -> bool {
     matches!(
         expr,

@@ -1,7 +1,8 @@
-//! Which tables a definition locks before it runs, and in which modes.
+//! Decides which tables a DDL statement locks before it runs, and in which modes.
 //!
-//! The modes are PostgreSQL's, except where a statement gives a table a new version and PostgreSQL's mode would let in transactions whose
-//! commits that version fails. What a statement reaches only while it runs, as by CASCADE, `planner/table_locks.rs` locks afterwards.
+//! The modes are PostgreSQL's, except where a statement gives a table a new version and PostgreSQL's mode would admit transactions whose
+//! commits that version would fail. Tables that a statement reaches only while it runs, as by CASCADE, are locked afterwards by
+//! `planner/table_locks.rs`.
 
 use std::sync::Arc;
 
@@ -22,20 +23,21 @@ use crate::names::materialized_views::query_of;
 use crate::names::resolver::{Relation, Resolver};
 use crate::planner::locks::table_locks::add_relation;
 
-/// The locks of a definition.
+/// The table locks that a DDL statement takes before it runs.
 #[derive(Default)]
 pub(crate) struct DefinitionLocks {
-    /// In the order in which they are taken: a table comes before those below it.
+    /// The tables and their lock modes, in locking order: a table comes before its descendants.
     pub(crate) tables: Vec<(TableId, LockMode)>,
     /// The tables at the other end of foreign keys. Writers may lock these before `tables` or after.
     pub(crate) linked: Vec<(TableId, LockMode)>,
-    /// A role without these rights takes no lock, and so holds up nobody before the statement refuses it.
+    /// The privileges that the statement requires. A role without them takes no lock, and so blocks no other session before the statement
+    /// fails.
     pub(crate) wants: Vec<Privilege>,
-    /// The statement says CONCURRENTLY and needs a mode that excludes writers: they must not queue behind its request for long.
+    /// Whether the statement is CONCURRENTLY and needs a mode that excludes writers, which must not queue behind its request for long.
     pub(crate) yields: bool,
 }
 
-/// Which tables below a named one are locked with it.
+/// Which descendants of a table are locked together with it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Below {
     Nothing,
@@ -48,7 +50,7 @@ struct Collector<'a> {
     locks: DefinitionLocks,
 }
 
-/// The locks of a statement that the parser knows; none if it is no definition.
+/// Returns the DDL locks of a statement that sqlparser parses; none if the statement is not DDL.
 pub(super) fn of_statement(statement: &Statement, resolver: &Resolver<'_>) -> DefinitionLocks {
     let mut found = Collector { resolver, locks: DefinitionLocks::default() };
     match statement {
@@ -74,7 +76,8 @@ pub(super) fn of_statement(statement: &Statement, resolver: &Resolver<'_>) -> De
     found.locks
 }
 
-/// The locks of a statement that the parser does not know. Those of `maintenance.rs` lock one table after the other by themselves.
+/// Returns the DDL locks of a statement that only Quire's own parser knows. The statements in `maintenance.rs` lock their tables
+/// themselves, one at a time.
 pub(crate) fn of_pg(statement: &PgStatement, resolver: &Resolver<'_>) -> DefinitionLocks {
     let mut found = Collector { resolver, locks: DefinitionLocks::default() };
     match statement {
@@ -108,7 +111,7 @@ pub(crate) fn of_pg(statement: &PgStatement, resolver: &Resolver<'_>) -> Definit
     found.locks
 }
 
-/// The mode of an action of ALTER TABLE, and which tables below the altered one the action reaches.
+/// Returns the lock mode of an ALTER TABLE action, and which descendants of the table the action affects.
 fn of_operation(operation: &AlterTableOperation) -> (LockMode, Below) {
     use AlterTableOperation as Action;
     match operation {
@@ -128,7 +131,7 @@ fn of_operation(operation: &AlterTableOperation) -> (LockMode, Below) {
     }
 }
 
-/// Like [`of_operation`], for an action that the parser does not know.
+/// Returns the lock mode and the affected descendants of an ALTER TABLE action that sqlparser does not know.
 fn of_further(action: &ExtendedAlterAction) -> (LockMode, Below) {
     match action {
         ExtendedAlterAction::Storage { .. } | ExtendedAlterAction::Parameters(_) | ExtendedAlterAction::ClusterOn(_) => {
@@ -143,7 +146,7 @@ fn of_further(action: &ExtendedAlterAction) -> (LockMode, Below) {
 }
 
 impl Collector<'_> {
-    /// The statement itself reports a name that is malformed or unknown.
+    /// Looks up a relation. Returns `None` for a malformed or unknown name, which the statement itself reports.
     fn relation(&self, name: &ObjectName) -> Option<Relation> {
         self.resolver.find_relation(name).ok().flatten()
     }
@@ -169,7 +172,7 @@ impl Collector<'_> {
         self.locks.tables.extend(tables);
     }
 
-    /// Locks a table or view on which the statement needs a right. For an index it locks the index's table.
+    /// Adds the lock on a table or view on which the statement needs a privilege. For an index, adds the lock on its table.
     fn named(&mut self, name: &ObjectName, right: Rights, mode: LockMode, below: Below) {
         let id = match self.relation(name) {
             Some(Relation::Table(table) | Relation::MaterializedView(table) | Relation::Index(table, _)) => table.id,
@@ -184,7 +187,8 @@ impl Collector<'_> {
         self.named(name, Rights::OWNERSHIP, mode, below);
     }
 
-    /// Keeps out `nextval` and `setval`: a change of the sequence's position would fail the statement's commit.
+    /// Adds the lock for ALTER SEQUENCE, which blocks `nextval` and `setval`: a change of the sequence's position would fail the
+    /// statement's commit.
     fn alter_sequence(&mut self, name: &ObjectName) {
         if let Some(Relation::Sequence(sequence)) = self.relation(name) {
             self.locks.wants.push(Privilege::whole(RightsTarget::Relation(sequence.id), Rights::OWNERSHIP));
@@ -196,7 +200,7 @@ impl Collector<'_> {
         relations.into_iter().for_each(|id| add_relation(self.resolver.catalog, (id, AccessShare), true, &mut self.locks.tables));
     }
 
-    /// Keeps writers out of a table at the other end of a foreign key.
+    /// Adds the lock that blocks writers of the table at the other end of a foreign key.
     fn link(&mut self, id: TableId) {
         let tables = self.with_below(id, ShareRowExclusive, Below::Partitions);
         self.locks.linked.extend(tables);
@@ -226,7 +230,7 @@ impl Collector<'_> {
         }
     }
 
-    /// A new partition takes rows from the default partition, and gets the parent's foreign keys.
+    /// Adds the locks for a new partition, which takes over values from the default partition and gets the parent's foreign keys.
     fn add_partition(&mut self, parent: &TableDef) {
         let catalog = self.resolver.catalog;
         if let Some(default) = catalog.children(parent).find(|child| child.inheritance.bound == Some(PartitionBound::Default)) {
@@ -275,7 +279,7 @@ impl Collector<'_> {
         self.owned(name, AccessExclusive, if cascade { Below::All } else { Below::Partitions });
     }
 
-    /// DROP TRIGGER IF EXISTS keeps no lock when there is no such trigger.
+    /// Adds the lock for renaming or dropping a trigger, if the trigger exists. DROP TRIGGER IF EXISTS takes no lock otherwise.
     fn change_trigger(&mut self, trigger: &Ident, name: &ObjectName) {
         let id = match self.relation(name) {
             Some(Relation::Table(table)) => table.id,
@@ -325,7 +329,7 @@ impl Collector<'_> {
         }
     }
 
-    /// The foreign keys over a column whose type changes are checked again.
+    /// Adds the locks for a column's type change: the other tables of the column's foreign keys, which are checked again.
     fn convert(&mut self, table: TableId, column: ColumnId) {
         let catalog = self.resolver.catalog;
         for child in catalog.tables.values() {

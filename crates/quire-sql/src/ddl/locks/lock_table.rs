@@ -17,7 +17,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::locks::table_locks::Stage;
 use crate::transaction::state::Transaction;
 
-/// Locks the named relations in their order, with the tables below them and what views read.
+/// Runs LOCK TABLE: locks the named relations in order, with their descendants and the relations that views read.
 pub(crate) async fn lock_tables(cx: &mut StatementContext, lock: &Lock, transaction: &mut Transaction) -> Result<Response, SqlError> {
     let mode = mode_of(lock.lock_mode.as_ref());
     if !mode.is_weak() && transaction.as_of.is_some() {
@@ -74,7 +74,8 @@ fn mode_of(mode: Option<&LockTableMode>) -> LockMode {
     }
 }
 
-/// The rights of which a mode needs one. As in PostgreSQL 16, a right that allows a mode allows the weaker modes too.
+/// Returns the privileges of which any one allows LOCK TABLE in a mode. As in PostgreSQL 16, a privilege that allows a mode also allows the
+/// weaker modes.
 fn rights_for(mode: LockMode) -> Rights {
     let for_all = Rights::UPDATE | Rights::DELETE | Rights::TRUNCATE;
     match mode {
@@ -84,7 +85,8 @@ fn rights_for(mode: LockMode) -> Rights {
     }
 }
 
-/// Adds a view and the relations that it reads, but for materialized views. 42501 unless the role as which the view reads may lock them.
+/// Adds a view and the relations that it reads, except materialized views, to the tables to lock. Fails with 42501 unless the role as which
+/// the view reads may lock them.
 fn add_view(
     catalog: &Catalog,
     view: &ViewDef,

@@ -1,4 +1,4 @@
-//! How a definition waits for its locks: in the queue, in either order at a foreign key, or without holding up writers for long.
+//! How a DDL statement waits for its locks: in the queue, in either order at a foreign key, or without blocking writers for long.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::transaction::locks::table_locks::Stage;
 use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
 
-/// How long a request that is ready to step back waits at first: a few short transactions. Each further attempt waits twice as long.
+/// The first timeout of a DDL lock request that backs off: the length of a few short transactions. Each retry doubles it.
 const FIRST_PATIENCE: Duration = Duration::from_millis(50);
 
 /// Whether a statement leaves all definitions as they are, and so needs only the weak locks.
@@ -23,14 +23,14 @@ pub(crate) fn is_of_rows(statement: &Statement) -> bool {
     matches!(statement, Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Merge(_))
 }
 
-/// Takes the locks of a definition before it runs. The statement is restarted on the view that they bring.
+/// Takes the table locks of a DDL statement before it runs. The statement restarts if the locks bring a newer read view.
 pub(crate) async fn lock_for_definition(cx: &StatementContext, statement: &Statement, transaction: &Transaction) -> Result<(), SqlError> {
     let path = cx.search_path();
     let locks = lock_modes::of_statement(statement, &cx.resolver(transaction, &path));
     take_definition_locks(cx, locks, transaction).await
 }
 
-/// Like [`lock_for_definition`], for a statement that the parser does not know.
+/// Takes the table locks like [`lock_for_definition`], for a DDL statement that sqlparser does not know.
 pub(crate) async fn lock_for_pg(cx: &StatementContext, statement: &PgStatement, transaction: &Transaction) -> Result<(), SqlError> {
     let path = cx.search_path();
     let locks = lock_modes::of_pg(statement, &cx.resolver(transaction, &path));
@@ -39,7 +39,7 @@ pub(crate) async fn lock_for_pg(cx: &StatementContext, statement: &PgStatement, 
 
 async fn take_definition_locks(cx: &StatementContext, locks: DefinitionLocks, transaction: &Transaction) -> Result<(), SqlError> {
     let DefinitionLocks { tables, linked, wants, yields } = locks;
-    // A statement that is going to be refused waits for nobody. It gives the reason itself.
+    // A statement that is going to fail takes no locks. It reports the error itself.
     if tables.is_empty() && linked.is_empty() || transaction.read_only || yields && cx.is_in_block || cx.allows(&wants).is_err() {
         return Ok(());
     }
@@ -72,8 +72,9 @@ pub(crate) async fn lock_beside_writers(cx: &StatementContext, scope: &Scope, ta
     }
 }
 
-/// Locks both ends of foreign keys. A writer that holds the second end and asks for the first would deadlock with the statement. So
-/// the statement steps back before deadlocks are searched for, and tries the other order. In the end it waits as PostgreSQL does.
+/// Locks the tables at both ends of foreign keys. A writer that holds the second end and asks for the first would deadlock with the
+/// statement. So the statement releases its locks before deadlock detection starts, and tries the other order. In the end it waits as
+/// PostgreSQL does.
 async fn lock_in_either_order(
     cx: &StatementContext,
     scope: &Scope,
@@ -92,7 +93,7 @@ async fn lock_in_either_order(
     scope.locks.take(&[first, second].concat(), IfLocked::Wait, scope.view.lsn).await.map(|_| ())
 }
 
-/// Takes all of these locks, or none if one wait lasts longer than the patience. 55P03 only for `lock_timeout`.
+/// Takes all the locks, or returns false without any if a wait exceeds `patience`. Fails with 55P03 only for `lock_timeout`.
 async fn lock_within(cx: &StatementContext, scope: &Scope, wanted: &[WantedLock], patience: Duration) -> Result<bool, SqlError> {
     match scope.locks.take_within(wanted, patience).await {
         Err(error) if error.code == sqlstate::LOCK_NOT_AVAILABLE && cx.in_force().lock_timeout.is_none_or(|timeout| timeout > patience) => {
@@ -103,7 +104,7 @@ async fn lock_within(cx: &StatementContext, scope: &Scope, wanted: &[WantedLock]
     }
 }
 
-/// Those of the locks that the transaction needs and does not hold.
+/// Returns the requests for the table locks that the transaction needs and does not hold yet.
 pub(crate) fn missing(scope: &Scope, tables: &[(TableId, LockMode)]) -> Vec<WantedLock> {
     let missing = tables.iter().filter(|(id, mode)| scope.is_shared(*id) && !scope.locks.holds(LockName::Table(*id), *mode));
     missing.map(|(id, mode)| WantedLock::new(LockName::Table(*id), *mode)).collect()

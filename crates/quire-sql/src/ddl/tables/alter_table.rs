@@ -1,8 +1,8 @@
-//! ALTER TABLE: which action does what, and how the result is put into the catalog.
+//! ALTER TABLE: runs each action, and records the result in the catalog.
 //!
-//! Most actions change the definition and nothing else: columns are matched by id, and one that came later reads as its default of
-//! then in rows that were stored before. A new constraint is checked against the rows of the snapshot, and the commit asserts that none was
-//! written since. Only a change of type that changes values, and a default that is not one value, write the rows again.
+//! Most actions change only the definition: columns are matched by id, and in older rows a column that was added later reads as the default
+//! that it had then. A new constraint is checked against the rows of the snapshot, and the commit asserts that no row was written since.
+//! Rows are rewritten only for a type change that changes values, or for a default that differs between rows.
 
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ pub(crate) async fn alter_table(cx: &mut StatementContext, alter: AlterTable, tr
     alter_table_with(cx, alter, &[], transaction).await
 }
 
-/// With actions beside those that the parser knows.
+/// Runs an ALTER TABLE together with `further` actions that sqlparser does not know.
 pub(crate) async fn alter_table_with(
     cx: &mut StatementContext,
     alter: AlterTable,
@@ -59,7 +59,8 @@ pub(crate) async fn alter_table_with(
     Box::pin(alter_table_from(cx, alter, further, false, transaction)).await
 }
 
-/// Likewise; `from_above` where a table above has been altered, whose part in this one is not its own to change.
+/// Runs the actions of an ALTER TABLE. `from_above` says that they are passed down from a parent, so they may change inherited columns and
+/// constraints.
 pub(crate) async fn alter_table_from(
     cx: &mut StatementContext,
     alter: AlterTable,
@@ -112,7 +113,7 @@ pub(crate) async fn alter_table_from(
     Ok(done)
 }
 
-/// ALTER TABLE renames views, sequences and indexes, too, and moves views.
+/// Handles an ALTER TABLE that renames a view, sequence or index, or moves a view. Returns false if the name is not such a relation.
 fn alter_other(
     cx: &mut StatementContext,
     alter: &AlterTable,
@@ -184,7 +185,7 @@ async fn alter_step(
         }
         AlterTableOperation::AlterColumn { column_name, op } => {
             alter_column(cx, alteration, &column_name, op, transaction)?;
-            // Here a language's collation is the statement's purpose, so it is refused and not dropped.
+            // A linguistic collation is the purpose of this action, so the log refuses it instead of it being dropped.
             if alteration.def().collations().all(|collation| !collation.is_linguistic()) {
                 fit_collations_to_level(cx, &mut alteration.builder.def.columns).await?;
             }
@@ -379,7 +380,7 @@ fn drop_constraint(
     Ok(())
 }
 
-/// Postgres' order of the actions: what goes goes first, and constraints come last.
+/// Returns the pass in which an ALTER TABLE action runs. As in PostgreSQL, drops come first and new constraints last.
 fn pass(operation: &AlterTableOperation) -> u8 {
     match operation {
         AlterTableOperation::DropColumn { .. }
@@ -392,7 +393,7 @@ fn pass(operation: &AlterTableOperation) -> u8 {
     }
 }
 
-/// Whether an action changes nothing of the rows and their columns' types.
+/// Whether an ALTER TABLE action only changes a name or the owner.
 fn is_of_names(operation: &AlterTableOperation) -> bool {
     matches!(
         operation,

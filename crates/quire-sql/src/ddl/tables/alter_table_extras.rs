@@ -37,7 +37,7 @@ pub(crate) async fn alter_table_further(
     alter_table_with(cx, alter.known.clone(), &alter.further, transaction).await
 }
 
-/// CREATE TABLE with EXCLUDE: the constraints are added to the new table.
+/// Runs a CREATE TABLE with EXCLUDE constraints: creates the table, then adds the constraints.
 pub(crate) async fn create_table_excluding(
     cx: &mut WriteContext,
     table: &CreateTableWithExclusions,
@@ -48,7 +48,7 @@ pub(crate) async fn create_table_excluding(
     let done = Box::pin(create_table(cx, table.create.clone(), transaction)).await?;
     let catalog = transaction.catalog().clone();
     let new = catalog.tables.values().find(|table| !before.tables.contains_key(&table.id));
-    // With IF NOT EXISTS there may be none.
+    // With IF NOT EXISTS, no table may have been created.
     if let Some(new) = new {
         cx.cell.set(transaction.scope());
         let path = cx.search_path();
@@ -119,7 +119,7 @@ pub(crate) fn alter_further(
     }
 }
 
-/// ATTACH and DETACH PARTITION, INHERIT and NO INHERIT; false for any other action.
+/// Runs ATTACH PARTITION, DETACH PARTITION, INHERIT or NO INHERIT. Returns false for any other action.
 pub(crate) async fn change_place(
     cx: &mut StatementContext,
     table: &Arc<TableDef>,
@@ -169,7 +169,8 @@ fn set_identity(
     alter_identity(cx, sequence, options, transaction)
 }
 
-/// The column is an ordinary one from now on, and keeps its values. `None` when it was one, which IF EXISTS allows.
+/// Turns an identity or generated column into an ordinary column that keeps its values. Returns its id, or `None` if IF EXISTS skipped a
+/// column that fails `is_one`.
 fn not_generated(
     cx: &mut StatementContext,
     alteration: &mut Alteration<'_>,
@@ -191,7 +192,7 @@ fn not_generated(
     Ok(None)
 }
 
-/// ADD CONSTRAINT … USING INDEX: the index becomes the constraint's, under its name.
+/// Runs ADD CONSTRAINT … USING INDEX: turns a unique index into a primary key or unique constraint, under the constraint's name.
 pub(crate) fn use_index(
     cx: &mut StatementContext,
     alteration: &mut Alteration<'_>,
@@ -209,7 +210,7 @@ pub(crate) fn use_index(
     };
     let columns = match &def.constraints[position].kind {
         ConstraintKind::Index { columns, unique: true, form: None } => columns.clone(),
-        // A constraint keeps no parameters of storage.
+        // A constraint stores no storage parameters.
         ConstraintKind::Index { columns, unique: true, form: Some(form) }
             if IndexForm { options: vec![], ..form.as_ref().clone() } == IndexForm::over(columns) =>
         {

@@ -1,4 +1,4 @@
-//! ALTER TABLE and CREATE INDEX on a table with children: what reaches these, and what they keep as it is because it is inherited.
+//! ALTER TABLE on a table with children: passes actions down, and protects inherited columns and constraints.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 
-/// What an ALTER TABLE has done to a table, to its children. `old` is as it was before.
+/// Applies the actions of an ALTER TABLE to the table's descendants. `old` is the table's definition before the statement.
 pub(crate) async fn alter_children(
     cx: &mut StatementContext,
     old: &Arc<TableDef>,
@@ -31,7 +31,7 @@ pub(crate) async fn alter_children(
 ) -> Result<(), SqlError> {
     let operations = operations.iter().map(|operation| with_sequence_above(operation, old.id, transaction));
     let mut above = vec![(old.clone(), operations.collect::<Result<Vec<_>, _>>()?)];
-    // A table may be below another by several ways.
+    // A table may inherit from another along several paths.
     let mut altered = BTreeSet::new();
     while let Some((table, operations)) = above.pop() {
         for child in &table.inheritance.children {
@@ -51,7 +51,7 @@ pub(crate) async fn alter_children(
     pass_on_constraints(cx, old, transaction).await
 }
 
-/// A `serial` that has been added to a table, as its children get it: they take their numbers from the same sequence.
+/// Rewrites ADD COLUMN of a `serial` for child tables, so that they take their numbers from the parent's sequence.
 fn with_sequence_above(
     operation: &AlterTableOperation,
     table: TableId,
@@ -87,7 +87,8 @@ fn without_operations() -> AlterTable {
     }
 }
 
-/// What an action on a table is to a child. Constraints that it adds are passed on by themselves.
+/// Translates an ALTER TABLE action for a child table, or returns `None` if it does not apply there. New constraints are passed on
+/// separately.
 fn of_child(operation: &AlterTableOperation, table: &TableDef, child: &TableDef) -> Option<AlterTableOperation> {
     let below = |name: &Ident| {
         let name = fold(name);
@@ -149,7 +150,8 @@ fn of_child(operation: &AlterTableOperation, table: &TableDef, child: &TableDef)
     })
 }
 
-/// 42P16 for what a table has from those above it, where it is changed by itself; and for what a table with children keeps in common with them.
+/// Fails with 42P16 if an ALTER TABLE action would change an inherited column or constraint, or a partition key, or would make a table
+/// differ from its children.
 pub(crate) fn check_inherited(
     cell: &ScopeCell,
     operation: &AlterTableOperation,

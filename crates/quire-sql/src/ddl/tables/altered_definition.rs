@@ -1,5 +1,5 @@
-//! ALTER TABLE, one action after the other on a copy of the definition. What the rows must satisfy and what becomes of them is collected
-//! on the way and carried out at the end (`alter_table.rs`).
+//! Applies the actions of an ALTER TABLE to a copy of the definition. The checks and conversions that the rows need are collected along the
+//! way and run at the end (`apply_alteration.rs`).
 
 use std::sync::Arc;
 
@@ -23,21 +23,21 @@ use crate::names::resolver::Resolver;
 use crate::names::sequence_defaults::sequences_of;
 use crate::transaction::scope::ScopeCell;
 
-/// A definition on its way from the old one to the new one.
+/// A table definition that is being altered, with the checks and conversions that its rows will need.
 pub(crate) struct Alteration<'a> {
     pub(crate) old: Arc<TableDef>,
     pub(crate) builder: TableBuilder<'a>,
-    /// For each constraint of the new definition, which one of the old it was.
+    /// The ordinal that each constraint had in the old definition; `None` for a new constraint.
     pub(crate) origins: Vec<Option<u32>>,
-    /// Columns in which no row may have NULL.
+    /// The columns that must be checked to contain no NULL.
     pub(crate) not_null: Vec<ColumnId>,
-    /// Columns whose values become others: by this expression over the old columns, or by assignment.
+    /// The columns whose values are converted, each by a USING expression over the old columns or else by an assignment cast.
     pub(crate) conversions: Vec<(ColumnId, Option<Expr>)>,
-    /// What was equal is so afterwards, in other tables, too: foreign keys hold as they did.
+    /// Whether the conversions preserve equality across all tables, so that foreign keys need no new check.
     pub(crate) keeps_equal: bool,
-    /// Columns that the old definition has not.
+    /// The columns that the ALTER TABLE has added.
     pub(crate) added: Vec<ColumnId>,
-    /// The rows have to be written again.
+    /// Whether the table's rows have to be rewritten.
     pub(crate) rewrite: bool,
 }
 
@@ -63,7 +63,7 @@ impl<'a> Alteration<'a> {
         &self.builder.def.name
     }
 
-    /// 42703.
+    /// Looks up a column of the altered definition by name. Fails with 42703 if there is none.
     pub(crate) fn column(&self, ident: &Ident) -> Result<&ColumnDef, SqlError> {
         let name = fold(ident);
         let missing =
@@ -71,7 +71,7 @@ impl<'a> Alteration<'a> {
         self.def().columns.iter().find(|c| c.name == name).ok_or_else(missing)
     }
 
-    /// Constraints that were added since.
+    /// Marks the constraints that were added to the builder since the last call as new.
     pub(crate) fn note_constraints(&mut self) {
         self.origins.resize(self.builder.def.constraints.len(), None);
     }
@@ -111,7 +111,7 @@ impl<'a> Alteration<'a> {
         Ok(())
     }
 
-    /// VALIDATE CONSTRAINT: the rows are looked at as for a new one.
+    /// Runs VALIDATE CONSTRAINT: marks a NOT VALID constraint to be checked against the rows like a new one.
     pub(crate) fn validate_constraint(&mut self, name: &Ident) -> Result<(), SqlError> {
         let (name, table) = (fold(name), self.table().to_string());
         let Some(position) = self.def().constraints.iter().position(|c| c.is_constraint() && c.name == name) else {
@@ -128,7 +128,7 @@ impl<'a> Alteration<'a> {
         Ok(())
     }
 
-    /// ADD COLUMN; the new column's id.
+    /// Runs ADD COLUMN on the definition, and returns the new column's id.
     pub(crate) fn add_column(&mut self, column: &ast::ColumnDef) -> Result<ColumnId, SqlError> {
         let name = fold(&column.name);
         if self.def().column_index(&name).is_some() {
@@ -140,7 +140,7 @@ impl<'a> Alteration<'a> {
         Ok(id)
     }
 
-    /// Takes a column out, and the constraints and indexes that it is in.
+    /// Removes a column from the definition, with the constraints and indexes that use it.
     pub(crate) fn drop_column(&mut self, id: ColumnId) -> Result<(), SqlError> {
         let def = &self.builder.def;
         let Some(position) = def.columns.iter().position(|c| c.id == id) else { return Ok(()) };
@@ -176,7 +176,7 @@ impl<'a> Alteration<'a> {
         Ok(())
     }
 
-    /// A generated column that reads the column with this id.
+    /// Returns a generated column that reads the column `id`, if there is one.
     fn generated_from(&self, id: ColumnId) -> Result<Option<&ColumnDef>, SqlError> {
         for column in &self.def().columns {
             if let Some(Generated::Stored(sql)) = &column.generated
@@ -188,7 +188,7 @@ impl<'a> Alteration<'a> {
         Ok(None)
     }
 
-    /// Takes out the constraints that are marked.
+    /// Removes the constraints at the positions where `marked` is true.
     pub(crate) fn drop_constraints(&mut self, marked: &[bool]) {
         let mut marks = marked.iter();
         self.builder.def.constraints.retain(|_| !marks.next().copied().unwrap_or(false));
@@ -216,7 +216,7 @@ impl<'a> Alteration<'a> {
         Ok(())
     }
 
-    /// No row may have NULL in the column, and no later one may.
+    /// Makes a column NOT NULL, and schedules the check of the existing rows.
     pub(crate) fn forbid_null(&mut self, id: ColumnId) -> Result<(), SqlError> {
         let column = self.builder.column_mut(id)?;
         column.nullable = false;
@@ -258,7 +258,7 @@ impl<'a> Alteration<'a> {
         if let Some(name) = collation {
             new.collation = resolver.collation(&name, ty)?;
         }
-        // Keys and CHECKs may not hold under other rules.
+        // Keys and CHECKs may not hold under another collation.
         let has_other_rules = resolver.catalog.linguistic(new.collation.as_ref()) != resolver.catalog.linguistic(column.collation.as_ref());
         let domain = new.domain;
         new.default =
@@ -280,7 +280,7 @@ impl<'a> Alteration<'a> {
         Ok(())
     }
 
-    /// Binds the CHECKs and indexes again that read a column whose type has changed.
+    /// Rebinds the CHECKs and indexes that read a column whose type has changed.
     pub(super) fn rebind_constraints(&mut self) -> Result<(), SqlError> {
         let is_retyped = |column: &&ColumnDef| {
             self.old.column(column.id).is_some_and(|old| {
@@ -300,7 +300,8 @@ impl<'a> Alteration<'a> {
     }
 }
 
-/// The default of a column that gets another type. 42804 if no assignment converts the default or, without USING, the column.
+/// Returns the stored default of a column whose type changes. Fails with 42804 if no assignment cast converts the default or, without
+/// USING, the column.
 fn converted_default(cell: &ScopeCell, column: &ColumnDef, to: Type, has_using: bool) -> Result<Option<String>, SqlError> {
     let env = SessionEnvironment::new(cell);
     let binder = Binder::new(&env, Options::default(), vec![]);
@@ -320,17 +321,17 @@ fn converted_default(cell: &ScopeCell, column: &ColumnDef, to: Type, has_using: 
     default.stored(&env).map(Some)
 }
 
-/// 42701.
+/// Builds the error 42701 for a column name that the table already has.
 pub(crate) fn column_exists(name: &str, table: &str) -> SqlError {
     SqlError::new(sqlstate::DUPLICATE_COLUMN, format!("column \"{name}\" of relation \"{table}\" already exists"))
 }
 
-/// Whether a column's default must be computed for each row.
+/// Whether a column takes its values from a sequence, so that its default must be computed for each row.
 pub(crate) fn takes_from_sequence(column: &ColumnDef) -> bool {
     matches!(column.generated, Some(Generated::Identity { .. })) || column.default.as_deref().is_some_and(|d| !sequences_of(d).is_empty())
 }
 
-/// Whether every value of the one type is, as it is stored, a value of the other.
+/// Whether every stored value of type `from` is also a valid stored value of type `to`.
 fn holds_all(from: SqlType, to: SqlType) -> bool {
     use SqlType::{Array, Char, Text, Varchar};
     match (from, to) {

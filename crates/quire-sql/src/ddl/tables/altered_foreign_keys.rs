@@ -1,4 +1,4 @@
-//! Foreign keys over columns whose values ALTER TABLE has made others: on both sides, what was true of the old values need not be of the new.
+//! Checks foreign keys again after ALTER TABLE has converted the values of their columns, on either side.
 
 use std::sync::Arc;
 
@@ -10,15 +10,15 @@ use crate::ddl::tables::table_builder::check_comparable;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// A foreign key, and the tables that it is between.
+/// A foreign key with its referencing and referenced tables.
 struct Key {
     constraint: ConstraintDef,
     child: Arc<TableDef>,
     parent: Arc<TableDef>,
 }
 
-/// Checks those that are new or have a converted column, and lets the commit fail if somebody has written to the table at the other end.
-/// 23503, and 42804 where the types do not go together any more.
+/// Checks the foreign keys that are new or have a converted column, and makes the commit fail if another transaction writes to the table at
+/// the other end. Fails with 23503, or with 42804 if the types are no longer comparable.
 pub(crate) async fn check_foreign_keys(
     cx: &mut StatementContext,
     def: &Arc<TableDef>,

@@ -1,4 +1,4 @@
-//! What ALTER TABLE does with rows: looks at all of them for a new constraint, or writes them again.
+//! The work of ALTER TABLE on existing rows: checks them against new constraints, or rewrites them.
 
 use std::sync::Arc;
 
@@ -31,35 +31,35 @@ use crate::transaction::pending_write::PendingWrite;
 use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
 
-/// A definition and what is to be done for it.
+/// An altered table definition, with the checks and conversions that the existing rows need.
 pub(crate) struct NewDefinition {
     pub(crate) old: Arc<TableDef>,
     pub(crate) def: TableDef,
-    /// For each constraint, which one of the old definition it was.
+    /// The ordinal that each constraint had in the old definition; `None` for a new constraint.
     pub(crate) origins: Vec<Option<u32>>,
-    /// Columns in which no row may have NULL.
+    /// The columns that must be checked to contain no NULL.
     pub(crate) not_null: Vec<ColumnId>,
-    /// Columns whose values become others.
+    /// The columns whose values are converted, each with its USING expression, if any.
     pub(crate) conversions: Vec<(ColumnId, Option<ast::Expr>)>,
-    /// What was equal is so afterwards, in other tables, too.
+    /// Whether the conversions preserve equality across all tables, so that foreign keys need no new check.
     pub(crate) keeps_equal: bool,
 }
 
-/// Binds a condition over a table's rows.
+/// A function that builds a bound condition over a table's rows.
 type Condition<'a> = dyn Fn(&mut Binder<'_>, &Relation) -> Result<Expr, SqlError> + 'a;
 
 impl NewDefinition {
-    /// Constraints that ask something of the rows.
+    /// Returns the new constraints and unique indexes that the existing rows must be checked against.
     fn new_constraints(&self) -> impl Iterator<Item = &ConstraintDef> {
         let asks = |c: &ConstraintDef| !c.not_valid && (c.is_constraint() || c.kind.is_unique());
         self.def.constraints.iter().zip(&self.origins).filter(move |(c, origin)| origin.is_none() && asks(c)).map(|(c, _)| c)
     }
 }
 
-/// A new column's value in rows that are there: its default, computed once; or the rows are written again.
+/// Decides the value of an added column in existing rows: evaluates its default once, or schedules a rewrite of the rows.
 pub(crate) async fn fill_added(cx: &mut StatementContext, alteration: &mut Alteration<'_>, id: ColumnId) -> Result<(), SqlError> {
     let Some(column) = alteration.def().column(id).cloned() else { return Ok(()) };
-    // What a domain asks for is checked where rows are written.
+    // A domain's constraints are checked when the rows are rewritten.
     if column.generated.is_some() || column.domain.is_some() || crate::ddl::tables::altered_definition::takes_from_sequence(&column) {
         alteration.rewrite = true;
         return Ok(());
@@ -80,7 +80,7 @@ pub(crate) async fn fill_added(cx: &mut StatementContext, alteration: &mut Alter
     Ok(())
 }
 
-/// Looks at the rows for what the new definition asks of them, and records it.
+/// Checks the existing rows against the new constraints of an altered table, and records the new definition.
 pub(crate) async fn check_existing_rows(
     cx: &mut StatementContext,
     mut new: NewDefinition,
@@ -90,7 +90,7 @@ pub(crate) async fn check_existing_rows(
     let needs_unwritten = !new.not_null.is_empty() || new.new_constraints().any(|one| !is_enforced(&new.def, one, transaction));
     let mut parents = vec![];
     if checked {
-        // What is to be found out must not be taken for granted by the planner.
+        // The planner must not assume the constraints that are being checked.
         let mut relaxed = new.def.clone();
         relaxed.columns.iter_mut().for_each(|c| c.nullable = true);
         let unique: Vec<bool> =
@@ -133,7 +133,7 @@ async fn check_no_nulls(cx: &mut StatementContext, def: &TableDef, id: ColumnId)
     cx.first_row(nulls).await?.map_or(Ok(()), |_| Err(contains_nulls(def, column)))
 }
 
-/// A query of some columns of the stored rows that pass a condition.
+/// Builds a query for the columns `shown` of a table's stored rows that satisfy a condition.
 pub(crate) fn rows_where(cx: &StatementContext, def: &TableDef, shown: &[ColumnId], condition: &Condition<'_>) -> Result<Query, SqlError> {
     compose(cx, |binder| {
         let rows = stored_rows(binder, &as_scanned(cx, def));
@@ -143,12 +143,13 @@ pub(crate) fn rows_where(cx: &StatementContext, def: &TableDef, shown: &[ColumnI
     })
 }
 
-/// The definition that the scope has of a table: it lacks the constraints that are being checked.
+/// Returns the current scope's definition of a table, which lacks the constraints that are being checked.
 fn as_scanned(cx: &StatementContext, def: &TableDef) -> Arc<TableDef> {
     cx.cell.catalog().tables.get(&def.id).cloned().unwrap_or_else(|| Arc::new(def.clone()))
 }
 
-/// 23514, 23505, 23503. Gives the table that a foreign key references.
+/// Checks a table's stored rows against one constraint. Fails with 23514, 23505, 23P01 or 23503. For a foreign key, returns the referenced
+/// table.
 pub(crate) async fn check_constraint(
     cx: &mut StatementContext,
     def: &TableDef,
@@ -208,7 +209,7 @@ async fn check_index(cx: &mut StatementContext, def: &TableDef, index: &Constrai
     checked
 }
 
-/// 23505, 23P01.
+/// Checks a table's stored rows against a unique index or an exclusion constraint. Fails with 23505 or 23P01.
 async fn check_index_keys(cx: &mut StatementContext, def: &TableDef, index: &ConstraintDef) -> Result<(), SqlError> {
     let form = match &index.kind {
         ConstraintKind::Index { unique: true, form: Some(form), .. } => IndexForm::clone(form),
@@ -221,10 +222,10 @@ async fn check_index_keys(cx: &mut StatementContext, def: &TableDef, index: &Con
     repeated.map_or(Ok(()), |key| Err(not_unique(def, &index.name, format!("{key} is duplicated."))))
 }
 
-/// Writes every row again, under the new definition.
+/// Rewrites all rows of a table under its altered definition, and checks them against its constraints.
 pub(crate) async fn rewrite_rows(cx: &mut StatementContext, new: NewDefinition, transaction: &mut Transaction) -> Result<(), SqlError> {
     let NewDefinition { old, mut def, origins, conversions, keeps_equal, .. } = new;
-    // Nothing that was stored before stays.
+    // No row that was stored under the old definition remains.
     def.columns.iter_mut().for_each(|c| {
         c.missing = None;
         c.had_nulls = false;
@@ -255,7 +256,7 @@ pub(crate) async fn rewrite_rows(cx: &mut StatementContext, new: NewDefinition, 
     let fresh = PendingWrite::emptied(def.version);
     let mut checked = def.as_ref().clone();
     checked.constraints.retain(|constraint| !constraint.not_valid);
-    // The statement's role computes only what the statement gives: USING, and the defaults of new columns.
+    // Only the statement's own expressions run as its role: USING, and the defaults of new columns.
     let is_own = transaction.catalog().owner_of(RightsTarget::Relation(def.id)) == cx.cell.identity()?.current;
     let operation = (!is_own).then(|| cx.as_owner_of(def.id, transaction)).transpose()?;
     let as_owner = operation.as_deref().unwrap_or(cx);
@@ -292,14 +293,15 @@ pub(crate) async fn rewrite_rows(cx: &mut StatementContext, new: NewDefinition, 
     check_foreign_keys(cx, &def, &origins, &converted, transaction).await
 }
 
-/// Whether the constraint is committed as NOT VALID. All who write to the table check their rows against it then, so VALIDATE CONSTRAINT
-/// has only the rows of its snapshot to check.
+/// Whether the constraint is already committed as NOT VALID. All writers then check their rows against it, so VALIDATE CONSTRAINT only has
+/// to check the rows of its snapshot.
 pub(super) fn is_enforced(table: &TableDef, constraint: &ConstraintDef, transaction: &Transaction) -> bool {
     let Some(committed) = transaction.view().catalog.tables.get(&table.id) else { return false };
     committed.constraints.iter().any(|old| old.not_valid && old.name == constraint.name && old.kind == constraint.kind)
 }
 
-/// A column's value in its new type. Renamed labels come as text, which only an explicit cast converts.
+/// Builds the expression that converts a column's value to its new type. With `is_label`, the value is a renamed enum label as text, which
+/// needs an explicit cast.
 fn converted(binder: &mut Binder<'_>, own: Expr, using: Option<&ast::Expr>, column: &ColumnDef, is_label: bool) -> Result<Expr, SqlError> {
     let (mut value, ty) =
         (using.map_or(Ok(own), |using| binder.expr_in(using, Clause::Transform))?, Type::of_column(column, binder.catalog()));
@@ -311,12 +313,13 @@ fn converted(binder: &mut Binder<'_>, own: Expr, using: Option<&ast::Expr>, colu
     })
 }
 
-/// Some columns of a table in a query.
+/// Returns expressions for the given columns of a table, which a query reads as `rows`.
 pub(crate) fn columns_of(def: &TableDef, columns: &[ColumnId], rows: &Relation) -> Vec<Expr> {
     columns.iter().filter_map(|id| def.columns.iter().position(|column| column.id == *id)).map(|at| rows.columns[at].expr()).collect()
 }
 
-/// Whether each value is NULL, or whether each is not. A composite value whose fields are all NULL is a value, so its text is tested.
+/// Builds an IS NULL test, or an IS NOT NULL test, for each value. A composite value whose fields are all NULL must count as not null, so
+/// its text is tested.
 pub(crate) fn null_tests(values: Vec<Expr>, is_null: bool) -> Vec<Expr> {
     let test = |value: Expr| {
         let value =
@@ -334,7 +337,7 @@ fn is_stored(column: &ColumnDef) -> bool {
     matches!(column.generated, Some(quire_types::Generated::Stored(_)))
 }
 
-/// What a statement that writes rows finds, in the words of one that alters their table.
+/// Rewords a constraint violation from a write as the error that ALTER TABLE reports for existing rows.
 pub(crate) fn as_alteration(error: SqlError, def: &TableDef) -> SqlError {
     let constraint = error.object.constraint.clone().unwrap_or_default();
     let column = error.object.column.as_ref().and_then(|name| def.columns.iter().find(|c| c.name == *name));

@@ -13,7 +13,7 @@ use crate::dml::constraints::deferred_constraints::check_settled;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// Checks the rows or writes them again, and records the new definition.
+/// Finishes an ALTER TABLE: checks or rewrites the existing rows, and records the new definition.
 pub(crate) async fn carry_out(
     cx: &mut StatementContext,
     mut alteration: Alteration<'_>,
@@ -40,7 +40,7 @@ pub(crate) async fn carry_out(
     let NewTable { mut def, sequences, notices, .. } = builder.finish()?;
     notices.into_iter().for_each(|notice| cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, notice));
     origins.resize(def.constraints.len(), None);
-    // Values may become others where no type does.
+    // Values may need a rewrite even if the definition is unchanged.
     if def == *old && sequences.is_empty() && !rewrite {
         return Ok(());
     }

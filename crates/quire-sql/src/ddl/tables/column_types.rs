@@ -8,7 +8,7 @@ use sqlparser::ast::DataType;
 use crate::SqlError;
 use crate::names::resolver::Resolver;
 
-/// A type, in the fields of a [`ColumnDef`].
+/// A column's type, in the form in which a [`ColumnDef`] stores it.
 #[derive(Clone)]
 pub(crate) struct ColumnType {
     pub(crate) ty: SqlType,
@@ -18,12 +18,12 @@ pub(crate) struct ColumnType {
     pub(crate) collation: Option<quire_types::Collation>,
     /// The domain of an array's elements. Only a table's column can store it.
     element_domain: Option<TypeId>,
-    /// The elements are of a domain over arrays, for which the catalog has no place.
+    /// Whether the array's elements are of a domain over arrays, which the catalog cannot record.
     pub(crate) loses_domain: bool,
 }
 
 impl ColumnType {
-    /// How the values of a result are stored.
+    /// Converts a bound type to the type of a column that stores its values.
     pub(crate) fn of(bound: Type, catalog: &Catalog) -> Result<ColumnType, SqlError> {
         let ty = bound.sql_type(catalog).ok_or_else(|| unsupported(bound, catalog))?;
         let domain = bound.is_domain(catalog).then_some(TypeId(bound.oid));
@@ -40,7 +40,7 @@ impl ColumnType {
         })
     }
 
-    /// A written type. 0A000 for one that would read back as another, such as `xid`.
+    /// Resolves a type name to a column type. Fails with 0A000 for a type that would read back as another, such as `xid`.
     pub(crate) fn named(written: &DataType, resolver: &Resolver<'_>) -> Result<ColumnType, SqlError> {
         let catalog = resolver.catalog;
         let bound = Type::named(written, catalog, resolver.search_path)?;

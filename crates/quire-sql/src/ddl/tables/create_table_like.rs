@@ -11,7 +11,7 @@ use crate::ddl::tables::table_builder::TableBuilder;
 use crate::names::resolver::Relation;
 
 impl TableBuilder<'_> {
-    /// Columns like those of a relation, and what else of it is included.
+    /// Copies the columns of the relation in a LIKE clause, and the other properties that INCLUDING lists.
     pub(crate) fn like(&mut self, source: &ObjectName, included: &[&str]) -> Result<(), SqlError> {
         match self.resolver.find_relation(source)? {
             Some(Relation::Table(table) | Relation::MaterializedView(table)) => self.like_table(&table, |part| included.contains(&part)),
@@ -84,7 +84,7 @@ impl TableBuilder<'_> {
         Ok(())
     }
 
-    /// Comments on what was taken along; not the one on the table.
+    /// Copies the comments on the copied columns, constraints and indexes, but not the comment on the table.
     fn like_comments(&mut self, source: &TableDef, ids: &[(ColumnId, ColumnId)], renamed: &[(String, String)]) {
         let (from, to) = (source.id, self.def.id);
         let columns = ids.iter().map(|(old, new)| (CommentTarget::Column(from, *old), CommentTarget::Column(to, *new)));

@@ -1,4 +1,4 @@
-//! The expressions of a table's definition: what a new one may name, its stored text, and that text after a change of a column.
+//! The expressions in a table's definition: validates new ones, builds their stored texts, and updates those texts when a column changes.
 
 use quire_binder::stored::{Definition, Site};
 use quire_binder::tree::walk::NodeMut;
@@ -17,7 +17,7 @@ use crate::lower::environment::SessionEnvironment;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::scope::ScopeCell;
 
-/// The stored text of a default. NULL is no default, unless it sets aside that of a domain.
+/// Binds a default and returns its stored text. Returns `None` for NULL, unless the NULL overrides a domain's default.
 pub(crate) fn default_text(cell: &ScopeCell, name: &str, ty: Type, written: &ast::Expr) -> Result<Option<String>, SqlError> {
     let env = SessionEnvironment::new(cell);
     let bound = Site::Default(name, ty).bind(&env, written)?;
@@ -25,7 +25,7 @@ pub(crate) fn default_text(cell: &ScopeCell, name: &str, ty: Type, written: &ast
     (!is_null || ty.is_domain(env.catalog())).then(|| bound.stored(&env)).transpose()
 }
 
-/// The stored text of a generated column.
+/// Binds and validates the expression of a generated column, and returns its stored text.
 pub(super) fn generated_text(cell: &ScopeCell, table: &TableDef, column: &ColumnDef, written: &ast::Expr) -> Result<String, SqlError> {
     let env = SessionEnvironment::new(cell);
     let bound = Site::Generated(table, &column.name, Type::of_column(column, &env.catalog)).bind(&env, written)?;
@@ -43,13 +43,13 @@ pub(super) fn generated_text(cell: &ScopeCell, table: &TableDef, column: &Column
     bound.stored(&env)
 }
 
-/// The stored text of a CHECK or of an index's predicate.
+/// Binds and validates a CHECK or an index predicate, and returns its stored text.
 pub(crate) fn condition_text(cell: &ScopeCell, table: &TableDef, clause: Clause, written: &ast::Expr) -> Result<String, SqlError> {
     let env = SessionEnvironment::new(cell);
     checked(&env, table, clause, written)?.stored(&env)
 }
 
-/// A key of an index or of a partitioned table.
+/// Binds and validates one key of an index or of a partition key, as a column or an expression.
 pub(crate) fn key_part(cell: &ScopeCell, table: &TableDef, clause: Clause, written: &ast::Expr) -> Result<KeyPart, SqlError> {
     let env = SessionEnvironment::new(cell);
     let bound = checked(&env, table, clause, written)?;
@@ -80,8 +80,8 @@ fn checked<'a>(env: &dyn Environment, table: &'a TableDef, clause: Clause, writt
     }
 }
 
-/// An expression's volatility without what Quire accepts in a table's definition and PostgreSQL does not: users' functions, and casts
-/// that involve no date or time, such as an enum's to `text`.
+/// Returns an expression's volatility, ignoring what Quire accepts in a table's definition and PostgreSQL does not: user-defined functions,
+/// and casts that involve no date or time, such as from an enum to `text`.
 fn builtin_volatility(expr: &Expr, env: &dyn Environment) -> Volatility {
     let (mut rest, catalog) = (expr.clone(), env.catalog());
     let is_temporal = |ty: Type| matches!(ty.category(catalog), b'D' | b'T');
@@ -99,7 +99,7 @@ fn builtin_volatility(expr: &Expr, env: &dyn Environment) -> Volatility {
     rest.volatility(catalog)
 }
 
-/// Refuses system columns and the whole row: a row has neither before it is written.
+/// Rejects system columns and whole-row references in a table's expression: a row has neither before it is written.
 fn check_hidden_columns(bound: &Definition<'_>, clause: Clause) -> Result<(), SqlError> {
     let ids = bound.ids();
     let Some(hidden) = HiddenColumn::ALL.into_iter().find(|hidden| ids.contains(&hidden.id(bound.relations[0].id))) else { return Ok(()) };
@@ -129,7 +129,8 @@ fn generated_column_in<'t>(bound: &Definition<'_>, table: &'t TableDef) -> Optio
     read.find(|column| matches!(column.generated, Some(Generated::Stored(_)))).map(|column| column.name.as_str())
 }
 
-/// The stored texts of a table, except for its policies, each with its site in `before`, of which the table is a copy.
+/// Returns the stored SQL texts of a table, except its policies', for editing. Each comes with its site in `before`, of which `table` is a
+/// copy.
 pub(crate) fn texts<'t, 's>(table: &'t mut TableDef, before: &'s TableDef, catalog: &Catalog) -> Vec<(Site<'s>, &'t mut String)> {
     let mut texts = vec![];
     for (column, was) in table.columns.iter_mut().zip(&before.columns) {
@@ -155,7 +156,7 @@ pub(crate) fn texts<'t, 's>(table: &'t mut TableDef, before: &'s TableDef, catal
     texts
 }
 
-/// A stored text in which the column at a place has another name.
+/// Returns a stored SQL text with the column at position `place` renamed to `name`.
 pub(crate) fn renamed(cell: &ScopeCell, site: Site<'_>, sql: &str, place: usize, name: &str) -> Result<String, SqlError> {
     let env = SessionEnvironment::new(cell);
     let mut bound = site.read(&env, sql)?;
@@ -167,13 +168,14 @@ pub(crate) fn renamed(cell: &ScopeCell, site: Site<'_>, sql: &str, place: usize,
     bound.stored(&env)
 }
 
-/// A stored expression as a user would write it. PostgreSQL binds that again when a column gets another type.
+/// Converts a stored expression back to the syntax that a user would write. PostgreSQL rebinds that form when a column's type changes.
 pub(super) fn as_written(cell: &ScopeCell, site: Site<'_>, sql: &str) -> Result<ast::Expr, SqlError> {
     let env = SessionEnvironment::new(cell);
     parse_sql_expression(&site.read(&env, sql)?.shown(&env, true)?)
 }
 
-/// A constraint or an index of `before` as it would be made anew for `table`. Old and new spellings of one definition give the same.
+/// Rebinds a constraint or index of `before` as if it were newly declared on `table`. Old and new spellings of one definition give the same
+/// result.
 pub(super) fn rebound(cell: &ScopeCell, kind: &ConstraintKind, before: &TableDef, table: &TableDef) -> Result<ConstraintKind, SqlError> {
     let written = |sql: &str, clause| as_written(cell, Site::Table(before, clause), sql);
     let condition = |sql: &str, clause| condition_text(cell, table, clause, &written(sql, clause)?).map_err(SqlError::without_place);
@@ -198,14 +200,15 @@ pub(super) fn rebound(cell: &ScopeCell, kind: &ConstraintKind, before: &TableDef
     })
 }
 
-/// The columns that the expressions of a constraint or of an index read.
+/// Returns the columns that the expressions of a constraint or index read.
 pub(crate) fn columns_in_texts(cell: &ScopeCell, table: &TableDef, kind: &ConstraintKind) -> Result<Vec<ColumnId>, SqlError> {
     let check = if let ConstraintKind::Check(sql) = kind { Some(sql.as_str()) } else { None };
     let texts = kind.index_form().into_iter().flat_map(|form| form.texts()).chain(check);
     Ok(texts.map(|sql| columns_read(cell, table, sql)).collect::<Result<Vec<_>, _>>()?.concat())
 }
 
-/// 0A000 for an expression that Quire cannot compute. An error of a value is raised when a row needs that value.
+/// Fails with 0A000 if a table has an expression that Quire cannot compute. An error in evaluating a value is raised only when a row needs
+/// that value.
 pub(crate) fn check_computable(cx: &StatementContext, table: &TableDef) -> Result<(), SqlError> {
     let state = cx.context.state_ref();
     let (cell, state, mut copy) = (cx.scope_without_calls(), state.read(), table.clone());

@@ -10,7 +10,7 @@ use crate::SqlError;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// The places among a foreign key's columns of those that its ON DELETE lists.
+/// Returns the positions, within a foreign key's columns, of the columns that its ON DELETE SET lists.
 pub(super) fn set_on_delete(table: &TableDef, columns: &[ColumnId], key: &ForeignKeyConstraint) -> Result<Vec<u32>, SqlError> {
     let mut places = vec![];
     for name in referenced_and_set(key).1.iter().map(fold) {
@@ -36,7 +36,8 @@ pub(crate) fn is_all(trigger: &Ident) -> bool {
     trigger.quote_style.is_none() && trigger.value.eq_ignore_ascii_case("all")
 }
 
-/// Switches the table's end of each foreign key off or on, if the trigger is ALL. Only a superuser may do that: 42501.
+/// Disables or enables the table's end of each foreign key, if the trigger name is ALL. Fails with 42501 unless the current role is a
+/// superuser.
 pub(super) fn switch_foreign_keys(
     cx: &StatementContext,
     table: &mut TableDef,

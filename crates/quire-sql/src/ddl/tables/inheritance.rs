@@ -10,7 +10,7 @@ use crate::base::builtin::TEMP_SCHEMA;
 use crate::names::inherited::constraint_above;
 use crate::transaction::state::Transaction;
 
-/// Tables that go with others: their partitions.
+/// Returns the tables together with all their partitions, without duplicates.
 pub(crate) fn with_partitions(tables: &[Arc<TableDef>], transaction: &Transaction) -> Vec<Arc<TableDef>> {
     let mut all: Vec<Arc<TableDef>> = vec![];
     for table in tables.iter().flat_map(|table| match table.is_partitioned() {
@@ -24,7 +24,7 @@ pub(crate) fn with_partitions(tables: &[Arc<TableDef>], transaction: &Transactio
     all
 }
 
-/// Tables that inherit from those that are to be dropped, and are none of them.
+/// Returns the descendants of `tables` that are not in `tables` themselves, each with its parent.
 pub(crate) fn heirs(tables: &[Arc<TableDef>], transaction: &Transaction) -> Vec<(Arc<TableDef>, TableId)> {
     let mut found: Vec<(Arc<TableDef>, TableId)> = vec![];
     for table in tables {
@@ -38,7 +38,7 @@ pub(crate) fn heirs(tables: &[Arc<TableDef>], transaction: &Transaction) -> Vec<
     found
 }
 
-/// 42809 for what no table inherits from.
+/// Fails with 42809 if a table cannot be inherited from, because it is partitioned or a partition.
 pub(crate) fn check_parent(parent: &TableDef) -> Result<(), SqlError> {
     let what = match (parent.is_partitioned(), parent.is_partition()) {
         (true, _) => "partitioned table",
@@ -48,7 +48,8 @@ pub(crate) fn check_parent(parent: &TableDef) -> Result<(), SqlError> {
     Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot inherit from {what} \"{}\"", parent.name)))
 }
 
-/// 42809: nobody else has a session's temporary tables.
+/// Fails with 42809 for a permanent child of a temporary table, or a temporary partition of a permanent table. Other sessions cannot see
+/// temporary tables.
 pub(crate) fn check_permanence(parent: &TableDef, child: &TableDef) -> Result<(), SqlError> {
     match (parent.schema == TEMP_SCHEMA, child.schema == TEMP_SCHEMA) {
         (true, false) => {
@@ -62,7 +63,7 @@ pub(crate) fn check_permanence(parent: &TableDef, child: &TableDef) -> Result<()
     }
 }
 
-/// 2BP01 for an index that a table above needs.
+/// Fails with 2BP01 if an index cannot be dropped because it belongs to an index of a parent table.
 pub(crate) fn check_not_inherited(transaction: &Transaction, table: &TableDef, ordinal: usize) -> Result<(), SqlError> {
     let Some((parent, above)) = constraint_above(transaction.catalog(), table, ordinal) else { return Ok(()) };
     let (name, other) = (&table.constraints[ordinal].name, &parent.constraints[above].name);

@@ -13,8 +13,8 @@ use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// A child's constraints are found by their texts, and releases spell one definition differently. So the constraints of a child and
-/// of its descendants get the texts of those of the parent that mean the same.
+/// Gives the constraints of a child and its descendants the stored texts of the parent's equivalent constraints. Inherited constraints are
+/// matched by text, and releases spell one definition differently.
 pub(super) fn share_spellings(
     cx: &StatementContext,
     parent: &TableDef,
@@ -40,7 +40,7 @@ pub(super) fn share_spellings(
     redefined("ALTER TABLE", def, transaction)
 }
 
-/// Constraints and indexes that a table has got, to its children. `old` is as it was before.
+/// Adds a table's new constraints and indexes to its children. `old` is the table's definition before they were added.
 pub(crate) async fn pass_on_constraints(cx: &mut StatementContext, old: &TableDef, transaction: &mut Transaction) -> Result<(), SqlError> {
     let Some(table) = transaction.catalog().tables.get(&old.id).cloned() else { return Ok(()) };
     let is_new = |name: &String| !old.constraints.iter().any(|constraint| constraint.name == *name);

@@ -1,4 +1,4 @@
-//! What a new table has from those above it: PARTITION OF and INHERITS.
+//! The columns and constraints that a new table inherits through PARTITION OF and INHERITS.
 
 use quire_error::sqlstate;
 use quire_syntax::marks;
@@ -12,7 +12,7 @@ use crate::ddl::tables::table_builder::TableBuilder;
 use crate::names::inherited::kind_in;
 
 impl TableBuilder<'_> {
-    /// What a new table has from those that PARTITION OF and INHERITS name.
+    /// Adds the columns and constraints of the parents that PARTITION OF and INHERITS name.
     pub(crate) fn below(&mut self, create: &CreateTable) -> Result<(), SqlError> {
         if let Some(name) = &create.partition_of {
             let parent = self.resolver.table(name)?;
@@ -35,7 +35,8 @@ impl TableBuilder<'_> {
         Ok(())
     }
 
-    /// The inherited column that a declared one is, too.
+    /// Merges a declared column with the inherited column of the same name, and returns its id. Returns `None` if no such column is
+    /// inherited.
     pub(crate) fn merged(&mut self, name: &str, column: &ast::ColumnDef) -> Result<Option<ColumnId>, SqlError> {
         let inheritance = &self.def.inheritance;
         let Some(own) = self.def.columns.iter().find(|own| own.name == name && !inheritance.own_columns.contains(&own.id)) else {
@@ -51,7 +52,7 @@ impl TableBuilder<'_> {
             check_same_type(&said, &inherited)?;
             self.notices.push(format!("merging column \"{name}\" with inherited definition"));
         }
-        // A DEFAULT that is said takes the place of the inherited one.
+        // A declared DEFAULT replaces the inherited one.
         if column.options.iter().any(|option| matches!(option.option, ColumnOption::Default(_))) {
             self.column_mut(id)?.default = None;
         }
@@ -64,7 +65,7 @@ impl TableBuilder<'_> {
         parents.into_iter().any(|parent| parent.column_index(name).is_some())
     }
 
-    /// The columns of a table above, and its constraints; of a partitioned one the indexes, too.
+    /// Adds a parent's columns and CHECKs; from a partitioned parent, also its other constraints and its indexes.
     pub(crate) fn inherit(&mut self, parent: &TableDef) -> Result<(), SqlError> {
         for column in &parent.columns {
             match self.def.columns.iter().find(|own| own.name == column.name) {
@@ -81,7 +82,7 @@ impl TableBuilder<'_> {
                     let new = self.column_mut(id)?;
                     (new.nullable, new.domain, new.digits, new.default) =
                         (column.nullable, column.domain, column.digits, column.default.clone());
-                    // Identity is the parent's: who writes to the child gives a value.
+                    // Identity is not inherited: an insert into the child has to supply a value.
                     new.collation.clone_from(&column.collation);
                     new.generated = column.generated.clone().filter(|generated| matches!(generated, Generated::Stored(_)));
                 }
@@ -96,7 +97,7 @@ impl TableBuilder<'_> {
         Ok(())
     }
 
-    /// One like that of a table above, with a name as the table's own would have.
+    /// Adds a copy of a parent's constraint or index. A key or index gets a name derived from this table's.
     pub(crate) fn inherit_constraint(&mut self, parent: &TableDef, constraint: &ConstraintDef) -> Result<(), SqlError> {
         let gone = || SqlError::internal(format!("constraint \"{}\" is over columns that are not inherited", constraint.name));
         let kind = kind_in(&constraint.kind, parent, &self.def).ok_or_else(gone)?;
@@ -122,7 +123,7 @@ impl TableBuilder<'_> {
     }
 }
 
-/// 42804 for columns of one name that cannot be one.
+/// Fails with 42804 if a column's type differs from that of the inherited column of the same name.
 pub(crate) fn check_same_type(own: &ColumnDef, inherited: &ColumnDef) -> Result<(), SqlError> {
     if (own.ty, own.domain) == (inherited.ty, inherited.domain) {
         return Ok(());

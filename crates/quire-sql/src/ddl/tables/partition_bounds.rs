@@ -25,11 +25,11 @@ use crate::pg_catalog::objects::partitions::range_ends;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::scope::ScopeCell;
 
-/// Parts of a key, as in Postgres.
+/// The most columns and expressions that a partition key may have, as in PostgreSQL.
 const KEY_PARTS_MAX: usize = 32;
 
 impl TableBuilder<'_> {
-    /// PARTITION BY, which the parser has as a call.
+    /// Sets the partition key from PARTITION BY, which the parser represents as a function call.
     pub(crate) fn partitioned_by(&mut self, said: &Expr) -> Result<(), SqlError> {
         let Expr::Function(Function { name, args: FunctionArguments::List(list), .. }) = said else {
             return Err(SqlError::syntax(format!("syntax error at or near \"{said}\"")));
@@ -68,7 +68,7 @@ impl TableBuilder<'_> {
         Ok(())
     }
 
-    /// A part of the key, with the collation that compares its bounds: see [`PartitionKey::parts`].
+    /// Binds one part of a partition key, with the collation that compares its bounds; see [`PartitionKey::parts`].
     fn collated_part(&self, mut expr: &Expr, strategy: PartitionStrategy) -> Result<IndexKey, SqlError> {
         let mut written = None;
         while let Expr::Nested(inner) | Expr::Collate { expr: inner, .. } = expr {
@@ -110,7 +110,8 @@ impl TableBuilder<'_> {
     }
 }
 
-/// Whether a partitioned table can have its keys: rows that are alike in one have to be in one partition. 0A000.
+/// Checks that each unique key of a partitioned table includes the partition key, so that equal keys are in one partition. Fails with
+/// 0A000, also for an exclusion constraint.
 pub(crate) fn check_keys(table: &TableDef) -> Result<(), SqlError> {
     let Some(key) = &table.inheritance.key else { return Ok(()) };
     for constraint in table.constraints.iter().filter(|constraint| constraint.kind.is_unique() || constraint.kind.exclusion().is_some()) {
@@ -146,12 +147,13 @@ pub(crate) fn check_keys(table: &TableDef) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// Whether the texts that are equal in a column go to one partition.
+/// Whether strings that are equal under a column's collation are routed to the same partition.
 fn keeps_equal_together(table: &TableDef, column: ColumnId, part: &IndexKey) -> bool {
     table.column(column).and_then(ColumnDef::equality_collation).is_none_or(|own| part.collation.as_ref() == Some(own))
 }
 
-/// 42P16 and 42P17 where a table cannot be partitioned by its key.
+/// Checks that a table can be partitioned by its key. Fails with 42P17 for a generated column, and with 0A000 for an unsupported type or
+/// unique key.
 pub(crate) fn check_partition_key(table: &TableDef) -> Result<(), SqlError> {
     let Some(key) = &table.inheritance.key else { return Ok(()) };
     for part in &key.parts {
@@ -169,7 +171,7 @@ pub(crate) fn check_partition_key(table: &TableDef) -> Result<(), SqlError> {
     check_keys(table)
 }
 
-/// What FOR VALUES says to a table's partition, and whether there is room for it.
+/// Converts FOR VALUES to the bound of a new partition, and checks that it is not empty and overlaps no other partition.
 pub(crate) fn bound_of(
     cx: &StatementContext,
     table: &Arc<TableDef>,
@@ -281,7 +283,7 @@ fn bind_range_ends(cx: &StatementContext, table: &TableDef, said: &[PartitionBou
     Ok(ends)
 }
 
-/// A constant as a value of a part of the key.
+/// Evaluates a partition bound's expression as a value of the key part at index `part`. Returns `None` for NULL.
 fn bound_value(cx: &StatementContext, table: &TableDef, part: usize, expr: &Expr) -> Result<Option<Datum>, SqlError> {
     let Some(key) = table.inheritance.key.as_ref().and_then(|key| key.parts.get(part)) else { return Ok(None) };
     let column = match &key.part {
@@ -306,7 +308,7 @@ fn bound_value(cx: &StatementContext, table: &TableDef, part: usize, expr: &Expr
     missing_datum(&value).map(Some).ok_or_else(|| SqlError::unsupported(format!("a bound of type {}", column.ty.name())))
 }
 
-/// The columns that a table is partitioned by, those in expressions included.
+/// Returns the columns of a table's partition key, including the columns in its expressions.
 pub(crate) fn key_columns(cell: &ScopeCell, table: &TableDef) -> Result<Vec<ColumnId>, SqlError> {
     let parts = table.inheritance.key.iter().flat_map(|key| &key.parts).map(|part| match &part.part {
         KeyPart::Column(id) => Ok(vec![*id]),

@@ -1,6 +1,7 @@
-//! Which table is whose parent: CREATE TABLE, DROP TABLE, ATTACH and DETACH PARTITION, INHERIT and NO INHERIT.
+//! Maintains the links between parent and child tables: CREATE TABLE, DROP TABLE, ATTACH and DETACH PARTITION, INHERIT and NO INHERIT.
 //!
-//! Parent and child know each other, and both get a new version when that changes: who has planned a change of their rows must plan it again.
+//! Parent and child refer to each other. Both get a new version when a link changes, so that statements that change their rows are planned
+//! again.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,10 +32,10 @@ use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// What becomes of a definition's place among others.
+/// An edit of a table's inheritance: its parents, children and partition bound.
 type Change<'a> = &'a dyn Fn(&mut Inheritance);
 
-/// Gives a table another place among others.
+/// Applies an edit to a table's inheritance, and records a new version of the table.
 fn relate(transaction: &mut Transaction, what: &str, table: TableId, change: Change<'_>) -> Result<(), SqlError> {
     let Some(old) = transaction.catalog().tables.get(&table).cloned() else { return Ok(()) };
     let mut def = TableDef { version: old.version + 1, ..old.as_ref().clone() };
@@ -43,7 +44,7 @@ fn relate(transaction: &mut Transaction, what: &str, table: TableId, change: Cha
     transaction.redefine(what, def, &ordinals)
 }
 
-/// A table has a child more: partitions are in the order of their bounds.
+/// Adds a child to a table. Partitions are kept in the order of their bounds.
 pub(crate) fn adopt(transaction: &mut Transaction, what: &str, parent: TableId, child: TableId) -> Result<(), SqlError> {
     relate(transaction, what, parent, &|inheritance| inheritance.children.push(child))?;
     let Some(parent) = transaction.catalog().tables.get(&parent).cloned().filter(|parent| parent.is_partitioned()) else { return Ok(()) };
@@ -54,14 +55,15 @@ pub(crate) fn adopt(transaction: &mut Transaction, what: &str, parent: TableId, 
     Ok(())
 }
 
-/// Tables are about to go: those above them forget them.
+/// Removes tables that are about to be dropped from their parents' lists of children.
 pub(crate) fn disown(transaction: &mut Transaction, what: &str, gone: &BTreeSet<TableId>) -> Result<(), SqlError> {
     let parents = gone.iter().filter_map(|id| transaction.catalog().tables.get(id)).flat_map(|table| table.inheritance.parents.clone());
     let parents: BTreeSet<TableId> = parents.filter(|parent| !gone.contains(parent)).collect();
     parents.into_iter().try_for_each(|parent| relate(transaction, what, parent, &|one| one.children.retain(|child| !gone.contains(child))))
 }
 
-/// A new table has its place below others: what their definitions ask of it is there already.
+/// Registers a table as a child of its parents, whose columns and constraints it must have already. Checks that no row of a default
+/// partition belongs to the new partition.
 pub(crate) async fn place_below(
     cx: &mut StatementContext,
     what: &str,
@@ -81,7 +83,8 @@ pub(crate) async fn place_below(
     Ok(())
 }
 
-/// 23514 where rows of a partition, or of what is to be one, belong elsewhere by now. None may be written until the commit.
+/// Fails with 23514 if a row of a partition is outside the partition's bounds. The commit fails if another transaction writes to the
+/// partition meanwhile.
 async fn check_rows_belong(
     cx: &mut StatementContext,
     what: &str,
@@ -114,7 +117,7 @@ async fn check_rows_belong(
     Ok(())
 }
 
-/// ATTACH PARTITION
+/// Runs ALTER TABLE … ATTACH PARTITION.
 pub(crate) async fn attach_partition(
     cx: &mut StatementContext,
     parent: &Arc<TableDef>,
@@ -162,7 +165,8 @@ pub(crate) async fn attach_partition(
     check_rows_belong(cx, WHAT, &child, &message, transaction).await
 }
 
-/// ALTER INDEX … ATTACH PARTITION. An index that says the same of a partition is the table's there by itself: what is left is to see that it does.
+/// Runs ALTER INDEX … ATTACH PARTITION. A matching index on a partition is attached implicitly, so this only checks that the definitions
+/// match.
 pub(crate) fn attach_index(
     cx: &mut StatementContext,
     index: &ObjectName,
@@ -195,7 +199,7 @@ pub(crate) fn attach_index(
     Ok(Response::Complete("ALTER INDEX".into()))
 }
 
-/// INHERIT
+/// Runs ALTER TABLE … INHERIT.
 pub(crate) async fn add_parent(
     cx: &mut StatementContext,
     child: &Arc<TableDef>,
@@ -236,7 +240,7 @@ pub(crate) async fn add_parent(
     adopt(transaction, WHAT, parent.id, child.id)
 }
 
-/// DETACH PARTITION. 23503 where foreign keys point at its rows.
+/// Runs ALTER TABLE … DETACH PARTITION. Fails with 23503 if foreign keys reference the partition's rows.
 pub(crate) async fn detach_partition(
     cx: &mut StatementContext,
     parent: &Arc<TableDef>,
@@ -263,7 +267,7 @@ pub(crate) async fn detach_partition(
     Ok(())
 }
 
-/// A table is below another no longer: DETACH PARTITION, and NO INHERIT.
+/// Removes the link between a child and its parent, for DETACH PARTITION and NO INHERIT.
 pub(crate) fn remove_parent(
     parent: &Arc<TableDef>,
     child: &Arc<TableDef>,
@@ -287,11 +291,12 @@ pub(crate) fn remove_parent(
             (inheritance.own_columns, inheritance.own_checks) = (vec![], vec![]);
         }
     })?;
-    // What is not in the new partition any more may fit the default one: nothing is there that should not be.
+    // Detaching only widens what the default partition accepts, so its rows need no check.
     Ok(())
 }
 
-/// A table that is to be below another has to have its columns and constraints; of a partitioned one it is given the indexes.
+/// Checks that a future child has its parent's columns and CHECKs. A future partition also gets the parent's missing indexes and other
+/// constraints.
 async fn take_in(
     cx: &mut StatementContext,
     parent: &Arc<TableDef>,
@@ -341,13 +346,13 @@ async fn take_in(
     Box::pin(pass_on_constraints(cx, child, transaction)).await
 }
 
-/// The partition of what fits no other.
+/// Returns a table's default partition, if it has one.
 fn default_of(parent: &TableDef, transaction: &Transaction) -> Option<Arc<TableDef>> {
     let is_default = |child: &&Arc<TableDef>| child.inheritance.bound == Some(PartitionBound::Default);
     transaction.catalog().children(parent).find(is_default).cloned()
 }
 
-/// What a table has without those above it.
+/// Returns the ids of a table's columns and the names of its CHECKs, which count as its own when it gets its first parent.
 pub(crate) fn own_of(table: &TableDef) -> (Vec<quire_types::ColumnId>, Vec<String>) {
     let is_check = |constraint: &&ConstraintDef| matches!(constraint.kind, ConstraintKind::Check(_));
     let checks = table.constraints.iter().filter(is_check).map(|check| check.name.clone()).collect();

@@ -1,4 +1,4 @@
-//! A table with just columns, as CREATE TABLE AS makes it.
+//! Builds the definition of a table without constraints, for CREATE TABLE AS.
 
 use std::collections::BTreeSet;
 
@@ -9,10 +9,10 @@ use crate::SqlError;
 use crate::base::oids::new_oid;
 use crate::ddl::types::type_checks::check_column_type;
 
-/// Columns of a table, as in Postgres.
+/// The most columns that a table may have, as in PostgreSQL.
 pub(crate) const COLUMNS_MAX: usize = 1600;
 
-/// A table with just columns, whose ids count from 1, for CREATE TABLE AS.
+/// Builds the definition of a table without constraints, for CREATE TABLE AS. The columns' ids must count from 1.
 pub(crate) fn plain_table(schema: quire_types::SchemaId, name: String, columns: Vec<ColumnDef>) -> Result<TableDef, SqlError> {
     let mut seen = BTreeSet::new();
     for column in &columns {

@@ -31,20 +31,20 @@ use crate::names::sequence_definitions;
 use crate::names::user_types::domain_default;
 use crate::transaction::scope::ScopeCell;
 
-/// Bytes of a name that is made here, as in Postgres.
+/// The most bytes in a generated name, as in PostgreSQL.
 const NAME_BYTES_MAX: usize = 63;
 
 /// A new table's definition, and the sequences that its columns own.
 pub(crate) struct NewTable {
     pub(crate) def: TableDef,
     pub(crate) sequences: Vec<SequenceDef>,
-    /// On its columns and constraints, when they are like another table's.
+    /// The comments on columns and constraints that LIKE has copied from another table.
     pub(crate) comments: Vec<(CommentTarget, Arc<str>)>,
-    /// What the user is told of it.
+    /// The notices to send to the client about the new definition.
     pub(crate) notices: Vec<String>,
 }
 
-/// CREATE TABLE (name, columns, constraints); not CREATE TABLE AS.
+/// Builds a table's definition from a CREATE TABLE with columns and constraints. Not for CREATE TABLE AS.
 pub(crate) fn create_table(
     create: &CreateTable,
     schema: SchemaId,
@@ -69,7 +69,7 @@ pub(crate) fn create_table(
     builder.finish()
 }
 
-/// The definition so far.
+/// A builder of a table's definition, for CREATE TABLE and ALTER TABLE.
 pub(crate) struct TableBuilder<'a> {
     pub(crate) resolver: &'a Resolver<'a>,
     pub(crate) def: TableDef,
@@ -80,13 +80,13 @@ pub(crate) struct TableBuilder<'a> {
     generated: Vec<(ColumnId, Expr)>,
     /// New CHECKs, which are bound last too, each with its name and whether it is NOT VALID.
     checks: Vec<(Option<String>, Expr, bool)>,
-    /// They may point at the table itself, so they are resolved last.
+    /// The new foreign keys. They may reference the table itself, so they are resolved last.
     foreign_keys: Vec<DeclaredKey>,
     /// Sequences that new columns own.
     sequences: Vec<SequenceDef>,
-    /// See [`NewTable::comments`].
+    /// The comments that LIKE has copied; see [`NewTable::comments`].
     pub(crate) comments: Vec<(CommentTarget, Arc<str>)>,
-    /// What a user may not have expected.
+    /// The notices to send to the client about effects that the user may not expect.
     pub(crate) notices: Vec<String>,
 }
 
@@ -117,7 +117,7 @@ impl<'a> TableBuilder<'a> {
         TableBuilder::of(def, resolver, cell)
     }
 
-    /// Begins with a table that exists.
+    /// Creates a builder that starts from an existing table's definition.
     pub(crate) fn of(def: TableDef, resolver: &'a Resolver<'a>, cell: &Arc<ScopeCell>) -> TableBuilder<'a> {
         TableBuilder {
             resolver,
@@ -133,7 +133,7 @@ impl<'a> TableBuilder<'a> {
         }
     }
 
-    /// A column of which nothing else is said.
+    /// Adds a column with only a name and a type, and returns its id.
     pub(crate) fn new_column(&mut self, name: String, ty: SqlType) -> Result<ColumnId, SqlError> {
         if self.def.column_index(&name).is_some() {
             return Err(duplicate_column(&name));
@@ -181,7 +181,7 @@ impl<'a> TableBuilder<'a> {
         Ok(id)
     }
 
-    /// Without a default of its own a column has that of its domain, which NULL as its own sets aside.
+    /// Sets a column's default. With `None`, the column gets its domain's default; an explicit NULL overrides that.
     pub(crate) fn set_default(&mut self, id: ColumnId, value: Option<&Expr>) -> Result<(), SqlError> {
         let column = self.column_mut(id)?.clone();
         let default = match value {
@@ -255,7 +255,7 @@ impl<'a> TableBuilder<'a> {
         Ok(())
     }
 
-    /// COLLATE. An inherited column can only repeat its collation.
+    /// Applies a column's COLLATE clause. An inherited column can only repeat its collation.
     fn set_collation(&mut self, id: ColumnId, name: &ast::ObjectName) -> Result<(), SqlError> {
         let (resolver, is_merged) = (self.resolver, self.def.inheritance.own_columns.contains(&id));
         let column = self.column_mut(id)?;
@@ -267,7 +267,7 @@ impl<'a> TableBuilder<'a> {
         Ok(())
     }
 
-    /// GENERATED … AS IDENTITY.
+    /// Makes a column GENERATED … AS IDENTITY, with a new sequence.
     pub(crate) fn identity(&mut self, id: ColumnId, always: bool, options: SequenceOptions) -> Result<(), SqlError> {
         let column = self.column_mut(id)?;
         let (name, ty) = (column.name.clone(), column.ty);
@@ -285,14 +285,14 @@ impl<'a> TableBuilder<'a> {
         Ok(())
     }
 
-    /// Calls the sequence that a column has just got by a name of the user's choice.
+    /// Gives the sequence that was just created for a column a name chosen by the user.
     pub(crate) fn name_sequence(&mut self, column: ColumnId, name: String) {
         if let Some(sequence) = self.sequences.iter_mut().find(|sequence| sequence.owner.is_some_and(|(_, owner)| owner == column)) {
             sequence.name = name;
         }
     }
 
-    /// A sequence that goes with the column.
+    /// Creates a sequence that a column owns, and returns its id.
     fn own_sequence(&mut self, id: ColumnId, column: &str, ty: SqlType, options: SequenceOptions) -> Result<TableId, SqlError> {
         let taken = |name: &str| self.resolver.catalog.name_taken(self.def.schema, name) || self.sequences.iter().any(|s| s.name == name);
         let name = free_name(&self.def.name, column, "seq", taken);
@@ -303,7 +303,7 @@ impl<'a> TableBuilder<'a> {
         Ok(id)
     }
 
-    /// `not_valid` for one that rows which are there need not satisfy.
+    /// Adds a table constraint. With `not_valid`, existing rows need not satisfy it.
     pub(crate) fn constraint(&mut self, constraint: &TableConstraint, not_valid: bool) -> Result<(), SqlError> {
         match constraint {
             TableConstraint::PrimaryKey(_) | TableConstraint::Unique(_) if not_valid => {
@@ -339,7 +339,7 @@ impl<'a> TableBuilder<'a> {
         }
     }
 
-    /// Those of the key, and those that INCLUDE adds.
+    /// Resolves the columns of a key constraint. Returns the key columns and the INCLUDE columns.
     fn index_columns(&self, columns: &[IndexColumn]) -> Result<(Vec<ColumnId>, Vec<ColumnId>), SqlError> {
         let id = |column: &Expr| match column {
             Expr::Identifier(ident) => self.key_column(&fold(ident)),
@@ -406,14 +406,14 @@ impl<'a> TableBuilder<'a> {
         Ok(())
     }
 
-    /// A constraint that is an index with more than columns.
+    /// Adds a constraint that needs a full index definition: EXCLUDE, or UNIQUE with INCLUDE or NULLS NOT DISTINCT.
     pub(crate) fn constraint_index(&mut self, name: Option<String>, unique: bool, deferrable: Deferrable, form: IndexForm) {
         let suffix = if unique { "key" } else { "excl" };
         let name = name.unwrap_or_else(|| self.free_index_name(&index_column_names(&self.cell, &self.def, &form).join("_"), suffix));
         self.def.constraints.push(ConstraintDef { deferrable, ..ConstraintDef::new(name, ConstraintKind::index(unique, form)) });
     }
 
-    /// CREATE INDEX. It has its columns' names when it is given none.
+    /// Adds an index. Without a name, the index is named after the table and its columns.
     pub(crate) fn index(&mut self, name: Option<String>, unique: bool, form: IndexForm) {
         let name = name.unwrap_or_else(|| self.free_index_name(&index_column_names(&self.cell, &self.def, &form).join("_"), "idx"));
         self.def.constraints.push(ConstraintDef::new(name, ConstraintKind::index(unique, form)));
@@ -454,12 +454,12 @@ impl<'a> TableBuilder<'a> {
         Ok(())
     }
 
-    /// `table_column_suffix`, numbered when taken, as Postgres names what the user did not.
+    /// Generates an unused name for a constraint as PostgreSQL does: `table_column_suffix`, with a number if that is taken.
     fn constraint_name(&self, columns: &[ColumnId], suffix: &str) -> String {
         free_name(&self.def.name, &self.column_names(columns), suffix, |name| self.has_constraint(name))
     }
 
-    /// The same for what has an index, whose name is that of a relation.
+    /// Generates an unused name for a constraint that has an index. The name must also differ from all relation names.
     fn index_name(&self, columns: &[ColumnId], suffix: &str) -> String {
         self.free_index_name(&self.column_names(columns), suffix)
     }
@@ -482,7 +482,7 @@ impl<'a> TableBuilder<'a> {
         name == self.def.name || self.resolver.catalog.name_taken_beside(self.def.id, self.def.schema, name)
     }
 
-    /// The table with its foreign keys resolved and its names found to be different.
+    /// Binds the pending expressions, resolves the foreign keys, checks that names are unique, and returns the table's definition.
     pub(crate) fn finish(mut self) -> Result<NewTable, SqlError> {
         self.bind_defaults()?;
         self.bind_expressions()?;
@@ -593,7 +593,7 @@ fn referential_action(action: Option<&ast::ReferentialAction>) -> ReferentialAct
     }
 }
 
-/// Whether the columns of a foreign key can be compared with those that they point at. 42804.
+/// Checks that the columns of a foreign key can be compared with the referenced columns. Fails with 42804.
 pub(crate) fn check_comparable(
     name: &str,
     (child, columns): (&TableDef, &[ColumnId]),
@@ -617,7 +617,7 @@ pub(crate) fn check_comparable(
     Ok(())
 }
 
-/// Types whose values a foreign key may compare have the same number. Arrays have that of their items and one of theirs.
+/// Returns a number that is the same for types that a foreign key may compare. An array's number is its element's plus an offset.
 fn comparable(ty: SqlType) -> u64 {
     match ty {
         SqlType::Array(item) => (1 << 32) + comparable(item.ty()),
@@ -631,7 +631,7 @@ fn comparable(ty: SqlType) -> u64 {
         SqlType::Interval => 6,
         SqlType::Uuid => 7,
         SqlType::Json => 8,
-        // With those of the same type.
+        // These compare only with the same type.
         SqlType::Enum(id) | SqlType::Composite(id) => id.0.into(),
         SqlType::Jsonb => 9,
         SqlType::Jsonpath => 10,
@@ -653,12 +653,12 @@ fn comparable(ty: SqlType) -> u64 {
     }
 }
 
-/// 42710.
+/// Builds the error 42710 for a constraint name that the table already has.
 pub(crate) fn constraint_exists(name: &str, table: &str) -> SqlError {
     SqlError::new(sqlstate::DUPLICATE_OBJECT, format!("constraint \"{name}\" for relation \"{table}\" already exists"))
 }
 
-/// `table_columns_suffix`, or with the first number that makes it free.
+/// Returns `table_columns_suffix`, followed by the first number that makes the name unused if it is taken.
 fn free_name(table: &str, columns: &str, suffix: &str, taken: impl Fn(&str) -> bool) -> String {
     let mut number = 0;
     loop {
@@ -671,7 +671,8 @@ fn free_name(table: &str, columns: &str, suffix: &str, taken: impl Fn(&str) -> b
     }
 }
 
-/// What does not fit is taken from the end of the table's name or the columns', whichever is longer, as Postgres does.
+/// Joins a table name, column names and a suffix into a name within the length limit. As in PostgreSQL, the longer of the first two parts
+/// is truncated.
 fn made_name(table: &str, columns: &str, suffix: &str) -> String {
     let (mut first, mut second) = (table.len(), columns.len());
     let rest = suffix.len() + if columns.is_empty() { 1 } else { 2 };

@@ -75,7 +75,7 @@ pub(crate) fn run_truncate(cx: &mut StatementContext, truncate: &Truncate, trans
     Ok(Response::Complete("TRUNCATE TABLE".into()))
 }
 
-/// TRUNCATE, with the triggers of the tables that it names.
+/// Runs TRUNCATE, and fires the triggers of the tables that it names.
 pub(crate) async fn truncate_tables(
     cx: &mut WriteContext,
     truncate: &Truncate,

@@ -22,10 +22,10 @@ use crate::names::user_types::shown;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// Attributes of a type, as PostgreSQL has for columns.
+/// The most attributes that a composite type may have, equal to PostgreSQL's limit for columns.
 const ATTRIBUTES_MAX: usize = 1600;
 
-/// What a CREATE TYPE says.
+/// Resolves the attributes that CREATE TYPE … AS (…) declares.
 pub(crate) fn declared(given: &[UserDefinedTypeCompositeAttributeDef], resolver: &Resolver<'_>) -> Result<Vec<AttributeDef>, SqlError> {
     let mut attributes: Vec<AttributeDef> = vec![];
     for one in given {
@@ -45,12 +45,12 @@ fn attribute(name: String, data_type: &DataType, resolver: &Resolver<'_>) -> Res
     Ok(AttributeDef { ty, domain, name, is_dropped: false })
 }
 
-/// Whether an attribute is of a domain, or of one over it.
+/// Whether an attribute's type is `domain`, or a domain based on it.
 fn is_over(catalog: &Catalog, attribute: &AttributeDef, domain: TypeId) -> bool {
     attribute.domain.is_some_and(|id| catalog.types.domains(id).iter().any(|ty| ty.id == domain))
 }
 
-/// Whether values of a type hold some of another.
+/// Whether `ty` is the type `other` or contains it, as an array element or a nested attribute.
 fn holds(catalog: &Catalog, ty: SqlType, other: TypeId) -> bool {
     let Some(id) = ty.of_user() else { return false };
     let attributes = catalog.types.get(id).map_or(&[][..], |ty| ty.attributes());
@@ -58,7 +58,7 @@ fn holds(catalog: &Catalog, ty: SqlType, other: TypeId) -> bool {
     id == other || attributes.iter().any(|attribute| !attribute.is_dropped && holds_some(attribute))
 }
 
-/// A table's column whose values hold some of a type, as messages name it.
+/// Finds a table column whose values contain the type `id`, and returns it as `table.column` for messages.
 pub(super) fn column_with(catalog: &Catalog, id: TypeId) -> Option<String> {
     catalog.tables.values().find_map(|table| {
         let is_within = |domain: TypeId| catalog.types.domains(domain).iter().any(|ty| ty.id == id);
@@ -70,7 +70,7 @@ pub(super) fn column_with(catalog: &Catalog, id: TypeId) -> Option<String> {
     })
 }
 
-/// Composite types with an attribute of a type, and the attribute's name.
+/// Returns the composite types that have an attribute of the type `id`, each with that attribute's name.
 pub(super) fn attributes_of(catalog: &Catalog, id: TypeId) -> Vec<(Arc<TypeDef>, String)> {
     let of_type = |ty: &Arc<TypeDef>| {
         let users = ty.attributes().iter().filter(|attribute| is_attribute_of(attribute, id));
@@ -79,12 +79,12 @@ pub(super) fn attributes_of(catalog: &Catalog, id: TypeId) -> Vec<(Arc<TypeDef>,
     catalog.types.0.values().flat_map(of_type).collect()
 }
 
-/// Whether an attribute is of that type.
+/// Whether an attribute is not dropped and has the type `id`.
 fn is_attribute_of(attribute: &AttributeDef, id: TypeId) -> bool {
     !attribute.is_dropped && (attribute.ty.of_user() == Some(id) || attribute.domain == Some(id))
 }
 
-/// Where the attribute of that name is, if there is one.
+/// Returns the position of the attribute with the given name, ignoring dropped attributes.
 fn place_of(attributes: &[AttributeDef], name: &str) -> Option<usize> {
     attributes.iter().position(|attribute| attribute.name == name && !attribute.is_dropped)
 }
@@ -172,7 +172,7 @@ fn alter_attribute(
     Ok(())
 }
 
-/// An attribute of a type that the session's role must be allowed to use.
+/// Resolves a new attribute of a composite type, and checks that the current role has USAGE on the attribute's type.
 fn new_attribute(
     cx: &StatementContext,
     name: &Ident,
@@ -186,7 +186,7 @@ fn new_attribute(
     Ok(attribute)
 }
 
-/// 2BP01 while a view names an attribute: its text would mean nothing then.
+/// Fails with 2BP01 if a view uses an attribute that is to be dropped, because the view's stored text would become invalid.
 fn check_unnamed(cx: &mut StatementContext, ty: &TypeDef, attribute: &str, transaction: &Transaction) -> Result<(), SqlError> {
     let (catalog, path) = (transaction.catalog(), cx.search_path());
     let rewriting =
@@ -199,7 +199,7 @@ fn check_unnamed(cx: &mut StatementContext, ty: &TypeDef, attribute: &str, trans
     Err(error.with_detail(format!("{} depends on {column}", described(catalog, &path, view.id))))
 }
 
-/// The name by which an expression selects this attribute of a composite type.
+/// Returns the field name in an expression for editing, if the expression selects `attribute` of the composite type `ty`.
 fn field_named<'e>(expr: &'e mut Expr, ty: TypeId, attribute: &str, catalog: &Catalog) -> Option<&'e mut String> {
     let (row, step) = match &mut expr.kind {
         ExprKind::Part(row, step) => (row.ty, step),
@@ -212,7 +212,7 @@ fn field_named<'e>(expr: &'e mut Expr, ty: TypeId, attribute: &str, catalog: &Ca
     }
 }
 
-/// 42P16 for a type that would hold itself.
+/// Fails with 42P16 if a new attribute would make a composite type contain itself.
 fn check_circle(catalog: &Catalog, ty: &TypeDef, of_attribute: SqlType) -> Result<(), SqlError> {
     match holds(catalog, of_attribute, ty.id) {
         true => {

@@ -35,7 +35,7 @@ fn base_of(domain: &DomainDef) -> Type {
     Type::of_declared(domain.ty, domain.over)
 }
 
-/// Adds a CHECK; one without a name gets the first of `d_check`, `d_check1`, … that is free.
+/// Adds a CHECK to a domain. An unnamed CHECK gets the first unused name of `d_check`, `d_check1`, ….
 fn add_check(domain: &str, name: Option<&Ident>, sql: String, checks: &mut Vec<(String, String)>) -> Result<(), SqlError> {
     let is_taken = |name: &str| checks.iter().any(|(other, _)| other == name);
     let mut names = std::iter::once(format!("{domain}_check")).chain((1..).map(|number| format!("{domain}_check{number}")));
@@ -50,7 +50,7 @@ fn add_check(domain: &str, name: Option<&Ident>, sql: String, checks: &mut Vec<(
     Ok(())
 }
 
-/// What an ALTER DOMAIN asks of the values that there are.
+/// The constraints that an ALTER DOMAIN must check against existing values.
 #[derive(Default)]
 struct Asked {
     forbids_null: bool,
@@ -92,13 +92,13 @@ pub(crate) async fn create_domain(
     Ok(Response::Complete("CREATE DOMAIN".into()))
 }
 
-/// The stored text of a CHECK.
+/// Binds a domain's CHECK condition and returns its stored text.
 fn domain_condition(cx: &StatementContext, condition: &Expr, domain: &DomainDef) -> Result<String, SqlError> {
     let env = SessionEnvironment::new(&cx.cell);
     Site::Domain(base_of(domain)).bind(&env, condition)?.stored(&env)
 }
 
-/// 0A000 for a CHECK that Quire cannot compute.
+/// Fails with 0A000 if a domain has a CHECK that Quire cannot compute.
 fn check_domain(cx: &mut StatementContext, ty: &TypeDef, transaction: &Transaction) -> Result<(), SqlError> {
     cx.cell.set(transaction.scope());
     DomainChecks::of(&cx.context.state(), &cx.scope_without_calls(), Type::new(ty.id.0)).map(|_| ())
@@ -128,7 +128,7 @@ pub(crate) async fn alter_domain(
         ));
     }
     let default_was = domain_default(&transaction.catalog().types, was.id);
-    // A comment on a CHECK that gets another name.
+    // The comment on a renamed CHECK moves to the new name.
     let renamed = match action {
         DomainAction::RenameConstraint { name, to } => {
             let comment = transaction.catalog().comments.get(&CommentTarget::DomainCheck(was.id, fold(name)));
@@ -148,7 +148,7 @@ pub(crate) async fn alter_domain(
     Ok(done)
 }
 
-/// Changes a definition; what that asks of the values that there are.
+/// Applies an ALTER DOMAIN action to a definition. Returns the constraints to check against existing values.
 fn altered_domain(cx: &mut StatementContext, name: &str, domain: &mut DomainDef, action: &DomainAction) -> Result<Asked, SqlError> {
     let mut asked = Asked::default();
     let missing =
@@ -191,7 +191,8 @@ fn altered_domain(cx: &mut StatementContext, name: &str, domain: &mut DomainDef,
     Ok(asked)
 }
 
-/// A table whose columns are of a domain that is another now.
+/// Updates a table for an altered domain: checks the values of the domain's columns, updates their defaults, and records a new table
+/// version.
 async fn alter_columns_of_domain(
     cx: &mut StatementContext,
     table: &TableDef,
@@ -209,7 +210,7 @@ async fn alter_columns_of_domain(
     for column in columns.iter().filter_map(|id| table.column(*id)) {
         check_values(cx, table, column, asked).await?;
     }
-    // Whoever planned a change of its rows by the old definition must plan it again.
+    // Statements that were planned with the old definition must be planned again.
     let mut def = TableDef { version: table.version + 1, ..table.clone() };
     let catalog = transaction.catalog().clone();
     let takes_default = |column: &ColumnDef| column.default == *default_was && Type::element_domain(column, &catalog).is_none();
@@ -223,7 +224,7 @@ async fn alter_columns_of_domain(
     Ok(())
 }
 
-/// Whether the values that a column has are what the domain asks for now. 23502, 23514.
+/// Checks a column's existing values against a domain's new constraints. Fails with 23502 or 23514.
 async fn check_values(cx: &mut StatementContext, table: &TableDef, column: &ColumnDef, asked: &Asked) -> Result<(), SqlError> {
     let (id, base, column) = ([column.id], Type::of(column.ty), &column.name);
     let nulls = rows_where(cx, table, &[], &|_, rows| Ok(null_tests(columns_of(table, &id, rows), true).remove(0)))?;

@@ -1,4 +1,5 @@
-//! ALTER TYPE … RENAME VALUE. Rows hold labels: those that have the old one are written again, and so are the definitions that say it.
+//! ALTER TYPE … RENAME VALUE. Rows store labels as text, so the tables that use the type are rewritten, and so are the definitions that
+//! mention the label.
 
 use std::sync::Arc;
 
@@ -17,7 +18,7 @@ use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// `before` is the catalog with the old label.
+/// Rewrites the rows and definitions that contain a renamed enum label. `before` is the catalog with the old label.
 pub(super) async fn rename_label(
     cx: &mut StatementContext,
     id: TypeId,
@@ -43,7 +44,7 @@ pub(super) async fn rename_label(
         if let Some(def) = tables.iter().find(|def| def.id == table.id) {
             alteration.builder.def = def.clone();
         }
-        // The labels of every table of the type become others alike.
+        // The label changes the same way in every table, so equal values stay equal.
         alteration.keeps_equal = true;
         for column in table.columns.iter().filter(|column| column.ty.of_user() == Some(id)) {
             alteration.conversions.push((column.id, Some(renamed_value(column, from, to)?)));
@@ -57,7 +58,7 @@ pub(super) async fn rename_label(
     Ok(())
 }
 
-/// The text of an array with the new label, if it has the old one.
+/// Replaces a label in the text of an enum array. Returns `None` if the array does not contain it.
 fn in_array(text: &str, from: &str, to: &str) -> Option<String> {
     let quoted = |label: &str| format!("\"{}\"", label.replace('\\', "\\\\").replace('"', "\\\""));
     let (mut is_quoted, mut is_escaped) = (false, false);
@@ -74,7 +75,7 @@ fn in_array(text: &str, from: &str, to: &str) -> Option<String> {
     Some(text.split_inclusive(ends_item).map(rename).collect()).filter(|renamed: &String| renamed != text)
 }
 
-/// A column's new value, as text.
+/// Builds the expression that returns a column's value as text, with an enum label replaced.
 fn renamed_value(column: &ColumnDef, from: &str, to: &str) -> Result<ast::Expr, SqlError> {
     let (name, [from, to]) = (column.name.replace('"', "\"\""), [from, to].map(|label| label.replace('\'', "''")));
     parse_sql_expression(&match column.ty.element() {

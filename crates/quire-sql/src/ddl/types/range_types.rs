@@ -1,4 +1,4 @@
-//! CREATE TYPE … AS RANGE: the range, its multirange, and the functions that make values of them.
+//! CREATE TYPE … AS RANGE: the range, its multirange, and their constructor functions.
 
 use std::sync::Arc;
 
@@ -24,10 +24,10 @@ use crate::postgres::operator_classes;
 use crate::transaction::state::Transaction;
 
 const WHAT: &str = "CREATE TYPE";
-/// Bytes of a name, as in PostgreSQL.
+/// The most bytes in a generated type name, as in PostgreSQL.
 const NAME_BYTES_MAX: usize = 63;
 
-/// What the options say, each once.
+/// The options of CREATE TYPE … AS RANGE, each given at most once.
 #[derive(Default)]
 struct Said<'a> {
     subtype: Option<&'a DataType>,
@@ -63,7 +63,7 @@ impl<'a> Said<'a> {
     }
 }
 
-/// What a multirange is called where nothing is said.
+/// Derives the default name of a multirange type from its range type's name.
 fn multirange_name(range: &str) -> String {
     let name = match range.contains("range") {
         true => range.replacen("range", "multirange", 1),
@@ -72,7 +72,7 @@ fn multirange_name(range: &str) -> String {
     name[..name.floor_char_boundary(NAME_BYTES_MAX)].to_string()
 }
 
-/// The type of the bounds. Its values must have an order that no catalog is needed for.
+/// Resolves and validates the subtype of a range. Its values must be comparable without the catalog.
 fn element(said: &Said<'_>, resolver: &Resolver<'_>) -> Result<SqlType, SqlError> {
     let subtype = said.subtype.ok_or_else(|| SqlError::syntax("type attribute \"subtype\" is required"))?;
     let declared = ColumnType::named(subtype, resolver)?;
@@ -148,7 +148,7 @@ pub(super) fn create_range(
     Ok(())
 }
 
-/// The oid of a function that says how far two values are apart. 42883.
+/// Resolves a range's `subtype_diff` function to its OID. Fails with 42883 if it does not exist.
 fn difference(cx: &mut StatementContext, name: &ObjectName, element: SqlType, transaction: &Transaction) -> Result<u32, SqlError> {
     let path = cx.search_path();
     let resolver = cx.resolver(transaction, &path);
@@ -171,7 +171,7 @@ fn difference(cx: &mut StatementContext, name: &ObjectName, element: SqlType, tr
     returns_float(function.result == Type::FLOAT8).map(|()| function.oid)
 }
 
-/// What was made with a range goes with it.
+/// Drops the multirange type and the constructor functions that were created with a range type.
 pub(super) fn drop_parts_of_range(range: &TypeDef, transaction: &mut Transaction) -> Result<(), SqlError> {
     let catalog = transaction.catalog().clone();
     let types = [Some(range.id), Some(range.id.multirange())];
@@ -187,7 +187,7 @@ fn fold_name(name: &ObjectName) -> String {
     name.0.iter().filter_map(|part| part.as_ident().map(fold)).collect::<Vec<_>>().join(".")
 }
 
-/// The functions that PostgreSQL makes with a range: `name(a, b)`, `name(a, b, '[]')`, and those of the multirange.
+/// Builds the constructor functions that PostgreSQL creates with a range: `name(a, b)`, `name(a, b, '[]')`, and the multirange's.
 fn constructors(range: &TypeDef, multirange: &TypeDef, element: SqlType) -> Vec<FunctionDef> {
     let value = |ty| FunctionType::Value(ty, None);
     let given = |ty, mode| ArgumentDef { name: None, mode, ty: value(ty), default: None };

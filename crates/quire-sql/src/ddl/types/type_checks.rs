@@ -7,7 +7,7 @@ use quire_values::keys::has_unique_text;
 use crate::SqlError;
 use crate::ddl::indexes::index_forms::type_of;
 
-/// 42P16 for a column of rows of no declared type, and 0A000 for one of a relation's rows.
+/// Checks that a column may have a type. Fails with 42P16 for `record` or `void`, and with 0A000 for a relation's row type.
 pub(crate) fn check_column_type(name: &str, ty: SqlType) -> Result<(), SqlError> {
     match ty.element().unwrap_or(ty) {
         SqlType::Composite(TypeId::RECORD) | SqlType::Void => {
@@ -21,7 +21,8 @@ pub(crate) fn check_column_type(name: &str, ty: SqlType) -> Result<(), SqlError>
     }
 }
 
-/// 0A000 for a type of a unique key whose values may be equal and be kept in different texts: keys are told apart by what is kept.
+/// Fails with 0A000 for a unique key's type whose equal values may be stored as different texts, because keys are compared by their stored
+/// form.
 fn check_key_type(catalog: &Catalog, ty: SqlType) -> Result<(), SqlError> {
     match (ty, ty.element()) {
         (SqlType::Composite(id), _) => check_key_attributes(&catalog.attributes(id).unwrap_or_default()),
@@ -36,7 +37,7 @@ pub(super) fn check_key_attributes(attributes: &[AttributeDef]) -> Result<(), Sq
     Err(SqlError::unsupported(format!("a unique key over a composite type with {what}")))
 }
 
-/// The types of what a table's unique keys are over.
+/// Returns the types of the columns and expressions in a table's unique keys.
 pub(super) fn key_types(table: &TableDef) -> impl Iterator<Item = SqlType> {
     let columns = table.unique_keys().flat_map(|(_, _, columns)| columns).filter_map(|id| table.column(*id));
     let computed = table.constraints.iter().filter_map(|constraint| constraint.kind.unique_form()).flat_map(|form| &form.keys);

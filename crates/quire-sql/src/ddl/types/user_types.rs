@@ -25,7 +25,7 @@ use crate::names::user_types::{missing_type, shown};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// Bytes of a label, as in Postgres.
+/// The most bytes in an enum label, as in PostgreSQL.
 const LABEL_BYTES_MAX: usize = 63;
 
 pub(crate) fn create_type(
@@ -77,13 +77,13 @@ pub(crate) fn new_type(
     }
     let schema = cx.resolver(transaction, &path).target_schema(schema.as_deref())?;
     check_type_name(transaction, schema.id, &name)?;
-    // The number after it is that of its arrays.
+    // The next id is that of the type's array type.
     let ty = Arc::new(TypeDef { id: TypeId(new_oid() & !1), schema: schema.id, name, kind });
     transaction.change(what, CatalogChange::Type(TypeChange { was: None, now: Some(ty.clone()) }))?;
     Ok(ty)
 }
 
-/// The type of that name, of which the session's role must be the owner. 42704.
+/// Resolves a type, which the current role must own. Fails with 42704 if it does not exist.
 pub(crate) fn owned_type(cx: &mut StatementContext, name: &ObjectName, transaction: &mut Transaction) -> Result<Arc<TypeDef>, SqlError> {
     let path = cx.search_path();
     let found = cx.resolver(transaction, &path).find_type(name)?.ok_or_else(|| missing_type(name))?;
@@ -118,7 +118,7 @@ pub(crate) async fn alter_type(cx: &mut StatementContext, alter: AlterType, tran
                 return Err(SqlError::new(sqlstate::DUPLICATE_OBJECT, format!("enum label \"{to}\" already exists")));
             }
             labels[place] = to.clone();
-            // Their rows keep the label in a text.
+            // Composite values store the label inside their text.
             if let Some((composite, _)) = composite_types::attributes_of(transaction.catalog(), was.id).first()
                 && let Some(column) = composite_types::column_with(transaction.catalog(), composite.id)
             {

@@ -31,19 +31,20 @@ use crate::transaction::access::identity::ActingAs;
 use crate::transaction::row_events::{Operation, RowEvents, TransitionTable};
 use crate::transaction::state::Transaction;
 
-/// What a security-restricted operation refuses of a deferred trigger, and of a deferred foreign key, which is a trigger in PostgreSQL.
+/// The action that a security-restricted operation's error names for a deferred trigger, and for a deferred foreign key, which is a trigger
+/// in PostgreSQL.
 pub(crate) const FIRE_DEFERRED: &str = "fire deferred trigger";
 
-/// The triggers of a table that a statement may have to fire, and what those after it will be told.
+/// The triggers of a table that a statement may fire, with the row events recorded for its AFTER triggers.
 #[derive(Clone)]
 pub(crate) struct Triggers {
     table: Arc<TableDef>,
     all: Vec<Arc<TriggerDef>>,
-    /// Columns that an UPDATE sets.
+    /// The positions of the columns that an UPDATE assigns.
     set: Vec<usize>,
-    /// When those fire that see a row first: of a view, in its stead.
+    /// The timing of the row triggers that see a row before it is written: INSTEAD OF for a view, otherwise BEFORE.
     first: TriggerTiming,
-    /// What has been written, in order.
+    /// The rows written so far, in order, for the AFTER triggers.
     changed: Vec<RowEvents>,
 }
 
@@ -57,10 +58,11 @@ fn fires_for(events: TriggerEvents, operation: Operation) -> bool {
 }
 
 impl Triggers {
-    /// The triggers of a table that are on for a session; `set` are the columns that an UPDATE sets.
+    /// Collects the table's triggers that are enabled for the session, or returns `None` if there are none. `set` has the columns that an
+    /// UPDATE assigns.
     pub(crate) fn on(table: &Arc<TableDef>, set: &[usize], catalog: &Catalog, replicates: bool) -> Option<Triggers> {
         let mut all = enabled(catalog, table, replicates);
-        // Those for each row of a partitioned table are each partition's, too.
+        // The row triggers of a partitioned table also apply to each partition.
         for above in catalog.ancestors(table).into_iter().filter(|_| table.is_partition()) {
             let of_rows = enabled(catalog, &above, replicates).into_iter().filter(|trigger| trigger.for_each_row);
             all.extend(of_rows.map(|trigger| of_partition(&trigger, &above, table)));
@@ -70,14 +72,14 @@ impl Triggers {
         (!all.is_empty()).then(|| Triggers { table: table.clone(), all, set: set.to_vec(), first, changed: vec![] })
     }
 
-    /// Without the triggers that none of these operations fires; `None` if no trigger is left.
+    /// Keeps only the triggers that one of the operations fires. Returns `None` if no trigger is left.
     pub(crate) fn fired_by(mut self, operations: &[Operation]) -> Option<Triggers> {
         self.all = self.all.iter().filter(|trigger| operations.iter().any(|operation| self.fires(trigger, *operation))).cloned().collect();
         (!self.all.is_empty()).then_some(self)
     }
 
     fn fires(&self, trigger: &TriggerDef, operation: Operation) -> bool {
-        // UPDATE OF: of one of these columns.
+        // An UPDATE OF trigger fires only if one of its columns is assigned.
         let is_set =
             || trigger.columns.is_empty() || self.set.iter().any(|position| trigger.columns.contains(&self.table.columns[*position].id));
         fires_for(trigger.events, operation) && (operation != Operation::Update || is_set())
@@ -91,17 +93,17 @@ impl Triggers {
             .collect()
     }
 
-    /// Whether one may change rows before they are written, or leave some out.
+    /// Whether a BEFORE ROW or INSTEAD OF trigger fires for the operation, and so may change or skip rows.
     pub(crate) fn come_before(&self, operation: Operation) -> bool {
         self.all.iter().any(|trigger| trigger.timing == self.first && trigger.for_each_row && self.fires(trigger, operation))
     }
 
-    /// Whether one may be told of the rows after they are written.
+    /// Whether an AFTER trigger may fire for the operation, and so needs the written rows.
     pub(crate) fn come_after(&self, operation: Operation) -> bool {
         self.all.iter().any(|trigger| trigger.timing == TriggerTiming::After && fires_for(trigger.events, operation))
     }
 
-    /// The triggers that fire before each row of these operations, or instead of it.
+    /// Returns the BEFORE ROW or INSTEAD OF triggers that the operations fire.
     pub(crate) fn before_row(&self, operations: &[Operation]) -> Vec<Arc<TriggerDef>> {
         operations.iter().flat_map(|operation| self.of(self.first, true, *operation)).collect()
     }
@@ -111,24 +113,24 @@ impl Triggers {
         self.all.iter().any(|trigger| trigger.for_each_row && fires_for(trigger.events, operation))
     }
 
-    /// The triggers that fire before a statement with these operations.
+    /// Returns the BEFORE STATEMENT triggers that the operations fire.
     pub(crate) fn before_statement(&self, operations: &[Operation]) -> Vec<Arc<TriggerDef>> {
         operations.iter().flat_map(|operation| self.of(TriggerTiming::Before, false, *operation)).collect()
     }
 
-    /// The same triggers, with the rows that have been recorded so far. These triggers keep none of those rows.
+    /// Moves the row events recorded so far into a copy of this set of triggers, and returns the copy.
     pub(crate) fn take_events(&mut self) -> Triggers {
         let changed = std::mem::take(&mut self.changed);
         Triggers { table: self.table.clone(), all: self.all.clone(), set: self.set.clone(), first: self.first, changed }
     }
 
-    /// Those for each row: a statement's own are of the table that it names.
+    /// Keeps only the row triggers. Statement triggers fire only for the table that the statement names.
     pub(crate) fn of_rows(mut self) -> Triggers {
         self.all.retain(|trigger| trigger.for_each_row);
         self
     }
 
-    /// Rows have been written: as they were, and as they are.
+    /// Records the old and new versions of written rows, if an AFTER trigger may need them.
     pub(crate) fn note(
         &mut self,
         operation: Operation,
@@ -144,7 +146,7 @@ impl Triggers {
         Ok(())
     }
 
-    /// The rows of the whole statement, by the names that a trigger has for them.
+    /// Builds a trigger's transition tables from all rows that the statement has changed, under the names that the trigger declares.
     fn transition_tables<'a>(&'a self, trigger: &'a TriggerDef, operation: Operation, changed: &[RowEvents]) -> Vec<TransitionTable<'a>> {
         let of_operation = || changed.iter().filter(|events| events.operation == operation);
         let old = trigger.old_table.as_deref().map(|name| (name, of_operation().filter_map(|events| events.old.clone()).collect()));
@@ -153,9 +155,10 @@ impl Triggers {
     }
 }
 
-/// Joins runs of single rows with one operation, so that a trigger's function and its transition tables get them in batches.
+/// Merges consecutive single-row events of the same operation, so that a trigger's function and its transition tables receive them in
+/// batches.
 fn in_batches(changed: Vec<RowEvents>, table: &TableDef) -> Result<Vec<RowEvents>, SqlError> {
-    /// As many rows as a batch of a query has.
+    /// The most rows in a merged batch of trigger events, equal to the batch size of a query.
     const ROWS_MAX: usize = 8192;
     if changed.len() < 2 {
         return Ok(changed);
@@ -174,7 +177,7 @@ fn in_batches(changed: Vec<RowEvents>, table: &TableDef) -> Result<Vec<RowEvents
     runs.flat_map(|run| run.chunks(ROWS_MAX)).map(join).collect()
 }
 
-/// Triggers on a table that are on for a session.
+/// Returns the triggers on a table that are enabled for the session. `replicates` says whether the session is a replica.
 fn enabled(catalog: &Catalog, table: &TableDef, replicates: bool) -> Vec<Arc<TriggerDef>> {
     let is_on = |trigger: &&Arc<TriggerDef>| match trigger.enabled {
         TriggerEnabled::Always => true,
@@ -189,7 +192,7 @@ fn internal(error: arrow::error::ArrowError) -> SqlError {
     SqlError::internal(error.to_string())
 }
 
-/// A trigger of a table above, as if it were the partition's.
+/// Copies a trigger of the ancestor table `above` for its partition `table`, mapping the column ids.
 fn of_partition(trigger: &TriggerDef, above: &TableDef, table: &TableDef) -> Arc<TriggerDef> {
     let own = |id: &ColumnId| Some(table.columns[table.column_index(&above.column(*id)?.name)?].id);
     Arc::new(TriggerDef { table: table.id, columns: trigger.columns.iter().filter_map(own).collect(), ..trigger.clone() })
@@ -201,12 +204,12 @@ pub(crate) fn has_triggers(table: &Arc<TableDef>, catalog: &Catalog) -> bool {
     !catalog.triggers.is_empty() && (catalog.descendants(table).iter().any(is_on) || catalog.ancestors(table).iter().any(is_on))
 }
 
-/// Whether the session writes what was checked elsewhere, without ordinary triggers and foreign keys.
+/// Whether the session has `session_replication_role = replica`, which disables ordinary triggers and foreign keys.
 pub(crate) fn replicates(cx: &StatementContext) -> bool {
     cx.settings.lock().in_force().is_replica
 }
 
-/// The triggers that a change of a table's rows may fire; `set` are the columns that an UPDATE sets.
+/// Returns the triggers that a change of a table's rows may fire. `set` has the columns that an UPDATE assigns.
 pub(crate) fn triggers(
     cx: &StatementContext,
     table: &Arc<TableDef>,
@@ -220,7 +223,7 @@ pub(crate) fn triggers(
     Ok(Triggers::on(table, set, catalog, replicates(cx)))
 }
 
-/// Those FOR EACH STATEMENT before it.
+/// Fires the BEFORE STATEMENT triggers of the operations.
 pub(crate) async fn begin_triggers(
     cx: &mut WriteContext,
     triggers: Option<&Triggers>,
@@ -236,7 +239,8 @@ pub(crate) async fn begin_triggers(
     Ok(())
 }
 
-/// Those FOR EACH ROW before rows are written, or instead of that: which of the rows are, and as what.
+/// Fires the BEFORE ROW or INSTEAD OF triggers. Returns a mask of the rows that were not skipped, and their new versions with generated
+/// columns recomputed.
 pub(crate) async fn before_rows(
     cx: &mut WriteContext,
     triggers: &Triggers,
@@ -248,7 +252,7 @@ pub(crate) async fn before_rows(
     let (stays, made) = if triggers.of(triggers.first, true, operation).len() < 2 || events.rows() < 2 {
         before_each(cx, triggers, events, transaction).await?
     } else {
-        // Each row has met all of them before the next one meets any.
+        // Each row passes all triggers before the next row passes any.
         let (mut stay, mut made) = (vec![], vec![]);
         for row in 0..events.rows() {
             let (stays, row) = before_each(cx, triggers, events.row(row), transaction).await?;
@@ -257,11 +261,12 @@ pub(crate) async fn before_rows(
         }
         (BooleanArray::from(stay), events.new.map(|rows| concat_batches(&rows.schema(), &made)).transpose().map_err(internal)?)
     };
-    // What is computed of other columns is so of those that triggers have made.
+    // Generated columns are recomputed from the values that the triggers have set.
     Ok((stays, made.map(|rows| stored_columns(cx, &triggers.table)?.fill(rows)).transpose()?))
 }
 
-/// Fires one trigger after the other for all the rows. Generated columns are left to the caller.
+/// Fires each BEFORE ROW or INSTEAD OF trigger in turn for all the rows. Returns a mask of the rows that were not skipped, and their new
+/// versions. The caller recomputes generated columns.
 pub(crate) async fn before_each(
     cx: &mut WriteContext,
     triggers: &Triggers,
@@ -285,7 +290,7 @@ pub(crate) async fn before_each(
     Ok((BooleanArray::from(kept), events.new))
 }
 
-/// Those after it, of rows and of the statement. The transaction has its rows.
+/// Fires the AFTER ROW and AFTER STATEMENT triggers, and queues the deferred ones. The statement's rows must already be in the transaction.
 pub(crate) async fn fire_after(
     cx: &mut WriteContext,
     mut triggers: Triggers,
@@ -301,7 +306,7 @@ pub(crate) async fn fire_after(
             if waits { &mut later } else { &mut now }.push(trigger);
         }
         for trigger in later {
-            // Its condition is about what is there now.
+            // A deferred trigger's WHEN is evaluated now, not when the trigger fires.
             let wanted = wanted(cx, &trigger, &triggers.table, events)?;
             let events = wanted.map_or_else(|| Ok(events.clone()), |wanted| events.chosen(&wanted))?;
             if events.rows() > 0 {
@@ -327,7 +332,7 @@ pub(crate) async fn fire_after(
     Ok(())
 }
 
-/// Fires a trigger that has waited for the end of the transaction.
+/// Fires a deferred constraint trigger for its queued row events.
 pub(crate) async fn fire_deferred(
     cx: &mut WriteContext,
     trigger: &Arc<TriggerDef>,
@@ -340,13 +345,13 @@ pub(crate) async fn fire_deferred(
     Box::pin(fire(cx, &table, &unconditional, events, vec![], transaction)).await.map(drop)
 }
 
-/// The rows for which a trigger's condition holds; `None` where it has none.
+/// Returns a mask of the rows that satisfy a trigger's WHEN condition, or `None` if the trigger has no condition.
 fn wanted(cx: &WriteContext, trigger: &TriggerDef, table: &TableDef, events: &RowEvents) -> Result<Option<BooleanArray>, SqlError> {
     trigger.condition.as_ref().map(|condition| holds(cx, condition, table, events.old.as_ref(), events.new.as_ref())).transpose()
 }
 
-/// Calls a trigger's function for the rows for which its condition holds; for the statement where there are none. Of one that sees rows first:
-/// which of them stay, and as what.
+/// Calls a trigger's function for each row that satisfies its condition, or once for the statement if `events` has no rows. For a BEFORE
+/// ROW or INSTEAD OF trigger, returns a mask of the rows that were not skipped and their new versions.
 async fn fire(
     cx: &mut WriteContext,
     table: &Arc<TableDef>,
@@ -383,7 +388,8 @@ async fn fire(
     Ok(Some((stays, RecordBatch::try_new(made.schema(), columns).map_err(internal)?)))
 }
 
-/// The rows for which WHEN holds. A condition reads no row that its event lacks, so any row can stand in for that.
+/// Evaluates a trigger's WHEN condition for each row. A condition never reads an OLD or NEW row that its event lacks, so the other row can
+/// stand in for it.
 fn holds(
     cx: &WriteContext,
     condition: &str,
@@ -397,7 +403,7 @@ fn holds(
     Ok(if truth.null_count() == 0 { truth.as_boolean().clone() } else { prep_null_mask_filter(truth.as_boolean()) })
 }
 
-/// Functions of PostgreSQL's own.
+/// Runs a built-in trigger function: `moddatetime`, `suppress_redundant_updates_trigger` or `tsvector_update_trigger`.
 fn builtin_trigger(
     cx: &WriteContext,
     name: &str,
@@ -415,7 +421,7 @@ fn builtin_trigger(
         let is_same = |row: usize| old.columns().iter().zip(new.columns()).all(|(old, new)| old.slice(row, 1) == new.slice(row, 1));
         return Ok(Some(((0..new.num_rows()).map(|row| Some(!is_same(row))).collect(), new)));
     }
-    // The column that is made, the configuration, and the columns that it is made of.
+    // The arguments are the target column, the text search configuration, and the source columns.
     let [target, configuration, sources @ ..] = trigger.arguments.as_slice() else {
         let message = "tsvector_update_trigger: arguments must be tsvector_field, ts_config, text_field1, ...)";
         return Err(SqlError::new(sqlstate::TRIGGER_PROTOCOL_VIOLATED, message));
@@ -444,12 +450,12 @@ fn builtin_trigger(
     Ok(Some((BooleanArray::from(vec![true; rows.num_rows()]), rows)))
 }
 
-/// What a statement does as a whole.
+/// Builds the event for a statement trigger: an operation without rows.
 fn of_statement(operation: Operation) -> RowEvents {
     RowEvents { operation, old: None, new: None }
 }
 
-/// The rows of a batch of which something holds.
+/// Returns the rows of a batch for which `wanted` is true.
 pub(crate) fn chosen(rows: &RecordBatch, wanted: &BooleanArray) -> Result<RecordBatch, SqlError> {
     if wanted.true_count() == wanted.len() {
         return Ok(rows.clone());

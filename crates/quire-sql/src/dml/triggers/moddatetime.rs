@@ -8,7 +8,7 @@ use quire_values::TimeContext;
 
 use crate::SqlError;
 
-/// The new rows with the time in the column that the trigger names.
+/// Returns the new rows with the transaction's time in the column that the trigger's argument names.
 pub(super) fn stamped(
     trigger: &TriggerDef,
     table: &TableDef,

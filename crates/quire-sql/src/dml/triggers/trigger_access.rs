@@ -8,17 +8,17 @@ use std::sync::Arc;
 use quire_types::function_properties::{Properties, Property};
 use quire_types::{Catalog, FunctionBody, FunctionDef, TriggerDef};
 
-/// What a function may do to tables.
+/// The strongest way in which a trigger function may access tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum TableAccess {
     None,
-    /// Nothing, but the order of its calls shows in sequences, notices or notifications.
+    /// The function accesses no table, but the order of its calls is visible through sequences, notices or notifications.
     Ordered,
     Reads,
     Writes,
 }
 
-/// The most that the triggers may do, in their WHEN conditions, their functions, and the functions that those call.
+/// Returns the strongest table access of the triggers' WHEN conditions, their functions, and the functions that those call.
 pub(crate) fn table_access(triggers: &[Arc<TriggerDef>], catalog: &Catalog) -> TableAccess {
     let mut seen = HashSet::new();
     let functions = triggers.iter().filter_map(|trigger| catalog.functions.get(trigger.function));
@@ -53,7 +53,7 @@ fn is_in_word(c: char) -> bool {
     c.is_alphanumeric() || c == '_'
 }
 
-/// The words of a text, without those that are a whole string constant, as in `TG_OP = 'UPDATE'`.
+/// Splits a text into words, skipping a word that is a whole string constant, as in `TG_OP = 'UPDATE'`.
 fn words(mut text: &str) -> Vec<Word<'_>> {
     let mut words = vec![];
     while let Some(start) = text.find(is_in_word) {
@@ -97,7 +97,8 @@ fn access_by_keywords(words: &[Word<'_>]) -> TableAccess {
     }
 }
 
-/// False for the FROM of `IS DISTINCT FROM`, of `extract(field FROM …)`, and for one that a constant or a trigger's row follows.
+/// Whether a FROM keyword may introduce a relation. It does not in `IS DISTINCT FROM` or `extract(field FROM …)`, or before a constant or a
+/// field of NEW or OLD.
 fn is_before_relation(before: &[Word<'_>], rest: &str) -> bool {
     let is_operator = match before {
         [.., first, second] => {
