@@ -1,41 +1,41 @@
-//! A node of a plan as EXPLAIN shows it, be it of DataFusion's operators or of a row program.
+//! The tree of nodes that EXPLAIN shows, for both DataFusion's operators and row programs.
 
 use std::time::Duration;
 
 use quire_distributed::TaskFigures;
 use quire_error::quoted;
 
-/// What it costs that a node looks at a row: PostgreSQL's `cpu_tuple_cost`.
+/// The cost of processing one row in EXPLAIN's estimates: PostgreSQL's `cpu_tuple_cost`.
 const ROW_COST: f64 = 0.01;
-/// Bytes that a value of varying length counts for, as in PostgreSQL without statistics.
+/// The width in bytes that is assumed for a variable-length value, as in PostgreSQL without statistics.
 pub(crate) const VARYING_BYTES: usize = 32;
 
-/// A step of a plan.
+/// A node in the output of EXPLAIN.
 #[derive(Default)]
 pub(crate) struct PlanNode {
-    /// What a person reads: `Hash Left Join`.
+    /// The node's heading in EXPLAIN's text format, such as `Hash Left Join`.
     pub(crate) title: String,
-    /// What a program reads in its place: `Node Type`, then `Join Type` and the like.
+    /// The properties that identify the node in EXPLAIN's structured formats: `Node Type`, then `Join Type` and the like.
     pub(crate) identity: Vec<(&'static str, String)>,
     pub(crate) details: Vec<(&'static str, Detail)>,
-    /// `InitPlan 1`, for a subquery that runs once before the node above.
+    /// A label such as `InitPlan 1`, for a subquery that runs once before its parent node.
     pub(crate) label: Option<String>,
     pub(crate) output: Vec<String>,
     pub(crate) rows: usize,
     pub(crate) width: usize,
-    /// Rows that it is expected to look at beside those that it gives.
+    /// The estimated number of rows that the node examines but does not return.
     pub(crate) rows_passed: usize,
-    /// Whether it takes all rows before it gives one.
+    /// Whether the node consumes all its input before it returns its first row.
     pub(crate) waits_for_all: bool,
-    /// Once it has run, if the operator counts them.
+    /// The number of rows that the node returned, if it has run and its operator counts them.
     pub(crate) actual_rows: Option<usize>,
-    /// How often a node of a row program was started. Its actual rows are the mean.
+    /// How often a node of a row program was started. `actual_rows` is then the mean for each start.
     pub(crate) loops: Option<u64>,
-    /// Processor time of all threads, without the nodes below.
+    /// The processor time of this node over all threads, excluding its children.
     pub(crate) time: Duration,
-    /// What a scan has counted.
+    /// The named counters of a scan that has run.
     pub(crate) counted: Vec<(&'static str, u64)>,
-    /// What each compute node has done for a stage.
+    /// The statistics of each compute node's task for a distributed stage.
     pub(crate) tasks: Vec<TaskFigures>,
     pub(crate) below: Vec<PlanNode>,
 }
@@ -50,13 +50,13 @@ impl PlanNode {
         PlanNode { title: kind.to_string(), identity: vec![("Node Type", kind.to_string())], below, ..PlanNode::default() }
     }
 
-    /// A node over one other, of which it has the rows.
+    /// Creates a node with one child, and copies the child's output, row counts and width.
     pub(crate) fn over(kind: &str, below: PlanNode) -> PlanNode {
         let (output, rows, width, actual_rows) = (below.output.clone(), below.rows, below.width, below.actual_rows);
         PlanNode { output, rows, width, actual_rows, ..PlanNode::new(kind, vec![below]) }
     }
 
-    /// `Seq Scan on t` or `Index Scan using i on t`.
+    /// Creates the EXPLAIN node of a scan: `Seq Scan on t` or `Index Scan using i on t`.
     pub(crate) fn scan(table: &str, index: Option<&str>) -> PlanNode {
         let node = match index {
             Some(index) => {
@@ -68,7 +68,7 @@ impl PlanNode {
         node.known_by("Relation Name", table).known_by("Alias", table)
     }
 
-    /// `Update on t`.
+    /// Creates the EXPLAIN node of a DML statement, such as `Update on t`.
     pub(crate) fn change(operation: &str, table: &str, rows: Option<u64>, below: Vec<PlanNode>) -> PlanNode {
         let node = PlanNode { title: format!("{operation} on {}", quoted(table)), ..PlanNode::new("ModifyTable", below) };
         PlanNode { actual_rows: rows.map(|rows| rows as usize), ..node }.known_by("Operation", operation).known_by("Relation Name", table)
@@ -89,18 +89,19 @@ impl PlanNode {
         self
     }
 
-    /// Removes all figures of a run, also from the nodes below.
+    /// Removes the execution statistics from this node and its descendants.
     pub(crate) fn clear_run(&mut self) {
         (self.actual_rows, self.loops, self.time, self.counted, self.tasks) = Default::default();
         self.below.iter_mut().for_each(PlanNode::clear_run);
     }
 
-    /// Up to its first row and up to its last, with the nodes below.
+    /// Returns the node's startup cost and total cost, including its children.
     pub(crate) fn costs(&self) -> (f64, f64) {
         self.summed(&|node| (node.rows + node.rows_passed) as f64 * ROW_COST)
     }
 
-    /// Likewise, in milliseconds. Before the first row counts what must be done for all rows before it can come.
+    /// Returns the node's startup time and total time in milliseconds, including its children. The startup time counts the work that must
+    /// be complete before the first row.
     pub(crate) fn times(&self) -> (f64, f64) {
         self.summed(&|node| node.time.as_secs_f64() * 1e3 / self.loops.unwrap_or(1).max(1) as f64)
     }
@@ -112,7 +113,7 @@ impl PlanNode {
     }
 }
 
-/// What follows a sort key: all that is not the default of its direction.
+/// Returns the suffix of a sort key in EXPLAIN, such as ` DESC NULLS LAST`. Defaults are omitted.
 pub(crate) fn order_words(descending: bool, nulls_first: bool) -> &'static str {
     match (descending, nulls_first) {
         (false, false) => "",

@@ -32,13 +32,13 @@ use crate::transaction::scope::ScopeCell;
 /// A planned query.
 pub(crate) struct Query {
     pub(crate) plan: LogicalPlan,
-    /// Whether the optimizer's rules have been applied to it.
+    /// Whether the logical optimizer has already run on the plan.
     pub(crate) is_optimized: bool,
     pub(crate) columns: Arc<Vec<OutputColumn>>,
 }
 
 impl Query {
-    /// The columns but for the last few.
+    /// Returns the output columns without the last `last` columns.
     pub(crate) fn columns_before(&self, last: usize) -> Arc<Vec<OutputColumn>> {
         match last {
             0 => self.columns.clone(),
@@ -89,7 +89,7 @@ async fn lower(
     Ok(Query { plan, is_optimized: false, columns })
 }
 
-/// The same rows with the metadata of the query's fields, which the optimizer may have dropped.
+/// Restores the field metadata of the query's schema on a stream of its rows, since the optimizer may have dropped it.
 pub(crate) fn with_metadata(rows: SendableRecordBatchStream, query: &Query) -> SendableRecordBatchStream {
     let own = rows.schema();
     let typed = own.fields().iter().zip(query.plan.schema().fields());
@@ -104,7 +104,7 @@ pub(crate) fn with_metadata(rows: SendableRecordBatchStream, query: &Query) -> S
     Box::pin(RecordBatchStreamAdapter::new(schema, rows))
 }
 
-/// Optimizes and starts a plan whose rows the session wants for itself.
+/// Optimizes and starts a plan whose rows the session itself consumes.
 pub(crate) async fn start(
     context: &SessionContext,
     query: &Query,
@@ -123,7 +123,7 @@ pub(crate) async fn start_result(
     Ok((physical, stream))
 }
 
-/// Optimizes a plan: see [`physical_plan`].
+/// Optimizes a query and builds its physical plan on a worker thread; see [`physical_plan`].
 pub(super) fn physical(
     context: &SessionContext,
     query: &Query,
@@ -132,20 +132,20 @@ pub(super) fn physical(
     threads::spawn_on_workers("plan", async move { Box::pin(physical_plan(&state, &plan, &session)).await.map_err(datafusion_error) })
 }
 
-/// The same rows, made where a session need not wait for the next ones to stop.
+/// Drives a stream on the worker threads, so that a session can stop without waiting for the next batch.
 pub(crate) fn apart(stream: SendableRecordBatchStream) -> SendableRecordBatchStream {
     Box::pin(RecordBatchStreamAdapter::new(stream.schema(), threads::stream_on_workers("query", stream)))
 }
 
-/// A query with all that was made of it.
+/// A query with its logical, optimized and physical plans.
 pub(crate) struct Planned {
     pub(crate) query: Query,
     pub(crate) physical: Arc<dyn ExecutionPlan>,
-    /// The optimized plan, where `physical` was made of it.
+    /// The optimized logical plan, if `physical` was built from one.
     pub(crate) optimized: Option<LogicalPlan>,
 }
 
-/// Plans a bound query down to its operators.
+/// Lowers and optimizes a bound query and builds its physical plan, on a worker thread.
 pub(crate) fn plan_and_optimize(
     context: &SessionContext,
     cell: &Arc<ScopeCell>,
@@ -155,7 +155,8 @@ pub(crate) fn plan_and_optimize(
     threads::spawn_on_workers("plan", async move { planned(&context, &cell, query).await })
 }
 
-/// Like [`plan_and_optimize`], for a caller on a worker thread.
+/// Lowers and optimizes a bound query and builds its physical plan. The caller must be on a worker thread; otherwise use
+/// [`plan_and_optimize`].
 pub(crate) async fn planned(context: &SessionContext, cell: &Arc<ScopeCell>, query: tree::Query) -> Result<Planned, SqlError> {
     // A copy of the state has all functions in it, so one copy serves the whole statement.
     let (state, session) = (context.state(), context.state_weak_ref());
@@ -164,7 +165,7 @@ pub(crate) async fn planned(context: &SessionContext, cell: &Arc<ScopeCell>, que
     Ok(Planned { query, physical, optimized })
 }
 
-/// Starts what was made of a plan.
+/// Starts executing a query's physical plan.
 pub(crate) fn run(
     context: &SessionContext,
     query: &Query,

@@ -1,7 +1,7 @@
-//! A plan's execution: its admission, its share of the memory, and its further attempts when the memory does not suffice.
+//! Executes a physical plan: admits it, limits its share of memory, and retries it if memory runs out.
 //!
-//! A query that runs out of memory before its first rows runs again: alone if others ran beside it, and then with joins that sort, which
-//! spill, if it has hash joins.
+//! A query that runs out of memory before its first rows is retried: alone, if other queries ran beside it, and then with sort-merge joins,
+//! which can spill, if it has hash joins.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -37,19 +37,20 @@ use crate::planner::query_size::is_large;
 use crate::planner::subqueries::per_row_subqueries;
 use crate::transaction::scope::ScopeCell;
 
-/// Of the memory that queries hold, while some of it is to become free; without a change over so many looks nothing more will.
+/// The interval at which a retry polls the memory pool while it waits for memory to be released. After `STEADY_LOOKS` polls without a
+/// decrease, no more is expected.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 const STEADY_LOOKS: usize = 50;
-/// Others may come and go all the time.
+/// The maximum number of polls of the memory pool before a retry, since other queries may come and go indefinitely.
 const LOOKS_MAX: usize = 200;
 
-/// An extension of a session's configuration: the node's queue, and whose queries these are.
+/// An extension of the session's configuration that gives its queries the node's admission queue and the session's scope.
 pub(crate) struct Applicant {
     pub(crate) admission: Arc<Admission>,
     pub(crate) cell: Weak<ScopeCell>,
 }
 
-/// A query on its way to its first rows.
+/// The state needed to start a query, and to retry it until it returns its first rows.
 struct Run {
     context: SessionContext,
     plan: LogicalPlan,
@@ -60,14 +61,14 @@ struct Run {
 
 /// One execution of a plan.
 struct Attempt {
-    // Dropped first: the place is free only when the operators have been told to stop.
+    // Dropped first: the admission slot is free only when the operators have been told to stop.
     rows: SendableRecordBatchStream,
     ticket: Option<Arc<Ticket>>,
     share: Option<Arc<Share>>,
     presence: RunningQuery,
 }
 
-/// Starts a physical plan, which was made of the logical one. A large query that finds no place starts when it gets one.
+/// Starts a physical plan; its logical plan is needed for retries. A large query waits for admission first.
 pub(super) fn run(
     context: &SessionContext,
     (plan, is_optimized): (&LogicalPlan, bool),
@@ -97,7 +98,7 @@ impl Run {
         self.cell.upgrade()?.own_session()
     }
 
-    /// Whether a second execution does nothing twice.
+    /// Whether the query can safely run again, because it has no volatile expression.
     fn is_repeatable(&self) -> bool {
         contains_expression(&self.plan, Expr::is_volatile_node).is_ok_and(|is_volatile| !is_volatile)
     }
@@ -125,7 +126,7 @@ impl Run {
         Ok(Attempt { rows, ticket, share, presence: self.admission.presence() })
     }
 
-    /// The rows of the first attempt that gives any.
+    /// Retries the query after out-of-memory errors until an attempt returns rows, and returns that attempt's stream.
     async fn until_first_rows(
         self,
         mut attempt: Attempt,
@@ -179,13 +180,14 @@ impl Attempt {
     }
 }
 
-/// The node's memory as one large query sees it.
+/// A large query's view of the node's memory pool, which tracks and limits the query's share.
 struct Share {
     pool: Arc<dyn MemoryPool>,
     ticket: Weak<Ticket>,
     session: Option<Arc<OpenSession>>,
     half: usize,
-    /// The query can still run again. So it takes at most half of the memory beside others, which may have sent rows already.
+    /// Whether the query can still be retried. If so, it may take at most half of the memory while other queries run, since they may have
+    /// sent rows already.
     yields: AtomicBool,
     reserved: AtomicUsize,
 }
@@ -260,8 +262,8 @@ fn has_hash_join(plan: &dyn ExecutionPlan) -> bool {
     plan.downcast_ref::<HashJoinExec>().is_some() || plan.children().into_iter().any(|child| has_hash_join(child.as_ref()))
 }
 
-/// Waits until what a dropped stream held is free, which the next attempt wants: its tasks end a moment after it. On a busy machine that
-/// is longer than anybody could tell it from what others hold, so while most of the pool is taken the wait goes on.
+/// Waits until the memory of a dropped attempt is released; its tasks end a moment after its stream. On a busy machine that memory can look
+/// like other queries' for a long time, so the wait goes on while most of the pool is reserved.
 async fn released(pool: &dyn MemoryPool) {
     let has_room = |held: usize| !matches!(pool.memory_limit(), MemoryLimit::Finite(limit) if held > limit / 2);
     let (mut held, mut steady) = (pool.reserved(), 0);
@@ -276,14 +278,15 @@ async fn released(pool: &dyn MemoryPool) {
     }
 }
 
-/// Has joins planned that sort both sides.
+/// Configures the planner to use sort-merge joins instead of hash joins.
 pub(crate) fn prefer_sorting_joins(options: &mut ConfigOptions) {
     options.optimizer.prefer_hash_join = false;
-    // In a single partition the planner knows no other joins.
+    // With a single partition the planner never chooses a sort-merge join.
     options.execution.target_partitions = options.execution.target_partitions.max(2);
 }
 
-/// Whoever has run out: a join that just fits leaves nothing for the functions above it.
+/// Whether an error means that memory ran out, in an operator or in a function: a join that just fits leaves nothing for the functions
+/// above it.
 fn is_out_of_memory(error: &DataFusionError) -> bool {
     match error.find_root() {
         DataFusionError::External(error) => error.downcast_ref::<SqlError>().is_some_and(|error| error.code == sqlstate::OUT_OF_MEMORY),

@@ -1,4 +1,4 @@
-//! Which queries are large, and so wait for [admission](quire_node::admission).
+//! Decides which queries are large, and so wait for [admission](quire_node::admission).
 
 use std::sync::Arc;
 
@@ -9,9 +9,9 @@ use datafusion::physical_plan::memory::LazyMemoryExec;
 use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
 use quire_table::scan_exec::ScanExec;
 
-/// About a row group: fewer rows take some milliseconds and some megabytes.
+/// The number of rows from which a query counts as large: about a row group. Fewer rows take a few milliseconds and megabytes.
 const LARGE_ROWS: usize = 100_000;
-/// A join with so few rows on its one side hands their keys to the scan of its other side, which then reads little else.
+/// A hash join with at most this many build rows passes its keys to the scan of its probe side, which then reads little else.
 const KEYS_MAX: usize = 1_000;
 
 /// Whether the plan is expected to pass many rows through any of its operators.
@@ -25,7 +25,7 @@ pub(crate) fn expected_rows(plan: &Arc<dyn ExecutionPlan>) -> Option<usize> {
     statistics.ok().and_then(|statistics| statistics.num_rows.get_value().copied())
 }
 
-/// The most rows that an operator of the plan gives, if no more than `wanted` are taken from the plan.
+/// Estimates the largest number of rows that any operator of the plan returns, if at most `wanted` rows are taken from the plan.
 fn most_rows(plan: &Arc<dyn ExecutionPlan>, wanted: usize) -> usize {
     let streams = plan.properties().emission_type == EmissionType::Incremental;
     let wanted = if streams { plan.fetch().map_or(wanted, |fetch| fetch.min(wanted)) } else { usize::MAX };

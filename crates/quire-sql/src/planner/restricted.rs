@@ -1,8 +1,9 @@
-//! Security-restricted operations: a statement runs an owner's definitions with the owner's rights, and they leave nothing in the session.
+//! Security-restricted operations: a statement runs an owner's definitions with the owner's privileges, and they leave no state in the
+//! session.
 //!
 //! An operation has a context of its own, with a copy of the session's settings and without its cursors. So nothing has to be restored
 //! afterwards, and a query that outlives a failed operation still runs as the owner. The functions that the operation calls share its
-//! settings, by which they know what to refuse: see `ScopeCell::check_unrestricted`.
+//! settings, which tell them what to reject: see `ScopeCell::check_unrestricted`.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -21,14 +22,14 @@ use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 
 impl StatementContext {
-    /// The context of a security-restricted operation of a table's owner, in the current scope.
+    /// Creates the context for a security-restricted operation that runs as a table's owner, in the current scope.
     pub(crate) fn as_owner_of(&self, table: TableId, transaction: &Transaction) -> Result<Box<StatementContext>, SqlError> {
         let catalog = transaction.catalog();
         let owner = catalog.owner_of(RightsTarget::Relation(table));
         self.restricted_to(NamedRole::new(owner, catalog.access.name_of(owner)))
     }
 
-    /// The context of a security-restricted operation of the current role, in the current scope.
+    /// Creates the context for a security-restricted operation that runs as the current role, in the current scope.
     pub(crate) fn restricted(&self) -> Result<Box<StatementContext>, SqlError> {
         let role = self.cell.identity()?.current;
         self.restricted_to(NamedRole::new(role, self.cell.catalog().access.name_of(role)))
@@ -45,8 +46,8 @@ impl StatementContext {
         Ok(operation)
     }
 
-    /// The current scope, for expressions that are compiled only to see whether they can be. The compiler computes what is constant,
-    /// and in this scope that runs no user's function, which might be another role's.
+    /// Returns a copy of the current scope in which calls of user-defined functions fail, for expressions that are compiled only to
+    /// validate them. The compiler folds constants, and must not run a function that may belong to another role.
     pub(crate) fn scope_without_calls(&self) -> ScopeCell {
         let cell = ScopeCell::new(self.engine.source.clone()).of_session(self.settings.clone(), &self.options);
         let cell = cell.in_database(self.cell.database());
@@ -65,7 +66,7 @@ impl StatementContext {
     }
 }
 
-/// Refuses every call of a user's function.
+/// A function runner that rejects every call of a user-defined function.
 struct NoCalls;
 
 impl ReadOnlyRunner for NoCalls {

@@ -1,4 +1,4 @@
-//! Checks whether the session's role may do what a statement needs, before any part of it runs. What the check finds becomes the
+//! Checks that the session's role has the privileges that a statement needs, before any part of it runs. The checked privileges become the
 //! statement's [permits](quire_table::permits), without which no table is opened.
 
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::transaction::access::earlier_rights;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 
-/// Rights to change something. A commit needs them still; what was read is read.
+/// The privileges that allow changes. They are checked again at commit; read privileges are not, since the read has already happened.
 const TO_CHANGE: Rights = Rights(
     Rights::INSERT.0
         | Rights::UPDATE.0
@@ -36,25 +36,25 @@ const TO_CHANGE: Rights = Rights(
 struct Checker<'a> {
     role: RoleId,
     catalog: &'a Catalog,
-    /// What others have changed since the transaction's snapshot: rights are those of now.
+    /// The newest catalog, if the transaction's snapshot may be older. Privileges must also hold in the newest catalog.
     latest: Option<&'a Catalog>,
-    /// The catalog is that of an earlier point, of which the session may use only what `latest` still has.
+    /// Whether `catalog` is from an earlier point in history. The session may then use only the objects that `latest` still has.
     is_earlier: bool,
 }
 
-/// The rights that a check has found.
+/// The privileges that a check has confirmed.
 #[derive(Default)]
 struct Found {
-    /// For the commit.
+    /// The privileges that must still hold when the transaction commits.
     needs: Vec<Need>,
-    /// For the statement.
+    /// The privileges that become the statement's permits.
     checked: CheckedPrivileges,
 }
 
-/// The outcome of a statement's check. It holds for as long as the statement's binding context does.
+/// The result of a statement's privilege check. It stays valid as long as the statement's binding context does.
 pub(crate) struct Authorization {
     role: RoleId,
-    /// What the commit needs.
+    /// The privileges that must still hold when the transaction commits.
     needs: Vec<Need>,
     checked: Arc<CheckedPrivileges>,
 }
@@ -64,7 +64,8 @@ fn checker<'a>(cell: &ScopeCell, role: RoleId, catalog: &'a Catalog, latest: Opt
     Ok(Checker { role, catalog, latest, is_earlier })
 }
 
-/// 42501 at an earlier point, if a policy of the statement has a subquery or calls a user's function.
+/// Fails with 42501 if the session reads an earlier point in history and a row-security policy of the statement has a subquery or calls a
+/// user-defined function.
 fn check_policies(cell: &ScopeCell, findings: &Findings) -> Result<(), SqlError> {
     match findings.querying_policies.first() {
         Some(table) if cell.restricted_point()?.is_some_and(|point| !cell.is_imported(point)) => {
@@ -75,8 +76,8 @@ fn check_policies(cell: &ScopeCell, findings: &Findings) -> Result<(), SqlError>
 }
 
 impl StatementContext {
-    /// Whether nothing is to be checked, as for the first role. Within its SECURITY DEFINER function the caller may have chosen an earlier
-    /// point, or put a view of its own in a table's place: those are checked.
+    /// Whether privilege checks can be skipped, as they are for the bootstrap role. Within that role's SECURITY DEFINER function, the
+    /// caller may have chosen an earlier point or put its own view in a table's place: these cases are checked.
     fn is_unchecked(&self, role: RoleId, catalog: &Catalog) -> Result<bool, SqlError> {
         if role != FIRST_ROLE.0 || self.cell.acting.lock().is_none() {
             return Ok(role == FIRST_ROLE.0);
@@ -85,7 +86,7 @@ impl StatementContext {
         Ok(owns_all_views && self.cell.restricted_point()?.is_none())
     }
 
-    /// Fetches the present rights and policies if the transaction's snapshot may be old. A statement is bound only after this.
+    /// Fetches the current privileges and policies if the transaction's snapshot may be old. Call it before binding a statement.
     pub(crate) async fn fetch_rights(&self, transaction: &Transaction) -> Result<(), SqlError> {
         self.cell.set_newest_catalog(None);
         let is_current = transaction.isolation == Isolation::ReadCommitted && transaction.as_of.is_none();
@@ -102,11 +103,12 @@ impl StatementContext {
         transaction.as_of.map_or(Ok(()), |point| self.cell.check_point(point, &latest.access))
     }
 
-    /// 42501 unless the session's role may run a DDL statement, apart from its queries. Returns what the statement needs.
+    /// Checks the privileges of a DDL statement, apart from its queries, and returns them. Fails with 42501 if the session's role lacks
+    /// one.
     pub(crate) async fn authorize(&self, statement: &Statement, transaction: &mut Transaction) -> Result<Vec<Privilege>, SqlError> {
         let (path, catalog) = (self.search_path(), self.cell.catalog());
         let privileges = match required_rights::of_statement(statement, &Resolver { catalog: &catalog, search_path: &path }) {
-            // The first role is told what is wrong with the statement when it runs.
+            // The bootstrap role gets the statement's error when the statement runs.
             Err(_) if self.is_unchecked(self.cell.identity()?.current, transaction.catalog())? => vec![],
             privileges => privileges?,
         };
@@ -114,19 +116,21 @@ impl StatementContext {
         Ok(privileges)
     }
 
-    /// 42501 unless the session's role has these privileges. They become the statement's permits.
+    /// Checks that the session's role has these privileges, and makes them the statement's permits. Fails with 42501 otherwise.
     pub(crate) async fn allow(&self, privileges: &[Privilege], transaction: &mut Transaction) -> Result<(), SqlError> {
         self.fetch_rights(transaction).await?;
         self.check_statement(transaction.catalog(), &|checker| checker.check_all(privileges))
             .map(|found| self.give_permits(&found, transaction))
     }
 
-    /// 42501 unless a statement may run that was bound after [`Self::fetch_rights`]. The statement gets its permits.
+    /// Checks the privileges of a statement that was bound after [`Self::fetch_rights`], and grants its permits. Fails with 42501 if one is
+    /// missing.
     pub(crate) fn authorize_bound(&self, findings: &Findings, transaction: &mut Transaction) -> Result<(), SqlError> {
         self.check_bound(findings, transaction.catalog()).map(|found| self.give_permits(&found, transaction))
     }
 
-    /// Like [`Self::authorize_bound`], for a query within a statement that already has permits.
+    /// Checks the privileges of a nested query, and adds them to the permits of the enclosing statement. Fails with 42501 if one is
+    /// missing.
     pub(crate) fn authorize_also(&self, findings: &Findings, transaction: &mut Transaction) -> Result<(), SqlError> {
         let Authorization { role, needs, checked } = self.check_bound(findings, transaction.catalog())?;
         transaction.acts_as(role, needs);
@@ -134,19 +138,19 @@ impl StatementContext {
         Ok(())
     }
 
-    /// Gives a statement its permits. The transaction notes the role, and the rights that its commit needs.
+    /// Grants a statement its permits, and records in the transaction the role and the privileges that the commit needs.
     pub(crate) fn give_permits(&self, authorization: &Authorization, transaction: &mut Transaction) {
         transaction.acts_as(authorization.role, authorization.needs.iter().copied());
         self.cell.permits.replace(&authorization.checked);
     }
 
-    /// 42501 unless the session's role may run a bound statement.
+    /// Checks that the session's role may run a bound statement, without granting permits. Fails with 42501 otherwise.
     pub(crate) fn check_bound(&self, findings: &Findings, catalog: &Catalog) -> Result<Authorization, SqlError> {
         let found = self.check_statement(catalog, &|checker| checker.check_findings(findings))?;
         check_policies(&self.cell, findings).map(|()| found)
     }
 
-    /// Runs a check for the session's role.
+    /// Runs the privilege check `check` for the session's role, unless that role is exempt.
     fn check_statement(
         &self,
         catalog: &Catalog,
@@ -172,7 +176,7 @@ impl StatementContext {
         self.allows(&[Privilege { columns: Columns::Any, ..Privilege::whole(RightsTarget::Relation(id), Rights::UPDATE) }]).is_ok()
     }
 
-    /// 42501 unless the session's role may do what a statement needs that is only described. The statement gets no permit.
+    /// Checks privileges for a statement that is only described, and grants no permits. Fails with 42501 if the session's role lacks one.
     pub(crate) fn allows(&self, privileges: &[Privilege]) -> Result<(), SqlError> {
         let role = self.cell.identity()?.current;
         if role != FIRST_ROLE.0 {
@@ -181,7 +185,7 @@ impl StatementContext {
         Ok(())
     }
 
-    /// Like [`Self::allows`], for a bound statement.
+    /// Checks the privileges of a bound statement that is only described, and grants no permits. Fails with 42501 if one is missing.
     pub(crate) fn allows_bound(&self, findings: &Findings) -> Result<(), SqlError> {
         let role = self.cell.identity()?.current;
         if role != FIRST_ROLE.0 {
@@ -190,12 +194,12 @@ impl StatementContext {
         Ok(())
     }
 
-    /// 42501 unless the session's role has one of these rights, or is the owner.
+    /// Fails with 42501 unless the session's role owns the object or has one of the privileges `any_of` on it.
     pub(crate) fn require(&self, on: RightsTarget, any_of: Rights, transaction: &mut Transaction) -> Result<(), SqlError> {
         self.require_also(Privilege::whole(on, any_of), transaction)
     }
 
-    /// 42501 unless a role may lock rows of a table or a view: a locking clause needs UPDATE on a column.
+    /// Fails with 42501 unless the role may lock rows of a table or view. A locking clause needs UPDATE on at least one column.
     pub(crate) fn require_to_lock(&self, relation: TableId, role: RoleId, transaction: &mut Transaction) -> Result<(), SqlError> {
         let (mut needs, latest) = (vec![], self.cell.newest_catalog());
         if role != FIRST_ROLE.0 {
@@ -208,7 +212,7 @@ impl StatementContext {
         Ok(())
     }
 
-    /// Checks what a statement finds out that it needs while it runs.
+    /// Checks a privilege that a statement turns out to need while it runs, and adds it to the permits.
     fn require_also(&self, privilege: Privilege, transaction: &mut Transaction) -> Result<(), SqlError> {
         let role = self.cell.identity()?.current;
         let mut found = Found::default();
@@ -220,7 +224,8 @@ impl StatementContext {
         Ok(())
     }
 
-    /// 42501 for a function of an earlier point that has been dropped or redefined since, unless the session's role is a superuser.
+    /// Fails with 42501 if a function from an earlier point in history has since been dropped or redefined, unless the session's role is a
+    /// superuser.
     pub(crate) fn check_still_defined(&self, function: &FunctionDef) -> Result<(), SqlError> {
         if self.cell.restricted_point()?.is_none() {
             return Ok(());
@@ -280,7 +285,7 @@ impl Checker<'_> {
 
     fn check_relation(&self, id: TableId, privilege: &Privilege, found: &mut Found) -> Result<(), SqlError> {
         let (any_of, columns, is_direct) = (privilege.any_of, &privilege.columns, privilege.role.is_none());
-        // A statement is told of a relation that is gone when it runs.
+        // A dropped relation is reported when the statement runs.
         let Some(schema) = self.catalog.schema_of(id) else { return Ok(()) };
         let whole = Need { role: self.role, on: RightsTarget::Relation(id), any_of };
         let listed = if let Columns::Each(listed) = columns { Some(listed) } else { None };
@@ -299,7 +304,7 @@ impl Checker<'_> {
             if !(any_of & (Rights::INSERT | Rights::UPDATE | Rights::DELETE)).is_empty()
                 && self.catalog.tables.get(&id).is_some_and(|table| table.row_security.enabled)
             {
-                // Who writes without being asked by policies must be allowed to still when it commits.
+                // A role that bypasses the policies must still be allowed to do so when it commits.
                 let all_rows = Need { any_of: Rights::ALL_ROWS, ..whole };
                 found.needs.extend(self.allows(&all_rows).then_some(all_rows));
             }
@@ -309,7 +314,7 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// A right on the whole, or on enough of its columns.
+    /// Checks that the role has a privilege on the whole object, or else on the required columns.
     fn check_right(&self, whole: Need, columns: &Columns, needs: &mut Vec<Need>) -> Result<(), SqlError> {
         if !self.allows(&whole) {
             return self.check_columns(&whole, columns, needs);
@@ -318,7 +323,7 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// Rights on columns, where there is none on the whole.
+    /// Checks column privileges, for a role that lacks the privilege on the whole relation.
     fn check_columns(&self, whole: &Need, columns: &Columns, needs: &mut Vec<Need>) -> Result<(), SqlError> {
         let refused = || {
             let database = self.catalog.called(RightsTarget::Database(self.catalog.database)).1;

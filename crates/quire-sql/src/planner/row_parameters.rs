@@ -1,4 +1,5 @@
-//! Rows of PL/pgSQL as parameters. Each field is a parameter of its own, so `to_jsonb(OLD)` and `NEW.*` never print or parse a row.
+//! Passes PL/pgSQL row variables as parameters. Each field is a parameter of its own, so `to_jsonb(OLD)` and `NEW.*` never print or parse a
+//! row.
 
 use arrow::array::Array;
 use quire_binder::tree::walk::replacing;
@@ -7,11 +8,11 @@ use quire_binder::{Binder, Type};
 
 use crate::planner::parameters::{Parameters, is_anonymous, with_fields};
 
-/// A parameter that is a row, and has no value of its own.
+/// A row-valued parameter, whose fields are passed as separate parameters.
 #[derive(Clone)]
 pub(crate) struct RowParameter {
     pub(crate) place: usize,
-    /// The place of the first field. The others follow it.
+    /// The parameter index of the row's first field. The other fields follow it.
     pub(crate) first: usize,
     pub(crate) names: Vec<String>,
 }
@@ -21,7 +22,7 @@ impl Parameters {
         self.rows.iter().find(|row| row.place == place)
     }
 
-    /// A parameter's type. The binder learns the fields of an anonymous row.
+    /// Returns a parameter's type, and registers the fields of an anonymous record with the binder.
     pub(super) fn bound_type(&self, binder: &mut Binder<'_>, place: usize) -> Type {
         match (self.types[place], self.row(place)) {
             (Type::RECORD, Some(row)) => {

@@ -12,10 +12,10 @@ use quire_types::{SequenceDef, SqlType};
 use crate::planner::refused_relation::RefusedRelation;
 use crate::transaction::scope::ScopeCell;
 
-/// What a sequence has as a relation.
+/// The columns of a sequence when it is read as a relation.
 pub(crate) const COLUMNS: [(&str, SqlType); 3] = [("last_value", SqlType::Int8), ("log_cnt", SqlType::Int8), ("is_called", SqlType::Bool)];
 
-/// `SELECT * FROM s`.
+/// Returns a one-row table with a sequence's state, for `SELECT * FROM s`.
 pub(crate) fn as_relation(cell: &ScopeCell, sequence: &SequenceDef) -> Result<Arc<dyn TableProvider>> {
     let schema = Arc::new(Schema::new(COLUMNS.iter().map(|(name, ty)| Field::new(*name, ty.arrow(), false)).collect::<Vec<_>>()));
     if let Err(refusal) = cell.permits.sequence(sequence.id, &cell.catalog()) {
@@ -26,7 +26,7 @@ pub(crate) fn as_relation(cell: &ScopeCell, sequence: &SequenceDef) -> Result<Ar
         schema.clone(),
         vec![
             Arc::new(Int64Array::from(vec![position.last])),
-            // Values that Postgres has logged ahead; what a node has taken is not for others to see.
+            // `log_cnt` counts the values that PostgreSQL has logged ahead. A node's cached values are not visible to other nodes.
             Arc::new(Int64Array::from(vec![0])),
             Arc::new(BooleanArray::from(vec![position.called])),
         ],

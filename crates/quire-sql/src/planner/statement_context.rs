@@ -1,4 +1,4 @@
-//! What a statement of a session runs with, whatever kind it is: the node's engine, the planner's state, the snapshot, the settings.
+//! The state that every kind of statement runs with: the node's engine, the planner's state, the snapshot and the settings.
 
 use std::sync::Arc;
 
@@ -34,29 +34,29 @@ use crate::transaction::cursor_rows::Cursors;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 
-/// What every statement needs. A session has one, and keeps to itself what statements leave alone: blocks, prepared statements.
+/// The part of a session's state that statements use. Transaction blocks and prepared statements stay in the session itself.
 pub(crate) struct StatementContext {
     pub(crate) engine: Arc<Engine>,
     pub(crate) context: SessionContext,
     pub(crate) cell: Arc<ScopeCell>,
     pub(crate) settings: SharedSettings,
     pub(crate) contexts: RecentContexts,
-    /// What the planner was last told of the settings.
+    /// The settings that were last applied to the planner's configuration.
     pub(crate) applied: Option<Arc<EffectiveSettings>>,
-    /// For the client, before the statement's CommandComplete.
+    /// The notices to send to the client before the statement's CommandComplete.
     pub(crate) notices: Vec<Notice>,
-    /// What the statement under way costs.
+    /// The execution statistics of the current statement.
     pub(crate) work: Running,
     pub(crate) options: SessionOptions,
-    /// The parameters of the statement under way.
+    /// The parameters of the current statement.
     pub(crate) parameters: Arc<Parameters>,
     /// Whether the statement runs in a transaction block.
     pub(crate) is_in_block: bool,
-    /// How many functions have called each other for it to run.
+    /// The depth of nested function calls at which the current statement runs.
     pub(crate) depth: usize,
-    /// Runs the functions that its statements call, once there was one.
+    /// The nested session that runs user-defined functions for this context, created at the first call.
     pub(crate) callee: Option<Box<dyn RunFunctions>>,
-    /// These may open some, and fetch from those that there are.
+    /// The session's open SQL cursors, which functions may also open and fetch from.
     pub(crate) cursors: Cursors,
 }
 
@@ -103,7 +103,7 @@ impl StatementContext {
         self.settings.lock().search_path()
     }
 
-    /// What of the parameters every statement asks for.
+    /// Returns the effective values of the run-time parameters that every statement reads.
     pub(crate) fn in_force(&self) -> Arc<EffectiveSettings> {
         self.settings.lock().in_force().clone()
     }
@@ -112,17 +112,17 @@ impl StatementContext {
         Resolver { catalog: transaction.catalog(), search_path }
     }
 
-    /// A snapshot as the session's database shows it. 3D000 when that is gone.
+    /// Narrows a read view to the session's database. Fails with 3D000 if the database has been dropped.
     pub(crate) fn of_database(&self, view: &View) -> Result<Arc<View>, SqlError> {
         self.engine.databases.view(self.cell.database(), view)
     }
 
-    /// The last snapshot that anybody took here, where it has all definitions.
+    /// Returns the latest snapshot that any session took on this node, for this session's database, if that snapshot has all definitions.
     pub(crate) fn latest_view(&self) -> Option<Arc<View>> {
         self.of_database(self.engine.client.latest_view()?.as_ref()).ok()
     }
 
-    /// Where and when text of the statement under way is read.
+    /// Returns the time zone, date style and current time with which the current statement parses and formats values.
     pub(crate) fn statement_time_context(&self) -> TimeContext<'static> {
         self.time_context_at(self.cell.moments.transaction())
     }
@@ -132,7 +132,7 @@ impl StatementContext {
         self.cell.types.known_at(TimeContext::new(set.planning.time_zone.to_string(), now).styled(set.planning.style))
     }
 
-    /// 25001 in a transaction block, where Postgres could not let go of its locks.
+    /// Fails with 25001 inside a transaction block, for commands that PostgreSQL rejects there because it could not release its locks.
     pub(crate) fn check_unblocked(&self, what: &str) -> Result<(), SqlError> {
         match self.is_in_block {
             false => Ok(()),
@@ -140,11 +140,11 @@ impl StatementContext {
         }
     }
 
-    /// The first row of a query over the current scope.
+    /// Runs a query in the current scope and returns its first row, if any.
     pub(crate) async fn first_row(&mut self, query: Query) -> Result<Option<RecordBatch>, SqlError> {
         let planned = query::plan(&self.context, &self.cell, Query { limit: Some(Expr::integer(1, Type::INT8)), ..query }).await?;
         let (plan, mut rows) = query::start(&self.context, &planned).await?;
-        // To look for a row that is in the way is all the work that an index takes.
+        // The search for a conflicting row is all the work of creating an index, so it counts as the progress.
         if let Some(progress) = self.cell.own_session().and_then(|session| session.progress()).filter(|progress| progress.rows_expected > 0)
         {
             progress.follow(plan);
@@ -158,14 +158,14 @@ impl StatementContext {
         Ok(None)
     }
 
-    /// All that a query gives.
+    /// Runs a query in the current scope and collects all its rows.
     pub(crate) async fn all_rows(&self, query: Query) -> Result<Vec<RecordBatch>, SqlError> {
         let planned = query::plan(&self.context, &self.cell, query).await?;
         let (_, rows) = query::start(&self.context, &planned).await?;
         rows.try_collect().await.map_err(datafusion_error)
     }
 
-    /// A plan's output as a response.
+    /// Wraps a plan's output stream as a result set for the client.
     pub(crate) fn rows(
         &self,
         columns: Arc<Vec<OutputColumn>>,
@@ -185,7 +185,7 @@ impl StatementContext {
         Rows { columns, style, stream: stream.boxed(), tag, counted, run }
     }
 
-    /// The same rows as a stream of batches.
+    /// Converts the result of a row program to a result set that streams Arrow batches.
     pub(crate) fn streamed(&self, ValueResult { columns, rows, tag }: ValueResult) -> Result<Rows, SqlError> {
         let array = |(at, column): (usize, &OutputColumn)| RowValue::array_of(rows.iter().map(|row| &row[at]), column.ty.stored());
         let arrays = columns.iter().enumerate().map(array).collect::<Result<Vec<_>, _>>()?;
@@ -196,7 +196,7 @@ impl StatementContext {
         Ok(self.rows(columns, batches, tag, true).at_hand(are_small(rows.values())))
     }
 
-    /// How rows with these columns come, unless somebody knows more.
+    /// Returns the default delivery options for a result set with these columns.
     pub(crate) fn run_of(&self, columns: &[OutputColumn]) -> Run {
         Run {
             time_context: columns.iter().any(OutputColumn::may_name_objects).then(|| Box::new(self.statement_time_context())),

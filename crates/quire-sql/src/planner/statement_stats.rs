@@ -1,4 +1,4 @@
-//! What a statement cost, for its log event.
+//! Collects a statement's execution statistics, for its log event.
 
 use std::sync::Arc;
 
@@ -8,21 +8,21 @@ use quire_table::scan_exec::SCAN_NAME;
 
 use crate::planner::plan_node::PlanNode;
 
-/// Where the figures are while a statement runs. The plan counts; whoever logs reads it when the rows have been sent.
+/// The execution statistics of a running statement. The plan's metrics are read for the log when the rows have been sent.
 #[derive(Default)]
 pub(crate) struct Running {
     pub(crate) retries: u64,
-    /// The statement was parsed, and has run to its end or to an error.
+    /// Whether the statement was parsed and has run, to its end or to an error.
     pub(crate) has_run: bool,
     pub(crate) plan: Option<Arc<dyn ExecutionPlan>>,
-    /// What row programs have read.
+    /// The counts of rows, pages and bytes that row programs have read.
     pub(crate) scanned: Work,
     /// Set while EXPLAIN ANALYZE runs a change. The first row program that uses an index adds its nodes.
     pub(crate) analyzed: Option<Vec<PlanNode>>,
 }
 
 impl Running {
-    /// The figures so far.
+    /// Returns the statement's statistics so far, including the metrics of its plan's scans.
     pub(crate) fn figures(&self) -> Work {
         let mut work = Work { retries: self.retries, ..self.scanned };
         if let Some(plan) = &self.plan {

@@ -21,9 +21,9 @@ use crate::transaction::scope::ScopeCell;
 
 pub(crate) struct RowAggregate {
     filter: Option<Node>,
-    /// The arguments of the fold, followed by the keys of `order`.
+    /// The aggregate's arguments, followed by the keys of `order`.
     inputs: Vec<Node>,
-    /// With ORDER BY or DISTINCT the inputs are gathered, and folded at the end. Each key is a place among them.
+    /// The aggregate's sort keys, as indices into `inputs`. With ORDER BY or DISTINCT the inputs are buffered and aggregated at the end.
     order: Vec<SortKey<usize>>,
     is_distinct: bool,
     fold: Fold,

@@ -1,4 +1,4 @@
-//! The tables that a plan scans, and others in their places.
+//! Finds and replaces the tables that a logical plan scans.
 
 use std::sync::Arc;
 
@@ -16,7 +16,8 @@ pub(crate) fn table_of(scan: &TableScan) -> Option<&QuireTable> {
     scan.source.downcast_ref::<DefaultTableSource>()?.table_provider.downcast_ref::<QuireTable>()
 }
 
-/// The plan with values for its constants, and with other tables in the places of its own where there are others.
+/// Returns a copy of the plan with `values` for its open constants, and with each table replaced by the table that `other` returns for it,
+/// if any.
 pub(super) fn with_tables(
     plan: &LogicalPlan,
     values: &[Expr],

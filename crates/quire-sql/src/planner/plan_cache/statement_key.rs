@@ -13,10 +13,10 @@ use crate::transaction::scope::Scope;
 pub(super) const COLUMN_BYTES: usize = 256;
 const EXPRESSION_BYTES: usize = 128;
 
-/// A larger query is not cached. Its size is that of its expressions and their texts.
+/// The maximum estimated size of a query that is cached, counting its expressions and their texts.
 const STATEMENT_BYTES_MAX: usize = 128 << 10;
 
-/// A query, and apart from it the literals that it compares with.
+/// The key of a cached plan: the query's shape, its literals and the planner settings.
 pub(super) struct PlanKey {
     pub(super) shape: Query,
     pub(super) literals: Vec<Literal>,
@@ -35,12 +35,13 @@ impl PlanKey {
     }
 }
 
-/// Whether a catalog has this very version of a table.
+/// Whether the catalog contains exactly this version of the table's definition.
 pub(super) fn is_in(table: &Arc<TableDef>, catalog: &Catalog) -> bool {
     catalog.tables.get(&table.id).is_some_and(|known| Arc::ptr_eq(known, table))
 }
 
-/// The tables that a query names, with their descendants; `None` if only this transaction or session has one of them.
+/// Returns the tables that a query names, with their descendants. Returns `None` if any definition is private to this transaction or
+/// session.
 pub(super) fn shared_tables(query: &Query, scope: &Scope) -> Option<Vec<Arc<TableDef>>> {
     let mut tables = vec![];
     query.walk(&mut |node| {
@@ -54,7 +55,8 @@ pub(super) fn shared_tables(query: &Query, scope: &Scope) -> Option<Vec<Arc<Tabl
     tables.iter().all(|table| is_in(table, &scope.view.catalog)).then_some(tables)
 }
 
-/// An estimate of a query's size; `None` if the query is too large, or its plan would hold for this session or moment only.
+/// Estimates a query's size in bytes. Returns `None` if the query is too large to cache, or if its plan would be valid only for this
+/// session or moment.
 pub(super) fn cacheable_bytes(query: &Query) -> Option<usize> {
     let (mut bytes, mut columns, mut is_cacheable) = (0, 0, true);
     query.walk(&mut |node| {
@@ -95,7 +97,8 @@ fn may_change(expr: &Expr) -> bool {
     matches!(&expr.kind, ExprKind::Call(call) if call.function.volatility() != Volatility::Immutable)
 }
 
-/// Lowering computes limits, and the distances and offsets of windows, so the plan does not show the functions that they call.
+/// Whether a query's limits, window frames or window calls use a function that is not immutable. Lowering evaluates limits and offsets, so
+/// the plan does not show such calls.
 fn has_changing_counts(query: &Query) -> bool {
     let mut found = false;
     let mut visit = |node: Node<'_>| {

@@ -1,7 +1,8 @@
-//! `CASE WHEN kind = 'user' THEN (SELECT name FROM users WHERE id = reference::int) END`: a subquery that may fail, for rows that do not choose it.
+//! Keeps a subquery that may fail from running for rows whose CASE or `coalesce` does not select it, as in `CASE WHEN kind = 'user' THEN
+//! (SELECT name FROM users WHERE id = reference::int) END`.
 //!
-//! DataFusion makes a join of it, for all rows, or runs it before the first if it reads none. A call is made only for those that choose it, by CASE
-//! or `coalesce`.
+//! DataFusion turns such a subquery into a join over all rows, or runs it before the first row if it is uncorrelated. A per-row call is
+//! made only for the rows that select it.
 
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result};
@@ -16,7 +17,7 @@ use crate::planner::subqueries::not_decorrelated::is_correlated;
 use crate::planner::subqueries::per_row_subqueries::{State, as_call, calls_below, is_call};
 use crate::planner::subqueries::subquery_call::{Kind, UNWANTED, WANTED, call, runs_subquery};
 
-/// The plan with calls for the subqueries of such a choice.
+/// Replaces subqueries that may fail in the branches of CASE or `coalesce` with per-row calls.
 pub(crate) fn apply(plan: LogicalPlan, state: &State) -> Result<Transformed<LogicalPlan>> {
     if !contains_node(&plan, has_choice)? {
         return Ok(Transformed::no(plan));
@@ -54,7 +55,7 @@ fn is_choice(expr: &Expr, around: &DFSchema) -> bool {
     choices(expr).into_iter().any(|value| value.exists(|expr| Ok(is_one(expr))).unwrap_or(false))
 }
 
-/// What a CASE or a `coalesce` may leave out.
+/// Returns the branches of a CASE or `coalesce` that may be skipped.
 fn choices(expr: &Expr) -> Vec<&Expr> {
     match expr {
         Expr::Case(case) => case.when_then_expr.iter().map(|(_, then)| then).chain(&case.else_expr).map(AsRef::as_ref).collect(),
@@ -69,12 +70,13 @@ fn can_fail(subquery: &Subquery) -> bool {
     subquery.subquery.exists(|node| Ok(node.expressions().iter().any(may_fail))).unwrap_or(true)
 }
 
-/// Whether it has one value for all rows, however often it runs.
+/// Whether a subquery is uncorrelated and not volatile, and so has the same value for all rows.
 fn reads_no_row(subquery: &Subquery) -> bool {
     outer_references(&subquery.subquery).is_ok_and(|read| read.is_empty()) && !plan_varies(&subquery.subquery).unwrap_or(true)
 }
 
-/// A choice with calls for its subqueries. Of those that read no row, only for the ones that may fail and be left out.
+/// Replaces the subqueries in a CASE or `coalesce` with per-row calls. An uncorrelated subquery is replaced only if it may fail and may be
+/// skipped.
 fn with_calls(choice: Expr, state: &State) -> Result<Expr> {
     let mut unneeded = vec![];
     for value in choices(&choice) {
@@ -92,7 +94,7 @@ fn with_calls(choice: Expr, state: &State) -> Result<Expr> {
     Ok(called.data)
 }
 
-/// Whether it can be looked at once more, before the calls are made, and tells the same then.
+/// Whether an expression can be evaluated an extra time before the subquery calls, with the same result.
 fn is_fixed(expr: &Expr) -> bool {
     let runs_for_rows = |expr: &Expr| match expr {
         Expr::ScalarSubquery(subquery) => !reads_no_row(subquery),
@@ -101,15 +103,15 @@ fn is_fixed(expr: &Expr) -> bool {
     !expr.is_volatile() && !expr.exists(|expr| Ok(runs_for_rows(expr))).unwrap_or(true)
 }
 
-/// A CASE whose calls are made only for the rows that choose them: a call's values are there before the CASE is looked at. Where each look at a
-/// condition may tell something else, they are made for all rows.
+/// Restricts the subquery calls in each CASE branch to the rows that select the branch, since calls are computed before the CASE. If a
+/// condition could change between evaluations, the calls run for all rows.
 pub(super) fn in_case(case: Case) -> Result<Transformed<Expr>> {
     if !case.expr.as_deref().is_none_or(is_fixed) || !case.when_then_expr.iter().all(|(when, _)| is_fixed(when)) {
         return Ok(Transformed::no(Expr::Case(case)));
     }
     let Case { expr: operand, when_then_expr: branches, else_expr } = case;
     let others: Vec<_> = branches.iter().map(|(when, _)| (when.clone(), Box::new(lit(UNWANTED)))).collect();
-    // `wanted` where this branch is chosen, by the same CASE, which looks no further than this one does.
+    // Yields `wanted` where this branch is chosen. The copied CASE evaluates no more conditions than the original.
     let chosen = |position: usize, wanted: Expr| {
         let mut when_then_expr = others.clone();
         let mut otherwise = lit(UNWANTED);
@@ -132,7 +134,7 @@ pub(super) fn in_case(case: Case) -> Result<Transformed<Expr>> {
     Ok(Transformed::new_transformed(Expr::Case(case), is_changed))
 }
 
-/// A `coalesce` whose calls are made for the rows where its first arguments, as far as they are known before any call, are NULL.
+/// Restricts the subquery calls in a `coalesce` to the rows where its leading call-free arguments are NULL.
 pub(super) fn in_coalesce(mut call: ScalarFunction) -> Result<Transformed<Expr>> {
     let is_known = |value: &&Expr| is_fixed(value) && !value.exists(|expr| Ok(is_call(expr))).unwrap_or(true);
     let decided = |value: &Expr| (Box::new(value.clone().is_not_null()), Box::new(lit(UNWANTED)));
@@ -149,7 +151,7 @@ pub(super) fn in_coalesce(mut call: ScalarFunction) -> Result<Transformed<Expr>>
     Ok(Transformed::new_transformed(Expr::ScalarFunction(call), is_changed))
 }
 
-/// A value whose calls are made for fewer rows: `narrowed` says for which, given for which they were made so far.
+/// Restricts the subquery calls in an expression to fewer rows. `narrowed` maps a call's row selector to the new selector.
 fn restricted(value: Expr, narrowed: &dyn Fn(Expr) -> Expr) -> Result<Transformed<Expr>> {
     value.transform_up(|expr| match expr {
         Expr::ScalarFunction(mut function) if runs_subquery(function.func.name()) => {

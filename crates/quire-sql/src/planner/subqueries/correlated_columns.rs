@@ -17,10 +17,10 @@ use datafusion::logical_expr::{BinaryExpr, Expr, Filter, LogicalPlan, LogicalPla
 use quire_optimizer::{contains_node, may_fail};
 use quire_walk::{PlanWalk, Walk};
 
-/// What such a column is called, with a number.
+/// The name prefix of the uniquely named columns that correlated conditions read.
 const READ: &str = "quire:read";
 
-/// The plan with names for such columns of its subqueries.
+/// Gives unique names to the ambiguous columns that the correlated conditions of subqueries read.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !contains_node(&plan, |node| Ok(matches!(node, LogicalPlan::Subquery(subquery) if needs_names(subquery))))? {
         return Ok(plan);
@@ -54,24 +54,24 @@ fn with_names(subquery: Subquery, number: &mut usize) -> Result<Transformed<Subq
     Ok(Transformed::yes(Subquery { subquery: Arc::new(plan.data), outer_ref_columns, spans }))
 }
 
-/// Whether it is not HAVING: that reads what an aggregate gives, which the planner looks for right below it.
+/// Whether a filter is not a HAVING clause. The planner looks for a HAVING clause's aggregate directly below it.
 fn is_of_rows(filter: &Filter) -> bool {
     !matches!(filter.input.as_ref(), LogicalPlan::Aggregate(_))
 }
 
-/// What a subquery's conditions that depend on the row around it read, and what is given by operators above them.
+/// The columns that a subquery's correlated conditions read, and the columns that the operators above them output.
 #[derive(Default)]
 struct Columns {
     read: HashSet<Column>,
     given: HashSet<Column>,
-    /// The keys of columns that those conditions compare.
+    /// The comparison-key expressions that correlated equalities compare.
     keys: HashSet<Expr>,
-    /// In how many places there are such conditions.
+    /// The number of separate places in the subquery that have correlated conditions.
     places: usize,
 }
 
 impl Columns {
-    /// Whether such a condition is within `plan`.
+    /// Collects the columns of the correlated conditions in `plan`. Returns whether it has any such condition.
     fn gather(&mut self, plan: &LogicalPlan) -> bool {
         let mut is_within = false;
         for input in plan.inputs() {
@@ -97,7 +97,7 @@ impl Columns {
                 }
                 self.places += usize::from(is_within && !before);
             }
-            // What a join gives is not all given in the end.
+            // Not all output columns of a join reach the top.
             LogicalPlan::Join(_) => {}
             other if is_within => self.given.extend(other.schema().columns()),
             _ => {}
@@ -106,12 +106,12 @@ impl Columns {
     }
 }
 
-/// Columns that conditions read which depend on the row around the subquery, and which might be taken for others.
+/// Returns the columns and keys in a subquery's correlated conditions that need unique names.
 fn to_rename(plan: &LogicalPlan) -> HashSet<Expr> {
     let mut columns = Columns::default();
     columns.gather(plan);
     let Columns { read, given, keys, places } = columns;
-    // Of two places both may read a column that is called the same in full.
+    // Two places may read different columns with the same qualified name.
     let is_duplicate = |column: &&Column| {
         let is_taken = |other: &Column| column.name == other.name && column.relation != other.relation;
         places > 1 || read.iter().chain(&given).any(is_taken)
@@ -121,8 +121,8 @@ fn to_rename(plan: &LogicalPlan) -> HashSet<Expr> {
     read.iter().filter(is_duplicate).cloned().map(Expr::Column).chain(keys.into_iter().filter(|_| !is_exists)).collect()
 }
 
-/// A filter whose conditions that depend on the row around the subquery read columns of names of their own. The others come before them: the
-/// planner makes the keys of joins of them.
+/// Rewrites a filter so that its correlated conditions read uniquely named columns. The other conditions are applied first, since the
+/// planner turns them into join keys.
 fn with_own_columns(filter: Filter, to_rename: &HashSet<Expr>, number: &mut usize) -> Result<Transformed<LogicalPlan>> {
     let (outside, inside): (Vec<Expr>, Vec<Expr>) =
         split_conjunction_owned(filter.predicate.clone()).into_iter().partition(Expr::contains_outer);

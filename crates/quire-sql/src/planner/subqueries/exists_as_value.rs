@@ -1,9 +1,9 @@
-//! EXISTS and IN where a value is asked for: `SELECT id, EXISTS (SELECT …) FROM t`.
+//! Rewrites EXISTS and IN where they are used as values: `SELECT id, EXISTS (SELECT …) FROM t`.
 //!
-//! The planner makes joins of them in a filter only. In a select list they are counts of rows, which it knows how to compute for all rows of
-//! the query around them at once.
+//! The planner turns them into joins only in a filter. In a select list they become row counts, which it can compute for all outer rows at
+//! once.
 //!
-//! In a condition an EXISTS stays a join, which would read all rows of its query. Where these do not depend on the row around it, it gets one.
+//! In a condition an EXISTS stays a join, which would read all rows of its query. So an uncorrelated EXISTS is limited to one row.
 
 use std::sync::Arc;
 
@@ -19,10 +19,10 @@ use quire_walk::PlanWalk;
 use crate::lower::query::correlation::{as_subquery, outer_references};
 use crate::planner::passes::node_expressions::{from_within, rewritten};
 
-/// What is selected of the row that shows that there is one.
+/// The name of the constant column that an uncorrelated EXISTS selects.
 const FOUND: &str = "quire:found";
 
-/// The plan with counts for such expressions of its select lists.
+/// Rewrites EXISTS and IN in select lists as row counts, and limits an uncorrelated EXISTS in a condition to one row.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !has_any(&plan)? {
         return Ok(plan);
@@ -74,14 +74,14 @@ fn is_independent(subquery: &Subquery) -> bool {
     subquery.outer_ref_columns.is_empty()
 }
 
-/// A sub-query that gives one row if this gives any.
+/// Limits an EXISTS subquery to a single constant row.
 fn first_row(subquery: Subquery) -> Result<Subquery> {
     let plan = LogicalPlanBuilder::from(rows_of(&subquery)?).limit(0, Some(1))?.project([lit(true).alias(FOUND)])?.build()?;
     Ok(Subquery { subquery: Arc::new(plan), ..subquery })
 }
 
-/// Whether a count of a sub-query's rows may stand for it. What is counted or numbered within it for the row around it, the planner would count
-/// for all of them at once, and then there is no row where nothing is found; and what is volatile must be asked as often as is written.
+/// Whether an EXISTS or IN subquery may be replaced by a count of its rows. It may not if it is volatile, or correlated with an ungrouped
+/// aggregate or a window: the planner would compute those for all outer rows at once, and have no row where nothing matches.
 fn can_be_counted(subquery: &Subquery) -> Result<bool> {
     let plan = subquery.subquery.as_ref();
     let depends = !plan.all_out_ref_exprs().is_empty();
@@ -102,8 +102,8 @@ fn can_be_counted(subquery: &Subquery) -> Result<bool> {
     Ok(counts)
 }
 
-/// A sub-query's rows, whatever is selected of them: in what order they come, and which come again, makes no difference to whether there is
-/// one, and would be in the way of a join.
+/// Strips the projections, sorts, DISTINCTs and limits from the top of a subquery. They do not affect whether it has a row, and would
+/// prevent a join.
 fn rows_of(subquery: &Subquery) -> Result<LogicalPlan> {
     let mut plan = subquery.subquery.as_ref();
     loop {
@@ -123,9 +123,9 @@ fn rows_of(subquery: &Subquery) -> Result<LogicalPlan> {
     }
 }
 
-/// Whether a plan gives a row.
+/// Builds a scalar subquery that is true if `plan` returns any row.
 fn some(plan: LogicalPlan) -> Result<Expr> {
-    // One row tells. Of a sub-query that depends on the row around it the planner can only count all.
+    // One row is enough, but the planner can decorrelate only a count of all rows.
     let plan = match outer_references(&plan)?.is_empty() {
         true => LogicalPlanBuilder::from(plan).limit(0, Some(1))?,
         false => LogicalPlanBuilder::from(plan),
@@ -138,7 +138,7 @@ fn some(plan: LogicalPlan) -> Result<Expr> {
     as_subquery(plan).map(Expr::ScalarSubquery)
 }
 
-/// `x IN (SELECT …)`: unknown when nothing is equal, but x or one of the values is NULL.
+/// Rewrites `x IN (SELECT …)` with row counts. The result is NULL if no value equals x, but x or one of the values is NULL.
 fn is_among(within: InSubquery, inputs: &[DFSchemaRef]) -> Result<Expr> {
     let InSubquery { expr, subquery, negated } = within;
     let rows = subquery.subquery.as_ref().clone();

@@ -1,4 +1,4 @@
-//! Whether the runs of a correlated subquery find their rows by a join, without its pairing each run with much of a table.
+//! Estimates whether a join of all runs of a correlated subquery would pair each run with only a small part of a table.
 
 use std::sync::Arc;
 
@@ -10,14 +10,16 @@ use quire_table::provider::Manifests;
 
 use crate::planner::passes::node_expressions::keyed_value;
 
-/// So many pairs are looked at in less time than a run by itself takes to begin.
+/// The maximum average number of matching rows for each run of a batched subquery. This many pairs take less time than starting a separate
+/// run.
 const ROWS_PER_VALUE_MAX: f64 = 1000.0;
 
-/// `outer` are the columns of the query around. Of a range nobody knows how many rows it has: it does where they are only counted or added up.
+/// Whether a correlated filter is expected to match few rows for each outer row. `outer` lists the outer query's columns. The size of a
+/// range is unknown, so a range qualifies only if its rows are just aggregated (`folds`).
 pub(super) fn finds_few(filter: &Filter, outer: &[Column], folds: bool) -> bool {
     let compared: Vec<Compared<'_>> = split_conjunction(&filter.predicate).into_iter().flat_map(Compared::of).collect();
     let equal = || compared.iter().filter(|compared| compared.op == Operator::Eq);
-    // Then no row is one of two runs.
+    // Then no row belongs to two runs.
     let is_key = |column: &Column| {
         equal().any(|one| matches!(uncast(one.given), Expr::OuterReferenceColumn(_, own) if own == column && !one.is_array))
     };
@@ -28,7 +30,7 @@ pub(super) fn finds_few(filter: &Filter, outer: &[Column], folds: bool) -> bool 
     outer.iter().all(is_key) || folds && has_range() || equal().any(|one| has_many_values(one.own, &filter.input))
 }
 
-/// Whether a plan gives aggregates of the rows that a filter leaves, and keeps none of these.
+/// Whether a plan returns only ungrouped aggregates over the rows of a filter.
 pub(super) fn folds(plan: &LogicalPlan) -> bool {
     match plan {
         LogicalPlan::Projection(list) => folds(&list.input),
@@ -49,12 +51,12 @@ fn uncast(expr: &Expr) -> &Expr {
     if let Expr::Cast(cast) = expr { &cast.expr } else { keyed_value(expr).map_or(expr, uncast) }
 }
 
-/// `own op given`: something of the subquery's row, and something of the row around it.
+/// A comparison `own op given` between an expression over the subquery's row and an expression over the outer row.
 struct Compared<'a> {
     own: &'a Expr,
     op: Operator,
     given: &'a Expr,
-    /// It is compared with any of the items.
+    /// Whether the outer operand is an array, as in `= ANY`.
     is_array: bool,
 }
 

@@ -1,5 +1,6 @@
-//! A subquery of the catalogs for many rows at once. Such subqueries run once for each row ([`crate::planner::subqueries::per_row_subqueries`]), and each
-//! run reads the whole catalog: for the columns of a thousand tables that would take minutes. A plain look-up is then joined with the rows.
+//! Evaluates a subquery over the system catalogs for many outer rows at once. Such subqueries run once for each row
+//! ([`crate::planner::subqueries::per_row_subqueries`]), and each run reads the whole catalog: for the columns of a thousand tables that
+//! would take minutes. A plain lookup is joined with the outer rows instead.
 
 use std::sync::{Arc, Weak};
 
@@ -21,10 +22,12 @@ use crate::planner::subqueries::many_runs::table_of_runs;
 use crate::planner::subqueries::per_row_subqueries::{is_call, of_resolved};
 use crate::planner::subqueries::runs_at_once::{RUN, outer_name};
 
-/// A join computes what the subquery selects for all rows of the catalog. For fewer rows than these that costs more than a run for each.
+/// The minimum number of outer rows for which a catalog subquery is joined. The join computes the select list for the whole catalog, which
+/// for fewer rows costs more than separate runs.
 const ROWS_MIN: usize = 100;
 
-/// The value of `subquery` for each row of `arrays`, which hold its `outer` columns. `None` where it is to run for each.
+/// Computes the value of `subquery` for each row of `arrays`, which hold its `outer` columns, with one join. Returns `None` if the subquery
+/// must run for each row.
 pub(crate) async fn values(
     session: &SessionState,
     subquery: &Arc<LogicalPlan>,
@@ -35,7 +38,7 @@ pub(crate) async fn values(
         return Ok(None);
     }
     match joined(session, subquery, outer, arrays).await {
-        // It may be of a row that nobody has asked for. If not, it comes again.
+        // The error may come from a row that no run would read. Otherwise the separate runs raise it again.
         Err(error) if cancel::check().is_ok() => {
             tracing::debug!(%error, "a subquery is not joined");
             Ok(None)
@@ -44,7 +47,7 @@ pub(crate) async fn values(
     }
 }
 
-/// Whether it only joins, filters and selects.
+/// Whether a plan only scans, joins, filters and projects, and has no subquery.
 fn is_look_up(plan: &LogicalPlan) -> Result<bool> {
     use LogicalPlan::{Filter, Join, Projection, SubqueryAlias, TableScan};
     let does_more = plan.exists(|node| Ok(!matches!(node, Projection(_) | Filter(_) | Join(_) | SubqueryAlias(_) | TableScan(_))))?;

@@ -1,5 +1,5 @@
-//! `FROM t, unnest(t.a)`: a lateral subquery that reads nothing but the row beside it is computed as columns of that row, not run once per
-//! row.
+//! Plans a lateral subquery that reads only the outer row, as in `FROM t, unnest(t.a)`, as columns of that row, instead of running it for
+//! each row.
 
 use crate::lower::query::correlation::expr_has_subquery;
 
@@ -8,7 +8,8 @@ use datafusion::common::{Column, Result};
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use quire_walk::Walk;
 
-/// The rows of `left`, each beside those that `plan` makes of it, with the columns of both; `None` where `plan` reads more than that row.
+/// Builds a plan that pairs each row of `left` with the rows that the lateral `plan` computes from it. Returns `None` if `plan` reads more
+/// than that row.
 pub(crate) fn rows_beside(left: &LogicalPlan, plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
     let names = left.schema().columns();
     let row = Row { left, names };
@@ -20,12 +21,12 @@ pub(crate) fn rows_beside(left: &LogicalPlan, plan: &LogicalPlan) -> Result<Opti
     LogicalPlanBuilder::from(rows).project(own.chain(made))?.build().map(Some)
 }
 
-/// What the subquery's column is called in the result.
+/// Returns the internal name of a lateral subquery's output column.
 pub(crate) fn made_name(at: usize) -> String {
     format!("quire:made{at}")
 }
 
-/// A column of the row, while it stands beside the subquery's own, which may have its name.
+/// Returns a reference to an outer column under its temporary name, which cannot clash with the subquery's own columns.
 fn kept(at: usize) -> Expr {
     Expr::Column(Column::new_unqualified(format!("quire:kept{at}")))
 }
@@ -71,7 +72,7 @@ impl Row<'_> {
         rows.project(columns)?.build().map(Some)
     }
 
-    /// With the columns of the row itself for those that the subquery has from outside.
+    /// Replaces the outer references in an expression with the outer row's temporary columns.
     fn of_row(&self, value: Expr) -> Result<Expr> {
         let changed = value.transform_up(|expr| match &expr {
             Expr::OuterReferenceColumn(_, column) => match self.names.iter().position(|name| name == column) {

@@ -1,4 +1,4 @@
-//! When the runs of a correlated subquery are made at once, by the plan of `runs_at_once`, and their rows taken apart again.
+//! Decides when to batch the runs of a correlated subquery into the one plan of `runs_at_once`, and splits the result by run.
 
 use std::sync::{Arc, Weak};
 
@@ -24,14 +24,15 @@ use crate::planner::plan_cache::plan_tables::table_of;
 use crate::planner::subqueries::per_row_subqueries::{is_call, of_resolved};
 use crate::planner::subqueries::runs_at_once::{AtOnce, RUN, outer_name};
 
-/// Fewer runs than these are planned one by one in the time that their one plan takes.
+/// The minimum number of subquery runs to batch. Fewer can be planned one by one in the time that the batched plan takes.
 const RUNS_MIN: usize = 5;
-/// Fewer than these take no longer with operators that are there already.
+/// The minimum number of subquery runs to batch if separate runs can reuse their operators.
 const UNPLANNED_RUNS_MIN: usize = 50;
-/// Tables are read whole for them. So many rows are read while one run is planned, which may look its own up.
+/// The number of rows that can be scanned in the time it takes to plan one subquery run. Batched runs scan whole tables, whereas a separate
+/// run may look its rows up.
 pub(super) const ROWS_PER_RUN: u64 = 10_000;
 
-/// Whether so many runs are worth the attempt, which `are_planned` each when they are made one by one.
+/// Whether batching `runs` runs of a subquery is likely to be faster. `are_planned` says whether each separate run would need planning.
 pub(super) fn is_worth_it(subquery: &LogicalPlan, runs: usize, are_planned: bool) -> Result<bool> {
     let has_query = |expr: &Expr| subquery_of(expr).is_some() || is_call(expr);
     Ok(runs >= if are_planned { RUNS_MIN } else { UNPLANNED_RUNS_MIN }
@@ -39,7 +40,7 @@ pub(super) fn is_worth_it(subquery: &LogicalPlan, runs: usize, are_planned: bool
         && !contains_expression(subquery, has_query)?)
 }
 
-/// The rows that a plan's tables have together; `None` if it reads anything else, or has to say what it reads.
+/// Returns the total row count of the tables that a plan scans. Returns `None` if it scans anything else, or must record what it reads.
 pub(super) fn rows_of_tables(plan: &LogicalPlan) -> Result<Option<u64>> {
     let mut rows = Some(0);
     plan.apply_throughout(|node| {
@@ -52,8 +53,8 @@ pub(super) fn rows_of_tables(plan: &LogicalPlan) -> Result<Option<u64>> {
     Ok(rows)
 }
 
-/// The rows of a run for each row of `outer`, which are the values of the query around; with `any_row` only whether it has one. `None` where it is
-/// to run for each.
+/// Runs a correlated subquery for all rows of outer values in `outer` at once, and returns one batch for each. With `any_row` a batch only
+/// shows whether the run has a row. Returns `None` if the runs must be made separately.
 pub(crate) async fn rows(
     session: &SessionState,
     subquery: &LogicalPlan,
@@ -63,7 +64,7 @@ pub(crate) async fn rows(
     let mut session = session.clone();
     session.config_mut().options_mut().execution.target_partitions = 1;
     match at_once(&session, subquery, outer, any_row).await {
-        // It may be of a row that no run comes to, or of too many at a time. If not, it comes again.
+        // The error may come from a row that no run would read, or from the size of the batch. Otherwise the separate runs raise it again.
         Err(error) if cancel::check().is_ok() => {
             tracing::debug!(%error, "a subquery's runs are made one by one");
             Ok(None)
@@ -91,7 +92,8 @@ async fn at_once(session: &SessionState, subquery: &LogicalPlan, outer: Vec<Arra
     Ok(Some((0..count).map(|run| rows.slice(start(run), start(run + 1) - start(run))).collect()))
 }
 
-/// The values of the columns around a subquery as a table: a row for each run, with its number. The table is called as that column is.
+/// Builds a table of a subquery's outer values, with one numbered row for each run. The table has the same name as the column of run
+/// numbers.
 pub(super) fn table_of_runs(outer: &[(FieldRef, Column)], values: &[ArrayRef]) -> Result<LogicalPlanBuilder> {
     let fields = outer.iter().zip(values).enumerate().map(|(at, ((field, _), values))| {
         field.as_ref().clone().with_name(outer_name(at)).with_data_type(values.data_type().clone()).with_nullable(true)

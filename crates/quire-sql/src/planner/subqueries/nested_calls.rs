@@ -1,5 +1,5 @@
-//! A subquery that runs for each row, as an argument of another: `(SELECT …) IN (SELECT …)`. DataFusion waits only for the outermost of
-//! such calls, so those within become columns below. So do those in aggregates: there it gives the value of the first for all of them.
+//! Moves nested per-row subquery calls, as in `(SELECT …) IN (SELECT …)`, into a projection below. DataFusion awaits only the outermost of
+//! such calls. Calls in aggregates move too: there DataFusion returns the first call's value for all of them.
 
 use std::sync::Arc;
 
@@ -10,13 +10,13 @@ use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use quire_optimizer::{contains_node, has_expression, once};
 use quire_walk::{PlanWalk, Walk};
 
-/// The plan with no call within a call.
+/// Moves subquery calls that are nested in other calls or in aggregates into a projection below.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !contains_node(&plan, has_nested)? {
         return Ok(plan);
     }
     let mut count = 0;
-    // From above: what has been put below may have such calls itself.
+    // Top-down, since the new projection may have nested calls itself.
     let changed = plan.transform_down_throughout(|node| match has_nested(&node)? {
         true => with_inner_below(node, &mut count).map(Transformed::yes),
         false => Ok(Transformed::no(node)),
@@ -63,7 +63,7 @@ fn with_inner_below(node: LogicalPlan, count: &mut usize) -> Result<LogicalPlan>
     }
     let width = input.schema().fields().len();
     let input = LogicalPlanBuilder::from(Arc::new(input)).project(below)?.build()?;
-    // No rule puts the calls back where their names are read.
+    // Keep the optimizer from inlining the calls again.
     let called = input.schema().columns().split_off(width);
     let input = once(input, called);
     match node.with_new_exprs(exprs, vec![input])? {

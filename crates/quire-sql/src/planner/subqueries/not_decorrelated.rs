@@ -31,7 +31,7 @@ use crate::planner::subqueries::not_decorrelated::failing::{Asked, behind_correl
 use crate::planner::subqueries::per_row_subqueries::{State, as_call, calls_below, lateral_on_condition, lateral_subquery};
 use crate::planner::subqueries::scalar_subqueries::has_a_row;
 
-/// The plan with calls or constants for such subqueries.
+/// Replaces the subqueries that DataFusion would decorrelate wrongly with per-row calls or constants.
 pub(crate) fn apply(plan: LogicalPlan, state: &State) -> Result<Transformed<LogicalPlan>> {
     if !has_any(&plan)? {
         return Ok(Transformed::no(plan));
@@ -82,14 +82,14 @@ fn has_any(plan: &LogicalPlan) -> Result<bool> {
     })
 }
 
-/// Where in a condition a part of it stands.
+/// The position of a subexpression within a filter's condition.
 #[derive(Clone, Copy, PartialEq)]
 enum Place {
-    /// One of those that must all be true.
+    /// A top-level conjunct of the condition.
     Alone,
-    /// Below OR: whether it is false or NULL makes no difference yet.
+    /// Below an OR, where false and NULL still have the same effect.
     Alternative,
-    /// Anywhere else.
+    /// Nested in another expression, where false and NULL differ.
     Within,
 }
 
@@ -103,7 +103,7 @@ impl Place {
     }
 }
 
-/// Whether a condition has a subquery that is to become a call.
+/// Whether a condition has a subquery that DataFusion would decorrelate wrongly.
 fn is_misread(expr: &Expr, place: Place, schema: &DFSchema) -> bool {
     match expr {
         Expr::BinaryExpr(BinaryExpr { left, op, right }) if let Some(below) = place.below(*op) => {
@@ -123,7 +123,7 @@ fn is_misread(expr: &Expr, place: Place, schema: &DFSchema) -> bool {
     }
 }
 
-/// The condition with calls for those subqueries.
+/// Replaces the subqueries of a condition that DataFusion would decorrelate wrongly with per-row calls.
 fn with_calls(expr: Expr, place: Place, schema: &DFSchema, state: &State) -> Result<Expr> {
     if !is_misread(&expr, place, schema) {
         return Ok(expr);
@@ -145,11 +145,11 @@ fn with_calls(expr: Expr, place: Place, schema: &DFSchema, state: &State) -> Res
 
 fn is_in_misread(within: &InSubquery, negated: bool, place: Place, schema: &DFSchema) -> bool {
     let InSubquery { expr, subquery, .. } = within;
-    // Of NOT IN that depends on the row around it the planner makes no join at all.
+    // The planner cannot turn a correlated NOT IN into a join at all.
     if is_of_each_row(subquery, true, schema) || (negated && place == Place::Alone && is_correlated(subquery, schema)) {
         return true;
     }
-    // What is looked for goes into the join's condition, where nothing makes another join.
+    // The left operand becomes part of the join's condition, where a subquery is not decorrelated.
     if expr.exists(|part| Ok(matches!(part, Expr::InSubquery(_) | Expr::Exists(_)))).unwrap_or(true) {
         return true;
     }
@@ -163,18 +163,18 @@ fn is_in_misread(within: &InSubquery, negated: bool, place: Place, schema: &DFSc
         }
 }
 
-/// Whether a subquery depends on the row around it, and on nothing further out.
+/// Whether a subquery has outer references, all of them to columns of `schema`.
 pub(super) fn is_correlated(subquery: &Subquery, schema: &DFSchema) -> bool {
     let is_around = |expr: &Expr| matches!(expr, Expr::OuterReferenceColumn(_, column) if schema.has_column(column));
     !subquery.outer_ref_columns.is_empty() && subquery.outer_ref_columns.iter().all(is_around)
 }
 
-/// Whether EXISTS is true whatever rows there are.
+/// Whether an EXISTS subquery always returns a row.
 fn is_certain(exists: &Exists) -> bool {
     has_a_row(&exists.subquery.subquery)
 }
 
-/// Whether a subquery depends on the row around it and has something in it that is meant for all of its rows.
+/// Whether a correlated EXISTS or IN subquery must run for each outer row, because a join would change its result or errors.
 fn is_of_each_row(subquery: &Subquery, of_values: bool, schema: &DFSchema) -> bool {
     let plan = &subquery.subquery;
     let asked = if of_values { Asked::In } else { Asked::Exists };
@@ -182,13 +182,15 @@ fn is_of_each_row(subquery: &Subquery, of_values: bool, schema: &DFSchema) -> bo
         && (gathers(plan, of_values) || depends_on_choice(plan) || has_conditions_on_groups(plan) || fails_on_other_rows(plan, asked))
 }
 
-/// Whether it asks something of such groups: that there are more of them makes no difference otherwise.
+/// Whether a plan has a HAVING clause over groups of rows selected by a correlated inequality. Without HAVING, the extra groups that a join
+/// creates do no harm.
 fn has_conditions_on_groups(plan: &LogicalPlan) -> bool {
     let is_asked = |node: &LogicalPlan| matches!(node, LogicalPlan::Filter(filter) if matches!(filter.input.as_ref(), LogicalPlan::Aggregate(_)) && groups_unequal(&filter.input));
     plan.exists(|node| Ok(is_asked(node))).unwrap_or(false)
 }
 
-/// The same of one that stands for a value. Its own aggregate is what the planner's join is made for.
+/// Whether DataFusion would decorrelate a scalar subquery wrongly. The subquery's top aggregate is no obstacle, since the planner's join is
+/// made for it.
 fn is_value_misread(subquery: &Subquery, schema: &DFSchema) -> bool {
     is_correlated(subquery, schema) && (gives_other_rows(&subquery.subquery) || fails_on_other_rows(&subquery.subquery, Asked::Rows))
 }
@@ -198,12 +200,12 @@ fn gives_other_rows(plan: &LogicalPlan) -> bool {
     depends_on_choice(below_aggregate(plan)) || groups_unequal(plan) || gathers_varying(plan)
 }
 
-/// Whether an aggregate takes values that differ from call to call.
+/// Whether a plan has an aggregate over volatile values.
 fn gathers_varying(plan: &LogicalPlan) -> bool {
     plan.exists(|node| Ok(matches!(node, LogicalPlan::Aggregate(_)) && plan_varies(node)?)).unwrap_or(true)
 }
 
-/// The same of LATERAL.
+/// Whether DataFusion would decorrelate a LATERAL join wrongly.
 fn is_lateral_misread(join: &Join) -> bool {
     lateral_subquery(join).is_some_and(|(subquery, _)| {
         let plan = &subquery.subquery;
@@ -214,16 +216,16 @@ fn is_lateral_misread(join: &Join) -> bool {
     })
 }
 
-/// Whether rows that depend on the row around get values that differ from call to call. The planner's join would make those before it, once;
-/// or there is no join, and they would be made wherever they are named.
+/// Whether a plan has a volatile projection over correlated rows. The planner would compute the values only once, before its join, or,
+/// without a join, again at each reference.
 fn selects_varying(plan: &LogicalPlan) -> bool {
     let selects = |node: &LogicalPlan| matches!(node, LogicalPlan::Projection(list) if list.expr.iter().any(varies));
     let is_one = |node: &LogicalPlan| selects(node) && !node.all_out_ref_exprs().is_empty();
     plan.exists(|node| Ok(is_one(node))).unwrap_or(true)
 }
 
-/// Whether an aggregate without GROUP BY has more above it than a select list that reads it. For a row that finds nothing, the planner's join
-/// has NULL for the rest.
+/// Whether an ungrouped aggregate has anything above it but a select list whose items all read the aggregate. For an outer row without a
+/// match, the planner's join would return NULL for the rest.
 fn makes_more_of_one_row(plan: &LogicalPlan) -> bool {
     let is_one_row = |node: &LogicalPlan| matches!(node, LogicalPlan::Aggregate(aggregate) if aggregate.group_expr.is_empty());
     match plan {
@@ -242,10 +244,11 @@ fn below_aggregate(plan: &LogicalPlan) -> &LogicalPlan {
     }
 }
 
-/// With `of_values` it matters which rows there are, and what is selected of them.
+/// Whether a subquery has an ungrouped aggregate or a limit that must apply for each outer row. `of_values` means that the rows' values
+/// matter, not only their existence.
 fn gathers(plan: &LogicalPlan, of_values: bool) -> bool {
     match plan {
-        // The same for every row around: a table like any other.
+        // An uncorrelated derived table is the same for every outer row.
         LogicalPlan::SubqueryAlias(_) if plan.all_out_ref_exprs().is_empty() => false,
         LogicalPlan::Projection(projection) => {
             (of_values && projection.expr.iter().any(Expr::contains_outer)) || gathers(&projection.input, of_values)
@@ -264,7 +267,7 @@ fn gathers(plan: &LogicalPlan, of_values: bool) -> bool {
     }
 }
 
-/// Whether some operator is given only the rows that a condition on the row around has chosen, and would tell something else if it had all.
+/// Whether a plan has an operator above a correlated condition whose result would change if the condition were pulled up into a join.
 fn depends_on_choice(plan: &LogicalPlan) -> bool {
     let is_chosen = |input: &LogicalPlan| !input.all_out_ref_exprs().is_empty();
     let depends = |node: &LogicalPlan| match node {
@@ -288,8 +291,8 @@ fn depends_on_choice(plan: &LogicalPlan) -> bool {
     plan.exists(|node| Ok(depends(node))).unwrap_or(false)
 }
 
-/// Whether rows are grouped that another condition than an equality has chosen for the row around: a join groups them by what is compared, too, and
-/// has a group for each of its values.
+/// Whether a plan groups rows that a correlated condition other than an equality has selected. A join would also group by the compared
+/// column, and so have too many groups.
 fn groups_unequal(plan: &LogicalPlan) -> bool {
     let is_grouped = |node: &LogicalPlan| match node {
         LogicalPlan::Aggregate(aggregate) => !aggregate.group_expr.is_empty() && is_chosen_unequal(&aggregate.input),
@@ -310,7 +313,7 @@ fn is_chosen_unequal(plan: &LogicalPlan) -> bool {
     plan.exists(|node| Ok(chooses(node))).unwrap_or(false)
 }
 
-/// Whether it groups by ROLLUP, CUBE or GROUPING SETS.
+/// Whether an aggregate groups by ROLLUP, CUBE or GROUPING SETS.
 fn has_totals(aggregate: &Aggregate) -> bool {
     aggregate.group_expr.iter().any(|expr| matches!(expr, Expr::GroupingSet(_)))
 }

@@ -1,7 +1,7 @@
-//! The values of the row around a subquery, left open so that one plan holds for all rows.
+//! Leaves a subquery's outer values open, so that one plan serves all outer rows.
 //!
-//! For the optimizer they are placeholders. In operators they are calls of a function that gives what has been [put](OpenValues::put) there
-//! for the run, wherever a value may stand. Only scans get constants, by which they find their rows.
+//! The optimizer sees them as placeholders. In operators they are calls of a function that returns the values [set](OpenValues::put) for
+//! the current run, which can stand wherever a value can. Only scans get constants, which they use to find their rows.
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -23,10 +23,10 @@ use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::passes::node_expressions::rewritten;
 
-/// What they are called, with a number.
+/// The name prefix of the placeholders for a subquery's outer values.
 const OPEN: &str = "quire:open";
 
-/// Stands for any value of the type that this one has, also NULL. Estimates go by this one.
+/// Creates a nullable placeholder for any value of the same type as `value`. Estimates use `value` as a sample.
 pub(crate) fn open(number: usize, value: &ScalarValue) -> Expr {
     if value.data_type().is_null() {
         return Expr::Literal(ScalarValue::Null, None);
@@ -34,19 +34,20 @@ pub(crate) fn open(number: usize, value: &ScalarValue) -> Expr {
     let id = format!("{OPEN}{number}");
     let field = match (!value.is_null()).then(|| open_constant(id.clone(), value)) {
         Some(Ok(Expr::Placeholder(Placeholder { field: Some(field), .. }))) => field.as_ref().clone().with_nullable(true),
-        // Not every value has a text that tells it.
+        // Not every value can be written as text.
         _ => Field::new("", value.data_type(), true),
     };
     Expr::Placeholder(Placeholder::new_with_field(id, Some(Arc::new(field))))
 }
 
-/// Its number and its field, if it is one.
+/// Returns the number and field of a placeholder for an outer value, or `None` for any other expression.
 fn as_open(expr: &Expr) -> Option<(usize, &FieldRef)> {
     let Expr::Placeholder(Placeholder { id, field: Some(field) }) = expr else { return None };
     Some((id.strip_prefix(OPEN)?.parse().ok()?, field))
 }
 
-/// A subquery within the subquery that reads open values as columns of the query around it, and what each of these columns is there.
+/// Turns the open values in a nested subquery into outer references. Returns the plan, and the placeholder that each new outer column
+/// stands for.
 pub(super) fn as_columns(subquery: &Arc<LogicalPlan>) -> Result<(Arc<LogicalPlan>, Vec<(Column, Expr)>)> {
     let mut columns: Vec<(Column, Expr)> = vec![];
     if !contains_expression(subquery, |expr| as_open(expr).is_some())? {
@@ -65,7 +66,8 @@ pub(super) fn as_columns(subquery: &Arc<LogicalPlan>) -> Result<(Arc<LogicalPlan
     Ok((Arc::new(changed.data), columns))
 }
 
-/// Where a plan's operators find the values. There are none before the first run, so nothing that is computed while they are made depends on one.
+/// The shared slots from which a subquery's operators read the current outer values. They are empty before the first run, so nothing
+/// computed during planning can depend on a value.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct OpenValues(Arc<RwLock<Vec<ScalarValue>>>);
 
@@ -74,7 +76,7 @@ impl OpenValues {
         values.clone_into(&mut self.0.write());
     }
 
-    /// An optimized plan that reads them.
+    /// Replaces the placeholders in an optimized plan with calls that read these slots.
     pub(super) fn read_by(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
         let read = |expr: Expr| {
             let Some((number, field)) = as_open(&expr) else { return Ok(Transformed::no(expr)) };
@@ -100,7 +102,7 @@ impl Hash for OpenValues {
     }
 }
 
-/// A scan's filter with constants for the values of this run, and for what is computed of them alone.
+/// Replaces the outer values in a scan's filter with this run's constants, and folds the constant subexpressions.
 pub(super) fn with_constants(filter: &Arc<dyn PhysicalExpr>, schema: &SchemaRef) -> Result<Arc<dyn PhysicalExpr>> {
     let changed = filter.clone().transform_up(|expr| {
         let parts = expr.children();
@@ -122,7 +124,7 @@ pub(crate) fn computed(constant: &Arc<dyn PhysicalExpr>) -> Result<ScalarValue> 
     }
 }
 
-/// Gives one of the values.
+/// A scalar function that returns one outer value of the current subquery run.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Read {
     name: String,

@@ -37,7 +37,7 @@ fn needs_a_side(expr: &Expr) -> bool {
     subquery_of(expr).is_some_and(|subquery| !matches!(expr, Expr::ScalarSubquery(_)) || !subquery.outer_ref_columns.is_empty())
 }
 
-/// An outer join whose sub-queries are on its sides, if none reads both.
+/// Moves each subquery of a join's condition to the side that it reads. If a subquery reads both sides, the join runs for each row instead.
 fn conditions_below(join: Join, state: &State) -> Result<LogicalPlan> {
     let Join { left, right, on, filter, join_type, join_constraint, schema, null_equality, null_aware } = join;
     let reads = |expr: &Expr, side: &DFSchemaRef| columns_read(expr).map_or(true, |read| read.iter().any(|column| side.has_column(column)));
@@ -76,7 +76,7 @@ fn conditions_below(join: Join, state: &State) -> Result<LogicalPlan> {
     LogicalPlanBuilder::from(joined).project(schema.columns().into_iter().map(Expr::Column))?.build()
 }
 
-/// The columns that an expression reads, itself or in its sub-queries.
+/// Returns the columns that an expression reads, directly or in its subqueries.
 fn columns_read(expr: &Expr) -> Result<Vec<Column>> {
     let mut found: Vec<Column> = expr.column_refs().into_iter().cloned().collect();
     expr.apply(|expr| {
@@ -88,10 +88,10 @@ fn columns_read(expr: &Expr) -> Result<Vec<Column>> {
     Ok(found)
 }
 
-/// What tells that a row has found a partner.
+/// The name of the marker column that is true if an outer join's row has a match.
 const MATCHED: &str = "quire:matched";
 
-/// The rows of a LEFT, RIGHT or FULL JOIN on a condition.
+/// Plans a LEFT, RIGHT or FULL JOIN as a lookup of the matching rows for each preserved row.
 pub(super) fn outer_join([left, right]: [&LogicalPlan; 2], kind: JoinType, condition: &Expr, state: &State) -> Result<LogicalPlan> {
     let columns: Vec<Column> = left.schema().columns().into_iter().chain(right.schema().columns()).collect();
     let in_order = |rows: LogicalPlanBuilder| rows.project(columns.iter().cloned().map(Expr::Column))?.build();
@@ -101,7 +101,7 @@ pub(super) fn outer_join([left, right]: [&LogicalPlan; 2], kind: JoinType, condi
         _ => {
             let alone = with_partners(right, left, condition, state)?.filter(Expr::Column(Column::new_unqualified(MATCHED)).is_null())?;
             let both = [with_partners(left, right, condition, state)?, alone];
-            // A union's columns are of no relation, and two may have one name.
+            // A union's columns have no qualifier, and two may have the same name.
             let numbered = || columns.iter().enumerate().map(|(at, column)| Expr::Column(column.clone()).alias(name(at)));
             let inputs = both.into_iter().map(|rows| rows.project(numbered())?.build().map(Arc::new));
             let all = LogicalPlan::Union(Union::try_new_with_loose_types(inputs.collect::<Result<_>>()?)?);
@@ -121,7 +121,7 @@ fn named_again(columns: &[Column]) -> impl Iterator<Item = Expr> {
     columns.iter().enumerate().map(own)
 }
 
-/// `kept LEFT JOIN other ON condition`, and behind its columns [`MATCHED`].
+/// Plans `kept LEFT JOIN other ON condition` as a lookup for each row, with the extra last column [`MATCHED`].
 fn with_partners(kept: &LogicalPlan, other: &LogicalPlan, condition: &Expr, state: &State) -> Result<LogicalPlanBuilder> {
     let condition = condition.clone().transform_up(|expr| match expr {
         Expr::Column(column) if !other.schema().has_column(&column) => {

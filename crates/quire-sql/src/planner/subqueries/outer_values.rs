@@ -15,7 +15,8 @@ use quire_walk::Walk;
 use crate::lower::query::correlation::as_subquery;
 use crate::planner::passes::node_expressions::rewritten;
 
-/// What stands for a column of the query around a subquery, with its type by SQL: a json is a text otherwise.
+/// Attaches the SQL type metadata of an outer column to the value that replaces it. Without the metadata, a json value would be taken for
+/// text.
 fn typed(value: &Expr, field: &FieldRef) -> Expr {
     match value {
         Expr::Literal(value, _) => Expr::Literal(value.clone(), Some(FieldMetadata::from(field.as_ref()))),
@@ -27,7 +28,7 @@ fn typed(value: &Expr, field: &FieldRef) -> Expr {
     }
 }
 
-/// A subquery's plan with values in the places of outer references.
+/// Replaces the outer references in a subquery's plan with `values`.
 pub(super) fn substituted(plan: LogicalPlan, values: &HashMap<Column, Expr>) -> Result<LogicalPlan> {
     let within = |subquery: &Subquery| as_subquery(substituted(subquery.subquery.as_ref().clone(), values)?);
     if let LogicalPlan::Subquery(lateral) = &plan {

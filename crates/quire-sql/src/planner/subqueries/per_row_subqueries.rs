@@ -1,14 +1,15 @@
-//! Correlated subqueries that the planner cannot turn into joins, run once for each distinct set of outer values; for each row, where they call
-//! what differs from call to call.
+//! Runs correlated subqueries that the planner cannot turn into joins: once for each distinct set of outer values, or once for each row if
+//! they are volatile.
 //!
-//! Queries of the catalogs are full of them (`psql`'s own, those of drivers), over few rows. So in such queries a subquery in a
-//! select list becomes a call of an asynchronous function, which puts the outer values into the subquery's plan and runs it; an inner
-//! one is treated alike when its turn comes. Filters' EXISTS and IN, which become joins, are left alone. Any other query is treated so
-//! when the planner has found no join for it: slow and right. The function is in `subquery_call`.
+//! Catalog queries, from `psql` and from drivers, have many such subqueries over few rows. So in those queries a subquery in a select list
+//! becomes a call of an asynchronous function, which puts the outer values into the subquery's plan and runs it; a nested subquery is
+//! treated in the same way when it runs. EXISTS and IN in filters, which become joins, are left alone. Any other query gets calls only if
+//! the planner finds no join for it: slow, but correct. The function is in `subquery_call`.
 //!
-//! The planner makes joins from the inside out, each with the query around it. So it has none for a subquery that reads columns of a query
-//! further out ("suppliers of all parts": NOT EXISTS a part such that NOT EXISTS a supply of the part by the supplier). What is in the query
-//! that has those columns becomes a call in any query, before the planner tries; not in the condition of a join, which could not wait for it.
+//! The planner decorrelates from the inside out, each subquery with its immediate parent. So it has no join for a subquery that reads
+//! columns of a query further out ("suppliers of all parts": NOT EXISTS a part such that NOT EXISTS a supply of the part by the supplier).
+//! In any query, the subquery directly in the query that has those columns becomes a call before the planner tries, except in the condition
+//! of a join, which cannot await a call.
 
 use std::sync::{Arc, Weak};
 
@@ -32,25 +33,26 @@ use crate::planner::subqueries::lateral_projections::{made_name, rows_beside};
 use crate::planner::subqueries::subquery_call::{Kind, call, runs_subquery};
 use crate::planner::subqueries::{chosen_subqueries, nested_calls, open_values, outer_join_subqueries};
 
-/// The column that has the rows of LATERAL while they are a list.
+/// The name of the column that holds a lateral subquery's rows as a list.
 const LATERAL: &str = "quire:lateral";
 
-/// What a filter's calls are named, with a number.
+/// The name prefix of the columns that hold the results of a filter's subquery calls.
 const CALLED: &str = "quire:called";
 
 pub(crate) type State = Weak<RwLock<SessionState>>;
 
-/// The plan with its correlated subqueries as calls, if it reads a catalog.
+/// If a plan reads a system catalog, replaces its correlated subqueries with per-row calls.
 pub(crate) fn over_catalogs(plan: LogicalPlan, state: &State) -> Result<LogicalPlan> {
     if reads_catalog(&plan)? { everywhere(plan, state, false) } else { Ok(plan) }
 }
 
-/// With `in_conditions`, for EXISTS and IN of filters as well.
+/// Replaces a plan's correlated subqueries with per-row calls. EXISTS and IN in filters are replaced only with `in_conditions`.
 fn everywhere(plan: LogicalPlan, state: &State, in_conditions: bool) -> Result<LogicalPlan> {
     nested_calls::apply(plan.transform_up(|node| with_calls(node, state, in_conditions))?.data)
 }
 
-/// The plan with calls for the correlated subqueries that DataFusion refuses, and for those within which another subquery reads further out.
+/// Replaces with per-row calls the correlated subqueries that DataFusion rejects, and those that contain a subquery with references further
+/// out.
 pub(crate) fn where_refused(plan: LogicalPlan, state: &State) -> Result<Transformed<LogicalPlan>> {
     plan.transform_down(|node| {
         if !has_expression(&node, |expr| subquery_of(expr).is_some())? {
@@ -71,14 +73,14 @@ pub(crate) fn where_refused(plan: LogicalPlan, state: &State) -> Result<Transfor
     })
 }
 
-/// A filter whose calls are made by a projection below it, for the rows that pass its other conditions: the planner may push a condition into a
-/// join, which cannot wait for a call.
+/// Moves a filter's subquery calls into a projection below it, after the filter's other conditions. The planner may push a condition into a
+/// join, which cannot await a call.
 pub(crate) fn calls_below(filter: Filter) -> Result<LogicalPlan> {
     let (called, others): (Vec<Expr>, Vec<Expr>) = split_conjunction_owned(filter.predicate.clone())
         .into_iter()
         .partition(|condition| condition.exists(|expr| Ok(is_call(expr))).unwrap_or(false));
     let Some(called) = conjunction(called) else { return Ok(LogicalPlan::Filter(filter)) };
-    // Those of a filter below may still be there.
+    // The call columns of a filter below may still be there.
     let taken = filter.input.schema().fields().iter().filter_map(|field| field.name().strip_prefix(CALLED)?.parse::<usize>().ok());
     let first = taken.map(|number| number + 1).fold(filter.input.schema().fields().len(), usize::max);
     let mut calls: Vec<Expr> = vec![];
@@ -114,8 +116,8 @@ fn is_read_past(plan: &LogicalPlan) -> bool {
     plan.exists(reads_past).unwrap_or(false)
 }
 
-/// A plan's operators, and its optimized form. If DataFusion finds no join for a subquery, all correlated subqueries become calls, and
-/// there is no optimized form.
+/// Optimizes a plan, and returns its physical plan and its optimized form. If DataFusion finds no join for a subquery, all correlated
+/// subqueries become calls, and no optimized form is returned.
 pub(crate) async fn physical_plan(
     session: &SessionState,
     plan: &LogicalPlan,
@@ -140,7 +142,7 @@ pub(super) async fn of_resolved(session: &SessionState, plan: &LogicalPlan) -> R
     Ok((physical, optimized))
 }
 
-/// A physical plan of an optimized plan.
+/// Builds the physical plan for an optimized logical plan.
 pub(crate) async fn of_optimized(session: &SessionState, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
     session.query_planner().create_physical_plan(plan, session).await.or_else(|error| check_counts(session, plan).and(Err(error)))
 }
@@ -157,12 +159,12 @@ fn check_counts(session: &SessionState, plan: &LogicalPlan) -> Result<TreeNodeRe
     })
 }
 
-/// Not of what a statement says, or of the values in it.
+/// Whether an error arose in the planner itself, and not from the statement's meaning or values.
 fn is_of_planning(error: &DataFusionError) -> bool {
     matches!(error.find_root(), DataFusionError::SchemaError(..) | DataFusionError::Plan(_) | DataFusionError::Internal(_))
 }
 
-/// A subquery, or what refers to the query around it, was left over where expressions are to be evaluated.
+/// Whether an error says that a subquery or an outer reference was left in the plan because it could not be decorrelated.
 fn has_no_join(error: &DataFusionError) -> bool {
     let left_over = |message: &String| {
         message.starts_with("Physical plan does not support undecorrelated Subquery")
@@ -186,7 +188,7 @@ pub(crate) fn reads_catalog(plan: &LogicalPlan) -> Result<bool> {
     Ok(found)
 }
 
-/// The subquery of `LEFT, LATERAL (…)`, and its name.
+/// Returns the subquery and alias of a join's right side, if that side is LATERAL.
 pub(crate) fn lateral_subquery(join: &Join) -> Option<(&Subquery, Option<&TableReference>)> {
     match join.right.as_ref() {
         LogicalPlan::Subquery(subquery) => Some((subquery, None)),
@@ -198,7 +200,8 @@ pub(crate) fn lateral_subquery(join: &Join) -> Option<(&Subquery, Option<&TableR
     }
 }
 
-/// `LEFT, LATERAL (…)`: the rows for each row of the left side as a list, which is taken apart again; or the left side's rows with what is made of them.
+/// Plans a lateral join without decorrelation: as extra columns of the left side if possible, or else as a per-row call whose list of rows
+/// is unnested. Returns `None` for other joins.
 pub(crate) fn lateral(join: &Join, state: &State) -> Result<Option<LogicalPlan>> {
     let Some((subquery, alias)) = lateral_subquery(join) else { return Ok(None) };
     let filter = join.filter.as_ref().filter(|filter| !matches!(filter, Expr::Literal(ScalarValue::Boolean(Some(true)), _)));
@@ -220,7 +223,7 @@ pub(crate) fn lateral(join: &Join, state: &State) -> Result<Option<LogicalPlan>>
         return where_true(plan, filter)?.build().map(Some);
     }
 
-    // Not all that it reads need be of the left side.
+    // The subquery may also read columns of a query further out.
     let mut further = outer_references(&subquery.subquery)?;
     further.retain(|(_, column)| !join.left.schema().has_column(column));
     let rows = call(Kind::Rows { keeps_all }, subquery, None, state)?.transform_up(|expr| {
@@ -243,7 +246,7 @@ pub(crate) fn lateral(join: &Join, state: &State) -> Result<Option<LogicalPlan>>
     where_true(plan, filter)?.build().map(Some)
 }
 
-/// [`lateral`] for `LEFT JOIN LATERAL (…) ON condition`, where the planner has no join for it: the condition goes into the subquery.
+/// Plans a lateral join as [`lateral`] does, but first moves the ON condition of a LEFT JOIN into the subquery.
 pub(super) fn lateral_on_condition(join: &Join, state: &State) -> Result<Option<LogicalPlan>> {
     let Some((subquery, alias)) = lateral_subquery(join).filter(|_| join.join_type == JoinType::Left) else {
         return lateral(join, state);
@@ -288,7 +291,7 @@ fn with_calls(node: LogicalPlan, state: &State, in_conditions: bool) -> Result<T
         && in_conditions
         && outer_references(&subquery.subquery)?.is_empty()
     {
-        // LATERAL, and nothing to wait for.
+        // An uncorrelated LATERAL needs no call.
         return everywhere(subquery.subquery.as_ref().clone(), state, true).map(Transformed::yes);
     }
     let is_filter = matches!(node, LogicalPlan::Filter(_));
@@ -314,14 +317,16 @@ fn with_calls(node: LogicalPlan, state: &State, in_conditions: bool) -> Result<T
     }
 }
 
-/// `(x IN (SELECT …)) IN (SELECT …)`: what a join compares can have no join of its own.
+/// Replaces the subqueries in the left operand of an IN with calls, as in `(x IN (SELECT …)) IN (SELECT …)`. A join key cannot contain
+/// another join.
 fn operand_as_calls(expr: Expr, state: &State) -> Result<Expr> {
     let Expr::InSubquery(within) = expr else { return Ok(expr) };
     let operand = within.expr.as_ref().clone().transform_up(|expr| as_call(expr, state))?;
     Ok(Expr::InSubquery(InSubquery { expr: Box::new(operand.data), ..within }))
 }
 
-/// A subquery as a call, if it depends on the query around it or is no value of its own.
+/// Replaces an EXISTS, an IN or a correlated scalar subquery with a per-row call. For a CASE or `coalesce`, restricts its calls to the rows
+/// that need them.
 pub(crate) fn as_call(expr: Expr, state: &State) -> Result<Transformed<Expr>> {
     Ok(match expr {
         Expr::ScalarSubquery(subquery) if !outer_references(&subquery.subquery)?.is_empty() => {

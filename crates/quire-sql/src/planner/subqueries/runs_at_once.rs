@@ -1,8 +1,9 @@
-//! All runs of a correlated subquery as one plan: `LEFT JOIN LATERAL unnest(t.items)`, `LATERAL (… WHERE o.customer = c.id ORDER BY … LIMIT 3)`.
+//! Batches all runs of a correlated subquery into one plan: `LEFT JOIN LATERAL unnest(t.items)`, `LATERAL (… WHERE o.customer = c.id ORDER
+//! BY … LIMIT 3)`.
 //!
-//! To plan a run takes hundreds of times as long as to take one array apart. So the values of many runs become a table, with a number for each
-//! run. Every step carries both along, and what it does with all its rows, it does with those of one number. The plan is for one partition:
-//! there the items of an array stay in their order.
+//! Planning a run takes hundreds of times as long as unnesting one array. So the outer values of many runs become a table, with a number
+//! for each run. Every node carries the values and the number along, and works on the rows of each number separately. The plan has one
+//! partition, so that the items of an array stay in order.
 
 use std::sync::Arc;
 
@@ -19,25 +20,25 @@ use crate::lower::query::correlation::outer_references;
 use crate::planner::passes::sorted_rows::sorted;
 use crate::planner::subqueries::found_by_runs::{finds_few, folds};
 
-/// The column that tells runs apart.
+/// The name of the column that holds the number of a subquery run.
 pub(super) const RUN: &str = "quire:run";
-/// What it is called in a group.
+/// The name of the run number column in an aggregate's output.
 const GROUP: &str = "quire:group";
-/// Columns that are added are numbered from here on, apart from those that the subquery has got so.
+/// The first number for the names of added columns. It is high enough to avoid the columns that were added to the subquery earlier.
 const ADDED_FIRST: usize = 1_000_000;
 
-/// What the table of runs calls a column of the query around the subquery.
+/// Returns the name of an outer column in the table of subquery runs.
 pub(super) fn outer_name(at: usize) -> String {
     format!("quire:outer{at}")
 }
 
-/// Makes the plan.
+/// Builds the plan that computes all runs of a correlated subquery at once.
 pub(crate) struct AtOnce<'a> {
-    /// The table of runs.
+    /// The table of outer values, with one numbered row for each subquery run.
     runs: LogicalPlan,
     outer: &'a [Column],
     added: usize,
-    /// Whether all that is asked of a run's rows is aggregates.
+    /// Whether the subquery only aggregates the rows of each run.
     folds: bool,
 }
 
@@ -46,7 +47,8 @@ impl<'a> AtOnce<'a> {
         AtOnce { runs, outer, added: ADDED_FIRST, folds: false }
     }
 
-    /// The rows of all runs, by their numbers, which are the last column. `None` if the plan has a step that is not done so.
+    /// Builds a plan for the rows of all runs, sorted by the run number in the last column. Returns `None` if the subquery has a node that
+    /// cannot be batched.
     pub(crate) fn rows(mut self, plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
         self.folds = folds(plan);
         let Some(rows) = self.step(plan)? else { return Ok(None) };
@@ -55,13 +57,13 @@ impl<'a> AtOnce<'a> {
         rows.project(columns_of(plan).chain([named(RUN)]))?.build().map(Some)
     }
 
-    /// Likewise one row without columns of its own for each run that has any.
+    /// Builds a plan that returns the number of each run that has a row. Returns `None` if the subquery has a node that cannot be batched.
     pub(super) fn any_row(mut self, plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
         let Some(rows) = self.step(plan)? else { return Ok(None) };
         LogicalPlanBuilder::from(rows).aggregate([named(RUN)], Vec::<Expr>::new())?.sort(by_run(vec![]))?.build().map(Some)
     }
 
-    /// A node's rows of all runs: its own columns, those of the runs, and perhaps others.
+    /// Rewrites a node to compute its rows for all runs. The output has the node's columns, those of the table of runs, and perhaps others.
     fn step(&mut self, plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
         match plan {
             LogicalPlan::EmptyRelation(row) if row.produce_one_row => return Ok(Some(self.runs.clone())),
@@ -111,7 +113,7 @@ impl<'a> AtOnce<'a> {
         made.build().map(Some)
     }
 
-    /// An expression with the runs' columns for those of the query around.
+    /// Replaces the outer references in an expression with columns of the table of runs.
     fn of_run(&self, expr: &Expr) -> Result<Expr> {
         let changed = expr.clone().transform_up(|expr| {
             let at = if let Expr::OuterReferenceColumn(_, column) = &expr { self.outer.iter().position(|own| own == column) } else { None };
@@ -120,7 +122,7 @@ impl<'a> AtOnce<'a> {
         Ok(changed.data)
     }
 
-    /// Values under the names of a node's columns, and the columns of the runs.
+    /// Builds a select list of `values` under the given names, followed by the columns of the table of runs.
     fn items(&self, values: impl Iterator<Item = Expr>, names: Vec<Column>) -> Result<Vec<Expr>> {
         let items = values.zip(names).map(|(value, name)| Ok(self.of_run(&value)?.alias_qualified(name.relation, name.name)));
         items.chain(columns_of(&self.runs).map(Ok)).collect()
@@ -135,7 +137,7 @@ impl<'a> AtOnce<'a> {
         format!("quire:added{}", self.added)
     }
 
-    /// Rows with keys for the order that they have within a run: those of a sort, or their numbers as they come.
+    /// Returns a plan with sort keys for the order of its rows within a run: the keys of its sort, or else a row number.
     fn in_order(&mut self, rows: LogicalPlan) -> Result<(LogicalPlan, Vec<SortExpr>)> {
         if let Some(sorted) = sorted(&rows, &mut self.added)? {
             return Ok(sorted);
@@ -144,7 +146,7 @@ impl<'a> AtOnce<'a> {
         Ok((LogicalPlanBuilder::from(rows).window([row_number().alias(&number)])?.build()?, vec![named(number).sort(true, false)]))
     }
 
-    /// Rows with a column of that name for their numbers within a run.
+    /// Adds a column `name` that numbers the rows within each run.
     fn numbered(&mut self, rows: LogicalPlan, name: &str) -> Result<LogicalPlanBuilder> {
         let (rows, order) = self.in_order(rows)?;
         LogicalPlanBuilder::from(rows).window([row_number().partition_by(vec![named(RUN)]).order_by(order).build()?.alias(name)])
@@ -162,7 +164,7 @@ impl<'a> AtOnce<'a> {
             let Expr::WindowFunction(mut call) = self.of_run(&call.clone().unalias())? else { return Ok(None) };
             rows = match (call.params.order_by.is_empty(), call.fun.name()) {
                 (true, "row_number") if call.params.partition_by.is_empty() => self.numbered(rows, &name.name)?.build()?,
-                // It may go by the order in which rows come.
+                // The function may depend on the order of its input.
                 (true, _) => return Ok(None),
                 (false, _) => {
                     call.params.partition_by.insert(0, named(RUN));
@@ -173,7 +175,7 @@ impl<'a> AtOnce<'a> {
         Ok(Some(rows))
     }
 
-    /// Without GROUP BY a run that has no rows has a group all the same.
+    /// Aggregates the rows of each run separately. Without GROUP BY, a run that has no rows still gets a result row.
     fn grouped(&mut self, rows: LogicalPlan, groups: &Aggregate) -> Result<LogicalPlanBuilder> {
         let (mut parts, mut values) = (vec![], vec![]);
         for (part, field) in groups.group_expr.iter().chain(&groups.aggr_expr).zip(groups.schema.fields()) {
@@ -204,7 +206,7 @@ impl<'a> AtOnce<'a> {
         self.in_turn(queries, union.schema.columns()).map(Some)
     }
 
-    /// The rows of several plans, each with what it selects and the number of a row within it.
+    /// Concatenates the rows of several plans in order. Each part has its plan, its select list and an expression for its row number.
     fn in_turn(&mut self, parts: Vec<(LogicalPlan, Vec<Expr>, Expr)>, names: Vec<Column>) -> Result<LogicalPlan> {
         let own: Vec<Column> = names.iter().map(|_| Column::new_unqualified(self.new_name())).collect();
         let order = [self.new_name(), self.new_name()];
@@ -222,7 +224,7 @@ impl<'a> AtOnce<'a> {
         rows.project(self.items(own.into_iter().map(Expr::Column), names)?)?.build()
     }
 
-    /// Of the sides of a join one may be of the runs, unless that one may have NULLs for its columns.
+    /// Rewrites a join for all runs. Exactly one side must be correlated, and it must not be the nullable side of an outer join.
     fn joined(&mut self, join: &Join) -> Result<Option<LogicalPlan>> {
         let (own, other) = match (is_correlated(&join.left)?, is_correlated(&join.right)?, join.join_type) {
             (true, false, JoinType::Inner | JoinType::Left) => (&join.left, &join.right),
@@ -239,7 +241,7 @@ fn is_correlated(plan: &LogicalPlan) -> Result<bool> {
     Ok(!outer_references(plan)?.is_empty())
 }
 
-/// Whether an expression is a user's function of the subquery's own columns.
+/// Whether an expression calls a user-defined function on the subquery's own columns.
 fn calls_function_on_row(expr: &Expr) -> bool {
     matches!(expr, Expr::ScalarFunction(call) if call.name().starts_with(USER_FUNCTION)) && expr.any_column_refs()
 }
@@ -248,7 +250,7 @@ fn named(name: impl Into<String>) -> Expr {
     Expr::Column(Column::new_unqualified(name))
 }
 
-/// An alias may also say what a value's type is.
+/// Removes an expression's alias, unless the alias carries type metadata.
 fn without_name(value: Expr) -> Expr {
     if matches!(&value, Expr::Alias(alias) if alias.metadata.is_none()) { value.unalias() } else { value }
 }

@@ -1,9 +1,10 @@
-//! Scalar subqueries that may find several rows or none: `(SELECT x FROM s WHERE s.id = t.id)`.
+//! Handles scalar subqueries that may find several rows or none: `(SELECT x FROM s WHERE s.id = t.id)`.
 //!
 //! DataFusion turns a correlated one into a join only if an aggregate guarantees a single row. So an aggregate is added that takes the
-//! first row and notes whether there are more. The function around it raises 21000 in that case, and gives NULL if there was no row.
+//! first row and notes whether there are more. The function around it raises 21000 in that case, and returns NULL if there was no row.
 //!
-//! Others are run before the statement's first row, with their 21000. Where CASE or `coalesce` may not ask for them, they get the same.
+//! Uncorrelated subqueries run before the statement's first row, and raise 21000 then. If a CASE or `coalesce` may skip them, they are
+//! rewritten in the same way.
 
 use std::sync::Arc;
 
@@ -18,10 +19,11 @@ use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::passes::node_expressions::rewritten;
 
-/// What the value is called within the subquery: by its own name it might be taken for the column that a condition pulls out of it.
+/// The name of a scalar subquery's value. Under its own name it could be confused with a column that decorrelation pulls out of the
+/// subquery.
 const ONLY: &str = "quire:only";
 
-/// The plan with such subqueries cut to their only row.
+/// Adds a single-row aggregate to the scalar subqueries that may return several rows or none.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     cut(plan).and_then(cut_where_chosen)
 }
@@ -71,7 +73,8 @@ fn held_back(expr: &Expr) -> Vec<&Expr> {
     }
 }
 
-/// Whether it might have several rows, or none although the planner, which goes by its column, takes it for a value that is never NULL.
+/// Whether a scalar subquery needs the single-row aggregate: it may return several rows, or no row although the planner takes its column to
+/// be non-null.
 fn is_to_be_cut(subquery: &Subquery) -> bool {
     let plan = subquery.subquery.as_ref();
     let is_correlated = !subquery.outer_ref_columns.is_empty();
@@ -96,7 +99,7 @@ fn has_stored_columns(plan: &LogicalPlan) -> bool {
     !plan.exists(|node| Ok(computes(node))).unwrap_or(true)
 }
 
-/// Whether it has a row in any case.
+/// Whether a plan always returns a row.
 pub(crate) fn has_a_row(plan: &LogicalPlan) -> bool {
     match plan {
         LogicalPlan::Projection(projection) => has_a_row(&projection.input),
@@ -107,7 +110,7 @@ pub(crate) fn has_a_row(plan: &LogicalPlan) -> bool {
     }
 }
 
-/// Whether the planner sees an aggregate.
+/// Whether a plan ends in an aggregate, below only projections, aliases and HAVING.
 fn is_aggregated(plan: &LogicalPlan) -> bool {
     match plan {
         LogicalPlan::Projection(projection) => is_aggregated(&projection.input),
@@ -118,7 +121,7 @@ fn is_aggregated(plan: &LogicalPlan) -> bool {
     }
 }
 
-/// The query whose value an expression is, without what asks for its only row.
+/// Returns the query of a scalar subquery expression, without the single-row aggregate that was added to it.
 pub(super) fn query_of(expr: &Expr) -> Option<&LogicalPlan> {
     match expr {
         Expr::ScalarSubquery(value) => Some(&value.subquery),

@@ -1,7 +1,7 @@
-//! A correlated subquery as an asynchronous function of the columns around it: it puts their values into the subquery's plan and runs that, once
-//! for each distinct set of them, or for each row where the subquery calls what differs from call to call. Many runs are made at once where that
-//! can be done (`many_runs`), else one by one (`subquery_plans`). Which subqueries become such calls is decided in `per_row_subqueries`. An IN that
-//! reads nothing of the rows that it is asked for runs once (`subquery_values`).
+//! Runs a correlated subquery as an asynchronous function of its outer columns. The function puts their values into the subquery's plan and
+//! runs it once for each distinct set of values, or for each row if the subquery is volatile. Runs are batched where possible
+//! (`many_runs`), and otherwise made one by one (`subquery_plans`). `per_row_subqueries` decides which subqueries become such calls. An IN
+//! that does not depend on the rows runs once (`subquery_values`).
 
 use std::collections::HashMap;
 use std::fmt;
@@ -40,62 +40,64 @@ use crate::planner::subqueries::subquery_plans::SubqueryPlans;
 use crate::planner::subqueries::subquery_values::SubqueryValues;
 use crate::planner::subqueries::{joined_subqueries, many_runs, open_values};
 
-/// The function that runs a subquery.
+/// The name of the function that runs a subquery for each outer row.
 const CALL: &str = "quire_apply";
 
-/// Answers are forgotten between two batches when they are more than this.
+/// The size limit of a subquery call's result cache. A larger cache is cleared between batches.
 const ANSWERS_BYTES_MAX: usize = 4 << 20;
 
-/// Of tables with fewer rows in all a run takes less time than to share it between processors.
+/// The minimum total row count of a subquery's tables for its runs to use several partitions. A smaller run takes less time than dividing
+/// it.
 const SHARED_ROWS_MIN: u64 = 1 << 16;
 
-/// After so many batches of rows, many more are to be expected.
+/// The number of outer batches after which a subquery call assumes that many more will follow.
 const FIRST_BATCHES: usize = 3;
 
-/// Whether a row wants a call. Numbers, as the planner makes AND and OR of a CASE that gives booleans, and they look at all conditions.
+/// The value of a subquery call's first argument for a row that needs the result. It is an integer because the planner rewrites a boolean
+/// CASE to AND and OR, which evaluate all conditions.
 pub(super) const WANTED: i32 = 1;
 pub(super) const UNWANTED: i32 = 0;
 
-/// What is asked of the subquery's rows.
+/// The kind of result that a subquery call computes from the subquery's rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Kind {
-    /// The value of its only row.
+    /// The value of a scalar subquery's only row.
     Value,
     Exists {
         negated: bool,
     },
-    /// Whether the first argument is among them.
+    /// The result of IN: whether the left operand is among the subquery's values.
     In {
         negated: bool,
     },
-    /// All of them, as a list; NULL for none when the row outside is to be kept.
+    /// All rows of a lateral subquery, as a list. With `keeps_all`, as for LEFT JOIN, the result for no rows is NULL.
     Rows {
         keeps_all: bool,
     },
 }
 
-/// Whether a function of this name runs one.
+/// Whether `name` is one of the internal functions that run a subquery for each row.
 pub(super) fn runs_subquery(name: &str) -> bool {
     name == CALL || name == VARYING_CALL
 }
 
 pub(crate) fn call(kind: Kind, subquery: &Subquery, operand: Option<Expr>, state: &State) -> Result<Expr> {
-    // Its answers are kept by its arguments, so it depends on nothing else.
+    // Results are cached by the call's arguments, so the subquery must depend on nothing else.
     let (plan, open) = open_values::as_columns(&subquery.subquery)?;
     let plan = if matches!(kind, Kind::Exists { .. }) { Arc::new(unsorted(Arc::unwrap_or_clone(plan))?) } else { plan };
     let columns: Vec<Column> = outer_references(&plan)?.into_iter().map(|(_, column)| column).collect();
     let given = |column: &Column| {
         open.iter().find(|(own, _)| own == column).map_or_else(|| Expr::Column(column.clone()), |(_, value)| value.clone())
     };
-    // First whether the row wants it at all.
+    // The first argument says whether the row needs the result at all.
     let args: Vec<Expr> = [lit(WANTED)].into_iter().chain(operand).chain(columns.iter().map(given)).collect();
     let returned = |data_type| Field::new(CALL, data_type, true);
     let returns = match kind {
-        // With what tells types apart that are one to Arrow.
+        // Keep the metadata that distinguishes SQL types with the same Arrow type.
         Kind::Value => subquery.subquery.schema().field(0).as_ref().clone().with_name(CALL).with_nullable(true),
         Kind::Exists { .. } | Kind::In { .. } => returned(DataType::Boolean),
         Kind::Rows { .. } => {
-            // A column from around may be NULL behind an outer join, whatever it says.
+            // An outer column may be NULL after an outer join, whatever its field says.
             let fields = subquery.subquery.schema().fields().iter().map(|field| field.as_ref().clone().with_nullable(true));
             let row = DataType::Struct(fields.collect());
             returned(DataType::List(Arc::new(Field::new_list_field(row, true))))
@@ -109,17 +111,18 @@ pub(crate) fn call(kind: Kind, subquery: &Subquery, operand: Option<Expr>, state
     Ok(Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(function), args)))
 }
 
-/// What was found and planned for the rows so far. A join may give them a few at a time, and so do the runs of a subquery around this one.
+/// The cached results and plans of a subquery call. They persist across batches, since a join or an enclosing subquery may deliver only a
+/// few rows at a time.
 struct Kept {
     session: SessionState,
     plans: SubqueryPlans,
-    /// By the call's arguments; none of a subquery that gives something else each time.
+    /// The cached results, keyed by the call's arguments. Empty for a volatile subquery.
     answers: HashMap<Vec<ScalarValue>, ScalarValue>,
     bytes: usize,
     batches: usize,
-    /// Whether runs could not be made at once.
+    /// Whether batching the subquery's runs has failed, so that they are made one by one.
     is_one_by_one: bool,
-    /// Of an IN that reads nothing of the rows, with the values that it reads.
+    /// The cached result of an IN subquery that is the same for all rows, with the outer values that it was computed for.
     values: Option<(Vec<ScalarValue>, SubqueryValues)>,
 }
 
@@ -129,13 +132,13 @@ impl Kept {
         self.answers.insert(given, answer);
     }
 
-    /// The rows for these values.
+    /// Runs the subquery for one set of outer values and returns its rows.
     async fn run(&mut self, outer: &[ScalarValue]) -> Result<Vec<RecordBatch>> {
         let session = &self.session;
         self.plans.run(session, outer, &|operators| collect(operators, task_context(session)).boxed()).await
     }
 
-    /// For each value whether it is among the rows for these values, or `negated` is not.
+    /// Evaluates IN, or NOT IN if `negated`, for each value of `sought` against the subquery's rows for the values `outer`.
     async fn among(&mut self, outer: Vec<ScalarValue>, sought: &ArrayRef, negated: bool) -> Result<ArrayRef> {
         let session = &self.session;
         let values = match self.values.take().filter(|(read, _)| *read == outer) {
@@ -154,7 +157,7 @@ impl fmt::Debug for Kept {
     }
 }
 
-/// A subquery as a function of the columns around it.
+/// An asynchronous scalar function that runs a correlated subquery with its arguments as the outer values.
 #[derive(Debug)]
 struct Apply {
     name: &'static str,
@@ -164,7 +167,7 @@ struct Apply {
     returns: FieldRef,
     state: State,
     signature: Signature,
-    /// One for each partition that has called; a plan with calls is for one statement only.
+    /// The idle caches of the call: one for each partition that has called it. A plan with subquery calls serves one statement only.
     kept: Mutex<Vec<Kept>>,
 }
 
@@ -225,7 +228,7 @@ impl Apply {
     fn nothing_kept(&self) -> Result<Kept> {
         let gone = || DataFusionError::Internal("the session of this query is gone".into());
         let mut session = self.state.upgrade().ok_or_else(gone)?.read().clone();
-        // Only so do functions get the session's time zone and types.
+        // Functions get the session's time zone and types only after this call.
         session.mark_start_execution();
         if many_runs::rows_of_tables(&self.plan)?.is_some_and(|rows| rows < SHARED_ROWS_MIN) {
             session.config_mut().options_mut().execution.target_partitions = 1;
@@ -306,12 +309,12 @@ impl Apply {
         Ok(ScalarValue::List(Arc::new(list)))
     }
 
-    /// The values of the query around it; before them there may be what IN looks for.
+    /// Returns the outer values among a call's arguments, skipping the left operand of IN if there is one.
     fn outer<'v, Value>(&self, given: &'v [Value]) -> &'v [Value] {
         &given[given.len() - self.columns.len()..]
     }
 
-    /// Finds the answers that are not known yet, of a subquery that gives the same for the same values.
+    /// Computes and caches the results that are not cached yet. The subquery must not be volatile.
     async fn find_answers(&self, asked: &[Option<Vec<ScalarValue>>], kept: &mut Kept) -> Result<()> {
         // IN may look for several values among the rows of one run.
         let (mut runs, mut numbers): (Vec<Vec<&Vec<ScalarValue>>>, _) = (vec![], HashMap::new());
@@ -335,7 +338,7 @@ impl Apply {
             };
             for given in run {
                 if !kept.answers.contains_key(given) {
-                    // A part would hold the texts of all runs, and count as that much.
+                    // A slice would keep the strings of all runs alive, and be counted at that size.
                     kept.remember(given.clone(), self.answer(given, &rows)?.compacted());
                 }
             }
@@ -343,7 +346,7 @@ impl Apply {
         Ok(())
     }
 
-    /// What is asked of the rows of a run.
+    /// Computes the call's result from the rows of one subquery run.
     fn answer(&self, given: &[ScalarValue], batches: &[RecordBatch]) -> Result<ScalarValue> {
         let rows: usize = batches.iter().map(|b| b.num_rows()).sum();
         match self.kind {

@@ -1,6 +1,6 @@
-//! The operators of a correlated subquery, made once for whatever row is around it (`open_values`). Each run has copies of them.
+//! The physical operators of a correlated subquery, planned once for any outer row (`open_values`). Each run gets a copy.
 //!
-//! They are kept as they are before the rules that create filters for a single run ([`rules_of_run`]).
+//! They are stored as they are before the rules that create filters for a single run ([`rules_of_run`]).
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ pub(crate) struct SubqueryOperators {
 }
 
 impl SubqueryOperators {
-    /// Those that `plan` makes in a session like this one, in which plans may have open values.
+    /// Plans a subquery's reusable operators by calling `plan` with a copy of the session that supports open values.
     pub(crate) async fn of<'a>(
         session: &SessionState,
         plan: impl FnOnce(SessionState) -> BoxFuture<'a, Result<Arc<dyn ExecutionPlan>>>,
@@ -38,7 +38,7 @@ impl SubqueryOperators {
         Ok(SubqueryOperators { operators: plan(open).await?, values })
     }
 
-    /// Those of a run. The one before it is over.
+    /// Returns a copy of the operators for a run with the values `outer`. The previous run must have ended.
     pub(super) fn for_run(&mut self, outer: &[ScalarValue], session: &SessionState) -> Result<Arc<dyn ExecutionPlan>> {
         self.values.put(outer);
         let (_, rules) = rules_of_run(session.physical_optimizers());
@@ -56,7 +56,7 @@ fn copy(node: &Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
         return node.clone().reset_state();
     }
     let copy = fresh_operators::over(node, inputs)?;
-    // All runs have one place for what their scalar subqueries give.
+    // All runs share the result slots of scalar subqueries.
     if copy.is::<ScalarSubqueryExec>() { copy.reset_state() } else { Ok(copy) }
 }
 

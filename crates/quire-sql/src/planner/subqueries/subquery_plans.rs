@@ -1,7 +1,7 @@
-//! How a correlated subquery comes to its rows for one row around it.
+//! Plans and runs a correlated subquery for one outer row at a time.
 //!
-//! Its first runs are planned with their values for constants. Then there are operators for any values (`subquery_operators`), which spare a
-//! run its planning. They are used unless they read many more rows, as PostgreSQL chooses between custom and generic plans.
+//! The first runs are planned with their values as constants. Then generic operators are built (`subquery_operators`), which save each run
+//! its planning. They are used unless they read many more rows, as PostgreSQL chooses between custom and generic plans.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -24,32 +24,32 @@ use crate::planner::subqueries::outer_values::substituted;
 use crate::planner::subqueries::per_row_subqueries::{State, of_optimized, physical_plan};
 use crate::planner::subqueries::subquery_operators::SubqueryOperators;
 
-/// So many runs are planned before operators are made for all.
+/// The number of subquery runs that are planned with their own values before generic operators are built.
 const PLANNED_RUNS: u64 = 3;
 
-/// Plans that are kept for their values: some ten kilobytes each.
+/// The maximum number of optimized plans that a subquery caches by outer values. Each takes some tens of kilobytes.
 const OPTIMIZED_MAX: usize = 256;
 
-/// What runs the operators.
+/// A callback that executes a subquery's physical plan and consumes its rows.
 pub(crate) type Reader<'a, T> = &'a (dyn Fn(Arc<dyn ExecutionPlan>) -> BoxFuture<'a, Result<T>> + Sync);
 
-/// For one run after the other.
+/// The custom and generic plans of a correlated subquery, for runs that are made one after another.
 pub(crate) struct SubqueryPlans {
     plan: LogicalPlan,
-    /// Those of the query around it.
+    /// The outer columns that the subquery reads.
     columns: Vec<Column>,
     state: State,
-    /// Whether it gives the same for the same values.
+    /// Whether the subquery always returns the same rows for the same outer values.
     pub(crate) is_same_each_time: bool,
     planned: Tally,
     open: Tally,
-    /// For any values, once that has been tried.
+    /// The subquery's generic operators: `None` before planning them was tried, `Some(None)` if they cannot be used.
     operators: Option<Option<SubqueryOperators>>,
-    /// By their values, of a subquery that runs again for the same ones.
+    /// The optimized plans of a volatile subquery, by outer values. Only such a subquery runs again for the same values.
     optimized: HashMap<Vec<ScalarValue>, LogicalPlan>,
 }
 
-/// Runs, and the rows of tables that they have looked at.
+/// Counts a subquery's runs and the table rows that they have scanned.
 #[derive(Default)]
 struct Tally {
     runs: u64,
@@ -68,10 +68,10 @@ impl Tally {
 }
 
 impl SubqueryPlans {
-    /// With `any_row` one row of a run is enough.
+    /// Prepares a correlated subquery for repeated runs. With `any_row`, each run stops after one row.
     pub(crate) fn new(subquery: &LogicalPlan, columns: &[Column], any_row: bool, state: &State) -> Result<SubqueryPlans> {
         let plan = LogicalPlanBuilder::from(subquery.clone());
-        // At SERIALIZABLE a scan says what it reads when it is planned.
+        // At SERIALIZABLE a scan records what it reads when it is planned.
         let is_certified = |node: &LogicalPlan| {
             Ok(matches!(node, LogicalPlan::TableScan(scan) if table_of(scan).is_some_and(|table| table.reads.is_some())))
         };
@@ -87,12 +87,12 @@ impl SubqueryPlans {
         })
     }
 
-    /// Whether it is known by now that each run is planned.
+    /// Whether the generic operators have proved unusable or too slow, so that each run is planned separately.
     pub(super) fn plans_each_run(&self) -> bool {
         matches!(self.operators, Some(None)) || self.open.rows_per_run() > self.planned.rows_per_run() + ROWS_PER_RUN
     }
 
-    /// What `read` makes of the rows for these values.
+    /// Runs the subquery for the values `outer`: passes its physical plan to `read`, and returns the result.
     pub(crate) async fn run<T>(&mut self, session: &SessionState, outer: &[ScalarValue], read: Reader<'_, T>) -> Result<T> {
         if self.planned.runs >= PLANNED_RUNS && self.operators.is_none() {
             let operators = Box::pin(self.open_operators(session, outer)).await;
@@ -103,7 +103,7 @@ impl SubqueryPlans {
         {
             let error = match open.for_run(outer, session) {
                 Ok(operators) => match read(operators.clone()).await {
-                    // Some functions take only a constant. An error of the subquery's own comes again.
+                    // Some functions accept only a constant. A real error of the subquery recurs in the planned run.
                     Err(error) if self.is_same_each_time => error,
                     rows => {
                         self.open.add(&operators);
@@ -142,7 +142,7 @@ impl SubqueryPlans {
         Ok(physical)
     }
 
-    /// The subquery with values in the places of the columns around it.
+    /// Returns the subquery's plan with `values` in place of its outer references, ready for the optimizer.
     fn with_values(&self, values: impl Iterator<Item = Expr>) -> Result<LogicalPlan> {
         let values = self.columns.iter().cloned().zip(values).collect();
         pipeline::before_run(substituted(self.plan.clone(), &values)?, &self.state)

@@ -1,4 +1,4 @@
-//! `x NOT IN (SELECT …) OR …`: the values of a subquery that is the same for all rows and has become no join, sorted to be looked among.
+//! The sorted values of an IN subquery that is the same for all rows and has not become a join, as in `x NOT IN (SELECT …) OR …`.
 
 use std::sync::Arc;
 
@@ -14,20 +14,20 @@ use quire_types::{bytes_of, concatenated};
 
 pub(crate) struct SubqueryValues {
     values: ArrayRef,
-    /// The places of those that are not NULL, by their order.
+    /// The indices of the non-null values, in ascending order of value.
     ascending: Vec<u32>,
     _memory: MemoryReservation,
 }
 
 impl SubqueryValues {
-    /// Runs the subquery, for values of the type that `sought` has.
+    /// Runs an IN subquery, casts its values to the type of `sought`, and sorts them.
     pub(crate) async fn of(subquery: Arc<dyn ExecutionPlan>, sought: &ArrayRef, session: &SessionState) -> Result<SubqueryValues> {
         let memory = MemoryConsumer::new("values of a subquery").register(&session.runtime_env().memory_pool);
         let mut parts = vec![new_empty_array(sought.data_type())];
         let mut rows = execute_stream(subquery, task_context(session))?;
         while let Some(batch) = rows.try_next().await? {
             let values = cast(batch.column(0), sought.data_type())?;
-            // They are put together, and sorted.
+            // Allow for the copies made by concatenating and sorting.
             memory.try_grow(3 * bytes_of(&values) + 2 * size_of::<u32>() * values.len())?;
             parts.push(values);
         }
@@ -41,7 +41,7 @@ impl SubqueryValues {
         Ok(SubqueryValues { values, ascending, _memory: memory })
     }
 
-    /// For each value whether it is IN them, or NOT IN.
+    /// Evaluates IN, or NOT IN if `negated`, for each value of `sought` against the subquery's values.
     pub(crate) fn have(&self, sought: &ArrayRef, negated: bool) -> Result<BooleanArray> {
         if self.ascending.is_empty() {
             return Ok(BooleanArray::from(vec![self.values.is_empty().then_some(negated); sought.len()]));
@@ -57,7 +57,7 @@ impl SubqueryValues {
     }
 }
 
-/// Arrow sorts no rows.
+/// Returns the sorted indices of the non-null values, using a comparator, since Arrow cannot sort structs.
 fn by_comparisons(values: &ArrayRef) -> Result<Vec<u32>> {
     let compare = make_comparator(values, values, SortOptions::default())?;
     let mut places: Vec<u32> = (0..values.len()).filter(|at| values.is_valid(*at)).map(|at| at as u32).collect();

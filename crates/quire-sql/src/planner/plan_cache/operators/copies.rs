@@ -126,7 +126,7 @@ impl<'a> Copies<'a> {
         Ok(copy.map(|expr| JoinFilter::new(expr, filter.column_indices().to_vec(), filter.schema().clone())))
     }
 
-    /// An expression as this run has it; `None` if it is the one that all have.
+    /// Returns this run's copy of an expression, or `None` if all runs can share the cached expression.
     fn expr(&self, expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Result<Option<Arc<dyn PhysicalExpr>>> {
         if let Some(number) = number_of(expr) {
             return Ok(Some(self.constants[number].clone()));
@@ -148,14 +148,14 @@ impl<'a> Copies<'a> {
             return Ok(None);
         }
         if let Some(list) = expr.downcast_ref::<InListExpr>() {
-            // Of its items it has made a set.
+            // An IN list has built a set of its items, so it must be created anew.
             let Some(sought) = parts.next() else { return plan_err!("IN has a left side") };
             return in_list(sought, parts.collect(), &list.negated(), schema).map(Some);
         }
         expr.clone().with_new_children(parts.collect()).map(Some)
     }
 
-    /// What a scalar subquery will give in this run.
+    /// Redirects a reference to a scalar subquery's result to this run's result slots.
     fn value(&self, value: &ScalarSubqueryExpr) -> Result<Arc<dyn PhysicalExpr>> {
         let field = value.return_field(&Schema::empty())?;
         let at = |index, results: &ScalarSubqueryResults| {

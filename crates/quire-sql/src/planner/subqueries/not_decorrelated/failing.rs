@@ -20,10 +20,10 @@ use crate::lower::query::COMPARED_ROWS;
 use crate::lower::query::correlation::expr_has_subquery;
 use crate::planner::subqueries::scalar_subqueries::query_of;
 
-/// What the outer query asks of a subquery.
+/// How the outer query uses a subquery's result.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Asked {
-    /// Its value, or the rows of LATERAL.
+    /// The outer query reads the subquery's rows, as a scalar value or through LATERAL.
     Rows,
     Exists,
     In,
@@ -36,7 +36,8 @@ pub(super) fn fails_on_other_rows(subquery: &LogicalPlan, asked: Asked) -> bool 
     fails_below(subquery, read, asked) && !subquery.exists(|node| Ok(is_once(node))).unwrap_or(true)
 }
 
-/// `read` are the columns that the nodes above read. The optimizer drops the others, such as the unused columns of a view.
+/// Whether a node or its inputs compute an expression that may fail. `read` holds the columns that the nodes above read; the optimizer
+/// drops the others, such as the unused columns of a view.
 fn fails_below(node: &LogicalPlan, mut read: HashSet<Column>, asked: Asked) -> bool {
     // `(a, b) IN (SELECT …)` has become an EXISTS over this relation. PostgreSQL, too, computes an uncorrelated subquery for all its rows.
     if matches!(node, LogicalPlan::SubqueryAlias(rows) if rows.alias.table() .starts_with(COMPARED_ROWS)) {
@@ -98,7 +99,7 @@ fn may_find_several(query: &LogicalPlan) -> bool {
     !query.all_out_ref_exprs().is_empty() && query.max_rows().is_none_or(|rows| rows > 1)
 }
 
-/// `nullif(x, 0)`, the usual divisor.
+/// Whether an operand has the form `nullif(x, 0)`, the usual safe divisor.
 fn is_never_zero(operand: &Expr) -> bool {
     let is_zero = |expr: &Expr| match expr {
         Expr::Literal(value, _) => ScalarValue::new_zero(&value.data_type()).is_ok_and(|zero| zero == *value),
@@ -110,7 +111,7 @@ fn is_never_zero(operand: &Expr) -> bool {
     matches!(uncast(operand), Expr::ScalarFunction(call) if call.name().ends_with("nullif") && call.args.last().map(uncast).is_some_and(is_zero))
 }
 
-/// Whether a cast takes every value.
+/// Whether a cast succeeds for every value of its source type.
 fn is_safe_cast(from: SqlType, to: SqlType) -> bool {
     use SqlType::{
         Bool, Char, Citext, Date, Exact, Float4, Float8, Int2, Int4, Int8, Numeric, Text, Time, Timestamp, Timestamptz, Varchar,
@@ -126,8 +127,8 @@ fn is_safe_cast(from: SqlType, to: SqlType) -> bool {
     }
 }
 
-/// The subquery of an EXISTS or IN with its failing conditions as `CASE WHEN correlation THEN conditions END`. The CASE reads the outer row,
-/// so it becomes a condition of the join and is computed for matching rows only.
+/// Rewrites the conditions that may fail in an EXISTS or IN subquery as `CASE WHEN correlation THEN conditions END`. The CASE reads the
+/// outer row, so it becomes a join condition and is computed for matching rows only.
 pub(super) fn behind_correlation(subquery: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     let LogicalPlan::Projection(list) = &subquery else { return Ok(Transformed::no(subquery)) };
     let LogicalPlan::Filter(filter) = list.input.as_ref() else { return Ok(Transformed::no(subquery)) };
@@ -142,7 +143,7 @@ pub(super) fn behind_correlation(subquery: LogicalPlan) -> Result<Transformed<Lo
     Ok(Transformed::yes(LogicalPlan::Projection(Projection::try_new_with_schema(list.expr.clone(), filter, list.schema.clone())?)))
 }
 
-/// A join cannot wait for a subquery or for a user's function.
+/// Whether a condition can be evaluated by a join: it must not be volatile, and a join cannot await a subquery or a user-defined function.
 fn fits_in_join(condition: &Expr) -> bool {
     let is_users = |expr: &Expr| Ok(matches!(expr, Expr::ScalarFunction(call) if call.name().starts_with(USER_FUNCTION)));
     !condition.is_volatile() && !expr_has_subquery(condition, &|_| true) && !condition.exists(is_users).unwrap_or(true)
