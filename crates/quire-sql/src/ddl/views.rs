@@ -1,4 +1,4 @@
-//! ALTER VIEW, and what views are defined WITH.
+//! ALTER VIEW, and the WITH options of views.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 
-/// What CREATE VIEW … WITH (…) says.
+/// Parses the options of CREATE VIEW … WITH (…).
 pub(crate) fn created_with(options: &CreateTableOptions) -> Result<ViewOptions, SqlError> {
     let CreateTableOptions::With(options) = options else { return Ok(ViewOptions::default()) };
     let mut out = ViewOptions::default();
@@ -48,7 +48,7 @@ fn said(value: &Expr) -> String {
     }
 }
 
-/// One of the parameters, to a value or back to its default.
+/// Sets one option of a view. A Boolean option without a value becomes true.
 fn set(options: &mut ViewOptions, name: &Ident, value: Option<&str>) -> Result<(), SqlError> {
     let folded = fold(name);
     let switch = match folded.as_str() {
@@ -89,9 +89,9 @@ fn reset(options: &mut ViewOptions, name: &Ident) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// 0A000 for WITH CHECK OPTION of a view that takes no changes by itself.
+/// Fails with 0A000 if a view has WITH CHECK OPTION but is not automatically updatable.
 pub(crate) fn check_options(view: &ViewDef, cell: &ScopeCell) -> Result<(), SqlError> {
-    // This also keeps a text that does not read back out of the catalog.
+    // This also keeps a stored text that cannot be bound again out of the catalog.
     let (query, _) = stored::view(&SessionEnvironment::new(cell), view)?;
     if view.options.check.is_none() {
         return Ok(());
@@ -165,7 +165,7 @@ pub(super) fn alter_plain_view(
     move_view(transaction, what, now)
 }
 
-/// The query that a view has says its columns' names.
+/// Renames a view's column, and regenerates the view's stored query, which contains the column names.
 fn rename_column(cell: &ScopeCell, view: &mut ViewDef, column: &str, to: &str) -> Result<(), SqlError> {
     let place = view.columns.iter().position(|(name, _)| name == column);
     let place = place.ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{column}\" does not exist")))?;
@@ -180,7 +180,7 @@ fn rename_column(cell: &ScopeCell, view: &mut ViewDef, column: &str, to: &str) -
     Ok(())
 }
 
-/// Before a view gets more columns, those that read it note which it had: they go on seeing only these.
+/// Records a view's current columns in the views that read it, before it gets more columns, so that those views keep seeing only these.
 pub(super) fn note_columns(view: &ViewDef, transaction: &mut Transaction) -> Result<(), SqlError> {
     let is_it = |read: &quire_types::ViewRead| read.id == view.id && read.columns.is_empty();
     let readers: Vec<_> = transaction.catalog().views.values().filter(|other| other.reads.iter().any(is_it)).cloned().collect();
@@ -194,7 +194,7 @@ pub(super) fn note_columns(view: &ViewDef, transaction: &mut Transaction) -> Res
     Ok(())
 }
 
-/// A materialized view is altered as the table that has its rows: by actions that the parser knows, and others.
+/// Translates ALTER MATERIALIZED VIEW into an ALTER TABLE of the table that stores its rows, plus the actions that sqlparser does not know.
 fn as_table(alter: &AlterView) -> (AlterTable, Vec<ExtendedAlterAction>) {
     let (mut operations, mut further) = (vec![], vec![]);
     match &alter.action {
@@ -207,7 +207,7 @@ fn as_table(alter: &AlterView) -> (AlterTable, Vec<ExtendedAlterAction>) {
         }
         ViewAction::SetSchema(schema) => further.push(ExtendedAlterAction::SetSchema(schema.clone())),
         ViewAction::Set(given) => further.push(ExtendedAlterAction::Parameters(named_values(given))),
-        // No storage parameter is kept.
+        // No storage parameter is stored, so there is nothing to reset.
         ViewAction::Reset(_) => {}
     }
     let known = AlterTable {
@@ -223,7 +223,7 @@ fn as_table(alter: &AlterView) -> (AlterTable, Vec<ExtendedAlterAction>) {
     (known, further)
 }
 
-/// A view under another name, or in another schema. What is said of it, who may read it and its triggers stay.
+/// Records a view under a new name or schema, keeping its comments, privileges and triggers.
 pub(crate) fn move_view(transaction: &mut Transaction, what: &str, view: ViewDef) -> Result<(), SqlError> {
     let id = view.id;
     let comments = transaction.catalog().comments_on(id).map(|(target, text)| (target.clone(), text.clone())).collect();

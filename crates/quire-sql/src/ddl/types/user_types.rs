@@ -143,7 +143,7 @@ pub(super) fn rename_type(was: Arc<TypeDef>, name: &Ident, transaction: &mut Tra
     transaction.change("ALTER TYPE", CatalogChange::Type(TypeChange { was: Some(was), now: Some(Arc::new(now)) }))
 }
 
-/// SET SCHEMA
+/// Moves a type to another schema, for ALTER TYPE … SET SCHEMA.
 pub(super) fn move_type(
     cx: &mut StatementContext,
     was: Arc<TypeDef>,
@@ -161,7 +161,7 @@ pub(super) fn move_type(
     transaction.change("ALTER TYPE", CatalogChange::Type(TypeChange { was: Some(was), now: Some(Arc::new(now)) }))
 }
 
-/// What the parser does not know of ALTER TYPE.
+/// Runs the ALTER TYPE actions that sqlparser does not know: SET SCHEMA and changes of attributes.
 pub(crate) fn alter_type_further(
     cx: &mut StatementContext,
     name: &ObjectName,
@@ -196,7 +196,7 @@ pub(crate) async fn drop_types(
     Ok(Response::Complete("DROP TYPE".into()))
 }
 
-/// Drops types of which some may be made with others.
+/// Drops several types, which may depend on each other, in dependency order.
 pub(crate) async fn drop_together(
     cx: &mut StatementContext,
     types: Vec<Arc<TypeDef>>,
@@ -204,7 +204,7 @@ pub(crate) async fn drop_together(
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
     for id in users_first(types) {
-        // With one before it, it may have gone, or lost an attribute.
+        // Dropping an earlier type may have dropped this one, or one of its attributes.
         if let Some(ty) = transaction.catalog().types.get(id).cloned() {
             Box::pin(drop_type(cx, &ty, cascade, transaction)).await?;
         }
@@ -212,7 +212,7 @@ pub(crate) async fn drop_together(
     Ok(())
 }
 
-/// 2BP01 while something is made with it, or with CASCADE that goes, too.
+/// Drops a type. Fails with 2BP01 if other objects depend on it, or with CASCADE drops those objects too.
 async fn drop_type(cx: &mut StatementContext, ty: &Arc<TypeDef>, cascade: bool, transaction: &mut Transaction) -> Result<(), SqlError> {
     let path = cx.search_path();
     let what = format!("type {}", shown(transaction.catalog(), &path, ty));
@@ -235,7 +235,7 @@ async fn drop_type(cx: &mut StatementContext, ty: &Arc<TypeDef>, cascade: bool, 
     was.map_or(Ok(()), |was| transaction.change("DROP TYPE", CatalogChange::Type(TypeChange { was: Some(was), now: None })))
 }
 
-/// 42710 for a name that a type has, or a relation, whose rows are a type, too.
+/// Fails with 42710 if a type name is taken by another type, or by the row type of a table or view.
 pub(super) fn check_type_name(transaction: &Transaction, schema: quire_types::SchemaId, name: &str) -> Result<(), SqlError> {
     let catalog = transaction.catalog();
     if schema == TEMP_SCHEMA {
@@ -248,7 +248,7 @@ pub(super) fn check_type_name(transaction: &Transaction, schema: quire_types::Sc
     }
 }
 
-/// 42602 for one that is too long.
+/// Returns the text of an enum label. Fails with 42602 if the label is empty or too long.
 fn checked_label(label: &Ident) -> Result<String, SqlError> {
     if label.quote_style != Some('\'') {
         return Err(SqlError::syntax(format!("syntax error at or near \"{label}\"")).at_span(label.span));
@@ -274,7 +274,7 @@ fn place_of(labels: &[String], label: &str) -> Result<usize, SqlError> {
     place.ok_or_else(|| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("\"{label}\" is not an existing enum label")))
 }
 
-/// BEFORE and AFTER; at the end when nothing is said.
+/// Returns the position of a new enum label: as BEFORE or AFTER specifies, otherwise at the end.
 fn place_of_new(labels: &[String], add: &AlterTypeAddValue) -> Result<usize, SqlError> {
     match &add.position {
         None => Ok(labels.len()),
