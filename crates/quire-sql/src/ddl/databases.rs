@@ -18,10 +18,10 @@ use sqlparser::ast::Ident;
 use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::base::oids::new_oid;
-use crate::ddl::access::role_access::{change, role_named};
+use crate::ddl::access::role_access::{record_access_change, role_named};
 use crate::ddl::branching::branches::{branch, branch_source};
 use crate::ddl::collation_level::fit_locale_to_level;
-use crate::ddl::stored_settings::{Applied, change_stored_settings};
+use crate::ddl::stored_settings::{SettingTime, change_stored_settings};
 use crate::ddl::text_objects;
 use crate::dml::response::Response;
 use crate::planner::statement_context::StatementContext;
@@ -213,15 +213,15 @@ pub(super) async fn drop_contents(
     if database.is_template || database.id == TEMPLATE_DATABASE.0 {
         return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot {verb} a template database")));
     }
-    leave_database(cx, &database.name, force)?;
+    check_no_sessions(cx, &database.name, force)?;
     // That database's definitions are not in this session's catalog.
     let view = cx.engine.client.snapshot().await.map_err(client_error)?;
-    contents(&view.catalog.of_database(database.id)).into_iter().try_for_each(|change| transaction.change(what, change))
+    drop_all_changes(&view.catalog.of_database(database.id)).into_iter().try_for_each(|change| transaction.change(what, change))
 }
 
 /// Fails with 55006 if sessions on this node are connected to a database, or ends them with `force`. Sessions on other compute nodes notice
 /// at their next statement that the database is gone.
-fn leave_database(cx: &StatementContext, name: &str, force: bool) -> Result<(), SqlError> {
+fn check_no_sessions(cx: &StatementContext, name: &str, force: bool) -> Result<(), SqlError> {
     let sessions = cx.engine.open_sessions.all();
     let sessions: Vec<_> = sessions.iter().filter(|session| session.database == name).collect();
     if force {
@@ -255,7 +255,7 @@ pub(crate) fn alter_database(
             if was.id == transaction.catalog().database {
                 return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "current database cannot be renamed"));
             }
-            leave_database(cx, &was.name, false)?;
+            check_no_sessions(cx, &was.name, false)?;
             now.name = fold(to);
             if transaction.catalog().database_named(&now.name).is_some() {
                 return Err(SqlError::new(sqlstate::DUPLICATE_DATABASE, format!("database \"{}\" already exists", now.name)));
@@ -286,7 +286,7 @@ pub(crate) fn alter_database(
         }
         DatabaseAction::Setting(change) => {
             let mut others: Vec<_> = now.settings.extract_if(.., |(name, _)| !locale::is_stored_name(name)).collect();
-            change_stored_settings(cx, &mut others, change, Applied::AtLogin, &transaction.catalog().access)?;
+            change_stored_settings(cx, &mut others, change, SettingTime::AtLogin, &transaction.catalog().access)?;
             now.settings.append(&mut others);
         }
     }
@@ -313,11 +313,11 @@ fn create_public(database: DatabaseId, owner: RoleId, transaction: &mut Transact
 
 pub(super) fn set_owner(of: RightsTarget, now: RoleId, transaction: &mut Transaction) -> Result<(), SqlError> {
     let was = transaction.catalog().owner_of(of);
-    if was == now { Ok(()) } else { change(transaction, "CREATE DATABASE", AccessChange::Owner { of, was, now }) }
+    if was == now { Ok(()) } else { record_access_change(transaction, "CREATE DATABASE", AccessChange::Owner { of, was, now }) }
 }
 
 /// Returns the catalog changes that drop all objects of a database, dependent objects first.
-fn contents(catalog: &Catalog) -> Vec<CatalogChange> {
+fn drop_all_changes(catalog: &Catalog) -> Vec<CatalogChange> {
     let views = catalog.views.keys().map(|id| CatalogChange::DropView(*id));
     let tables = catalog.tables.values().map(|table| CatalogChange::DropTable { id: table.id, version: table.version });
     let sequences = catalog.sequences.keys().map(|id| CatalogChange::DropSequence(*id));

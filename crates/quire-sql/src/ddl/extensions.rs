@@ -8,9 +8,9 @@ use sqlparser::ast::{DropExtension, Ident, ReferentialAction};
 
 use crate::SqlError;
 use crate::base::builtin::{EXTENSIONS, Extension, MODDATETIME, PLPGSQL, extension};
-use crate::ddl::dropping::dependents::{depended_on, notice_cascade};
+use crate::ddl::dropping::dependents::{dependent_objects_error, notice_cascade};
 use crate::ddl::dropping::object_dependents::drop_users_of;
-use crate::ddl::dropping::used_objects::Used;
+use crate::ddl::dropping::used_objects::UsedObject;
 use crate::ddl::text_objects::drop_users_of_unaccent;
 use crate::dml::response::Response;
 use crate::names::dependencies::described;
@@ -29,12 +29,12 @@ pub(crate) fn change_extension(
     match &statement.action {
         ExtensionAction::Create { if_not_exists, schema, version } => {
             let done = create_extension(cx, name.clone(), *if_not_exists, schema.as_ref(), transaction)?;
-            tell_version(cx, name, version.as_deref());
+            notice_other_version(cx, name, version.as_deref());
             return Ok(done);
         }
         ExtensionAction::Update { version } => {
             let has = installed(name, transaction.catalog())?.version;
-            tell_version(cx, name, version.as_deref());
+            notice_other_version(cx, name, version.as_deref());
             cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("version \"{has}\" of extension \"{name}\" is already installed"));
         }
         ExtensionAction::SetSchema(schema) => {
@@ -54,7 +54,7 @@ pub(crate) fn change_extension(
 }
 
 /// Sends a notice if the requested version of an extension is not the single built-in version.
-fn tell_version(cx: &mut StatementContext, name: &str, wanted: Option<&str>) {
+fn notice_other_version(cx: &mut StatementContext, name: &str, wanted: Option<&str>) {
     if let Some(known) = extension(name).filter(|known| wanted.is_some_and(|wanted| wanted != known.version)) {
         cx.notice(
             "NOTICE",
@@ -132,13 +132,13 @@ pub(super) async fn drop_users_of_extension(
     let mut all = if name == "unaccent" { Box::pin(drop_users_of_unaccent(cx, cascade, transaction)).await? } else { vec![] };
     for ty in extension_types::of_extension(name) {
         let shown = format!("type {}", ty.name());
-        let dropped = drop_users_of(cx, Used::Type(TypeId(quire_values::oid_of(ty))), &shown, cascade, transaction).await;
+        let dropped = drop_users_of(cx, UsedObject::Type(TypeId(quire_values::oid_of(ty))), &shown, cascade, transaction).await;
         all.extend(dropped.map_err(|mut error| {
             error.message = error.message.replacen(&format!("cannot drop {shown}"), &format!("cannot drop extension {name}"), 1);
             error
         })?);
     }
-    all.extend(drop_users_of(cx, Used::Extension(name), &format!("extension {name}"), cascade, transaction).await?);
+    all.extend(drop_users_of(cx, UsedObject::Extension(name), &format!("extension {name}"), cascade, transaction).await?);
     Ok(all)
 }
 
@@ -149,7 +149,7 @@ fn drop_moddatetime_triggers(cx: &StatementContext, cascade: bool, transaction: 
         triggers().map(|trigger| format!("trigger {} on {}", trigger.name, described(&catalog, &path, trigger.table))).collect();
     if !cascade && !users.is_empty() {
         let lines: Vec<String> = users.iter().map(|user| format!("{user} depends on function {MODDATETIME}()")).collect();
-        return Err(depended_on(&format!("extension {MODDATETIME}"), &lines));
+        return Err(dependent_objects_error(&format!("extension {MODDATETIME}"), &lines));
     }
     for trigger in triggers() {
         transaction.change("DROP EXTENSION", CatalogChange::Trigger(TriggerChange { was: Some(trigger.clone()), now: None }))?;

@@ -22,11 +22,11 @@ use sqlparser::ast::ObjectName;
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::oids::new_oid;
-use crate::ddl::access::new_owner::give;
+use crate::ddl::access::new_owner::transfer_ownership;
 use crate::ddl::access::role_access::role_named;
 use crate::ddl::dropping::dependents::notice_cascade;
 use crate::ddl::dropping::object_dependents::drop_users_of_function;
-use crate::ddl::stored_settings::{Applied, change_stored_settings};
+use crate::ddl::stored_settings::{SettingTime, change_stored_settings};
 use crate::dml::response::Response;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::functions::{check_result, function_type, missing_routine, shown_type, signature, value_type};
@@ -229,11 +229,11 @@ fn set_option(cx: &StatementContext, function: &mut FunctionDef, option: &Routin
     match option {
         RoutineOption::SecurityDefiner(definer) => function.security_definer = *definer,
         RoutineOption::Setting(setting) => {
-            change_stored_settings(cx, &mut function.settings, setting, Applied::AtCall, &cx.cell.catalog().access)?
+            change_stored_settings(cx, &mut function.settings, setting, SettingTime::AtCall, &cx.cell.catalog().access)?
         }
         RoutineOption::SetFromCurrent(parameter) => {
             let now = RoleSetting::Set(parameter.clone(), cx.settings.lock().get(parameter)?);
-            change_stored_settings(cx, &mut function.settings, &now, Applied::AtCall, &cx.cell.catalog().access)?;
+            change_stored_settings(cx, &mut function.settings, &now, SettingTime::AtCall, &cx.cell.catalog().access)?;
         }
         _ if is_procedure => return Err(invalid("invalid attribute in procedure definition")),
         RoutineOption::Volatility(volatility) => function.volatility = *volatility,
@@ -281,7 +281,7 @@ fn alter_routine(
     match action {
         RoutineAction::OwnerTo(owner) => {
             let owner = role_named(cx, owner, transaction.catalog())?;
-            give(cx, &what, RightsTarget::Function(was.id), owner, transaction)?;
+            transfer_ownership(cx, &what, RightsTarget::Function(was.id), owner, transaction)?;
             return Ok(Response::Complete(what));
         }
         RoutineAction::RenameTo(name) => now.name = fold(name),

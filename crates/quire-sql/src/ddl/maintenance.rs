@@ -11,7 +11,7 @@ use quire_syntax::statements::maintenance::{Cluster, Reindex, ReindexKind, Vacuu
 use quire_types::{Catalog, LockMode, Rights, RightsTarget, TableDef};
 
 use crate::SqlError;
-use crate::ddl::locks::lock_waits::{missing, release};
+use crate::ddl::locks::lock_waits::{missing_table_locks, release};
 use crate::dml::response::Response;
 use crate::names::resolver::Relation;
 use crate::planner::statement_context::StatementContext;
@@ -38,7 +38,7 @@ pub(crate) async fn run_reindex(cx: &StatementContext, reindex: &Reindex, transa
     for table in &tables {
         lock_in_turn(cx, &scope, table, mode, IfLocked::Wait).await?;
         for phase in phases {
-            scope.locks.take(&missing(&scope, &[(table.id, *phase)]), IfLocked::Outwait, scope.view.lsn).await?;
+            scope.locks.take(&missing_table_locks(&scope, &[(table.id, *phase)]), IfLocked::Outwait, scope.view.lsn).await?;
         }
     }
     Ok(Response::Complete("REINDEX".into()))
@@ -151,7 +151,7 @@ async fn lock_for_vacuum(
 /// Locks a table until the end of the transaction block. Outside a block, PostgreSQL uses one transaction per table, so the lock is
 /// released immediately.
 async fn lock_in_turn(cx: &StatementContext, scope: &Scope, table: &TableDef, mode: LockMode, if_locked: IfLocked) -> Result<(), SqlError> {
-    let wanted = missing(scope, &[(table.id, mode)]);
+    let wanted = missing_table_locks(scope, &[(table.id, mode)]);
     scope.locks.take(&wanted, if_locked, scope.view.lsn).await?;
     if !cx.is_in_block {
         release(scope, &wanted);

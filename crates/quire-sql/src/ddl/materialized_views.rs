@@ -15,7 +15,7 @@ use sqlparser::ast::{CreateView, ObjectName};
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::oids;
-use crate::ddl::dropping::dependents::{drop_dependent_views, dropped, notice_cascade};
+use crate::ddl::dropping::dependents::{drop_dependent_views, notice_cascade, relations_to_drop};
 use crate::ddl::relations::{NewView, is_temporary, new_view, table_of_query};
 use crate::dml::batches::insert::insert_query;
 use crate::dml::response::Response;
@@ -137,7 +137,7 @@ pub(crate) fn drop_materialized_views(
     const WHAT: &str = "DROP MATERIALIZED VIEW";
     let path = cx.search_path();
     let of_kind = |relation| if let Relation::MaterializedView(table) = relation { Ok(table) } else { Err(relation) };
-    let tables = dropped(cx, "materialized view", names, if_exists, of_kind, transaction)?;
+    let tables = relations_to_drop(cx, "materialized view", names, if_exists, of_kind, transaction)?;
     let queries: Vec<TableId> = tables.iter().filter_map(|table| query_of(transaction.catalog(), table.id)).map(|view| view.id).collect();
     let ids: BTreeSet<TableId> = tables.iter().map(|table| table.id).chain(queries.iter().copied()).collect();
     let what = dependencies::described_all(transaction.catalog(), &path, tables.iter().map(|table| table.id));

@@ -10,7 +10,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
 /// Fails with 42P07 if the schema already has a relation with this name.
-pub(crate) fn check_free(transaction: &Transaction, schema: SchemaId, name: &str) -> Result<(), SqlError> {
+pub(crate) fn check_relation_name_free(transaction: &Transaction, schema: SchemaId, name: &str) -> Result<(), SqlError> {
     if transaction.catalog().name_taken(schema, name) {
         return Err(relation_exists(name));
     }

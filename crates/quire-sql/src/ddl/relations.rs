@@ -16,14 +16,14 @@ use sqlparser::ast::{self, CreateTable, CreateView, Ident, SchemaName, ViewColum
 use crate::SqlError;
 use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};
 use crate::base::oids;
-use crate::ddl::access::new_owner::give;
+use crate::ddl::access::new_owner::transfer_ownership;
 use crate::ddl::access::role_access::role_named;
 use crate::ddl::collation_level::{fit_collations_to_level, fit_partition_key_to_level};
 use crate::ddl::relation_checks::{check_creates_in, check_row_type};
 use crate::ddl::tables::column_types::ColumnType;
 use crate::ddl::tables::expressions::check_computable;
 use crate::ddl::tables::partition_bounds::{bound_of, check_partition_key};
-use crate::ddl::tables::partitions::place_below;
+use crate::ddl::tables::partitions::link_to_parents;
 use crate::ddl::tables::{plain_table, table_builder};
 use crate::ddl::types::type_checks::check_column_type;
 use crate::ddl::views;
@@ -106,7 +106,7 @@ pub(crate) async fn create_table(cx: &mut WriteContext, create: CreateTable, tra
         for parent in transaction.catalog().tables.get(&id).map(|table| table.inheritance.parents.clone()).unwrap_or_default() {
             cx.require(RightsTarget::Relation(parent), Rights::OWNERSHIP, transaction)?;
         }
-        place_below(cx, "CREATE TABLE", id, transaction).await?;
+        link_to_parents(cx, "CREATE TABLE", id, transaction).await?;
     }
     transaction.say_again("CREATE TABLE", new.comments)?;
     Ok(Response::Complete("CREATE TABLE".into()))
@@ -284,7 +284,7 @@ pub(crate) fn create_schema(
     let id = SchemaId(oids::new_oid());
     transaction.change("CREATE SCHEMA", CatalogChange::CreateSchema(SchemaDef { id, name, database: transaction.catalog().database }))?;
     if let Some(owner) = owner {
-        give(cx, "CREATE SCHEMA", RightsTarget::Schema(id), owner, transaction)?;
+        transfer_ownership(cx, "CREATE SCHEMA", RightsTarget::Schema(id), owner, transaction)?;
     }
     Ok(Response::Complete("CREATE SCHEMA".into()))
 }

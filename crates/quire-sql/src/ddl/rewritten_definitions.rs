@@ -9,7 +9,7 @@ use quire_binder::{Environment, Type, deparse};
 use quire_types::{CatalogChange, FunctionChange, FunctionDef, TableDef, TriggerChange, TypeChange, TypeKind, ViewDef};
 
 use crate::SqlError;
-use crate::ddl::tables::expressions::texts;
+use crate::ddl::tables::expressions::stored_texts_mut;
 use crate::lower::definitions::{bound_body, if_meaningful};
 
 /// An edit that is applied to every stored expression in the catalog.
@@ -68,7 +68,7 @@ impl Rewriting<'_> {
 
     fn table(&self, before: &TableDef) -> Result<TableDef, SqlError> {
         let mut table = before.clone();
-        texts(&mut table, before, self.env.catalog()).into_iter().try_for_each(|(site, sql)| self.text(site, sql))?;
+        stored_texts_mut(&mut table, before, self.env.catalog()).into_iter().try_for_each(|(site, sql)| self.text(site, sql))?;
         for condition in table.row_security.policies.iter_mut().flat_map(|policy| policy.using.iter_mut().chain(&mut policy.check)) {
             let reads = condition.reads.clone();
             if let Some(mut bound) = if_meaningful(Site::Policy(before, &reads).read(self.env, &condition.sql))?

@@ -13,8 +13,8 @@ use sqlparser::ast::{ObjectName, ObjectNamePart};
 
 use crate::SqlError;
 use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};
-use crate::ddl::dropping::dependents::{depended_on, drop_dependent_views, dropped, notice_cascade};
-use crate::ddl::relation_checks::{check_creates_in, check_free};
+use crate::ddl::dropping::dependents::{dependent_objects_error, drop_dependent_views, notice_cascade, relations_to_drop};
+use crate::ddl::relation_checks::{check_creates_in, check_relation_name_free};
 use crate::dml::response::Response;
 use crate::names::resolver::{Relation, Resolver};
 use crate::names::sequence_defaults::{not_a_sequence, sequences_of};
@@ -91,7 +91,7 @@ pub(crate) fn alter_sequence(
             if old.owner.is_some() {
                 return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "cannot move an owned sequence into another schema"));
             }
-            check_free(transaction, schema, &old.name)?;
+            check_relation_name_free(transaction, schema, &old.name)?;
             move_sequence_to(cx, &old, schema, transaction)?;
             return Ok(done);
         }
@@ -148,7 +148,7 @@ pub(crate) fn rename_sequence(
     name: String,
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
-    check_free(transaction, old.schema, &name)?;
+    check_relation_name_free(transaction, old.schema, &name)?;
     let here = cx.cell.own_sequences().lock().uncommitted(old.id).unwrap_or(old.position);
     let sequence = SequenceDef { name, position: here, epoch: old.epoch + 1, ..old.as_ref().clone() };
     replace_sequence(cx, old, sequence, transaction)
@@ -173,7 +173,7 @@ pub(crate) fn drop_sequences(
     transaction: &mut Transaction,
 ) -> Result<Response, SqlError> {
     let of_kind = |relation| if let Relation::Sequence(sequence) = relation { Ok(sequence) } else { Err(relation) };
-    let sequences = dropped(cx, "sequence", names, if_exists, of_kind, transaction)?;
+    let sequences = relations_to_drop(cx, "sequence", names, if_exists, of_kind, transaction)?;
     let ids: BTreeSet<TableId> = sequences.iter().map(|s| s.id).collect();
     let users = users_of(&ids, transaction);
     for (table, column, sequence, identity) in &users {
@@ -198,7 +198,7 @@ pub(crate) fn drop_sequences(
             })
             .collect();
 
-        return Err(depended_on(&what, &lines));
+        return Err(dependent_objects_error(&what, &lines));
     }
     let dropped =
         [drop_defaults(&ids, &BTreeSet::new(), transaction)?, drop_dependent_views(cx, &ids, &what, cascade, transaction)?].concat();
@@ -229,7 +229,7 @@ pub(crate) fn drop_foreign_users(
                 format!("default value for column {column} of table {} depends on sequence {sequence}", table.name)
             })
             .collect();
-        return Err(depended_on(what, &lines));
+        return Err(dependent_objects_error(what, &lines));
     }
     Ok([drop_defaults(&ids, &gone, transaction)?, drop_dependent_views(cx, &ids, what, cascade, transaction)?].concat())
 }

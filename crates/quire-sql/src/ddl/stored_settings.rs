@@ -12,7 +12,7 @@ use crate::planner::statement_context::StatementContext;
 
 /// When stored settings take effect.
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Applied {
+pub(crate) enum SettingTime {
     /// The settings apply at each login, with the privileges of the role that stored them.
     AtLogin,
     /// The settings apply at each call of a function, with the privileges of the role that the function runs as.
@@ -24,7 +24,7 @@ pub(super) fn change_stored_settings(
     cx: &StatementContext,
     stored: &mut Vec<Entry>,
     change: &RoleSetting,
-    applied: Applied,
+    applied: SettingTime,
     access: &Access,
 ) -> Result<(), SqlError> {
     match change {
@@ -49,7 +49,7 @@ pub(super) fn change_stored_settings(
             for notice in Settings::new(&cx.options.user, std::slice::from_ref(&entry))?.take_notices() {
                 cx.settings.lock().queue_notice(notice);
             }
-            put(stored, entry, restricted.is_some() && applied == Applied::AtLogin);
+            put(stored, entry, restricted.is_some() && applied == SettingTime::AtLogin);
         }
     }
     Ok(())

@@ -16,9 +16,9 @@ use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::oids::new_oid;
 use crate::ddl::access::role_access::role_named;
-use crate::ddl::dropping::dependents::{depended_on, notice_cascade};
+use crate::ddl::dropping::dependents::{dependent_objects_error, notice_cascade};
 use crate::ddl::dropping::object_dependents::drop_users_of;
-use crate::ddl::dropping::used_objects::Used;
+use crate::ddl::dropping::used_objects::UsedObject;
 use crate::ddl::text_object_options::{change_mappings, change_options, definition};
 use crate::dml::response::Response;
 use crate::planner::statement_context::StatementContext;
@@ -163,13 +163,13 @@ pub(super) async fn drop_text_objects(
         let Some(dictionary) = objects.iter().find(|object| user.dictionaries().any(|oid| oid == object.oid)) else { continue };
         let [what, of_user] = [dictionary, &user].map(|object| described(&catalog, &path, object));
         if !cascade {
-            return Err(depended_on(&what, &[format!("{of_user} depends on {what}")]));
+            return Err(dependent_objects_error(&what, &[format!("{of_user} depends on {what}")]));
         }
         dropped.push(of_user);
         objects.push(user);
     }
     for object in objects {
-        let (used, what) = (Used::TextObject(object.oid), described(&catalog, &path, &object));
+        let (used, what) = (UsedObject::TextObject(object.oid), described(&catalog, &path, &object));
         dropped.extend(drop_users_of(cx, used, &what, cascade, transaction).await?);
         transaction.change("DROP", change(Some(object), None))?;
     }
@@ -187,7 +187,7 @@ pub(super) async fn drop_users_of_unaccent(
     let mut users: Vec<String> =
         catalog.own_text_objects().filter(|object| needs_unaccent(object)).map(|object| described(&catalog, &path, object)).collect();
     if !cascade && !users.is_empty() {
-        return Err(depended_on(WHAT, &users.iter().map(|user| format!("{user} depends on {WHAT}")).collect::<Vec<_>>()));
+        return Err(dependent_objects_error(WHAT, &users.iter().map(|user| format!("{user} depends on {WHAT}")).collect::<Vec<_>>()));
     }
     users.extend(drop_text_objects(cx, &needs_unaccent, true, transaction).await?);
     Ok(users)
@@ -236,7 +236,7 @@ fn outdate_indexes(tag: &str, transaction: &mut Transaction) -> Result<(), SqlEr
     let catalog = transaction.catalog().clone();
     for table in catalog.tables.values() {
         let has_column = table.columns.iter().any(|column| matches!(column.ty, quire_types::SqlType::Reg(_)));
-        let names_one = |sql: &str| catalog.own_text_objects().any(|object| Used::TextObject(object.oid).is_in(sql));
+        let names_one = |sql: &str| catalog.own_text_objects().any(|object| UsedObject::TextObject(object.oid).is_in(sql));
         if table
             .constraints
             .iter()

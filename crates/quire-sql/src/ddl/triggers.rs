@@ -18,7 +18,7 @@ use sqlparser::ast::{Ident, ObjectName};
 use crate::SqlError;
 use crate::base::builtin::MODDATETIME;
 use crate::base::oids::new_oid;
-use crate::ddl::tables::expressions::renamed;
+use crate::ddl::tables::expressions::with_column_renamed;
 use crate::dml::response::Response;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::resolver::Relation;
@@ -38,7 +38,7 @@ pub(crate) fn change_trigger(
             let was = owned_trigger(cx, name, table, transaction)?;
             let now = TriggerDef { name: fold(to), ..was.as_ref().clone() };
             if transaction.catalog().triggers_on(was.table).any(|other| other.name == now.name) {
-                return Err(taken(&now.name, table));
+                return Err(trigger_exists(&now.name, table));
             }
             put_trigger("ALTER TRIGGER", Some(was), Some(now), transaction)
         }
@@ -64,7 +64,7 @@ pub(crate) fn change_trigger(
 }
 
 /// Resolves the table or view of a trigger statement, and checks a privilege on it. Returns its id, its name, and whether it is a view.
-fn triggered(
+fn trigger_relation(
     cx: &mut StatementContext,
     name: &ObjectName,
     right: Rights,
@@ -87,7 +87,7 @@ fn owned_trigger(
     table: &ObjectName,
     transaction: &mut Transaction,
 ) -> Result<Arc<TriggerDef>, SqlError> {
-    let (id, table, _) = triggered(cx, table, Rights::OWNERSHIP, transaction)?;
+    let (id, table, _) = trigger_relation(cx, table, Rights::OWNERSHIP, transaction)?;
     let name = fold(name);
     let found = transaction.catalog().triggers_on(id).find(|trigger| trigger.name == name).cloned();
     found.ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("trigger \"{name}\" for table \"{table}\" does not exist")))
@@ -111,7 +111,7 @@ fn trigger_function(cx: &StatementContext, name: &ObjectName, transaction: &Tran
 }
 
 fn create_trigger(cx: &mut StatementContext, create: &CreateTrigger, transaction: &mut Transaction) -> Result<Response, SqlError> {
-    let (table, table_name, is_view) = triggered(cx, &create.table, Rights::TRIGGER, transaction)?;
+    let (table, table_name, is_view) = trigger_relation(cx, &create.table, Rights::TRIGGER, transaction)?;
     check_kind(create, &table_name, is_view)?;
     check_transition_tables(create, &table_name, is_view)?;
     let function = trigger_function(cx, &create.function, transaction)?;
@@ -132,13 +132,13 @@ fn create_trigger(cx: &mut StatementContext, create: &CreateTrigger, transaction
     let rows = def.map(|def| def.as_ref().clone()).or_else(|| catalog.views.get(&table).map(|view| as_table(view)));
     let condition = create.condition.as_ref().zip(rows).map(|(sql, rows)| condition_text(&cx.cell, create, &rows, sql)).transpose()?;
     let from = match create.constraint.as_ref().and_then(|(_, from)| from.as_ref()) {
-        Some(from) => Some(triggered(cx, from, Rights::TRIGGER, transaction)?.0),
+        Some(from) => Some(trigger_relation(cx, from, Rights::TRIGGER, transaction)?.0),
         None => None,
     };
     let name = fold(&create.name);
     let was = catalog.triggers_on(table).find(|trigger| trigger.name == name).cloned();
     if was.is_some() && !create.or_replace {
-        return Err(taken(&name, &create.table));
+        return Err(trigger_exists(&name, &create.table));
     }
     let trigger = TriggerDef {
         id: was.as_ref().map_or_else(new_oid, |was| was.id),
@@ -296,7 +296,7 @@ fn check_rows(create: &CreateTrigger, old: bool, new: bool) -> Result<(), SqlErr
 }
 
 /// Builds the error 42710 for a trigger name that the table already has.
-fn taken(name: &str, table: &ObjectName) -> SqlError {
+fn trigger_exists(name: &str, table: &ObjectName) -> SqlError {
     let table = split(table).map(|(_, name)| name).unwrap_or_default();
     SqlError::new(sqlstate::DUPLICATE_OBJECT, format!("trigger \"{name}\" for relation \"{table}\" already exists"))
 }
@@ -312,7 +312,7 @@ pub(super) fn rename_column(
     let Some(place) = table.column_index(from) else { return Ok(()) };
     let triggers: Vec<_> = transaction.catalog().triggers_on(table.id).cloned().collect();
     for was in triggers {
-        let condition = was.condition.as_ref().map(|sql| renamed(cell, Site::Trigger(table), sql, place, to)).transpose()?;
+        let condition = was.condition.as_ref().map(|sql| with_column_renamed(cell, Site::Trigger(table), sql, place, to)).transpose()?;
         if condition != was.condition {
             let now = Some(Arc::new(TriggerDef { condition, ..was.as_ref().clone() }));
             transaction.change("ALTER TABLE", CatalogChange::Trigger(TriggerChange { was: Some(was), now }))?;
@@ -322,7 +322,12 @@ pub(super) fn rename_column(
 }
 
 /// Returns the triggers of a table that use a column in UPDATE OF or in WHEN.
-pub(super) fn using(cell: &ScopeCell, table: &TableDef, column: ColumnId, catalog: &Catalog) -> Result<Vec<Arc<TriggerDef>>, SqlError> {
+pub(super) fn triggers_using(
+    cell: &ScopeCell,
+    table: &TableDef,
+    column: ColumnId,
+    catalog: &Catalog,
+) -> Result<Vec<Arc<TriggerDef>>, SqlError> {
     let (env, mut using) = (SessionEnvironment::new(cell), vec![]);
     for trigger in catalog.triggers_on(table.id) {
         let condition = trigger.condition.as_ref().map(|sql| Site::Trigger(table).read(&env, sql)).transpose()?;

@@ -14,7 +14,7 @@ use sqlparser::ast::{AlterTable, AlterTableOperation, CreateTableOptions, Expr, 
 
 use crate::SqlError;
 use crate::ddl::indexes::index_options::named_values;
-use crate::ddl::relation_checks::check_free;
+use crate::ddl::relation_checks::check_relation_name_free;
 use crate::ddl::tables::alter_table::alter_table_with;
 use crate::dml::response::Response;
 use crate::lower::environment::SessionEnvironment;
@@ -29,7 +29,7 @@ pub(crate) fn created_with(options: &CreateTableOptions) -> Result<ViewOptions, 
     let mut out = ViewOptions::default();
     for option in options {
         match option {
-            SqlOption::KeyValue { key, value } => set(&mut out, key, Some(&said(value)))?,
+            SqlOption::KeyValue { key, value } => set(&mut out, key, Some(&option_text(value)))?,
             SqlOption::Ident(key) => set(&mut out, key, None)?,
             other => return Err(SqlError::syntax(format!("syntax error at or near \"{other}\""))),
         }
@@ -37,7 +37,7 @@ pub(crate) fn created_with(options: &CreateTableOptions) -> Result<ViewOptions, 
     Ok(out)
 }
 
-fn said(value: &Expr) -> String {
+fn option_text(value: &Expr) -> String {
     match value {
         Expr::Value(value) => match &value.value {
             Value::SingleQuotedString(text) => text.clone(),
@@ -161,7 +161,7 @@ pub(super) fn alter_plain_view(
             return transaction.change(what, CatalogChange::CreateView { view: now, replace: true });
         }
     }
-    check_free(transaction, now.schema, &now.name)?;
+    check_relation_name_free(transaction, now.schema, &now.name)?;
     move_view(transaction, what, now)
 }
 

@@ -89,7 +89,7 @@ pub(crate) async fn call_procedure(
 ) -> Result<Response, SqlError> {
     let (call, procedure) = evaluated_call(cx, call, &cx.parameters.clone(), transaction).await?;
     let given = cx.call(call, transaction).await?;
-    called(cx, procedure, &given)
+    call_response(cx, procedure, &given)
 }
 
 /// Binds a CALL and evaluates its arguments.
@@ -106,7 +106,7 @@ pub(crate) async fn evaluated_call(
 }
 
 /// Builds the response to a CALL: the command tag, or one row with the output arguments.
-pub(crate) fn called(cx: &StatementContext, procedure: Procedure, given: &ArrayRef) -> Result<Response, SqlError> {
+pub(crate) fn call_response(cx: &StatementContext, procedure: Procedure, given: &ArrayRef) -> Result<Response, SqlError> {
     let Some(columns) = procedure.columns else { return Ok(Response::Complete("CALL".into())) };
     let row = given.as_struct_opt().filter(|_| given.is_valid(0)).ok_or_else(|| SqlError::internal("procedure returned null record"))?;
     let rows = RecordBatch::from(row.clone());

@@ -40,17 +40,17 @@ pub(crate) async fn default_values(cx: &StatementContext, table: &TableDef, colu
     Ok(quire_values::coerce(array, &field, column, &table.name, &cx.statement_time_context())?)
 }
 
-/// Converts a batch to table rows like [`complete`], but runs the defaults' functions in the transaction, so they may write.
-pub(super) async fn complete_in(
+/// Converts a batch to table rows like [`complete_rows`], but runs the defaults' functions in the transaction, so they may write.
+pub(super) async fn complete_rows_in_transaction(
     cx: &mut StatementContext,
     table: &TableDef,
     targets: &[usize],
     batch: &RecordBatch,
     transaction: &mut Transaction,
 ) -> Result<RecordBatch, SqlError> {
-    let calling = calling_defaults(cx, table, targets)?;
+    let calling = volatile_user_defaults(cx, table, targets)?;
     if calling.is_empty() || batch.num_rows() == 0 {
-        return complete(cx, table, targets, batch).await;
+        return complete_rows(cx, table, targets, batch).await;
     }
     let staged = stage(cx, &numbered(&[batch_of(vec![], batch.num_rows())?])?)?;
     let query = compose(cx, |binder| {
@@ -61,11 +61,11 @@ pub(super) async fn complete_in(
     let values = Box::pin(hold_rows(cx, query, transaction)).await?;
     let values = concat_batches(values[0].schema_ref(), &values).map_err(arrow_error)?;
     let all = batch_of(columns_of(batch).chain(columns_of(&values)).collect(), batch.num_rows())?;
-    complete(cx, table, &[targets, &calling].concat(), &all).await
+    complete_rows(cx, table, &[targets, &calling].concat(), &all).await
 }
 
 /// Returns the positions of the omitted columns whose defaults call a volatile user-defined function.
-pub(super) fn calling_defaults(cx: &StatementContext, table: &TableDef, given: &[usize]) -> Result<Vec<usize>, SqlError> {
+pub(super) fn volatile_user_defaults(cx: &StatementContext, table: &TableDef, given: &[usize]) -> Result<Vec<usize>, SqlError> {
     let mut calling = vec![];
     for (position, column) in table.columns.iter().enumerate() {
         if column.default.as_ref().is_some_and(|sql| sql.contains(PREFIX) && !given.contains(&position))
@@ -79,7 +79,7 @@ pub(super) fn calling_defaults(cx: &StatementContext, table: &TableDef, given: &
 
 /// Whether the default of an omitted column may read a sequence value that another column's default generates. Defaults are then evaluated
 /// row by row.
-pub(super) fn read_drawn_numbers(table: &TableDef, given: &[usize]) -> bool {
+pub(super) fn defaults_read_sequences(table: &TableDef, given: &[usize]) -> bool {
     static READERS: LazyLock<Vec<&str>> = LazyLock::new(|| {
         listed_functions().filter(|(_, properties)| properties.has(Property::ReadsSequence)).map(|(name, _)| name).collect()
     });
@@ -88,13 +88,13 @@ pub(super) fn read_drawn_numbers(table: &TableDef, given: &[usize]) -> bool {
 }
 
 /// Converts a query's batch to table rows: coerces the values, fills omitted columns with defaults, and computes generated columns.
-pub(crate) async fn complete(
+pub(crate) async fn complete_rows(
     cx: &StatementContext,
     table: &TableDef,
     targets: &[usize],
     batch: &RecordBatch,
 ) -> Result<RecordBatch, SqlError> {
-    if batch.num_rows() < 2 || !read_drawn_numbers(table, targets) {
+    if batch.num_rows() < 2 || !defaults_read_sequences(table, targets) {
         return complete_by_columns(cx, table, targets, batch).await;
     }
     let mut rows = vec![];

@@ -15,7 +15,7 @@ use crate::SqlError;
 use crate::dml::batches::functions_beside_writer::complete_beside_writer;
 use crate::dml::batches::insert_batches::insert_batches;
 use crate::dml::batches::row_sink::{RowSink, finish_rows};
-use crate::dml::column_defaults::complete_in;
+use crate::dml::column_defaults::complete_rows_in_transaction;
 use crate::dml::write_context::WriteContext;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
@@ -101,7 +101,7 @@ impl CopyIn {
         let rows = match &self.taken {
             _ if straight => batch,
             TakenRows::Written(_) => complete_beside_writer(session, &self.table, &self.targets, &batch, transaction).await?,
-            TakenRows::Held(_) => complete_in(session, &self.table, &self.targets, &batch, transaction).await?,
+            TakenRows::Held(_) => complete_rows_in_transaction(session, &self.table, &self.targets, &batch, transaction).await?,
         };
         let rows = match &self.wanted {
             Some(condition) => {

@@ -25,7 +25,7 @@ use crate::base::result::{CopyOut, Rows};
 use crate::dml::batches::row_sink::row_sink;
 use crate::dml::copy_in::{CopyIn, TakenRows};
 use crate::dml::generated_columns::stored_expression;
-use crate::dml::own_queries::{compile, spelled_out};
+use crate::dml::own_queries::{compile, whole_row_expansion};
 use crate::dml::response::Response;
 use crate::dml::triggers::firing::has_triggers;
 use crate::lower::environment::SessionEnvironment;
@@ -97,7 +97,7 @@ fn condition_on(cx: &StatementContext, table: &Arc<TableDef>, condition: &Expr) 
     let row = binder.add_table(table, None);
     let mut condition = binder.condition(condition, Clause::CopyWhere, "WHERE")?;
     binder.apply_collations(&mut condition)?;
-    compile(cx, &condition.with_columns(&spelled_out(&row)), &row.columns)
+    compile(cx, &condition.with_columns(&whole_row_expansion(&row)), &row.columns)
 }
 
 /// Registers the progress counters of a COPY TO, so that other sessions can see them.
@@ -110,7 +110,7 @@ pub(crate) fn copy_progress(cx: &StatementContext, what: &CopySubject, transacti
 }
 
 /// Returns the statement whose rows a COPY TO sends: the given query, or a SELECT from the table.
-pub(crate) fn copied(cx: &StatementContext, what: &CopySubject, transaction: &Transaction) -> Result<Statement, SqlError> {
+pub(crate) fn copy_to_statement(cx: &StatementContext, what: &CopySubject, transaction: &Transaction) -> Result<Statement, SqlError> {
     let (name, columns) = match what {
         CopySubject::Query(statement) => {
             return match statement.as_ref() {
@@ -141,7 +141,7 @@ pub(crate) fn copied(cx: &StatementContext, what: &CopySubject, transaction: &Tr
 }
 
 /// Encodes a statement's rows as the data stream of a COPY TO.
-pub(crate) fn copied_out(
+pub(crate) fn copy_out_stream(
     rows: Rows,
     options: CopyOptions,
     progress: Arc<Progress>,

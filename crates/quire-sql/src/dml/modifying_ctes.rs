@@ -11,11 +11,11 @@ use quire_binder::tree::{Action, Body, Change, Column, Cte, Expr, Id, Query, Sel
 
 use crate::SqlError;
 use crate::dml::batches::changed_partitions::{change_parts, merge_parts};
-use crate::dml::batches::found_rows::Found;
+use crate::dml::batches::found_rows::QueryProgress;
 use crate::dml::batches::varying_queries::{count_nodes, run_cte, run_varying_subqueries, varies};
 use crate::dml::own_queries::{redirecting, stage};
 use crate::dml::response::{Response, change_result};
-use crate::dml::returning::{Written, returned_rows};
+use crate::dml::returning::{ChangeOutcome, returned_rows};
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
 
@@ -143,20 +143,24 @@ fn outline_part(cx: &StatementContext, change: &Change, before: &[Cte]) -> Resul
 }
 
 /// Runs an INSERT, UPDATE, DELETE or MERGE that has no other change in its WITH.
-pub(crate) async fn run_table_change(cx: &mut WriteContext, change: Change, transaction: &mut Transaction) -> Result<Written, SqlError> {
+pub(crate) async fn run_table_change(
+    cx: &mut WriteContext,
+    change: Change,
+    transaction: &mut Transaction,
+) -> Result<ChangeOutcome, SqlError> {
     let _pin = transaction.pin_ids(None);
-    Box::pin(change_found_rows(cx, change, Found::Nothing, transaction)).await
+    Box::pin(change_found_rows(cx, change, QueryProgress::NotRun, transaction)).await
 }
 
 /// Runs one INSERT, UPDATE, DELETE or MERGE in batches and computes its RETURNING. `found` may hold the rows of its query already.
 pub(super) async fn change_found_rows(
     cx: &mut WriteContext,
     mut change: Change,
-    found: Found,
+    found: QueryProgress,
     transaction: &mut Transaction,
-) -> Result<Written, SqlError> {
+) -> Result<ChangeOutcome, SqlError> {
     let (scope, is_in_parts) = (change.returning.is_some().then(|| cx.cell.get()), has_parts(&change));
-    let _kept = if is_in_parts && !matches!(found, Found::Rows(_)) {
+    let _kept = if is_in_parts && !matches!(found, QueryProgress::Rows(_)) {
         Box::pin(run_varying_subqueries(cx, &mut change, transaction)).await?
     } else {
         vec![]

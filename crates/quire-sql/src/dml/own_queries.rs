@@ -174,7 +174,7 @@ pub(super) fn id_and_columns(relation: &Relation) -> Vec<Expr> {
 
 /// Returns the substitutions by which [`Expr::with_columns`] expands a whole-row reference into the relation's columns. Rows in memory have
 /// no whole-row value.
-pub(super) fn spelled_out(relation: &Relation) -> HashMap<Id, Expr> {
+pub(super) fn whole_row_expansion(relation: &Relation) -> HashMap<Id, Expr> {
     relation.replaced_by(relation.columns.iter().map(Column::expr).collect())
 }
 

@@ -15,14 +15,14 @@ use crate::base::result::{OutputColumn, ValueResult, output_columns};
 use crate::base::row_value::RowValue;
 use crate::base::value_rows::ValueRows;
 use crate::base::wire_values::as_stored;
-use crate::dml::batches::found_rows::{Found, as_batch, stored_types};
+use crate::dml::batches::found_rows::{QueryProgress, as_batch, stored_types};
 use crate::dml::modifying_ctes::{Remaining, change_found_rows, run_change};
 use crate::dml::own_queries::{batch_of, redirecting, stage};
 use crate::dml::response::{Response, change_result};
-use crate::dml::returning::Written;
+use crate::dml::returning::ChangeOutcome;
 use crate::dml::rows::named_rows::NamedRows;
 use crate::dml::rows::row_change::RowChange;
-use crate::dml::rows::row_run::Ran;
+use crate::dml::rows::row_run::RowOutcome;
 use crate::dml::statement_end::{begin_parts, end_parts};
 use crate::dml::write_context::WriteContext;
 use crate::planner::binding::has_expression;
@@ -150,9 +150,9 @@ impl PreparedChange {
     ) -> Result<Response, SqlError> {
         let tag = change.change.command();
         Ok(match change.run(cx, transaction, inputs).await? {
-            Ran::Done(count, None) => Response::Count(tag, count),
-            Ran::Done(_, Some(rows)) => Response::Values(ValueResult { columns: self.columns.clone(), rows, tag }),
-            Ran::Left(found) => {
+            RowOutcome::Done(count, None) => Response::Count(tag, count),
+            RowOutcome::Done(_, Some(rows)) => Response::Values(ValueResult { columns: self.columns.clone(), rows, tag }),
+            RowOutcome::UseBatchWriter(found) => {
                 let written = Box::pin(change_in_batches(cx, &change.change, found, inputs, transaction)).await?;
                 change_result(cx, written)
             }
@@ -172,8 +172,8 @@ impl PreparedChange {
             let staged: Vec<&[RecordBatch]> = returned.iter().map(Vec::as_slice).collect();
             let inputs = Inputs { parameters, rows_max: None, staged: &staged };
             let rows = match change.run(cx, transaction, inputs).await? {
-                Ran::Done(_, rows) => vec![as_batch(&rows.unwrap_or_default(), types.iter().copied())?],
-                Ran::Left(found) => {
+                RowOutcome::Done(_, rows) => vec![as_batch(&rows.unwrap_or_default(), types.iter().copied())?],
+                RowOutcome::UseBatchWriter(found) => {
                     let written = Box::pin(change_in_batches(cx, &change.change, found, inputs, transaction)).await?;
                     stored_batches(cx, written, types)?
                 }
@@ -222,10 +222,10 @@ fn prepare_parts(cx: &WriteContext, statement: Statement) -> Option<(Vec<(RowCha
 async fn change_in_batches(
     cx: &mut WriteContext,
     change: &Change,
-    found: Found,
+    found: QueryProgress,
     inputs: Inputs<'_>,
     transaction: &mut Transaction,
-) -> Result<Written, SqlError> {
+) -> Result<ChangeOutcome, SqlError> {
     transaction.require_snapshot()?;
     let mut statement = Statement::Change(Box::new(change.clone()));
     substitute_values_in(&mut statement, inputs.parameters, &cx.cell)?;
@@ -238,7 +238,7 @@ async fn change_in_batches(
 }
 
 /// Converts a change's RETURNING result to at least one batch with the given storage types.
-fn stored_batches(cx: &StatementContext, written: Written, types: &[SqlType]) -> Result<Vec<RecordBatch>, SqlError> {
+fn stored_batches(cx: &StatementContext, written: ChangeOutcome, types: &[SqlType]) -> Result<Vec<RecordBatch>, SqlError> {
     let (time_context, mut batches) = (cx.statement_time_context(), vec![as_batch(&ValueRows::new(types.len()), types.iter().copied())?]);
     for rows in written.returned.into_iter().flat_map(|(_, rows)| rows) {
         let columns = rows

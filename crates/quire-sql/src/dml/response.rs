@@ -9,7 +9,7 @@ use quire_node::cancel::Lifetime;
 use quire_table::execution::guarded_operators::are_small;
 
 use crate::base::result::{CopyOut, Rows, ValueResult, output_columns};
-use crate::dml::returning::Written;
+use crate::dml::returning::ChangeOutcome;
 use crate::planner::statement_context::StatementContext;
 
 /// The result of executing a statement: rows, a command tag, or the start of a COPY.
@@ -48,7 +48,7 @@ impl Response {
 }
 
 /// Builds the response to a change: its row count, or the rows of its RETURNING.
-pub(crate) fn change_result(cx: &StatementContext, Written { what, count, returned, .. }: Written) -> Response {
+pub(crate) fn change_result(cx: &StatementContext, ChangeOutcome { what, count, returned, .. }: ChangeOutcome) -> Response {
     let Some((columns, rows)) = returned else {
         return Response::Count(what, count);
     };

@@ -10,16 +10,16 @@ use quire_types::SqlType;
 
 use crate::SqlError;
 use crate::dml::batches::change_queries::joined_columns;
-use crate::dml::batches::partition_rows::spread_over_partitions;
+use crate::dml::batches::partition_rows::route_to_partitions;
 use crate::dml::own_queries::{
-    batch_of, columns_of, compile, compose_after, evaluate, hold_rows, needs_plan, numbered, numbered_rows, select, spelled_out, stage,
-    unnamed_column, with_integers,
+    batch_of, columns_of, compile, compose_after, evaluate, hold_rows, needs_plan, numbered, numbered_rows, select, stage, unnamed_column,
+    whole_row_expansion, with_integers,
 };
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
 /// The result of an INSERT, UPDATE, DELETE or MERGE: its row count and the rows for RETURNING.
-pub(crate) struct Written {
+pub(crate) struct ChangeOutcome {
     /// The first word of the command tag.
     pub(crate) what: &'static str,
     pub(crate) count: u64,
@@ -31,10 +31,10 @@ pub(crate) struct Written {
     pub(super) returned: Option<(Vec<Column>, Vec<RecordBatch>)>,
 }
 
-impl Written {
+impl ChangeOutcome {
     /// Creates the result of a change that has a row count and no rows for RETURNING.
-    pub(crate) fn rows(what: &'static str, count: u64) -> Written {
-        Written { what, count, rows: vec![], replaced: vec![], returned: None }
+    pub(crate) fn rows(what: &'static str, count: u64) -> ChangeOutcome {
+        ChangeOutcome { what, count, rows: vec![], replaced: vec![], returned: None }
     }
 }
 
@@ -47,10 +47,10 @@ pub(super) fn with_joined(rows: &RecordBatch, found: &RecordBatch, joined: usize
 pub(super) async fn returned_rows(
     cx: &mut StatementContext,
     (change, returning): (&Change, &Returning),
-    written: &mut Written,
+    written: &mut ChangeOutcome,
     transaction: &mut Transaction,
 ) -> Result<Vec<RecordBatch>, SqlError> {
-    let (whole_row, joined) = (spelled_out(&change.target), joined_columns(change));
+    let (whole_row, joined) = (whole_row_expansion(&change.target), joined_columns(change));
     let mut values: Vec<Expr> = returning.values.iter().map(|value| value.with_columns(&whole_row)).collect();
     // Only a plan knows the storage types of the joined values, and the order in which to call volatile functions.
     let is_planned = |value: &Expr| value.as_column().is_none() && (!joined.is_empty() || needs_plan(value) || value.is_volatile());
@@ -104,7 +104,7 @@ fn with_system_columns(
     change: &Change,
     values: &[Expr],
     columns: &mut Vec<Column>,
-    written: &mut Written,
+    written: &mut ChangeOutcome,
 ) -> Result<Vec<RecordBatch>, SqlError> {
     let mut batches = std::mem::take(&mut written.rows);
     batches.retain(|rows| rows.num_rows() > 0);
@@ -130,7 +130,7 @@ fn table_oids(cx: &StatementContext, change: &Change, rows: &RecordBatch) -> Res
     let table = change.table();
     let mut oids = vec![i64::from(table.id.0); rows.num_rows()];
     if table.is_partitioned() {
-        for part in spread_over_partitions(cx, &table, rows, &cx.cell.catalog())? {
+        for part in route_to_partitions(cx, &table, rows, &cx.cell.catalog())? {
             part.places.values().iter().for_each(|row| oids[*row as usize] = part.table.id.0.into());
         }
     }

@@ -47,17 +47,17 @@ pub(super) async fn value_of(
 }
 
 /// A statement's expression, compiled for evaluation over one row.
-pub(crate) enum Computed {
+pub(crate) enum CompiledExpr {
     Expr(RowExpr),
     /// An expression with subqueries, prepared as `SELECT expression`. The row's values are passed before the statement's parameters.
     Query(Box<PreparedQuery>),
 }
 
-impl Computed {
+impl CompiledExpr {
     /// Compiles a statement's expression for single rows. Returns `None` if it has to be computed for all rows together.
-    pub(super) fn new(cx: &StatementContext, change: &Change, expr: &Expr, columns: &[Column]) -> Option<Computed> {
+    pub(super) fn new(cx: &StatementContext, change: &Change, expr: &Expr, columns: &[Column]) -> Option<CompiledExpr> {
         if !expr.has_subquery() {
-            return compile_over(cx, expr, columns).ok().map(Computed::Expr);
+            return compile_over(cx, expr, columns).ok().map(CompiledExpr::Expr);
         }
         let query = compose_after(cx, change.next_id, |binder| Ok(select(binder, vec![expr.clone()], vec![], None))).ok()?;
         let mut query = Query { with: change.with.clone(), ..query };
@@ -76,19 +76,19 @@ impl Computed {
             other => varies(other),
         };
         let query = (count_nodes(&|visit| query.walk(visit), &is_refused) == 0).then(|| Box::new(PreparedQuery::new(cx, query)))?;
-        query.is_program().then_some(Computed::Query(query))
+        query.is_program().then_some(CompiledExpr::Query(query))
     }
 
     pub(super) fn is_brief(&self) -> bool {
         match self {
-            Computed::Expr(expr) => expr.is_cheap(),
-            Computed::Query(query) => query.is_brief(),
+            CompiledExpr::Expr(expr) => expr.is_cheap(),
+            CompiledExpr::Query(query) => query.is_brief(),
         }
     }
 
     /// Whether the expression is cheap and depends only on its row, the parameters and the clock.
     pub(super) fn is_simple(&self) -> bool {
-        matches!(self, Computed::Expr(expr) if expr.is_cheap() && expr.is_pure())
+        matches!(self, CompiledExpr::Expr(expr) if expr.is_cheap() && expr.is_pure())
     }
 
     pub(super) async fn value(
@@ -99,8 +99,8 @@ impl Computed {
         parameters: &[RowValue],
     ) -> Result<RowValue, SqlError> {
         match self {
-            Computed::Expr(expr) => value_of(expr, cx, transaction, row, parameters).await,
-            Computed::Query(query) => Box::pin(selected(query, cx, transaction, row, parameters)).await,
+            CompiledExpr::Expr(expr) => value_of(expr, cx, transaction, row, parameters).await,
+            CompiledExpr::Query(query) => Box::pin(selected(query, cx, transaction, row, parameters)).await,
         }
     }
 }

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use quire_types::TableDef;
 
 use crate::SqlError;
-use crate::dml::batches::table_writer::{Finished, TableWriter};
+use crate::dml::batches::table_writer::{FinishedWrite, TableWriter};
 use crate::dml::constraints::key_effects::KeyEffects;
 use crate::dml::constraints::referential_actions::enforce_foreign_keys;
 use crate::dml::constraints::unique_keys::check_distinct;
@@ -136,7 +136,7 @@ pub(crate) async fn finish_write(
     transaction: &mut Transaction,
 ) -> Result<u64, SqlError> {
     let removed = writer.removed();
-    let Finished { write, rows, effects, waiting } = writer.finish().await?;
+    let FinishedWrite { write, rows, effects, waiting } = writer.finish().await?;
     cx.engine.source.usage.written(table.id, rows, removed);
     *transaction.write(what, table.id, table.version)? = write;
     for (key, keys) in waiting {

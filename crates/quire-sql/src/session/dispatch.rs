@@ -29,7 +29,7 @@ use crate::ddl::types::domains::drop_domain;
 use crate::ddl::types::user_types::{alter_type, create_type};
 use crate::dml::call_statement::{bind_call, call_in, call_procedure};
 use crate::dml::constraints::error_values::with_readable_values;
-use crate::dml::copy_statement::{copied, copied_out, copy_options, copy_progress};
+use crate::dml::copy_statement::{copy_options, copy_out_stream, copy_progress, copy_to_statement};
 use crate::dml::prepared_change::require_locks;
 use crate::dml::response::Response;
 use crate::session::connection::Session;
@@ -281,14 +281,14 @@ impl Session {
 
     async fn copy_to(&mut self, copy: &CopyStatement, transaction: &mut Transaction) -> Result<Response, SqlError> {
         let options = copy_options(&self.statement, copy)?;
-        let statement = copied(&self.statement, &copy.what, transaction)?;
+        let statement = copy_to_statement(&self.statement, &copy.what, transaction)?;
         let progress = copy_progress(&self.statement, &copy.what, transaction)?;
         let rows = match self.run_once_only(&statement, transaction).await? {
             Response::Rows(rows) => rows,
             Response::Values(values) => self.statement.streamed(values)?,
             _ => return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY query must have a RETURNING clause")),
         };
-        copied_out(rows, options, progress, self.statement.statement_time_context()).map(Response::CopyOut)
+        copy_out_stream(rows, options, progress, self.statement.statement_time_context()).map(Response::CopyOut)
     }
 }
 

@@ -13,7 +13,7 @@ use quire_types::{
 use sqlparser::ast::{Ident, ObjectName};
 
 use crate::SqlError;
-use crate::ddl::access::role_access::{change, grantee, role_named};
+use crate::ddl::access::role_access::{grantee, record_access_change, role_named};
 use crate::ddl::databases;
 use crate::names::functions::missing_routine;
 use crate::names::resolver::{Relation, Resolver};
@@ -22,7 +22,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
 /// One GRANT or REVOKE, as an edit of an object's list of grants.
-struct Step {
+struct GrantEdit {
     to: Vec<RoleId>,
     by: RoleId,
     rights: Rights,
@@ -32,7 +32,7 @@ struct Step {
     cascade: bool,
 }
 
-impl Step {
+impl GrantEdit {
     /// Applies the GRANT or REVOKE to a list of grants. Without CASCADE, fails with 2BP01 if a grantee has passed on a privilege whose
     /// grant option is revoked.
     fn apply(&self, grants: &mut Vec<Grant>) -> Result<(), SqlError> {
@@ -66,7 +66,7 @@ impl Step {
             return Err(SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, "dependent privileges exist")
                 .with_hint("Use CASCADE to revoke them too."));
         }
-        Step { to: dependent, by, rights: lost, revokes: true, option: false, cascade: true }.apply(grants)
+        GrantEdit { to: dependent, by, rights: lost, revokes: true, option: false, cascade: true }.apply(grants)
     }
 }
 
@@ -172,7 +172,7 @@ fn regrant(
     if given.is_empty() {
         return Ok(());
     }
-    let step = Step { to: to.to_vec(), by, rights: given, revokes: grant.revokes, option: grant.option, cascade: grant.cascade };
+    let step = GrantEdit { to: to.to_vec(), by, rights: given, revokes: grant.revokes, option: grant.option, cascade: grant.cascade };
     let was = catalog.access.grants.get(&on).cloned();
     let mut grants = catalog.grants_on(on).into_owned();
     step.apply(&mut grants)?;
@@ -180,7 +180,7 @@ fn regrant(
     let now = Some(now).filter(|now| !(now.is_empty() && matches!(on, RightsTarget::Column(..))));
     match was == now || was.is_none() && now.as_deref() == Some(&*catalog.grants_on(on)) {
         true => Ok(()),
-        false => change(transaction, if grant.revokes { "REVOKE" } else { "GRANT" }, AccessChange::Grants { on, was, now }),
+        false => record_access_change(transaction, if grant.revokes { "REVOKE" } else { "GRANT" }, AccessChange::Grants { on, was, now }),
     }
 }
 
@@ -299,12 +299,13 @@ pub(crate) fn change_defaults(
             };
             let was = catalog.access.defaults.get(&of).cloned();
             let mut grants = was.as_deref().map_or_else(|| first.clone(), <[Grant]>::to_vec);
-            let step = Step { to: to.clone(), by: owner, rights, revokes: grant.revokes, option: grant.option, cascade: grant.cascade };
+            let step =
+                GrantEdit { to: to.clone(), by: owner, rights, revokes: grant.revokes, option: grant.option, cascade: grant.cascade };
             step.apply(&mut grants)?;
             // Default privileges that equal the initial ones are not stored.
             let now = (grants != first).then(|| Arc::from(grants));
             if was != now {
-                change(transaction, "ALTER DEFAULT PRIVILEGES", AccessChange::Defaults { of, was, now })?;
+                record_access_change(transaction, "ALTER DEFAULT PRIVILEGES", AccessChange::Defaults { of, was, now })?;
             }
         }
     }
@@ -312,7 +313,7 @@ pub(crate) fn change_defaults(
 }
 
 /// Removes all grants and default privileges to or from a role in the current database.
-pub(crate) fn forget_rights_of(role: RoleId, transaction: &mut Transaction) -> Result<(), SqlError> {
+pub(crate) fn revoke_all_of_role(role: RoleId, transaction: &mut Transaction) -> Result<(), SqlError> {
     let access = transaction.catalog().access.clone();
     let without =
         |grants: &Arc<[Grant]>| grants.iter().filter(|grant| grant.to != role && grant.by != role).copied().collect::<Arc<[Grant]>>();
@@ -321,7 +322,7 @@ pub(crate) fn forget_rights_of(role: RoleId, transaction: &mut Transaction) -> R
     for on in access.uses(role).granted().filter(|on| catalog.has_target(*on)) {
         let was = access.grants.get(&on).cloned();
         let now = was.as_ref().map(without).filter(|now| !(now.is_empty() && matches!(on, RightsTarget::Column(..))));
-        change(transaction, "DROP OWNED", AccessChange::Grants { on, was, now })?;
+        record_access_change(transaction, "DROP OWNED", AccessChange::Grants { on, was, now })?;
     }
     let is_here = |of: &DefaultsFor| {
         of.schema.is_none_or(|schema| catalog.schemas.contains_key(&schema)) && of.database.is_none_or(|id| id == catalog.database)
@@ -329,7 +330,7 @@ pub(crate) fn forget_rights_of(role: RoleId, transaction: &mut Transaction) -> R
     for of in access.uses(role).defaults().filter(is_here) {
         let was = access.defaults.get(&of).cloned();
         let now = was.as_ref().map(without).filter(|_| of.owner != role);
-        change(transaction, "DROP OWNED", AccessChange::Defaults { of, was, now })?;
+        record_access_change(transaction, "DROP OWNED", AccessChange::Defaults { of, was, now })?;
     }
     Ok(())
 }
@@ -374,8 +375,8 @@ fn column_of(target: RightsTarget, name: &Ident, catalog: &Catalog) -> Result<Co
 mod tests {
     use super::*;
 
-    fn step(to: u32, by: u32, revokes: bool, option: bool, cascade: bool) -> Step {
-        Step { to: vec![RoleId(to)], by: RoleId(by), rights: Rights::SELECT, revokes, option, cascade }
+    fn step(to: u32, by: u32, revokes: bool, option: bool, cascade: bool) -> GrantEdit {
+        GrantEdit { to: vec![RoleId(to)], by: RoleId(by), rights: Rights::SELECT, revokes, option, cascade }
     }
 
     #[test]

@@ -5,12 +5,12 @@ use quire_types::{AccessChange, Catalog, Rights, RightsTarget, RoleId, TableId};
 use sqlparser::ast::Owner as SyntaxOwner;
 
 use crate::SqlError;
-use crate::ddl::access::role_access::{change, denied, role_named};
+use crate::ddl::access::role_access::{denied, record_access_change, role_named};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
 /// Runs the OWNER TO action of an ALTER TABLE, which may have other actions too.
-pub(crate) fn give_to(
+pub(crate) fn alter_table_owner(
     cx: &mut StatementContext,
     table: TableId,
     owner: &SyntaxOwner,
@@ -22,11 +22,11 @@ pub(crate) fn give_to(
         SyntaxOwner::SessionUser => RoleName::Session,
     };
     let owner = role_named(cx, &owner, transaction.catalog())?;
-    give(cx, "ALTER TABLE", RightsTarget::Relation(table), owner, transaction)
+    transfer_ownership(cx, "ALTER TABLE", RightsTarget::Relation(table), owner, transaction)
 }
 
 /// Changes the owner of an object and of the sequences that it owns. The current role must own the object and be a member of the new owner.
-pub(crate) fn give(
+pub(crate) fn transfer_ownership(
     cx: &mut StatementContext,
     what: &str,
     target: RightsTarget,
@@ -59,7 +59,7 @@ pub(super) fn set_owner(what: &str, of: RightsTarget, now: RoleId, transaction: 
     if was == now {
         return Ok(());
     }
-    change(transaction, what, AccessChange::Owner { of, was, now })?;
+    record_access_change(transaction, what, AccessChange::Owner { of, was, now })?;
     let columns = catalog.access.grants.iter().filter(|(on, _)| match (on, of) {
         (RightsTarget::Column(id, _), RightsTarget::Relation(of)) => *id == of,
         (on, of) => **on == of,
@@ -70,7 +70,7 @@ pub(super) fn set_owner(what: &str, of: RightsTarget, now: RoleId, transaction: 
             let of_new = |role| if role == was { now } else { role };
             quire_types::Grant { to: of_new(grant.to), by: of_new(grant.by), ..*grant }.add_to(&mut moved);
         }
-        change(transaction, what, AccessChange::Grants { on: *on, was: Some(grants.clone()), now: Some(moved.into()) })?;
+        record_access_change(transaction, what, AccessChange::Grants { on: *on, was: Some(grants.clone()), now: Some(moved.into()) })?;
     }
     Ok(())
 }

@@ -9,9 +9,9 @@ use quire_types::{Catalog, FIRST_ROLE, RightsTarget, RoleId};
 use sqlparser::ast::{Ident, ObjectName};
 
 use crate::SqlError;
-use crate::ddl::access::grants::forget_rights_of;
-use crate::ddl::access::new_owner::{give, set_owner};
-use crate::ddl::access::policies::forget_in_policies;
+use crate::ddl::access::grants::revoke_all_of_role;
+use crate::ddl::access::new_owner::{set_owner, transfer_ownership};
+use crate::ddl::access::policies::remove_role_from_policies;
 use crate::ddl::access::role_access::{denied, role_named};
 use crate::ddl::dropping::drop_tables::drop_tables;
 use crate::ddl::dropping::drops::{drop_schemas, drop_views};
@@ -105,7 +105,7 @@ pub(super) fn change_owner(
         };
     };
     let owner = role_named(cx, owner, transaction.catalog())?;
-    give(cx, tag, target, owner, transaction)?;
+    transfer_ownership(cx, tag, target, owner, transaction)?;
     Ok(Response::Complete(tag.into()))
 }
 
@@ -161,8 +161,8 @@ pub(super) async fn drop_owned(
             ));
         }
         drop_relations_of(cx, role, cascade, transaction).await?;
-        forget_rights_of(role, transaction)?;
-        forget_in_policies(transaction, "DROP OWNED", role)?;
+        revoke_all_of_role(role, transaction)?;
+        remove_role_from_policies(transaction, "DROP OWNED", role)?;
     }
     Ok(())
 }

@@ -171,7 +171,7 @@ fn replace_policy(
     policies.retain(|policy| Some(policy.name.as_str()) != old);
     policies.extend(new);
     policies.sort_by(|a, b| a.name.cmp(&b.name));
-    redefined(what, def, transaction)
+    record_table_version(what, def, transaction)
 }
 
 /// Drops policies, and returns their descriptions for a notice.
@@ -186,19 +186,19 @@ pub(crate) fn drop_policies(
         let Some(table) = transaction.catalog().tables.get(table).cloned() else { continue };
         let mut def = table.as_ref().clone();
         def.row_security.policies.retain(|policy| policy.name != *name);
-        redefined(what, def, transaction)?;
+        record_table_version(what, def, transaction)?;
     }
     Ok(described)
 }
 
 /// Removes a role from all policies, and drops the policies that applied to no other role.
-pub(crate) fn forget_in_policies(transaction: &mut Transaction, what: &str, role: RoleId) -> Result<(), SqlError> {
+pub(crate) fn remove_role_from_policies(transaction: &mut Transaction, what: &str, role: RoleId) -> Result<(), SqlError> {
     let named: Vec<Arc<TableDef>> = transaction.catalog().tables.values().filter(|table| table.row_security.names(role)).cloned().collect();
     for table in named {
         let mut def = table.as_ref().clone();
         def.row_security.policies.iter_mut().for_each(|policy| policy.roles.retain(|named| *named != role));
         def.row_security.policies.retain(|policy| !policy.roles.is_empty());
-        redefined(what, def, transaction)?;
+        record_table_version(what, def, transaction)?;
     }
     Ok(())
 }
@@ -224,7 +224,7 @@ fn shown(name: &ObjectName) -> String {
 }
 
 /// Records a new version of a table's definition whose constraints keep their ordinals.
-pub(crate) fn redefined(what: &str, mut def: TableDef, transaction: &mut Transaction) -> Result<(), SqlError> {
+pub(crate) fn record_table_version(what: &str, mut def: TableDef, transaction: &mut Transaction) -> Result<(), SqlError> {
     def.version += 1;
     let ordinals: Vec<Option<u32>> = (0..def.constraints.len() as u32).map(Some).collect();
     transaction.redefine(what, def, &ordinals)

@@ -40,6 +40,6 @@ pub(crate) fn grantee(cx: &StatementContext, name: &RoleName, catalog: &Catalog)
 }
 
 /// Records a change of roles, owners or grants in the transaction.
-pub(crate) fn change(transaction: &mut Transaction, what: &str, change: AccessChange) -> Result<(), SqlError> {
+pub(crate) fn record_access_change(transaction: &mut Transaction, what: &str, change: AccessChange) -> Result<(), SqlError> {
     transaction.change(what, CatalogChange::Access(change))
 }

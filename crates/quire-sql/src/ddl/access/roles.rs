@@ -15,8 +15,8 @@ use crate::base::oids;
 use crate::base::password::Verifier;
 use crate::ddl::access::grants::{change_defaults, grant};
 use crate::ddl::access::ownership::{change_owner, drop_owned, reassign_owned};
-use crate::ddl::access::role_access::{change, denied, no_role, role_named};
-use crate::ddl::stored_settings::{Applied, change_stored_settings};
+use crate::ddl::access::role_access::{denied, no_role, record_access_change, role_named};
+use crate::ddl::stored_settings::{SettingTime, change_stored_settings};
 use crate::dml::response::Response;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
@@ -93,12 +93,12 @@ fn create_role(cx: &mut StatementContext, name: &Ident, options: &[RoleOption], 
     let mut role = RoleDef::new(RoleId(oids::new_oid()), name);
     apply_options(cx, &mut role, options, is_superuser)?;
     let id = role.id;
-    change(transaction, "CREATE ROLE", AccessChange::Role { was: None, now: Some(Arc::new(role)) })?;
-    join(cx, id, options, maker, transaction)
+    record_access_change(transaction, "CREATE ROLE", AccessChange::Role { was: None, now: Some(Arc::new(role)) })?;
+    add_option_memberships(cx, id, options, maker, transaction)
 }
 
 /// Adds the memberships that a role's IN ROLE, ROLE and ADMIN options ask for.
-fn join(
+fn add_option_memberships(
     cx: &mut StatementContext,
     role: RoleId,
     options: &[RoleOption],
@@ -147,7 +147,7 @@ fn apply_options(cx: &mut StatementContext, role: &mut RoleDef, options: &[RoleO
                 let invalid = || SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid connection limit: {limit}"));
                 role.connection_limit = if *limit == -1 { None } else { Some(u32::try_from(*limit).map_err(|_| invalid())?) };
             }
-            RoleOption::Password(password) => role.password = stored(cx, password.as_ref())?,
+            RoleOption::Password(password) => role.password = password_verifier(cx, password.as_ref())?,
             RoleOption::ValidUntil(text) => role.valid_until = Some(moment(cx, text)?),
             RoleOption::In(_) | RoleOption::Members(_) | RoleOption::Admins(_) => {}
         }
@@ -156,7 +156,7 @@ fn apply_options(cx: &mut StatementContext, role: &mut RoleDef, options: &[RoleO
 }
 
 /// Converts a password to the verifier that is stored. An empty or MD5-hashed password gives `None`, with a message to the client.
-fn stored(cx: &mut StatementContext, password: Option<&Secret>) -> Result<Option<StoredPassword>, SqlError> {
+fn password_verifier(cx: &mut StatementContext, password: Option<&Secret>) -> Result<Option<StoredPassword>, SqlError> {
     let Some(Secret(password)) = password else { return Ok(None) };
     if password.is_empty() {
         cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, "empty string is not a valid password, clearing password");
@@ -178,7 +178,7 @@ fn moment(cx: &StatementContext, text: &str) -> Result<i64, SqlError> {
 
 /// Resolves a role to alter and checks that the current role may alter it. Also returns whether the current role is a superuser, or `None`
 /// if it lacks CREATEROLE and is only altering itself.
-fn altered(cx: &StatementContext, name: &RoleName, transaction: &Transaction) -> Result<(Arc<RoleDef>, Option<bool>), SqlError> {
+fn role_to_alter(cx: &StatementContext, name: &RoleName, transaction: &Transaction) -> Result<(Arc<RoleDef>, Option<bool>), SqlError> {
     let catalog = transaction.catalog();
     let id = role_named(cx, name, catalog)?;
     let role = catalog.access.roles.get(&id).cloned().ok_or_else(|| no_role(&id.to_string()))?;
@@ -195,20 +195,20 @@ fn altered(cx: &StatementContext, name: &RoleName, transaction: &Transaction) ->
 }
 
 fn alter_role(cx: &mut StatementContext, name: &RoleName, options: &[RoleOption], transaction: &mut Transaction) -> Result<(), SqlError> {
-    let (role, allowed) = altered(cx, name, transaction)?;
+    let (role, allowed) = role_to_alter(cx, name, transaction)?;
     if allowed.is_none() && !options.iter().all(|option| matches!(option, RoleOption::Password(_))) {
         return Err(denied("permission denied"));
     }
     let mut new = role.as_ref().clone();
     apply_options(cx, &mut new, options, allowed == Some(true))?;
-    change(transaction, "ALTER ROLE", AccessChange::Role { was: Some(role.clone()), now: Some(Arc::new(new)) })?;
+    record_access_change(transaction, "ALTER ROLE", AccessChange::Role { was: Some(role.clone()), now: Some(Arc::new(new)) })?;
     // ALTER GROUP … USER
     let by = cx.cell.identity()?.current;
-    join(cx, role.id, options, by, transaction)
+    add_option_memberships(cx, role.id, options, by, transaction)
 }
 
 fn rename_role(cx: &mut StatementContext, name: &RoleName, to: &Ident, transaction: &mut Transaction) -> Result<(), SqlError> {
-    let (role, allowed) = altered(cx, name, transaction)?;
+    let (role, allowed) = role_to_alter(cx, name, transaction)?;
     if allowed.is_none() {
         return Err(denied("permission denied to rename role"));
     }
@@ -219,14 +219,14 @@ fn rename_role(cx: &mut StatementContext, name: &RoleName, to: &Ident, transacti
         return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "session user cannot be renamed"));
     }
     let new = RoleDef { name: free_name(to, transaction.catalog())?, ..role.as_ref().clone() };
-    change(transaction, "ALTER ROLE", AccessChange::Role { was: Some(role), now: Some(Arc::new(new)) })
+    record_access_change(transaction, "ALTER ROLE", AccessChange::Role { was: Some(role), now: Some(Arc::new(new)) })
 }
 
 fn set_for_role(cx: &mut StatementContext, name: &RoleName, setting: &RoleSetting, transaction: &mut Transaction) -> Result<(), SqlError> {
-    let (role, _) = altered(cx, name, transaction)?;
+    let (role, _) = role_to_alter(cx, name, transaction)?;
     let mut new = role.as_ref().clone();
-    change_stored_settings(cx, &mut new.settings, setting, Applied::AtLogin, &transaction.catalog().access)?;
-    change(transaction, "ALTER ROLE", AccessChange::Role { was: Some(role), now: Some(Arc::new(new)) })
+    change_stored_settings(cx, &mut new.settings, setting, SettingTime::AtLogin, &transaction.catalog().access)?;
+    record_access_change(transaction, "ALTER ROLE", AccessChange::Role { was: Some(role), now: Some(Arc::new(new)) })
 }
 
 fn drop_roles(cx: &mut StatementContext, names: &[RoleName], if_exists: bool, transaction: &mut Transaction) -> Result<(), SqlError> {
@@ -256,9 +256,9 @@ fn drop_roles(cx: &mut StatementContext, names: &[RoleName], if_exists: bool, tr
         }
         for (group, member) in catalog.access.uses(id).memberships() {
             let was = catalog.access.members.get(&(group, member)).copied();
-            change(transaction, "DROP ROLE", AccessChange::Member { group, member, was, now: None })?;
+            record_access_change(transaction, "DROP ROLE", AccessChange::Member { group, member, was, now: None })?;
         }
-        change(transaction, "DROP ROLE", AccessChange::Role { was: Some(role.clone()), now: None })?;
+        record_access_change(transaction, "DROP ROLE", AccessChange::Role { was: Some(role.clone()), now: None })?;
     }
     Ok(())
 }
@@ -298,7 +298,7 @@ fn add_member(
         cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, message);
         return Ok(());
     }
-    change(transaction, "GRANT ROLE", AccessChange::Member { group, member, was, now: Some(membership) })
+    record_access_change(transaction, "GRANT ROLE", AccessChange::Member { group, member, was, now: Some(membership) })
 }
 
 fn change_members(cx: &mut StatementContext, statement: &MembershipStatement, transaction: &mut Transaction) -> Result<(), SqlError> {
@@ -323,7 +323,7 @@ fn change_members(cx: &mut StatementContext, statement: &MembershipStatement, tr
                 continue;
             };
             let now = statement.admin.then_some(Membership { admin: false, ..was });
-            change(transaction, "REVOKE ROLE", AccessChange::Member { group, member, was: Some(was), now })?;
+            record_access_change(transaction, "REVOKE ROLE", AccessChange::Member { group, member, was: Some(was), now })?;
         }
     }
     Ok(())

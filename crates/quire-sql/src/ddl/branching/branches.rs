@@ -86,7 +86,7 @@ pub(super) async fn earlier_source(
     let mut catalog = then.catalog.of_database(id);
     let objects: Vec<_> = catalog.objects().chain([RightsTarget::Database(id)]).collect();
     check_earlier_copy(cx, &objects, &catalog, now).await?;
-    take_rights(cx, &mut catalog, &then.catalog, &now.catalog);
+    apply_current_privileges(cx, &mut catalog, &then.catalog, &now.catalog);
     check_copied_policies(cx, role, &catalog)?;
     Ok(View { lsn: then.lsn, catalog: Arc::new(catalog), tables: then.tables.clone() })
 }
@@ -184,7 +184,7 @@ fn settle_sequences(cx: &StatementContext, objects: &mut Catalog) {
 }
 
 /// Gives objects that were copied from the earlier catalog `then` their current owners, grants and policies.
-pub(super) fn take_rights(cx: &mut StatementContext, objects: &mut Catalog, then: &Catalog, now: &Catalog) {
+pub(super) fn apply_current_privileges(cx: &mut StatementContext, objects: &mut Catalog, then: &Catalog, now: &Catalog) {
     let is_role = |role: RoleId| role == PUBLIC || now.access.roles.contains_key(&role);
     let mut access = now.access.clone();
     for gone in objects.objects().filter(|object| !now.has_target(*object)) {
@@ -224,7 +224,7 @@ pub(super) fn take_rights(cx: &mut StatementContext, objects: &mut Catalog, then
         let mut row_security = now.tables.get(&table.id).unwrap_or(table).row_security.clone();
         row_security.policies.iter_mut().for_each(|policy| policy.roles.retain(|role| is_role(*role)));
         row_security.policies.retain(|policy| !policy.roles.is_empty());
-        if !row_security.policies.iter().all(|policy| fits(policy, then, now)) {
+        if !row_security.policies.iter().all(|policy| policy_objects_existed(policy, then, now)) {
             cx.notice(
                 "WARNING",
                 sqlstate::WARNING,
@@ -241,7 +241,7 @@ pub(super) fn take_rights(cx: &mut StatementContext, objects: &mut Catalog, then
 }
 
 /// Whether every object and column that a current policy names also existed in the catalog `then`.
-fn fits(policy: &PolicyDef, then: &Catalog, now: &Catalog) -> bool {
+fn policy_objects_existed(policy: &PolicyDef, then: &Catalog, now: &Catalog) -> bool {
     let has_columns = |read: &ViewRead| {
         let has = |catalog: &Catalog, column| catalog.has_target(RightsTarget::Column(read.id, column));
         read.columns.iter().all(|(column, _)| has(then, *column) || !has(now, *column))

@@ -15,7 +15,7 @@ use quire_values::cut_name;
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
-use crate::ddl::branching::branches::{check_earlier_copy, now_and_then, take_rights};
+use crate::ddl::branching::branches::{apply_current_privileges, check_earlier_copy, now_and_then};
 use crate::ddl::branching::cloned_rows::clone_rows;
 use crate::ddl::branching::renumbering::Renumbering;
 use crate::ddl::relation_checks::check_row_type;
@@ -57,7 +57,7 @@ pub(crate) async fn clone_table(
         cx.require(RightsTarget::Schema(source.schema), Rights::USAGE, transaction)?;
     }
     let tables = if source.is_partitioned() { then.descendants(&source) } else { vec![source] };
-    let objects = placed(cx, &tables, (schema, &name), &then, &now)?;
+    let objects = relocated_tables(cx, &tables, (schema, &name), &then, &now)?;
     if clone.as_of.is_some() {
         check_earlier_copy(cx, &objects.objects().collect::<Vec<_>>(), &then, &newest).await?;
     }
@@ -69,7 +69,7 @@ pub(crate) async fn clone_table(
 
 /// Builds a catalog of tables from `then` and their sequences, moved to one schema under unused names, without foreign keys and triggers.
 /// The first table gets the given name, and the others are its descendants. Fails with 42501 unless the current role owns the tables.
-pub(super) fn placed(
+pub(super) fn relocated_tables(
     cx: &mut StatementContext,
     tables: &[Arc<TableDef>],
     (schema, name): (SchemaId, &str),
@@ -94,7 +94,7 @@ pub(super) fn placed(
     let mut objects = Catalog::default();
     objects.comments = then.comments.clone();
     for old in tables {
-        let mut table = TableDef { schema, name: renamed(&old.name), inheritance: among(old, tables), ..old.as_ref().clone() };
+        let mut table = TableDef { schema, name: renamed(&old.name), inheritance: inheritance_among(old, tables), ..old.as_ref().clone() };
         table.constraints.retain(|constraint| !matches!(constraint.kind, ConstraintKind::ForeignKey { .. }));
         for index in table.constraints.iter_mut().filter(|constraint| constraint.kind.index_columns().is_some()) {
             let new = renamed(&index.name);
@@ -116,7 +116,7 @@ pub(super) fn placed(
             );
         }
     }
-    take_rights(cx, &mut objects, then, now);
+    apply_current_privileges(cx, &mut objects, then, now);
     Ok(objects)
 }
 
@@ -156,7 +156,7 @@ fn changed_type(ty: SqlType, domain: Option<TypeId>, then: &Catalog, now: &Catal
 }
 
 /// Returns a table's inheritance, restricted to the parents and children that are among `tables`.
-fn among(table: &TableDef, tables: &[Arc<TableDef>]) -> Inheritance {
+fn inheritance_among(table: &TableDef, tables: &[Arc<TableDef>]) -> Inheritance {
     let mut inheritance = table.inheritance.clone();
     [&mut inheritance.parents, &mut inheritance.children]
         .into_iter()

@@ -16,7 +16,7 @@ use sqlparser::ast::Ident;
 
 use crate::SqlError;
 use crate::base::oids::new_oid;
-use crate::ddl::access::role_access::change;
+use crate::ddl::access::role_access::record_access_change;
 use crate::ddl::branching::branches::{branch, earlier_source, now_and_then};
 use crate::ddl::databases::{check_creates_databases, drop_contents, missing, set_owner};
 use crate::dml::response::Response;
@@ -88,7 +88,7 @@ fn create_again(
     if let Some(grants) = then.access.grants.get(&old) {
         let now = Some(grants.iter().filter(|grant| is_role(grant.to) && is_role(grant.by)).copied().collect());
         let was = transaction.catalog().access.grants.get(&on).cloned();
-        change(transaction, WHAT, AccessChange::Grants { on, was, now })?;
+        record_access_change(transaction, WHAT, AccessChange::Grants { on, was, now })?;
     }
     if let Some(text) = then.comments.get(&CommentTarget::Database(dropped.id)) {
         transaction.change(WHAT, CatalogChange::SetComment { target: CommentTarget::Database(id), text: Some(text.clone()) })?;

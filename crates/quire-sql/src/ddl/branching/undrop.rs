@@ -12,7 +12,7 @@ use sqlparser::ast::{ObjectName, Statement};
 use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::ddl::branching::cloned_rows::clone_rows;
-use crate::ddl::branching::clones::{definitions, placed, source_of};
+use crate::ddl::branching::clones::{definitions, relocated_tables, source_of};
 use crate::ddl::branching::renumbering::Renumbering;
 use crate::ddl::tables::alter_table::alter_table;
 use crate::dml::response::Response;
@@ -40,7 +40,7 @@ pub(crate) async fn undrop_table(
     let schema = cx.resolver(transaction, &[]).target_schema(Some(&schema_name(&then, table.schema)))?.id;
     cx.require(RightsTarget::Schema(schema), Rights::CREATE, transaction)?;
     let tables: Vec<_> = then.descendants(table).into_iter().filter(|table| !now.tables.contains_key(&table.id)).collect();
-    let mut objects = placed(cx, &tables, (schema, &table.name), &then, &now)?;
+    let mut objects = relocated_tables(cx, &tables, (schema, &table.name), &then, &now)?;
     objects.triggers = then.triggers.only(tables.iter().map(|table| table.id));
     let ids = Renumbering::of(&objects);
     for (key, trigger) in objects.triggers.clone().iter() {

@@ -46,14 +46,14 @@ fn foreign_keys(transaction: &Transaction, wanted: impl Fn(&ConstraintKind) -> b
 pub(crate) fn drop_foreign_keys(keys: &[ForeignKeyOf], transaction: &mut Transaction) -> Result<Vec<String>, SqlError> {
     let mut dropped = vec![];
     for (table, name) in keys {
-        take_out(table.id, name, transaction)?;
+        remove_constraint(table.id, name, transaction)?;
         dropped.push(format!("constraint {name} on table {}", table.name));
     }
     Ok(dropped)
 }
 
 /// Removes the constraint or index with the given name from a table's definition.
-pub(crate) fn take_out(table: TableId, name: &str, transaction: &mut Transaction) -> Result<(), SqlError> {
+pub(crate) fn remove_constraint(table: TableId, name: &str, transaction: &mut Transaction) -> Result<(), SqlError> {
     let Some(current) = transaction.catalog().tables.get(&table).cloned() else { return Ok(()) };
     let mut def = current.as_ref().clone();
     let ordinals: Vec<Option<u32>> =

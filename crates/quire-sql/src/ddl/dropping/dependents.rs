@@ -136,7 +136,7 @@ pub(crate) fn notice_cascade(cx: &mut StatementContext, dropped: &[String]) {
 }
 
 /// Builds the error 2BP01 for an object that cannot be dropped. `lines` describe its dependents.
-pub(crate) fn depended_on(what: &str, lines: &[String]) -> SqlError {
+pub(crate) fn dependent_objects_error(what: &str, lines: &[String]) -> SqlError {
     SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, format!("cannot drop {what} because other objects depend on it"))
         .with_detail(lines.join("\n"))
         .with_hint("Use DROP ... CASCADE to drop the dependent objects too.")
@@ -144,7 +144,7 @@ pub(crate) fn depended_on(what: &str, lines: &[String]) -> SqlError {
 
 /// Resolves the relations that a DROP names, without duplicates. Fails with 42P01 for a missing relation unless `if_exists`, and with 42809
 /// for a relation of another kind.
-pub(crate) fn dropped<T>(
+pub(crate) fn relations_to_drop<T>(
     cx: &mut StatementContext,
     kind: &str,
     names: &[ObjectName],

@@ -10,7 +10,9 @@ use sqlparser::ast::Ident;
 use crate::SqlError;
 use crate::ddl::access::policies::{self, PolicyOf, drop_policies};
 use crate::ddl::dropping::dependent_foreign_keys::{drop_foreign_keys, foreign_keys_over};
-use crate::ddl::dropping::dependents::{depended_on, drop_dependent_views, functions_using, notice_cascade, policies_using, views_using};
+use crate::ddl::dropping::dependents::{
+    dependent_objects_error, drop_dependent_views, functions_using, notice_cascade, policies_using, views_using,
+};
 use crate::ddl::functions::drop_functions;
 use crate::ddl::sequences::drop_owned_sequences;
 use crate::ddl::tables::altered_definition::Alteration;
@@ -48,12 +50,12 @@ pub(crate) async fn drop_column(
     lines.extend(described.iter().map(|view| format!("{view} depends on {what}")));
     let policies = policies_using(cx, alteration.old.id, column.id, transaction)?;
     lines.extend(policies.iter().map(|policy| format!("{} depends on {what}", policies::described(transaction.catalog(), &path, policy))));
-    let triggers = triggers::using(&cx.cell, &alteration.old, column.id, transaction.catalog())?;
+    let triggers = triggers::triggers_using(&cx.cell, &alteration.old, column.id, transaction.catalog())?;
     lines.extend(triggers.iter().map(|trigger| format!("trigger {} on table {table} depends on {what}", trigger.name)));
     let functions = functions_using(cx, alteration.old.id, column.id, transaction)?;
     lines.extend(functions.values().map(|function| format!("{function} depends on {what}")));
     if !cascade && !lines.is_empty() {
-        return Err(depended_on(&what, &lines));
+        return Err(dependent_objects_error(&what, &lines));
     }
     let mut dropped = drop_foreign_keys(&keys, transaction)?;
     let going = functions.keys().copied().collect();

@@ -9,15 +9,15 @@ use sqlparser::ast::{ObjectName, ObjectType};
 
 use crate::SqlError;
 use crate::ddl::dropping::dependent_foreign_keys::drop_references;
-use crate::ddl::dropping::dependents::{drop_dependent_views, dropped, notice_cascade};
+use crate::ddl::dropping::dependents::{drop_dependent_views, notice_cascade, relations_to_drop};
 use crate::ddl::dropping::drop_tables::drop_tables;
 use crate::ddl::dropping::object_dependents::drop_users_of_rows;
 use crate::ddl::extensions::drop_users_of_extension;
 use crate::ddl::functions::drop_functions;
 use crate::ddl::materialized_views::drop_materialized_views;
 use crate::ddl::sequences::{drop_defaults, drop_sequences};
-use crate::ddl::tables::inheritance::heirs;
-use crate::ddl::tables::partitions::disown;
+use crate::ddl::tables::inheritance::inheriting_tables;
+use crate::ddl::tables::partitions::remove_from_parents;
 use crate::ddl::text_objects::{self, drop_text_objects};
 use crate::ddl::types::user_types::{drop_together, drop_types};
 use crate::dml::response::Response;
@@ -60,7 +60,7 @@ pub(crate) fn drop_views(
     transaction: &mut Transaction,
 ) -> Result<Response, SqlError> {
     let of_kind = |relation| if let Relation::View(view) = relation { Ok(view) } else { Err(relation) };
-    let views = dropped(cx, "view", names, if_exists, of_kind, transaction)?;
+    let views = relations_to_drop(cx, "view", names, if_exists, of_kind, transaction)?;
     let views: BTreeSet<TableId> = views.iter().map(|view| view.id).collect();
     let path = cx.search_path();
     let what = dependencies::described_all(transaction.catalog(), &path, views.iter().copied());
@@ -134,10 +134,10 @@ pub(crate) async fn drop_schemas(
         for sequence in sequences {
             transaction.change("DROP SCHEMA", CatalogChange::DropSequence(sequence.id))?;
         }
-        let heirs = heirs(&tables, transaction);
+        let heirs = inheriting_tables(&tables, transaction);
         dropped.extend(heirs.iter().map(|(heir, _)| dependencies::described(&catalog, &path, heir.id)));
         let tables: Vec<_> = tables.into_iter().chain(heirs.into_iter().map(|(heir, _)| heir)).collect();
-        disown(transaction, "DROP SCHEMA", &tables.iter().map(|table| table.id).collect())?;
+        remove_from_parents(transaction, "DROP SCHEMA", &tables.iter().map(|table| table.id).collect())?;
         for table in tables {
             let version = transaction.catalog().tables.get(&table.id).map_or(table.version, |t| t.version);
             transaction.change("DROP SCHEMA", CatalogChange::DropTable { id: table.id, version })?;

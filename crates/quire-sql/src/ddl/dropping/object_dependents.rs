@@ -12,13 +12,13 @@ use sqlparser::ast::Ident;
 use crate::SqlError;
 use crate::ddl::access::policies::{self, PolicyOf, drop_policies};
 use crate::ddl::dropping::dependent_foreign_keys::{drop_foreign_keys, foreign_keys_over};
-use crate::ddl::dropping::dependents::{depended_on, drop_dependent_views, notice_cascade};
+use crate::ddl::dropping::dependents::{dependent_objects_error, drop_dependent_views, notice_cascade};
 use crate::ddl::dropping::drop_column::drop_column;
 use crate::ddl::dropping::drop_tables::drop_found_tables;
-use crate::ddl::dropping::used_objects::Used;
+use crate::ddl::dropping::used_objects::UsedObject;
 use crate::ddl::functions::drop_functions;
 use crate::ddl::tables::altered_definition::Alteration;
-use crate::ddl::tables::apply_alteration::carry_out;
+use crate::ddl::tables::apply_alteration::finish_alteration;
 use crate::ddl::tables::expressions::columns_in_texts;
 use crate::ddl::types::user_types::drop_together;
 use crate::lower::definitions::{columns_read, if_meaningful};
@@ -48,14 +48,14 @@ struct Dependents {
 
 impl Dependents {
     /// Finds the definitions that use an object. `going` are functions that the statement drops anyway, and are skipped.
-    fn of(catalog: &Catalog, used: Used<'_>, going: &BTreeSet<FunctionId>) -> Dependents {
+    fn of(catalog: &Catalog, used: UsedObject<'_>, going: &BTreeSet<FunctionId>) -> Dependents {
         let uses_it = |table: &&Arc<TableDef>| {
             table.columns.iter().any(|column| used.is_needed_by_column(column) || used.is_in_default(column))
                 || table.constraints.iter().any(|constraint| used.is_in_constraint(table, &constraint.kind))
                 || partition_keys(table).any(|key| used.is_in_key(key))
         };
         let fires_with_it = |trigger: &&Arc<TriggerDef>| {
-            used == Used::Function(trigger.function) || trigger.condition.as_ref().is_some_and(|sql| used.is_in(sql))
+            used == UsedObject::Function(trigger.function) || trigger.condition.as_ref().is_some_and(|sql| used.is_in(sql))
         };
         let policies_of = |table: &Arc<TableDef>| {
             let using = table.row_security.policies.iter().filter(|policy| policy.exprs().any(|expr| used.is_in(&expr.sql)));
@@ -84,7 +84,7 @@ impl Dependents {
     }
 
     /// Describes each dependent definition for messages.
-    fn described(&self, cell: &ScopeCell, catalog: &Catalog, path: &[String], used: Used<'_>) -> Result<Vec<String>, SqlError> {
+    fn described(&self, cell: &ScopeCell, catalog: &Catalog, path: &[String], used: UsedObject<'_>) -> Result<Vec<String>, SqlError> {
         let mut all = vec![];
         for table in &self.tables {
             all.extend(parts_described(cell, table, &described(catalog, path, table.id), used)?);
@@ -109,7 +109,7 @@ fn partition_keys(table: &TableDef) -> impl Iterator<Item = &IndexKey> {
 }
 
 /// Whether a table cannot exist without an object, because its partition key needs the object or a column that does.
-fn goes_whole(cell: &ScopeCell, table: &TableDef, used: Used<'_>) -> Result<bool, SqlError> {
+fn drops_whole_table(cell: &ScopeCell, table: &TableDef, used: UsedObject<'_>) -> Result<bool, SqlError> {
     for key in partition_keys(table) {
         let read = match &key.part {
             KeyPart::Column(id) => vec![*id],
@@ -123,7 +123,7 @@ fn goes_whole(cell: &ScopeCell, table: &TableDef, used: Used<'_>) -> Result<bool
 }
 
 /// Returns the columns of a table that must be dropped with an object. Generated columns come before the columns that they read.
-fn going_columns<'t>(cell: &ScopeCell, table: &'t TableDef, used: Used<'_>) -> Result<Vec<&'t ColumnDef>, SqlError> {
+fn dependent_columns<'t>(cell: &ScopeCell, table: &'t TableDef, used: UsedObject<'_>) -> Result<Vec<&'t ColumnDef>, SqlError> {
     let (mut generated, mut others) = (vec![], vec![]);
     for column in &table.columns {
         if let Some(Generated::Stored(sql)) = &column.generated {
@@ -138,11 +138,11 @@ fn going_columns<'t>(cell: &ScopeCell, table: &'t TableDef, used: Used<'_>) -> R
 }
 
 /// Describes the parts of a table that are dropped with an object. A constraint or index over a dropped column is not listed.
-fn parts_described(cell: &ScopeCell, table: &TableDef, name: &str, used: Used<'_>) -> Result<Vec<String>, SqlError> {
-    if goes_whole(cell, table, used)? {
+fn parts_described(cell: &ScopeCell, table: &TableDef, name: &str, used: UsedObject<'_>) -> Result<Vec<String>, SqlError> {
+    if drops_whole_table(cell, table, used)? {
         return Ok(vec![name.to_string()]);
     }
-    let going: Vec<ColumnId> = going_columns(cell, table, used)?.iter().map(|column| column.id).collect();
+    let going: Vec<ColumnId> = dependent_columns(cell, table, used)?.iter().map(|column| column.id).collect();
     let mut parts = vec![];
     for column in &table.columns {
         if going.contains(&column.id) {
@@ -166,7 +166,7 @@ fn constraint_described(constraint: &ConstraintDef, table: &str) -> String {
 }
 
 /// Drops the attributes of a composite type, or the CHECKs and default of a domain, that use an object.
-fn drop_parts_of_type(id: TypeId, used: Used<'_>, transaction: &mut Transaction) -> Result<(), SqlError> {
+fn drop_parts_of_type(id: TypeId, used: UsedObject<'_>, transaction: &mut Transaction) -> Result<(), SqlError> {
     let Some(was) = transaction.catalog().types.get(id).cloned() else { return Ok(()) };
     let (mut now, names) = (was.as_ref().clone(), used.parts_of(&was));
     match &mut now.kind {
@@ -195,14 +195,14 @@ pub(crate) async fn drop_users_of_function(
     transaction: &mut Transaction,
 ) -> Result<Vec<String>, SqlError> {
     let what = format!("function {}", signature(transaction.catalog(), &cx.search_path(), function));
-    drop_users(cx, Used::Function(function.id), &what, going, cascade, transaction).await
+    drop_users(cx, UsedObject::Function(function.id), &what, going, cascade, transaction).await
 }
 
 /// Drops the objects that depend on an object, and returns their descriptions. Fails with 2BP01 without CASCADE. `what` names the object in
 /// messages.
 pub(crate) async fn drop_users_of(
     cx: &mut StatementContext,
-    used: Used<'_>,
+    used: UsedObject<'_>,
     what: &str,
     cascade: bool,
     transaction: &mut Transaction,
@@ -212,7 +212,7 @@ pub(crate) async fn drop_users_of(
 
 async fn drop_users(
     cx: &mut StatementContext,
-    used: Used<'_>,
+    used: UsedObject<'_>,
     what: &str,
     going: &BTreeSet<FunctionId>,
     cascade: bool,
@@ -222,7 +222,7 @@ async fn drop_users(
     let dependents = Dependents::of(&catalog, used, going);
     let mut users = dependents.described(&cx.cell, &catalog, &path, used)?;
     if !cascade && !users.is_empty() {
-        return Err(depended_on(what, &users.iter().map(|user| format!("{user} depends on {what}")).collect::<Vec<_>>()));
+        return Err(dependent_objects_error(what, &users.iter().map(|user| format!("{user} depends on {what}")).collect::<Vec<_>>()));
     }
     let Dependents { tables, views, triggers, policies, types, parts_of_types, functions } = dependents;
     drop_policies(transaction, TAG, &path, &policies)?;
@@ -268,16 +268,16 @@ fn drop_views_with_readers(
 async fn drop_parts_of_tables(
     cx: &mut StatementContext,
     tables: &[Arc<TableDef>],
-    used: Used<'_>,
+    used: UsedObject<'_>,
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
     for table in tables {
         let Some(table) = transaction.catalog().tables.get(&table.id).cloned() else { continue };
-        if goes_whole(&cx.cell, &table, used)? {
+        if drops_whole_table(&cx.cell, &table, used)? {
             drop_found_tables(cx, &[table], true, transaction)?;
         } else {
             // The columns of these foreign keys are dropped too, in whatever order the tables come.
-            let columns: Vec<ColumnId> = going_columns(&cx.cell, &table, used)?.iter().map(|column| column.id).collect();
+            let columns: Vec<ColumnId> = dependent_columns(&cx.cell, &table, used)?.iter().map(|column| column.id).collect();
             drop_foreign_keys(&foreign_keys_over(transaction, &table, &columns), transaction)?;
         }
     }
@@ -292,7 +292,7 @@ async fn drop_parts_of_tables(
 async fn drop_parts_of_table(
     cx: &mut StatementContext,
     table: &Arc<TableDef>,
-    used: Used<'_>,
+    used: UsedObject<'_>,
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
     let (path, catalog) = (cx.search_path(), transaction.catalog().clone());
@@ -300,14 +300,14 @@ async fn drop_parts_of_table(
     let mut alteration = Alteration::new(table.clone(), &resolver, &cx.cell);
     let marked: Vec<bool> = table.constraints.iter().map(|constraint| used.is_in_constraint(table, &constraint.kind)).collect();
     alteration.drop_constraints(&marked);
-    let going = going_columns(&cx.cell, table, used)?;
+    let going = dependent_columns(&cx.cell, table, used)?;
     for column in table.columns.iter().filter(|column| used.is_in_default(column) && !going.contains(column)) {
         alteration.set_default(&Ident::with_quote('"', &column.name), None)?;
     }
     for column in going {
         drop_column(cx, &mut alteration, &Ident::with_quote('"', &column.name), false, true, transaction).await?;
     }
-    carry_out(cx, alteration, transaction).await
+    finish_alteration(cx, alteration, transaction).await
 }
 
 /// Drops the objects that use the row type of a relation that was in the catalog `before` and has been dropped. Fails with 2BP01 without
@@ -328,15 +328,17 @@ pub(crate) async fn drop_users_of_rows(
     let left: Vec<(FunctionId, String, String)> = now.functions.0.values().filter_map(without_rows).collect();
     if let (false, Some((_, _, first))) = (cascade, left.first()) {
         let lines: Vec<String> = left.iter().map(|(_, function, relation)| format!("{function} depends on {relation}")).collect();
-        return Err(depended_on(first, &lines));
+        return Err(dependent_objects_error(first, &lines));
     }
     drop_functions(cx, &left.iter().map(|(id, ..)| *id).collect(), true, transaction).await?;
     let mut dropped: Vec<String> = left.into_iter().map(|(_, function, _)| function).collect();
     // Few catalogs have a cast to a row type, and one search saves a search for each dropped relation.
-    if !Dependents::of(transaction.catalog(), Used::RowTypes, &BTreeSet::new()).is_empty() {
+    if !Dependents::of(transaction.catalog(), UsedObject::RowTypes, &BTreeSet::new()).is_empty() {
         let gone: Vec<TableId> = before.tables.keys().chain(before.views.keys()).copied().filter(is_gone).collect();
         for id in gone {
-            dropped.extend(drop_users_of(cx, Used::Type(TypeId::of_rows(id)), &described(before, &path, id), cascade, transaction).await?);
+            dropped.extend(
+                drop_users_of(cx, UsedObject::Type(TypeId::of_rows(id)), &described(before, &path, id), cascade, transaction).await?,
+            );
         }
     }
     notice_cascade(cx, &dropped);

@@ -18,7 +18,7 @@ use crate::postgres::operator_classes::{class_named, default_class, method_oid};
 
 /// An object that is about to be dropped and that other definitions may depend on.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Used<'a> {
+pub(crate) enum UsedObject<'a> {
     Function(FunctionId),
     /// A collation, a text search configuration or a dictionary.
     TextObject(u32),
@@ -29,27 +29,27 @@ pub(crate) enum Used<'a> {
     Extension(&'a str),
 }
 
-impl Used<'_> {
+impl UsedObject<'_> {
     /// Whether the stored SQL text of a definition references the object.
     pub(crate) fn is_in(self, sql: &str) -> bool {
         match self {
-            Used::Function(id) => calls(sql, id),
-            Used::TextObject(oid) => quire_binder::text_objects::is_named_in(sql, oid),
-            Used::Type(id) => match quire_values::sql_type_of_oid(id.0) {
+            UsedObject::Function(id) => calls(sql, id),
+            UsedObject::TextObject(oid) => quire_binder::text_objects::is_named_in(sql, oid),
+            UsedObject::Type(id) => match quire_values::sql_type_of_oid(id.0) {
                 Some(ty) => casts_to(sql, &ty.name()),
                 None => user_types_in(sql).any(|named| named == id),
             },
-            Used::RowTypes => user_types_in(sql).any(|named| named.relation().is_some()),
-            Used::Extension(name) => calls_extension(sql, name),
+            UsedObject::RowTypes => user_types_in(sql).any(|named| named.relation().is_some()),
+            UsedObject::Extension(name) => calls_extension(sql, name),
         }
     }
 
     fn is_collation(self, collation: Option<&Collation>) -> bool {
-        collation.is_some_and(|collation| self == Used::TextObject(collation.oid))
+        collation.is_some_and(|collation| self == UsedObject::TextObject(collation.oid))
     }
 
     fn is_type(self, ty: SqlType, domain: Option<TypeId>) -> bool {
-        matches!(self, Used::Type(id) if domain == Some(id) || quire_values::oid_of(ty.element().unwrap_or(ty)) == id.0)
+        matches!(self, UsedObject::Type(id) if domain == Some(id) || quire_values::oid_of(ty.element().unwrap_or(ty)) == id.0)
     }
 
     /// Whether a column cannot exist without the object.
@@ -81,7 +81,7 @@ impl Used<'_> {
     }
 
     fn has_class_of(self, key: &IndexKey, ty: SqlType, method: IndexMethod) -> bool {
-        let Used::Extension(name) = self else { return false };
+        let UsedObject::Extension(name) = self else { return false };
         match (&key.class, method) {
             (_, IndexMethod::Bloom) => name == BLOOM,
             (Some(class), _) => class_named(method_oid(method), class, ty).is_some_and(|(class, _)| class.extension() == Some(name)),
@@ -94,14 +94,15 @@ impl Used<'_> {
     /// Whether a domain or a range cannot exist without the object. As in PostgreSQL, a domain needs what its default uses.
     pub(super) fn is_needed_by_type(self, ty: &TypeDef) -> bool {
         match &ty.kind {
-            _ if self == Used::Type(ty.id) => false,
+            _ if self == UsedObject::Type(ty.id) => false,
             TypeKind::Domain(domain) => {
                 self.is_type(domain.ty, domain.over)
                     || self.is_collation(domain.collation.as_ref())
                     || domain.default.as_deref().is_some_and(|sql| self.is_in(sql))
             }
             TypeKind::Range(range) => {
-                self.is_type(range.element, None) || range.difference.is_some_and(|function| self == Used::Function(FunctionId(function)))
+                self.is_type(range.element, None)
+                    || range.difference.is_some_and(|function| self == UsedObject::Function(FunctionId(function)))
             }
             TypeKind::Enum(_) | TypeKind::Composite(_) | TypeKind::Multirange(_) => false,
         }
@@ -109,7 +110,7 @@ impl Used<'_> {
 
     /// Returns the names of a composite type's attributes, or of a domain's CHECKs, that use the object.
     pub(super) fn parts_of(self, ty: &TypeDef) -> Vec<String> {
-        if let Some(domain) = ty.domain().filter(|_| self != Used::Type(ty.id)) {
+        if let Some(domain) = ty.domain().filter(|_| self != UsedObject::Type(ty.id)) {
             return domain.checks.iter().filter(|(_, sql)| self.is_in(sql)).map(|(name, _)| name.clone()).collect();
         }
         let using = ty.attributes().iter().filter(|attribute| !attribute.is_dropped && self.is_type(attribute.ty, attribute.domain));
@@ -119,17 +120,17 @@ impl Used<'_> {
     /// Whether a function cannot exist without the object. A body given as a string has no dependencies.
     pub(super) fn is_needed_by_function(self, function: &FunctionDef) -> bool {
         let is_it = |declared: FunctionType| match declared {
-            FunctionType::Value(_, Some(domain)) => self == Used::Type(domain),
+            FunctionType::Value(_, Some(domain)) => self == UsedObject::Type(domain),
             FunctionType::Value(ty, None) => self.is_type(ty, None),
             FunctionType::System(_) => false,
         };
         // A range's constructors are dropped with their type.
-        self != Used::Function(function.id)
+        self != UsedObject::Function(function.id)
             && !makes_ranges(function)
             && (function.types().any(is_it)
                 || matches!(&function.body, FunctionBody::Parsed { sql, .. } if self.is_in(sql))
                 || function.given().filter_map(|argument| argument.default.as_deref()).any(|sql| self.is_in(sql))
-                || function.calls().any(|called| self == Used::Function(called)))
+                || function.calls().any(|called| self == UsedObject::Function(called)))
     }
 }
 
@@ -184,9 +185,9 @@ pub(crate) fn users_first(mut types: Vec<Arc<TypeDef>>) -> Vec<TypeId> {
     let mut ordered = vec![];
     loop {
         let left = types.clone();
-        let is_used = |used: Used<'_>| left.iter().any(|ty| used.is_needed_by_type(ty) || !used.parts_of(ty).is_empty());
+        let is_used = |used: UsedObject<'_>| left.iter().any(|ty| used.is_needed_by_type(ty) || !used.parts_of(ty).is_empty());
         let before = ordered.len();
-        ordered.extend(types.extract_if(.., |ty| !is_used(Used::Type(ty.id))));
+        ordered.extend(types.extract_if(.., |ty| !is_used(UsedObject::Type(ty.id))));
         if ordered.len() == before {
             return ordered.into_iter().chain(types).chain(multiranges).map(|ty| ty.id).collect();
         }

@@ -8,7 +8,7 @@ use quire_types::{LockMode, LockName, Lsn, RowId, TableDef, TableId};
 
 use crate::SqlError;
 use crate::base::errors::client_error;
-use crate::ddl::locks::lock_waits::{lock_beside_writers, missing};
+use crate::ddl::locks::lock_waits::{lock_beside_writers, missing_table_locks};
 use crate::ddl::tables::altered_rows::as_alteration;
 use crate::dml::constraints::rechecks::check_newer_rows;
 use crate::planner::statement_context::StatementContext;
@@ -23,7 +23,7 @@ pub(super) async fn catch_up_with_writers(cx: &mut StatementContext, id: TableId
         return Ok(());
     }
     scope.locks.lock_no_more_keys();
-    scope.locks.take(&missing(&scope, &locks), IfLocked::Outwait, scope.view.lsn).await?;
+    scope.locks.take(&missing_table_locks(&scope, &locks), IfLocked::Outwait, scope.view.lsn).await?;
     scope.locks.note_view(cx.engine.client.snapshot().await.map_err(client_error)?);
     let (unchecked, _) = check_rows_from(cx, table, rows.next_row_id, transaction).await?;
     lock_beside_writers(cx, &scope, &locks).await?;

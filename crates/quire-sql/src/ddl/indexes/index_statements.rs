@@ -18,14 +18,14 @@ use sqlparser::ast::{CastKind, CreateIndex, Expr, Ident, IndexColumn, IndexType,
 
 use crate::SqlError;
 use crate::base::builtin::BLOOM;
-use crate::ddl::dropping::dependent_foreign_keys::{ForeignKeyOf, drop_foreign_keys, foreign_keys_onto, take_out};
-use crate::ddl::dropping::dependents::{depended_on, notice_cascade};
+use crate::ddl::dropping::dependent_foreign_keys::{ForeignKeyOf, drop_foreign_keys, foreign_keys_onto, remove_constraint};
+use crate::ddl::dropping::dependents::{dependent_objects_error, notice_cascade};
 use crate::ddl::indexes::concurrent_index::catch_up_with_writers;
 use crate::ddl::indexes::index_forms::{has_class, no_class, type_of};
 use crate::ddl::indexes::index_options::{index_options, named_values};
-use crate::ddl::relation_checks::check_free;
+use crate::ddl::relation_checks::check_relation_name_free;
 use crate::ddl::tables::altered_definition::Alteration;
-use crate::ddl::tables::apply_alteration::carry_out;
+use crate::ddl::tables::apply_alteration::finish_alteration;
 use crate::ddl::tables::expressions::{condition_text, key_part};
 use crate::ddl::tables::inheritance::check_not_inherited;
 use crate::ddl::tables::inherited_constraints::pass_on_constraints;
@@ -72,7 +72,7 @@ pub(crate) async fn create_index(
         ));
     }
     let mut alteration = Alteration::new(table.clone(), &resolver, &cx.cell);
-    let form = asked_form(&create, &alteration.builder)?;
+    let form = declared_index_form(&create, &alteration.builder)?;
     let (name, is_only) = match marks::only_index_name(&create) {
         Some(name) => (Some(name), true),
         None => (create.name.as_ref().map(bare).transpose()?, false),
@@ -95,7 +95,7 @@ pub(crate) async fn create_index(
     let work = if create.concurrently { Work::CreateIndexConcurrently } else { Work::CreateIndex };
     let rows = cx.cell.get().view.tables.get(&table.id).map_or(0, |rows| rows.row_count());
     let _shown = cx.cell.showing(Progress::new(work, Some(table.id), rows));
-    carry_out(cx, alteration, transaction).await?;
+    finish_alteration(cx, alteration, transaction).await?;
     if rows >= quire_segment::RUN_ROWS_MIN {
         cx.engine.source.runs.missed(table.id);
     }
@@ -182,12 +182,12 @@ pub(crate) fn drop_indexes(cx: &mut StatementContext, drop: &DropIndexes, transa
             [(_, _, index)] => format!("index {index}"),
             _ => "desired object(s)".to_string(),
         };
-        return Err(depended_on(&what, &lines));
+        return Err(dependent_objects_error(&what, &lines));
     }
     transaction.check_writable("DROP INDEX")?;
     let dropped = drop_foreign_keys(&keys, transaction)?;
     for (table, _, index) in &indexes {
-        take_out(*table, index, transaction)?;
+        remove_constraint(*table, index, transaction)?;
     }
     notice_cascade(cx, &dropped);
     Ok(Response::Complete("DROP INDEX".into()))
@@ -222,7 +222,7 @@ pub(crate) fn alter_index(
 
 /// Renames an index, and with it the constraint that it backs, if any.
 pub(crate) fn rename_index(table: &TableDef, ordinal: u32, name: String, transaction: &mut Transaction) -> Result<(), SqlError> {
-    check_free(transaction, table.schema, &name)?;
+    check_relation_name_free(transaction, table.schema, &name)?;
     if table.constraints.iter().any(|c| c.name == name) {
         return Err(constraint_exists(&name, &table.name));
     }
@@ -270,7 +270,7 @@ fn bare(name: &ObjectName) -> Result<String, SqlError> {
 
 /// Adds an EXCLUDE constraint to a table's definition.
 pub(crate) fn add_exclusion(builder: &mut TableBuilder<'_>, exclusion: &Exclusion) -> Result<(), SqlError> {
-    let form = asked_form(&exclusion.index, builder)?;
+    let form = declared_index_form(&exclusion.index, builder)?;
     let form = IndexForm { constraint: true, excluded: exclusion.operators.clone(), ..form };
     check_operators(&builder.def, &form)?;
     builder.constraint_index(exclusion.name.as_ref().map(fold), false, exclusion.deferrable, form);
@@ -284,7 +284,7 @@ fn is_served(form: &IndexForm, table: &TableDef) -> bool {
 }
 
 /// Validates a CREATE INDEX statement and builds the definition of its index.
-fn asked_form(create: &CreateIndex, builder: &TableBuilder<'_>) -> Result<IndexForm, SqlError> {
+fn declared_index_form(create: &CreateIndex, builder: &TableBuilder<'_>) -> Result<IndexForm, SqlError> {
     let method = match &create.using {
         None => "btree".to_string(),
         Some(IndexType::Custom(name)) => fold(name),
@@ -359,12 +359,12 @@ fn column_named<'a>(ident: &Ident, table: &'a TableDef) -> Result<&'a ColumnDef,
 fn key(column: &IndexColumn, builder: &TableBuilder<'_>, (method, method_name): (IndexMethod, &str)) -> Result<IndexKey, SqlError> {
     let expr = &column.column.expr;
     let (collation, class) = collation_and_class(column.operator_class.as_ref())?;
-    let (part, ty) = match plain(expr) {
+    let (part, ty) = match bare_column(expr) {
         Some(ident) => {
             let found = column_named(ident, &builder.def)?;
             (KeyPart::Column(found.id), found.ty)
         }
-        None if !stands_alone(expr) => return Err(SqlError::syntax(format!("syntax error at or near \"{expr}\""))),
+        None if !is_valid_key_syntax(expr) => return Err(SqlError::syntax(format!("syntax error at or near \"{expr}\""))),
         None => {
             let key = IndexKey::new(key_part(&builder.cell, &builder.def, Clause::IndexExpression, expr)?);
             let ty = type_of(&builder.def, &key);
@@ -424,16 +424,16 @@ fn key_collation(
 }
 
 /// Returns the column name if an expression is a bare column, possibly in parentheses.
-fn plain(expr: &Expr) -> Option<&Ident> {
+fn bare_column(expr: &Expr) -> Option<&Ident> {
     match expr {
         Expr::Identifier(ident) => Some(ident),
-        Expr::Nested(inner) => plain(inner),
+        Expr::Nested(inner) => bare_column(inner),
         _ => None,
     }
 }
 
 /// Whether an expression is valid as an index key as written: it is parenthesized or has the form of a function call.
-fn stands_alone(expr: &Expr) -> bool {
+fn is_valid_key_syntax(expr: &Expr) -> bool {
     matches!(
         expr,
         Expr::Nested(_) | Expr::Cast { kind: CastKind::Cast, .. } | Expr::Function(_) | Expr::Extract { .. } | Expr::Substring { .. }

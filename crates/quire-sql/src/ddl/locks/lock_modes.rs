@@ -39,7 +39,7 @@ pub(crate) struct DefinitionLocks {
 
 /// Which descendants of a table are locked together with it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Below {
+enum Descendants {
     Nothing,
     Partitions,
     All,
@@ -58,19 +58,24 @@ pub(super) fn of_statement(statement: &Statement, resolver: &Resolver<'_>) -> De
         Statement::AlterTable(alter) => found.alter_table(alter, &[]),
         Statement::CreateIndex(create) => found.create_index(create),
         Statement::CreateView(create) if !create.materialized && create.or_replace => {
-            found.owned(&create.name, AccessExclusive, Below::Nothing)
+            found.owned(&create.name, AccessExclusive, Descendants::Nothing)
         }
         Statement::Drop { object_type: ObjectType::Table | ObjectType::View | ObjectType::MaterializedView, names, cascade, .. } => {
             names.iter().for_each(|name| found.drop_relation(name, *cascade));
         }
         Statement::Truncate(truncate) => {
             for target in &truncate.table_names {
-                found.named(&target.name, Rights::TRUNCATE, AccessExclusive, if target.only { Below::Nothing } else { Below::All });
+                found.named(
+                    &target.name,
+                    Rights::TRUNCATE,
+                    AccessExclusive,
+                    if target.only { Descendants::Nothing } else { Descendants::All },
+                );
             }
         }
-        Statement::CreatePolicy(policy) => found.owned(&policy.table_name, AccessExclusive, Below::Nothing),
-        Statement::AlterPolicy(policy) => found.owned(&policy.table_name, AccessExclusive, Below::Nothing),
-        Statement::DropPolicy(policy) => found.owned(&policy.table_name, AccessExclusive, Below::Nothing),
+        Statement::CreatePolicy(policy) => found.owned(&policy.table_name, AccessExclusive, Descendants::Nothing),
+        Statement::AlterPolicy(policy) => found.owned(&policy.table_name, AccessExclusive, Descendants::Nothing),
+        Statement::DropPolicy(policy) => found.owned(&policy.table_name, AccessExclusive, Descendants::Nothing),
         _ => {}
     }
     found.locks
@@ -83,26 +88,26 @@ pub(crate) fn of_pg(statement: &PgStatement, resolver: &Resolver<'_>) -> Definit
     match statement {
         PgStatement::CreateTable(table) => found.create_table(&table.create),
         PgStatement::AlterTable(alter) => found.alter_table(&alter.known, &alter.further),
-        PgStatement::AlterView(alter) => found.owned(&alter.view, AccessExclusive, Below::Nothing),
+        PgStatement::AlterView(alter) => found.owned(&alter.view, AccessExclusive, Descendants::Nothing),
         PgStatement::AlterSequence(alter) => found.alter_sequence(&alter.name),
         PgStatement::DropIndexes(drop) => {
-            drop.names.iter().for_each(|name| found.owned(name, AccessExclusive, Below::Partitions));
+            drop.names.iter().for_each(|name| found.owned(name, AccessExclusive, Descendants::Partitions));
             found.locks.yields = drop.is_concurrent;
         }
         // An index is a part of its table's definition.
         PgStatement::AlterIndex { name, action, .. } => match action {
-            IndexAction::RenameTo(_) => found.owned(name, ShareRowExclusive, Below::Nothing),
-            IndexAction::Set(_) | IndexAction::Reset(_) => found.owned(name, AccessExclusive, Below::Nothing),
+            IndexAction::RenameTo(_) => found.owned(name, ShareRowExclusive, Descendants::Nothing),
+            IndexAction::Set(_) | IndexAction::Reset(_) => found.owned(name, AccessExclusive, Descendants::Nothing),
             IndexAction::Storage => {}
         },
         PgStatement::Trigger(TriggerStatement::Create(create)) => {
-            found.named(&create.table, Rights::TRIGGER, ShareRowExclusive, Below::Partitions);
+            found.named(&create.table, Rights::TRIGGER, ShareRowExclusive, Descendants::Partitions);
         }
         PgStatement::Trigger(TriggerStatement::Rename { name, table, .. } | TriggerStatement::Drop { name, table, .. }) => {
             found.change_trigger(name, table);
         }
         PgStatement::Refresh(refresh) => {
-            found.owned(&refresh.view, if refresh.is_concurrent { Exclusive } else { AccessExclusive }, Below::Nothing);
+            found.owned(&refresh.view, if refresh.is_concurrent { Exclusive } else { AccessExclusive }, Descendants::Nothing);
             let query = found.table(&refresh.view).and_then(|table| query_of(resolver.catalog, table.id));
             found.read(query.into_iter().flat_map(|query| &query.reads).map(|read| read.id));
         }
@@ -112,36 +117,36 @@ pub(crate) fn of_pg(statement: &PgStatement, resolver: &Resolver<'_>) -> Definit
 }
 
 /// Returns the lock mode of an ALTER TABLE action, and which descendants of the table the action affects.
-fn of_operation(operation: &AlterTableOperation) -> (LockMode, Below) {
+fn of_operation(operation: &AlterTableOperation) -> (LockMode, Descendants) {
     use AlterTableOperation as Action;
     match operation {
-        Action::ValidateConstraint { .. } => (ShareUpdateExclusive, Below::All),
+        Action::ValidateConstraint { .. } => (ShareUpdateExclusive, Descendants::All),
         Action::AddConstraint { constraint: TableConstraint::ForeignKey(_), .. }
         | Action::DisableTrigger { .. }
         | Action::EnableTrigger { .. }
         | Action::EnableAlwaysTrigger { .. }
-        | Action::EnableReplicaTrigger { .. } => (ShareRowExclusive, Below::Partitions),
+        | Action::EnableReplicaTrigger { .. } => (ShareRowExclusive, Descendants::Partitions),
         Action::RenameTable { .. }
         | Action::OwnerTo { .. }
         | Action::EnableRowLevelSecurity
         | Action::DisableRowLevelSecurity
         | Action::ForceRowLevelSecurity
-        | Action::NoForceRowLevelSecurity => (AccessExclusive, Below::Nothing),
-        _ => (AccessExclusive, Below::All),
+        | Action::NoForceRowLevelSecurity => (AccessExclusive, Descendants::Nothing),
+        _ => (AccessExclusive, Descendants::All),
     }
 }
 
 /// Returns the lock mode and the affected descendants of an ALTER TABLE action that sqlparser does not know.
-fn of_further(action: &ExtendedAlterAction) -> (LockMode, Below) {
+fn of_further(action: &ExtendedAlterAction) -> (LockMode, Descendants) {
     match action {
         ExtendedAlterAction::Storage { .. } | ExtendedAlterAction::Parameters(_) | ExtendedAlterAction::ClusterOn(_) => {
-            (ShareUpdateExclusive, Below::Nothing)
+            (ShareUpdateExclusive, Descendants::Nothing)
         }
         ExtendedAlterAction::Place(change) if matches!(**change, InheritanceChange::Attach { .. }) => {
-            (ShareUpdateExclusive, Below::Nothing)
+            (ShareUpdateExclusive, Descendants::Nothing)
         }
-        ExtendedAlterAction::Exclude(_) => (AccessExclusive, Below::Partitions),
-        _ => (AccessExclusive, Below::Nothing),
+        ExtendedAlterAction::Exclude(_) => (AccessExclusive, Descendants::Partitions),
+        _ => (AccessExclusive, Descendants::Nothing),
     }
 }
 
@@ -158,22 +163,22 @@ impl Collector<'_> {
         }
     }
 
-    fn with_below(&self, id: TableId, mode: LockMode, below: Below) -> Vec<(TableId, LockMode)> {
+    fn with_below(&self, id: TableId, mode: LockMode, below: Descendants) -> Vec<(TableId, LockMode)> {
         match self.resolver.catalog.tables.get(&id) {
-            Some(table) if below == Below::All || below == Below::Partitions && table.is_partitioned() => {
+            Some(table) if below == Descendants::All || below == Descendants::Partitions && table.is_partitioned() => {
                 self.resolver.catalog.descendants(table).iter().map(|table| (table.id, mode)).collect()
             }
             _ => vec![(id, mode)],
         }
     }
 
-    fn add(&mut self, id: TableId, mode: LockMode, below: Below) {
+    fn add(&mut self, id: TableId, mode: LockMode, below: Descendants) {
         let tables = self.with_below(id, mode, below);
         self.locks.tables.extend(tables);
     }
 
     /// Adds the lock on a table or view on which the statement needs a privilege. For an index, adds the lock on its table.
-    fn named(&mut self, name: &ObjectName, right: Rights, mode: LockMode, below: Below) {
+    fn named(&mut self, name: &ObjectName, right: Rights, mode: LockMode, below: Descendants) {
         let id = match self.relation(name) {
             Some(Relation::Table(table) | Relation::MaterializedView(table) | Relation::Index(table, _)) => table.id,
             Some(Relation::View(view)) => view.id,
@@ -183,7 +188,7 @@ impl Collector<'_> {
         self.add(id, mode, below);
     }
 
-    fn owned(&mut self, name: &ObjectName, mode: LockMode, below: Below) {
+    fn owned(&mut self, name: &ObjectName, mode: LockMode, below: Descendants) {
         self.named(name, Rights::OWNERSHIP, mode, below);
     }
 
@@ -202,7 +207,7 @@ impl Collector<'_> {
 
     /// Adds the lock that blocks writers of the table at the other end of a foreign key.
     fn link(&mut self, id: TableId) {
-        let tables = self.with_below(id, ShareRowExclusive, Below::Partitions);
+        let tables = self.with_below(id, ShareRowExclusive, Descendants::Partitions);
         self.locks.linked.extend(tables);
     }
 
@@ -221,7 +226,7 @@ impl Collector<'_> {
     fn add_column(&mut self, column: &ColumnDef) {
         // LIKE is spelled as a column with a foreign key, but only reads its source's definition.
         if let Some((source, _)) = marks::like_source(column) {
-            return self.named(source, Rights::SELECT, AccessShare, Below::Nothing);
+            return self.named(source, Rights::SELECT, AccessShare, Descendants::Nothing);
         }
         for option in &column.options {
             if let ColumnOption::ForeignKey(key) = &option.option {
@@ -234,7 +239,7 @@ impl Collector<'_> {
     fn add_partition(&mut self, parent: &TableDef) {
         let catalog = self.resolver.catalog;
         if let Some(default) = catalog.children(parent).find(|child| child.inheritance.bound == Some(PartitionBound::Default)) {
-            self.add(default.id, AccessExclusive, Below::Partitions);
+            self.add(default.id, AccessExclusive, Descendants::Partitions);
         }
         for constraint in &parent.constraints {
             if let ConstraintKind::ForeignKey { references, .. } = &constraint.kind {
@@ -252,10 +257,10 @@ impl Collector<'_> {
             return;
         }
         if let Some(name) = &create.partition_of {
-            self.owned(name, AccessExclusive, Below::Nothing);
+            self.owned(name, AccessExclusive, Descendants::Nothing);
             self.table(name).into_iter().for_each(|parent| self.add_partition(&parent));
         }
-        create.inherits.iter().flatten().for_each(|parent| self.owned(parent, ShareRowExclusive, Below::Nothing));
+        create.inherits.iter().flatten().for_each(|parent| self.owned(parent, ShareRowExclusive, Descendants::Nothing));
         create.columns.iter().for_each(|column| self.add_column(column));
         for constraint in &create.constraints {
             if let TableConstraint::ForeignKey(key) = constraint {
@@ -266,7 +271,7 @@ impl Collector<'_> {
 
     fn create_index(&mut self, create: &CreateIndex) {
         let is_only = marks::only_index_name(create).is_some();
-        let below = if is_only { Below::Nothing } else { Below::Partitions };
+        let below = if is_only { Descendants::Nothing } else { Descendants::Partitions };
         // Under PostgreSQL's SHARE two statements would each make the table's next version.
         self.owned(&create.table_name, if create.concurrently { ShareUpdateExclusive } else { ShareRowExclusive }, below);
     }
@@ -274,9 +279,9 @@ impl Collector<'_> {
     fn drop_relation(&mut self, name: &ObjectName, cascade: bool) {
         if let Some(table) = self.table(name) {
             let mode = if table.is_partition() { AccessExclusive } else { ShareRowExclusive };
-            table.inheritance.parents.iter().for_each(|parent| self.add(*parent, mode, Below::Nothing));
+            table.inheritance.parents.iter().for_each(|parent| self.add(*parent, mode, Descendants::Nothing));
         }
-        self.owned(name, AccessExclusive, if cascade { Below::All } else { Below::Partitions });
+        self.owned(name, AccessExclusive, if cascade { Descendants::All } else { Descendants::Partitions });
     }
 
     /// Adds the lock for renaming or dropping a trigger, if the trigger exists. DROP TRIGGER IF EXISTS takes no lock otherwise.
@@ -287,18 +292,23 @@ impl Collector<'_> {
             _ => return,
         };
         if self.resolver.catalog.triggers_on(id).any(|known| known.name == fold(trigger)) {
-            self.owned(name, AccessExclusive, Below::Partitions);
+            self.owned(name, AccessExclusive, Descendants::Partitions);
         }
     }
 
     fn alter_table(&mut self, alter: &AlterTable, further: &[ExtendedAlterAction]) {
         if matches!(self.relation(&alter.name), Some(Relation::Index(..))) {
-            return self.owned(&alter.name, ShareRowExclusive, Below::Nothing);
+            return self.owned(&alter.name, ShareRowExclusive, Descendants::Nothing);
         }
-        let actions: Vec<(LockMode, Below)> = alter.operations.iter().map(of_operation).chain(further.iter().map(of_further)).collect();
+        let actions: Vec<(LockMode, Descendants)> =
+            alter.operations.iter().map(of_operation).chain(further.iter().map(of_further)).collect();
         let mode = actions.iter().map(|(mode, _)| *mode).max().unwrap_or(ShareUpdateExclusive);
-        let is_reached = |wanted: &Below| !alter.only && actions.iter().any(|(_, below)| below == wanted);
-        self.owned(&alter.name, mode, [Below::All, Below::Partitions].into_iter().find(is_reached).unwrap_or(Below::Nothing));
+        let is_reached = |wanted: &Descendants| !alter.only && actions.iter().any(|(_, below)| below == wanted);
+        self.owned(
+            &alter.name,
+            mode,
+            [Descendants::All, Descendants::Partitions].into_iter().find(is_reached).unwrap_or(Descendants::Nothing),
+        );
         let Some(table) = self.table(&alter.name) else { return };
         for operation in &alter.operations {
             match operation {
@@ -316,7 +326,7 @@ impl Collector<'_> {
                 AlterTableOperation::ValidateConstraint { name } => {
                     let constraint = table.constraints.iter().find(|constraint| constraint.name == fold(name));
                     if let Some(ConstraintKind::ForeignKey { references, .. }) = constraint.map(|constraint| &constraint.kind) {
-                        self.add(*references, RowShare, Below::Partitions);
+                        self.add(*references, RowShare, Descendants::Partitions);
                     }
                 }
                 _ => {}
@@ -347,18 +357,18 @@ impl Collector<'_> {
     fn change_place(&mut self, table: &TableDef, change: &InheritanceChange) {
         match change {
             InheritanceChange::Attach { partition, .. } => {
-                self.owned(partition, AccessExclusive, Below::Partitions);
+                self.owned(partition, AccessExclusive, Descendants::Partitions);
                 self.add_partition(table);
             }
             InheritanceChange::Detach { partition, concurrently } => {
                 let own = self.table(partition).filter(|partition| partition.inheritance.parents.contains(&table.id));
-                own.into_iter().for_each(|partition| self.add(partition.id, AccessExclusive, Below::Partitions));
+                own.into_iter().for_each(|partition| self.add(partition.id, AccessExclusive, Descendants::Partitions));
                 self.locks.yields = *concurrently;
             }
-            InheritanceChange::Inherit(parent) => self.owned(parent, ShareRowExclusive, Below::Nothing),
+            InheritanceChange::Inherit(parent) => self.owned(parent, ShareRowExclusive, Descendants::Nothing),
             InheritanceChange::NoInherit(parent) => {
                 let own = self.table(parent).filter(|parent| table.inheritance.parents.contains(&parent.id));
-                own.into_iter().for_each(|parent| self.add(parent.id, ShareRowExclusive, Below::Nothing));
+                own.into_iter().for_each(|parent| self.add(parent.id, ShareRowExclusive, Descendants::Nothing));
             }
         }
     }

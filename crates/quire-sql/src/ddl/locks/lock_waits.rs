@@ -44,7 +44,7 @@ async fn take_definition_locks(cx: &StatementContext, locks: DefinitionLocks, tr
         return Ok(());
     }
     let scope = transaction.scope();
-    let (own, others) = (missing(&scope, &tables), missing(&scope, &linked));
+    let (own, others) = (missing_table_locks(&scope, &tables), missing_table_locks(&scope, &linked));
     let Some(first) = own.first().copied().filter(|_| yields || !others.is_empty()) else {
         return scope.lock_tables(&[tables, linked].concat(), IfLocked::Wait, Stage::Beginning).await;
     };
@@ -62,7 +62,7 @@ async fn take_definition_locks(cx: &StatementContext, locks: DefinitionLocks, tr
 /// Locks tables without making others queue behind the request while a long transaction is in its way. It waits for the present
 /// holders first, and then queues for a short time only.
 pub(crate) async fn lock_beside_writers(cx: &StatementContext, scope: &Scope, tables: &[(TableId, LockMode)]) -> Result<(), SqlError> {
-    let (wanted, mut patience) = (missing(scope, tables), FIRST_PATIENCE);
+    let (wanted, mut patience) = (missing_table_locks(scope, tables), FIRST_PATIENCE);
     loop {
         scope.locks.take(&wanted, IfLocked::Outwait, scope.view.lsn).await?;
         if lock_within(cx, scope, &wanted, patience).await? {
@@ -105,7 +105,7 @@ async fn lock_within(cx: &StatementContext, scope: &Scope, wanted: &[WantedLock]
 }
 
 /// Returns the requests for the table locks that the transaction needs and does not hold yet.
-pub(crate) fn missing(scope: &Scope, tables: &[(TableId, LockMode)]) -> Vec<WantedLock> {
+pub(crate) fn missing_table_locks(scope: &Scope, tables: &[(TableId, LockMode)]) -> Vec<WantedLock> {
     let missing = tables.iter().filter(|(id, mode)| scope.is_shared(*id) && !scope.locks.holds(LockName::Table(*id), *mode));
     missing.map(|(id, mode)| WantedLock::new(LockName::Table(*id), *mode)).collect()
 }

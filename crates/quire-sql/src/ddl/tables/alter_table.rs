@@ -19,20 +19,20 @@ use sqlparser::ast::{
 };
 
 use crate::SqlError;
-use crate::ddl::access::new_owner::give_to;
+use crate::ddl::access::new_owner::alter_table_owner;
 use crate::ddl::access::policies;
 use crate::ddl::collation_level::fit_collations_to_level;
 use crate::ddl::dropping::dependent_foreign_keys::{drop_foreign_keys, foreign_keys_onto};
-use crate::ddl::dropping::dependents::{depended_on, notice_cascade, policies_using, views_using};
+use crate::ddl::dropping::dependents::{dependent_objects_error, notice_cascade, policies_using, views_using};
 use crate::ddl::dropping::drop_column::drop_column;
 use crate::ddl::indexes::index_statements::rename_index;
-use crate::ddl::relation_checks::check_free;
+use crate::ddl::relation_checks::check_relation_name_free;
 use crate::ddl::sequences::{alter_identity, move_sequence_to, rename_sequence};
-use crate::ddl::tables::alter_table_extras::{alter_further, change_place, use_index};
+use crate::ddl::tables::alter_table_extras::{alter_further, change_inheritance, use_index};
 use crate::ddl::tables::altered_children::{alter_children, check_inherited};
 use crate::ddl::tables::altered_definition::Alteration;
 use crate::ddl::tables::altered_rows::fill_added;
-use crate::ddl::tables::apply_alteration::carry_out;
+use crate::ddl::tables::apply_alteration::finish_alteration;
 use crate::ddl::tables::expressions::as_written;
 use crate::ddl::tables::foreign_key_options::switch_foreign_keys;
 use crate::ddl::triggers::{self, enable_triggers};
@@ -84,7 +84,7 @@ pub(crate) async fn alter_table_from(
         return Err(missing_relation(&alter.name));
     };
     let mut operations = alter.operations;
-    if query_of(&catalog, table.id).is_some() && !operations.iter().all(is_of_names) {
+    if query_of(&catalog, table.id).is_some() && !operations.iter().all(changes_only_name_or_owner) {
         return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("ALTER action cannot be performed on relation \"{}\"", table.name))
             .with_detail("This operation is not supported for materialized views."));
     }
@@ -93,7 +93,7 @@ pub(crate) async fn alter_table_from(
     }
     if let [action] = further
         && operations.is_empty()
-        && change_place(cx, &table, action, transaction).await?
+        && change_inheritance(cx, &table, action, transaction).await?
     {
         return Ok(done);
     }
@@ -105,7 +105,7 @@ pub(crate) async fn alter_table_from(
     for action in further {
         alter_further(cx, &mut alteration, action, transaction)?;
     }
-    carry_out(cx, alteration, transaction).await?;
+    finish_alteration(cx, alteration, transaction).await?;
     if !alter.only && !table.inheritance.children.is_empty() {
         cx.cell.set(transaction.scope());
         alter_children(cx, &table, &operations, transaction).await?;
@@ -135,7 +135,7 @@ fn alter_other(
     match other {
         Relation::Table(_) | Relation::MaterializedView(_) => return Ok(false),
         Relation::View(view) => {
-            check_free(transaction, view.schema, &name)?;
+            check_relation_name_free(transaction, view.schema, &name)?;
             move_view(transaction, "ALTER TABLE", ViewDef { name, ..view.as_ref().clone() })?;
         }
         Relation::Sequence(sequence) => rename_sequence(cx, &sequence, name, transaction)?,
@@ -153,10 +153,10 @@ async fn alter_step(
     match operation {
         AlterTableOperation::RenameTable { table_name: RenameTableNameKind::To(to) } => {
             let name = split(&to)?.1;
-            check_free(transaction, alteration.def().schema, &name)?;
+            check_relation_name_free(transaction, alteration.def().schema, &name)?;
             alteration.builder.def.name = name;
         }
-        AlterTableOperation::OwnerTo { new_owner } => give_to(cx, alteration.old.id, &new_owner, transaction)?,
+        AlterTableOperation::OwnerTo { new_owner } => alter_table_owner(cx, alteration.old.id, &new_owner, transaction)?,
         AlterTableOperation::RenameColumn { old_column_name, new_column_name } => {
             alteration.rename_column(&old_column_name, &new_column_name)?;
             triggers::rename_column(&cx.cell, &alteration.old, &fold(&old_column_name), &fold(&new_column_name), transaction)?;
@@ -265,7 +265,9 @@ fn alter_column(
                 };
                 trigger.condition.as_deref().is_some_and(|sql| rebind(sql).is_err())
             };
-            if let Some(trigger) = triggers::using(&cx.cell, &alteration.old, found.id, transaction.catalog())?.iter().find(would_fail) {
+            if let Some(trigger) =
+                triggers::triggers_using(&cx.cell, &alteration.old, found.id, transaction.catalog())?.iter().find(would_fail)
+            {
                 let used = format!("trigger {} on table {} depends on column \"{}\"", trigger.name, alteration.old.name, found.name);
                 return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "cannot alter type of a column used in a trigger definition")
                     .with_detail(used));
@@ -359,7 +361,7 @@ fn drop_constraint(
         if !cascade && !keys.is_empty() {
             let lines: Vec<String> =
                 keys.iter().map(|(other, key)| format!("constraint {key} on table {} depends on index {name}", other.name)).collect();
-            return Err(depended_on(&format!("constraint {name} on table {table}"), &lines));
+            return Err(dependent_objects_error(&format!("constraint {name} on table {table}"), &lines));
         }
         let own = alteration.old.id;
         let (own_keys, keys): (Vec<_>, Vec<_>) = keys.into_iter().partition(|(other, _)| other.id == own);
@@ -394,7 +396,7 @@ fn pass(operation: &AlterTableOperation) -> u8 {
 }
 
 /// Whether an ALTER TABLE action only changes a name or the owner.
-fn is_of_names(operation: &AlterTableOperation) -> bool {
+fn changes_only_name_or_owner(operation: &AlterTableOperation) -> bool {
     matches!(
         operation,
         AlterTableOperation::RenameTable { .. } | AlterTableOperation::RenameColumn { .. } | AlterTableOperation::OwnerTo { .. }

@@ -14,12 +14,12 @@ use sqlparser::ast::{ConstraintUsingIndex, Ident, Statement};
 
 use crate::SqlError;
 use crate::ddl::indexes::index_statements::add_exclusion;
-use crate::ddl::relation_checks::check_free;
+use crate::ddl::relation_checks::check_relation_name_free;
 use crate::ddl::relations::create_table;
 use crate::ddl::sequences::{alter_identity, drop_owned_sequences};
 use crate::ddl::tables::alter_table::{alter_table_with, set_schema};
 use crate::ddl::tables::altered_definition::Alteration;
-use crate::ddl::tables::apply_alteration::carry_out;
+use crate::ddl::tables::apply_alteration::finish_alteration;
 use crate::ddl::tables::partitions::{add_parent, attach_partition, detach_partition, remove_parent};
 use crate::ddl::tables::table_builder::deferrable;
 use crate::dml::response::Response;
@@ -57,7 +57,7 @@ pub(crate) async fn create_table_excluding(
         for exclusion in &table.exclusions {
             add_exclusion(&mut alteration.builder, exclusion)?;
         }
-        carry_out(cx, alteration, transaction).await?;
+        finish_alteration(cx, alteration, transaction).await?;
     }
     Ok(done)
 }
@@ -101,26 +101,26 @@ pub(crate) fn alter_further(
         }
         ExtendedAlterAction::NameIdentity { column, name } => {
             let (column, name) = (alteration.column(column)?.id, fold(name));
-            check_free(transaction, alteration.def().schema, &name)?;
+            check_relation_name_free(transaction, alteration.def().schema, &name)?;
             alteration.builder.name_sequence(column, name);
             Ok(())
         }
         ExtendedAlterAction::DropIdentity { column, if_exists } => {
             let is_one = |column: &ColumnDef| matches!(column.generated, Some(Generated::Identity { .. }));
-            match not_generated(cx, alteration, column, *if_exists, is_one, "an identity column")? {
+            match drop_generation(cx, alteration, column, *if_exists, is_one, "an identity column")? {
                 Some(id) => drop_owned_sequences(&[(alteration.old.id, Some(id))], transaction),
                 None => Ok(()),
             }
         }
         ExtendedAlterAction::DropExpression { column, if_exists } => {
             let is_one = |column: &ColumnDef| matches!(column.generated, Some(Generated::Stored(_)));
-            not_generated(cx, alteration, column, *if_exists, is_one, "a stored generated column").map(|_| ())
+            drop_generation(cx, alteration, column, *if_exists, is_one, "a stored generated column").map(|_| ())
         }
     }
 }
 
 /// Runs ATTACH PARTITION, DETACH PARTITION, INHERIT or NO INHERIT. Returns false for any other action.
-pub(crate) async fn change_place(
+pub(crate) async fn change_inheritance(
     cx: &mut StatementContext,
     table: &Arc<TableDef>,
     action: &ExtendedAlterAction,
@@ -171,7 +171,7 @@ fn set_identity(
 
 /// Turns an identity or generated column into an ordinary column that keeps its values. Returns its id, or `None` if IF EXISTS skipped a
 /// column that fails `is_one`.
-fn not_generated(
+fn drop_generation(
     cx: &mut StatementContext,
     alteration: &mut Alteration<'_>,
     column: &Ident,

@@ -14,7 +14,7 @@ use sqlparser::ast::{self, DataType, Expr, Ident};
 
 use crate::SqlError;
 use crate::ddl::tables::column_types::ColumnType;
-use crate::ddl::tables::expressions::{columns_in_texts, rebound, renamed, texts};
+use crate::ddl::tables::expressions::{columns_in_texts, rebind_constraint, stored_texts_mut, with_column_renamed};
 use crate::ddl::tables::table_builder::{TableBuilder, constraint_exists};
 use crate::ddl::types::type_checks::check_column_type;
 use crate::lower::definitions::columns_read;
@@ -85,11 +85,11 @@ impl<'a> Alteration<'a> {
             return Err(column_exists(&new, self.table()));
         }
         let before = self.def().clone();
-        for (site, sql) in texts(&mut self.builder.def, &before, self.builder.resolver.catalog)
+        for (site, sql) in stored_texts_mut(&mut self.builder.def, &before, self.builder.resolver.catalog)
             .into_iter()
             .filter(|(site, _)| !matches!(site, Site::Default(..)))
         {
-            *sql = renamed(&self.builder.cell, site, sql, position, &new)?;
+            *sql = with_column_renamed(&self.builder.cell, site, sql, position, &new)?;
         }
         self.builder.def.columns[position].name = new;
         Ok(())
@@ -293,7 +293,7 @@ impl<'a> Alteration<'a> {
         for at in (0..self.origins.len()).filter(|at| !retyped.is_empty() && self.origins[*at].is_some()) {
             let (cell, def) = (&self.builder.cell, &mut self.builder.def);
             if columns_in_texts(cell, &self.old, &def.constraints[at].kind)?.iter().any(|id| retyped.contains(id)) {
-                def.constraints[at].kind = rebound(cell, &def.constraints[at].kind, &self.old, def)?;
+                def.constraints[at].kind = rebind_constraint(cell, &def.constraints[at].kind, &self.old, def)?;
             }
         }
         Ok(())

@@ -16,12 +16,12 @@ use crate::ddl::tables::altered_definition::Alteration;
 use crate::ddl::tables::altered_foreign_keys::check_foreign_keys;
 use crate::dml::batches::table_writer::{TableWriter, WriteTarget};
 use crate::dml::batches::writer_setup::compile_checks;
-use crate::dml::column_defaults::{complete, default_values};
-use crate::dml::constraints::exclusions::exclude_stored;
+use crate::dml::column_defaults::{complete_rows, default_values};
+use crate::dml::constraints::exclusions::check_exclusion_of_all_rows;
 use crate::dml::constraints::index_keys::{repeated_key, unique_keys};
 use crate::dml::generated_columns::stored_columns;
 use crate::dml::own_queries::{compose, equality_key, exists, select, stored_rows};
-use crate::dml::rules::foreign_key::{mixed_nulls, points_nowhere};
+use crate::dml::rules::foreign_key::{missing_referenced_key, mixed_nulls};
 use crate::lower::definitions::bind_default;
 use crate::lower::environment::SessionEnvironment;
 use crate::planner::query;
@@ -182,7 +182,7 @@ pub(crate) async fn check_constraint(
                 Ok(Expr::and([null_tests(keys, false), vec![not(exists(binder, other, Expr::and(same)))]].concat()))
             })?;
             if let Some(row) = cx.first_row(dangling).await? {
-                return Err(points_nowhere((def, columns, &constraint.name), &parent, &row, &cx.statement_time_context())?);
+                return Err(missing_referenced_key((def, columns, &constraint.name), &parent, &row, &cx.statement_time_context())?);
             }
             if *full {
                 let mixed = rows_where(cx, def, &[], &|_, rows| {
@@ -216,7 +216,7 @@ async fn check_index_keys(cx: &mut StatementContext, def: &TableDef, index: &Con
         ConstraintKind::PrimaryKey(columns) | ConstraintKind::Unique(columns) | ConstraintKind::Index { columns, unique: true, .. } => {
             IndexForm::over(columns)
         }
-        _ => return exclude_stored(cx, def, index).await,
+        _ => return check_exclusion_of_all_rows(cx, def, index).await,
     };
     let repeated = repeated_key(cx, &as_scanned(cx, def), &form).await?;
     repeated.map_or(Ok(()), |key| Err(not_unique(def, &index.name, format!("{key} is duplicated."))))
@@ -279,7 +279,7 @@ pub(crate) async fn rewrite_rows(cx: &mut StatementContext, new: NewDefinition, 
     while let Some(batch) = rows.next().await {
         let batch = batch.map_err(datafusion_error)?;
         if batch.num_rows() > 0 {
-            let rows = generated.fill(complete(cx, &given, &targets, &batch).await?)?;
+            let rows = generated.fill(complete_rows(cx, &given, &targets, &batch).await?)?;
             writer.push(rows).await.map_err(|e| as_alteration(e, &def))?;
         }
     }

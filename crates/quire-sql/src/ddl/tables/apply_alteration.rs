@@ -9,12 +9,12 @@ use crate::ddl::tables::altered_definition::Alteration;
 use crate::ddl::tables::altered_rows::{check_existing_rows, is_enforced, rewrite_rows};
 use crate::ddl::tables::expressions::check_computable;
 use crate::ddl::tables::table_builder::NewTable;
-use crate::dml::constraints::deferred_constraints::check_settled;
+use crate::dml::constraints::deferred_constraints::check_no_pending_events;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
 /// Finishes an ALTER TABLE: checks or rewrites the existing rows, and records the new definition.
-pub(crate) async fn carry_out(
+pub(crate) async fn finish_alteration(
     cx: &mut StatementContext,
     mut alteration: Alteration<'_>,
     transaction: &mut Transaction,
@@ -36,7 +36,7 @@ pub(crate) async fn carry_out(
         alteration.forbid_null(id)?;
     }
     let Alteration { old, builder, mut origins, not_null, conversions, keeps_equal, added, rewrite, .. } = alteration;
-    check_settled(cx, &old, transaction).await?;
+    check_no_pending_events(cx, &old, transaction).await?;
     let NewTable { mut def, sequences, notices, .. } = builder.finish()?;
     notices.into_iter().for_each(|notice| cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, notice));
     origins.resize(def.constraints.len(), None);

@@ -131,7 +131,11 @@ fn generated_column_in<'t>(bound: &Definition<'_>, table: &'t TableDef) -> Optio
 
 /// Returns the stored SQL texts of a table, except its policies', for editing. Each comes with its site in `before`, of which `table` is a
 /// copy.
-pub(crate) fn texts<'t, 's>(table: &'t mut TableDef, before: &'s TableDef, catalog: &Catalog) -> Vec<(Site<'s>, &'t mut String)> {
+pub(crate) fn stored_texts_mut<'t, 's>(
+    table: &'t mut TableDef,
+    before: &'s TableDef,
+    catalog: &Catalog,
+) -> Vec<(Site<'s>, &'t mut String)> {
     let mut texts = vec![];
     for (column, was) in table.columns.iter_mut().zip(&before.columns) {
         texts.extend(column.default.as_mut().map(|sql| (Site::Default(&was.name, Type::of_column(was, catalog)), sql)));
@@ -157,7 +161,7 @@ pub(crate) fn texts<'t, 's>(table: &'t mut TableDef, before: &'s TableDef, catal
 }
 
 /// Returns a stored SQL text with the column at position `place` renamed to `name`.
-pub(crate) fn renamed(cell: &ScopeCell, site: Site<'_>, sql: &str, place: usize, name: &str) -> Result<String, SqlError> {
+pub(crate) fn with_column_renamed(cell: &ScopeCell, site: Site<'_>, sql: &str, place: usize, name: &str) -> Result<String, SqlError> {
     let env = SessionEnvironment::new(cell);
     let mut bound = site.read(&env, sql)?;
     let ids = bound.ids();
@@ -176,7 +180,12 @@ pub(super) fn as_written(cell: &ScopeCell, site: Site<'_>, sql: &str) -> Result<
 
 /// Rebinds a constraint or index of `before` as if it were newly declared on `table`. Old and new spellings of one definition give the same
 /// result.
-pub(super) fn rebound(cell: &ScopeCell, kind: &ConstraintKind, before: &TableDef, table: &TableDef) -> Result<ConstraintKind, SqlError> {
+pub(super) fn rebind_constraint(
+    cell: &ScopeCell,
+    kind: &ConstraintKind,
+    before: &TableDef,
+    table: &TableDef,
+) -> Result<ConstraintKind, SqlError> {
     let written = |sql: &str, clause| as_written(cell, Site::Table(before, clause), sql);
     let condition = |sql: &str, clause| condition_text(cell, table, clause, &written(sql, clause)?).map_err(SqlError::without_place);
     Ok(match kind {
@@ -212,7 +221,7 @@ pub(crate) fn columns_in_texts(cell: &ScopeCell, table: &TableDef, kind: &Constr
 pub(crate) fn check_computable(cx: &StatementContext, table: &TableDef) -> Result<(), SqlError> {
     let state = cx.context.state_ref();
     let (cell, state, mut copy) = (cx.scope_without_calls(), state.read(), table.clone());
-    for (site, sql) in texts(&mut copy, table, &cx.cell.catalog()) {
+    for (site, sql) in stored_texts_mut(&mut copy, table, &cx.cell.catalog()) {
         let column = |name: &str| table.columns.iter().find(|column| column.name == name).expect("the site is a column of the table");
         let compiled = match site {
             Site::Default(name, _) => compile_default(&state, &cell, column(name)).err(),

@@ -25,7 +25,7 @@ pub(crate) fn with_partitions(tables: &[Arc<TableDef>], transaction: &Transactio
 }
 
 /// Returns the descendants of `tables` that are not in `tables` themselves, each with its parent.
-pub(crate) fn heirs(tables: &[Arc<TableDef>], transaction: &Transaction) -> Vec<(Arc<TableDef>, TableId)> {
+pub(crate) fn inheriting_tables(tables: &[Arc<TableDef>], transaction: &Transaction) -> Vec<(Arc<TableDef>, TableId)> {
     let mut found: Vec<(Arc<TableDef>, TableId)> = vec![];
     for table in tables {
         for below in transaction.catalog().descendants(table) {

@@ -3,10 +3,10 @@
 use quire_types::{ConstraintKind, TableDef, TableId};
 
 use crate::SqlError;
-use crate::ddl::access::policies::redefined;
+use crate::ddl::access::policies::record_table_version;
 use crate::ddl::tables::altered_definition::Alteration;
-use crate::ddl::tables::apply_alteration::carry_out;
-use crate::ddl::tables::expressions::rebound;
+use crate::ddl::tables::apply_alteration::finish_alteration;
+use crate::ddl::tables::expressions::rebind_constraint;
 use crate::lower::definitions::if_meaningful;
 use crate::names::inherited::{constraints_below, kind_in};
 use crate::names::resolver::Resolver;
@@ -23,7 +23,7 @@ pub(super) fn share_spellings(
 ) -> Result<(), SqlError> {
     let Some(child) = transaction.catalog().tables.get(&child).cloned() else { return Ok(()) };
     let (below, mut def) = (constraints_below(parent, &child), child.as_ref().clone());
-    let meaning = |kind: &ConstraintKind| if_meaningful(rebound(&cx.cell, kind, &child, &child));
+    let meaning = |kind: &ConstraintKind| if_meaningful(rebind_constraint(&cx.cell, kind, &child, &child));
     for (constraint, _) in parent.constraints.iter().zip(&below).filter(|(_, below)| below.is_none()) {
         let Some(kind) = kind_in(&constraint.kind, parent, &child) else { continue };
         let Some(wanted) = meaning(&kind)? else { continue };
@@ -37,7 +37,7 @@ pub(super) fn share_spellings(
         return Ok(());
     }
     def.inheritance.children.iter().try_for_each(|below| share_spellings(cx, &def, *below, transaction))?;
-    redefined("ALTER TABLE", def, transaction)
+    record_table_version("ALTER TABLE", def, transaction)
 }
 
 /// Adds a table's new constraints and indexes to its children. `old` is the table's definition before they were added.
@@ -60,7 +60,7 @@ pub(crate) async fn pass_on_constraints(cx: &mut StatementContext, old: &TableDe
         for ordinal in added.iter().filter(|ordinal| below[**ordinal].is_none()) {
             alteration.builder.inherit_constraint(&table, &table.constraints[*ordinal])?;
         }
-        Box::pin(carry_out(cx, alteration, transaction)).await?;
+        Box::pin(finish_alteration(cx, alteration, transaction)).await?;
         Box::pin(pass_on_constraints(cx, &before, transaction)).await?;
     }
     Ok(())

@@ -180,7 +180,7 @@ pub(crate) fn bound_of(
     catalog: &Catalog,
 ) -> Result<PartitionBound, SqlError> {
     let partitions = cx.engine.source.partitions.of(table, catalog)?;
-    let bound = said_bound(cx, table, &partitions, said)?;
+    let bound = bind_bound(cx, table, &partitions, said)?;
     let named = |id: TableId| catalog.tables.get(&id).map(|table| table.name.clone()).unwrap_or_default();
     if partitions.is_empty(&bound)?
         && let PartitionBound::Range { from, to } = &bound
@@ -220,7 +220,7 @@ pub(crate) fn bound_of(
     Ok(bound)
 }
 
-fn said_bound(cx: &StatementContext, table: &TableDef, partitions: &Partitions, said: &ForValues) -> Result<PartitionBound, SqlError> {
+fn bind_bound(cx: &StatementContext, table: &TableDef, partitions: &Partitions, said: &ForValues) -> Result<PartitionBound, SqlError> {
     let invalid = |message: &str| Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, message));
     match (said, partitions.strategy()) {
         (ForValues::Default, PartitionStrategy::Hash) => invalid("a hash-partitioned table may not have a default partition"),

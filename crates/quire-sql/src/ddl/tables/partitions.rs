@@ -18,12 +18,12 @@ use sqlparser::ast::{ForValues, ObjectName};
 use crate::SqlError;
 use crate::ddl::tables::altered_definition::Alteration;
 use crate::ddl::tables::altered_rows::check_constraint;
-use crate::ddl::tables::apply_alteration::carry_out;
+use crate::ddl::tables::apply_alteration::finish_alteration;
 use crate::ddl::tables::inheritance::{check_parent, check_permanence};
 use crate::ddl::tables::inherited_constraints::{pass_on_constraints, share_spellings};
 use crate::ddl::tables::inherited_definitions::check_same_type;
 use crate::ddl::tables::partition_bounds::bound_of;
-use crate::dml::batches::partition_rows::places;
+use crate::dml::batches::partition_rows::partition_constraints;
 use crate::dml::own_queries::{compose, select, stored_rows};
 use crate::dml::response::Response;
 use crate::names::inherited::{constraints_below, kind_in, referenced_with};
@@ -36,7 +36,7 @@ use crate::transaction::state::Transaction;
 type Change<'a> = &'a dyn Fn(&mut Inheritance);
 
 /// Applies an edit to a table's inheritance, and records a new version of the table.
-fn relate(transaction: &mut Transaction, what: &str, table: TableId, change: Change<'_>) -> Result<(), SqlError> {
+fn edit_inheritance(transaction: &mut Transaction, what: &str, table: TableId, change: Change<'_>) -> Result<(), SqlError> {
     let Some(old) = transaction.catalog().tables.get(&table).cloned() else { return Ok(()) };
     let mut def = TableDef { version: old.version + 1, ..old.as_ref().clone() };
     change(&mut def.inheritance);
@@ -45,26 +45,28 @@ fn relate(transaction: &mut Transaction, what: &str, table: TableId, change: Cha
 }
 
 /// Adds a child to a table. Partitions are kept in the order of their bounds.
-pub(crate) fn adopt(transaction: &mut Transaction, what: &str, parent: TableId, child: TableId) -> Result<(), SqlError> {
-    relate(transaction, what, parent, &|inheritance| inheritance.children.push(child))?;
+pub(crate) fn add_child(transaction: &mut Transaction, what: &str, parent: TableId, child: TableId) -> Result<(), SqlError> {
+    edit_inheritance(transaction, what, parent, &|inheritance| inheritance.children.push(child))?;
     let Some(parent) = transaction.catalog().tables.get(&parent).cloned().filter(|parent| parent.is_partitioned()) else { return Ok(()) };
     let ordered = Partitions::of(&parent, transaction.catalog())?.in_order();
     if ordered.len() == parent.inheritance.children.len() && ordered != parent.inheritance.children {
-        relate(transaction, what, parent.id, &|inheritance| inheritance.children.clone_from(&ordered))?;
+        edit_inheritance(transaction, what, parent.id, &|inheritance| inheritance.children.clone_from(&ordered))?;
     }
     Ok(())
 }
 
 /// Removes tables that are about to be dropped from their parents' lists of children.
-pub(crate) fn disown(transaction: &mut Transaction, what: &str, gone: &BTreeSet<TableId>) -> Result<(), SqlError> {
+pub(crate) fn remove_from_parents(transaction: &mut Transaction, what: &str, gone: &BTreeSet<TableId>) -> Result<(), SqlError> {
     let parents = gone.iter().filter_map(|id| transaction.catalog().tables.get(id)).flat_map(|table| table.inheritance.parents.clone());
     let parents: BTreeSet<TableId> = parents.filter(|parent| !gone.contains(parent)).collect();
-    parents.into_iter().try_for_each(|parent| relate(transaction, what, parent, &|one| one.children.retain(|child| !gone.contains(child))))
+    parents
+        .into_iter()
+        .try_for_each(|parent| edit_inheritance(transaction, what, parent, &|one| one.children.retain(|child| !gone.contains(child))))
 }
 
 /// Registers a table as a child of its parents, whose columns and constraints it must have already. Checks that no row of a default
 /// partition belongs to the new partition.
-pub(crate) async fn place_below(
+pub(crate) async fn link_to_parents(
     cx: &mut StatementContext,
     what: &str,
     table: TableId,
@@ -73,7 +75,7 @@ pub(crate) async fn place_below(
     let Some(table) = transaction.catalog().tables.get(&table).cloned() else { return Ok(()) };
     for parent in &table.inheritance.parents {
         let default = transaction.catalog().tables.get(parent).and_then(|parent| default_of(parent, transaction));
-        adopt(transaction, what, *parent, table.id)?;
+        add_child(transaction, what, *parent, table.id)?;
         if let Some(default) = default.filter(|default| default.id != table.id) {
             let message = format!("updated partition constraint for default partition \"{}\" would be violated by some row", default.name);
             check_rows_belong(cx, what, &default, &message, transaction).await?;
@@ -94,7 +96,7 @@ async fn check_rows_belong(
 ) -> Result<(), SqlError> {
     cx.cell.set(transaction.scope());
     for part in transaction.catalog().clone().with_rows(partition) {
-        let places = places(cx, &part, transaction.catalog())?;
+        let places = partition_constraints(cx, &part, transaction.catalog())?;
         let all = compose(cx, |binder| {
             let rows = stored_rows(binder, &part);
             Ok(select(binder, rows.columns.iter().map(Column::expr).collect(), vec![rows], None))
@@ -152,14 +154,14 @@ pub(crate) async fn attach_partition(
             .with_detail("The new partition may contain only the columns present in parent."));
     }
     let bound = bound_of(cx, parent, &child.name, bound, transaction.catalog())?;
-    take_in(cx, parent, &child, true, transaction).await?;
+    match_parent_definition(cx, parent, &child, true, transaction).await?;
     let above = parent.id;
-    relate(transaction, WHAT, child.id, &|inheritance| {
+    edit_inheritance(transaction, WHAT, child.id, &|inheritance| {
         inheritance.parents = vec![above];
         inheritance.bound = Some(bound.clone());
         (inheritance.own_columns, inheritance.own_checks) = (vec![], vec![]);
     })?;
-    place_below(cx, WHAT, child.id, transaction).await?;
+    link_to_parents(cx, WHAT, child.id, transaction).await?;
     let Some(child) = transaction.catalog().tables.get(&child.id).cloned() else { return Ok(()) };
     let message = format!("partition constraint of relation \"{}\" is violated by some row", child.name);
     check_rows_belong(cx, WHAT, &child, &message, transaction).await
@@ -228,16 +230,16 @@ pub(crate) async fn add_parent(
             .with_detail(format!("\"{}\" is already a child of \"{}\".", parent.name, child.name)));
     }
     check_permanence(&parent, child)?;
-    take_in(cx, &parent, child, false, transaction).await?;
+    match_parent_definition(cx, &parent, child, false, transaction).await?;
     let (columns, checks) = own_of(child);
     let above = parent.id;
-    relate(transaction, WHAT, child.id, &|inheritance| {
+    edit_inheritance(transaction, WHAT, child.id, &|inheritance| {
         if inheritance.parents.is_empty() {
             (inheritance.own_columns, inheritance.own_checks) = (columns.clone(), checks.clone());
         }
         inheritance.parents.push(above);
     })?;
-    adopt(transaction, WHAT, parent.id, child.id)
+    add_child(transaction, WHAT, parent.id, child.id)
 }
 
 /// Runs ALTER TABLE … DETACH PARTITION. Fails with 23503 if foreign keys reference the partition's rows.
@@ -283,8 +285,8 @@ pub(crate) fn remove_parent(
         return Err(SqlError::new(sqlstate::UNDEFINED_TABLE, message));
     }
     let (above, below) = (parent.id, child.id);
-    relate(transaction, WHAT, above, &|inheritance| inheritance.children.retain(|id| *id != below))?;
-    relate(transaction, WHAT, below, &|inheritance| {
+    edit_inheritance(transaction, WHAT, above, &|inheritance| inheritance.children.retain(|id| *id != below))?;
+    edit_inheritance(transaction, WHAT, below, &|inheritance| {
         inheritance.parents.retain(|id| *id != above);
         inheritance.bound = None;
         if inheritance.parents.is_empty() {
@@ -297,7 +299,7 @@ pub(crate) fn remove_parent(
 
 /// Checks that a future child has its parent's columns and CHECKs. A future partition also gets the parent's missing indexes and other
 /// constraints.
-async fn take_in(
+async fn match_parent_definition(
     cx: &mut StatementContext,
     parent: &Arc<TableDef>,
     child: &Arc<TableDef>,
@@ -342,7 +344,7 @@ async fn take_in(
     for constraint in missing {
         alteration.builder.inherit_constraint(parent, constraint)?;
     }
-    Box::pin(carry_out(cx, alteration, transaction)).await?;
+    Box::pin(finish_alteration(cx, alteration, transaction)).await?;
     Box::pin(pass_on_constraints(cx, child, transaction)).await
 }
 

@@ -11,7 +11,7 @@ use quire_types::{AttributeDef, Catalog, CatalogChange, Rights, RightsTarget, Sq
 use sqlparser::ast::{DataType, Ident, UserDefinedTypeCompositeAttributeDef};
 
 use crate::SqlError;
-use crate::ddl::access::policies::redefined;
+use crate::ddl::access::policies::record_table_version;
 use crate::ddl::rewritten_definitions::Rewriting;
 use crate::ddl::tables::column_types::ColumnType;
 use crate::ddl::types::type_checks::{check_column_type, check_key_attributes, key_types};
@@ -51,10 +51,10 @@ fn is_over(catalog: &Catalog, attribute: &AttributeDef, domain: TypeId) -> bool 
 }
 
 /// Whether `ty` is the type `other` or contains it, as an array element or a nested attribute.
-fn holds(catalog: &Catalog, ty: SqlType, other: TypeId) -> bool {
+fn contains_type(catalog: &Catalog, ty: SqlType, other: TypeId) -> bool {
     let Some(id) = ty.of_user() else { return false };
     let attributes = catalog.types.get(id).map_or(&[][..], |ty| ty.attributes());
-    let holds_some = |attribute: &AttributeDef| is_over(catalog, attribute, other) || holds(catalog, attribute.ty, other);
+    let holds_some = |attribute: &AttributeDef| is_over(catalog, attribute, other) || contains_type(catalog, attribute.ty, other);
     id == other || attributes.iter().any(|attribute| !attribute.is_dropped && holds_some(attribute))
 }
 
@@ -65,7 +65,7 @@ pub(super) fn column_with(catalog: &Catalog, id: TypeId) -> Option<String> {
         let column = table
             .columns
             .iter()
-            .find(|column| holds(catalog, column.ty, id) || Type::element_domain(column, catalog).is_some_and(is_within))?;
+            .find(|column| contains_type(catalog, column.ty, id) || Type::element_domain(column, catalog).is_some_and(is_within))?;
         Some(format!("{}.{}", table.name, column.name))
     })
 }
@@ -126,7 +126,7 @@ fn alter_attribute(
             if place_of(attributes, &added.name).is_some() {
                 return Err(taken(&added.name));
             }
-            check_circle(transaction.catalog(), ty, added.ty)?;
+            check_not_recursive(transaction.catalog(), ty, added.ty)?;
             if attributes.len() == ATTRIBUTES_MAX {
                 return Err(SqlError::new(sqlstate::TOO_MANY_COLUMNS, format!("tables can have at most {ATTRIBUTES_MAX} columns")));
             }
@@ -136,7 +136,7 @@ fn alter_attribute(
             let name = fold(name);
             match place_of(attributes, &name) {
                 Some(place) => {
-                    check_unnamed(cx, ty, &name, transaction)?;
+                    check_attribute_unused(cx, ty, &name, transaction)?;
                     attributes[place].is_dropped = true;
                 }
                 None if *if_exists => cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{}, skipping", missing(&name).message)),
@@ -152,7 +152,7 @@ fn alter_attribute(
                 ));
             }
             attributes[place] = new_attribute(cx, name, data_type, transaction)?;
-            check_circle(transaction.catalog(), ty, attributes[place].ty)?;
+            check_not_recursive(transaction.catalog(), ty, attributes[place].ty)?;
         }
         AttributeAction::Rename { name, to } => {
             let (old, new) = (fold(name), fold(to));
@@ -165,7 +165,7 @@ fn alter_attribute(
             let edit = |expr: &mut Expr| field_named(expr, ty.id, &old, &catalog).map(|name| name.clone_from(&new)).is_some();
             let (changes, tables) = Rewriting { env: &SessionEnvironment::new(&cx.cell), edit: &edit }.all()?;
             changes.into_iter().try_for_each(|change| transaction.change("ALTER TYPE", change))?;
-            tables.into_iter().try_for_each(|table| redefined("ALTER TYPE", table, transaction))?;
+            tables.into_iter().try_for_each(|table| record_table_version("ALTER TYPE", table, transaction))?;
             attributes[place].name = new;
         }
     }
@@ -187,7 +187,7 @@ fn new_attribute(
 }
 
 /// Fails with 2BP01 if a view uses an attribute that is to be dropped, because the view's stored text would become invalid.
-fn check_unnamed(cx: &mut StatementContext, ty: &TypeDef, attribute: &str, transaction: &Transaction) -> Result<(), SqlError> {
+fn check_attribute_unused(cx: &mut StatementContext, ty: &TypeDef, attribute: &str, transaction: &Transaction) -> Result<(), SqlError> {
     let (catalog, path) = (transaction.catalog(), cx.search_path());
     let rewriting =
         Rewriting { env: &SessionEnvironment::new(&cx.cell), edit: &|expr| field_named(expr, ty.id, attribute, catalog).is_some() };
@@ -213,8 +213,8 @@ fn field_named<'e>(expr: &'e mut Expr, ty: TypeId, attribute: &str, catalog: &Ca
 }
 
 /// Fails with 42P16 if a new attribute would make a composite type contain itself.
-fn check_circle(catalog: &Catalog, ty: &TypeDef, of_attribute: SqlType) -> Result<(), SqlError> {
-    match holds(catalog, of_attribute, ty.id) {
+fn check_not_recursive(catalog: &Catalog, ty: &TypeDef, of_attribute: SqlType) -> Result<(), SqlError> {
+    match contains_type(catalog, of_attribute, ty.id) {
         true => {
             Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, format!("composite type {} cannot be made a member of itself", ty.name)))
         }

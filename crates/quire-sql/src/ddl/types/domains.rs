@@ -52,7 +52,7 @@ fn add_check(domain: &str, name: Option<&Ident>, sql: String, checks: &mut Vec<(
 
 /// The constraints that an ALTER DOMAIN must check against existing values.
 #[derive(Default)]
-struct Asked {
+struct NewDomainChecks {
     forbids_null: bool,
     checks: Vec<String>,
 }
@@ -149,8 +149,13 @@ pub(crate) async fn alter_domain(
 }
 
 /// Applies an ALTER DOMAIN action to a definition. Returns the constraints to check against existing values.
-fn altered_domain(cx: &mut StatementContext, name: &str, domain: &mut DomainDef, action: &DomainAction) -> Result<Asked, SqlError> {
-    let mut asked = Asked::default();
+fn altered_domain(
+    cx: &mut StatementContext,
+    name: &str,
+    domain: &mut DomainDef,
+    action: &DomainAction,
+) -> Result<NewDomainChecks, SqlError> {
+    let mut asked = NewDomainChecks::default();
     let missing =
         |check: &str| SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("constraint \"{check}\" of domain \"{name}\" does not exist"));
     match action {
@@ -198,7 +203,7 @@ async fn alter_columns_of_domain(
     table: &TableDef,
     domain: &TypeDef,
     default_was: &Option<String>,
-    asked: &Asked,
+    asked: &NewDomainChecks,
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
     let types = transaction.catalog().types.clone();
@@ -225,7 +230,7 @@ async fn alter_columns_of_domain(
 }
 
 /// Checks a column's existing values against a domain's new constraints. Fails with 23502 or 23514.
-async fn check_values(cx: &mut StatementContext, table: &TableDef, column: &ColumnDef, asked: &Asked) -> Result<(), SqlError> {
+async fn check_values(cx: &mut StatementContext, table: &TableDef, column: &ColumnDef, asked: &NewDomainChecks) -> Result<(), SqlError> {
     let (id, base, column) = ([column.id], Type::of(column.ty), &column.name);
     let nulls = rows_where(cx, table, &[], &|_, rows| Ok(null_tests(columns_of(table, &id, rows), true).remove(0)))?;
     if asked.forbids_null && cx.first_row(nulls).await?.is_some() {

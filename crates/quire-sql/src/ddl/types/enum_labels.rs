@@ -12,7 +12,7 @@ use sqlparser::ast;
 use crate::SqlError;
 use crate::ddl::rewritten_definitions::Rewriting;
 use crate::ddl::tables::altered_definition::Alteration;
-use crate::ddl::tables::apply_alteration::carry_out;
+use crate::ddl::tables::apply_alteration::finish_alteration;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;
@@ -52,7 +52,7 @@ pub(super) async fn rename_label(
         }
         if alteration.rewrite || alteration.def() != table.as_ref() {
             cx.cell.set(transaction.scope());
-            carry_out(cx, alteration, transaction).await?;
+            finish_alteration(cx, alteration, transaction).await?;
         }
     }
     Ok(())

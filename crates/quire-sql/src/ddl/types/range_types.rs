@@ -29,7 +29,7 @@ const NAME_BYTES_MAX: usize = 63;
 
 /// The options of CREATE TYPE … AS RANGE, each given at most once.
 #[derive(Default)]
-struct Said<'a> {
+struct RangeOptions<'a> {
     subtype: Option<&'a DataType>,
     class: Option<&'a ObjectName>,
     collation: Option<&'a ObjectName>,
@@ -37,9 +37,9 @@ struct Said<'a> {
     multirange: Option<&'a ObjectName>,
 }
 
-impl<'a> Said<'a> {
-    fn of(options: &'a [RangeOption]) -> Result<Said<'a>, SqlError> {
-        let mut said = Said::default();
+impl<'a> RangeOptions<'a> {
+    fn of(options: &'a [RangeOption]) -> Result<RangeOptions<'a>, SqlError> {
+        let mut said = RangeOptions::default();
         for option in options {
             let is_repeated = match option {
                 RangeOption::Subtype(ty) => said.subtype.replace(ty).is_some(),
@@ -73,7 +73,7 @@ fn multirange_name(range: &str) -> String {
 }
 
 /// Resolves and validates the subtype of a range. Its values must be comparable without the catalog.
-fn element(said: &Said<'_>, resolver: &Resolver<'_>) -> Result<SqlType, SqlError> {
+fn element(said: &RangeOptions<'_>, resolver: &Resolver<'_>) -> Result<SqlType, SqlError> {
     let subtype = said.subtype.ok_or_else(|| SqlError::syntax("type attribute \"subtype\" is required"))?;
     let declared = ColumnType::named(subtype, resolver)?;
     let ty = without_length(declared.ty);
@@ -122,7 +122,7 @@ pub(super) fn create_range(
     options: &[RangeOption],
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
-    let said = Said::of(options)?;
+    let said = RangeOptions::of(options)?;
     let element = element(&said, &cx.resolver(transaction, &cx.search_path()))?;
     let difference = said.difference.map(|name| difference(cx, name, element, transaction)).transpose()?;
     let range = new_type(cx, WHAT, name, TypeKind::Range(RangeDef { element, difference }), transaction)?;

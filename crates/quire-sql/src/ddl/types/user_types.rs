@@ -16,7 +16,7 @@ use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};
 use crate::base::oids::new_oid;
 use crate::ddl::dropping::dependents::notice_cascade;
 use crate::ddl::dropping::object_dependents::drop_users_of;
-use crate::ddl::dropping::used_objects::{Used, users_first};
+use crate::ddl::dropping::used_objects::{UsedObject, users_first};
 use crate::ddl::types::composite_types::{self, alter_attributes};
 use crate::ddl::types::enum_labels::rename_label;
 use crate::ddl::types::range_types::{create_range, drop_parts_of_range};
@@ -224,9 +224,9 @@ async fn drop_type(cx: &mut StatementContext, ty: &Arc<TypeDef>, cascade: bool, 
         return Err(SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, format!("cannot drop {what} because {range} requires it"))
             .with_hint(format!("You can drop {range} instead.")));
     }
-    let mut dropped = drop_users_of(cx, Used::Type(ty.id), &what, cascade, transaction).await?;
+    let mut dropped = drop_users_of(cx, UsedObject::Type(ty.id), &what, cascade, transaction).await?;
     if let TypeKind::Range(_) = ty.kind {
-        dropped.extend(drop_users_of(cx, Used::Type(ty.id.multirange()), &what, cascade, transaction).await?);
+        dropped.extend(drop_users_of(cx, UsedObject::Type(ty.id.multirange()), &what, cascade, transaction).await?);
         drop_parts_of_range(ty, transaction)?;
     }
     notice_cascade(cx, &dropped);

@@ -10,7 +10,7 @@ use quire_types::LockMode;
 
 use crate::SqlError;
 use crate::dml::batches::changed_rows::ChangedRows;
-use crate::dml::batches::table_writer::{WriteTarget, same};
+use crate::dml::batches::table_writer::{WriteTarget, columns_equal};
 use crate::dml::rules::unique_key::is_locked_with_row;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::locks::key_locks::key_names;
@@ -38,7 +38,7 @@ impl WriteTarget {
 }
 
 /// Locks rows that were found in the current scope, in `mode`. The rows are given by their ids and values.
-pub(super) async fn lock_found(
+pub(super) async fn lock_found_rows(
     cx: &StatementContext,
     target: &WriteTarget,
     (ids, rows): (&[u64], &RecordBatch),
@@ -63,13 +63,13 @@ pub(crate) async fn lock_or_find_changed(
 }
 
 /// Locks the unique key values that deleted or updated rows lose, so that a transaction that inserts or references such a value waits.
-pub(super) async fn lock_leaving_keys(cx: &StatementContext, target: &WriteTarget, rows: &ChangedRows) -> Result<(), SqlError> {
+pub(super) async fn lock_removed_keys(cx: &StatementContext, target: &WriteTarget, rows: &ChangedRows) -> Result<(), SqlError> {
     let (table, mut wanted) = (&target.table, vec![]);
     let own_key = row_key(table);
     let has_own_rows = rows.ids.iter().any(|id| *id >= OWN_SEGMENT_ROWS);
     for key in target.keys.iter() {
         let is_locked_or_kept = match &rows.after {
-            Some(after) => key.positions.iter().all(|position| same(rows.before.column(*position), after.column(*position))),
+            Some(after) => key.positions.iter().all(|position| columns_equal(rows.before.column(*position), after.column(*position))),
             None => is_locked_with_row(key, own_key, has_own_rows),
         };
         if is_locked_or_kept || !cx.cell.get().locks_keys(table.id, rows.ids.len(), LEAVING_LOCKS_MAX) {

@@ -31,7 +31,7 @@ pub(crate) fn change_query(cx: &StatementContext, change: &Change) -> Result<Que
 }
 
 /// Builds a query whose only column is the `tableoid` of each row that an UPDATE or DELETE matches.
-pub(super) fn holders_query(cx: &StatementContext, change: &Change) -> Result<Query, SqlError> {
+pub(super) fn table_oid_query(cx: &StatementContext, change: &Change) -> Result<Query, SqlError> {
     let targets = vec![change.target.hidden(HiddenColumn::TableOid)];
     let query = compose_after(cx, change.next_id, |binder| Ok(matching_rows(binder, change, vec![], targets)))?;
     Ok(Query { with: change.with.clone(), ..query })

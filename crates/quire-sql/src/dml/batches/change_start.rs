@@ -18,7 +18,7 @@ use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
 
 /// A description of the write that a statement is about to start: its command, tables, operations and assigned columns.
-pub(crate) struct Intent<'a> {
+pub(crate) struct WriteIntent<'a> {
     /// The command's name, for errors.
     pub(crate) what: &'static str,
     /// The table that the statement names.
@@ -32,10 +32,10 @@ pub(crate) struct Intent<'a> {
     pub(crate) finds_rows: bool,
 }
 
-impl<'a> Intent<'a> {
+impl<'a> WriteIntent<'a> {
     /// Describes a plain INSERT or a COPY into a table that stores the rows itself.
-    pub(crate) fn to_insert(what: &'static str, table: &'a Arc<TableDef>) -> Intent<'a> {
-        Intent { what, table, parts: std::slice::from_ref(table), operations: &[Operation::Insert], set: &[], finds_rows: false }
+    pub(crate) fn to_insert(what: &'static str, table: &'a Arc<TableDef>) -> WriteIntent<'a> {
+        WriteIntent { what, table, parts: std::slice::from_ref(table), operations: &[Operation::Insert], set: &[], finds_rows: false }
     }
 }
 
@@ -71,7 +71,7 @@ impl WriteMode {
 
 /// The triggers and write mode of a statement whose BEFORE STATEMENT triggers have run.
 #[derive(Default)]
-pub(crate) struct Begun {
+pub(crate) struct StartedChange {
     pub(crate) triggers: Option<Triggers>,
     pub(crate) mode: WriteMode,
 }
@@ -80,31 +80,33 @@ pub(crate) struct Begun {
 /// enclosing statement, and only row triggers fire.
 pub(crate) async fn begin_change(
     cx: &mut WriteContext,
-    intent: &Intent<'_>,
+    intent: &WriteIntent<'_>,
     whole: Option<WriteMode>,
     transaction: &mut Transaction,
-) -> Result<Begun, SqlError> {
+) -> Result<StartedChange, SqlError> {
     let triggers = triggers(cx, intent.table, intent.set, transaction)?;
     match whole {
-        Some(mode) => Ok(Begun { triggers: triggers.map(Triggers::of_rows), mode }),
-        None if triggers.is_none() && intent.table.stands_alone() || transaction.catalog().triggers.is_empty() => Ok(Begun::default()),
+        Some(mode) => Ok(StartedChange { triggers: triggers.map(Triggers::of_rows), mode }),
+        None if triggers.is_none() && intent.table.stands_alone() || transaction.catalog().triggers.is_empty() => {
+            Ok(StartedChange::default())
+        }
         None => Box::pin(begin_with_triggers(cx, intent, triggers, transaction)).await,
     }
 }
 
 async fn begin_with_triggers(
     cx: &mut WriteContext,
-    intent: &Intent<'_>,
+    intent: &WriteIntent<'_>,
     triggers: Option<Triggers>,
     transaction: &mut Transaction,
-) -> Result<Begun, SqlError> {
-    let Intent { what, parts, operations, finds_rows, .. } = *intent;
+) -> Result<StartedChange, SqlError> {
+    let WriteIntent { what, parts, operations, finds_rows, .. } = *intent;
     let access = row_trigger_access(cx, intent, transaction)?;
     let of_statement: Vec<_> = triggers.iter().flat_map(|triggers| triggers.before_statement(operations)).collect();
     let may_change_rows_first = finds_rows && table_access(&of_statement, transaction.catalog()) == TableAccess::Writes;
     if access == TableAccess::None && !may_change_rows_first {
         begin_triggers(cx, triggers.as_ref(), operations, transaction).await?;
-        return Ok(Begun { triggers, mode: WriteMode::default() });
+        return Ok(StartedChange { triggers, mode: WriteMode::default() });
     }
     let mut pin = IdPin::default();
     for part in parts {
@@ -119,13 +121,13 @@ async fn begin_with_triggers(
     });
     let checks_each_key = checks_after_each_row(access, operations);
     let row_by_row = (access > TableAccess::None || has_changed).then(|| Arc::new(RowByRow { start, pin, checks_each_key }));
-    Ok(Begun { triggers, mode: WriteMode { row_by_row, moves_within: None } })
+    Ok(StartedChange { triggers, mode: WriteMode { row_by_row, moves_within: None } })
 }
 
 /// Returns how the BEFORE ROW triggers of a statement may access tables. Returns `TableAccess::None` if no trigger could distinguish
 /// batches from single rows.
-fn row_trigger_access(cx: &StatementContext, intent: &Intent<'_>, transaction: &Transaction) -> Result<TableAccess, SqlError> {
-    let Intent { table, parts, operations, set, .. } = *intent;
+fn row_trigger_access(cx: &StatementContext, intent: &WriteIntent<'_>, transaction: &Transaction) -> Result<TableAccess, SqlError> {
+    let WriteIntent { table, parts, operations, set, .. } = *intent;
     let catalog = transaction.catalog();
     let set: Vec<&str> = set.iter().map(|position| table.columns[*position].name.as_str()).collect();
     let before_rows = |parts: &[Arc<TableDef>], operations: &[Operation]| -> Result<Vec<Arc<TriggerDef>>, SqlError> {

@@ -21,20 +21,20 @@ use quire_types::{Catalog, ColumnDef, TableDef, TableId};
 use quire_walk::PlanWalk;
 
 use crate::SqlError;
-use crate::dml::batches::change_queries::{change_query, holders_query};
-use crate::dml::batches::change_start::{Begun, Intent, WriteMode, begin_change};
+use crate::dml::batches::change_queries::{change_query, table_oid_query};
+use crate::dml::batches::change_start::{StartedChange, WriteIntent, WriteMode, begin_change};
 use crate::dml::batches::changed_rows::row_ids;
-use crate::dml::batches::found_rows::{Found, program_rows};
-use crate::dml::batches::insert_batches::{all_spread, in_write_order, insert_in_parts, shown};
+use crate::dml::batches::found_rows::{QueryProgress, program_rows};
+use crate::dml::batches::insert_batches::{as_parent_rows, in_write_order, insert_in_parts, route_batches};
 use crate::dml::batches::merge::merge;
 use crate::dml::batches::on_conflict::insert_on_conflict;
-use crate::dml::batches::partition_rows::{Spread, as_rows_of};
+use crate::dml::batches::partition_rows::{RoutedRows, as_rows_of};
 use crate::dml::batches::update_delete::change_rows;
 use crate::dml::batches::upserted_rows::Upserted;
 use crate::dml::batches::varying_queries::{count_nodes, varies};
 use crate::dml::change_kinds::{assignments, conflict_operations, merge_operations};
-use crate::dml::own_queries::spelled_out;
-use crate::dml::returning::{Written, with_joined};
+use crate::dml::own_queries::whole_row_expansion;
+use crate::dml::returning::{ChangeOutcome, with_joined};
 use crate::dml::statement_end::{begin_parts, end_parts, end_triggers};
 use crate::dml::write_context::WriteContext;
 use crate::names::inherited::constraint_below;
@@ -56,17 +56,19 @@ pub(super) async fn insert_on_conflict_in_parts(
     if let Action::Insert(insert, _) = &mut change.action {
         (insert.rows, insert.query) = (vec![], None);
     }
-    let spread = all_spread(cx, table, batches, transaction)?;
+    let spread = route_batches(cx, table, batches, transaction)?;
     let parts: Vec<_> = spread.iter().map(|spread| spread.table.clone()).collect();
     let (operations, set) = conflict_operations(&change);
-    let intent = Intent { what: "INSERT", table, parts: &parts, operations, set, finds_rows: true };
-    let Begun { triggers, mode } = begin_change(cx, &intent, None, transaction).await?;
+    let intent = WriteIntent { what: "INSERT", table, parts: &parts, operations, set, finds_rows: true };
+    let StartedChange { triggers, mode } = begin_change(cx, &intent, None, transaction).await?;
     let statement = begin_parts(cx);
-    for Spread { table: part, rows, places } in in_write_order(spread, &mode) {
-        let own = of_part(&change, &part, transaction.catalog())?;
+    for RoutedRows { table: part, rows, places } in in_write_order(spread, &mode) {
+        let own = change_for_part(&change, &part, transaction.catalog())?;
         let Upserted { rows, origins } = Box::pin(insert_on_conflict(cx, &own, vec![rows], Some(mode.clone()), transaction)).await?;
-        written.rows.push(shown(&rows, &part, table)?);
-        written.origins.extend(origins.into_iter().map(|(number, has_met)| (u64::from(places.value(number as usize)), has_met)));
+        written.rows.push(as_parent_rows(&rows, &part, table)?);
+        written
+            .origins
+            .extend(origins.into_iter().map(|(number, has_conflicted)| (u64::from(places.value(number as usize)), has_conflicted)));
     }
     end_triggers(cx, triggers, operations, transaction).await?;
     end_parts(cx, statement, transaction).await?;
@@ -74,29 +76,35 @@ pub(super) async fn insert_on_conflict_in_parts(
 }
 
 /// Runs an UPDATE or DELETE on each affected partition or child of the target table.
-pub(crate) async fn change_parts(cx: &mut WriteContext, change: &Change, transaction: &mut Transaction) -> Result<Written, SqlError> {
+pub(crate) async fn change_parts(cx: &mut WriteContext, change: &Change, transaction: &mut Transaction) -> Result<ChangeOutcome, SqlError> {
     let (table, what, scope) = (change.table(), change.command(), cx.cell.get());
     let (operations, set) = assignments(change).map_or(([Operation::Delete], vec![]), |set| ([Operation::Update], set.columns.clone()));
-    let concerned = Box::pin(tables_found(cx, change, transaction)).await?;
+    let concerned = Box::pin(affected_tables(cx, change, transaction)).await?;
     let parts: Vec<_> = scope.catalog.with_rows(&table).into_iter().filter(|part| concerned.contains(&part.id)).collect();
-    let intent = Intent { what, table: &table, parts: &parts, operations: &operations, set: &set, finds_rows: true };
-    let Begun { triggers, mode } = begin_change(cx, &intent, None, transaction).await?;
+    let intent = WriteIntent { what, table: &table, parts: &parts, operations: &operations, set: &set, finds_rows: true };
+    let StartedChange { triggers, mode } = begin_change(cx, &intent, None, transaction).await?;
     let mode = mode.moving_within(&table);
     let all_parts = begin_parts(cx);
     cx.rows_changing_partition.clear();
     let (mut count, mut rows) = (0, vec![]);
     for part in &parts {
-        let written =
-            Box::pin(change_rows(cx, of_part(change, part, &scope.catalog)?, Found::Nothing, Some(mode.clone()), transaction)).await?;
+        let written = Box::pin(change_rows(
+            cx,
+            change_for_part(change, part, &scope.catalog)?,
+            QueryProgress::NotRun,
+            Some(mode.clone()),
+            transaction,
+        ))
+        .await?;
         count += written.count;
         for batch in written.rows {
             rows.push(with_joined(&as_rows_of(&batch, part, &table)?, &batch, batch.num_columns() - part.columns.len())?);
         }
     }
-    put_where_they_belong(cx, &table, (what, &mode), transaction).await?;
+    insert_moved_rows(cx, &table, (what, &mode), transaction).await?;
     end_triggers(cx, triggers, &operations, transaction).await?;
     end_parts(cx, all_parts, transaction).await?;
-    Ok(Written { rows, ..Written::rows(what, count) })
+    Ok(ChangeOutcome { rows, ..ChangeOutcome::rows(what, count) })
 }
 
 /// Runs a MERGE on a table with partitions or children. WHEN MATCHED clauses run on each part; WHEN NOT MATCHED clauses then run once, for
@@ -106,33 +114,33 @@ pub(crate) async fn merge_parts(
     change: &Change,
     clauses: &[MergeClause],
     transaction: &mut Transaction,
-) -> Result<Written, SqlError> {
+) -> Result<ChangeOutcome, SqlError> {
     let (table, catalog, (operations, set)) = (change.table(), cx.cell.catalog(), merge_operations(clauses));
     let (met, others): (Vec<MergeClause>, Vec<MergeClause>) = clauses.iter().cloned().partition(|clause| clause.is_matched);
     let of_clauses = |clauses: &[MergeClause]| Change { action: Action::Merge(clauses.to_vec()), ..change.clone() };
     let parts = catalog.with_rows(&table);
-    let intent = Intent { what: "MERGE", table: &table, parts: &parts, operations: &operations, set: &set, finds_rows: true };
-    let Begun { triggers, mode } = begin_change(cx, &intent, None, transaction).await?;
+    let intent = WriteIntent { what: "MERGE", table: &table, parts: &parts, operations: &operations, set: &set, finds_rows: true };
+    let StartedChange { triggers, mode } = begin_change(cx, &intent, None, transaction).await?;
     let mode = mode.moving_within(&table);
     let all_parts = begin_parts(cx);
     cx.rows_changing_partition.clear();
     let mut count = 0;
     for part in parts.iter().filter(|_| !met.is_empty()) {
-        let own = of_part(&of_clauses(&met), part, &catalog)?;
-        count += Box::pin(merge(cx, &own, Found::Nothing, Some(mode.clone()), transaction)).await?.count;
+        let own = change_for_part(&of_clauses(&met), part, &catalog)?;
+        count += Box::pin(merge(cx, &own, QueryProgress::NotRun, Some(mode.clone()), transaction)).await?.count;
     }
     if !others.is_empty() {
         let own = Arc::new(of_clauses(&others));
-        count += Box::pin(merge(cx, &own, Found::Nothing, Some(mode.clone()), transaction)).await?.count;
+        count += Box::pin(merge(cx, &own, QueryProgress::NotRun, Some(mode.clone()), transaction)).await?.count;
     }
-    put_where_they_belong(cx, &table, ("MERGE", &mode), transaction).await?;
+    insert_moved_rows(cx, &table, ("MERGE", &mode), transaction).await?;
     end_triggers(cx, triggers, &operations, transaction).await?;
     end_parts(cx, all_parts, transaction).await?;
-    Ok(Written::rows("MERGE", count))
+    Ok(ChangeOutcome::rows("MERGE", count))
 }
 
 /// Inserts the rows that the statement has moved out of their partitions into their new partitions.
-async fn put_where_they_belong(
+async fn insert_moved_rows(
     cx: &mut WriteContext,
     table: &Arc<TableDef>,
     statement: (&'static str, &WriteMode),
@@ -147,8 +155,8 @@ async fn put_where_they_belong(
 
 /// Returns the tables in which an UPDATE or DELETE matches rows. If the query needs a plan, returns all tables that its conditions do not
 /// rule out.
-async fn tables_found(cx: &mut StatementContext, change: &Change, transaction: &mut Transaction) -> Result<BTreeSet<TableId>, SqlError> {
-    let holders = holders_query(cx, change)?;
+async fn affected_tables(cx: &mut StatementContext, change: &Change, transaction: &mut Transaction) -> Result<BTreeSet<TableId>, SqlError> {
+    let holders = table_oid_query(cx, change)?;
     if count_nodes(&|visit| holders.walk(visit), &varies) == 0
         && let Some(rows) = program_rows(cx, holders, transaction).await?
     {
@@ -173,9 +181,9 @@ async fn tables_found(cx: &mut StatementContext, change: &Change, transaction: &
 
 /// Rewrites a statement to change only one partition or child table. The part's columns take the ids of the target's columns with the same
 /// names.
-fn of_part(whole: &Change, part: &Arc<TableDef>, catalog: &Catalog) -> Result<Arc<Change>, SqlError> {
+fn change_for_part(whole: &Change, part: &Arc<TableDef>, catalog: &Catalog) -> Result<Arc<Change>, SqlError> {
     let (table, mut change, mut next_id) = (whole.table(), whole.clone(), whole.next_id);
-    let mut values = spelled_out(&whole.target);
+    let mut values = whole_row_expansion(&whole.target);
     let mut rearrange = |relation: &mut Relation| {
         let column = |own: &ColumnDef| match table.column_index(&own.name) {
             Some(position) => relation.columns[position].clone(),
@@ -188,7 +196,7 @@ fn of_part(whole: &Change, part: &Arc<TableDef>, catalog: &Catalog) -> Result<Ar
     };
     rearrange(&mut change.target);
     if let Some(update) = change.conflict_update() {
-        values.extend(spelled_out(&update.excluded));
+        values.extend(whole_row_expansion(&update.excluded));
         rearrange(&mut update.excluded);
     }
     change.next_id = Id(next_id.0 + 1);

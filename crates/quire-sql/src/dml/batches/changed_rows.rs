@@ -9,10 +9,10 @@ use quire_types::{LockMode, TableDef};
 use quire_values::TimeContext;
 
 use crate::SqlError;
-use crate::dml::batches::table_writer::same;
+use crate::dml::batches::table_writer::columns_equal;
 use crate::dml::generated_columns::{StoredColumns, stored_columns};
 use crate::dml::rules::unique_key::update_lock_mode;
-use crate::dml::triggers::firing::chosen;
+use crate::dml::triggers::firing::filter_rows;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::row_events::Operation;
 
@@ -31,13 +31,13 @@ impl ChangedRows {
     }
 
     pub(super) fn chosen(&self, wanted: &BooleanArray) -> Result<ChangedRows, SqlError> {
-        let after = self.after.as_ref().map(|rows| chosen(rows, wanted)).transpose()?;
-        Ok(ChangedRows { ids: chosen_numbers(&self.ids, wanted), before: chosen(&self.before, wanted)?, after })
+        let after = self.after.as_ref().map(|rows| filter_rows(rows, wanted)).transpose()?;
+        Ok(ChangedRows { ids: filter_numbers(&self.ids, wanted), before: filter_rows(&self.before, wanted)?, after })
     }
 }
 
 /// Returns the numbers at the positions where `wanted` is true.
-pub(crate) fn chosen_numbers(numbers: &[u64], wanted: &BooleanArray) -> Vec<u64> {
+pub(crate) fn filter_numbers(numbers: &[u64], wanted: &BooleanArray) -> Vec<u64> {
     numbers.iter().zip(wanted).filter(|(_, wanted)| *wanted == Some(true)).map(|(number, _)| *number).collect()
 }
 
@@ -75,7 +75,7 @@ impl ChangedColumns {
         update_lock_mode(&self.table, self.set.iter().copied(), |index, position| {
             let (old, new) = (found.column(1 + position), found.column(1 + self.table.columns.len() + index));
             // A value that does not cast fails later, when it is assigned.
-            !arrow::compute::cast(new, old.data_type()).is_ok_and(|new| same(old, &new))
+            !arrow::compute::cast(new, old.data_type()).is_ok_and(|new| columns_equal(old, &new))
         })
     }
 

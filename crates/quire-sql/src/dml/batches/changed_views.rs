@@ -14,9 +14,9 @@ use crate::SqlError;
 use crate::dml::batches::change_queries::joined_columns;
 use crate::dml::batches::changed_rows::{changed_columns, table_rows};
 use crate::dml::constraints::row_checks::enforce_checks;
-use crate::dml::returning::{Written, with_joined};
+use crate::dml::returning::{ChangeOutcome, with_joined};
 use crate::dml::statement_end::end_triggers;
-use crate::dml::triggers::firing::{before_rows, begin_triggers, chosen, triggers};
+use crate::dml::triggers::firing::{before_rows, begin_triggers, filter_rows, triggers};
 use crate::dml::write_context::WriteContext;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
@@ -50,7 +50,7 @@ pub(crate) async fn change_instead(
     set: Option<&[usize]>,
     mut found: BoxStream<'static, Result<RecordBatch, DataFusionError>>,
     transaction: &mut Transaction,
-) -> Result<Written, SqlError> {
+) -> Result<ChangeOutcome, SqlError> {
     let (table, joined) = (&change.table(), joined_columns(change).len());
     let (what, operation) = if set.is_some() { ("UPDATE", Operation::Update) } else { ("DELETE", Operation::Delete) };
     transaction.check_writable(what)?;
@@ -67,15 +67,15 @@ pub(crate) async fn change_instead(
         let (stays, made) = before_rows(cx, triggers, operation, (Some(before.clone()), after), transaction).await?;
         let rows = match made {
             Some(made) => made,
-            None => chosen(&before, &stays)?,
+            None => filter_rows(&before, &stays)?,
         };
         enforce_checks(cx, change, CheckKind::View, &rows).await?;
         count += rows.num_rows() as u64;
         if change.returning.is_some() {
-            let rows = with_joined(&rows, &chosen(&batch, &stays)?, joined)?;
+            let rows = with_joined(&rows, &filter_rows(&batch, &stays)?, joined)?;
             cx.engine.held_rows.push(&mut shown, rows)?;
         }
     }
     end_triggers(cx, triggers, &[operation], transaction).await?;
-    Ok(Written { rows: shown, ..Written::rows(what, count) })
+    Ok(ChangeOutcome { rows: shown, ..ChangeOutcome::rows(what, count) })
 }

@@ -11,7 +11,7 @@ use crate::SqlError;
 use crate::dml::batches::found_rows::program_rows;
 use crate::dml::constraints::index_keys::same_key;
 use crate::dml::own_queries::{
-    Layers, compose_after, from_item, guarded, id_and_columns, new_columns, numbered, numbered_rows, spelled_out, stage,
+    Layers, compose_after, from_item, guarded, id_and_columns, new_columns, numbered, numbered_rows, stage, whole_row_expansion,
 };
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
@@ -22,7 +22,7 @@ const PROGRAM_ROWS_MAX: usize = 1024;
 
 /// The columns that an ON CONFLICT lookup returns for each conflicting row.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Met {
+pub(crate) enum ConflictColumns {
     Rows,
     /// The conflicting row, then whether DO UPDATE's condition holds, then SET's values.
     WithValues,
@@ -30,17 +30,19 @@ pub(crate) enum Met {
 
 /// The expressions of DO UPDATE, over a conflicting row and the new row.
 #[derive(Default)]
-struct Computed {
+struct UpdateExpressions {
     excluded: Vec<Column>,
     /// The column ids of the leading expressions in `values`, which are computed once per row and read by the later expressions.
     shared: Vec<Id>,
     values: Vec<Expr>,
 }
 
-impl Computed {
-    fn of(change: &Change, wanted: Met) -> Computed {
-        let Action::Insert(_, Some(conflict)) = &change.action else { return Computed::default() };
-        let Some(update) = conflict.update.as_ref().filter(|_| wanted == Met::WithValues) else { return Computed::default() };
+impl UpdateExpressions {
+    fn of(change: &Change, wanted: ConflictColumns) -> UpdateExpressions {
+        let Action::Insert(_, Some(conflict)) = &change.action else { return UpdateExpressions::default() };
+        let Some(update) = conflict.update.as_ref().filter(|_| wanted == ConflictColumns::WithValues) else {
+            return UpdateExpressions::default();
+        };
         let (mut condition, mut shared) = (update.filter.clone().unwrap_or_else(|| Expr::boolean(true)), vec![]);
         if condition.is_volatile() || condition.has_subquery() {
             shared.push((change.next_id, std::mem::replace(&mut condition, Expr::column(change.next_id, Type::BOOL))));
@@ -50,25 +52,25 @@ impl Computed {
         let (shared, mut values): (Vec<Id>, Vec<Expr>) = shared.into_iter().unzip();
         values.push(condition.clone());
         values.extend(update.set.values.iter().map(|value| guarded(&condition, value)));
-        let whole_rows = spelled_out(&change.target).into_iter().chain(spelled_out(&update.excluded)).collect();
+        let whole_rows = whole_row_expansion(&change.target).into_iter().chain(whole_row_expansion(&update.excluded)).collect();
         let values = values.iter().map(|value| value.with_columns(&whole_rows)).collect();
-        Computed { excluded: update.excluded.columns.clone(), shared, values }
+        UpdateExpressions { excluded: update.excluded.columns.clone(), shared, values }
     }
 }
 
 /// Finds the target's rows that have the same key as a new row. Each result row has the new row's number, the row id, the target's columns,
 /// and the further columns that `wanted` selects.
-pub(crate) async fn meet(
+pub(crate) async fn find_conflicting_rows(
     cx: &mut StatementContext,
     change: &Change,
     rows: &RecordBatch,
     key: &UniqueKey,
-    wanted: Met,
+    wanted: ConflictColumns,
 ) -> Result<Vec<RecordBatch>, SqlError> {
-    let computed = Computed::of(change, wanted);
+    let computed = UpdateExpressions::of(change, wanted);
     let (target, staged) = (&change.target, stage(cx, &numbered(std::slice::from_ref(rows))?)?);
     let query = compose_after(cx, change.next_id, |binder| {
-        let Computed { mut excluded, shared, mut values } = computed;
+        let UpdateExpressions { mut excluded, shared, mut values } = computed;
         if excluded.is_empty() {
             excluded = new_columns(binder, target.columns.iter().map(|column| column.ty));
         }

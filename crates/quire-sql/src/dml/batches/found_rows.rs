@@ -23,8 +23,8 @@ use crate::transaction::state::Transaction;
 pub(crate) type Batches = BoxStream<'static, Result<RecordBatch, DataFusionError>>;
 
 /// How far a statement's query has been run when the batch writer takes over the statement.
-pub(crate) enum Found {
-    Nothing,
+pub(crate) enum QueryProgress {
+    NotRun,
     /// A row program cannot compute the rows, so the query needs a DataFusion plan.
     NeedsPlan,
     /// The query has already run and returned these rows.
@@ -59,13 +59,13 @@ pub(super) async fn program_rows(
 pub(super) async fn unplanned_rows(
     cx: &mut StatementContext,
     change: &Change,
-    found: Found,
+    found: QueryProgress,
     transaction: &mut Transaction,
 ) -> Result<Option<RecordBatch>, SqlError> {
     match found {
-        Found::Nothing => Box::pin(program_rows(cx, change_query(cx, change)?, transaction)).await,
-        Found::NeedsPlan => Ok(None),
-        Found::Rows(rows) => Ok(Some(rows)),
+        QueryProgress::NotRun => Box::pin(program_rows(cx, change_query(cx, change)?, transaction)).await,
+        QueryProgress::NeedsPlan => Ok(None),
+        QueryProgress::Rows(rows) => Ok(Some(rows)),
     }
 }
 
@@ -73,7 +73,7 @@ pub(super) async fn unplanned_rows(
 pub(super) async fn find_rows(
     cx: &mut StatementContext,
     change: &Change,
-    found: Found,
+    found: QueryProgress,
     transaction: &mut Transaction,
 ) -> Result<Batches, SqlError> {
     if let Some(rows) = unplanned_rows(cx, change, found, transaction).await? {

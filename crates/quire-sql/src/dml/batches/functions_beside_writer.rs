@@ -13,11 +13,11 @@ use quire_types::TableDef;
 
 use crate::SqlError;
 use crate::dml::batches::table_writer::TableWriter;
-use crate::dml::column_defaults::complete_in;
+use crate::dml::column_defaults::complete_rows_in_transaction;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// Fills in defaults like [`complete_in`], for rows that go to an open writer. Fails if a default's function changes the table.
+/// Fills in defaults like [`complete_rows_in_transaction`], for rows that go to an open writer. Fails if a default's function changes the table.
 pub(crate) async fn complete_beside_writer(
     cx: &mut StatementContext,
     table: &Arc<TableDef>,
@@ -26,7 +26,7 @@ pub(crate) async fn complete_beside_writer(
     transaction: &mut Transaction,
 ) -> Result<RecordBatch, SqlError> {
     let before = write_marks(table, transaction);
-    let rows = complete_in(cx, table, targets, batch, transaction).await?;
+    let rows = complete_rows_in_transaction(cx, table, targets, batch, transaction).await?;
     if before == write_marks(table, transaction) { Ok(rows) } else { Err(changes_open_table("default", table)) }
 }
 

@@ -11,15 +11,15 @@ use quire_types::TableDef;
 use crate::SqlError;
 use crate::dml::batches::change_queries::change_query;
 use crate::dml::batches::changed_partitions::insert_on_conflict_in_parts;
-use crate::dml::batches::found_rows::{Found, unplanned_rows};
+use crate::dml::batches::found_rows::{QueryProgress, unplanned_rows};
 use crate::dml::batches::insert_batches::insert_batches;
 use crate::dml::batches::inserted_values::constant_rows;
 use crate::dml::batches::on_conflict::insert_on_conflict;
 use crate::dml::batches::row_sink::{finish_rows, row_sink};
 use crate::dml::batches::upserted_rows;
-use crate::dml::column_defaults::{calling_defaults, complete, complete_in};
+use crate::dml::column_defaults::{complete_rows, complete_rows_in_transaction, volatile_user_defaults};
 use crate::dml::constraints::row_checks::enforce_checks;
-use crate::dml::returning::Written;
+use crate::dml::returning::ChangeOutcome;
 use crate::dml::triggers::firing::has_triggers;
 use crate::dml::write_context::WriteContext;
 use crate::planner::query::{self, Query};
@@ -30,45 +30,45 @@ pub(crate) async fn run_insert(
     cx: &mut WriteContext,
     change: &Arc<Change>,
     insert: &Insert,
-    found: Found,
+    found: QueryProgress,
     transaction: &mut Transaction,
-) -> Result<Written, SqlError> {
+) -> Result<ChangeOutcome, SqlError> {
     let (table, targets, mut rows) = (change.table(), &insert.columns, vec![]);
     if table.columns.is_empty() {
         return Err(SqlError::unsupported("a row in a table without columns"));
     }
-    let constants = if let Found::Rows(_) = found { None } else { constant_rows(cx, insert, &table)? };
+    let constants = if let QueryProgress::Rows(_) = found { None } else { constant_rows(cx, insert, &table)? };
     let at_hand = match constants {
         None => unplanned_rows(cx, change, found, transaction).await?.map(|rows| vec![rows]),
         constants => constants,
     };
     if let Some(batches) = at_hand {
         for batch in batches {
-            rows.push(complete_in(cx, &table, targets, &batch, transaction).await?);
+            rows.push(complete_rows_in_transaction(cx, &table, targets, &batch, transaction).await?);
         }
-        return put(cx, change, rows, transaction).await;
+        return write_inserted_rows(cx, change, rows, transaction).await;
     }
     let query = query::plan(&cx.context, &cx.cell, change_query(cx, change)?).await?;
     let is_plain = matches!(change.action, Action::Insert(_, None)) && change.returning.is_none() && change.checks.is_empty();
-    if is_plain && !has_triggers(&table, transaction.catalog()) && calling_defaults(cx, &table, targets)?.is_empty() {
-        return Ok(Written::rows("INSERT", insert_query(cx, &table, targets.clone(), query, "INSERT", transaction).await?));
+    if is_plain && !has_triggers(&table, transaction.catalog()) && volatile_user_defaults(cx, &table, targets)?.is_empty() {
+        return Ok(ChangeOutcome::rows("INSERT", insert_query(cx, &table, targets.clone(), query, "INSERT", transaction).await?));
     }
     let (plan, mut stream) = Box::pin(cx.start_distributed(&query, transaction)).await?;
     cx.work.plan = Some(plan);
     while let Some(batch) = stream.next().await {
-        let batch = complete_in(cx, &table, targets, &batch.map_err(datafusion_error)?, transaction).await?;
+        let batch = complete_rows_in_transaction(cx, &table, targets, &batch.map_err(datafusion_error)?, transaction).await?;
         cx.engine.held_rows.push(&mut rows, batch)?;
     }
-    put(cx, change, rows, transaction).await
+    write_inserted_rows(cx, change, rows, transaction).await
 }
 
 /// Checks and writes rows that have all the table's columns.
-async fn put(
+async fn write_inserted_rows(
     cx: &mut WriteContext,
     change: &Arc<Change>,
     rows: Vec<RecordBatch>,
     transaction: &mut Transaction,
-) -> Result<Written, SqlError> {
+) -> Result<ChangeOutcome, SqlError> {
     let table = change.table();
     let checked = (!change.checks.is_empty()).then_some(&**change);
     let (rows, replaced) = match (&change.action, &change.target.source) {
@@ -88,7 +88,7 @@ async fn put(
         enforce_checks(cx, change, CheckKind::View, rows).await?;
         count += rows.num_rows();
     }
-    Ok(Written { rows, replaced, ..Written::rows("INSERT", count as u64) })
+    Ok(ChangeOutcome { rows, replaced, ..ChangeOutcome::rows("INSERT", count as u64) })
 }
 
 /// Streams a query's rows into a table and returns their number. `targets` are the table positions of the query's columns.
@@ -107,7 +107,7 @@ pub(crate) async fn insert_query(
     while let Some(batch) = stream.next().await {
         let batch = batch.map_err(datafusion_error)?;
         if batch.num_rows() > 0 {
-            let rows = complete(cx, table, &targets, &batch).await?;
+            let rows = complete_rows(cx, table, &targets, &batch).await?;
             sink.push(cx, rows, transaction).await?;
         }
     }

@@ -9,11 +9,11 @@ use quire_binder::tree::{Change, CheckKind};
 use quire_types::TableDef;
 
 use crate::SqlError;
-use crate::dml::batches::change_start::{Begun, Intent, WriteMode, begin_change};
+use crate::dml::batches::change_start::{StartedChange, WriteIntent, WriteMode, begin_change};
 use crate::dml::batches::changed_views::insert_instead;
-use crate::dml::batches::partition_rows::{Spread, as_rows_of, spread_over_partitions};
+use crate::dml::batches::partition_rows::{RoutedRows, as_rows_of, route_to_partitions};
 use crate::dml::batches::table_change::{before_insert, end_change, table_change, write_new};
-use crate::dml::batches::upserted_rows::by_numbers;
+use crate::dml::batches::upserted_rows::sort_by_numbers;
 use crate::dml::constraints::row_checks::enforce_checks;
 use crate::dml::statement_end::{begin_parts, end_parts, end_triggers};
 use crate::dml::write_context::WriteContext;
@@ -37,7 +37,7 @@ pub(crate) async fn insert_batches(
     if table.is_partitioned() {
         return Box::pin(insert_partitioned(cx, table, batches, what, checked, transaction)).await;
     }
-    let intent = Intent::to_insert(what, table);
+    let intent = WriteIntent::to_insert(what, table);
     let begun = begin_change(cx, &intent, None, transaction).await?;
     insert_rows(cx, &intent, begun, batches, checked, transaction).await
 }
@@ -45,8 +45,8 @@ pub(crate) async fn insert_batches(
 /// Inserts rows into a table that stores them itself, and returns them as modified by triggers.
 pub(crate) async fn insert_rows(
     cx: &mut WriteContext,
-    intent: &Intent<'_>,
-    begun: Begun,
+    intent: &WriteIntent<'_>,
+    begun: StartedChange,
     batches: Vec<RecordBatch>,
     checked: Option<&Change>,
     transaction: &mut Transaction,
@@ -80,12 +80,12 @@ pub(crate) async fn insert_partitioned(
     checked: Option<&Change>,
     transaction: &mut Transaction,
 ) -> Result<Vec<RecordBatch>, SqlError> {
-    let spread = all_spread(cx, table, batches, transaction)?;
+    let spread = route_batches(cx, table, batches, transaction)?;
     let parts: Vec<_> = spread.iter().map(|spread| spread.table.clone()).collect();
-    let intent = Intent { parts: &parts, ..Intent::to_insert(what, table) };
-    let Begun { triggers, mode } = begin_change(cx, &intent, None, transaction).await?;
+    let intent = WriteIntent { parts: &parts, ..WriteIntent::to_insert(what, table) };
+    let StartedChange { triggers, mode } = begin_change(cx, &intent, None, transaction).await?;
     let statement = begin_parts(cx);
-    let written = insert_spread(cx, table, spread, (what, &mode), checked, transaction).await?;
+    let written = insert_routed(cx, table, spread, (what, &mode), checked, transaction).await?;
     end_triggers(cx, triggers, intent.operations, transaction).await?;
     end_parts(cx, statement, transaction).await?;
     Ok(written)
@@ -100,49 +100,49 @@ pub(crate) async fn insert_in_parts(
     checked: Option<&Change>,
     transaction: &mut Transaction,
 ) -> Result<Vec<RecordBatch>, SqlError> {
-    let spread = all_spread(cx, table, batches, transaction)?;
-    insert_spread(cx, table, spread, statement, checked, transaction).await
+    let spread = route_batches(cx, table, batches, transaction)?;
+    insert_routed(cx, table, spread, statement, checked, transaction).await
 }
 
-async fn insert_spread(
+async fn insert_routed(
     cx: &mut WriteContext,
     table: &Arc<TableDef>,
-    spread: Vec<Spread>,
+    spread: Vec<RoutedRows>,
     (what, mode): (&'static str, &WriteMode),
     checked: Option<&Change>,
     transaction: &mut Transaction,
 ) -> Result<Vec<RecordBatch>, SqlError> {
     let mut written = vec![];
-    for Spread { table: part, rows, places } in in_write_order(spread, mode) {
-        let intent = Intent::to_insert(what, &part);
+    for RoutedRows { table: part, rows, places } in in_write_order(spread, mode) {
+        let intent = WriteIntent::to_insert(what, &part);
         let begun = begin_change(cx, &intent, Some(mode.clone()), transaction).await?;
         let rows = Box::pin(insert_rows(cx, &intent, begun, vec![rows], checked, transaction)).await?;
-        written.push((shown(&rows, &part, table)?, places));
+        written.push((as_parent_rows(&rows, &part, table)?, places));
     }
-    in_their_order(table, written)
+    in_input_order(table, written)
 }
 
-pub(super) fn all_spread(
+pub(super) fn route_batches(
     cx: &StatementContext,
     table: &Arc<TableDef>,
     batches: Vec<RecordBatch>,
     transaction: &Transaction,
-) -> Result<Vec<Spread>, SqlError> {
+) -> Result<Vec<RoutedRows>, SqlError> {
     let rows = concat_batches(&table.arrow_schema_nullable(), &batches).map_err(internal)?;
-    spread_over_partitions(cx, table, &rows, transaction.catalog())
+    route_to_partitions(cx, table, &rows, transaction.catalog())
 }
 
 /// Orders the partitions' rows for writing. A statement that writes row by row keeps the input order, so each run of consecutive rows
 /// becomes a separate part.
-pub(super) fn in_write_order(spread: Vec<Spread>, mode: &WriteMode) -> Vec<Spread> {
+pub(super) fn in_write_order(spread: Vec<RoutedRows>, mode: &WriteMode) -> Vec<RoutedRows> {
     if !mode.is_row_by_row() {
         return spread;
     }
     let mut runs = vec![];
-    for Spread { table, rows, places } in spread {
+    for RoutedRows { table, rows, places } in spread {
         let mut first = 0;
         for run in places.values().chunk_by(|one, next| one + 1 == *next) {
-            runs.push(Spread { table: table.clone(), rows: rows.slice(first, run.len()), places: places.slice(first, run.len()) });
+            runs.push(RoutedRows { table: table.clone(), rows: rows.slice(first, run.len()), places: places.slice(first, run.len()) });
             first += run.len();
         }
     }
@@ -150,19 +150,19 @@ pub(super) fn in_write_order(spread: Vec<Spread>, mode: &WriteMode) -> Vec<Sprea
     runs
 }
 
-pub(super) fn shown(rows: &[RecordBatch], part: &TableDef, table: &TableDef) -> Result<RecordBatch, SqlError> {
+pub(super) fn as_parent_rows(rows: &[RecordBatch], part: &TableDef, table: &TableDef) -> Result<RecordBatch, SqlError> {
     let schema = part.arrow_schema_nullable();
     as_rows_of(&concat_batches(&schema, rows).map_err(internal)?, part, table)
 }
 
 /// Combines the rows that were written to partitions. Restores the input order unless a trigger skipped a row.
-fn in_their_order(table: &TableDef, parts: Vec<WrittenPart>) -> Result<Vec<RecordBatch>, SqlError> {
+fn in_input_order(table: &TableDef, parts: Vec<WrittenPart>) -> Result<Vec<RecordBatch>, SqlError> {
     let is_whole = parts.iter().all(|(rows, places)| rows.num_rows() == places.len());
     let rows: Vec<RecordBatch> = parts.iter().map(|(rows, _)| rows.clone()).collect();
     if !is_whole {
         return Ok(rows);
     }
-    by_numbers(table, rows, parts.iter().flat_map(|(_, places)| places.values().iter().copied().map(u64::from)))
+    sort_by_numbers(table, rows, parts.iter().flat_map(|(_, places)| places.values().iter().copied().map(u64::from)))
 }
 
 fn internal(error: arrow::error::ArrowError) -> SqlError {

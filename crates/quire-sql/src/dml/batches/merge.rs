@@ -13,17 +13,17 @@ use quire_types::TableDef;
 
 use crate::SqlError;
 use crate::dml::batches::change_queries::merged_values;
-use crate::dml::batches::change_start::{Intent, WriteMode, begin_change};
+use crate::dml::batches::change_start::{WriteIntent, WriteMode, begin_change};
 use crate::dml::batches::changed_rows::{ChangedColumns, ChangedRows, changed_columns, row_ids, table_rows};
-use crate::dml::batches::found_rows::{Found, find_rows};
+use crate::dml::batches::found_rows::{QueryProgress, find_rows};
 use crate::dml::batches::functions_beside_writer::complete_beside_writer;
 use crate::dml::batches::insert_batches::insert_in_parts;
 use crate::dml::batches::table_change::{TableChange, before_change, before_insert, end_change, table_change, write_changed, write_new};
 use crate::dml::change_errors::merged_twice;
 use crate::dml::change_kinds::merge_operations;
 use crate::dml::constraints::row_checks::enforce_checks;
-use crate::dml::returning::Written;
-use crate::dml::triggers::firing::chosen;
+use crate::dml::returning::ChangeOutcome;
+use crate::dml::triggers::firing::filter_rows;
 use crate::dml::write_context::WriteContext;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::pending_write::slices;
@@ -42,10 +42,10 @@ enum Step {
 pub(crate) async fn merge(
     cx: &mut WriteContext,
     statement: &Arc<Change>,
-    found: Found,
+    found: QueryProgress,
     whole: Option<WriteMode>,
     transaction: &mut Transaction,
-) -> Result<Written, SqlError> {
+) -> Result<ChangeOutcome, SqlError> {
     let Action::Merge(clauses) = &statement.action else { return Err(SqlError::internal("a MERGE has no clauses")) };
     let (table, (operations, set)) = (statement.table(), merge_operations(clauses));
     let steps = merge_steps(cx, &table, clauses)?;
@@ -54,15 +54,15 @@ pub(crate) async fn merge(
         // Every clause says DO NOTHING, which needs no privilege to write.
         transaction.check_writable("MERGE")?;
         while found.next().await.transpose().map_err(datafusion_error)?.is_some() {}
-        return Ok(Written::rows("MERGE", 0));
+        return Ok(ChangeOutcome::rows("MERGE", 0));
     }
     let parts = std::slice::from_ref(&table);
-    let intent = Intent { what: "MERGE", table: &table, parts, operations: &operations, set: &set, finds_rows: true };
+    let intent = WriteIntent { what: "MERGE", table: &table, parts, operations: &operations, set: &set, finds_rows: true };
     let begun = begin_change(cx, &intent, whole, transaction).await?;
     let change = table_change(cx, &intent, begun, transaction).await?;
     // Triggers must see the rows in source order, whichever clause applies to each.
     let rows_at_once = if change.has_triggers() { 1 } else { change.rows_at_once() };
-    let mut merging = Merging { table: table.clone(), statement: statement.clone(), change, for_partitions: vec![] };
+    let mut merging = MergeState { table: table.clone(), statement: statement.clone(), change, for_partitions: vec![] };
 
     let mut count = 0;
     while let Some(batch) = found.next().await {
@@ -75,19 +75,19 @@ pub(crate) async fn merge(
                     .map(|chosen| Some(chosen == Some(*place)))
                     .collect();
                 if applies.true_count() > 0 {
-                    count += merge_rows(cx, &mut merging, (step, values.clone()), &chosen(&batch, &applies)?, transaction).await?;
+                    count += merge_rows(cx, &mut merging, (step, values.clone()), &filter_rows(&batch, &applies)?, transaction).await?;
                 }
             }
         }
     }
-    let Merging { change, for_partitions, .. } = merging;
+    let MergeState { change, for_partitions, .. } = merging;
     if !for_partitions.is_empty() {
         let checked = (!statement.checks.is_empty()).then_some(&**statement);
         let written = Box::pin(insert_in_parts(cx, &table, for_partitions, ("MERGE", change.mode()), checked, transaction)).await?;
         count += written.iter().map(RecordBatch::num_rows).sum::<usize>();
     }
     end_change(cx, change, &operations, transaction).await?;
-    Ok(Written::rows("MERGE", count as u64))
+    Ok(ChangeOutcome::rows("MERGE", count as u64))
 }
 
 /// Returns the MERGE clauses other than DO NOTHING, each with its index and the range of query columns that hold its values.
@@ -110,7 +110,7 @@ fn merge_steps(cx: &StatementContext, table: &Arc<TableDef>, clauses: &[MergeCla
 /// Applies one MERGE clause to the rows for which it was chosen. Returns the number of changed rows.
 async fn merge_rows(
     cx: &mut WriteContext,
-    Merging { table, statement, change, for_partitions }: &mut Merging,
+    MergeState { table, statement, change, for_partitions }: &mut MergeState,
     (step, values): (&Step, Range<usize>),
     rows: &RecordBatch,
     transaction: &mut Transaction,
@@ -152,7 +152,7 @@ async fn merge_rows(
 }
 
 /// The state of a running MERGE.
-struct Merging {
+struct MergeState {
     table: Arc<TableDef>,
     statement: Arc<Change>,
     change: TableChange,

@@ -30,34 +30,34 @@ const ENCODING_THREADS_MAX: usize = 4;
 
 /// The event before which a transaction's buffered rows are flushed to segments.
 #[derive(Clone, Copy)]
-pub(crate) enum Before {
+pub(crate) enum FlushPoint {
     Statement,
     Savepoint,
     Commit,
 }
 
-impl Before {
+impl FlushPoint {
     /// Returns how many rows and bytes of a table may stay in memory.
     ///
     /// ROLLBACK TO undoes an upload that came after the savepoint. The limits before a statement are twice those before a savepoint, so
     /// that the same rows are not uploaded again for each small statement that is rolled back.
     fn limits(self) -> (usize, usize) {
         match self {
-            Before::Statement => (2 * LOG_ROWS_MAX, 2 * LOG_BYTES_MAX),
-            Before::Savepoint | Before::Commit => (LOG_ROWS_MAX, LOG_BYTES_MAX),
+            FlushPoint::Statement => (2 * LOG_ROWS_MAX, 2 * LOG_BYTES_MAX),
+            FlushPoint::Savepoint | FlushPoint::Commit => (LOG_ROWS_MAX, LOG_BYTES_MAX),
         }
     }
 }
 
-/// Whether a table has so many buffered rows that [`write_out`] would flush them to segments.
-pub(crate) fn has_rows_to_write_out(transaction: &Transaction, before: Before) -> bool {
+/// Whether a table has so many buffered rows that [`flush_to_segments`] would flush them to segments.
+pub(crate) fn has_rows_to_flush(transaction: &Transaction, before: FlushPoint) -> bool {
     transaction.tables_above(before.limits()).next().is_some()
 }
 
 /// Flushes a transaction's buffered rows to segments, for each table that has too many rows for the log.
 ///
 /// The rows get new ids, so no statement of the transaction may be running. Their keys were checked and claimed when they were inserted.
-pub(crate) async fn write_out(transaction: &mut Transaction, before: Before, client: &StorageClient) -> Result<(), SqlError> {
+pub(crate) async fn flush_to_segments(transaction: &mut Transaction, before: FlushPoint, client: &StorageClient) -> Result<(), SqlError> {
     let tables: Vec<Arc<TableDef>> = transaction.tables_above(before.limits()).cloned().collect();
     for table in tables {
         let write = transaction.written_to(table.id).ok_or_else(|| SqlError::internal("a table has lost its new rows"))?;
@@ -92,7 +92,7 @@ pub(crate) fn take_rows(waiting: &mut VecDeque<RecordBatch>, rows_max: usize, by
 /// Sorts and encodes rows as one segment, and puts it into the object store.
 pub(crate) async fn upload(table: Arc<TableDef>, batches: Vec<RecordBatch>, client: &StorageClient) -> Result<SegmentMeta, SqlError> {
     let (segment, _) = encode(table, batches, Arc::default(), Forms::default()).await?;
-    put(segment, client).await
+    upload_encoded(segment, client).await
 }
 
 /// Sorts and encodes at least one batch as a segment. Also returns the rows' values of each key, in the segment's order.
@@ -136,7 +136,7 @@ fn computed_runs(table: &TableDef, rows: &RecordBatch, forms: &Forms) -> Result<
 }
 
 /// Puts a segment into the object store.
-pub(crate) async fn put(segment: EncodedSegment<Vec<Bytes>>, client: &StorageClient) -> Result<SegmentMeta, SqlError> {
+pub(crate) async fn upload_encoded(segment: EncodedSegment<Vec<Bytes>>, client: &StorageClient) -> Result<SegmentMeta, SqlError> {
     let EncodedSegment { bytes, meta } = segment;
     let term = client.upload(meta.table, meta.id, bytes).await.map_err(client_error)?;
     Ok(SegmentMeta { term, ..meta })

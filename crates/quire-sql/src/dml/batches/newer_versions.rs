@@ -18,12 +18,12 @@ use quire_table::indexes::unique_key::arrow_error;
 use quire_types::{LockMode, LockName, RowId};
 
 use crate::SqlError;
-use crate::dml::batches::change_locks::{lock_found, lock_or_find_changed};
+use crate::dml::batches::change_locks::{lock_found_rows, lock_or_find_changed};
 use crate::dml::batches::changed_rows::{row_ids, table_rows};
-use crate::dml::batches::found_rows::{Batches, Found, find_rows};
+use crate::dml::batches::found_rows::{Batches, QueryProgress, find_rows};
 use crate::dml::batches::table_writer::WriteTarget;
 use crate::dml::own_queries::{binary, compose};
-use crate::dml::triggers::firing::chosen;
+use crate::dml::triggers::firing::filter_rows;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::locks::key_locks::key_names;
 use crate::transaction::locks::row_locks::concurrent;
@@ -65,11 +65,11 @@ pub(super) async fn lock_batch(
     let table = &target.table;
     let rows_of = |found: &RecordBatch| table_rows(&table.arrow_schema_nullable(), found.columns()[1..=table.columns.len()].to_vec());
     let Some(newer) = newer else {
-        return lock_found(cx, target, (&row_ids(&found, 0), &rows_of(&found)?), mode, transaction).await.map(|()| found);
+        return lock_found_rows(cx, target, (&row_ids(&found, 0), &rows_of(&found)?), mode, transaction).await.map(|()| found);
     };
     if let (Some(wanted), Some(key)) = (&newer.wanted, target.row_key()) {
         let names = key_names(table.id, key, &key.project(&rows_of(&found)?)?)?;
-        found = chosen(&found, &names.iter().map(|name| Some(wanted.contains(name))).collect())?;
+        found = filter_rows(&found, &names.iter().map(|name| Some(wanted.contains(name))).collect())?;
     }
     let rows = rows_of(&found)?;
     let changed = lock_or_find_changed(cx, target, (&row_ids(&found, 0), &rows), mode, transaction).await?;
@@ -78,8 +78,8 @@ pub(super) async fn lock_batch(
     }
     let places =
         |is_changed| (0..found.num_rows()).map(|place| Some(changed.binary_search(&place).is_ok() == is_changed)).collect::<BooleanArray>();
-    cx.engine.held_rows.push(&mut newer.changed, chosen(&rows, &places(true))?)?;
-    chosen(&found, &places(false))
+    cx.engine.held_rows.push(&mut newer.changed, filter_rows(&rows, &places(true))?)?;
+    filter_rows(&found, &places(false))
 }
 
 /// Starts the query for the new versions of concurrently changed rows. Returns `None` if no row was changed.
@@ -118,7 +118,7 @@ pub(super) async fn find_newer_versions(
     cx.cell.set(newer.scope.clone());
     // EXPLAIN ANALYZE shows the statement's own plan.
     let plan = cx.work.plan.take();
-    let found = find_rows(cx, &again, Found::Nothing, transaction).await?;
+    let found = find_rows(cx, &again, QueryProgress::NotRun, transaction).await?;
     cx.work.plan = plan;
     Ok(Some(found))
 }

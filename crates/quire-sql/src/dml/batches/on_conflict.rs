@@ -20,11 +20,11 @@ use quire_types::{Lsn, TableDef};
 use roaring::RoaringTreemap;
 
 use crate::SqlError;
-use crate::dml::batches::change_locks::lock_found;
-use crate::dml::batches::change_start::{Intent, WriteMode, begin_change};
+use crate::dml::batches::change_locks::lock_found_rows;
+use crate::dml::batches::change_start::{WriteIntent, WriteMode, begin_change};
 use crate::dml::batches::changed_rows;
-use crate::dml::batches::changed_rows::{ChangedColumns, ChangedRows, changed_columns, chosen_numbers, row_ids};
-use crate::dml::batches::conflicting_rows::{Met, meet};
+use crate::dml::batches::changed_rows::{ChangedColumns, ChangedRows, changed_columns, filter_numbers, row_ids};
+use crate::dml::batches::conflicting_rows::{ConflictColumns, find_conflicting_rows};
 use crate::dml::batches::table_change::{TableChange, before_change, before_insert, end_change, table_change, write_changed, write_new};
 use crate::dml::batches::upsert_locks::{UpsertLocks, lock_arbiters};
 use crate::dml::batches::upserted_rows::Upserted;
@@ -32,8 +32,8 @@ use crate::dml::change_kinds::conflict_operations;
 use crate::dml::constraints::exclusions::{excluded_rows, lock_excluded};
 use crate::dml::constraints::index_keys::unique_keys;
 use crate::dml::constraints::row_checks::enforce_checks;
-use crate::dml::constraints::unique_keys::present;
-use crate::dml::rules::on_conflict::{Arbiters, conflict_lock_mode, twice};
+use crate::dml::constraints::unique_keys::keys_present;
+use crate::dml::rules::on_conflict::{Arbiters, conflict_lock_mode, upserted_twice};
 use crate::dml::rules::unique_key::sets_key;
 use crate::dml::write_context::WriteContext;
 use crate::planner::statement_context::StatementContext;
@@ -100,7 +100,7 @@ pub(super) async fn insert_on_conflict(
         (Some(_), Some(key)) => Some(ConflictUpdate { key: key.clone(), columns: changed_columns(cx, &table, set)? }),
         (Some(_), None) => return Err(SqlError::internal("ON CONFLICT DO UPDATE has no key")),
     };
-    let intent = Intent { what: "INSERT", table: &table, parts: std::slice::from_ref(&table), operations, set, finds_rows: true };
+    let intent = WriteIntent { what: "INSERT", table: &table, parts: std::slice::from_ref(&table), operations, set, finds_rows: true };
     let begun = begin_change(cx, &intent, whole, transaction).await?;
     let mut change = table_change(cx, &intent, begun, transaction).await?;
     (change.locks_as_found, transaction.has_upserted) = (true, true);
@@ -115,7 +115,7 @@ pub(super) async fn insert_on_conflict(
         next += rows.num_rows() as u64;
         let (rows, stays) = before_insert(cx, &upsert.change, rows, transaction).await?;
         if let Some(stays) = stays {
-            given = chosen_numbers(&given, &stays);
+            given = filter_numbers(&given, &stays);
         }
         if rows.num_rows() > 0 {
             let done = Box::pin(upsert_rows(cx, &mut upsert, update.as_ref(), (&rows, &given), transaction)).await;
@@ -150,25 +150,25 @@ async fn upsert_rows(
     cx.cell.set(newest);
     let met = match (upsert.change.mode().is_row_by_row(), update) {
         (false, _) if is_changed_by_earlier_part(cx, &table, transaction) => {
-            Box::pin(meet_after_parts(cx, upsert, (update, &locks), (rows, given), transaction)).await?
+            Box::pin(resolve_conflicts_after_parts(cx, upsert, (update, &locks), (rows, given), transaction)).await?
         }
         (false, None) => conflicting(cx, upsert, rows, transaction).await?,
-        (false, Some(update)) => update_met(cx, upsert, (update, &locks), (rows, given), None, transaction).await?,
+        (false, Some(update)) => update_conflicting_rows(cx, upsert, (update, &locks), (rows, given), None, transaction).await?,
         (true, _) if !conflicts_now(cx, upsert, rows, transaction).await? => RoaringTreemap::new(),
         (true, None) => RoaringTreemap::from([0]),
         // SET and WHERE see none of the statement's own rows. A conflicting row that they do not find was written by the statement or a
         // trigger.
-        (true, Some(update)) => Some(update_met(cx, upsert, (update, &locks), (rows, given), None, transaction).await?)
+        (true, Some(update)) => Some(update_conflicting_rows(cx, upsert, (update, &locks), (rows, given), None, transaction).await?)
             .filter(|met| !met.is_empty())
-            .ok_or_else(twice)?,
+            .ok_or_else(upserted_twice)?,
     };
     cx.cell.set(of_statement);
-    locks.release_met(&met, transaction.locks());
-    let fresh = without(rows, &met)?;
+    locks.release_conflicting(&met, transaction.locks());
+    let fresh = without_positions(rows, &met)?;
     if let Some(update) = update
         && update.key.repeats(&fresh)?
     {
-        return Err(twice());
+        return Err(upserted_twice());
     }
     write_new(cx, &mut upsert.change, &fresh, transaction).await?;
     upsert.written.add(fresh, (0..).zip(given).filter(|(number, _)| !met.contains(*number)).map(|(_, given)| *given), false);
@@ -186,7 +186,7 @@ fn is_changed_by_earlier_part(cx: &WriteContext, table: &TableDef, transaction: 
 
 /// Returns the positions of the new rows that conflict with the table, including the writes of the statement's earlier parts. Applies DO
 /// UPDATE to the conflicting rows.
-async fn meet_after_parts(
+async fn resolve_conflicts_after_parts(
     cx: &mut WriteContext,
     upsert: &mut Upsert,
     (update, locks): (Option<&ConflictUpdate>, &UpsertLocks),
@@ -200,9 +200,9 @@ async fn meet_after_parts(
     let conflicting = conflicting?;
     // SET and WHERE see nothing of the other parts. A conflicting row that they do not find was written by this statement.
     if let Some(update) = update
-        && update_met(cx, upsert, (update, locks), (rows, given), Some(&conflicting), transaction).await? != conflicting
+        && update_conflicting_rows(cx, upsert, (update, locks), (rows, given), Some(&conflicting), transaction).await? != conflicting
     {
-        return Err(twice());
+        return Err(upserted_twice());
     }
     Ok(conflicting)
 }
@@ -217,10 +217,10 @@ async fn conflicting(
     let mut met = RoaringTreemap::new();
     for key in &upsert.keys {
         // At SERIALIZABLE the plan counts as a read of the table. Keys that no row has are certified by their insertion.
-        if transaction.certified_reads().is_some() && !meets_any(cx, &upsert.table, key, rows, transaction).await? {
+        if transaction.certified_reads().is_some() && !has_any_key(cx, &upsert.table, key, rows, transaction).await? {
             continue;
         }
-        let found = Box::pin(meet(cx, &upsert.statement, rows, key, Met::Rows)).await?;
+        let found = Box::pin(find_conflicting_rows(cx, &upsert.statement, rows, key, ConflictColumns::Rows)).await?;
         found.iter().try_for_each(|batch| transaction.check_visible(upsert.table.id, &row_ids(batch, 1)))?;
         met.extend(found.iter().flat_map(|batch| row_ids(batch, 0)));
     }
@@ -233,12 +233,12 @@ async fn conflicting(
             }
         }
     }
-    met_among_themselves(&upsert.keys, rows, &excluded, &mut met)?;
+    add_conflicts_among_new_rows(&upsert.keys, rows, &excluded, &mut met)?;
     Ok(met)
 }
 
 /// Whether the table contains the key of any of the new rows.
-async fn meets_any(
+async fn has_any_key(
     cx: &StatementContext,
     table: &Arc<TableDef>,
     key: &UniqueKey,
@@ -246,17 +246,17 @@ async fn meets_any(
     transaction: &Transaction,
 ) -> Result<bool, SqlError> {
     let wanted = key.distinct(&key.columns(rows)?)?;
-    Ok(wanted.num_rows() > 0 && present(cx, table, key, &wanted, transaction).await?.contains(&true))
+    Ok(wanted.num_rows() > 0 && keys_present(cx, table, key, &wanted, transaction).await?.contains(&true))
 }
 
 /// Whether one new row conflicts with the table as the statement and its triggers have left it so far.
 async fn conflicts_now(cx: &mut StatementContext, upsert: &Upsert, row: &RecordBatch, transaction: &Transaction) -> Result<bool, SqlError> {
     let table = &upsert.table;
     for key in &upsert.keys {
-        if meets_any(cx, table, key, row, transaction).await? {
+        if has_any_key(cx, table, key, row, transaction).await? {
             if transaction.certified_reads().is_some() {
                 // Only what a plan reads is certified.
-                Box::pin(meet(cx, &upsert.statement, row, key, Met::Rows)).await?;
+                Box::pin(find_conflicting_rows(cx, &upsert.statement, row, key, ConflictColumns::Rows)).await?;
             }
             return Ok(true);
         }
@@ -275,7 +275,7 @@ async fn conflicts_now(cx: &mut StatementContext, upsert: &Upsert, row: &RecordB
 
 /// Applies DO UPDATE to the existing rows that conflict with new rows, and returns the positions of those new rows. `only` restricts the
 /// new rows to the given positions.
-async fn update_met(
+async fn update_conflicting_rows(
     cx: &mut WriteContext,
     Upsert { statement, change, written, .. }: &mut Upsert,
     (ConflictUpdate { key, columns }, locks): (&ConflictUpdate, &UpsertLocks),
@@ -286,7 +286,7 @@ async fn update_met(
     let table = statement.table();
     // Policies are checked before any expression reads the rows, because an error could reveal hidden values.
     if statement.checks.iter().any(|check| check.kind == CheckKind::Conflicting) {
-        for batch in Box::pin(meet(cx, statement, rows, key, Met::Rows)).await? {
+        for batch in Box::pin(find_conflicting_rows(cx, statement, rows, key, ConflictColumns::Rows)).await? {
             let found = batch.columns()[2..2 + table.columns.len()].to_vec();
             enforce_checks(cx, statement, CheckKind::Conflicting, &changed_rows::table_rows(&table.arrow_schema_nullable(), found)?)
                 .await?;
@@ -295,7 +295,7 @@ async fn update_met(
     let mut met = RoaringTreemap::new();
     let mut last_to_meet: HashMap<u64, u64> = HashMap::new();
     let mut changed_by: Vec<(u64, u64)> = vec![];
-    let mut found = Box::pin(meet(cx, statement, rows, key, Met::WithValues)).await?;
+    let mut found = Box::pin(find_conflicting_rows(cx, statement, rows, key, ConflictColumns::WithValues)).await?;
     if let Some(only) = only {
         for batch in &mut found {
             let stays: BooleanArray = row_ids(batch, 0).into_iter().map(|position| Some(only.contains(position))).collect();
@@ -304,23 +304,23 @@ async fn update_met(
         found.retain(|batch| batch.num_rows() > 0);
     }
     // Key locks are released before waiting for rows: the holder of a row may need its key.
-    locks.release_met(&found.iter().flat_map(|batch| row_ids(batch, 0)).collect(), transaction.locks());
+    locks.release_conflicting(&found.iter().flat_map(|batch| row_ids(batch, 0)).collect(), transaction.locks());
     let mode = conflict_lock_mode(&table, columns.set().iter().copied());
     for batch in found {
         // As in PostgreSQL, rows that fail WHERE are locked too.
         let before = changed_rows::table_rows(&table.arrow_schema_nullable(), batch.columns()[2..2 + table.columns.len()].to_vec())?;
-        lock_found(cx, change.target(), (&row_ids(&batch, 1), &before), mode, transaction).await?;
+        lock_found_rows(cx, change.target(), (&row_ids(&batch, 1), &before), mode, transaction).await?;
         for (number, id) in row_ids(&batch, 0).into_iter().zip(row_ids(&batch, 1)) {
             if change.mode().is_row_by_row() && transaction.own().has_deleted(table.id, id) {
-                return Err(twice());
+                return Err(upserted_twice());
             }
             met.insert(number);
             last_to_meet.entry(id).and_modify(|last| *last = number.max(*last)).or_insert(number);
         }
-        let Some((mut new, changed)) = change_met(columns, &table, &batch, change, transaction)? else { continue };
+        let Some((mut new, changed)) = take_conflict_updates(columns, &table, &batch, change, transaction)? else { continue };
         let (changed, stays) = before_change(cx, change, changed, transaction).await?;
         if let Some(stays) = stays {
-            new = chosen_numbers(&new, &stays);
+            new = filter_numbers(&new, &stays);
         }
         changed_by.extend(changed.ids.iter().copied().zip(new.iter().copied()));
         if let Some(after) = &changed.after {
@@ -332,18 +332,18 @@ async fn update_met(
     // An unchanged row may conflict again. An updated row may not, even if WHERE would then reject it.
     let keeps_key = !sets_key(&key.positions, columns.set());
     let is_met_again = |(id, number): &(u64, u64)| last_to_meet.get(id).is_some_and(|last| last > number);
-    if keeps_key && changed_by.iter().any(is_met_again) { Err(twice()) } else { Ok(met) }
+    if keeps_key && changed_by.iter().any(is_met_again) { Err(upserted_twice()) } else { Ok(met) }
 }
 
 /// Returns the rows whose positions are not in `met`.
-fn without(rows: &RecordBatch, met: &RoaringTreemap) -> Result<RecordBatch, SqlError> {
+fn without_positions(rows: &RecordBatch, met: &RoaringTreemap) -> Result<RecordBatch, SqlError> {
     let fresh: BooleanArray = (0..rows.num_rows() as u64).map(|position| Some(!met.contains(position))).collect();
     filter_record_batch(rows, &fresh).map_err(|e| SqlError::internal(e.to_string()))
 }
 
 /// Adds to `met` the new rows that conflict with an earlier new row, by a unique key or an exclusion constraint. A skipped row causes no
 /// conflict for later rows.
-fn met_among_themselves(
+fn add_conflicts_among_new_rows(
     keys: &[Arc<UniqueKey>],
     rows: &RecordBatch,
     excluded: &HashMap<u64, Vec<u64>>,
@@ -366,9 +366,9 @@ fn met_among_themselves(
     Ok(())
 }
 
-/// Marks for update the conflicting rows of a [`meet`] batch that satisfy WHERE. Returns the numbers of the new rows and the changes, or
+/// Marks for update the conflicting rows of a [`find_conflicting_rows`] batch that satisfy WHERE. Returns the numbers of the new rows and the changes, or
 /// `None` if no row qualifies.
-fn change_met(
+fn take_conflict_updates(
     columns: &ChangedColumns,
     table: &TableDef,
     found: &RecordBatch,
@@ -386,7 +386,7 @@ fn change_met(
     let (new, ids) = (row_ids(&found, 0), row_ids(&found, 1));
     for id in &ids {
         if !change.take(*id, Operation::Update, transaction)? {
-            return Err(twice());
+            return Err(upserted_twice());
         }
     }
     // The layout of an UPDATE's query: row id, columns, values.

@@ -18,7 +18,7 @@ use crate::lower::definitions::compile_stored;
 use crate::planner::statement_context::StatementContext;
 
 /// Computes the partition key of rows, from columns and compiled expressions.
-pub(crate) struct KeyOfRows(Vec<(Source, SqlType)>);
+pub(crate) struct PartitionKeyEvaluator(Vec<(Source, SqlType)>);
 
 enum Source {
     Column(usize),
@@ -26,14 +26,14 @@ enum Source {
 }
 
 /// The constraint that rows belong to one particular partition of a partitioned table.
-pub(crate) struct Place {
+pub(crate) struct PartitionConstraint {
     partitions: Arc<Partitions>,
-    key: KeyOfRows,
+    key: PartitionKeyEvaluator,
     partition: TableId,
 }
 
 /// The input rows that were routed to one leaf partition.
-pub(crate) struct Spread {
+pub(crate) struct RoutedRows {
     pub(crate) table: Arc<TableDef>,
     /// The routed rows, in the partition's column order.
     pub(crate) rows: RecordBatch,
@@ -41,7 +41,7 @@ pub(crate) struct Spread {
     pub(crate) places: UInt32Array,
 }
 
-impl KeyOfRows {
+impl PartitionKeyEvaluator {
     pub(crate) fn of(&self, rows: &RecordBatch) -> Result<Vec<ArrayRef>, SqlError> {
         let part = |(source, ty): &(Source, SqlType)| match source {
             Source::Column(position) => Ok(rows.column(*position).clone()),
@@ -54,7 +54,7 @@ impl KeyOfRows {
     }
 }
 
-impl Place {
+impl PartitionConstraint {
     /// Returns for each row whether it belongs to the partition.
     pub(crate) fn fits(&self, rows: &RecordBatch) -> Result<BooleanArray, SqlError> {
         let found = self.partitions.find(&self.key.of(rows)?)?;
@@ -81,8 +81,8 @@ fn arrow_error(error: arrow::error::ArrowError) -> SqlError {
 }
 
 /// Compiles the partition key of `table` for rows in the layout of `of`, which is the table itself or one of its partitions.
-pub(crate) fn key_of_rows(cx: &StatementContext, table: &TableDef, of: &TableDef) -> Result<KeyOfRows, SqlError> {
-    let Some(key) = &table.inheritance.key else { return Ok(KeyOfRows(vec![])) };
+pub(crate) fn compile_partition_key(cx: &StatementContext, table: &TableDef, of: &TableDef) -> Result<PartitionKeyEvaluator, SqlError> {
+    let Some(key) = &table.inheritance.key else { return Ok(PartitionKeyEvaluator(vec![])) };
     let source = |part: &KeyPart| match part {
         KeyPart::Column(id) => {
             let name = table.column(*id).map_or("", |column| column.name.as_str());
@@ -93,30 +93,34 @@ pub(crate) fn key_of_rows(cx: &StatementContext, table: &TableDef, of: &TableDef
         }
     };
     let parts = key.parts.iter().map(|part| Ok((source(&part.part)?, part_type(table, &part.part))));
-    parts.collect::<Result<_, SqlError>>().map(KeyOfRows)
+    parts.collect::<Result<_, SqlError>>().map(PartitionKeyEvaluator)
 }
 
 /// Returns the partition constraints that a table's rows must satisfy, one for each partitioned ancestor.
-pub(crate) fn places(cx: &StatementContext, table: &TableDef, catalog: &Catalog) -> Result<Vec<Place>, SqlError> {
+pub(crate) fn partition_constraints(
+    cx: &StatementContext,
+    table: &TableDef,
+    catalog: &Catalog,
+) -> Result<Vec<PartitionConstraint>, SqlError> {
     let (mut places, mut child) = (vec![], None::<Arc<TableDef>>);
     loop {
         let at = child.as_deref().unwrap_or(table);
         let Some(parent) = catalog.parents(at).next().cloned().filter(|_| at.is_partition()) else { return Ok(places) };
         let partitions = cx.engine.source.partitions.of(&parent, catalog)?;
-        places.push(Place { partitions, key: key_of_rows(cx, &parent, table)?, partition: at.id });
+        places.push(PartitionConstraint { partitions, key: compile_partition_key(cx, &parent, table)?, partition: at.id });
         child = Some(parent);
     }
 }
 
 /// Routes rows of a partitioned table to its leaf partitions. Fails with 23514 for a row that fits no partition.
-pub(crate) fn spread_over_partitions(
+pub(crate) fn route_to_partitions(
     cx: &StatementContext,
     table: &Arc<TableDef>,
     rows: &RecordBatch,
     catalog: &Catalog,
-) -> Result<Vec<Spread>, SqlError> {
+) -> Result<Vec<RoutedRows>, SqlError> {
     let partitions = cx.engine.source.partitions.of(table, catalog)?;
-    let keys = key_of_rows(cx, table, table)?.of(rows)?;
+    let keys = compile_partition_key(cx, table, table)?.of(rows)?;
     let mut found: Vec<(TableId, Vec<u32>)> = vec![];
     for (row, partition) in partitions.find(&keys)?.into_iter().enumerate() {
         let partition = partition.ok_or_else(|| no_partition(table, &keys, row, &cx.statement_time_context()))?;
@@ -133,12 +137,12 @@ pub(crate) fn spread_over_partitions(
         let own = take_record_batch(rows, &places).map_err(arrow_error)?;
         let own = as_rows_of(&own, table, partition)?;
         if !partition.is_partitioned() {
-            spread.push(Spread { table: partition.clone(), rows: own, places });
+            spread.push(RoutedRows { table: partition.clone(), rows: own, places });
             continue;
         }
-        for below in spread_over_partitions(cx, partition, &own, catalog)? {
+        for below in route_to_partitions(cx, partition, &own, catalog)? {
             let places = below.places.values().iter().map(|place| places.value(*place as usize)).collect();
-            spread.push(Spread { places, ..below });
+            spread.push(RoutedRows { places, ..below });
         }
     }
     Ok(spread)

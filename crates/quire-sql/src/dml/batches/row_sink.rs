@@ -7,9 +7,9 @@ use quire_types::TableDef;
 
 use crate::SqlError;
 use crate::dml::batches::functions_beside_writer::check_beside_writer;
-use crate::dml::batches::partition_rows::spread_over_partitions;
+use crate::dml::batches::partition_rows::route_to_partitions;
 use crate::dml::batches::table_writer::TableWriter;
-use crate::dml::batches::writer_setup::writer;
+use crate::dml::batches::writer_setup::open_writer;
 use crate::dml::statement_end::finish_write;
 use crate::dml::write_context::WriteContext;
 use crate::planner::statement_context::StatementContext;
@@ -41,12 +41,12 @@ impl RowSink {
             return writer.push(rows).await;
         };
         let catalog = begun.catalog().clone();
-        for spread in spread_over_partitions(session, &self.table, &rows, &catalog)? {
+        for spread in route_to_partitions(session, &self.table, &rows, &catalog)? {
             let known = self.writers.iter().position(|(table, _)| table.id == spread.table.id);
             let place = match known {
                 Some(place) => place,
                 None => {
-                    let writer = writer(session, &spread.table, &self.what, begun).await?;
+                    let writer = open_writer(session, &spread.table, &self.what, begun).await?;
                     self.writers.push((spread.table.clone(), writer));
                     self.writers.len() - 1
                 }
@@ -78,7 +78,7 @@ pub(crate) async fn row_sink(
             transaction.check_writable(what)?;
             begun = Some(Box::new(transaction.clone()));
         }
-        false => writers.push((table.clone(), writer(cx, table, what, transaction).await?)),
+        false => writers.push((table.clone(), open_writer(cx, table, what, transaction).await?)),
     }
     Ok(RowSink { table: table.clone(), what: what.to_string(), writers, begun })
 }

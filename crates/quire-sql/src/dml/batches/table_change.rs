@@ -14,19 +14,19 @@ use quire_types::{ConstraintDef, LockMode, TableDef};
 use roaring::RoaringTreemap;
 
 use crate::SqlError;
-use crate::dml::batches::change_locks::{lock_found, lock_leaving_keys};
-use crate::dml::batches::change_start::{Begun, Intent, RowByRow, WriteMode};
-use crate::dml::batches::changed_rows::{ChangedRows, chosen_numbers};
+use crate::dml::batches::change_locks::{lock_found_rows, lock_removed_keys};
+use crate::dml::batches::change_start::{RowByRow, StartedChange, WriteIntent, WriteMode};
+use crate::dml::batches::changed_rows::{ChangedRows, filter_numbers};
 use crate::dml::batches::functions_beside_writer::check_beside_writer;
 use crate::dml::batches::insert_batches::insert_in_parts;
 use crate::dml::batches::partition_rows::as_rows_of;
 use crate::dml::batches::table_writer::{TableWriter, WriteTarget};
-use crate::dml::batches::writer_setup::writer;
+use crate::dml::batches::writer_setup::open_writer;
 use crate::dml::change_errors::{in_use, modified_by_trigger};
 use crate::dml::generated_columns::stored_positions;
 use crate::dml::rules::unique_key::allows_early_check;
 use crate::dml::statement_end::{end_foreign_keys, end_triggers, end_unique_keys, finish_write};
-use crate::dml::triggers::firing::{Triggers, before_rows, chosen};
+use crate::dml::triggers::firing::{Triggers, before_rows, filter_rows};
 use crate::dml::write_context::{UncheckedKeys, WriteContext};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::row_events::Operation;
@@ -93,11 +93,11 @@ impl TableChange {
     }
 
     fn comes_before(&self, operation: Operation) -> bool {
-        self.triggers.as_ref().is_some_and(|triggers| triggers.come_before(operation))
+        self.triggers.as_ref().is_some_and(|triggers| triggers.has_before_row(operation))
     }
 
     /// Unmarks the rows that were marked for deletion or update and that a trigger has skipped.
-    fn give_back(&mut self, ids: &[u64], stays: &BooleanArray) {
+    fn unmark_skipped(&mut self, ids: &[u64], stays: &BooleanArray) {
         let skipped = ids.iter().zip(stays).filter(|(_, stays)| *stays != Some(true));
         self.writer.keep(skipped.map(|(id, _)| *id));
     }
@@ -163,14 +163,14 @@ impl TableChange {
 /// Opens the table of a change that has [begun](crate::dml::batches::change_start::begin_change).
 pub(crate) async fn table_change(
     cx: &StatementContext,
-    intent: &Intent<'_>,
-    begun: Begun,
+    intent: &WriteIntent<'_>,
+    begun: StartedChange,
     transaction: &mut Transaction,
 ) -> Result<TableChange, SqlError> {
-    let (&Intent { what, table, operations, set, finds_rows, .. }, Begun { triggers, mode }) = (intent, begun);
-    let mut writer = writer(cx, table, what, transaction).await?;
+    let (&WriteIntent { what, table, operations, set, finds_rows, .. }, StartedChange { triggers, mode }) = (intent, begun);
+    let mut writer = open_writer(cx, table, what, transaction).await?;
     writer.effects.rows_may_move = mode.moves_within.is_some();
-    let may_set_any_column = triggers.as_ref().is_some_and(|triggers| triggers.come_before(Operation::Update));
+    let may_set_any_column = triggers.as_ref().is_some_and(|triggers| triggers.has_before_row(Operation::Update));
     let writer = match operations {
         _ if !finds_rows => writer,
         [Operation::Delete] => writer.replacing(&[]),
@@ -193,7 +193,7 @@ async fn fire_before(
 ) -> Result<Option<(BooleanArray, Option<RecordBatch>)>, SqlError> {
     cancel::check()?;
     let has_rows = old.or(new).is_some_and(|rows| rows.num_rows() > 0);
-    let Some(triggers) = change.triggers.as_ref().filter(|triggers| has_rows && triggers.come_before(operation)) else {
+    let Some(triggers) = change.triggers.as_ref().filter(|triggers| has_rows && triggers.has_before_row(operation)) else {
         return Ok(None);
     };
     let mark = transaction.write_mark(change.table.id);
@@ -247,7 +247,7 @@ pub(crate) async fn before_change(
 ) -> Result<(ChangedRows, Option<BooleanArray>), SqlError> {
     if !change.locks_as_found {
         let mode = if rows.after.is_some() { LockMode::Update } else { LockMode::Delete };
-        lock_found(cx, change.target(), (&rows.ids, &rows.before), mode, transaction).await?;
+        lock_found_rows(cx, change.target(), (&rows.ids, &rows.before), mode, transaction).await?;
     }
     if !change.has_triggers() {
         return Ok((rows, None));
@@ -255,17 +255,17 @@ pub(crate) async fn before_change(
     let (ids, mut stays) = (rows.ids.clone(), BooleanArray::from(vec![true; rows.ids.len()]));
     let both = (Some(&rows.before), rows.after.as_ref());
     if let Some((passed, after)) = fire_before(cx, change, rows.operation(), both, transaction).await? {
-        rows = ChangedRows { ids: chosen_numbers(&ids, &passed), before: chosen(&rows.before, &passed)?, after };
+        rows = ChangedRows { ids: filter_numbers(&ids, &passed), before: filter_rows(&rows.before, &passed)?, after };
         stays = passed;
     }
     if let Some(moving) = change.moving(&rows)? {
-        let leaving = chosen(&rows.before, &moving)?;
+        let leaving = filter_rows(&rows.before, &moving)?;
         if let Some((passed, _)) = fire_before(cx, change, Operation::Delete, (Some(&leaving), None), transaction).await? {
             let passed = replace_true(&moving, &passed, true);
             (rows, stays) = (rows.chosen(&passed)?, replace_true(&stays, &passed, false));
         }
     }
-    change.give_back(&ids, &stays);
+    change.unmark_skipped(&ids, &stays);
     Ok((rows, Some(stays)))
 }
 
@@ -280,11 +280,11 @@ pub(crate) async fn write_changed(
     if rows.ids.is_empty() {
         return Ok(rows.before);
     }
-    lock_leaving_keys(cx, change.target(), &rows).await?;
+    lock_removed_keys(cx, change.target(), &rows).await?;
     change.writer.effects.changed(&rows.before, rows.after.as_ref())?;
     if let Some(moving) = change.moving(&rows)? {
         if let Some(after) = &rows.after {
-            change.writer.effects.moved(&chosen(&rows.before, &moving)?, &chosen(after, &moving)?)?;
+            change.writer.effects.moved(&filter_rows(&rows.before, &moving)?, &filter_rows(after, &moving)?)?;
         }
         return Box::pin(write_moving(cx, change, rows, &moving, transaction)).await;
     }
@@ -318,12 +318,12 @@ async fn write_moving(
     };
     let Some(row_by_row) = change.mode.row_by_row.clone() else {
         let staying = not(moving).map_err(arrow_error)?;
-        let kept = chosen(after, &staying)?;
-        change.note(Operation::Update, Some(&chosen(&rows.before, &staying)?), Some(&kept))?;
-        change.note(Operation::Delete, Some(&chosen(&rows.before, moving)?), None)?;
+        let kept = filter_rows(after, &staying)?;
+        change.note(Operation::Update, Some(&filter_rows(&rows.before, &staying)?), Some(&kept))?;
+        change.note(Operation::Delete, Some(&filter_rows(&rows.before, moving)?), None)?;
         check_beside_writer(cx, &mut change.writer, &kept, transaction).await?;
         change.writer.push(kept).await?;
-        cx.rows_changing_partition.push((change.table.clone(), chosen(after, moving)?));
+        cx.rows_changing_partition.push((change.table.clone(), filter_rows(after, moving)?));
         return Ok(after.clone());
     };
     change.note(Operation::Delete, Some(&rows.before), None)?;

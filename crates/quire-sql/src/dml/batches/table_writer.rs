@@ -26,11 +26,11 @@ use tokio::sync::oneshot;
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
-use crate::dml::batches::new_segments::{LOG_BYTES_MAX, LOG_ROWS_MAX, SEGMENT_BYTES_MAX, encode, put, take_rows};
-use crate::dml::batches::partition_rows::Place;
+use crate::dml::batches::new_segments::{LOG_BYTES_MAX, LOG_ROWS_MAX, SEGMENT_BYTES_MAX, encode, take_rows, upload_encoded};
+use crate::dml::batches::partition_rows::PartitionConstraint;
 use crate::dml::constraints::key_effects::KeyEffects;
 use crate::dml::rules::row_values::{
-    CHECK_ORDER, ValueConstraint, check_places, check_violated, failing_row, null_violated, violates_check,
+    CHECK_ORDER, ValueConstraint, check_partition_constraints, check_violated, failing_row, null_violated, violates_check,
 };
 use crate::dml::rules::unique_key::{duplicate_after_read, sets_key};
 use crate::lower::domain_checks::DomainChecks;
@@ -59,7 +59,7 @@ pub(crate) struct Checks {
     /// The checks of domain-typed columns, with the columns' positions.
     pub(crate) domains: Vec<(usize, DomainChecks)>,
     /// The partition constraints of the table, if it is a partition.
-    pub(crate) places: Vec<Place>,
+    pub(crate) places: Vec<PartitionConstraint>,
     /// Whether a constraint or a domain calls a volatile user-defined function.
     pub(crate) are_volatile: bool,
 }
@@ -129,7 +129,7 @@ pub(crate) struct TableWriter {
 }
 
 /// The result of a finished table writer: the pending writes, the row count, and the checks that remain.
-pub(crate) struct Finished {
+pub(crate) struct FinishedWrite {
     /// The transaction's pending writes to the table, including this statement's.
     pub(crate) write: PendingWrite,
     /// The number of rows that the writer added.
@@ -206,7 +206,7 @@ impl TableWriter {
     /// Adds the new versions of the rows `before`, like [`TableWriter::push`]. Unique keys whose values stay the same are not locked.
     pub(crate) async fn push_updated(&mut self, before: &RecordBatch, rows: RecordBatch) -> Result<(), SqlError> {
         for (key, has_new_values) in self.keys.iter().zip(&mut self.has_new_values) {
-            *has_new_values |= key.positions.iter().any(|position| !same(before.column(*position), rows.column(*position)));
+            *has_new_values |= key.positions.iter().any(|position| !columns_equal(before.column(*position), rows.column(*position)));
         }
         self.add(rows).await
     }
@@ -218,7 +218,7 @@ impl TableWriter {
         if !std::mem::take(&mut self.has_checked_next) {
             self.target.check(&rows)?;
         }
-        check_places(&self.target.table, &self.target.checks.places, &rows, &|| self.target.time_context.clone())?;
+        check_partition_constraints(&self.target.table, &self.target.checks.places, &rows, &|| self.target.time_context.clone())?;
         let rows = RecordBatch::try_new(self.schema.clone(), rows.columns().to_vec());
         let rows = rows.map_err(|e| SqlError::internal(e.to_string()))?;
         let rows = if self.is_temporary() { self.target.held_rows.count(rows)? } else { rows };
@@ -268,7 +268,7 @@ impl TableWriter {
     }
 
     /// Uploads or buffers the remaining rows, checks their unique keys, and returns the pending writes.
-    pub(crate) async fn finish(mut self) -> Result<Finished, SqlError> {
+    pub(crate) async fn finish(mut self) -> Result<FinishedWrite, SqlError> {
         let has_piled_up = self.write.batch_bytes > PILED_BYTES_MAX;
         let bytes_max = if has_piled_up { PILED_STATEMENT_BYTES_MAX } else { LOG_BYTES_MAX };
         let small =
@@ -294,7 +294,7 @@ impl TableWriter {
         }
         let waiting = std::mem::take(&mut self.unchecked).into_iter().zip(self.keys.iter());
         let waiting = waiting.filter_map(|(keys, key)| Some((key.name.clone(), keys.filter(|keys| !keys.is_empty())?)));
-        Ok(Finished {
+        Ok(FinishedWrite {
             waiting: waiting.collect(),
             write: std::mem::take(&mut self.write),
             rows: self.rows,
@@ -350,7 +350,7 @@ impl TableWriter {
         self.in_flight.push_back(task::spawn("segment write", async move {
             let (segment, keys) = encode(target.table.clone(), taken, keys, target.forms.clone()).await?;
             sender.send(keys).map_err(|_| SqlError::cancelled())?;
-            put(segment, &target.client).await
+            upload_encoded(segment, &target.client).await
         }));
         // The caller may process buffered input for a second without yielding, and no other worker steals the task that this worker spawned
         // last. Yielding lets both run in parallel, and loads then take three quarters of the time.
@@ -448,7 +448,7 @@ impl TableWriter {
 }
 
 /// Whether two columns have the same values.
-pub(crate) fn same(one: &arrow::array::ArrayRef, other: &arrow::array::ArrayRef) -> bool {
+pub(crate) fn columns_equal(one: &arrow::array::ArrayRef, other: &arrow::array::ArrayRef) -> bool {
     Arc::ptr_eq(one, other) || one == other
 }
 

@@ -11,16 +11,16 @@ use quire_types::LockMode;
 
 use crate::SqlError;
 use crate::dml::batches::change_queries::joined_columns;
-use crate::dml::batches::change_start::{Intent, WriteMode, begin_change};
+use crate::dml::batches::change_start::{WriteIntent, WriteMode, begin_change};
 use crate::dml::batches::changed_rows::{ChangedRows, changed_columns, row_ids, table_rows};
 use crate::dml::batches::changed_views::change_instead;
-use crate::dml::batches::found_rows::{Batches, Found, find_rows};
+use crate::dml::batches::found_rows::{Batches, QueryProgress, find_rows};
 use crate::dml::batches::newer_versions::{NewerVersions, find_newer_versions, lock_batch};
 use crate::dml::batches::table_change::{TableChange, before_change, end_change, table_change, write_changed};
 use crate::dml::change_kinds::assignments;
 use crate::dml::constraints::row_checks::enforce_checks;
-use crate::dml::returning::{Written, with_joined};
-use crate::dml::triggers::firing::chosen;
+use crate::dml::returning::{ChangeOutcome, with_joined};
+use crate::dml::triggers::firing::filter_rows;
 use crate::dml::write_context::WriteContext;
 use crate::transaction::pending_write::slices;
 use crate::transaction::row_events::Operation;
@@ -30,10 +30,10 @@ use crate::transaction::state::Transaction;
 pub(crate) async fn change_rows(
     cx: &mut WriteContext,
     change: Arc<Change>,
-    found: Found,
+    found: QueryProgress,
     whole: Option<WriteMode>,
     transaction: &mut Transaction,
-) -> Result<Written, SqlError> {
+) -> Result<ChangeOutcome, SqlError> {
     let found = Box::pin(find_rows(cx, &change, found, transaction)).await?;
     let set = assignments(&change).map(|set| set.columns.as_slice());
     if let Source::View(..) = change.target.source {
@@ -51,12 +51,12 @@ async fn change_found(
     mut found: Batches,
     whole: Option<WriteMode>,
     transaction: &mut Transaction,
-) -> Result<Written, SqlError> {
+) -> Result<ChangeOutcome, SqlError> {
     let (table, follows_rows) = (&statement.table(), statement.views.is_empty() && !transaction.is_repeatable());
     let mut newer = follows_rows.then(|| NewerVersions::new(statement.clone(), cx.cell.get()));
     let (what, operation) = if set.is_some() { ("UPDATE", Operation::Update) } else { ("DELETE", Operation::Delete) };
     let (parts, operations) = (std::slice::from_ref(table), [operation]);
-    let intent = Intent { what, table, parts, operations: &operations, set: set.unwrap_or_default(), finds_rows: true };
+    let intent = WriteIntent { what, table, parts, operations: &operations, set: set.unwrap_or_default(), finds_rows: true };
     let begun = begin_change(cx, &intent, whole, transaction).await?;
     let mut change = table_change(cx, &intent, begun, transaction).await?;
     let changed = set.map(|set| changed_columns(cx, table, set)).transpose()?;
@@ -75,7 +75,7 @@ async fn change_found(
         let mode = changed.as_ref().map_or(LockMode::Delete, |changed| changed.lock_mode(&batch));
         let batch = lock_batch(cx, change.target(), (batch, mode), newer.as_mut(), transaction).await?;
         for batch in slices(batch, change.rows_at_once()) {
-            let mut batch = taken(&batch, operation, &mut change, transaction)?;
+            let mut batch = take_unchanged_rows(&batch, operation, &mut change, transaction)?;
             if batch.num_rows() == 0 {
                 continue;
             }
@@ -83,7 +83,7 @@ async fn change_found(
             let after = changed.as_ref().map(|changed| changed.replaced(&batch)).transpose()?;
             let (rows, stays) = before_change(cx, &mut change, ChangedRows { ids: row_ids(&batch, 0), before, after }, transaction).await?;
             if let Some(stays) = stays {
-                batch = chosen(&batch, &stays)?;
+                batch = filter_rows(&batch, &stays)?;
             }
             if let Some(after) = &rows.after {
                 enforce_checks(cx, statement, CheckKind::Updated, after).await?;
@@ -101,12 +101,17 @@ async fn change_found(
         }
     }
     end_change(cx, change, &operations, transaction).await?;
-    Ok(Written { rows: shown, ..Written::rows(what, count) })
+    Ok(ChangeOutcome { rows: shown, ..ChangeOutcome::rows(what, count) })
 }
 
 /// Marks found rows for update or deletion, and returns those that the statement had not changed yet. A join may find a row several times;
 /// as in PostgreSQL, only one match counts.
-fn taken(found: &RecordBatch, operation: Operation, change: &mut TableChange, transaction: &Transaction) -> Result<RecordBatch, SqlError> {
+fn take_unchanged_rows(
+    found: &RecordBatch,
+    operation: Operation,
+    change: &mut TableChange,
+    transaction: &Transaction,
+) -> Result<RecordBatch, SqlError> {
     let first = row_ids(found, 0).into_iter().map(|id| change.take(id, operation, transaction).map(Some));
-    chosen(found, &first.collect::<Result<BooleanArray, _>>()?)
+    filter_rows(found, &first.collect::<Result<BooleanArray, _>>()?)
 }

@@ -11,7 +11,7 @@ use quire_types::{LockMode, LockName, TableDef};
 use roaring::RoaringTreemap;
 
 use crate::SqlError;
-use crate::dml::constraints::unique_keys::present;
+use crate::dml::constraints::unique_keys::keys_present;
 use crate::dml::rules::on_conflict::LOCKS_MAX;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::locks::key_locks::{KeyValues, key_names};
@@ -48,7 +48,7 @@ pub(super) async fn lock_arbiters(
         // An existing row that the transaction has locked cannot disappear.
         if locks_rows
             && of_key.iter().all(|(_, name)| scope.locks.holds(*name, LockMode::Update))
-            && !present(cx, table, key, &key.distinct(&key.columns(rows)?)?, transaction).await?.contains(&false)
+            && !keys_present(cx, table, key, &key.distinct(&key.columns(rows)?)?, transaction).await?.contains(&false)
         {
             continue;
         }
@@ -64,7 +64,7 @@ pub(super) async fn lock_arbiters(
 
 impl UpsertLocks {
     /// Releases the key locks of the new rows at the positions `met`, which conflict and are not inserted.
-    pub(super) fn release_met(&self, met: &RoaringTreemap, locks: &Locks) {
+    pub(super) fn release_conflicting(&self, met: &RoaringTreemap, locks: &Locks) {
         if !met.is_empty() {
             let inserted: HashSet<LockName> = self.names.iter().filter(|(row, _)| !met.contains(*row)).map(|(_, name)| *name).collect();
             locks.release(self.new.iter().filter(|name| !inserted.contains(name)).map(|name| (*name, LockMode::Insert)).collect());

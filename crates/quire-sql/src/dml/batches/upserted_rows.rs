@@ -31,22 +31,22 @@ pub(crate) struct Upserted {
 }
 
 impl Upserted {
-    /// Records written rows. `numbers` has each row's input position, and `has_met` says whether the rows were updated after a conflict.
-    pub(crate) fn add(&mut self, rows: RecordBatch, numbers: impl IntoIterator<Item = u64>, has_met: bool) {
+    /// Records written rows. `numbers` has each row's input position, and `has_conflicted` says whether the rows were updated after a conflict.
+    pub(crate) fn add(&mut self, rows: RecordBatch, numbers: impl IntoIterator<Item = u64>, has_conflicted: bool) {
         self.rows.push(rows);
-        self.origins.extend(numbers.into_iter().map(|number| (number, has_met)));
+        self.origins.extend(numbers.into_iter().map(|number| (number, has_conflicted)));
     }
 
     /// Returns the written rows in input order, and for each whether it replaced an existing row.
     pub(super) fn in_order(mut self, table: &TableDef) -> Result<(Vec<RecordBatch>, Vec<bool>), SqlError> {
-        let rows = by_numbers(table, self.rows, self.origins.iter().map(|(number, _)| *number))?;
+        let rows = sort_by_numbers(table, self.rows, self.origins.iter().map(|(number, _)| *number))?;
         self.origins.sort_unstable();
-        Ok((rows, self.origins.into_iter().map(|(_, has_met)| has_met).collect()))
+        Ok((rows, self.origins.into_iter().map(|(_, has_conflicted)| has_conflicted).collect()))
     }
 }
 
 /// Sorts rows of a table by `numbers`, which has one distinct number for each row.
-pub(super) fn by_numbers(
+pub(super) fn sort_by_numbers(
     table: &TableDef,
     rows: Vec<RecordBatch>,
     numbers: impl Iterator<Item = u64>,

@@ -8,19 +8,19 @@ use quire_table::permits::Purpose;
 use quire_types::{LockMode, TableDef};
 
 use crate::SqlError;
-use crate::dml::batches::partition_rows::places;
+use crate::dml::batches::partition_rows::partition_constraints;
 use crate::dml::batches::table_writer::{Check, Checks, TableWriter, WriteTarget};
 use crate::dml::constraints::index_keys::unique_keys;
 use crate::dml::constraints::key_effects::KeyEffects;
 use crate::dml::rules::row_values::bound_checks;
-use crate::dml::triggers::firing::replicates;
+use crate::dml::triggers::firing::is_replica_session;
 use crate::lower::domain_checks::DomainChecks;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::pending_write::PendingWrite;
 use crate::transaction::state::Transaction;
 
 /// Opens a writer for a table, starting from the transaction's earlier writes to it.
-pub(crate) async fn writer(
+pub(crate) async fn open_writer(
     cx: &StatementContext,
     table: &Arc<TableDef>,
     what: &str,
@@ -48,7 +48,7 @@ pub(crate) async fn writer(
     };
     let write: PendingWrite = transaction.write(what, table.id, table.version)?.clone();
     let mut effects = KeyEffects::of(table, cx.engine.references.to(table.id, transaction.catalog()), &cx.cell)?;
-    if !effects.is_empty() && replicates(cx) {
+    if !effects.is_empty() && is_replica_session(cx) {
         effects = KeyEffects { excluding: effects.excluding, ..KeyEffects::default() };
     }
     let writer = TableWriter::new(Arc::new(target), write).with_effects(effects);
@@ -57,7 +57,7 @@ pub(crate) async fn writer(
 
 /// Compiles a table's CHECK constraints, its columns' domain checks and its partition constraints.
 pub(crate) fn compile_checks(cx: &StatementContext, table: &TableDef) -> Result<Checks, SqlError> {
-    let places = if table.is_partition() { places(cx, table, &cx.cell.catalog())? } else { vec![] };
+    let places = if table.is_partition() { partition_constraints(cx, table, &cx.cell.catalog())? } else { vec![] };
     let (state, mut domains, mut constraints) = (cx.context.state_ref(), vec![], vec![]);
     for (position, column) in table.columns.iter().enumerate() {
         if column.domain.or(column.ty.element().unwrap_or(column.ty).of_user()).is_some() {

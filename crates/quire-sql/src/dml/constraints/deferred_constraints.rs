@@ -16,11 +16,13 @@ use quire_table::indexes::unique_key::arrow_error;
 use quire_types::{ConstraintKind, LockMode, TableDef};
 
 use crate::SqlError;
-use crate::dml::constraints::exclusions::exclude_waiting;
-use crate::dml::constraints::foreign_keys::{kept_keys, parent_key, pointing_row, referenced_table, refuse_referenced};
+use crate::dml::constraints::exclusions::check_exclusion_of_earlier_rows;
+use crate::dml::constraints::foreign_keys::{
+    check_not_referenced, find_referenced_key, hold_referenced_keys, parent_key, referenced_table,
+};
 use crate::dml::constraints::key_effects::distinct;
 use crate::dml::constraints::unique_keys::check_distinct;
-use crate::dml::rules::foreign_key::points_nowhere;
+use crate::dml::rules::foreign_key::missing_referenced_key;
 use crate::dml::triggers::firing::fire_deferred;
 use crate::dml::write_context::WriteContext;
 use crate::planner::statement_context::StatementContext;
@@ -49,7 +51,7 @@ pub(crate) async fn check_deferred(cx: &mut WriteContext, keys: Option<&[Key]>, 
         Box::pin(lock_referenced_ahead(cx, &due, transaction)).await?;
     }
     for (constraint, waiting) in due {
-        check_waiting(cx, &constraint, waiting.clone(), transaction).await?;
+        check_deferred_keys(cx, &constraint, waiting.clone(), transaction).await?;
         let of_table =
             transaction.catalog().tables.get(&constraint.0).and_then(|table| table.constraints.iter().find(|c| c.name == constraint.1));
         if of_table.is_some_and(|def| matches!(def.kind, ConstraintKind::ForeignKey { .. })) {
@@ -80,7 +82,7 @@ async fn lock_referenced_ahead(cx: &StatementContext, due: &[(Key, Waiting)], tr
 }
 
 /// Checks one deferred constraint against the keys that were recorded for it.
-pub(super) async fn check_waiting(
+pub(super) async fn check_deferred_keys(
     cx: &mut WriteContext,
     (table, name): &Key,
     waiting: Waiting,
@@ -93,24 +95,24 @@ pub(super) async fn check_waiting(
         return check_distinct(cx, &child, name, &waiting.added, transaction).await;
     }
     if constraint.kind.exclusion().is_some() {
-        return exclude_waiting(cx, &child, constraint, &waiting.added, transaction).await;
+        return check_exclusion_of_earlier_rows(cx, &child, constraint, &waiting.added, transaction).await;
     }
     let ConstraintKind::ForeignKey { columns, references, referenced, .. } = &constraint.kind else { return Ok(()) };
     let parent = referenced_table(*references, transaction)?;
     for (keys, gone) in [(waiting.pointed, false), (waiting.gone, true)] {
         let Some(first) = keys.first() else { continue };
         let keys = distinct(&concat_batches(&first.schema(), &keys).map_err(arrow_error)?)?;
-        let there = kept_keys(cx, (&parent, referenced), &keys, "INSERT", transaction).await?;
+        let there = hold_referenced_keys(cx, (&parent, referenced), &keys, "INSERT", transaction).await?;
         let missing: BooleanArray = there.iter().map(|there| Some(!there)).collect();
         let missing = filter_record_batch(&keys, &missing).map_err(arrow_error)?;
         if gone && missing.num_rows() > 0 {
-            refuse_referenced(cx, (&parent, referenced), &missing, (&child, name), transaction).await?;
+            check_not_referenced(cx, (&parent, referenced), &missing, (&child, name), transaction).await?;
         }
         if !gone
             && missing.num_rows() > 0
-            && let Some(row) = pointing_row(cx, &child, columns, &missing, transaction).await?
+            && let Some(row) = find_referenced_key(cx, &child, columns, &missing, transaction).await?
         {
-            return Err(points_nowhere((&child, columns, name), &parent, &row, &cx.statement_time_context())?);
+            return Err(missing_referenced_key((&child, columns, name), &parent, &row, &cx.statement_time_context())?);
         }
     }
     Ok(())
@@ -118,7 +120,11 @@ pub(super) async fn check_waiting(
 
 /// Fails with 55006 if a table has pending deferred triggers or checks. Its definition must not change then, because recorded keys have the
 /// columns' types. A unique key counts only if it has a duplicate now, as in PostgreSQL.
-pub(crate) async fn check_settled(cx: &mut StatementContext, table: &Arc<TableDef>, transaction: &mut Transaction) -> Result<(), SqlError> {
+pub(crate) async fn check_no_pending_events(
+    cx: &mut StatementContext,
+    table: &Arc<TableDef>,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
     let pending =
         || SqlError::new(sqlstate::OBJECT_IN_USE, format!("cannot ALTER TABLE \"{}\" because it has pending trigger events", table.name));
     if transaction.deferred.will_fire_on(table.id) {

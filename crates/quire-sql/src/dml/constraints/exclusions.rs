@@ -24,7 +24,7 @@ use roaring::RoaringTreemap;
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::dml::constraints::index_keys::key_form;
-use crate::dml::constraints::key_effects::{Excluding, distinct};
+use crate::dml::constraints::key_effects::{ExclusionValues, distinct};
 use crate::dml::own_queries::{
     binary, columns_of, compose, derived, equality_key, exists, from_item, new_columns, not_distinct, numbered, numbered_rows, query_of,
     select, stage, stored_rows,
@@ -39,7 +39,7 @@ use crate::transaction::state::Transaction;
 
 /// The rows that an exclusion check compares with the table.
 #[derive(Clone, Copy)]
-enum Looked<'a> {
+enum CheckedRows<'a> {
     /// All rows of the table.
     All,
     /// Rows that were just written, with only the columns that the constraint reads.
@@ -49,10 +49,10 @@ enum Looked<'a> {
 }
 
 /// Enforces an exclusion constraint for new rows that are already in the transaction, or defers the check. Fails with 23P01.
-pub(crate) async fn exclude(
+pub(crate) async fn enforce_exclusion(
     cx: &mut StatementContext,
     table: &Arc<TableDef>,
-    excluding: Excluding,
+    excluding: ExclusionValues,
     what: &str,
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
@@ -71,14 +71,14 @@ pub(crate) async fn exclude(
         return Ok(());
     }
     if excluding.may_be_outdated {
-        return exclude_waiting(cx, table, constraint, &[rows], transaction).await;
+        return check_exclusion_of_earlier_rows(cx, table, constraint, &[rows], transaction).await;
     }
     cx.cell.set(scope);
-    check_excluded(cx, table, &constraint.name, form, Looked::New(&rows)).await
+    check_excluded(cx, table, &constraint.name, form, CheckedRows::New(&rows)).await
 }
 
 /// Checks an exclusion constraint for rows that were written earlier and may have changed since.
-pub(crate) async fn exclude_waiting(
+pub(crate) async fn check_exclusion_of_earlier_rows(
     cx: &mut StatementContext,
     table: &Arc<TableDef>,
     constraint: &ConstraintDef,
@@ -88,13 +88,17 @@ pub(crate) async fn exclude_waiting(
     let (Some(form), Some(first)) = (constraint.kind.exclusion(), added.first()) else { return Ok(()) };
     let rows = distinct(&concat_batches(&first.schema(), added).map_err(arrow_error)?)?;
     cx.cell.set(transaction.scope().at_newest([table.id])?);
-    check_excluded(cx, table, &constraint.name, form, Looked::Written(&rows)).await
+    check_excluded(cx, table, &constraint.name, form, CheckedRows::Written(&rows)).await
 }
 
 /// Checks all rows of a table against a new exclusion constraint.
-pub(crate) async fn exclude_stored(cx: &mut StatementContext, table: &TableDef, constraint: &ConstraintDef) -> Result<(), SqlError> {
+pub(crate) async fn check_exclusion_of_all_rows(
+    cx: &mut StatementContext,
+    table: &TableDef,
+    constraint: &ConstraintDef,
+) -> Result<(), SqlError> {
     let Some(form) = constraint.kind.exclusion() else { return Ok(()) };
-    check_excluded(cx, table, &constraint.name, form, Looked::All).await
+    check_excluded(cx, table, &constraint.name, form, CheckedRows::All).await
 }
 
 /// Locks the keys of an exclusion constraint under which new rows could conflict with other transactions. Returns the keys for the commit
@@ -164,11 +168,11 @@ async fn check_excluded(
     table: &TableDef,
     name: &str,
     form: &IndexForm,
-    looked: Looked<'_>,
+    looked: CheckedRows<'_>,
 ) -> Result<(), SqlError> {
     let staged = match looked {
-        Looked::All => None,
-        Looked::New(rows) | Looked::Written(rows) => Some(stage(cx, &numbered(&[with_all_columns(rows, table)?])?)?),
+        CheckedRows::All => None,
+        CheckedRows::New(rows) | CheckedRows::Written(rows) => Some(stage(cx, &numbered(&[with_all_columns(rows, table)?])?)?),
     };
     let query = compose(cx, |binder| Comparison::new(table, form).pairs(binder, looked, staged.as_ref()))?;
     let planned = query::plan(&cx.context, &cx.cell, query).await?;
@@ -182,7 +186,7 @@ async fn check_excluded(
         let (new, old) = texts[2..].split_at(form.keys.len());
         let (new, old) = (new.join(", "), old.join(", "));
         let (message, detail) = match looked {
-            Looked::All => (
+            CheckedRows::All => (
                 format!("could not create exclusion constraint \"{name}\""),
                 format!("Key ({names})=({new}) conflicts with key ({names})=({old})."),
             ),
@@ -243,10 +247,10 @@ impl<'a> Comparison<'a> {
     }
 
     /// Builds the query for the pairs of conflicting rows that [`excluding_pair`] reads.
-    fn pairs(&self, binder: &mut Binder<'_>, looked: Looked<'_>, staged: Option<&EphemeralRelation>) -> Result<Query, SqlError> {
+    fn pairs(&self, binder: &mut Binder<'_>, looked: CheckedRows<'_>, staged: Option<&EphemeralRelation>) -> Result<Query, SqlError> {
         let new = match (looked, staged) {
-            (Looked::New(_), Some(staged)) => self.staged_keys(binder, staged)?,
-            (Looked::Written(rows), Some(staged)) => {
+            (CheckedRows::New(_), Some(staged)) => self.staged_keys(binder, staged)?,
+            (CheckedRows::Written(rows), Some(staged)) => {
                 let (stored, (written, _)) = (stored_rows(binder, &self.table), self.staged(binder, staged));
                 let positions = rows.schema_ref().fields().iter().filter_map(|field| self.table.column_index(field.name()));
                 // A column whose type has no equality does not filter, so more rows are checked.

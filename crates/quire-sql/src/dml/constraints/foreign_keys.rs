@@ -20,10 +20,10 @@ use crate::SqlError;
 use crate::dml::batches::changed_rows::{row_ids, table_rows};
 use crate::dml::constraints::foreign_key_values::as_values_of;
 use crate::dml::constraints::index_keys::unique_keys;
-use crate::dml::constraints::key_effects::{Outgoing, distinct};
+use crate::dml::constraints::key_effects::{OutgoingKeys, distinct};
 use crate::dml::constraints::referencing_rows::{first_referenced, stage_keys};
 use crate::dml::own_queries::{compose, id_and_columns, own_rows, select};
-use crate::dml::rules::foreign_key::{points_nowhere, referenced_view, still_referenced};
+use crate::dml::rules::foreign_key::{missing_referenced_key, referenced_view, still_referenced};
 use crate::dml::triggers::firing::FIRE_DEFERRED;
 use crate::dml::write_context::WriteContext;
 use crate::names::inherited::holders;
@@ -37,10 +37,10 @@ use crate::transaction::state::Transaction;
 
 /// Checks that the keys which new rows reference exist, and keeps them from being removed until the commit. A deferred foreign key only
 /// records the keys.
-pub(super) async fn point(
+pub(super) async fn check_new_references(
     cx: &mut WriteContext,
     table: &Arc<TableDef>,
-    outgoing: Outgoing,
+    outgoing: OutgoingKeys,
     what: &str,
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
@@ -54,22 +54,22 @@ pub(super) async fn point(
     let parent = referenced_table(*references, transaction)?;
     let schema = outgoing.pointed[0].schema();
     let keys = distinct(&concat_batches(&schema, &outgoing.pointed).map_err(arrow_error)?)?;
-    let there = kept_keys(cx, (&parent, referenced), &keys, what, transaction).await?;
+    let there = hold_referenced_keys(cx, (&parent, referenced), &keys, what, transaction).await?;
     transaction.note_checked(table.id, &constraint.name, Waiting { pointed: vec![keys.clone()], ..Waiting::default() });
     let Some(first) = there.iter().position(|there| !there) else { return Ok(()) };
     let mut key = keys.slice(first, 1);
-    if outgoing.may_be_outdated && pointing_row(cx, table, columns, &key, transaction).await?.is_none() {
+    if outgoing.may_be_outdated && find_referenced_key(cx, table, columns, &key, transaction).await?.is_none() {
         let missing: BooleanArray = there.iter().map(|there| Some(!there)).collect();
         let missing = filter_record_batch(&keys, &missing).map_err(arrow_error)?;
-        let Some(other) = pointing_row(cx, table, columns, &missing, transaction).await? else { return Ok(()) };
+        let Some(other) = find_referenced_key(cx, table, columns, &missing, transaction).await? else { return Ok(()) };
         key = other;
     }
-    Err(points_nowhere((table, columns, &constraint.name), &parent, &key, &cx.statement_time_context())?)
+    Err(missing_referenced_key((table, columns, &constraint.name), &parent, &key, &cx.statement_time_context())?)
 }
 
 /// Returns for each key whether it exists in the referenced table or its partitions. Existing keys are locked and claimed, so they remain
 /// until the commit.
-pub(crate) async fn kept_keys(
+pub(crate) async fn hold_referenced_keys(
     cx: &StatementContext,
     (parent, referenced): (&Arc<TableDef>, &[ColumnId]),
     keys: &RecordBatch,
@@ -121,7 +121,7 @@ pub(crate) fn referenced_table(id: TableId, transaction: &Transaction) -> Result
 }
 
 /// Fails with 23503 if a row of the referencing table `child` references one of the keys.
-pub(crate) async fn refuse_referenced(
+pub(crate) async fn check_not_referenced(
     cx: &mut WriteContext,
     (table, referenced): (&Arc<TableDef>, &[ColumnId]),
     keys: &RecordBatch,
@@ -133,7 +133,7 @@ pub(crate) async fn refuse_referenced(
     let Some(constraint) = child.constraints.iter().find(|c| c.name == *name) else { return Ok(()) };
     let ConstraintKind::ForeignKey { columns, .. } = &constraint.kind else { return Ok(()) };
     let row = loop {
-        let Some(row) = pointing_row(cx, &child, columns, keys, transaction).await? else { return Ok(()) };
+        let Some(row) = find_referenced_key(cx, &child, columns, keys, transaction).await? else { return Ok(()) };
         if Box::pin(lock_referencing(cx, &child, columns, &row, transaction)).await? {
             break row;
         }
@@ -171,7 +171,7 @@ async fn lock_referencing(
 }
 
 /// Returns one of `keys` that a row of `child` references, looking at the newest rows and the transaction's own.
-pub(crate) async fn pointing_row(
+pub(crate) async fn find_referenced_key(
     cx: &mut WriteContext,
     child: &Arc<TableDef>,
     columns: &[ColumnId],

@@ -23,14 +23,14 @@ use crate::transaction::scope::ScopeCell;
 pub(crate) struct KeyEffects {
     /// Whether updated rows may leave this partition, which removes referenced keys even if they are not assigned.
     pub(crate) rows_may_move: bool,
-    pub(crate) outgoing: Vec<Outgoing>,
-    pub(crate) incoming: Vec<Incoming>,
-    pub(crate) excluding: Vec<Excluding>,
+    pub(crate) outgoing: Vec<OutgoingKeys>,
+    pub(crate) incoming: Vec<IncomingKeys>,
+    pub(crate) excluding: Vec<ExclusionValues>,
 }
 
 /// A foreign key of the written table, with the keys that the new rows reference.
 #[derive(Clone)]
-pub(crate) struct Outgoing {
+pub(crate) struct OutgoingKeys {
     pub(crate) constraint: usize,
     pub(crate) positions: Vec<usize>,
     pub(crate) pointed: Vec<RecordBatch>,
@@ -40,7 +40,7 @@ pub(crate) struct Outgoing {
     mixed: Option<SqlError>,
 }
 
-impl Outgoing {
+impl OutgoingKeys {
     /// Returns what the foreign key requires of a row that has `nulls` null values in the key's columns.
     #[inline]
     pub(crate) fn key_match(&self, nulls: usize) -> KeyMatch {
@@ -66,7 +66,7 @@ impl Outgoing {
 
 /// Columns of the written table that foreign keys reference, with the keys of the deleted and updated rows.
 #[derive(Clone)]
-pub(crate) struct Incoming {
+pub(crate) struct IncomingKeys {
     pub(crate) columns: Vec<ColumnId>,
     pub(crate) positions: Vec<usize>,
     /// The keys of changed rows before and after the change. Deleted rows have `None` as the second.
@@ -78,13 +78,13 @@ impl KeyEffects {
     pub(crate) fn of(table: &TableDef, pointing: Vec<(Arc<TableDef>, ConstraintDef)>, cell: &ScopeCell) -> Result<KeyEffects, SqlError> {
         let positions =
             |ids: &[ColumnId]| -> Vec<usize> { ids.iter().filter_map(|id| table.columns.iter().position(|c| c.id == *id)).collect() };
-        let mut effects = KeyEffects { excluding: Excluding::all_of(table, cell)?, ..KeyEffects::default() };
+        let mut effects = KeyEffects { excluding: ExclusionValues::all_of(table, cell)?, ..KeyEffects::default() };
         for (constraint, def) in table.constraints.iter().enumerate() {
             if let ConstraintKind::ForeignKey { columns, full, .. } = &def.kind
                 && !def.has_disabled_triggers
             {
                 let mixed = full.then(|| mixed_nulls(table, &def.name));
-                effects.outgoing.push(Outgoing {
+                effects.outgoing.push(OutgoingKeys {
                     constraint,
                     positions: positions(columns),
                     pointed: vec![],
@@ -98,7 +98,7 @@ impl KeyEffects {
                 && !effects.incoming.iter().any(|i| i.columns == referenced)
                 && table.key_over(&referenced).is_none_or(|(ordinal, _)| !table.constraints[ordinal as usize].has_disabled_triggers)
             {
-                effects.incoming.push(Incoming { positions: positions(&referenced), columns: referenced, changed: vec![] });
+                effects.incoming.push(IncomingKeys { positions: positions(&referenced), columns: referenced, changed: vec![] });
             }
         }
         Ok(effects)
@@ -168,7 +168,7 @@ impl KeyEffects {
 
 /// An exclusion constraint of the written table, with the new rows' values in the columns that it reads.
 #[derive(Clone)]
-pub(crate) struct Excluding {
+pub(crate) struct ExclusionValues {
     /// The constraint's ordinal in the table's definition.
     pub(crate) constraint: usize,
     pub(crate) positions: Vec<usize>,
@@ -177,9 +177,9 @@ pub(crate) struct Excluding {
     pub(crate) may_be_outdated: bool,
 }
 
-impl Excluding {
+impl ExclusionValues {
     /// Creates an empty collector for each exclusion constraint of a table.
-    fn all_of(table: &TableDef, cell: &ScopeCell) -> Result<Vec<Excluding>, SqlError> {
+    fn all_of(table: &TableDef, cell: &ScopeCell) -> Result<Vec<ExclusionValues>, SqlError> {
         let mut all = vec![];
         for (constraint, def) in table.constraints.iter().enumerate() {
             let Some(form) = def.kind.exclusion() else { continue };
@@ -188,7 +188,7 @@ impl Excluding {
                 read.extend(columns_read(cell, table, sql)?);
             }
             let positions = (0..table.columns.len()).filter(|at| read.contains(&table.columns[*at].id)).collect();
-            all.push(Excluding { constraint, positions, added: vec![], may_be_outdated: false });
+            all.push(ExclusionValues { constraint, positions, added: vec![], may_be_outdated: false });
         }
         Ok(all)
     }
@@ -200,23 +200,23 @@ impl Excluding {
 }
 
 /// Distinct referenced keys that a statement has deleted or changed.
-pub(crate) struct Gone {
+pub(crate) struct RemovedKeys {
     pub(crate) keys: RecordBatch,
     /// The new value of each key; `None` if the rows were deleted.
     pub(crate) after: Option<RecordBatch>,
     pub(crate) updated: bool,
 }
 
-impl Gone {
+impl RemovedKeys {
     /// Returns a set with only the removed key at position `row`.
-    pub(crate) fn row(&self, row: usize) -> Gone {
-        Gone { keys: self.keys.slice(row, 1), after: self.after.as_ref().map(|after| after.slice(row, 1)), updated: self.updated }
+    pub(crate) fn row(&self, row: usize) -> RemovedKeys {
+        RemovedKeys { keys: self.keys.slice(row, 1), after: self.after.as_ref().map(|after| after.slice(row, 1)), updated: self.updated }
     }
 
     /// Returns the removed keys for which `wanted` is true.
-    pub(crate) fn chosen(&self, wanted: &BooleanArray) -> Result<Gone, SqlError> {
+    pub(crate) fn chosen(&self, wanted: &BooleanArray) -> Result<RemovedKeys, SqlError> {
         let chosen = |rows: &RecordBatch| filter_record_batch(rows, wanted).map_err(arrow_error);
-        Ok(Gone { keys: chosen(&self.keys)?, after: self.after.as_ref().map(chosen).transpose()?, updated: self.updated })
+        Ok(RemovedKeys { keys: chosen(&self.keys)?, after: self.after.as_ref().map(chosen).transpose()?, updated: self.updated })
     }
 
     /// Whether an updated row has received a key that another row has lost.
@@ -231,7 +231,7 @@ impl Gone {
 
 /// Returns the referenced keys that updated rows (if `updated`) or deleted rows have lost, or `None` if there are none. A MERGE has rows of
 /// both kinds. Keys with a NULL are skipped, since they cannot be referenced.
-pub(crate) fn gone_keys(incoming: &Incoming, updated: bool) -> Result<Option<Gone>, SqlError> {
+pub(crate) fn removed_referenced_keys(incoming: &IncomingKeys, updated: bool) -> Result<Option<RemovedKeys>, SqlError> {
     let changed: Vec<_> = incoming.changed.iter().filter(|(_, after)| after.is_some() == updated).collect();
     let Some((first, after)) = changed.first() else { return Ok(None) };
     let before: Vec<&RecordBatch> = changed.iter().map(|(before, _)| before).collect();
@@ -255,7 +255,7 @@ pub(crate) fn gone_keys(incoming: &Incoming, updated: bool) -> Result<Option<Gon
     if gone.true_count() == 0 {
         return Ok(None);
     }
-    Ok(Some(Gone {
+    Ok(Some(RemovedKeys {
         keys: filter_record_batch(&keys, &gone).map_err(arrow_error)?,
         updated: after.is_some(),
         after: after.map(|rows| filter_record_batch(&rows, &gone)).transpose().map_err(arrow_error)?,

@@ -14,7 +14,7 @@ use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::dml::batches::changed_rows::table_rows;
 use crate::dml::batches::newer_versions::is_newer;
-use crate::dml::constraints::deferred_constraints::check_waiting;
+use crate::dml::constraints::deferred_constraints::check_deferred_keys;
 use crate::dml::constraints::index_keys::unique_keys;
 use crate::dml::constraints::unique_keys::check_distinct;
 use crate::dml::own_queries::{compose, id_and_columns, own_rows, select};
@@ -51,11 +51,11 @@ pub(crate) async fn recheck_keys(cx: &mut WriteContext, transaction: &mut Transa
         }
     }
     for (constraint, checked) in transaction.checked.iter() {
-        check_waiting(cx, constraint, checked.clone(), &mut trial).await?;
+        check_deferred_keys(cx, constraint, checked.clone(), &mut trial).await?;
     }
     for ((table, ordinal), keys) in locks.referenced()? {
         let constraint = (table.id, table.constraints[ordinal].name.clone());
-        check_waiting(cx, &constraint, Waiting { pointed: vec![keys], ..Waiting::default() }, &mut trial).await?;
+        check_deferred_keys(cx, &constraint, Waiting { pointed: vec![keys], ..Waiting::default() }, &mut trial).await?;
     }
     transaction.rechecked(&view);
     Ok(())

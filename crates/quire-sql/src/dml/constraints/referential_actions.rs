@@ -12,16 +12,16 @@ use quire_types::{ColumnId, ConstraintKind, LockMode, ReferentialAction, RightsT
 
 use crate::SqlError;
 use crate::dml::batches::changed_rows::row_ids;
-use crate::dml::batches::found_rows::Found;
+use crate::dml::batches::found_rows::QueryProgress;
 use crate::dml::batches::update_delete::change_rows;
-use crate::dml::constraints::exclusions::exclude;
-use crate::dml::constraints::foreign_keys::{newest_scope, parent_key, point, refuse_referenced};
-use crate::dml::constraints::key_effects::{Gone, Incoming, KeyEffects, gone_keys};
+use crate::dml::constraints::exclusions::enforce_exclusion;
+use crate::dml::constraints::foreign_keys::{check_new_references, check_not_referenced, newest_scope, parent_key};
+use crate::dml::constraints::key_effects::{IncomingKeys, KeyEffects, RemovedKeys, removed_referenced_keys};
 use crate::dml::constraints::referencing_rows::{PREPARED_KEYS_MAX, StagedKeys, stage_keys};
-use crate::dml::constraints::unique_keys::present;
+use crate::dml::constraints::unique_keys::keys_present;
 use crate::dml::own_queries::{compose, redirecting};
 use crate::dml::rows::row_change::RowChange;
-use crate::dml::rows::row_run::Ran;
+use crate::dml::rows::row_run::RowOutcome;
 use crate::dml::rules::foreign_key::KeyAction;
 use crate::dml::table_cache::prepared_for;
 use crate::dml::triggers::firing::{FIRE_DEFERRED, triggers};
@@ -57,26 +57,26 @@ async fn enforce(
 ) -> Result<(), SqlError> {
     let KeyEffects { outgoing, incoming, excluding, rows_may_move: _ } = effects;
     for excluding in excluding {
-        exclude(cx, table, excluding, what, transaction).await?;
+        enforce_exclusion(cx, table, excluding, what, transaction).await?;
     }
     for incoming in incoming {
         for updated in [false, true] {
-            let Some(gone) = gone_keys(&incoming, updated)? else { continue };
-            take_away(cx, table, &incoming, &gone, what, transaction).await?;
+            let Some(gone) = removed_referenced_keys(&incoming, updated)? else { continue };
+            enforce_removed_keys(cx, table, &incoming, &gone, what, transaction).await?;
         }
     }
     for outgoing in outgoing.into_iter().filter(|o| !o.pointed.is_empty()) {
-        point(cx, table, outgoing, what, transaction).await?;
+        check_new_references(cx, table, outgoing, what, transaction).await?;
     }
     Ok(())
 }
 
 /// Applies the action of each foreign key that references removed keys: deletes or updates the referencing rows, or fails with 23503.
-async fn take_away(
+async fn enforce_removed_keys(
     cx: &mut WriteContext,
     table: &Arc<TableDef>,
-    incoming: &Incoming,
-    gone: &Gone,
+    incoming: &IncomingKeys,
+    gone: &RemovedKeys,
     what: &str,
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
@@ -112,28 +112,28 @@ async fn take_away(
     }
     for (child, name, _, action) in &pointing {
         if action.kind == ReferentialAction::Restrict {
-            refuse_referenced(cx, (table, &incoming.columns), &gone.keys, (child, name), transaction).await?;
+            check_not_referenced(cx, (table, &incoming.columns), &gone.keys, (child, name), transaction).await?;
         }
     }
     for (child, _, columns, action) in &pointing {
         if !action.changes_rows() {
             continue;
         }
-        if follows_each_key(cx, child, action, gone, transaction)? {
-            Box::pin(follow_each_key(cx, child, columns, action, gone, transaction)).await?;
+        if needs_action_per_key(cx, child, action, gone, transaction)? {
+            Box::pin(apply_action_per_key(cx, child, columns, action, gone, transaction)).await?;
         } else {
-            Box::pin(follow(cx, child, columns, action, gone, transaction)).await?;
+            Box::pin(apply_action(cx, child, columns, action, gone, transaction)).await?;
         }
     }
     if pointing.iter().any(|(.., action)| action.may_leave_references()) {
         // Another row may have the key by now.
-        let there = present(cx, table, &key, &wanted, transaction).await?;
+        let there = keys_present(cx, table, &key, &wanted, transaction).await?;
         let missing: BooleanArray = there.iter().map(|there| Some(!there)).collect();
         let missing = filter_record_batch(&gone.keys, &missing).map_err(arrow_error)?;
         if missing.num_rows() > 0 {
             for (child, name, _, action) in &pointing {
                 if action.may_leave_references() {
-                    refuse_referenced(cx, (table, &incoming.columns), &missing, (child, name), transaction).await?;
+                    check_not_referenced(cx, (table, &incoming.columns), &missing, (child, name), transaction).await?;
                 }
             }
         }
@@ -144,11 +144,11 @@ async fn take_away(
 /// Whether a referential action runs as one statement per key, as in PostgreSQL. This matters if the child's BEFORE triggers access tables:
 /// they get the rows in the order of their parents, and may change the rows of a later parent. Swapped keys must be handled in one
 /// statement, or a row would be updated twice.
-fn follows_each_key(
+fn needs_action_per_key(
     cx: &StatementContext,
     child: &Arc<TableDef>,
     action: &KeyAction,
-    gone: &Gone,
+    gone: &RemovedKeys,
     transaction: &Transaction,
 ) -> Result<bool, SqlError> {
     let set: Vec<usize> = action.set.iter().filter_map(|id| child.columns.iter().position(|c| c.id == *id)).collect();
@@ -158,12 +158,12 @@ fn follows_each_key(
 }
 
 /// Runs a referential action once for each referenced key, then once for all other keys, for which a trigger may have added rows.
-async fn follow_each_key(
+async fn apply_action_per_key(
     cx: &mut WriteContext,
     child: &Arc<TableDef>,
     columns: &[ColumnId],
     action: &KeyAction,
-    gone: &Gone,
+    gone: &RemovedKeys,
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
     cx.cell.set(newest_scope(child, transaction)?);
@@ -175,21 +175,21 @@ async fn follow_each_key(
         row_ids(&found, 0).into_iter().for_each(|row| is_unused[row as usize] = false);
     }
     for row in (0..count).filter(|row| !is_unused[*row]) {
-        Box::pin(follow(cx, child, columns, action, &gone.row(row), transaction)).await?;
+        Box::pin(apply_action(cx, child, columns, action, &gone.row(row), transaction)).await?;
     }
     if is_unused.contains(&true) {
-        Box::pin(follow(cx, child, columns, action, &gone.chosen(&is_unused.into())?, transaction)).await?;
+        Box::pin(apply_action(cx, child, columns, action, &gone.chosen(&is_unused.into())?, transaction)).await?;
     }
     Ok(())
 }
 
 /// Runs CASCADE, SET NULL or SET DEFAULT as a separate statement on the referencing table, as that table's owner.
-async fn follow(
+async fn apply_action(
     cx: &mut WriteContext,
     child: &Arc<TableDef>,
     columns: &[ColumnId],
     action: &KeyAction,
-    gone: &Gone,
+    gone: &RemovedKeys,
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
     cx.cell.set(newest_scope(child, transaction)?);
@@ -207,7 +207,7 @@ pub(super) async fn run_action(
     action: &KeyAction,
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
-    let (mut found, _pin) = (Found::Nothing, transaction.pin_ids(Some(keys.child.id)));
+    let (mut found, _pin) = (QueryProgress::NotRun, transaction.pin_ids(Some(keys.child.id)));
     if let Some(listed) = keys.listed.take_if(|listed| listed.num_rows() <= PREPARED_KEYS_MAX) {
         let prepared = prepared_for(
             cx,
@@ -222,8 +222,8 @@ pub(super) async fn run_action(
         )?;
         if let Some(change) = prepared.as_ref() {
             match Box::pin(change.run(cx, transaction, Inputs { parameters: &[], rows_max: None, staged: &[&keys.batches] })).await? {
-                Ran::Done(..) => return Ok(()),
-                Ran::Left(left) => found = left,
+                RowOutcome::Done(..) => return Ok(()),
+                RowOutcome::UseBatchWriter(left) => found = left,
             }
         }
         keys.listed = Some(listed);

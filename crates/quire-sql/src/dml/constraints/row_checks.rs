@@ -9,7 +9,7 @@ use quire_error::sqlstate;
 use quire_types::TableDef;
 
 use crate::SqlError;
-use crate::dml::own_queries::{compile, compose_after, evaluate, needs_plan, numbered, numbered_rows, select, spelled_out, stage};
+use crate::dml::own_queries::{compile, compose_after, evaluate, needs_plan, numbered, numbered_rows, select, stage, whole_row_expansion};
 use crate::dml::rules::row_values::failing_row;
 use crate::planner::statement_context::StatementContext;
 
@@ -48,7 +48,7 @@ pub(crate) fn check_failed(cx: &StatementContext, table: &TableDef, check: &RowC
 
 /// Returns the position of the first row for which a condition is not true.
 async fn first_failing(cx: &StatementContext, change: &Change, condition: &Expr, rows: &RecordBatch) -> Result<Option<usize>, SqlError> {
-    let (target, mut values) = (&change.target, spelled_out(&change.target));
+    let (target, mut values) = (&change.target, whole_row_expansion(&change.target));
     values.insert(HiddenColumn::TableOid.id(target.id), Expr::integer(change.table().id.0.into(), Type::OID));
     let condition = condition.with_columns(&values);
     if !needs_plan(&condition) {

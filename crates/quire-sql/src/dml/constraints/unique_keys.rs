@@ -45,7 +45,7 @@ pub(crate) async fn check_distinct(
 }
 
 /// Returns for each key whether it exists in the table's newest rows, including the transaction's own.
-pub(crate) async fn present(
+pub(crate) async fn keys_present(
     cx: &StatementContext,
     parent: &Arc<TableDef>,
     key: &UniqueKey,

@@ -14,7 +14,7 @@ use quire_types::{Catalog, ColumnDef, ColumnId, ConstraintKind, SqlType, TableDe
 
 use crate::SqlError;
 use crate::base::row_value::RowValue;
-use crate::dml::batches::partition_rows::{Place, places};
+use crate::dml::batches::partition_rows::{PartitionConstraint, partition_constraints};
 use crate::dml::constraints::index_keys::unique_keys;
 use crate::dml::constraints::key_effects::KeyEffects;
 use crate::dml::generated_columns::stored_expression;
@@ -56,7 +56,7 @@ pub(crate) struct PreparedTable {
     pub(crate) effects: KeyEffects,
     /// The lookup for each outgoing foreign key; `None` for a key that only the batch writer can check.
     pub(crate) references: Vec<Option<Reference>>,
-    pub(crate) places: Vec<Place>,
+    pub(crate) places: Vec<PartitionConstraint>,
 }
 
 /// A foreign key whose values can be looked up without conversion, in one unpartitioned table.
@@ -94,7 +94,7 @@ impl PreparedTable {
             keys,
             references: effects.outgoing.iter().map(|key| Reference::of(cx, def, key.constraint, &key.positions)).collect(),
             effects,
-            places: places(cx, def, &catalog)?,
+            places: partition_constraints(cx, def, &catalog)?,
         };
         for (position, column) in def.columns.iter().enumerate() {
             table.add_column(cx, position, column, &catalog)?;

@@ -12,8 +12,8 @@ use quire_types::Deferrable;
 use crate::dml::batches::change_queries::{change_query, joined_columns, merged_values};
 use crate::dml::batches::found_rows::stored_types;
 use crate::dml::change_kinds::{has_parts, operations_of};
-use crate::dml::own_queries::{spelled_out, unnamed_column};
-use crate::dml::row_expressions::{Computed, compile_over};
+use crate::dml::own_queries::{unnamed_column, whole_row_expansion};
+use crate::dml::row_expressions::{CompiledExpr, compile_over};
 use crate::dml::rows::prepared_table::{PreparedTable, prepared_table};
 use crate::dml::rules::on_conflict::Arbiters;
 use crate::dml::rules::unique_key::{allows_early_check, checks_after_each_row, sets_key};
@@ -45,10 +45,10 @@ pub(crate) struct RowChange {
     pub(crate) steps: Vec<(Step, Range<usize>)>,
     pub(crate) upsert: Option<Upsert>,
     /// The compiled condition of each policy or CHECK OPTION in `change.checks`.
-    pub(crate) checks: Vec<Computed>,
+    pub(crate) checks: Vec<CompiledExpr>,
     /// RETURNING's expressions and the number of joined columns. The expressions read the target's columns, then the joined columns, then
     /// `xmax`.
-    pub(crate) returning: Option<(Vec<Computed>, usize)>,
+    pub(crate) returning: Option<(Vec<CompiledExpr>, usize)>,
     pub(crate) operations: Vec<Operation>,
     pub(crate) triggers: Option<Box<Triggers>>,
     /// How the BEFORE ROW triggers may access tables; `None` if there are no such triggers.
@@ -79,8 +79,8 @@ pub(crate) struct Upsert {
 
 /// The compiled WHERE and SET of DO UPDATE. The expressions read the existing row followed by the new row.
 pub(crate) struct UpsertUpdate {
-    pub(crate) filter: Option<Computed>,
-    pub(crate) set: Vec<(usize, Computed)>,
+    pub(crate) filter: Option<CompiledExpr>,
+    pub(crate) set: Vec<(usize, CompiledExpr)>,
 }
 
 impl RowChange {
@@ -130,7 +130,7 @@ impl RowChange {
     pub(crate) fn rows_max(&self) -> usize {
         match self.trigger_access {
             Some(TableAccess::Reads | TableAccess::Writes) => TRIGGERED_ROWS_MAX,
-            None if self.upsert.is_none() && self.computed().all(Computed::is_simple) => ROWS_MAX,
+            None if self.upsert.is_none() && self.computed().all(CompiledExpr::is_simple) => ROWS_MAX,
             _ => COSTLY_ROWS_MAX,
         }
     }
@@ -141,7 +141,7 @@ impl RowChange {
             && self.table.keys.iter().all(|key| allows_early_check(&self.table.def.constraints[key.key().ordinal as usize]))
     }
 
-    fn computed(&self) -> impl Iterator<Item = &Computed> {
+    fn computed(&self) -> impl Iterator<Item = &CompiledExpr> {
         let updates = self.upsert.iter().flat_map(|upsert| &upsert.update);
         let of_update = updates.flat_map(|update| update.filter.iter().chain(update.set.iter().map(|(_, value)| value)));
         self.checks.iter().chain(self.returning.iter().flat_map(|(values, _)| values)).chain(of_update)
@@ -170,13 +170,13 @@ impl RowChange {
             RowSource::Values(rows) => rows.iter().flatten().all(RowExpr::is_cheap),
             RowSource::Query(query) => query.is_brief(),
         };
-        self.triggers.is_none() && is_source_brief && self.computed().all(Computed::is_simple)
+        self.triggers.is_none() && is_source_brief && self.computed().all(CompiledExpr::is_simple)
     }
 
     /// Whether everything that the change does apart from its query is cheap.
     pub(crate) fn writes_briefly(&self) -> bool {
         let has_many_rows = matches!(&self.source, RowSource::Values(rows) if rows.len() > BRIEF_ROWS_MAX);
-        !has_many_rows && self.is_self_contained() && self.has_only(RowExpr::is_cheap) && self.computed().all(Computed::is_brief)
+        !has_many_rows && self.is_self_contained() && self.has_only(RowExpr::is_cheap) && self.computed().all(CompiledExpr::is_brief)
     }
 
     /// Whether the change reads nothing except its query's rows and the keys that it locks. Using a sequence counts as a read, because of
@@ -185,7 +185,7 @@ impl RowChange {
         let PreparedTable { def, references, .. } = self.table.as_ref();
         let are_immediate =
             def.constraints.iter().all(|constraint| constraint.deferrable == Deferrable::Not) && references.iter().all(Option::is_some);
-        let is_simple = self.has_only(|expr| expr.is_pure() && expr.is_cheap()) && self.computed().all(Computed::is_simple);
+        let is_simple = self.has_only(|expr| expr.is_pure() && expr.is_cheap()) && self.computed().all(CompiledExpr::is_simple);
         are_immediate && is_simple && self.is_self_contained() && !def.row_security.enabled && self.change.views.is_empty()
     }
 
@@ -222,7 +222,8 @@ impl Upsert {
         if !update.set.subqueries.is_empty() {
             return None;
         }
-        let (columns, whole_row) = ([change.target.columns.as_slice(), &update.excluded.columns].concat(), spelled_out(&update.excluded));
+        let (columns, whole_row) =
+            ([change.target.columns.as_slice(), &update.excluded.columns].concat(), whole_row_expansion(&update.excluded));
         let compile = |expr: &Expr| over_target(cx, change, &expr.with_columns(&whole_row), &columns);
         let set = update
             .set
@@ -237,18 +238,18 @@ impl Upsert {
 }
 
 /// Compiles an expression that may read the target's whole row and its `tableoid`.
-fn over_target(cx: &StatementContext, change: &Change, expr: &Expr, columns: &[Column]) -> Option<Computed> {
+fn over_target(cx: &StatementContext, change: &Change, expr: &Expr, columns: &[Column]) -> Option<CompiledExpr> {
     let (target, table) = (&change.target, change.table());
     let hidden = [HiddenColumn::WholeRow, HiddenColumn::TableOid].map(|column| column.id(target.id));
     if !expr.any(&mut |expr| expr.as_column().is_some_and(|id| hidden.contains(&id))) {
-        return Computed::new(cx, change, expr, columns);
+        return CompiledExpr::new(cx, change, expr, columns);
     }
-    let mut values = spelled_out(target);
+    let mut values = whole_row_expansion(target);
     values.extend((!table.is_partitioned()).then(|| (hidden[1], Expr::integer(table.id.0.into(), Type::OID))));
-    Computed::new(cx, change, &expr.with_columns(&values), columns)
+    CompiledExpr::new(cx, change, &expr.with_columns(&values), columns)
 }
 
-fn returned(cx: &StatementContext, change: &Change, values: &[Expr]) -> Option<(Vec<Computed>, usize)> {
+fn returned(cx: &StatementContext, change: &Change, values: &[Expr]) -> Option<(Vec<CompiledExpr>, usize)> {
     stored_types(change.columns()?, &cx.cell.catalog())?;
     let (joined, xmax) = (joined_columns(change), [unnamed_column(HiddenColumn::Xmax.id(change.target.id), Type::INT8)]);
     let columns = [change.target.columns.as_slice(), &joined, &xmax].concat();

@@ -14,9 +14,9 @@ use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::row_value::RowValue;
 use crate::base::value_rows::ValueRows;
-use crate::dml::batches::found_rows::{Found, as_batch, stored_types};
+use crate::dml::batches::found_rows::{QueryProgress, as_batch, stored_types};
 use crate::dml::batches::insert_batches::insert_batches;
-use crate::dml::batches::partition_rows::{Spread, spread_over_partitions};
+use crate::dml::batches::partition_rows::{RoutedRows, route_to_partitions};
 use crate::dml::batches::table_writer::PILED_STATEMENT_BYTES_MAX;
 use crate::dml::change_errors::{merged_twice, modified_by_trigger};
 use crate::dml::constraints::row_checks::check_failed;
@@ -26,7 +26,7 @@ use crate::dml::rows::row_change::{RowChange, RowSource, Step};
 use crate::dml::rows::row_writer::{OldRow, RowWriter, operation_of};
 use crate::dml::rules::unique_key::update_lock_mode;
 use crate::dml::statement_end::{begin_parts, end_parts};
-use crate::dml::triggers::firing::replicates;
+use crate::dml::triggers::firing::is_replica_session;
 use crate::dml::write_context::WriteContext;
 use crate::planner::statement_context::StatementContext;
 use crate::program::prepared_query::Inputs;
@@ -38,15 +38,15 @@ use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
 
 /// The outcome of running a change with the row writer.
-pub(crate) enum Ran {
+pub(crate) enum RowOutcome {
     /// The change is complete, with this number of affected rows and RETURNING's result.
     Done(u64, Option<ValueRows>),
     /// Nothing was written, and the batch writer has to run the change.
-    Left(Found),
+    UseBatchWriter(QueryProgress),
 }
 
 /// The state of one execution of a change by the row writer.
-pub(crate) struct Run<'a> {
+pub(crate) struct RowExecution<'a> {
     pub(crate) plan: &'a RowChange,
     pub(crate) cx: &'a mut WriteContext,
     pub(crate) transaction: &'a mut Transaction,
@@ -59,25 +59,32 @@ pub(crate) struct Run<'a> {
 
 impl RowChange {
     /// Runs the change in the context's scope. The caller has pinned the ids of the table's own rows.
-    pub(crate) async fn run(&self, cx: &mut WriteContext, transaction: &mut Transaction, inputs: Inputs<'_>) -> Result<Ran, SqlError> {
+    pub(crate) async fn run(
+        &self,
+        cx: &mut WriteContext,
+        transaction: &mut Transaction,
+        inputs: Inputs<'_>,
+    ) -> Result<RowOutcome, SqlError> {
         let (scope, def, what) = (cx.cell.get(), &self.table.def, self.change.command());
         if !self.may_run(cx, &scope) {
-            return Ok(Ran::Left(Found::Nothing));
+            return Ok(RowOutcome::UseBatchWriter(QueryProgress::NotRun));
         }
         cx.cell.permits.table(def, Purpose::Write, &scope.catalog)?;
         if def.schema != TEMP_SCHEMA {
             transaction.check_writable(what)?;
             scope.lock_table(def.id, LockMode::RowExclusive).await?;
         }
-        let Some(found) = self.source_rows(cx, transaction, inputs).await? else { return Ok(Ran::Left(Found::NeedsPlan)) };
+        let Some(found) = self.source_rows(cx, transaction, inputs).await? else {
+            return Ok(RowOutcome::UseBatchWriter(QueryProgress::NeedsPlan));
+        };
         let is_large = found.len() > 1 && found.len() > self.rows_max()
             || found.values().iter().map(RowValue::heap_bytes).sum::<usize>() > PILED_STATEMENT_BYTES_MAX;
         if is_large || !self.lock(&found, &scope, cx, transaction).await? {
-            return self.leave(&found, &scope);
+            return self.hand_to_batch_writer(&found, &scope);
         }
         let shown = ValueRows::new(self.returning.as_ref().map_or(0, |(_, joined)| def.columns.len() + joined + 1));
         let writer = RowWriter::new(&self.table, what, &scope, self.triggers.clone());
-        let mut run = Run { plan: self, cx, transaction, parameters: inputs.parameters, writer, count: 0, shown };
+        let mut run = RowExecution { plan: self, cx, transaction, parameters: inputs.parameters, writer, count: 0, shown };
         run.writer.drawn = &self.drawn;
         match (&self.upsert, &self.steps[0].0) {
             (Some(upsert), Step::Insert(given)) => Box::pin(run.upsert_all(upsert, given, &found)).await?,
@@ -90,7 +97,7 @@ impl RowChange {
     fn may_run(&self, cx: &StatementContext, scope: &Scope) -> bool {
         // ON CONFLICT's lookups by key are not certified, and a replica's changes have other triggers and no foreign keys.
         let may_differ = !scope.catalog.triggers.is_empty() || !self.table.effects.is_empty() || self.table.def.is_partitioned();
-        let is_excluded = self.upsert.is_some() && scope.reads.is_some() || may_differ && replicates(cx);
+        let is_excluded = self.upsert.is_some() && scope.reads.is_some() || may_differ && is_replica_session(cx);
         !is_excluded && cx.applied.as_ref().is_none_or(|set| set.row_programs)
     }
 
@@ -114,13 +121,13 @@ impl RowChange {
         Ok(Some(all))
     }
 
-    fn leave(&self, found: &ValueRows, scope: &Scope) -> Result<Ran, SqlError> {
+    fn hand_to_batch_writer(&self, found: &ValueRows, scope: &Scope) -> Result<RowOutcome, SqlError> {
         let types = match &self.change.action {
             Action::Insert(insert, _) => Some(insert.columns.iter().map(|position| self.table.def.columns[*position].ty).collect()),
             _ => self.query().and_then(|query| stored_types(query.columns(), &scope.catalog)),
         };
         let types = types.ok_or_else(|| SqlError::internal("a column of a prepared change has lost its type"))?;
-        Ok(Ran::Left(Found::Rows(as_batch(found, types)?)))
+        Ok(RowOutcome::UseBatchWriter(QueryProgress::Rows(as_batch(found, types)?)))
     }
 
     #[inline]
@@ -190,7 +197,7 @@ impl RowChange {
     }
 }
 
-impl Run<'_> {
+impl RowExecution<'_> {
     async fn change_all(&mut self, found: &ValueRows) -> Result<(), SqlError> {
         let (plan, mut replaced) = (self.plan, None::<HashSet<u64>>);
         let before_triggers = plan.trigger_access.map(|_| self.transaction.own().clone());
@@ -251,7 +258,7 @@ impl Run<'_> {
 
     pub(crate) async fn insert(&mut self, row: Vec<RowValue>) -> Result<(), SqlError> {
         self.enforce(CheckKind::View, &row).await?;
-        self.show(&row, &[], false);
+        self.record_result(&row, &[], false);
         self.writer.write(self.cx, self.transaction, None, Some(row))?;
         // The next row's trigger could remove a duplicate.
         if self.plan.checks_each_key() {
@@ -293,7 +300,7 @@ impl Run<'_> {
                 "deleted"
             },
         )?;
-        self.show(new.as_deref().unwrap_or(old), joined, new.is_none() || self.plan.upsert.is_some());
+        self.record_result(new.as_deref().unwrap_or(old), joined, new.is_none() || self.plan.upsert.is_some());
         self.writer.write(self.cx, self.transaction, Some((id, old)), new).map(|()| true)
     }
 
@@ -314,7 +321,7 @@ impl Run<'_> {
     }
 
     /// Counts a row, and keeps it for RETURNING.
-    fn show(&mut self, row: &[RowValue], joined: &[RowValue], has_xmax: bool) {
+    fn record_result(&mut self, row: &[RowValue], joined: &[RowValue], has_xmax: bool) {
         self.count += 1;
         if self.plan.returning.is_some() {
             self.shown.push(row.iter().chain(joined).cloned().chain([RowValue::Int(has_xmax.into())]));
@@ -326,13 +333,13 @@ impl Run<'_> {
         let (table, scope, mut values) = (&self.plan.table, self.writer.scope, vec![]);
         for at in 0..found.len() {
             let row = table.complete(self.cx, self.transaction, given, found.row(at)).await?;
-            self.show(&row, &[], false);
+            self.record_result(&row, &[], false);
             values.extend(row);
         }
         let (cx, transaction) = (&mut *self.cx, &mut *self.transaction);
         let parts = begin_parts(cx);
-        for Spread { table: part, rows, .. } in
-            spread_over_partitions(cx, &table.def, &table.batch(&values, &table.nullable_schema)?, &scope.catalog)?
+        for RoutedRows { table: part, rows, .. } in
+            route_to_partitions(cx, &table.def, &table.batch(&values, &table.nullable_schema)?, &scope.catalog)?
         {
             let Some(prepared) = prepared_table(cx, &part) else {
                 Box::pin(insert_batches(cx, &part, vec![rows], "INSERT", None, transaction)).await?;
@@ -353,7 +360,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    async fn finish(&mut self) -> Result<Ran, SqlError> {
+    async fn finish(&mut self) -> Result<RowOutcome, SqlError> {
         self.writer.check_keys(self.cx, self.transaction).await?;
         let mut returned = None;
         if let Some((exprs, _)) = &self.plan.returning {
@@ -365,9 +372,9 @@ impl Run<'_> {
                 rows.push(values.drain(..));
             }
         }
-        if self.writer.has_aftermath() {
+        if self.writer.has_end_work() {
             Box::pin(self.writer.end(self.cx, self.transaction, &self.plan.operations)).await?;
         }
-        Ok(Ran::Done(self.count, returned))
+        Ok(RowOutcome::Done(self.count, returned))
     }
 }

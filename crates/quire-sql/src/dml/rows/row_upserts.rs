@@ -17,8 +17,8 @@ use crate::base::row_value::RowValue;
 use crate::base::value_rows::ValueRows;
 use crate::dml::constraints::key_checks::LockRequest;
 use crate::dml::rows::row_change::{Upsert, UpsertUpdate};
-use crate::dml::rows::row_run::Run;
-use crate::dml::rules::on_conflict::{LOCKS_MAX, conflict_lock_mode, twice};
+use crate::dml::rows::row_run::RowExecution;
+use crate::dml::rules::on_conflict::{LOCKS_MAX, conflict_lock_mode, upserted_twice};
 use crate::dml::triggers::trigger_access::TableAccess;
 use crate::transaction::pending_write::next_own_id;
 use crate::transaction::row_keys::{KeyValue, has_same_rows};
@@ -30,14 +30,14 @@ struct NewRow {
 }
 
 /// An existing row that conflicts with a new row. Its values are read only for DO UPDATE.
-struct MetRow {
+struct ConflictingRow {
     id: u64,
     values: Vec<RowValue>,
     /// The lock name of the key value that the existing row and the new row share.
     key: LockName,
 }
 
-impl<'a> Run<'a> {
+impl<'a> RowExecution<'a> {
     pub(super) async fn upsert_all(&mut self, upsert: &'a Upsert, given: &[usize], found: &ValueRows) -> Result<(), SqlError> {
         (self.writer.arbiters, self.transaction.has_upserted) = (&upsert.arbiters, true);
         let is_row_by_row = self.plan.trigger_access > Some(TableAccess::None);
@@ -54,9 +54,9 @@ impl<'a> Run<'a> {
                 Box::pin(self.lock_ahead(upsert, &rows, &mut unused)).await?;
             }
             for row in rows.drain(..) {
-                match (self.meet(upsert, &row, &mut unused).await?, &upsert.update) {
+                match (self.find_conflict(upsert, &row, &mut unused).await?, &upsert.update) {
                     (None, _) => self.insert(row.values).await?,
-                    (Some(met), Some(update)) => self.update_met(update, met, row.values).await?,
+                    (Some(met), Some(update)) => self.update_conflicting_row(update, met, row.values).await?,
                     (Some(_), None) => {}
                 }
                 self.writer.flush(self.cx, self.transaction)?;
@@ -104,7 +104,7 @@ impl<'a> Run<'a> {
 
     /// Adds the key locks for a new row to a request. DO NOTHING locks the conflicting row's key, in order to wait for a transaction that
     /// is changing that row.
-    fn want_keys(&self, request: &mut LockRequest<'_>, row: &NewRow, met: Option<&MetRow>, view: &Arc<View>) {
+    fn want_keys(&self, request: &mut LockRequest<'_>, row: &NewRow, met: Option<&ConflictingRow>, view: &Arc<View>) {
         let (table, scope) = (self.plan.table.def.id, self.writer.scope);
         match met {
             _ if !scope.locks_keys(table, row.keys.len(), LOCKS_MAX) => {}
@@ -114,7 +114,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    async fn look_up(&self, upsert: &Upsert, row: &NewRow, view: &View) -> Result<Option<MetRow>, SqlError> {
+    async fn look_up(&self, upsert: &Upsert, row: &NewRow, view: &View) -> Result<Option<ConflictingRow>, SqlError> {
         let table = &self.plan.table;
         for key in &row.keys {
             let columns = upsert.update.as_ref().map(|_| &table.all_columns);
@@ -126,7 +126,7 @@ impl<'a> Run<'a> {
                 // The new row's values will be appended to these.
                 let mut values = Vec::with_capacity(columns.map_or(0, |columns| 2 * columns.len()));
                 cursor.read(&mut values);
-                return Ok(Some(MetRow { id: cursor.id(), values, key: key.lock_name() }));
+                return Ok(Some(ConflictingRow { id: cursor.id(), values, key: key.lock_name() }));
             }
         }
         Ok(None)
@@ -134,7 +134,12 @@ impl<'a> Run<'a> {
 
     /// Finds the existing row that conflicts with a new row, and locks it for DO UPDATE. If there is none, locks and claims the new row's
     /// keys.
-    async fn meet(&mut self, upsert: &Upsert, row: &NewRow, unused: &mut Vec<LockName>) -> Result<Option<MetRow>, SqlError> {
+    async fn find_conflict(
+        &mut self,
+        upsert: &Upsert,
+        row: &NewRow,
+        unused: &mut Vec<LockName>,
+    ) -> Result<Option<ConflictingRow>, SqlError> {
         let (def, scope) = (&self.plan.table.def, self.writer.scope);
         loop {
             cancel::check()?;
@@ -180,14 +185,14 @@ impl<'a> Run<'a> {
         }
     }
 
-    async fn update_met(
+    async fn update_conflicting_row(
         &mut self,
         update: &UpsertUpdate,
-        MetRow { id, values: mut both, .. }: MetRow,
+        ConflictingRow { id, values: mut both, .. }: ConflictingRow,
         excluded: Vec<RowValue>,
     ) -> Result<(), SqlError> {
         if !is_earlier_row(self.writer.scope.own.get(&self.plan.table.def.id), id) {
-            return Err(twice());
+            return Err(upserted_twice());
         }
         // Policies are checked before any expression reads the row, because an error could reveal hidden values.
         self.enforce(CheckKind::Conflicting, &both).await?;

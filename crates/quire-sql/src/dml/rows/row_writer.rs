@@ -19,7 +19,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::dml::batches::changed_rows::table_rows;
 use crate::dml::change_errors::in_use;
 use crate::dml::rules::foreign_key::KeyMatch;
-use crate::dml::rules::row_values::check_places;
+use crate::dml::rules::row_values::check_partition_constraints;
 use crate::dml::rules::unique_key::is_locked_with_row;
 use crate::dml::statement_end::{end_foreign_keys, end_triggers};
 use crate::dml::write_context::WriteContext;
@@ -43,7 +43,7 @@ pub(crate) struct RowWriter<'a> {
     pub(crate) drawn: &'a [usize],
     /// The keys that ON CONFLICT has locked, checked and claimed for the new rows.
     pub(crate) arbiters: &'a [Arc<IndexedKey>],
-    waiting: Waiting,
+    waiting: BufferedRows,
     keys: KeyChecks,
     /// The rows written so far, recorded if the table has foreign keys or exclusion constraints.
     written: Vec<RowEvents>,
@@ -55,7 +55,7 @@ pub(crate) struct RowWriter<'a> {
 
 /// Buffered rows of one operation that have not been added to the transaction yet.
 #[derive(Default)]
-struct Waiting {
+struct BufferedRows {
     operation: Option<Operation>,
     ids: SmallVec<[u64; 2]>,
     /// The values of the old row versions in row-major order. Stored only if a trigger or key may need them.
@@ -84,7 +84,7 @@ impl<'a> RowWriter<'a> {
 
     #[inline]
     pub(super) fn has_before_triggers(&self, operation: Operation) -> bool {
-        self.triggers.as_ref().is_some_and(|triggers| triggers.come_before(operation))
+        self.triggers.as_ref().is_some_and(|triggers| triggers.has_before_row(operation))
     }
 
     /// Fires the BEFORE ROW triggers, which see all earlier rows and may change the new row. Returns false if a trigger skips the row.
@@ -257,7 +257,7 @@ impl<'a> RowWriter<'a> {
 
         let new = (operation != Operation::Delete).then(|| table.batch(&self.waiting.new, &table.schema)).transpose()?;
         if let Some(new) = new.as_ref().filter(|_| !table.places.is_empty()) {
-            check_places(&table.def, &table.places, new, &|| cx.statement_time_context())?;
+            check_partition_constraints(&table.def, &table.places, new, &|| cx.statement_time_context())?;
         }
         if self.triggers.is_some() || !self.changed.is_empty() || self.waiting.changes_computed_key {
             self.note_batch(cx, transaction, operation, new.as_ref())?;
@@ -281,7 +281,7 @@ impl<'a> RowWriter<'a> {
         operation: Operation,
         new: Option<&RecordBatch>,
     ) -> Result<(), SqlError> {
-        let (table, has_triggers) = (self.table, self.triggers.as_ref().is_some_and(|triggers| triggers.come_after(operation)));
+        let (table, has_triggers) = (self.table, self.triggers.as_ref().is_some_and(|triggers| triggers.has_after(operation)));
         let needs_old = !self.waiting.old.is_empty() && (has_triggers || self.has_effects || self.waiting.changes_computed_key);
         let old = needs_old.then(|| table.batch(&self.waiting.old, &table.nullable_schema)).transpose()?;
         let new = new.map(|rows| table_rows(&table.nullable_schema, rows.columns().to_vec())).transpose()?;
@@ -313,7 +313,7 @@ impl<'a> RowWriter<'a> {
 
     /// Whether constraints or triggers remain for [`RowWriter::end`] to process.
     #[inline]
-    pub(super) fn has_aftermath(&self) -> bool {
+    pub(super) fn has_end_work(&self) -> bool {
         self.has_effects || self.triggers.is_some()
     }
 

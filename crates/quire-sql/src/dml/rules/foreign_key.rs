@@ -99,7 +99,7 @@ fn foreign_key_violated(table: &TableDef, constraint: &str) -> SqlError {
 }
 
 /// Builds the error 23503 for a row that references a key which is missing from `parent`.
-pub(crate) fn points_nowhere(
+pub(crate) fn missing_referenced_key(
     (table, columns, constraint): (&TableDef, &[ColumnId], &str),
     parent: &TableDef,
     key: &RecordBatch,

@@ -46,7 +46,7 @@ pub(crate) fn conflict_lock_mode(table: &TableDef, set: impl Iterator<Item = usi
 }
 
 /// Returns the error for a DO UPDATE that conflicts with a row which the same statement has inserted or updated.
-pub(crate) fn twice() -> SqlError {
+pub(crate) fn upserted_twice() -> SqlError {
     SqlError::new(sqlstate::CARDINALITY_VIOLATION, "ON CONFLICT DO UPDATE command cannot affect row a second time")
         .with_hint("Ensure that no rows proposed for insertion within the same command have duplicate constrained values.")
 }

@@ -8,7 +8,7 @@ use quire_types::{ColumnDef, ConstraintKind, TableDef};
 use quire_values::TimeContext;
 
 use crate::SqlError;
-use crate::dml::batches::partition_rows::Place;
+use crate::dml::batches::partition_rows::PartitionConstraint;
 use crate::lower::definitions::{BoundRow, bind_over};
 use crate::transaction::scope::ScopeCell;
 
@@ -39,9 +39,9 @@ pub(crate) fn violates_check(condition: Option<bool>) -> bool {
 }
 
 /// Fails with 23514 for a row outside the bounds of its partition.
-pub(crate) fn check_places(
+pub(crate) fn check_partition_constraints(
     table: &TableDef,
-    places: &[Place],
+    places: &[PartitionConstraint],
     rows: &RecordBatch,
     time_context: &dyn Fn() -> TimeContext<'static>,
 ) -> Result<(), SqlError> {

@@ -94,12 +94,12 @@ impl Triggers {
     }
 
     /// Whether a BEFORE ROW or INSTEAD OF trigger fires for the operation, and so may change or skip rows.
-    pub(crate) fn come_before(&self, operation: Operation) -> bool {
+    pub(crate) fn has_before_row(&self, operation: Operation) -> bool {
         self.all.iter().any(|trigger| trigger.timing == self.first && trigger.for_each_row && self.fires(trigger, operation))
     }
 
     /// Whether an AFTER trigger may fire for the operation, and so needs the written rows.
-    pub(crate) fn come_after(&self, operation: Operation) -> bool {
+    pub(crate) fn has_after(&self, operation: Operation) -> bool {
         self.all.iter().any(|trigger| trigger.timing == TriggerTiming::After && fires_for(trigger.events, operation))
     }
 
@@ -138,7 +138,7 @@ impl Triggers {
         new: Option<&RecordBatch>,
         held_rows: &Arc<HeldRows>,
     ) -> Result<(), SqlError> {
-        if old.or(new).is_some_and(|rows| rows.num_rows() > 0) && self.come_after(operation) {
+        if old.or(new).is_some_and(|rows| rows.num_rows() > 0) && self.has_after(operation) {
             let collected = self.changed.len();
             let counted = |rows: Option<&RecordBatch>| rows.map(|rows| held_rows.count_next(collected, rows.clone())).transpose();
             self.changed.push(RowEvents { operation, old: counted(old)?, new: counted(new)? });
@@ -205,7 +205,7 @@ pub(crate) fn has_triggers(table: &Arc<TableDef>, catalog: &Catalog) -> bool {
 }
 
 /// Whether the session has `session_replication_role = replica`, which disables ordinary triggers and foreign keys.
-pub(crate) fn replicates(cx: &StatementContext) -> bool {
+pub(crate) fn is_replica_session(cx: &StatementContext) -> bool {
     cx.settings.lock().in_force().is_replica
 }
 
@@ -220,7 +220,7 @@ pub(crate) fn triggers(
     if catalog.triggers.is_empty() {
         return Ok(None);
     }
-    Ok(Triggers::on(table, set, catalog, replicates(cx)))
+    Ok(Triggers::on(table, set, catalog, is_replica_session(cx)))
 }
 
 /// Fires the BEFORE STATEMENT triggers of the operations.
@@ -307,7 +307,7 @@ pub(crate) async fn fire_after(
         }
         for trigger in later {
             // A deferred trigger's WHEN is evaluated now, not when the trigger fires.
-            let wanted = wanted(cx, &trigger, &triggers.table, events)?;
+            let wanted = condition_mask(cx, &trigger, &triggers.table, events)?;
             let events = wanted.map_or_else(|| Ok(events.clone()), |wanted| events.chosen(&wanted))?;
             if events.rows() > 0 {
                 cx.cell.check_unrestricted(FIRE_DEFERRED)?;
@@ -346,8 +346,8 @@ pub(crate) async fn fire_deferred(
 }
 
 /// Returns a mask of the rows that satisfy a trigger's WHEN condition, or `None` if the trigger has no condition.
-fn wanted(cx: &WriteContext, trigger: &TriggerDef, table: &TableDef, events: &RowEvents) -> Result<Option<BooleanArray>, SqlError> {
-    trigger.condition.as_ref().map(|condition| holds(cx, condition, table, events.old.as_ref(), events.new.as_ref())).transpose()
+fn condition_mask(cx: &WriteContext, trigger: &TriggerDef, table: &TableDef, events: &RowEvents) -> Result<Option<BooleanArray>, SqlError> {
+    trigger.condition.as_ref().map(|condition| evaluate_when(cx, condition, table, events.old.as_ref(), events.new.as_ref())).transpose()
 }
 
 /// Calls a trigger's function for each row that satisfies its condition, or once for the statement if `events` has no rows. For a BEFORE
@@ -360,7 +360,7 @@ async fn fire(
     transition_tables: Vec<TransitionTable<'_>>,
     transaction: &mut Transaction,
 ) -> Result<Option<(BooleanArray, RecordBatch)>, SqlError> {
-    let wanted = wanted(cx, trigger, table, events)?;
+    let wanted = condition_mask(cx, trigger, table, events)?;
     if wanted.as_ref().is_some_and(|wanted| wanted.true_count() == 0) {
         return Ok(None);
     }
@@ -390,7 +390,7 @@ async fn fire(
 
 /// Evaluates a trigger's WHEN condition for each row. A condition never reads an OLD or NEW row that its event lacks, so the other row can
 /// stand in for it.
-fn holds(
+fn evaluate_when(
     cx: &WriteContext,
     condition: &str,
     table: &TableDef,
@@ -456,7 +456,7 @@ fn of_statement(operation: Operation) -> RowEvents {
 }
 
 /// Returns the rows of a batch for which `wanted` is true.
-pub(crate) fn chosen(rows: &RecordBatch, wanted: &BooleanArray) -> Result<RecordBatch, SqlError> {
+pub(crate) fn filter_rows(rows: &RecordBatch, wanted: &BooleanArray) -> Result<RecordBatch, SqlError> {
     if wanted.true_count() == wanted.len() {
         return Ok(rows.clone());
     }

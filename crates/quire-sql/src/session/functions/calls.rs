@@ -18,7 +18,7 @@ use sqlparser::ast::Expr;
 
 use crate::SqlError;
 use crate::base::row_value::RowValue;
-use crate::dml::call_statement::{Procedure, called, evaluated_call};
+use crate::dml::call_statement::{Procedure, call_response, evaluated_call};
 use crate::dml::response::Response;
 use crate::lower::domain_checks::DomainChecks;
 use crate::lower::user_functions::UserCall;
@@ -176,7 +176,7 @@ impl Session {
                 session.check_execute(&call.function)?;
                 session.check_still_defined(&call.function)?;
                 let given = session.run_plpgsql(&call.function, &arguments_of(&call, 0), &call.gives).await?;
-                called(&session.statement, procedure, &session.results(&call.function, &[given], &call.gives)?)
+                call_response(&session.statement, procedure, &session.results(&call.function, &[given], &call.gives)?)
             }
             .boxed()
         });

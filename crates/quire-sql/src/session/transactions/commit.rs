@@ -5,7 +5,7 @@ use quire_types::Outcome;
 
 use crate::SqlError;
 use crate::base::errors::{client_error, outcome_error};
-use crate::dml::batches::new_segments::Before;
+use crate::dml::batches::new_segments::FlushPoint;
 use crate::dml::constraints::deferred_constraints::check_deferred;
 use crate::dml::constraints::error_values::with_readable_values;
 use crate::dml::constraints::rechecks::recheck_keys;
@@ -56,7 +56,7 @@ impl Session {
     }
 
     async fn commit_changes(&mut self, mut transaction: Transaction) -> Result<(), SqlError> {
-        self.write_out(Before::Commit, &mut transaction).await?;
+        self.write_out(FlushPoint::Commit, &mut transaction).await?;
         let temp = transaction.temp();
         if self.advisory_locks.are_held() {
             // The advisory locks that protected the statement must still be held at the commit.

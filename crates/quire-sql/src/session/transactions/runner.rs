@@ -12,7 +12,7 @@ use sqlparser::ast::Statement;
 
 use crate::SqlError;
 use crate::base::errors::{client_error, is_retryable};
-use crate::dml::batches::new_segments::{Before, has_rows_to_write_out, write_out};
+use crate::dml::batches::new_segments::{FlushPoint, flush_to_segments, has_rows_to_flush};
 use crate::dml::response::Response;
 use crate::session::connection::Session;
 use crate::session::executable::Executable;
@@ -50,7 +50,7 @@ impl Session {
             expected = expected.or_else(|| self.forecast(job.statement));
         }
         let Block::Open(mut transaction) = std::mem::replace(&mut self.block, Block::Failed) else { return Err(SqlError::aborted_block()) };
-        self.write_out(Before::Statement, &mut transaction).await?;
+        self.write_out(FlushPoint::Statement, &mut transaction).await?;
         let outer_may_restart = transaction.may_restart;
         transaction.may_restart = !transaction.is_repeatable() || !transaction.queried;
         if transaction.may_restart {
@@ -184,9 +184,9 @@ impl Session {
 
     /// Writes the rows that many small statements have buffered in the transaction to segments. A function's nested session does not,
     /// because the calling statement may hold ids of those rows.
-    pub(super) async fn write_out(&self, before: Before, transaction: &mut Transaction) -> Result<(), SqlError> {
-        if self.statement.depth == 0 && has_rows_to_write_out(transaction, before) {
-            Box::pin(write_out(transaction, before, &self.statement.engine.client)).await?;
+    pub(super) async fn write_out(&self, before: FlushPoint, transaction: &mut Transaction) -> Result<(), SqlError> {
+        if self.statement.depth == 0 && has_rows_to_flush(transaction, before) {
+            Box::pin(flush_to_segments(transaction, before, &self.statement.engine.client)).await?;
         }
         Ok(())
     }

@@ -11,7 +11,7 @@ use quire_types::Isolation;
 use sqlparser::ast::Ident;
 
 use crate::SqlError;
-use crate::dml::batches::new_segments::Before;
+use crate::dml::batches::new_segments::FlushPoint;
 use crate::dml::response::Response;
 use crate::session::connection::Session;
 use crate::session::transactions::transaction_block::{Block, Savepoint};
@@ -43,7 +43,7 @@ impl Session {
             transaction.refresh(self.snapshot_at(transaction.as_of).await?)?;
         }
         transaction.queried = true;
-        self.write_out(Before::Savepoint, &mut transaction).await?;
+        self.write_out(FlushPoint::Savepoint, &mut transaction).await?;
         self.block = Block::Open(Box::new(transaction.clone()));
         let cursors = self.statement.cursors.lock().iter().map(|(name, cursor)| (name.clone(), Arc::downgrade(&cursor.rows))).collect();
         let settings = self.statement.settings.lock().clone();
