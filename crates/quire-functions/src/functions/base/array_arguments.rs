@@ -23,29 +23,29 @@ pub(crate) fn list_of(item: DataType) -> DataType {
     DataType::List(Arc::new(Field::new("item", item, true)))
 }
 
-/// Arrays taken apart, whatever kind of list they are, or NULL by itself.
+/// Reads a column of any Arrow list type, or of untyped NULLs, as SQL arrays.
 pub(crate) fn arrays_of(array: &ArrayRef) -> Result<Arrays> {
     let item = item_of(array.data_type()).cloned().unwrap_or(DataType::Null);
     Ok(Arrays::of(arrow::compute::cast(array, &list_of(item))?.as_list::<i32>()))
 }
 
-/// What the items are is noted of the array.
+/// Returns the field of an array's elements. Their SQL type comes from the metadata of the array's field, if it has any.
 pub(crate) fn item_field(array: &Field, item: &Field) -> Field {
     SqlType::of_field(array).and_then(SqlType::element).map_or_else(|| item.clone(), |ty| ty.field("item", true))
 }
 
-/// The rows of an array of texts.
+/// Reads a column of text arrays into a vector of strings for each row.
 pub(crate) fn list_of_texts(array: &ArrayRef) -> Result<Vec<Option<Vec<Option<String>>>>> {
     let lists = arrow::compute::cast(array, &SqlType::Text.array().arrow())?;
     let lists = arrays_of(&lists)?.lists;
     Ok(lists.iter().map(|l| l.map(|l| l.as_string_view().iter().map(|v| v.map(str::to_string)).collect())).collect())
 }
 
-/// A column of paths: arrays of text, or such in quotes. One that comes row after row is read once.
+/// A column of paths, given as text arrays or quoted array literals. A path that repeats in consecutive rows is parsed once.
 pub(crate) struct Paths {
     texts: Option<StringViewArray>,
     lists: Option<ListArray>,
-    /// The last path, and the row that it is of.
+    /// The most recently read path. `row` is the row that it came from.
     path: Vec<Option<String>>,
     row: Option<usize>,
 }
@@ -87,7 +87,7 @@ impl Paths {
     }
 }
 
-/// Row by row over values and paths.
+/// Calls `f` with each row's first argument and the text array in the argument `path`. A row is NULL if any argument is NULL.
 pub(crate) fn each_path<'c, R>(
     call: &'c Call,
     path: usize,

@@ -1,7 +1,7 @@
-//! The names by which the planner knows calls of functions.
+//! The names by which DataFusion identifies function calls in a plan.
 //!
-//! The planner names an expression whenever it asks for its type, and all that it is made of: a name is as long as the expression, and of a
-//! sum of some hundred terms, which are calls within calls, names took minutes. So only the outer calls are written out.
+//! DataFusion names an expression and all its parts whenever it asks for its type. A name is as long as the expression, so naming a sum of
+//! some hundred terms, which are nested calls, took minutes. Only the outer calls are therefore written out.
 
 use std::cell::Cell;
 use std::fmt::Write;
@@ -10,16 +10,16 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use datafusion::common::Result;
 use datafusion::logical_expr::Expr;
 
-/// So many calls within each other are written out.
+/// How many levels of nested calls are written out in an expression's name.
 const LEVELS: u32 = 8;
 
 thread_local! {
-    /// How many calls the one that is being named is within.
+    /// The nesting depth of the call that is being named.
     static LEVEL: Cell<u32> = const { Cell::new(0) };
 }
 
-/// `function(args)`, as the planner names a call; a call that is deep within others has a hash for its arguments. Expressions that differ have
-/// names that differ, and one has the same name every time.
+/// Returns a call's name in a plan, `function(args)`; a deeply nested call has a hash in place of its arguments. Different expressions get
+/// different names, and an expression always gets the same name.
 pub(crate) fn call_name(function: &str, args: &[Expr]) -> Result<String> {
     // A rule of the optimizer may work on one long expression for seconds, and names its calls all the time.
     quire_kit::cancel::checkpoint();
@@ -40,11 +40,11 @@ pub(crate) fn call_name(function: &str, args: &[Expr]) -> Result<String> {
     Ok(name)
 }
 
-/// One level of calls, until it is dropped.
+/// A guard that counts one level of call nesting until it is dropped.
 struct Level;
 
 impl Level {
-    /// One more, unless there are enough.
+    /// Enters one more level of call nesting; `None` if the limit is reached.
     fn below() -> Option<Level> {
         let level = LEVEL.get();
         (level < LEVELS).then(|| {
@@ -69,7 +69,7 @@ mod tests {
     use super::LEVELS;
     use crate::functions::cast_udf;
 
-    /// `column` in so many casts.
+    /// Wraps `column` in `levels` nested casts.
     fn casts(column: &str, levels: u32) -> Expr {
         let cast = Arc::new(cast_udf());
         (0..levels).fold(col(column), |arg, _| Expr::ScalarFunction(ScalarFunction::new_udf(cast.clone(), vec![arg, lit("text")])))

@@ -1,6 +1,7 @@
-//! Columns built row by row: within the room that there is, and for as long as somebody waits for them.
+//! Builds result columns row by row, with memory accounting and cancellation checks.
 //!
-//! A [`Row`] is as large as an error, some hundred bytes. It stays in registers only if the function that makes it is inlined into a loop here.
+//! A [`Row`] is as large as an error, some hundred bytes. It stays in registers only if the function that makes it is inlined into a loop
+//! here.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -22,17 +23,17 @@ use quire_types::SqlType;
 use super::native::{Call, sql_error};
 use super::result_limits::{Growing, VALUE_BYTES_MAX, requested};
 
-/// What one row gives: a value, NULL or an error.
+/// A function's result for one row: a value, NULL or an error.
 pub(crate) type Row<T> = std::result::Result<Option<T>, SqlError>;
 
-/// A value of so many bytes becomes a block of its own, which is not copied.
+/// The size in bytes from which a value becomes a separate Arrow buffer instead of being copied.
 const OWN_BLOCK_BYTES: usize = 1 << 20;
-/// What a value takes besides its bytes.
+/// The size of an Arrow view, which each string or binary value takes in addition to its bytes.
 const VIEW_BYTES: usize = 16;
-/// After so many rows somebody looks whether the statement was cancelled.
+/// How many rows are computed between cancellation checks.
 const ROWS_AT_ONCE: usize = 64;
 
-/// The rows, and an error once the statement is cancelled.
+/// An iterator over row results that yields an error once the statement is cancelled.
 pub(crate) struct Wanted<I> {
     rows: I,
     count: usize,
@@ -59,7 +60,7 @@ impl<T, I: Iterator<Item = Row<T>>> Iterator for Wanted<I> {
     }
 }
 
-/// Fails at some rows once the statement is cancelled.
+/// Fails if the statement is cancelled. Checks only at every [`ROWS_AT_ONCE`]th row.
 #[inline]
 pub(crate) fn check_cancelled(row: usize) -> Result<()> {
     if (row + 1).is_multiple_of(ROWS_AT_ONCE) && cancel::check().is_err() {
@@ -68,7 +69,7 @@ pub(crate) fn check_cancelled(row: usize) -> Result<()> {
     Ok(())
 }
 
-/// The values of rows, with a default for each NULL, and where the NULLs are.
+/// Collects row results into values, with a default for each NULL, and a null mask.
 fn values_and_nulls<T: Default>(mut rows: impl Iterator<Item = Row<T>>) -> Result<(Vec<T>, Option<NullBuffer>)> {
     let count = rows.size_hint().0;
     let (mut values, mut nulls) = (Vec::with_capacity(count), NullBufferBuilder::new(count));
@@ -120,7 +121,7 @@ pub(crate) fn bools(rows: impl Iterator<Item = Row<bool>>) -> Result<ArrayRef> {
     Ok(Arc::new(BooleanArray::new(values.into(), nulls)))
 }
 
-/// Of NaNs there is one, whatever was computed.
+/// Collects rows into a `double precision` array, with all NaNs normalized to one bit pattern.
 pub(crate) fn float8s(rows: impl Iterator<Item = Row<f64>>) -> Result<ArrayRef> {
     let (mut values, nulls) = values_and_nulls(rows)?;
     for value in &mut values {
@@ -135,7 +136,7 @@ pub(crate) fn timestamptzs(rows: impl Iterator<Item = Row<i64>>) -> Result<Array
     Ok(Arc::new(primitives::<TimestampMicrosecondType>(rows)?.with_data_type(SqlType::Timestamptz.arrow())))
 }
 
-/// Unscaled numerics, of the call's result type.
+/// Collects unscaled decimals into an array of the call's result type. Fails if a value has more than 38 digits.
 pub(crate) fn numerics(call: &Call, rows: impl Iterator<Item = Row<i128>>) -> Result<ArrayRef> {
     const BEYOND: u128 = 10u128.pow(38);
     let values = primitives::<Decimal128Type>(rows)?;
@@ -146,17 +147,17 @@ pub(crate) fn numerics(call: &Call, rows: impl Iterator<Item = Row<i128>>) -> Re
 }
 
 impl Call<'_> {
-    /// The rows' numbers, and an error once the statement is cancelled.
+    /// Iterates over the call's row indexes, and yields an error once the statement is cancelled.
     pub(crate) fn each_row(&self) -> impl Iterator<Item = Result<usize>> + use<> {
         wanted((0..self.rows).map(|row| Ok(Some(row)))).filter_map(|row| row.map_err(sql_error).transpose())
     }
 
-    /// The rows in which any argument is NULL.
+    /// Returns a null mask of the rows in which any argument is NULL.
     fn nulls(&self) -> Option<NullBuffer> {
         self.arrays.iter().fold(None, |nulls: Option<NullBuffer>, array| NullBuffer::union(nulls.as_ref(), array.nulls()))
     }
 
-    /// The rows of a strict function, by their numbers: a row is NULL if any of its arguments is.
+    /// Computes each row of a strict function by calling `value` with its index. A row is NULL if any of its arguments is.
     pub(crate) fn strict<T>(&self, mut value: impl FnMut(usize) -> Row<T>) -> impl Iterator<Item = Row<T>> {
         let nulls = self.nulls();
         (0..self.rows).map(move |row| match &nulls {
@@ -179,7 +180,8 @@ impl Call<'_> {
         Ok(Arc::new(column.finish()))
     }
 
-    /// The texts of a strict function that writes each row into an empty buffer. The rows share that buffer, so a row allocates nothing.
+    /// Builds the text column of a strict function whose `write` puts each row into an empty buffer. The rows share that buffer, so a row
+    /// allocates nothing.
     pub(crate) fn written(&self, write: &mut dyn FnMut(usize, &mut Growing) -> std::result::Result<(), SqlError>) -> Result<ArrayRef> {
         let mut column = StringViewBuilder::with_capacity(self.rows);
         let (nulls, mut out) = (self.nulls(), Growing::within(self.room));
@@ -235,7 +237,7 @@ impl Call<'_> {
         Ok(column.try_append_view(block, 0, length as u32)?)
     }
 
-    /// Lists of texts, one a row.
+    /// Collects rows into a column of text arrays.
     pub(crate) fn text_lists(&self, rows: impl Iterator<Item = Row<Vec<Option<String>>>>) -> Result<ArrayRef> {
         let field = Arc::new(Field::new("item", DataType::Utf8View, true));
         let mut lists = ListBuilder::new(StringViewBuilder::new()).with_field(field);

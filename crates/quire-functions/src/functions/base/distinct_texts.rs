@@ -11,13 +11,15 @@ use super::column_builders::check_cancelled;
 use super::native::sql_error;
 use super::result_limits::Room;
 
-/// Repeats are judged after every so many rows, and not looked for in a smaller batch. A column without repeats has a sixteenth of a full
-/// batch hashed in vain, and a column of a thousand values shows enough of them.
+/// How many rows lie between checks of the share of repeated texts; smaller batches are not deduplicated. A column without repeats has a
+/// sixteenth of a full batch hashed in vain, and a column of a thousand values shows enough repeats.
 const SAMPLE_ROWS: usize = 512;
-/// One row in so many must be a repeat: a lookup takes about this fraction of the time of a costly function.
+/// Deduplication continues only if at least one in this many rows is a repeat: a lookup takes about this fraction of a costly function's
+/// time.
 const ROWS_PER_REPEAT_MAX: usize = 8;
 
-/// The result of `run` for these arguments. The texts keep the order of their first rows, so the first error is the same.
+/// Calls `run` on the distinct texts of the only non-constant argument, and expands the results to all rows. The texts keep the order of
+/// their first rows, so the first error is the same.
 pub(crate) fn once_for_each(
     mut args: ScalarFunctionArgs,
     run: &dyn Fn(&ScalarFunctionArgs) -> Result<ColumnarValue>,
@@ -34,7 +36,7 @@ pub(crate) fn once_for_each(
     Ok(ColumnarValue::Array(column))
 }
 
-/// The one argument that is no constant, with its position, if it has enough texts.
+/// Returns the position and values of the only non-constant argument, if it is a text column with enough rows to deduplicate.
 fn only_column(args: &ScalarFunctionArgs) -> Option<(usize, &StringViewArray)> {
     if args.number_rows < SAMPLE_ROWS {
         return None;
@@ -53,7 +55,7 @@ struct Distinct {
     codes: UInt32Array,
 }
 
-/// `None` if too few texts repeat.
+/// Dictionary-encodes a text column; `None` if too few texts repeat.
 fn distinct(texts: &StringViewArray) -> Result<Option<Distinct>> {
     let mut known: HashMap<Option<&str>, u32> = HashMap::with_capacity(SAMPLE_ROWS);
     let mut first_rows: Vec<u32> = vec![];

@@ -12,7 +12,7 @@ use datafusion::common::{Result, ScalarValue};
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{Accumulator, EmitTo, GroupsAccumulator};
 
-/// What an aggregate does with rows and with states. The value itself holds what is common to all groups.
+/// An aggregate defined as a fold of rows into a state for each group. The implementing value holds what all groups share.
 pub(crate) trait Fold: Sized + Send + 'static {
     /// The state of one group. The default is that of a group without rows.
     type State: Default + Debug + Send + Sync;
@@ -20,21 +20,21 @@ pub(crate) trait Fold: Sized + Send + 'static {
     /// Folds the arguments of rows into the states of their groups.
     fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()>;
 
-    /// Folds in the columns that [`Fold::partial`] has made.
+    /// Merges partial states, in the columns that [`Fold::partial`] has made, into the states of their groups.
     fn merge(&self, partial: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()>;
 
-    /// The states as columns, in the types of the aggregate's `state_fields`.
+    /// Converts group states to columns of partial results, in the types of the aggregate's `state_fields`.
     fn partial(&self, states: &[Self::State]) -> Result<Vec<ArrayRef>>;
 
-    /// A result for each state.
+    /// Returns the aggregate's final result for each group state.
     fn results(&mut self, states: &[Self::State]) -> Result<ArrayRef>;
 
-    /// The result of one state. A window asks for it at each row, so it may pay to make no array.
+    /// Returns the aggregate's result for one state. A window asks for it at each row, so an override that builds no array may pay off.
     fn result(&mut self, state: &Self::State) -> Result<ScalarValue> {
         ScalarValue::try_from_array(&self.results(slice::from_ref(state))?, 0)
     }
 
-    /// The bytes that a state has allocated. It is called twice for each row.
+    /// Returns the heap bytes that a group's state has allocated. It is called twice for each row.
     #[inline]
     fn heap_bytes(_: &Self::State) -> usize {
         0
@@ -45,7 +45,7 @@ pub(crate) trait Fold: Sized + Send + 'static {
         false
     }
 
-    /// Takes out the rows that have left a window frame.
+    /// Removes rows that have left a window frame from the aggregate's state.
     fn retract(&self, _values: &[ArrayRef], _rows: &mut Rows<Self>) -> Result<()> {
         Err(DataFusionError::Internal("this aggregate cannot retract rows".into()))
     }
@@ -54,9 +54,9 @@ pub(crate) trait Fold: Sized + Send + 'static {
 /// The rows of a batch, each with the state of its group.
 pub(crate) struct Rows<'a, F: Fold> {
     count: usize,
-    /// `None` if there is only one group.
+    /// The group index of each row; `None` if there is only one group.
     groups: Option<&'a [usize]>,
-    /// The rows that FILTER leaves out are NULL here.
+    /// A null mask in which the rows that FILTER rejects are NULL.
     filtered: Option<NullBuffer>,
     states: &'a mut [F::State],
     heap_bytes: &'a mut usize,
@@ -81,23 +81,23 @@ impl<F: Fold> Rows<'_, F> {
     }
 }
 
-/// The accumulator of a single group.
+/// Wraps a fold as DataFusion's accumulator for a single group or window frame.
 pub(crate) fn single<F: Fold + Debug + Sync>(fold: F) -> Box<dyn Accumulator> {
     Box::new(Single { fold, state: F::State::default(), heap_bytes: 0 })
 }
 
-/// The accumulator of many groups.
+/// Wraps a fold as DataFusion's accumulator for the many groups of a GROUP BY.
 pub(crate) fn grouped<F: Fold>(fold: F) -> Box<dyn GroupsAccumulator> {
     Box::new(Grouped { fold, states: vec![], heap_bytes: 0 })
 }
 
-/// A column of lists with these lengths.
+/// Builds a list column by splitting `items` into lists of these lengths.
 pub(crate) fn lists(lengths: Vec<usize>, items: ArrayRef) -> Result<ArrayRef> {
     let item = Arc::new(Field::new_list_field(items.data_type().clone(), true));
     Ok(Arc::new(ListArray::try_new(item, OffsetBuffer::from_lengths(lengths), items, None)?))
 }
 
-/// A state, or a part of one, that is a value of any type. It shares no buffer with the batch that it comes from.
+/// A value of any type that an aggregate's state owns, with its size. It shares no buffer with the batch that it came from.
 #[derive(Debug)]
 pub(crate) struct Kept {
     pub(crate) value: ScalarValue,
@@ -110,7 +110,7 @@ impl Kept {
         Ok(Kept { bytes: value.size(), value })
     }
 
-    /// A column of such values, with NULL for those that are missing.
+    /// Builds a column of the type `ty` from owned values, with NULL for `None`.
     pub(crate) fn column(ty: &DataType, values: Vec<Option<&Kept>>) -> Result<ArrayRef> {
         if values.is_empty() {
             return Ok(new_empty_array(ty));
@@ -175,7 +175,7 @@ struct Grouped<F: Fold> {
     heap_bytes: usize,
 }
 
-/// The rows of a batch, of which `groups` says to which of `count` states they belong. Missing states are added.
+/// Pairs the rows of a batch with their groups' states. `groups` has each row's index among `count` states; missing states are added.
 fn rows_of<'a, F: Fold>(
     states: &'a mut Vec<F::State>,
     heap_bytes: &'a mut usize,
@@ -187,7 +187,7 @@ fn rows_of<'a, F: Fold>(
     Rows { count: groups.len(), groups: Some(groups), filtered: filter.and_then(left_out), states, heap_bytes }
 }
 
-/// The rows for which a filter is not true, as NULLs.
+/// Converts a filter to a null mask, in which the rows that do not pass are NULL.
 pub(crate) fn left_out(filter: &BooleanArray) -> Option<NullBuffer> {
     NullBuffer::union(Some(&filter.values().clone().into()), filter.nulls())
 }

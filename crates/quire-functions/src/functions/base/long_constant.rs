@@ -1,4 +1,4 @@
-//! Long texts that are the same in all rows of a batch: there is one of them, and not one a row.
+//! Long constant texts, which are stored once for a batch instead of once for each row.
 
 use std::sync::Arc;
 
@@ -9,10 +9,10 @@ use datafusion::common::{Result, ScalarValue};
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
 
-/// A batch of shorter texts takes a few megabytes.
+/// The length from which a constant text is shared between rows. A batch of shorter texts takes only a few megabytes.
 const LONG_BYTES: usize = 1 << 10;
 
-/// Whether a constant had better not be written out for each row. Only views can share their bytes.
+/// Whether a constant is so long that rows should share its bytes instead of copying them. Only Arrow's view types can share bytes.
 pub fn is_long(value: &ScalarValue) -> bool {
     match value {
         ScalarValue::Utf8View(Some(text)) => text.len() >= LONG_BYTES,
@@ -21,13 +21,13 @@ pub fn is_long(value: &ScalarValue) -> bool {
     }
 }
 
-/// The constant as a call, which gives a column that has its bytes once.
+/// Wraps a constant in a call that yields a column whose rows share one copy of its bytes.
 pub fn shared_constant(value: ScalarValue) -> Expr {
-    // Volatile, so that nobody makes a constant of it again.
+    // Volatile, so that the optimizer does not fold it into a constant again.
     ScalarUDF::from(Shared { signature: Signature::any(1, Volatility::Volatile) }).call(vec![Expr::Literal(value, None)])
 }
 
-/// So many rows with one value, whose bytes they share if they are many.
+/// Expands a value to a column of `rows` rows. A long constant's bytes are shared, not copied.
 pub(crate) fn repeated(value: &ColumnarValue, rows: usize) -> Result<ArrayRef> {
     let one = match value {
         ColumnarValue::Scalar(one) if is_long(one) => one.to_array()?,

@@ -7,7 +7,8 @@ use quire_error::SqlError;
 use super::native::sql_error;
 use super::overloads::{Function, Gives, Kind, form};
 
-/// The argument names what is missing. The caller supplies the result's field.
+/// Returns the stand-in for an unsupported function, which fails for any row. Its argument names the missing feature, and the caller
+/// supplies the result's field.
 pub(crate) fn udf() -> ScalarUDF {
     let refusal = form(&[Kind::Text], Gives::Is(Kind::Text), |call| match call.rows {
         0 => Ok(new_empty_array(call.returns.data_type())),

@@ -1,4 +1,4 @@
-//! What all functions are built on: how they are called, their overloads, their results and their session.
+//! The infrastructure of all functions: calls, overloads, result columns and access to the session.
 
 pub(crate) mod array_arguments;
 pub(crate) mod call_name;

@@ -13,7 +13,7 @@ use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::each2;
 
 impl Call<'_> {
-    /// An argument's values.
+    /// Iterates over the arbitrary-precision numerics of the argument `i`.
     pub(crate) fn exact(&self, i: usize) -> impl Iterator<Item = Option<Number>> {
         self.arrays[i].as_binary::<i64>().iter().map(|value| value.map(Number::read))
     }
@@ -22,7 +22,7 @@ impl Call<'_> {
         self.exacts(each2(self.exact(0), self.exact(1), |a, b| of(&a, &b).map(Some)))
     }
 
-    /// An operation on two numerics, which `short` does in 128 bits.
+    /// Applies a binary operation to two numeric arguments: `short` in 128 bits where possible, otherwise `long`.
     pub(crate) fn short_pairs(
         &self,
         short: fn(Short, Short) -> Option<Short>,
@@ -32,7 +32,8 @@ impl Call<'_> {
         self.short_or_long(&|row| short(left.short(row)?, right.short(row)?), &|row| long(&left.long(row), &right.long(row)))
     }
 
-    /// A column of numerics that is NULL where an argument is. A row's value comes from `short`, or from `long` if `short` has none.
+    /// Builds a numeric column that is NULL where an argument is. A row's value comes from `short`, or from `long` if `short` returns
+    /// `None`.
     pub(crate) fn short_or_long(
         &self,
         short: &dyn Fn(usize) -> Option<Short>,
@@ -76,7 +77,7 @@ impl Call<'_> {
     }
 }
 
-/// A column of numerics in either representation.
+/// A column of numerics in either representation: Decimal128, or arbitrary-precision bytes.
 pub(crate) enum Numerics<'a> {
     Decimals(&'a [i128], usize),
     Bytes(&'a LargeBinaryArray),

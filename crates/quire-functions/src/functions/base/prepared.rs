@@ -3,11 +3,11 @@
 use arrow::array::StringViewArray;
 use quire_error::SqlError;
 
-/// A column of texts, with the prepared form of the text that was last asked for.
+/// A column of texts, with a cache of the parsed or compiled form of the most recently used text.
 pub(crate) struct Prepared<'a, T> {
     texts: &'a StringViewArray,
     views: &'a [u128],
-    /// The text's view, the text, and its prepared form.
+    /// The most recently used text: its Arrow view, the text itself, and its prepared form.
     last: Option<(u128, &'a str, T)>,
 }
 
@@ -16,7 +16,7 @@ impl<'a, T> Prepared<'a, T> {
         Prepared { texts, views: texts.views(), last: None }
     }
 
-    /// The prepared form of a row that is not NULL. `prepare` runs only when the text changes.
+    /// Returns the prepared form of the text in a non-null row. `prepare` runs only when the text changes.
     #[inline(always)]
     pub(crate) fn at(&mut self, row: usize, prepare: impl FnOnce(&'a str) -> Result<T, SqlError>) -> Result<&mut T, SqlError> {
         let (texts, view) = (self.texts, self.views[row]);

@@ -1,4 +1,4 @@
-//! How much one call may make: of a value as much as in Postgres, of a batch what queries have left.
+//! Limits on function results: a value may be as large as in PostgreSQL, and a batch as large as the queries' free memory.
 
 use std::cell::{Cell, OnceCell};
 use std::sync::Arc;
@@ -11,10 +11,10 @@ use quire_error::{SqlError, sqlstate};
 use super::session_config::in_configuration;
 pub(crate) use quire_values::VALUE_BYTES_MAX;
 
-/// Results are counted in steps of this, so that small ones cost nothing.
+/// The granularity of memory accounting for function results, so that small results cost nothing.
 const STEP_BYTES: usize = 1 << 20;
 
-/// Bytes of a value that is to be made: 54000 when they are too many.
+/// Checks the size of a value before it is built. Fails with 54000 if it exceeds the maximum, or is `None` after an overflow.
 #[inline]
 pub(crate) fn requested(bytes: Option<usize>) -> Result<usize, SqlError> {
     bytes
@@ -22,13 +22,13 @@ pub(crate) fn requested(bytes: Option<usize>) -> Result<usize, SqlError> {
         .ok_or_else(|| SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, "requested length too large"))
 }
 
-/// 54000, for a text of so many bytes that would be so many longer.
+/// Returns the error 54000 for a text of `bytes` bytes that cannot grow by `more`.
 pub(crate) fn cannot_enlarge(bytes: usize, more: usize) -> SqlError {
     SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, "out of memory")
         .with_detail(format!("Cannot enlarge string buffer containing {bytes} bytes by {more} more bytes."))
 }
 
-/// A text that grows, up to the length that a value may have, while there is room for it.
+/// A string buffer that checks the maximum size of a value and the memory limit as it grows.
 pub(crate) struct Growing<'a> {
     text: String,
     room: &'a Room<'a>,
@@ -46,13 +46,13 @@ impl<'a> Growing<'a> {
         Ok(())
     }
 
-    /// Appends so many blanks.
+    /// Appends `blanks` spaces.
     pub(crate) fn pad(&mut self, blanks: usize) -> Result<(), SqlError> {
         self.reserve(blanks)?.extend(std::iter::repeat_n(' ', blanks));
         Ok(())
     }
 
-    /// The text, with room for so many more bytes.
+    /// Reserves capacity for `more` bytes, and returns the string for appending.
     #[inline]
     pub(crate) fn reserve(&mut self, more: usize) -> Result<&mut String, SqlError> {
         if self.text.len().saturating_add(more) > self.text.capacity().min(VALUE_BYTES_MAX) {
@@ -71,7 +71,7 @@ impl<'a> Growing<'a> {
         Ok(())
     }
 
-    /// The text, for a caller that reads or empties it.
+    /// Returns the buffer's string, for a caller that reads or empties it.
     #[inline]
     pub(crate) fn text(&mut self) -> &mut String {
         &mut self.text
@@ -82,7 +82,7 @@ impl<'a> Growing<'a> {
     }
 }
 
-/// Texts one after the other, with another between them.
+/// Joins texts with the separator `between`. Fails with 54000 if the result would exceed the maximum size of a value.
 pub(crate) fn joined<'a>(parts: impl Iterator<Item = &'a str> + Clone, between: &str) -> Result<String, SqlError> {
     let mut length = 0usize;
     for (i, part) in parts.clone().enumerate() {
@@ -103,18 +103,18 @@ pub(crate) fn joined<'a>(parts: impl Iterator<Item = &'a str> + Clone, between: 
     Ok(out)
 }
 
-/// The memory that queries share, where functions find it.
+/// The queries' shared memory pool, stored in the session's configuration for functions to use.
 #[derive(Clone, Debug)]
 pub(crate) struct Memory(pub(crate) Arc<dyn MemoryPool>);
 
 in_configuration!(Memory, "quire_memory");
 
-/// Has the functions that run with these options count large results in a pool.
+/// Makes the functions that run with these options account for large results in `pool`.
 pub fn count_memory_in(options: &mut ConfigOptions, pool: Arc<dyn MemoryPool>) {
     options.extensions.insert(Memory(pool));
 }
 
-/// What a call takes of that memory while it makes its result. What it gives away then is counted by who keeps it.
+/// The memory reservation of one function call while it builds its result. The operator that keeps the result accounts for it afterwards.
 pub(crate) struct Room<'a> {
     memory: Option<&'a Memory>,
     reservation: OnceCell<MemoryReservation>,
@@ -128,26 +128,26 @@ impl<'a> Room<'a> {
         Room { memory: config.extensions.get::<Memory>(), ..Room::uncounted() }
     }
 
-    /// For a result that is known to be small.
+    /// Creates a reservation that belongs to no pool, for a result that is known to be small.
     pub(crate) fn uncounted() -> Room<'a> {
         Room { memory: None, reservation: OnceCell::new(), reserved: Cell::new(0), taken: Cell::new(0) }
     }
 
-    /// Whether a value of so many bytes may be made, before it is: 53200 when there is no room for it.
+    /// Checks that a value of `bytes` bytes fits in memory before it is built. Fails with 53200 otherwise.
     #[inline]
     pub(crate) fn fits(&self, bytes: usize) -> Result<(), SqlError> {
         let wanted = self.taken.get() + bytes;
         if wanted < self.reserved.get() + STEP_BYTES { Ok(()) } else { self.reserve(wanted) }
     }
 
-    /// Takes room for so many bytes more; 53200 when there is none.
+    /// Adds `bytes` to the memory that the call uses. Fails with 53200 if the pool is exhausted.
     #[inline]
     pub(crate) fn take(&self, bytes: usize) -> Result<(), SqlError> {
         self.taken.set(self.taken.get() + bytes);
         self.fits(0)
     }
 
-    /// Grows the reservation to at least so many bytes.
+    /// Grows the memory reservation to at least `bytes`.
     fn reserve(&self, bytes: usize) -> Result<(), SqlError> {
         let Some(Memory(pool)) = self.memory else { return Ok(()) };
         let reservation = self.reservation.get_or_init(|| MemoryConsumer::new("Function").register(pool));

@@ -14,7 +14,7 @@ pub(crate) fn now() -> i64 {
     quire_kit::clock::wall().as_micros() as i64
 }
 
-/// When a session's transaction and statement began, in microseconds since 1970. All clones tell the same.
+/// The start times of a session's transaction and statement, in microseconds since 1970. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct Moments {
     transaction: Arc<AtomicI64>,
@@ -23,7 +23,7 @@ pub struct Moments {
 }
 
 impl Default for Moments {
-    /// Both begin now.
+    /// Sets the start times of both the transaction and the statement to now.
     fn default() -> Moments {
         let now = now();
         Moments { transaction: Arc::new(AtomicI64::new(now)), statement: Arc::new(AtomicI64::new(now)), asked: Arc::default() }
@@ -31,27 +31,27 @@ impl Default for Moments {
 }
 
 impl Moments {
-    /// A transaction has begun at that time.
+    /// Records `at` as the start time of the transaction.
     pub fn begin_transaction(&self, at: i64) {
         self.transaction.store(at, Ordering::Relaxed);
     }
 
-    /// A statement begins.
+    /// Records the current time as the start time of the statement.
     pub fn begin_statement(&self) {
         self.statement.store(now(), Ordering::Relaxed);
     }
 
-    /// When the transaction began.
+    /// Returns the transaction's start time, in microseconds since 1970.
     pub fn transaction(&self) -> i64 {
         self.transaction.load(Ordering::Relaxed)
     }
 
-    /// When the statement began.
+    /// Returns the statement's start time, in microseconds since 1970.
     pub fn statement(&self) -> i64 {
         self.statement.load(Ordering::Relaxed)
     }
 
-    /// How often text was read that depends on when: `now`, `today`.
+    /// Returns how often input that depends on the current time, such as `now` or `today`, has been parsed.
     pub fn asked(&self) -> u64 {
         self.asked.load(Ordering::Relaxed)
     }
@@ -59,7 +59,7 @@ impl Moments {
 
 in_configuration!(Moments, "quire_began");
 
-/// Where and when the session is, and how it reads and writes values, as its configuration tells.
+/// Builds the time context from a session's configuration: its time zone, transaction time, output style and types.
 pub fn time_context_of(config: &ConfigOptions) -> TimeContext<'_> {
     let zone = config.execution.time_zone.as_deref().unwrap_or("UTC");
     let time_context = match config.extensions.get::<Moments>() {
@@ -73,7 +73,7 @@ pub fn time_context_of(config: &ConfigOptions) -> TimeContext<'_> {
     }
 }
 
-/// The types that there are, as a session's statement sees them: those that users define, and those of relations' rows. All clones tell the same.
+/// The types that a session's current statement sees: user-defined types and the row types of relations. Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub struct InTypes {
     catalog: Arc<Mutex<Arc<Catalog>>>,
@@ -81,27 +81,27 @@ pub struct InTypes {
 }
 
 impl InTypes {
-    /// Those that users define, as the statement under way sees them.
+    /// Returns the user-defined types that the current statement sees.
     pub fn get(&self) -> Arc<UserTypes> {
         self.catalog.lock().types.clone()
     }
 
-    /// The catalog that has them.
+    /// Returns the catalog that the current statement sees.
     pub fn catalog(&self) -> Arc<Catalog> {
         self.catalog.lock().clone()
     }
 
-    /// A home that knows these types, and the names of things.
+    /// Adds the session's types and object names to a time context.
     pub fn known_at<'a>(&self, time_context: TimeContext<'a>) -> TimeContext<'a> {
         time_context.with_types_of(self.catalog()).with_names_of(self.objects.get().cloned())
     }
 
-    /// Says who knows the session's names of things, if nobody has said so.
+    /// Sets the resolver of the session's object names, unless one is set already.
     pub fn name_objects_by(&self, objects: Arc<dyn ObjectNames>) {
         self.objects.get_or_init(|| objects);
     }
 
-    /// A statement begins that sees these.
+    /// Sets the catalog that the next statement sees.
     pub fn set(&self, catalog: Arc<Catalog>) {
         *self.catalog.lock() = catalog;
     }
@@ -109,7 +109,7 @@ impl InTypes {
 
 in_configuration!(InTypes, "quire_types");
 
-/// A session's style, where its configuration has it.
+/// A session's style of value input and output, as an extension of DataFusion's configuration.
 #[derive(Clone, Debug)]
 pub struct InStyle(pub Style);
 

@@ -1,6 +1,6 @@
-//! What functions know of their session: its configuration carries it, and no SET reaches it.
+//! Passes session state to functions, as extensions of DataFusion's configuration that SET cannot change.
 
-/// Puts a type into a session's configuration. A copy of that has a clone.
+/// Makes a type an extension of DataFusion's session configuration. Copying the configuration clones the value.
 macro_rules! in_configuration {
     ($of:ty, $prefix:literal) => {
         impl datafusion::config::ConfigExtension for $of {

@@ -13,7 +13,8 @@ use datafusion::logical_expr::{ColumnarValue, Expr, ReturnFieldArgs, ScalarFunct
 
 use super::call_name::call_name;
 
-/// One use of a function. It has the inner function's name and volatility, and asks DataFusion for no cast.
+/// A wrapper that fixes the argument and result fields of one function call. It has the inner function's name and volatility, and asks
+/// DataFusion for no cast.
 #[derive(Debug)]
 pub struct Typed {
     inner: Arc<ScalarUDF>,
@@ -23,7 +24,7 @@ pub struct Typed {
 }
 
 impl Typed {
-    /// The inner function always sees these fields. A value of another Arrow type is cast to its field's.
+    /// Wraps a function so that it always sees these argument and result fields. A value of another Arrow type is cast to its field's type.
     pub fn udf(inner: Arc<ScalarUDF>, arguments: Vec<FieldRef>, result: FieldRef) -> ScalarUDF {
         // Kernels read their own name from the result's field.
         let result = if result.name() == inner.name() { result } else { Arc::new(Arc::unwrap_or_clone(result).with_name(inner.name())) };
@@ -31,22 +32,22 @@ impl Typed {
         ScalarUDF::from(Typed { inner, arguments, result, signature })
     }
 
-    /// The `Typed` that a function is, if it is one.
+    /// Downcasts a scalar function to `Typed`; `None` if it is another function.
     pub fn of(function: &ScalarUDF) -> Option<&Typed> {
         function.inner().downcast_ref()
     }
 
-    /// The function that does the work.
+    /// Returns the wrapped function.
     pub fn inner(&self) -> &Arc<ScalarUDF> {
         &self.inner
     }
 
-    /// The fields of the arguments.
+    /// Returns the fixed fields of the arguments.
     pub fn arguments(&self) -> &[FieldRef] {
         &self.arguments
     }
 
-    /// The field of the result.
+    /// Returns the fixed field of the result.
     pub fn result(&self) -> &FieldRef {
         &self.result
     }
@@ -127,7 +128,8 @@ impl ScalarUDFImpl for Typed {
     }
 }
 
-/// DataFusion's simplifier can change an Arrow type: it replaces the product of a decimal and zero by the zero.
+/// Casts a value to its field's type if the two differ. DataFusion's simplifier can change an Arrow type: it replaces the product of a
+/// decimal and zero by the zero.
 fn conform(value: &mut ColumnarValue, field: &FieldRef) -> Result<()> {
     if value.data_type() != *field.data_type() {
         *value = value.cast_to(field.data_type(), None)?;

@@ -29,7 +29,7 @@ const TIMESTAMP: &str = "timestamp without time zone";
 const TIMESTAMPTZ: &str = "timestamp with time zone";
 const INTERVAL: &str = "interval";
 
-/// The forms of `extract` and `date_part`, which differ in what they give.
+/// Returns the overloads of `extract` or `date_part`, which differ only in their result type.
 fn part_forms(gives: Gives, run: fn(&Call) -> Result<ArrayRef>) -> Vec<Form> {
     vec![
         form(&[Kind::Text, Kind::Date], gives, run),
@@ -78,18 +78,20 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     ]
 }
 
-/// `extract` of a constant unit as a Decimal128, for comparisons. A number beyond all finite parts stands for infinity.
+/// Name of the kernel for `extract` of a constant unit as a Decimal128, for comparisons. A number beyond all finite results stands for
+/// infinity.
 pub const FINITE_PART: &str = "quire_finite_part";
 
-/// Marks the field of numerics that all have one scale, so that equal values have equal bytes. Its value is the scale.
+/// Field metadata key for numerics that all have one scale, so that equal values have equal bytes. Its value is the scale.
 pub const FIELD_UNIFORM_SCALE: &str = "quire.uniform_scale";
 
-/// What an infinite moment's parts are that grow with it.
+/// The sentinel for an infinite result of `extract`, such as the year of an infinite timestamp.
 const INFINITE: i128 = i128::MAX;
-/// More than what parts are compared with, with room to convert it to a few more digits after the point.
+/// The decimal that stands for an infinite `extract` result: greater than anything it is compared with, with room for a few more fractional
+/// digits.
 const BEYOND_ALL: i128 = 10i128.pow(30);
 
-/// The part of each row that its unit names, in millionths. The value under a NULL is 0.
+/// Extracts from each row the date or time field that its unit names, in millionths. The value under a NULL is 0.
 fn millionths(call: &Call) -> Result<Decimal128Array> {
     match call.arrays[1].data_type() {
         DataType::Date32 => {
@@ -123,7 +125,8 @@ fn parts(call: &Call, ty: &'static str, part: impl FnMut(Named, usize) -> Row<i1
     primitives::<Decimal128Type>(with_units(call, ty, part))
 }
 
-/// Millionths as an unscaled numeric. Nearly all parts are whole and fit a machine word, in which the division compiles to a multiplication.
+/// Converts millionths to an unscaled numeric of `scale`. Nearly all fields are whole and fit a machine word, where the division compiles
+/// to a multiplication.
 #[inline]
 fn with_scale(part: i128, scale: u32) -> i128 {
     match (scale, i64::try_from(part)) {
@@ -155,13 +158,14 @@ fn float(call: &Call) -> Result<ArrayRef> {
     ))
 }
 
-/// The processor cannot convert 128 bits. Inlined, the slow conversion would be done for every row.
+/// Converts a 128-bit `extract` result to a float. The processor has no instruction for that; if inlined, the slow conversion would run for
+/// every row.
 #[inline(never)]
 fn wide_float(part: i128) -> f64 {
     if part.abs() == INFINITE { f64::INFINITY.copysign(part as f64) } else { part as f64 }
 }
 
-/// The seconds of a whole span are added up in double precision, as PostgreSQL does: the last digit shows it.
+/// Computes `date_part` of intervals. The epoch is summed in double precision, as in PostgreSQL, which affects the last digit.
 fn float_of_interval(call: &Call) -> Result<ArrayRef> {
     let part = |named: Named, span: IntervalMonthDayNano| match named.unit {
         Unit::Epoch => {
@@ -174,7 +178,8 @@ fn float_of_interval(call: &Call) -> Result<ArrayRef> {
     float8s(with_units(call, INTERVAL, |unit, row| part(unit, spans.value(row))))
 }
 
-/// The years of a batch are few, so each is encoded once. `None` if the parts are no such numbers.
+/// Builds a numeric column from whole `extract` results in a small range, such as years, encoding each number once. Returns `None` if the
+/// range is too wide.
 fn few_whole_numbers(parts: &Decimal128Array) -> Option<ArrayRef> {
     let whole = |part: i128| i64::try_from(part).ok().map(|part| part / 1_000_000);
     let (least, greatest) = (whole(min(parts)?)?, whole(max(parts)?)?);
@@ -207,7 +212,7 @@ fn exact(call: &Call) -> Result<ArrayRef> {
     Ok(column.finish())
 }
 
-/// Whether this part of an infinite moment is infinite.
+/// Whether extracting this unit from an infinite timestamp yields infinity.
 fn grows(unit: Unit) -> bool {
     matches!(unit, Unit::Year | Unit::Decade | Unit::Century | Unit::Millennium | Unit::Isoyear | Unit::Julian | Unit::Epoch)
 }
@@ -216,7 +221,8 @@ fn constant_scale(args: &ReturnFieldArgs) -> i8 {
     digits(constant_text(args, 0).and_then(Unit::parse), is_date(args.arg_fields[1].data_type())) as i8
 }
 
-/// A Decimal128 has one scale and no infinity.
+/// Returns the result field of `extract`: a Decimal128 only if the unit is constant and the result finite, since that type has one scale
+/// and no infinity.
 fn numeric_part(args: &ReturnFieldArgs) -> Result<Field> {
     let Some(unit) = constant_text(args, 0).and_then(Unit::parse) else { return plain(DataType::LargeBinary) };
     if grows(unit) && matches!(args.arg_fields[1].data_type(), DataType::Date32 | DataType::Timestamp(..)) {
@@ -232,7 +238,7 @@ fn is_date(ty: &DataType) -> bool {
     matches!(ty, DataType::Date32 | DataType::Date64)
 }
 
-/// The digits that Postgres shows: those of a second.
+/// Returns the number of fractional digits that PostgreSQL shows for `extract` of a unit.
 fn digits(unit: Option<Unit>, of_date: bool) -> u32 {
     match unit {
         Some(Unit::Second) => 6,
@@ -242,14 +248,14 @@ fn digits(unit: Option<Unit>, of_date: bool) -> u32 {
     }
 }
 
-/// A unit with the name it was given, for messages.
+/// A time unit with its name as the user wrote it, for error messages.
 #[derive(Clone, Copy)]
 pub(crate) struct Named<'a> {
     pub(crate) unit: Unit,
     pub(crate) text: &'a str,
 }
 
-/// The rows of a strict function whose first argument names a unit for values of the type `ty`.
+/// Computes the rows of a strict function whose first argument names a time unit for values of the type `ty`.
 fn with_units<T>(call: &Call, ty: &'static str, mut value: impl FnMut(Named, usize) -> Row<T>) -> impl Iterator<Item = Row<T>> {
     let mut units = Prepared::<Named>::new(call.text(0));
     call.strict(move |row| value(*units.at(row, |text| Ok(Named { unit: Unit::named(text, ty)?, text }))?, row))
@@ -260,7 +266,7 @@ fn whole(value: i64) -> Row<i128> {
     Ok(Some(i128::from(value) * 1_000_000))
 }
 
-/// What the calendar says of a day.
+/// Extracts a calendar field, such as the year or week, from a day since 1970; `None` for other units.
 #[inline(always)]
 pub(crate) fn of_day(unit: Unit, days: i64) -> Option<i64> {
     let civil = Civil::of_day(days);
@@ -301,7 +307,7 @@ fn shown_year(year: i64) -> i64 {
     if year > 0 { year } else { year - 1 }
 }
 
-/// What the clock says, in millionths.
+/// Extracts a time-of-day field from microseconds since midnight, in millionths; `None` for other units.
 #[inline(always)]
 fn of_clock(unit: Unit, time: i64) -> Option<i128> {
     Some(match unit {
@@ -314,7 +320,7 @@ fn of_clock(unit: Unit, time: i64) -> Option<i128> {
     })
 }
 
-/// Of an infinite moment: NULL where the value swings, and infinity where it grows.
+/// Extracts a field from an infinite timestamp: infinity for fields that grow with time, NULL for cyclic fields.
 fn of_infinity(unit: Unit, is_future: bool) -> Option<i128> {
     grows(unit).then_some(if is_future { INFINITE } else { -INFINITE })
 }
@@ -329,7 +335,7 @@ fn of_date(named: Named, days: i32) -> Row<i128> {
     if is_infinite_date(days) { Ok(of_infinity(named.unit, days > 0)) } else { whole(value) }
 }
 
-/// `zoned` is the local time of a timestamp with time zone.
+/// Extracts a field from a timestamp, in millionths. `zoned` is the local time if the timestamp has a time zone.
 #[inline(always)]
 fn of_timestamp(named: Named, micros: i64, zoned: Option<i64>) -> Row<i128> {
     if is_infinite(micros) {
@@ -411,7 +417,7 @@ pub(crate) fn truncate(named: Named, micros: i64, ty: &str) -> std::result::Resu
     if is_infinite(micros) { Ok(micros) } else { micros.checked_sub(excess).ok_or_else(|| out_of_range(SqlType::Timestamp)) }
 }
 
-/// The first day of the week, month or longer period that a day is in. `None` for other units.
+/// Returns the first day of the week, month or longer period that contains a day; `None` for other units.
 fn first_day(unit: Unit, days: i64) -> Option<i64> {
     let Civil { year, month, day, .. } = Civil::of_day(days);
     // 2001 began the century, and 2000 the decade.
@@ -428,7 +434,7 @@ fn first_day(unit: Unit, days: i64) -> Option<i64> {
     Some(Civil { year, month, day: 1, time: 0 }.days())
 }
 
-/// Units that divide a day evenly.
+/// Returns the length in microseconds of a time unit that divides a day evenly; `None` for other units.
 #[inline]
 fn clock_size(unit: Unit) -> Option<i64> {
     Some(match unit {
@@ -469,7 +475,7 @@ fn truncate_span(named: Named, span: IntervalMonthDayNano) -> std::result::Resul
     })
 }
 
-/// The months and days between two local moments as people count them: `age`.
+/// Computes `age`: the difference between two local timestamps in calendar months, days and time.
 pub(crate) fn age(later: i64, earlier: i64) -> Option<IntervalMonthDayNano> {
     let (a, b) = (Civil::of(later), Civil::of(earlier));
     let negative = later < earlier;

@@ -31,7 +31,7 @@ pub(crate) fn udfs() -> [ScalarUDF; 3] {
     ]
 }
 
-/// How long intervals are.
+/// Returns the length of each interval, as its comparison key.
 pub(crate) fn lengths(spans: &ArrayRef) -> Result<ArrayRef> {
     let lengths = spans.as_primitive::<IntervalMonthDayNanoType>().iter().map(|v| v.map(comparison_key));
     let lengths: Decimal128Array = lengths.collect();

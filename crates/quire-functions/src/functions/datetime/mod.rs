@@ -16,7 +16,7 @@ pub use clock::register_moments;
 pub use extract::{FIELD_UNIFORM_SCALE, FINITE_PART};
 pub use series::series_table;
 
-/// The scalar functions of this folder.
+/// Returns the scalar functions of dates, times and intervals.
 pub(super) fn udfs() -> Vec<ScalarUDF> {
     let mut all = vec![];
     all.extend(timestamps::operators());

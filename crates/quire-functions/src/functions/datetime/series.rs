@@ -30,25 +30,25 @@ use crate::functions::casts::cast::cast_scalar;
 
 use Kind::{Exact, Int4, Int8, Interval, Timestamp, Timestamptz};
 
-/// Items of an array that a series may fill, so that one call cannot take the memory of all.
+/// The most elements that `generate_series` may produce as an array, so that one call cannot exhaust the memory.
 const ITEMS_MAX: usize = 50_000_000;
 
-/// So many values are made before somebody asks whether there is room for more.
+/// How many values of a series are generated between memory checks.
 const VALUES_AT_ONCE: usize = 1 << 16;
-/// What a value takes while an array is made of them.
+/// Bytes that each value of a series takes while its array is built.
 const VALUE_BYTES: usize = size_of::<i128>();
-/// After so many steps somebody looks whether the statement was cancelled.
+/// How many values of a series are generated between cancellation checks.
 const STEPS_AT_ONCE: usize = 1024;
 
-/// How a series goes on.
+/// The step of `generate_series`: a number or an interval.
 #[derive(Clone, Debug)]
 enum Step {
     Number(i128),
-    /// In the zone, for timestamps that have one.
+    /// An interval step, with the time zone for a series of `timestamptz`.
     Span(IntervalMonthDayNano, Option<String>),
 }
 
-/// Digits after the point of a series of numerics: those of the integers that it counts in, of its first value, and of the others.
+/// The scales of a series of numerics: of the unscaled integers in which it counts, of its first value, and of its later values.
 #[derive(Clone, Copy, Debug, Default)]
 struct Digits {
     counted: usize,
@@ -56,7 +56,7 @@ struct Digits {
     later: usize,
 }
 
-/// A series under way: integers, unscaled numerics or microseconds.
+/// The state of a running `generate_series`. Its values are integers, unscaled numerics or microseconds.
 #[derive(Clone, Debug)]
 struct Series {
     start: i128,
@@ -87,7 +87,7 @@ impl Series {
         Series { start: 0, digits: Digits::default(), item, next: None, stop: 0, step: Step::Number(1), forward: true }
     }
 
-    /// The next so many values, fewer at the end.
+    /// Returns the next values of the series, up to `most`.
     fn take(&mut self, most: usize) -> std::result::Result<Vec<i128>, SqlError> {
         let mut values = vec![];
         let mut offsets: Option<Offsets> = None;
@@ -102,7 +102,7 @@ impl Series {
             self.next = match &self.step {
                 Step::Number(step) => value.checked_add(*step),
                 Step::Span(span, zone) => {
-                    // What is infinite stays so, and its series has no end.
+                    // An infinite timestamp stays infinite, so its series never ends.
                     let micros = i64::try_from(value).unwrap_or(i64::MAX);
                     let moved = match zone {
                         Some(zone) => add_interval_in(micros, *span, offsets.get_or_insert_with(|| Offsets::of(zone.as_str())))?,
@@ -137,13 +137,13 @@ impl Series {
     }
 }
 
-/// The forms of `generate_series` as an array.
+/// Returns the variant of `generate_series` that yields an array for each row.
 pub(crate) fn udf() -> ScalarUDF {
     let mut forms = vec![];
     for takes in [&[Int4, Int4][..], &[Int4, Int4, Int4], &[Int8, Int8], &[Int8, Int8, Int8], &[Exact, Exact], &[Exact, Exact, Exact]] {
         forms.push(listing(takes));
     }
-    // The first is for bounds in quotes.
+    // The first overload is chosen for quoted bounds.
     forms.push(listing(&[Timestamptz, Timestamptz, Interval]));
     forms.push(listing(&[Timestamp, Timestamp, Interval]));
     Function::of("quire_rows_of_generate_series", Volatility::Stable, forms)
@@ -175,19 +175,19 @@ fn lists(call: &Call) -> Result<ArrayRef> {
             }
         }
         lengths.push(all.len() - before);
-        // Each series of numerics counts in digits of its own.
+        // Each series of numerics has its own scale.
         if is_exact(item.data_type()) {
             made.push(series.array(std::mem::take(&mut all))?);
         }
     }
     made.push(Series::empty(item.data_type().clone()).array(all)?);
     let values = concat(&made.iter().map(AsRef::as_ref).collect::<Vec<_>>())?;
-    // An empty list makes no rows, where NULL would make none either.
+    // NULL arguments yield an empty list, which produces no rows either.
     let valid = NullBuffer::new_valid(lengths.len());
     Ok(Arc::new(ListArray::try_new(item.clone(), OffsetBuffer::from_lengths(lengths), values, Some(valid))?))
 }
 
-/// A series of numerics, in integers of the digits of the longest argument.
+/// Creates a series of numerics, which counts in unscaled integers at the largest scale of its arguments.
 fn of_numerics(arguments: &[ScalarValue]) -> Result<Series> {
     let refused = |code, message: String| sql_error(SqlError::new(code, message));
     let names = ["start value", "stop value", "step size"];
@@ -218,7 +218,7 @@ fn of_numerics(arguments: &[ScalarValue]) -> Result<Series> {
     Ok(Series { digits: Digits { counted, first, later: first.max(numbers.get(2).map_or(0, |step| step.scale)) }, ..series })
 }
 
-/// The series of one row's arguments.
+/// Creates the series for one row's arguments. It is empty if an argument is NULL.
 fn series_of(arguments: &[ScalarValue], item: &DataType, zone: &str) -> Result<Series> {
     if arguments.iter().any(ScalarValue::is_null) {
         return Ok(Series::empty(item.clone()));
@@ -246,14 +246,14 @@ fn series_of(arguments: &[ScalarValue], item: &DataType, zone: &str) -> Result<S
     Series::new(item.clone(), start, stop, step).map_err(sql_error)
 }
 
-/// `generate_series` of constants, as a relation with one column of the first argument's type.
+/// Returns `generate_series` of constants as a table with one column of the first argument's type.
 pub fn series_table(arguments: &[ScalarValue], zone: &str) -> Result<Arc<dyn TableProvider>> {
     let item = if arguments[0].data_type().is_decimal() { DataType::LargeBinary } else { arguments[0].data_type() };
     let series = series_of(arguments, &item, zone)?;
     Ok(Arc::new(SeriesTable { series, schema: Arc::new(Schema::new(vec![Field::new("generate_series", item, true)])) }))
 }
 
-/// The relation.
+/// The table provider for `generate_series` in FROM, which generates its rows batch by batch.
 #[derive(Debug)]
 struct SeriesTable {
     series: Series,

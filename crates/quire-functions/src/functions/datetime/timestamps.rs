@@ -21,19 +21,19 @@ use crate::functions::base::prepared::Prepared;
 
 use Kind::{Date, Float8, Int4, Interval, Text, Time, Timestamp, Timestamptz};
 
-/// What `timestamptz + interval` is planned as: its days and months are those of the session's zone, of which some are longer than others.
+/// Name of the kernel for `timestamptz + interval`. Days and months are added in the session's time zone, where their lengths vary.
 const MOMENT_PLUS: &str = "quire_moment_plus";
-/// Likewise `timestamptz - interval`.
+/// Name of the kernel for `timestamptz - interval`.
 const MOMENT_MINUS: &str = "quire_moment_minus";
 
-/// What `timestamp - timestamp` and `date - date` are planned as.
+/// Name of the kernel for `timestamp - timestamp` and `date - date`.
 const SUBTRACT: &str = "quire_timestamp_subtract";
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     [ages(), makers(), zones(), predicates(), overlaps()].into_iter().flatten().collect()
 }
 
-/// What `timestamp - timestamp`, `date + time` and `timestamptz + interval` are planned as.
+/// Returns the kernels of `timestamp - timestamp`, `date + time` and `timestamptz ± interval`.
 pub(crate) fn operators() -> [ScalarUDF; 4] {
     let moved = |name, run| Function::of(name, Volatility::Stable, vec![form(&[Timestamptz, Interval], Gives::Is(Timestamptz), run)]);
     let plus = moved(MOMENT_PLUS, |call| moved_moments(call, false));
@@ -83,11 +83,11 @@ pub(crate) fn between(later: i64, earlier: i64) -> Row<IntervalMonthDayNano> {
 }
 
 fn days_and_time(micros: i64) -> IntervalMonthDayNano {
-    // Of any difference of two timestamps the days fit, and so do the nanoseconds of less than a day.
+    // For any difference of two timestamps the days fit in 32 bits, and the nanoseconds of less than a day in 64.
     IntervalMonthDayNano::new(0, (micros / DAY) as i32, micros % DAY * 1000)
 }
 
-/// Midnight of the transaction's day, in the session's zone.
+/// Returns midnight of the transaction's day in the session's time zone, in microseconds.
 fn today(call: &Call) -> i64 {
     call.time_context.today() * DAY
 }
@@ -144,7 +144,7 @@ fn justified(call: &Call, by: Justify) -> Result<ArrayRef> {
     }))
 }
 
-/// Moves full units of `low` to `high`, and then gives both one sign.
+/// Carries whole units of `size` from `low` to `high`, and then gives both the same sign.
 fn carry(high: i128, low: i128, size: i128) -> (i128, i128) {
     let (mut high, mut low) = (high + low / size, low % size);
     if high > 0 && low < 0 {
@@ -228,7 +228,7 @@ fn time_of(hour: i32, minute: i32, second: f64) -> std::result::Result<i64, SqlE
     Ok(total)
 }
 
-/// The local moments of the first six arguments.
+/// Builds each row's local timestamp from the first six arguments: year, month, day, hour, minute and second.
 fn moments<'a>(call: &'a Call<'a>) -> impl Iterator<Item = Row<i64>> + 'a {
     (0..call.rows).map(|row| {
         if call.arrays.iter().any(|a| a.is_null(row)) {
@@ -276,7 +276,7 @@ fn makers() -> Vec<ScalarUDF> {
     ]
 }
 
-/// Years, months, weeks, days, hours, minutes, seconds.
+/// Computes `make_interval` from years, months, weeks, days, hours, minutes and seconds.
 fn make_interval(call: &Call) -> Result<ArrayRef> {
     intervals((0..call.rows).map(|row| {
         if call.arrays.iter().any(|a| a.is_null(row)) {
@@ -295,7 +295,7 @@ fn make_interval(call: &Call) -> Result<ArrayRef> {
     }))
 }
 
-/// An interval as an offset east of UTC.
+/// Converts an interval to a time zone offset east of UTC, in microseconds. Fails if it has months or days.
 pub(crate) fn span_zone(span: IntervalMonthDayNano) -> std::result::Result<i64, SqlError> {
     if span.months != 0 || span.days != 0 {
         return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "interval time zone must not include months or days"));
@@ -327,7 +327,8 @@ fn zones() -> Vec<ScalarUDF> {
     )]
 }
 
-/// Converts the second argument to or from the zone that the first names. An error has the zone as it was written.
+/// Computes AT TIME ZONE: converts the second argument to or from the zone that the first names. An error quotes the zone as it was
+/// written.
 fn at_time_zone(call: &Call, convert: fn(&mut Offsets<'static>, i64) -> Option<i64>) -> impl Iterator<Item = Row<i64>> {
     let (names, moments) = (call.text(0), call.micros(1));
     let mut zones = Prepared::<Offsets>::new(names);
@@ -349,7 +350,7 @@ fn predicates() -> Vec<ScalarUDF> {
     )]
 }
 
-/// The moment a number of seconds after 1970.
+/// Computes `to_timestamp(double precision)`: converts seconds since 1970 to `timestamptz`.
 pub(crate) fn from_epoch(call: &Call) -> Result<ArrayRef> {
     timestamptzs(each1(call.float8(0), |seconds| {
         if seconds.is_infinite() {
@@ -366,7 +367,7 @@ pub(crate) fn from_epoch(call: &Call) -> Result<ArrayRef> {
     }))
 }
 
-/// `(a, b) OVERLAPS (c, d)`, where an end may be given as a length.
+/// Returns the function for `(a, b) OVERLAPS (c, d)`, where a period's end may be given as an interval.
 fn overlaps() -> Vec<ScalarUDF> {
     macro_rules! all {
         ($kind:ident, $run:ident) => {
@@ -406,7 +407,7 @@ fn moments_overlap(call: &Call) -> Result<ArrayRef> {
 
 pub(crate) type Period = (Option<i64>, Option<i64>);
 
-/// Whether two periods share a moment; ends may come in either order, and a missing end matters only where it decides.
+/// Whether two periods overlap. A period's ends may come in either order, and a NULL end yields NULL only if it could change the result.
 pub(crate) fn overlap(one: Period, other: Period) -> Option<bool> {
     let ordered = |(a, b): Period| match (a, b) {
         (None, None) => None,
@@ -417,7 +418,7 @@ pub(crate) fn overlap(one: Period, other: Period) -> Option<bool> {
     // The later start must come before the earlier period's end.
     let before = |end: Option<i64>, start: i64, other_end: Option<i64>| match end {
         Some(end) if start < end => Some(true),
-        // A period without an end may reach on.
+        // A period with a NULL end may extend further.
         Some(_) => other_end.map(|_| false),
         None => None,
     };

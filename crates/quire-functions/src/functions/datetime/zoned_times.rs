@@ -14,7 +14,7 @@ use crate::functions::base::overloads::{Form, Function, Gives, Kind, each2, form
 
 use Kind::{Date, Interval, Text, Timestamptz, Timetz};
 
-/// Those of an argument, which has the form's type.
+/// Iterates over the `timetz` values of an argument.
 fn zoned<'a>(call: &'a Call, argument: usize) -> impl Iterator<Item = Option<ZonedTime>> + 'a {
     call.arrays[argument].as_fixed_size_binary().iter().map(|bytes| bytes.map(ZonedTime::of_bytes))
 }
@@ -26,13 +26,13 @@ fn collected(
     Ok(zoned_times(times.into_iter()))
 }
 
-/// What `+` is planned as beside an interval, of which only the time counts.
+/// Returns the kernel of `timetz + interval`. Only the interval's time part counts.
 pub(crate) fn plus() -> ScalarUDF {
     let later = |call: &Call| collected(each2(zoned(call, 0), call.interval(1), |at, span| Ok(Some(at.plus(span.nanoseconds / 1000)))));
     Function::udf("quire_timetz_plus", vec![form(&[Timetz, Interval], Gives::Is(Timetz), later)])
 }
 
-/// A day and such a time are a moment.
+/// Returns the overload for `date + timetz`, which yields a `timestamptz`.
 pub(crate) fn on_day() -> Form {
     form(&[Date, Timetz], Gives::Is(Timestamptz), |call| {
         timestamptzs(each2(call.date(0), zoned(call, 1), |days, at| {
@@ -45,7 +45,7 @@ pub(crate) fn on_day() -> Form {
     })
 }
 
-/// `timezone(zone, time)`, by what clocks there show today.
+/// Returns the overload for `timezone(zone, timetz)`, which uses the zone's offset on the current day.
 pub(crate) fn in_zone() -> Form {
     form(&[Text, Timetz], Gives::Is(Timetz), |call| {
         let today = call.time_context.today() * DAY;

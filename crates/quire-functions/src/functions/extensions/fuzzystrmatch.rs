@@ -14,7 +14,7 @@ use crate::functions::base::overloads::{Function, Gives, costly, each1, each2, f
 
 /// PostgreSQL's limit for an argument of `levenshtein`, whose work is the product of both lengths.
 const CHARACTERS_MAX: usize = 255;
-/// Of a Soundex or Double Metaphone code.
+/// The number of characters in a Soundex or Double Metaphone code.
 const CODE_LENGTH: usize = 4;
 
 pub(super) fn udfs() -> Vec<ScalarUDF> {
@@ -37,14 +37,14 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
     ]
 }
 
-/// What each kind of edit adds to a distance.
+/// The costs of an insertion, a deletion and a substitution in the Levenshtein distance.
 struct Costs {
     insertion: i64,
     deletion: i64,
     substitution: i64,
 }
 
-/// After the two texts come three costs, or a bound, or both.
+/// Computes `levenshtein` and `levenshtein_less_equal`. The two texts may be followed by three costs, a bound, or both.
 fn distances(call: &Call) -> Result<ArrayRef> {
     let numbers = call.arrays.len() - 2;
     int4s(call.strict(|row| {
@@ -56,7 +56,7 @@ fn distances(call: &Call) -> Result<ArrayRef> {
     }))
 }
 
-/// The cheapest edits from one text to the other. Where they exceed the bound, some number above it.
+/// Returns the Levenshtein distance between two texts. If the distance exceeds `bound`, returns some number above the bound.
 fn levenshtein(source: &str, target: &str, costs: &Costs, bound: Option<i64>) -> Result<i64, SqlError> {
     let (source_length, target_length) = (source.chars().count(), target.chars().count());
     if source.is_empty() || target.is_empty() {
@@ -85,7 +85,7 @@ fn levenshtein(source: &str, target: &str, costs: &Costs, bound: Option<i64>) ->
     Ok(distances[source_length].min(bound.map_or(i64::MAX, |bound| bound + 1)))
 }
 
-/// Unlike in the census' Soundex, H and W separate two consonants of one group, as they do in PostgreSQL.
+/// Returns a text's Soundex code. As in PostgreSQL, and unlike in the census' Soundex, H and W separate two consonants of one group.
 fn soundex(text: &str) -> String {
     let digit = |byte: u8| match byte.to_ascii_uppercase() {
         b'B' | b'F' | b'P' | b'V' => b'1',
@@ -104,7 +104,7 @@ fn soundex(text: &str) -> String {
     [first.to_ascii_uppercase()].into_iter().chain(digits).chain(std::iter::repeat(b'0')).take(CODE_LENGTH).map(char::from).collect()
 }
 
-/// The number of places in which two Soundex codes agree.
+/// Computes `difference`: the number of positions in which the Soundex codes of two texts agree.
 fn differences(call: &Call) -> Result<ArrayRef> {
     int4s(each2(call.text(0), call.text(1), |one, other| {
         let (one, other) = (soundex(one), soundex(other));
@@ -112,7 +112,8 @@ fn differences(call: &Call) -> Result<ArrayRef> {
     }))
 }
 
-/// PostgreSQL takes each byte outside ASCII, and a leading blank, for a character without a sound. The library can cut only ASCII into parts.
+/// Returns a text's Double Metaphone codes. As in PostgreSQL, non-ASCII bytes and a leading blank are silent; the library can only slice
+/// ASCII.
 fn double_metaphone(text: &str) -> DoubleMetaphoneResult {
     let plain = |(place, byte): (usize, u8)| if byte.is_ascii_graphic() || byte == b' ' && place > 0 { char::from(byte) } else { '?' };
     DoubleMetaphone::new(Some(CODE_LENGTH)).double_metaphone(&text.bytes().enumerate().map(plain).collect::<String>())

@@ -1,4 +1,4 @@
-//! Functions and operators of `ltree`. An operator over an array asks whether any element passes, or gives the first that does.
+//! Functions and operators of `ltree`. An operator over an array tests whether any element matches, or returns the first that does.
 
 use arrow::array::{Array, ArrayRef, AsArray, StringViewArray};
 use datafusion::common::Result;
@@ -42,7 +42,7 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
     ]
 }
 
-/// An argument that has a value in each row, or an array of them.
+/// An argument of an `ltree` function, which has either one value or an array of values in each row.
 struct Operand {
     values: StringViewArray,
     arrays: Option<Arrays>,
@@ -70,7 +70,7 @@ impl Operand {
     }
 }
 
-/// A test of paths, which an operator makes of its right operand.
+/// A predicate on `ltree` paths, which an operator builds from its right operand.
 type Test<'a> = Box<dyn Fn(&str) -> Result<bool, SqlError> + 'a>;
 type MakeTest = fn(&str) -> Result<Test<'_>, SqlError>;
 
@@ -96,7 +96,8 @@ fn satisfying(condition: &str) -> Result<Test<'_>, SqlError> {
     Ok(Box::new(move |path| Ok(condition.holds(path))))
 }
 
-/// For each row the first path on the left that passes a test from the right. A right operand is parsed again only when it changes.
+/// Returns, for each row, the first path of the left operand that matches a query of the right. A right operand is parsed again only when
+/// it changes.
 fn search<'a>(call: &Call, paths: &'a Operand, queries: &'a Operand, make: MakeTest) -> impl Iterator<Item = Row<Option<&'a str>>> {
     let mut tests: Vec<(&'a str, Test<'a>)> = vec![];
     call.strict(move |row| {
@@ -137,7 +138,7 @@ fn joined(first: &str, second: &str) -> Row<String> {
     Ok(Some(all.join(".")))
 }
 
-/// The labels from `start` on and before `end`.
+/// Returns the subpath of an `ltree` from the label `start` up to, but not including, `end`.
 fn between(path: &str, start: i64, end: i64) -> Row<String> {
     let all: Vec<&str> = labels(path).collect();
     if !(0..all.len() as i64).contains(&start) || end < start {
@@ -176,7 +177,7 @@ fn indexes(call: &Call) -> Result<ArrayRef> {
     }))
 }
 
-/// The longest path that is above all the given ones. The empty path has none above it.
+/// Computes `lca`: the longest path that is a proper ancestor of all given paths. The empty path has no ancestor.
 fn ancestors(call: &Call) -> Result<ArrayRef> {
     let operands = call.arrays.iter().map(Operand::of).collect::<Result<Vec<_>>>()?;
     call.texts(call.strict(|row| {

@@ -7,7 +7,7 @@ use crate::functions::base::column_builders::Row;
 /// PostgreSQL's limit for a text and for its code.
 const BYTES_MAX: usize = 255;
 
-/// The code of a text, of at most so many characters.
+/// Returns a text's Metaphone code, of at most `length` characters.
 pub(super) fn metaphone(text: &str, length: i32) -> Row<String> {
     let too_long =
         |what: &str| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("{what} exceeds the maximum length of {BYTES_MAX} bytes"));
@@ -35,7 +35,7 @@ fn is_vowel(letter: &u8) -> bool {
     b"AEIOU".contains(letter)
 }
 
-/// A sound that only the beginning of a word has, and the number of its letters.
+/// Returns the Metaphone code for a sound that occurs only at the start of a word, and the number of letters that it consumes.
 fn first_sound(word: &str) -> (&str, usize) {
     match word.as_bytes() {
         [b'A', b'E', ..] | [b'G' | b'K' | b'P', b'N', ..] | [b'W', b'H' | b'R', ..] => (&word[1..2], 2),
@@ -46,7 +46,7 @@ fn first_sound(word: &str) -> (&str, usize) {
     }
 }
 
-/// The sound at the beginning of `rest`, and the number of its letters. X stands for "sh", and 0 for "th".
+/// Returns the Metaphone code for the start of `rest`, and the number of letters that it consumes. X stands for "sh", and 0 for "th".
 fn sound<'a>(before: &[u8], rest: &'a [u8]) -> (&'a [u8], usize) {
     const SILENT: (&[u8], usize) = (b"", 1);
     match (before, rest) {

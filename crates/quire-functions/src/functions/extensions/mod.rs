@@ -7,7 +7,7 @@ mod ltree;
 mod metaphone;
 mod normal_rand;
 
-/// The scalar functions of this folder.
+/// Returns the scalar functions of `ltree`, `fuzzystrmatch` and `tablefunc`.
 pub(super) fn udfs() -> Vec<ScalarUDF> {
     [ltree::udfs(), fuzzystrmatch::udfs(), vec![normal_rand::udf()]].concat()
 }

@@ -40,7 +40,7 @@ fn samples(call: &Call) -> Result<ArrayRef> {
     Ok(Arc::new(lists.finish()))
 }
 
-/// The Box-Muller transform of two uniform numbers above 0 and up to 1.
+/// Returns a standard normal random number, by the Box-Muller transform of two uniform numbers in (0, 1].
 fn standard_normal() -> f64 {
     const STEPS: u64 = 1 << f64::MANTISSA_DIGITS;
     let uniform = || (random::below(STEPS) + 1) as f64 / STEPS as f64;

@@ -1,4 +1,4 @@
-//! SQL's values as `json` and `jsonb`: one, an array or row, arguments in turn, and what aggregates gather.
+//! Builds `json` and `jsonb` from SQL values: single values, arrays, rows, argument lists and the values that aggregates collect.
 
 use arrow::array::{Array as _, ArrayRef, AsArray, StringViewArray, StructArray};
 use arrow::datatypes::{DataType, Field};
@@ -18,11 +18,11 @@ use crate::functions::text::basic::outputs;
 
 use Kind::{Any, Array, Json, Jsonb, Text};
 
-/// Makes `"key" : value`, for the aggregates that give objects.
+/// Name of the kernel that formats `"key" : value`, for the aggregates that build JSON objects.
 const JSON_MEMBER: &str = "quire_json_member";
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
-    // Each for both types: of the same text a `jsonb` is made, when that is what the function gives.
+    // `json` and `jsonb` share their code: the text is made canonical if the function returns `jsonb`.
     let stable = |name, forms| Function::of(name, Volatility::Stable, forms);
     let one = |name, takes, gives| stable(name, vec![form(takes, Gives::Is(gives), whole)]);
     let built = |name, gives, run| stable(name, vec![form(&[], Gives::Is(gives), run), variadic(&[Any], Gives::Is(gives), run)]);
@@ -59,7 +59,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     ]
 }
 
-/// Texts as values of the type that the call gives.
+/// Builds the result column from JSON texts, which are made canonical if the call returns `jsonb`.
 fn made(call: &Call, texts: impl Iterator<Item = Row<String>>) -> Result<ArrayRef> {
     match SqlType::of_field(call.returns) {
         Some(SqlType::Jsonb) => call.texts(texts.map(|text| text?.map(|text| canonical(&text)).transpose())),
@@ -83,7 +83,8 @@ fn without_nulls(json: &str) -> String {
     }
 }
 
-/// Arrays of texts, or such in quotes. Where these may be pairs, those of two dimensions have two columns.
+/// Reads a column of text arrays or quoted array literals. Two-dimensional arrays are accepted only if `may_be_pairs`, and must have two
+/// columns.
 pub(crate) fn texts_of(array: &ArrayRef, may_be_pairs: bool) -> Result<Vec<Option<Vec<Option<String>>>>> {
     let texts = SqlType::Text.array();
     let field = Field::new("", array.data_type().clone(), true);
@@ -138,7 +139,7 @@ fn object_of_lists(call: &Call) -> Result<ArrayRef> {
     )
 }
 
-/// With each item of the outermost dimension on a line of its own, where that is asked for.
+/// Computes `array_to_json(array, pretty)`: if `pretty`, each element of the outermost dimension is on its own line.
 fn array_in_lines(call: &Call) -> Result<ArrayRef> {
     let DataType::List(item) = call.arrays[0].data_type() else { return whole(call) };
     let arrays = lists_as_json(&call.arrays[0], &item_field(&call.fields[0], item), call.time_context, |row| {
@@ -147,7 +148,7 @@ fn array_in_lines(call: &Call) -> Result<ArrayRef> {
     made(call, arrays.into_iter().enumerate().map(|(row, array)| Ok(array.filter(|_| call.truth(1).is_valid(row)))))
 }
 
-/// Likewise of a row's parts.
+/// Computes `row_to_json(row, pretty)`: if `pretty`, each field is on its own line.
 fn row_in_lines(call: &Call) -> Result<ArrayRef> {
     let in_lines = row_as_json(&call.arrays[0], &call.fields[0], call.time_context, ",\n ")?.unwrap_or_default();
     let rows = column(call, 0)?.into_iter().enumerate();
@@ -160,12 +161,12 @@ fn row_in_lines(call: &Call) -> Result<ArrayRef> {
     )
 }
 
-/// A column's values as json; SQL's NULL stays NULL.
+/// Converts the call's argument `i` to JSON texts. SQL NULL stays NULL.
 fn column(call: &Call, i: usize) -> Result<Vec<Option<String>>> {
     as_json(&call.arrays[i], &call.fields[i], call.time_context)
 }
 
-/// Arrays, with that between the items of the outermost dimension.
+/// Converts arrays to JSON texts. `between` returns a row's separator for the elements of the outermost dimension.
 fn lists_as_json(
     array: &ArrayRef,
     item: &Field,
@@ -186,12 +187,12 @@ fn lists_as_json(
     (0..array.len()).map(row).collect()
 }
 
-/// NULL within a document is `null`.
+/// Replaces SQL NULLs with the JSON text `null`.
 fn with_null(values: Vec<Option<String>>) -> Vec<String> {
     values.into_iter().map(|value| value.unwrap_or_else(|| "null".into())).collect()
 }
 
-/// Rows as objects, with that between their members; `None` of what is no row.
+/// Converts rows to JSON objects, with `between` separating their members; `None` if the column does not hold rows.
 fn row_as_json(array: &ArrayRef, field: &Field, time_context: &TimeContext<'_>, between: &str) -> Result<Option<Vec<Option<String>>>> {
     if let Some(SqlType::Composite(id)) = SqlType::of_field(field) {
         let rows = quire_values::parts(array, id, time_context).map_err(|e| sql_error(SqlError::from(e)))?;
@@ -203,7 +204,7 @@ fn row_as_json(array: &ArrayRef, field: &Field, time_context: &TimeContext<'_>, 
     objects(array.as_struct(), time_context, between).map(Some)
 }
 
-/// The members are called what `name` says of a field and its place.
+/// Converts structs to JSON objects whose keys are the field names, with `between` separating the members.
 fn objects(rows: &StructArray, time_context: &TimeContext<'_>, between: &str) -> Result<Vec<Option<String>>> {
     let columns = rows.columns().iter().zip(rows.fields()).map(|(column, field)| as_json(column, field, time_context).map(with_null));
     let columns = columns.collect::<Result<Vec<_>>>()?;
@@ -215,7 +216,7 @@ fn objects(rows: &StructArray, time_context: &TimeContext<'_>, between: &str) ->
     Ok((0..rows.len()).map(object).collect())
 }
 
-/// Texts with the blanks that fill up their type's length.
+/// Returns `char(n)` values padded with blanks to their type's length.
 fn padded(array: &ArrayRef, ty: SqlType) -> Result<StringViewArray> {
     let array = arrow::compute::cast(array, &DataType::Utf8View)?;
     let text = |row: usize| {
@@ -226,7 +227,7 @@ fn padded(array: &ArrayRef, ty: SqlType) -> Result<StringViewArray> {
     Ok((0..array.len()).map(|row| array.is_valid(row).then(|| text(row))).collect())
 }
 
-/// Values as `to_json` writes them.
+/// Converts a column's values to JSON texts, as `to_json` does.
 pub fn as_json(array: &ArrayRef, field: &Field, time_context: &TimeContext<'_>) -> Result<Vec<Option<String>>> {
     if let Some(objects) = row_as_json(array, field, time_context, ",")? {
         return Ok(objects);
@@ -255,7 +256,7 @@ pub fn as_json(array: &ArrayRef, field: &Field, time_context: &TimeContext<'_>) 
     Ok(shown.iter().map(|v| v.map(one)).collect())
 }
 
-/// A timestamp's text in the default style as a JSON string. ISO 8601 has minutes in an offset.
+/// Converts a timestamp's text in the default style to an ISO 8601 JSON string, whose offset always includes minutes.
 pub(crate) fn iso_moment(text: &str, ty: SqlType) -> String {
     let iso = text.replacen(' ', "T", 1);
     let (moment, era) = iso.split_at(iso.find(' ').unwrap_or(iso.len()));
@@ -300,7 +301,7 @@ fn build_object(call: &Call) -> Result<ArrayRef> {
     )
 }
 
-/// Begins arrays and rows among the items of json_agg, which puts each on a line of its own.
+/// The marker that precedes arrays and rows among the elements of `json_agg`, which puts each on its own line.
 const ON_ITS_LINE: char = '\u{2063}';
 
 fn item(call: &Call) -> Result<ArrayRef> {
@@ -333,7 +334,7 @@ fn gathered_list(call: &Call) -> Result<ArrayRef> {
     )
 }
 
-/// An argument's values as keys: as JSON has them, and in quotes.
+/// Converts an argument's values to quoted JSON object keys. Fails for arrays, rows and JSON values.
 fn keys(call: &Call, at: usize) -> Result<Vec<Option<String>>> {
     let (key, ty) = (call.arrays[at].data_type(), SqlType::of_field(&call.fields[at]));
     let is_document = matches!(ty, Some(SqlType::Json | SqlType::Jsonb | SqlType::Composite(_)));
@@ -348,7 +349,7 @@ fn member(call: &Call) -> Result<ArrayRef> {
     call.texts(members.map(|(key, value)| Ok(key.map(|key| format!("{key} : {value}")))))
 }
 
-/// A member without a key is NULL.
+/// Joins the members that `json_object_agg` collected into an object. A NULL member had a NULL key, which is an error.
 fn gathered_object(call: &Call) -> Result<ArrayRef> {
     made(
         call,
@@ -360,7 +361,8 @@ fn gathered_object(call: &Call) -> Result<ArrayRef> {
     )
 }
 
-/// The documents of which a function, named by the second argument, is to make records.
+/// Checks that all documents are JSON objects, and returns them. The second argument names the function that makes records of them, for the
+/// error.
 fn only_objects(call: &Call) -> Result<ArrayRef> {
     let what = match call.text(0).iter().flatten().map(|json| kind(trimmed(json))).find(|kind| *kind != quire_values::json::Kind::Object) {
         None => return Ok(call.arrays[0].clone()),

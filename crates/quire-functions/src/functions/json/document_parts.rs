@@ -1,4 +1,5 @@
-//! What conditions and results take out of documents. Applications ask for the same few parts again and again, so it is worth to keep them.
+//! Recognizes expressions that extract parts of JSON documents. Applications read the same few parts repeatedly, so these are worth
+//! caching.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -20,9 +21,9 @@ use super::path_conditions::PLAIN_MEMBER;
 use crate::functions::casts::cast::CAST;
 use crate::functions::comparison::canonical::CANONICAL;
 
-/// The operator `?`.
+/// Name of the kernel for the `jsonb` operator `?`.
 const HAS_KEY: &str = "quire_jsonb_has";
-/// Functions that take something out of a document, by constants; no setting changes what they give.
+/// The functions that extract a part of a JSON document by constant arguments. No setting affects their results.
 const TAKING: [&str; 10] = [
     "quire_json_get",
     "quire_json_get_text",
@@ -36,35 +37,37 @@ const TAKING: [&str; 10] = [
     "jsonb_array_length",
 ];
 
-/// Nobody writes a longer one by hand.
+/// The longest name of a cached document part. Handwritten expressions have shorter names.
 const NAME_BYTES_MAX: usize = 1024;
-/// A condition on more members is one on the document.
+/// The most member conditions into which a containment test is split. With more, the test stays on the whole document.
 const MEMBERS_MAX: usize = 8;
 
-/// A name for what an expression takes out of the documents of one column: under one name all give the same. `None` if it takes nothing out
-/// of them, or if what it gives depends on more than the documents.
+/// Returns a name for the part that an expression extracts from a column's JSON documents; expressions with the same name have the same
+/// result. Returns `None` if the expression extracts nothing, or depends on more than the documents.
 pub fn part_of_document(expr: &Arc<dyn PhysicalExpr>) -> Option<String> {
     let mut name = String::new();
     let takes = write_name(expr, &mut name)?;
     (takes && name.len() <= NAME_BYTES_MAX).then_some(name)
 }
 
-/// What such an expression needs of the documents of its column.
+/// The member of a column's JSON documents that an expression reads, and how the expression uses that member.
 #[derive(Clone, Debug)]
 pub struct MemberOfDocument {
-    /// The keys under which all of it is.
+    /// The object keys that lead to the member.
     pub path: Vec<String>,
-    /// How much must be known of what is there.
+    /// How much of the member the expression needs: its presence, its text or its value.
     pub needs: OperatorCoverage,
-    /// What gives the member itself, as text or as `jsonb`: the whole expression or a part of it, and nothing else in it needs the document.
+    /// The expression or subexpression that yields the member itself, as text or `jsonb`. No other part of the expression reads the
+    /// document.
     pub given_by: Arc<dyn PhysicalExpr>,
-    /// Whether the expression is a cast of that and nothing else.
+    /// Whether the expression is only a cast of the member.
     pub is_cast: bool,
-    /// Whether what the expression gives is greater for greater members, or the same, if they are of one kind and it has an order like theirs.
+    /// Whether the expression never decreases as the member increases, provided that the members are of one JSON kind and the result is
+    /// ordered like them.
     pub ascends: bool,
 }
 
-/// The one member that an expression is about; `None` if it is about several, or an item of an array.
+/// Returns the single JSON document member that an expression reads; `None` if it reads several, or an array element.
 pub fn member_of_document(expr: &Arc<dyn PhysicalExpr>) -> Option<MemberOfDocument> {
     let mut path = vec![];
     if let Some(needs) = path_to(expr, &mut path) {
@@ -89,7 +92,7 @@ pub fn member_of_document(expr: &Arc<dyn PhysicalExpr>) -> Option<MemberOfDocume
     Some(MemberOfDocument { is_cast: is_itself && call.fun().name() == CAST, ascends, ..member })
 }
 
-/// Adds the keys by which an expression goes into a document, if it does nothing else.
+/// Appends to `path` the keys by which an expression descends into a document. Returns `None` if the expression does anything else.
 fn path_to(expr: &Arc<dyn PhysicalExpr>, path: &mut Vec<String>) -> Option<OperatorCoverage> {
     if expr.is::<Column>() {
         return Some(OperatorCoverage::Values);
@@ -99,11 +102,11 @@ fn path_to(expr: &Arc<dyn PhysicalExpr>, path: &mut Vec<String>) -> Option<Opera
     let needs = match call.fun().name() {
         "quire_json_get" | "quire_json_path" | "quire_jsonb_item" => OperatorCoverage::Values,
         "quire_json_get_text" | "quire_json_path_text" => OperatorCoverage::Texts,
-        // Elsewhere a document may be an array.
+        // A document may be an array in other rows.
         PLAIN_MEMBER => OperatorCoverage::Keys,
         _ => return None,
     };
-    // What is given as text is no document.
+    // A part that was extracted as text is no document.
     path_to(document, path).filter(|given| *given == OperatorCoverage::Values)?;
     match step.downcast_ref::<Literal>()?.value() {
         ScalarValue::List(keys) if keys.len() == 1 => {
@@ -122,7 +125,8 @@ fn text_of(constant: &Arc<dyn PhysicalExpr>) -> Option<&str> {
     constant.downcast_ref::<Literal>()?.value().try_as_str()?
 }
 
-/// Whether something is taken out.
+/// Appends the name of a document-reading expression to `name`. Returns whether the expression extracts a part, or `None` if it cannot be
+/// named.
 fn write_name(expr: &Arc<dyn PhysicalExpr>, name: &mut String) -> Option<bool> {
     if expr.is::<Column>() {
         return Some(false);
@@ -154,14 +158,14 @@ fn write_name(expr: &Arc<dyn PhysicalExpr>, name: &mut String) -> Option<bool> {
     Some(takes || is_taking)
 }
 
-/// Whether a text stands for the same value of the type in every session.
+/// Whether a text parses to the same value of this type in every session.
 fn has_one_reading(ty: SqlType) -> bool {
     use SqlType::{Bool, Exact, Float4, Float8, Int2, Int4, Int8, Numeric, Text};
     matches!(ty, Bool | Int2 | Int4 | Int8 | Float4 | Float8 | Numeric { .. } | Exact(_) | Text)
 }
 
-/// Conditions that together choose the same rows as `document @> '{"kind": "a", "size": 5}'`, each on one member; `None` for another condition.
-/// What is in arrays is left to the condition itself, which is the last one then.
+/// Splits `document @> '{"kind": "a", "size": 5}'` into equivalent conditions on single members; `None` for other conditions. If the
+/// constant contains arrays, the original condition is kept as the last one.
 pub fn members_contained(condition: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Result<Option<Vec<Arc<dyn PhysicalExpr>>>> {
     let Some(call) = condition.downcast_ref::<ScalarFunctionExpr>().filter(|call| call.fun().name() == CONTAINS) else { return Ok(None) };
     let [document, wanted] = call.args() else { return Ok(None) };
@@ -183,7 +187,7 @@ pub fn members_contained(condition: &Arc<dyn PhysicalExpr>, schema: &Schema) -> 
 
 struct Members<'a> {
     conditions: Vec<Arc<dyn PhysicalExpr>>,
-    /// Whether they say all that the condition says.
+    /// Whether the member conditions together are equivalent to the original condition.
     is_whole: bool,
     schema: &'a Schema,
     config: Arc<ConfigOptions>,

@@ -23,12 +23,12 @@ fn fetch() -> ScalarUDF {
     Function::udf("fetchval", vec![form(&[Hstore, Text], Gives::Is(Text), value)])
 }
 
-/// Operators are planned as the functions that do the same.
+/// Returns the functions of `hstore`. Its operators are planned as calls of the equivalent functions.
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     [makers(), parts(), tests(), changes(), documents(), rows()].into_iter().flatten().collect()
 }
 
-/// Forms for a value and an array of texts, which may be in quotes.
+/// Returns the overloads for an `hstore` and an array of keys, which may be a quoted literal.
 fn with_keys(gives: Gives, run: fn(&Call) -> Result<ArrayRef>) -> Vec<Form> {
     vec![form(&[Hstore, Kind::Array], gives, run), form(&[Hstore, Text], gives, run)]
 }
@@ -61,7 +61,7 @@ fn keyed(key: Option<String>, value: Option<String>) -> std::result::Result<Pair
     key.map(|key| (key, value)).ok_or_else(|| SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "null value not allowed for hstore key"))
 }
 
-/// Keys and values by turns, or two and two.
+/// Builds an `hstore` from an array of alternating keys and values, or from a two-dimensional array of pairs.
 fn of_array(call: &Call) -> Result<ArrayRef> {
     call.texts(each1(texts_of(&call.arrays[0], true)?, |items| {
         if items.len() % 2 != 0 {
@@ -131,7 +131,7 @@ fn values(call: &Call) -> Result<ArrayRef> {
     call.text_lists(each1(call.text(0), |value| Ok(Some(pairs(value).into_iter().map(|(_, value)| value).collect()))))
 }
 
-/// Pairs as an array of two dimensions.
+/// Computes `hstore_to_matrix`: the pairs as a two-dimensional array.
 fn matrix(call: &Call) -> Result<ArrayRef> {
     let field = Arc::new(Field::new("item", DataType::Utf8View, true));
     let mut lists = ListBuilder::new(StringViewBuilder::new()).with_field(field);
@@ -146,7 +146,7 @@ fn matrix(call: &Call) -> Result<ArrayRef> {
     Ok(Arc::new(Arrays::new(lists.finish(), Some(shapes)).into_stored()))
 }
 
-/// The functions that give rows of a value's parts.
+/// Returns the set-returning functions of `hstore`: `skeys`, `svals` and `each`.
 fn rows() -> Vec<ScalarUDF> {
     let of = |name, run| Function::udf(name, vec![form(&[Hstore], Gives::List(Text), run)]);
     vec![
@@ -191,12 +191,12 @@ fn contains(value: &str, part: &str) -> bool {
     self::pairs(part).iter().inspect(|_| quire_kit::cancel::checkpoint()).all(|pair| pairs.contains(pair))
 }
 
-/// The pairs that pass a test.
+/// Returns the pairs of an `hstore` that pass `test`.
 fn kept(value: &str, test: impl Fn(&str, &Option<String>) -> bool) -> Vec<Pair> {
     pairs(value).into_iter().inspect(|_| quire_kit::cancel::checkpoint()).filter(|(key, value)| test(key, value)).collect()
 }
 
-/// Of a key that both have the other's value.
+/// Concatenates two `hstore` values. For a key that both have, the value of `other` wins.
 fn joined(one: &str, other: &str) -> Row<String> {
     let mut all = pairs(other);
     all.extend(pairs(one));

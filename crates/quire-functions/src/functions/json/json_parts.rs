@@ -1,6 +1,6 @@
-//! Parts of `json` and `jsonb` values: the operators that take them out, and the functions that tell about them or give them as rows.
+//! Parts of `json` and `jsonb` values: the operators that extract them, and the functions that describe them or return them as rows.
 //!
-//! Both types are read alike. Only in a `jsonb` are keys in order, so that a search for one may end early.
+//! Both types are read alike. Only a `jsonb` has sorted keys, so that a search for a key may end early.
 
 use std::borrow::Cow;
 
@@ -18,7 +18,7 @@ use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, for
 
 use Kind::{Int4, Json, Jsonb, Text};
 
-/// What begins the names of functions whose arrays are rows.
+/// The name prefix of kernels for set-returning functions, which return their rows as an array.
 const ROWS_OF: &str = "quire_rows_of_";
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
@@ -50,7 +50,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     ]
 }
 
-/// What -> ->> #> #>> and subscripts are planned as.
+/// Returns the kernels of the JSON operators `->`, `->>`, `#>` and `#>>`, and of subscripts.
 pub(crate) fn operators() -> Vec<ScalarUDF> {
     vec![
         get(),
@@ -81,7 +81,7 @@ pub(crate) fn operators() -> Vec<ScalarUDF> {
     ]
 }
 
-/// What `document -> key` is planned as.
+/// Returns the kernel of `document -> key`.
 pub(crate) fn get() -> ScalarUDF {
     Function::udf(
         "quire_json_get",
@@ -94,7 +94,7 @@ pub(crate) fn get() -> ScalarUDF {
     )
 }
 
-/// What `document[step]` is planned as.
+/// Returns the kernel of the `jsonb` subscript `document[step]`.
 pub(crate) fn subscript() -> ScalarUDF {
     Function::udf("quire_jsonb_item", vec![form(&[Jsonb, Text], Gives::Is(Jsonb), by_arguments)])
 }
@@ -104,7 +104,7 @@ fn is_ordered(call: &Call) -> bool {
     SqlType::of_field(&call.fields[0]) == Some(SqlType::Jsonb)
 }
 
-/// A part as it is, or as text: a string without its quotes, NULL for null.
+/// Returns an extracted JSON part as JSON, or if `as_text` as text: a string without its quotes, and NULL for `null`.
 pub(crate) fn leave(part: Option<&str>, as_text: bool) -> Option<Cow<'_, str>> {
     match part {
         Some(part) if as_text => match kind(part) {
@@ -119,7 +119,7 @@ pub(crate) fn leave(part: Option<&str>, as_text: bool) -> Option<Cow<'_, str>> {
 fn by_key(call: &Call, as_text: bool) -> Result<ArrayRef> {
     let ordered = is_ordered(call);
     let (documents, keys) = (call.text(0), call.text(1));
-    // Most often there is one for all rows.
+    // Usually all rows have the same key.
     let mut last = None;
     call.texts((0..call.rows).map(|row| {
         if documents.is_null(row) || keys.is_null(row) {
@@ -133,7 +133,7 @@ fn by_index(call: &Call, as_text: bool) -> Result<ArrayRef> {
     let is_jsonb = is_ordered(call);
     call.texts(each2(call.text(0), call.int4(1), |value, place| {
         let value = quire_values::trimmed(value);
-        // To Postgres a `jsonb` that is no array and no object is an array of one.
+        // PostgreSQL treats a `jsonb` scalar as an array of one element.
         let is_single = is_jsonb && !matches!(kind(value), json::Kind::Array | json::Kind::Object);
         let found = if is_single { matches!(place, 0 | -1).then_some(value) } else { nth(value, place.into()) };
         Ok(leave(found, as_text))
@@ -174,7 +174,7 @@ fn length(value: &str) -> Row<i32> {
     }
 }
 
-/// The function that a call is in SQL: the array of its rows is another's.
+/// Returns the SQL name of the called function, for errors: the kernel's name without its prefix and column suffix.
 fn called<'a>(call: &'a Call) -> &'a str {
     let name = call.returns.name();
     let name = name.strip_prefix(ROWS_OF).unwrap_or(name);
@@ -196,7 +196,7 @@ fn elements(call: &Call, as_text: bool) -> Result<ArrayRef> {
     }))
 }
 
-/// The members of an object that is given as rows.
+/// Iterates over the members of a JSON object for the set-returning function `name`. Fails if the value is not an object.
 fn member_rows<'a>(name: &str, value: &'a str) -> std::result::Result<impl Iterator<Item = (&'a str, &'a str)>, SqlError> {
     let value = quire_values::trimmed(value);
     let is_keys = name.ends_with("object_keys");

@@ -1,4 +1,4 @@
-//! `json_to_tsvector` and `jsonb_to_tsvector`: the words of those parts of a document that are asked for.
+//! `json_to_tsvector` and `jsonb_to_tsvector`: the lexemes of selected kinds of values in a document.
 
 use std::borrow::Cow;
 
@@ -28,7 +28,7 @@ fn vectors(call: &Call) -> Result<ArrayRef> {
     })
 }
 
-/// What of a document counts.
+/// The kinds of values in a JSON document that `json_to_tsvector` indexes.
 #[derive(Default)]
 struct Parts {
     strings: bool,
@@ -38,7 +38,7 @@ struct Parts {
 }
 
 impl Parts {
-    /// `"all"`, or `["string", "key"]`.
+    /// Parses the filter argument of `json_to_tsvector`, such as `"all"` or `["string", "key"]`.
     fn asked(filter: &str) -> std::result::Result<Parts, SqlError> {
         const KNOWN: &str = "Possible values are: \"string\", \"numeric\", \"boolean\", \"key\", and \"all\".";
         let mut parts = Parts::default();

@@ -1,4 +1,4 @@
-//! Functions of `jsonb` values as wholes: how they compare, what contains what, and values made of others.
+//! Functions of whole `jsonb` values: comparison, containment and modification.
 
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::DataType;
@@ -15,9 +15,9 @@ use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, for
 
 use Kind::{Bool, Int4, Jsonb, Text};
 
-/// The function that gives what `jsonb` values are compared by.
+/// Name of the kernel that computes the comparison key of a `jsonb`.
 pub(crate) const JSONB_KEY: &str = "quire_jsonb_key";
-/// The operator `@>`.
+/// Name of the kernel for the `jsonb` operator `@>`.
 pub(crate) const CONTAINS: &str = "quire_jsonb_contains";
 
 pub(crate) fn key_function() -> ScalarUDF {
@@ -28,7 +28,7 @@ pub(crate) fn key_function() -> ScalarUDF {
     )
 }
 
-/// What operators are planned as.
+/// Returns the kernels of the `jsonb` operators.
 pub(crate) fn operators() -> Vec<ScalarUDF> {
     vec![
         key_function(),
@@ -76,12 +76,12 @@ pub(crate) fn operators() -> Vec<ScalarUDF> {
     ]
 }
 
-/// Forms for a value and an array of texts, which may be in quotes.
+/// Returns the overloads for a `jsonb` and an array of texts, which may be a quoted literal.
 fn of_keys(gives: Kind, run: fn(&Call) -> Result<ArrayRef>) -> Vec<crate::functions::base::overloads::Form> {
     vec![form(&[Jsonb, Kind::Array], Gives::Is(gives), run), form(&[Jsonb, Text], Gives::Is(gives), run)]
 }
 
-/// Functions that are called by name.
+/// Returns the `jsonb` functions that modify or format a value, such as `jsonb_set`.
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     let set = |name, run: fn(&Call) -> Result<ArrayRef>| {
         let gives = Gives::Is(Jsonb);
@@ -102,7 +102,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     ]
 }
 
-/// `value ? key`: an object has it as a key, an array as a string, and a string is it.
+/// Computes `value ? key`: whether an object has the key, an array has it as a string element, or a string equals it.
 fn has(value: &str, key: &str) -> bool {
     match kind(value) {
         json::Kind::Object => member(value, &Key::of(key), true).is_some(),
@@ -119,7 +119,7 @@ fn has_each(call: &Call, any: bool) -> Result<ArrayRef> {
     })?)
 }
 
-/// `jsonb_set` and `jsonb_insert`, by what their last argument says; `default` when it is not there.
+/// Computes `jsonb_set` or `jsonb_insert`. `change` interprets the boolean last argument, which is `default` if omitted.
 fn changed(call: &Call, change: fn(bool) -> Change, default: bool) -> Result<ArrayRef> {
     let new = call.text(2);
     call.texts(each_path(call, 1, |row, value, path| {
@@ -148,7 +148,7 @@ fn set_lax(call: &Call) -> Result<ArrayRef> {
     }))
 }
 
-/// What `jsonb_set_lax` makes of a new value that is NULL.
+/// Applies the `null_value_treatment` of `jsonb_set_lax`, for a new value that is NULL.
 fn if_null(value: &str, path: &[Option<String>], change: Change, treatment: Option<&str>) -> Row<String> {
     match treatment {
         Some("use_json_null") => json::set(value, path, "null", change).map(Some),
@@ -166,7 +166,7 @@ fn if_null(value: &str, path: &[Option<String>], change: Change, treatment: Opti
     }
 }
 
-/// `value[…] = new`, where NULL is a null.
+/// Computes the `jsonb` subscript assignment `value[…] = new`. An SQL NULL is stored as a JSON `null`.
 fn assign(call: &Call) -> Result<ArrayRef> {
     let (documents, new) = (call.text(0), call.text(1));
     call.texts((0..call.rows).map(|row| {

@@ -15,7 +15,7 @@ pub use building::as_json;
 pub use document_parts::{MemberOfDocument, member_of_document, members_contained, part_of_document};
 pub use path_conditions::path_by_members;
 
-/// The scalar functions of this folder.
+/// Returns the scalar functions of `json`, `jsonb` and `hstore`.
 pub(super) fn udfs() -> Vec<ScalarUDF> {
     let mut all = vec![];
     all.extend(json_parts::operators());

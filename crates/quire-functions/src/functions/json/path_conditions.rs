@@ -1,7 +1,7 @@
-//! `document @? '$.size ? (@ > 5)'` and `document @@ '$.size > 5'` as conditions on members of documents.
+//! Rewrites `document @? '$.size ? (@ > 5)'` and `document @@ '$.size > 5'` as conditions on members of documents.
 //!
-//! A path goes through an array as through each of its items. So a member is taken by a function that fails on arrays: whoever looks at it for all documents
-//! learns that they have to be asked by the path itself.
+//! A path applies to each element of an array. Members are therefore extracted by a function that fails on arrays: a scan that evaluates it
+//! for all documents learns from the error that it must evaluate the path itself.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use super::jsonb::key_function;
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Gives, Kind, form};
 
-/// The member of an object that is no array.
+/// Name of the kernel that extracts an object's member, and fails if the document or the member is an array.
 pub(crate) const PLAIN_MEMBER: &str = "quire_jsonb_plain_member";
 
 fn plain_member() -> ScalarUDF {
@@ -43,8 +43,8 @@ fn plain_members(call: &Call) -> Result<ArrayRef> {
     }))
 }
 
-/// Such a condition that is true of the same rows where the members that it is about can be taken; `None` for any other condition. It may be false of a row
-/// of which the given one is NULL.
+/// Rewrites a JSON path condition as a condition on members, which is true of the same rows wherever the members can be extracted; `None`
+/// for other conditions. The result may be false where the original is NULL.
 pub fn path_by_members(condition: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Result<Option<Arc<dyn PhysicalExpr>>> {
     let Some(call) = condition.downcast_ref::<ScalarFunctionExpr>() else { return Ok(None) };
     let [document, path] = call.args() else { return Ok(None) };
@@ -67,7 +67,7 @@ struct Conditions<'a> {
 type Condition = Result<Option<Arc<dyn PhysicalExpr>>>;
 
 impl Conditions<'_> {
-    /// That a path finds something, where `current` is the key of what a filter is asked about.
+    /// Builds the condition that a JSON path selects something. `current` is the key of the member that `@` stands for inside a filter.
     fn found(&self, node: &Node, current: Option<&str>) -> Condition {
         match (&node.head, node.steps.as_slice()) {
             (Head::Root, [Step::Key(key), Step::Filter(filter)]) => self.holds(filter, Some(key)),
@@ -76,7 +76,7 @@ impl Conditions<'_> {
         }
     }
 
-    /// That a condition is true. NOT is left out: what is unknown to a path is false here.
+    /// Builds the condition that a JSON path predicate is true. NOT is unsupported, because a path's unknown becomes false here.
     fn holds(&self, node: &Node, current: Option<&str>) -> Condition {
         if !node.steps.is_empty() {
             return Ok(None);
@@ -125,7 +125,7 @@ impl Conditions<'_> {
         Ok(Some(Arc::new(BinaryExpr::new(compared(operator, sought)?, Operator::And, there))))
     }
 
-    /// What the member under a key is compared by.
+    /// Builds the expression for the comparison key of the document's member `key`.
     fn key(&self, key: &str) -> Result<Arc<dyn PhysicalExpr>> {
         let call = |function: ScalarUDF, arguments| -> Result<Arc<dyn PhysicalExpr>> {
             Ok(Arc::new(ScalarFunctionExpr::try_new(Arc::new(function), arguments, self.schema, self.config.clone())?))
@@ -135,7 +135,7 @@ impl Conditions<'_> {
     }
 }
 
-/// The key by which a node is a member of the document.
+/// Returns the key of the top-level member that a path node refers to, if it refers to one.
 fn key_of<'a>(node: &'a Node, current: Option<&'a str>) -> Option<&'a str> {
     match (&node.head, node.steps.as_slice(), current) {
         (Head::Root | Head::Current, [Step::Key(key)], None) => Some(key),
@@ -148,7 +148,7 @@ fn constant(node: &Node) -> Option<&str> {
     if let (Head::Constant(value), []) = (&node.head, node.steps.as_slice()) { Some(value) } else { None }
 }
 
-/// The comparison with its sides exchanged.
+/// Returns the comparison for swapped operands.
 fn turned(comparison: Comparison) -> Comparison {
     match comparison {
         Comparison::Less => Comparison::Greater,

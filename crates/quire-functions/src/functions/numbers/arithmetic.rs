@@ -31,7 +31,7 @@ fn coerce(given: &[DataType]) -> Option<Vec<DataType>> {
     common(left, right).filter(|ty| !is_decimal(ty)).map(|ty| vec![ty; 2])
 }
 
-/// The type that two numbers meet at.
+/// Returns the common Arrow type of two numbers in arithmetic; `None` if there is none.
 pub(crate) fn common(left: &DataType, right: &DataType) -> Option<DataType> {
     let number = |ty: &DataType| is_int(ty) || is_decimal(ty) || is_float(ty) || *ty == DataType::Null;
     if !number(left) || !number(right) {
@@ -95,7 +95,7 @@ where
     Some(Arc::new(PrimitiveArray::<T>::new(results.into(), NullBuffer::union(left.nulls(), right.nulls()))))
 }
 
-/// [`without_branches`] in the operands' type, if they are integers.
+/// Calls [`without_branches`] for the operands' integer type; `None` if they are not integers.
 macro_rules! of_integers {
     ($call:expr, $step:expr) => {
         match $call.arrays[0].data_type() {
@@ -133,7 +133,7 @@ fn checked(call: &Call, kernel: Kernel) -> Result<ArrayRef> {
     Ok(with_one_nan(out))
 }
 
-/// A float result may be infinite only when an operand is.
+/// Fails with an overflow error if a float result is infinite although both operands are finite.
 fn refuse_infinities(out: &ArrayRef, left: &ArrayRef, right: &ArrayRef) -> Result<()> {
     macro_rules! check {
         ($t:ty) => {{
@@ -150,7 +150,7 @@ fn refuse_infinities(out: &ArrayRef, left: &ArrayRef, right: &ArrayRef) -> Resul
     }
 }
 
-/// A product or quotient of floats may be zero only when an operand is, or is infinite.
+/// Multiplies or divides with `kernel`. Fails with an underflow error if a float result is zero although no operand is zero or infinite.
 fn without_underflow(call: &Call, kernel: Kernel) -> Result<ArrayRef> {
     let out = checked(call, kernel)?;
     macro_rules! has_one {

@@ -1,4 +1,4 @@
-//! Sums of numerics that may outgrow 128 bits. DataFusion 55.2 (`Sum`) wraps around without a word; these end with 22003.
+//! Sums of numerics that may overflow 128 bits. DataFusion 55.2's `Sum` wraps around silently; these accumulators fail with 22003.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -15,12 +15,12 @@ use quire_error::{SqlError, sqlstate};
 use crate::functions::base::fold::{Fold, Rows, left_out, lists};
 use crate::functions::base::native::sql_error;
 
-/// Whether a sum of this type may overflow. Others have ten digits more than what they add up.
+/// Whether a sum of this result type may overflow. Narrower sums have ten more digits than their inputs.
 pub(crate) fn may_overflow(sum: &DataType) -> bool {
     matches!(sum, DataType::Decimal128(DECIMAL128_MAX_PRECISION, _))
 }
 
-/// 22003, for a sum of numerics that has outgrown 128 bits.
+/// Returns the error 22003 for a sum of numerics that overflows 128 bits.
 pub fn sum_overflow() -> DataFusionError {
     let error = SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "value overflows numeric format")
         .with_detail("A sum of such numerics has at most 38 digits.");
@@ -31,7 +31,7 @@ fn added(sum: i128, mut values: impl Iterator<Item = i128>) -> Result<i128> {
     values.try_fold(sum, i128::checked_add).ok_or_else(sum_overflow)
 }
 
-/// One sum, also of a frame that moves.
+/// The accumulator for an overflow-checked sum of decimals, for one group or a sliding window frame.
 #[derive(Debug)]
 pub(crate) struct Total {
     ty: DataType,
@@ -84,7 +84,7 @@ impl Accumulator for Total {
     }
 }
 
-/// `sum(DISTINCT x)`, with the type of the sum.
+/// The overflow-checked aggregate `sum(DISTINCT x)` of decimals. It holds the result's type.
 #[derive(Debug)]
 pub(crate) struct Different(pub(crate) DataType);
 
@@ -123,7 +123,7 @@ impl Fold for Different {
     }
 }
 
-/// A sum for each group.
+/// The accumulator for overflow-checked sums of decimals with GROUP BY.
 #[derive(Debug)]
 pub(crate) struct Totals {
     ty: DataType,

@@ -13,13 +13,13 @@ use crate::functions::base::native::{Call, plain};
 use crate::functions::base::numeric_columns::Numerics;
 use crate::functions::base::overloads::{Function, Gives, Kind, form};
 
-/// `quire_with_scale(decimal, scale)`: the numeric that has the decimal's value and shows this scale.
+/// Name of the kernel `quire_with_scale(decimal, scale)`, which converts a decimal to a numeric with that display scale.
 pub const WITH_SCALE: &str = "quire_with_scale";
-/// The scale of the quotient of two decimals.
+/// Name of the kernel that computes the scale of the quotient of two decimals.
 pub const QUOTIENT_SCALE: &str = "quire_quotient_scale";
-/// The two signed numbers for which a decimal's unscaled value is `high * 2^64 + low`.
+/// Names of the kernels that split a decimal's unscaled value into two signed numbers, as `high * 2^64 + low`.
 pub const HALVES: [&str; 2] = ["quire_high_half", "quire_low_half"];
-/// The digits of one of the [`HALVES`].
+/// The decimal precision of each of the [`HALVES`] of a 128-bit decimal.
 pub const HALF_DIGITS: u8 = 19;
 
 pub(super) fn udfs() -> Vec<ScalarUDF> {
@@ -32,7 +32,7 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
     ]
 }
 
-/// A numeric constant as a Decimal128 of its own scale and the least precision, if there is one.
+/// Converts a numeric constant to a Decimal128 of its own scale and the least precision; `None` if it does not fit.
 pub fn narrowest(value: &ScalarValue) -> Option<ScalarValue> {
     let Short { unscaled, scale } = match value {
         ScalarValue::LargeBinary(Some(bytes)) => Short::read(bytes)?,

@@ -1,4 +1,4 @@
-//! Numerics with all their digits: what operators are planned as where one of the operands is one, and the forms of functions that take them.
+//! Arbitrary-precision numerics: the kernels of their operators, and their overloads of mathematical functions.
 
 use arrow::array::{ArrayRef, AsArray};
 use datafusion::common::Result;
@@ -11,7 +11,7 @@ use crate::functions::base::overloads::{Form, Function, Gives, Kind, each1, form
 
 use Kind::{Exact, Int4, Int8};
 
-/// What the operators are planned as.
+/// Returns the kernels of the arithmetic operators for arbitrary-precision numerics.
 pub(crate) fn operators() -> Vec<ScalarUDF> {
     vec![
         operator("quire_exact_add", |call| call.short_pairs(Short::add, |a, b| Ok(a.add(b)))),
@@ -24,22 +24,22 @@ pub(crate) fn operators() -> Vec<ScalarUDF> {
     ]
 }
 
-/// What equal values have in common, however many digits they show. It sorts as the numbers do.
+/// Returns the part of an encoded numeric that equal values share, whatever their scales. It sorts as the numbers do.
 pub fn exact_key(value: &[u8]) -> &[u8] {
     key(value)
 }
 
-/// The first and the last of all bytes that stand for a number equal to this one.
+/// Returns the least and greatest byte strings that encode a numeric equal to `value`.
 pub fn equal_to(value: &[u8]) -> [Vec<u8>; 2] {
     [[0, 0], [0xFF, 0xFF]].map(|digits| [key(value), &digits].concat())
 }
 
-/// A column of numbers as one of such numerics; `None` when they are no numbers, or have no room.
+/// Converts a column of numbers to arbitrary-precision numerics; `None` if they are not numbers or do not fit.
 pub fn exact_array(array: &ArrayRef) -> Option<ArrayRef> {
     from_numbers(array, None)?.ok()
 }
 
-/// The first argument with as many digits after the point as the second says, or with none.
+/// Rounds the first argument to the scale in the second argument, or to a whole number if there is none.
 fn cut(call: &Call, how: Cut) -> Result<ArrayRef> {
     let (values, scales) = (call.arrays[0].as_binary::<i64>(), (call.arrays.len() > 1).then(|| call.int4(1)));
     let scale = |row: usize| scales.map_or(0, |scales| i64::from(scales.value(row)));
@@ -123,7 +123,7 @@ pub(crate) fn factorial() -> Form {
     form(&[Int8], Gives::Is(Exact), |call| call.exacts(each1(call.int8(0), |n| Number::factorial(n).map(Some))))
 }
 
-/// Digits after the point; none of what has no digits.
+/// Returns the overload of `scale`: the number of digits after the decimal point, or NULL for NaN and infinities.
 pub(crate) fn scale() -> Form {
     form(&[Exact], Gives::Is(Int4), |call| {
         int4s(each1(call.exact(0), |v| Ok(if let Number::Finite(number) = v { Some(number.scale as i32) } else { None })))
@@ -140,7 +140,7 @@ pub(crate) fn trimmed() -> Form {
     of_one(|call| call.exacts(each1(call.exact(0), |v| Ok(Some(v.trimmed())))))
 }
 
-/// An operator that reads each operand in the representation that it has.
+/// Builds a numeric operator that accepts each operand in either representation, Decimal128 or bytes, without a cast.
 fn operator(name: &'static str, run: fn(&Call) -> Result<ArrayRef>) -> ScalarUDF {
     const OPERANDS: [&[Kind]; 4] = [&[Kind::Numeric, Kind::Numeric], &[Exact, Kind::Numeric], &[Kind::Numeric, Exact], &[Exact, Exact]];
     Function::udf(name, OPERANDS.map(|operands| form(operands, Gives::Is(Exact), run)).into())

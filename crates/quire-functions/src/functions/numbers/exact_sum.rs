@@ -1,4 +1,5 @@
-//! `sum`, of numerics with all their digits and of money as well. Of all other types it is the planner's own, but for `checked_sums`.
+//! The aggregate `sum`. Arbitrary-precision numerics and money are summed here, decimals that may overflow in `checked_sums`, and all other
+//! types by DataFusion.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use super::money::{self, MONEY};
 use crate::functions::base::fold::{Fold, Rows, grouped, lists, single};
 use crate::functions::base::native::sql_error;
 
-/// The function.
+/// Returns the aggregate `sum`: DataFusion's, extended to arbitrary-precision numerics, money and overflow checks.
 pub fn sum() -> Arc<AggregateUDF> {
     let inner = sum_udaf();
     let types = vec![
@@ -33,7 +34,7 @@ pub fn sum() -> Arc<AggregateUDF> {
     Arc::new(AggregateUDF::from(Sum { inner, signature }))
 }
 
-/// Whether sums of the type are made here.
+/// Whether the type is an arbitrary-precision numeric or money, which DataFusion cannot sum.
 fn is_ours(ty: &DataType) -> bool {
     is_exact(ty) || *ty == MONEY
 }
@@ -144,7 +145,7 @@ impl AggregateUDFImpl for Sum {
     }
 }
 
-/// `sum(x)` of numerics of any length.
+/// The aggregate `sum(x)` for arbitrary-precision numerics.
 #[derive(Debug)]
 struct Total;
 
@@ -188,7 +189,7 @@ impl Fold for Total {
     }
 }
 
-/// `sum(DISTINCT x)`. What is equal has the same bytes before it comes here.
+/// The aggregate `sum(DISTINCT x)` for arbitrary-precision numerics. Its input is canonical: equal values have equal bytes.
 #[derive(Debug)]
 struct Different;
 

@@ -42,7 +42,8 @@ macro_rules! bits {
     };
 }
 
-/// By how many bits is an integer. Of its bits those count that say a place in the number, and a `smallint` is moved as an integer.
+/// Defines a bit shift operator for all integer types. The shift count is taken modulo the type's width, and a `smallint` is shifted as an
+/// `integer`.
 macro_rules! shift {
     ($name:literal, $of_four:expr, $of_eight:expr) => {
         Function::udf(
@@ -62,7 +63,7 @@ macro_rules! shift {
     };
 }
 
-/// The operators `&`, `|`, `#`, `<<` and `>>`.
+/// Returns the kernels of the bitwise operators `&`, `|`, `#`, `<<` and `>>`.
 pub(crate) fn operators() -> [ScalarUDF; 5] {
     [
         bits!("quire_and_bits", BitAnd::bitand, [bits::and()].into_iter().chain(macaddr::and())),
@@ -93,17 +94,17 @@ fn whole(_: &ReturnFieldArgs) -> Result<Field> {
     numeric_field(0)
 }
 
-/// Of two numerics, the longer fraction.
+/// Returns a decimal result field with the larger scale of the two arguments.
 fn longer_scale(args: &ReturnFieldArgs) -> Result<Field> {
     numeric_field(argument_scale(args, 0).max(argument_scale(args, 1)).into())
 }
 
-/// 10 to a power. `None` beyond what an `i128` holds.
+/// Returns 10 to a power; `None` if that overflows an `i128`.
 pub(crate) fn ten(power: u32) -> Option<i128> {
     10i128.checked_pow(power)
 }
 
-/// An unscaled value with another number of digits after its point, by a rule for those that are cut.
+/// Converts an unscaled decimal from the scale `from` to `to`, using `cut` to round dropped digits. Returns `None` on overflow.
 fn rescaled(value: i128, from: i8, to: i64, cut: fn(i128, i128) -> i128) -> Option<i128> {
     let by = to - i64::from(from);
     if by >= 0 {
@@ -115,7 +116,7 @@ fn rescaled(value: i128, from: i8, to: i64, cut: fn(i128, i128) -> i128) -> Opti
     }
 }
 
-/// Half away from zero.
+/// Divides `value` by `size`, rounding half away from zero.
 pub(crate) fn round_half(value: i128, size: i128) -> i128 {
     let (quotient, rest) = (value / size, value % size);
     if rest.unsigned_abs() * 2 >= size.unsigned_abs() { quotient + value.signum() } else { quotient }
@@ -222,7 +223,8 @@ fn to_whole(call: &Call, cut: fn(i128, i128) -> i128) -> Result<ArrayRef> {
     numerics(call, each1(call.numeric(0), |v| rescaled(v, scale, 0, cut).map(Some).ok_or_else(overflow)))
 }
 
-/// The digits that are asked for, when that is known while planning; else each row has its own.
+/// Returns the result field of `round` or `trunc` with a scale: a decimal if the scale is constant, otherwise an arbitrary-precision
+/// numeric.
 fn wanted_scale(args: &ReturnFieldArgs) -> Result<Field> {
     match constant_int(args, 1) {
         Some(digits) => numeric_field(digits),
@@ -265,7 +267,7 @@ macro_rules! integers {
     };
 }
 
-/// Two numerics at the longer of their scales.
+/// Applies `f` to the unscaled values of two decimal arguments, after converting both to the larger scale.
 fn aligned(call: &Call, f: impl Fn(i128, i128) -> Row<i128>) -> Result<ArrayRef> {
     let (left, right) = (call.numeric(0).scale(), call.numeric(1).scale());
     let scale = i64::from(left.max(right));
@@ -416,7 +418,7 @@ fn bucket_rows(call: &Call, of: impl Fn(usize, i32) -> std::result::Result<i32, 
     }))
 }
 
-/// The bucket: 0 before the first, `count + 1` after the last.
+/// Returns the result of `width_bucket`: 0 before the first bucket, `count + 1` after the last, otherwise one more than `inner`.
 fn place(empty: bool, (before, after): (bool, bool), count: i32, inner: impl Fn() -> i64) -> std::result::Result<i32, SqlError> {
     if empty {
         return Err(SqlError::new(sqlstate::INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION, "lower bound cannot equal upper bound"));
@@ -431,7 +433,7 @@ fn place(empty: bool, (before, after): (bool, bool), count: i32, inner: impl Fn(
 }
 
 fn counts() -> Vec<ScalarUDF> {
-    // NULL by itself is of a type that knows no other value.
+    // An untyped NULL has the Arrow type Null, which has no validity bits.
     fn is_null(array: &ArrayRef, row: usize) -> bool {
         *array.data_type() == DataType::Null || array.is_null(row)
     }

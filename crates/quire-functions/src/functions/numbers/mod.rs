@@ -18,7 +18,7 @@ pub use decimals::{HALF_DIGITS, HALVES, QUOTIENT_SCALE, WITH_SCALE, narrowest};
 pub use exact::{equal_to, exact_array, exact_key};
 pub use exact_sum::sum;
 
-/// The scalar functions of this folder.
+/// Returns the scalar functions of numbers and money.
 pub(super) fn udfs() -> Vec<ScalarUDF> {
     let mut all = vec![];
     all.extend(arithmetic::udfs());

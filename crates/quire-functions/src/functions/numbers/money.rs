@@ -18,7 +18,7 @@ use crate::functions::base::overloads::{Function, Gives, Kind, each2, form};
 
 use Kind::{Float8, Int8, Money};
 
-/// What `+`, `-`, `*` and `/` are planned as.
+/// Returns the kernels of `+`, `-`, `*` and `/` for money.
 pub(crate) fn operators() -> Vec<ScalarUDF> {
     let amount = Gives::Is(Money);
     vec![
@@ -84,7 +84,7 @@ fn joined(call: &Call, by: fn(i64, i64) -> Option<i64>) -> Result<ArrayRef> {
     collected(each2(cents(call, 0), cents(call, 1), |one, other| by(one, other).map(Some).ok_or_else(range)))
 }
 
-/// To whole cents, of halves to even ones.
+/// Rounds an amount to whole cents, with ties to even. Fails if it is out of range.
 fn rounded(cents: f64) -> Row<i64> {
     let cents = cents.round_ties_even();
     // The bounds are powers of two, which floats hold exactly.
@@ -94,7 +94,7 @@ fn rounded(cents: f64) -> Row<i64> {
 
 pub(crate) const MONEY: DataType = DataType::FixedSizeBinary(MONEY_BYTES);
 
-/// `sum(money)`. A partial result is the sum, or with DISTINCT all amounts, one after the other.
+/// The aggregate `sum(money)`. Its partial state is the sum, or with DISTINCT the concatenation of all amounts.
 #[derive(Debug)]
 pub(crate) struct Total {
     pub(crate) is_distinct: bool,
@@ -103,7 +103,7 @@ pub(crate) struct Total {
 #[derive(Debug, Default)]
 pub(crate) struct Added {
     sum: Option<i64>,
-    /// The amounts, if each counts once.
+    /// The amounts seen so far, for `sum(DISTINCT money)`.
     seen: Option<HashSet<i64>>,
 }
 

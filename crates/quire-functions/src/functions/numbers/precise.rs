@@ -1,5 +1,4 @@
-//! Roots, powers, exponentials and logarithms: of floats as the machine has them, of numerics to all the digits that Postgres
-//! shows.
+//! Roots, powers, exponentials and logarithms: in machine precision for floats, and to all the digits that PostgreSQL shows for numerics.
 
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
@@ -42,7 +41,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     ]
 }
 
-/// A float's logarithm to the base of ten.
+/// Returns the overload of the base-10 logarithm for floats.
 fn of_ten() -> crate::functions::base::overloads::Form {
     form(&[Float8], Gives::Is(Float8), |call| float8s(each1(call.float8(0), |v| logarithm(v, f64::log10))))
 }
@@ -72,7 +71,7 @@ fn logarithm(value: f64, of: fn(f64) -> f64) -> Row<f64> {
     Ok(Some(of(value)))
 }
 
-/// A float result that is infinite, or nothing, where the arguments are not.
+/// Checks a float result of `finite` arguments: infinity is an overflow, and zero is an underflow if `vanishes`.
 fn ranged(out: f64, finite: bool, vanishes: bool) -> Row<f64> {
     if out.is_infinite() && finite {
         return Err(SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "value out of range: overflow"));

@@ -1,7 +1,7 @@
-//! Functions of angles, in radians and in degrees, and hyperbolic ones. All are of double precision, whatever number they are given.
+//! Trigonometric functions, in radians and in degrees, and hyperbolic functions. All compute in double precision.
 //!
-//! In degrees the angles whose sines are known have exactly these, as PostgreSQL has it: what the machine computes is divided by what it makes
-//! of 30 or 60 degrees.
+//! In degrees, angles with well-known sines yield exactly these, as in PostgreSQL: the computed value is divided by the value computed for
+//! 30 or 60 degrees.
 
 use std::f64::consts::PI;
 
@@ -63,7 +63,7 @@ fn out_of_range() -> SqlError {
     SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "input is out of range")
 }
 
-/// A function that has a value wherever `is_inside`.
+/// Applies `f` to a value. Fails unless the value is NaN or `is_inside` the function's domain.
 fn within(value: f64, is_inside: bool, f: fn(f64) -> f64) -> Row<f64> {
     if value.is_nan() || is_inside { Ok(Some(f(value))) } else { Err(out_of_range()) }
 }
@@ -72,7 +72,7 @@ fn periodic(value: f64, f: fn(f64) -> f64) -> Row<f64> {
     within(value, value.is_finite(), f)
 }
 
-/// A product of `value`, which may be too large for a float, or too small.
+/// Checks a product of `value` and a constant for float overflow and underflow.
 fn finite(value: f64, product: f64) -> Row<f64> {
     if product.is_infinite() && value.is_finite() {
         return Err(SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "value out of range: overflow"));
@@ -83,7 +83,7 @@ fn finite(value: f64, product: f64) -> Row<f64> {
     Ok(Some(product))
 }
 
-/// An angle of 0 to 90 degrees, and the signs that its sine and cosine have in the quadrant that it came from.
+/// An angle reduced to 0 to 90 degrees, with the signs of the sine and cosine in its original quadrant.
 struct Folded {
     angle: f64,
     sine_sign: f64,
@@ -113,7 +113,7 @@ impl Folded {
         self.cosine_sign * cosine(self.angle)
     }
 
-    /// Never -0.
+    /// Returns the angle's tangent, which is never -0.
     fn tangent(&self) -> f64 {
         let of_45 = sine(45.0) / cosine(45.0);
         self.sine_sign * self.cosine_sign * (sine(self.angle) / cosine(self.angle) / of_45) + 0.0
@@ -125,7 +125,7 @@ impl Folded {
     }
 }
 
-/// Of 0 to 90 degrees, as all that follow.
+/// Returns the sine of an angle of 0 to 90 degrees.
 fn sine(degrees: f64) -> f64 {
     if degrees <= 30.0 { sine_to_30(degrees) } else { cosine_to_60(90.0 - degrees) }
 }

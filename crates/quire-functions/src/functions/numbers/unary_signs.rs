@@ -1,4 +1,4 @@
-//! `- x`. DataFusion's negation takes the least integer for its own opposite, and makes a NaN that is less than all numbers.
+//! Unary minus. DataFusion's negation wraps around at the least integer, and produces a NaN that sorts before all numbers.
 
 use arrow::array::ArrayRef;
 use arrow::compute::kernels::numeric::neg;

@@ -1,4 +1,4 @@
-//! `int4range(1, 10, '[]')`, `int4multirange(…)` and their kind.
+//! Constructors of ranges and multiranges, such as `int4range(1, 10, '[]')` and `int4multirange(…)`.
 
 use arrow::array::{Array, ArrayRef, AsArray, StringViewArray};
 use datafusion::common::Result;
@@ -22,12 +22,12 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
     ranges.into_iter().chain(multiranges).chain([Function::udf("multirange", vec![of_one])]).collect()
 }
 
-/// What the functions are that CREATE TYPE … AS RANGE makes: their bodies are these names.
+/// The internal names of the constructors that CREATE TYPE … AS RANGE defines. These names are the functions' bodies.
 pub const RANGE_CONSTRUCTORS: [&str; 2] = ["range_constructor2", "range_constructor3"];
-/// Likewise those of its multirange: of nothing, of one range, and of an array of them.
+/// The internal names of a user-defined multirange's constructors: from nothing, from one range, and from an array of ranges.
 pub const MULTIRANGE_CONSTRUCTORS: [&str; 3] = ["multirange_constructor0", "multirange_constructor1", "multirange_constructor2"];
 
-/// Such a function. What it gives its caller knows.
+/// Returns the range or multirange constructor with this internal name. The caller must supply the result's field.
 pub fn range_constructor(name: &str) -> Option<ScalarUDF> {
     const ARGUMENTS: [&[Kind]; 3] = [&[], &[Kind::Any], &[Kind::Array]];
     const BOUNDS: [&[Kind]; 2] = [&[Kind::Any, Kind::Any], &[Kind::Any, Kind::Any, Text]];
@@ -76,7 +76,8 @@ fn multirange_form(over: RangeOver) -> Form {
     variadic(takes, Gives::Is(Kind::Of(SqlType::Multirange(over))), of_ranges)
 }
 
-/// What is between two bounds, of which either may be NULL. Without a third argument the first is in it and the second is not.
+/// Builds ranges from two bounds, where NULL means unbounded. Without a third argument, the lower bound is inclusive and the upper
+/// exclusive.
 fn between(call: &Call) -> Result<ArrayRef> {
     let over = over_of(call)?;
     let points = |i: usize| Points::of(&call.arrays[i], &call.fields[i], over, call.time_context);
@@ -89,7 +90,7 @@ fn between(call: &Call) -> Result<ArrayRef> {
     collected(call, rows)
 }
 
-/// What `[)` and its kind say of the two bounds.
+/// Parses a row's bound flags, such as `[)`. Returns whether the lower and the upper bound are inclusive.
 fn inclusive(flags: &StringViewArray, row: usize) -> std::result::Result<(bool, bool), SqlError> {
     if flags.is_null(row) {
         return Err(SqlError::new(sqlstate::DATA_EXCEPTION, "range constructor flags argument must not be null"));
@@ -124,7 +125,7 @@ fn of_ranges(call: &Call) -> Result<ArrayRef> {
     )
 }
 
-/// The ranges of an array, as one value.
+/// Builds a multirange from each row's array of ranges.
 fn of_array(call: &Call) -> Result<ArrayRef> {
     let over = over_of(call)?;
     let lists = call.arrays[0].as_list::<i32>();

@@ -27,12 +27,12 @@ pub(crate) fn operators() -> Vec<ScalarUDF> {
     operators::udfs().into_iter().chain([parts::ranges_of(), constructors::of_value()]).collect()
 }
 
-/// What equal ranges or multiranges over a type have in common: it sorts as they do.
+/// Returns the part of an encoded range or multirange that equal values share. It sorts as the values do.
 pub fn range_key(over: RangeOver, bytes: &[u8]) -> &[u8] {
     ranges::key(over, bytes)
 }
 
-/// The type of the first argument that is a range or a multirange, or an array of them.
+/// Returns the range or multirange type of the first argument that has one, also as an array's element type.
 fn type_among(fields: &[FieldRef]) -> Option<SqlType> {
     let types = fields.iter().filter_map(|field| SqlType::of_field(field));
     types.map(|ty| ty.element().unwrap_or(ty)).find(|ty| ty.range_over().is_some())
@@ -43,7 +43,7 @@ fn over_of(call: &Call) -> Result<RangeOver> {
     ty.and_then(SqlType::range_over).ok_or_else(|| no_function_of(call.returns.name(), call.fields))
 }
 
-/// The field of what a function gives that is of its first range: that type, or one made of it.
+/// Returns the result field of a range function. `of` derives its type from the type of the first range argument.
 fn given(args: &ReturnFieldArgs, of: impl Fn(SqlType, RangeOver) -> SqlType) -> Result<Field> {
     let ty = type_among(args.arg_fields).and_then(|ty| Some(of(ty, ty.range_over()?)));
     let unknown = "could not determine polymorphic type because input has type unknown";
@@ -62,7 +62,7 @@ fn range(args: &ReturnFieldArgs) -> Result<Field> {
     given(args, |_, over| SqlType::Range(over))
 }
 
-/// A column of ranges or multiranges, or of values that stand for themselves.
+/// An argument of a range function: a column of ranges or multiranges, or of single values that each count as a range.
 enum Spans {
     Nulls,
     Kept(RangeOver, LargeBinaryArray),
@@ -70,7 +70,7 @@ enum Spans {
 }
 
 impl Spans {
-    /// An argument of a call that is about ranges over a type. A constant in quotes is one of them.
+    /// Reads a call's argument as ranges over the type `over`. A quoted literal is parsed as such a range.
     fn of(call: &Call, argument: usize, over: RangeOver) -> Result<Spans> {
         let (array, field) = (&call.arrays[argument], &call.fields[argument]);
         if let Some(bytes) = range_bytes(array) {
@@ -95,7 +95,7 @@ impl Spans {
     }
 }
 
-/// A column of values that ranges may begin or end with.
+/// A column of values of a range's element type, which can serve as bounds.
 struct Points(Option<(ArrayRef, SqlType)>);
 
 impl Points {
@@ -113,7 +113,7 @@ impl Points {
     }
 }
 
-/// Collects rows into a column of the ranges or multiranges that the call gives.
+/// Collects rows into a column of the call's range or multirange result type.
 fn collected(call: &Call, rows: impl Iterator<Item = Row<Vec<Span>>>) -> Result<ArrayRef> {
     let ty = SqlType::of_field(call.returns).filter(|ty| ty.range_over().is_some());
     let ty = ty.ok_or_else(|| DataFusionError::Internal("a function of ranges gives ranges".into()))?;

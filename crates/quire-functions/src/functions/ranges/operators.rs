@@ -1,4 +1,4 @@
-//! What operators are planned as where a side is a range or a multirange. A value by itself is what it would be as a range of that value alone.
+//! The kernels of range and multirange operators. A single value counts as the range that contains only that value.
 
 use arrow::array::ArrayRef;
 use datafusion::common::Result;
@@ -12,23 +12,23 @@ use crate::functions::base::column_builders::bools;
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Gives, Kind, form};
 
-/// `a @> b`
+/// Name of the kernel for the range operator `@>` (contains).
 const RANGE_CONTAINS: &str = "quire_range_contains";
-/// `a && b`
+/// Name of the kernel for the range operator `&&` (overlaps).
 const RANGE_OVERLAPS: &str = "quire_range_overlaps";
-/// `a << b`
+/// Name of the kernel for the range operator `<<` (strictly left of).
 const RANGE_BEFORE: &str = "quire_range_before";
-/// `a &< b`
+/// Name of the kernel for the range operator `&<` (does not extend to the right of).
 const RANGE_NOT_RIGHT: &str = "quire_range_not_right";
-/// `a &> b`
+/// Name of the kernel for the range operator `&>` (does not extend to the left of).
 const RANGE_NOT_LEFT: &str = "quire_range_not_left";
-/// `a -|- b`
+/// Name of the kernel for the range operator `-|-` (is adjacent to).
 const RANGE_ADJACENT: &str = "quire_range_adjacent";
-/// `a + b`
+/// Name of the kernel for the range operator `+` (union).
 const RANGE_UNION: &str = "quire_range_union";
-/// `a * b`
+/// Name of the kernel for the range operator `*` (intersection).
 const RANGE_COMMON: &str = "quire_range_common";
-/// `a - b`
+/// Name of the kernel for the range operator `-` (difference).
 const RANGE_DIFFERENCE: &str = "quire_range_difference";
 
 pub(super) fn udfs() -> Vec<ScalarUDF> {
@@ -60,7 +60,7 @@ fn compared(call: &Call, holds: fn(&[Span], &[Span]) -> bool) -> Result<ArrayRef
 
 type Combine = fn(RangeOver, Vec<Span>, Vec<Span>) -> std::result::Result<Vec<Span>, SqlError>;
 
-/// Two of a kind as one of it. Of ranges it may be none: they have no gaps.
+/// Combines two ranges or two multiranges into one. Fails if a resulting range would not be contiguous.
 fn combined(call: &Call, combine: Combine, name: &str) -> Result<ArrayRef> {
     let (over, [a, b]) = both(call)?;
     let is_range = matches!(SqlType::of_field(call.returns), Some(SqlType::Range(_)));

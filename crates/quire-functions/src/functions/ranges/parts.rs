@@ -1,4 +1,4 @@
-//! What a range is made of, and what is made of many.
+//! Functions that inspect the bounds of a range, and functions that merge many ranges.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::functions::text::strings;
 
 use Kind::{Bool, Multirange, Range, Text};
 
-/// The ranges of a multirange, as an array: what `unnest` makes rows of.
+/// Name of the kernel that returns a multirange's ranges as an array, for `unnest`.
 const RANGES_OF: &str = "quire_ranges_of";
 
 type Run = fn(&Call) -> Result<ArrayRef>;
@@ -40,13 +40,13 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
     ]
 }
 
-/// What `unnest` is planned with.
+/// Returns the kernel that converts a multirange to an array of ranges, for `unnest`.
 pub(super) fn ranges_of() -> ScalarUDF {
     let ranges = Gives::By(|args| given(args, |_, over| SqlType::Range(over).array()));
     Function::udf(RANGES_OF, vec![form(&[Multirange], ranges, apart)])
 }
 
-/// `lower` and `upper`, which are of texts, too.
+/// Builds the function `lower` or `upper`, with overloads for texts, ranges and multiranges.
 fn bound(name: &'static str, of_text: Run, of_range: Run) -> ScalarUDF {
     let element = Gives::By(|args| given(args, |_, over| over.element()));
     Function::udf(
@@ -59,7 +59,7 @@ fn question(name: &'static str, run: Run) -> ScalarUDF {
     Function::udf(name, vec![form(&[Range], Gives::Is(Bool), run), form(&[Multirange], Gives::Is(Bool), run)])
 }
 
-/// The spans of an argument, row by row.
+/// Iterates over a range or multirange argument, yielding each row's contiguous spans.
 fn spans(call: &Call, argument: usize) -> Result<impl Iterator<Item = Option<Vec<Span>>>> {
     let over = over_of(call)?;
     let spans = Spans::of(call, argument, over)?;
@@ -78,14 +78,14 @@ fn last(spans: &[Span]) -> Option<Point> {
     spans.last()?.upper.point.clone()
 }
 
-/// A column of what ranges begin or end with.
+/// Builds a column of range bounds. `of` picks the lower or upper bound.
 fn points(call: &Call, of: fn(&[Span]) -> Option<Point>) -> Result<ArrayRef> {
     let over = over_of(call)?;
     let points = spans(call, 0)?.map(|spans| of(&spans?));
     Ok(column_of(over.element(), points))
 }
 
-/// The smallest range that has all of the arguments.
+/// Computes `range_merge`: the smallest range that contains all arguments.
 fn merge(call: &Call) -> Result<ArrayRef> {
     let over = over_of(call)?;
     let columns = (0..call.arrays.len()).map(|i| Spans::of(call, i, over)).collect::<Result<Vec<_>>>()?;
@@ -110,7 +110,7 @@ fn apart(call: &Call) -> Result<ArrayRef> {
     Ok(Arc::new(ListArray::try_new(field, OffsetBuffer::from_lengths(lengths), items.finish(), Some(valid.into()))?))
 }
 
-/// The type of an array's items, which are ranges or multiranges.
+/// Returns the element type of the first argument, if that is an array of ranges or multiranges.
 fn item_type(args: &ReturnFieldArgs) -> Option<SqlType> {
     SqlType::of_field(args.arg_fields.first()?)?.element().filter(|item| item.range_over().is_some())
 }
@@ -124,7 +124,7 @@ fn items_merged(args: &ReturnFieldArgs) -> Result<Field> {
     over.map(|over| SqlType::Multirange(over).field("", true)).ok_or_else(|| no_function_of("range_agg", args.arg_fields))
 }
 
-/// The spans of each item of an array that is not NULL; `None` when there is no such item.
+/// Returns, for each row's array, the spans of each non-null range in it; `None` if there is no such range.
 fn items(call: &Call) -> Result<impl Iterator<Item = Option<Vec<Vec<Span>>>>> {
     let over = over_of(call)?;
     let lists = call.arrays[0].as_list::<i32>().clone();

@@ -8,7 +8,7 @@ pub(crate) mod subqueries;
 pub use records::{ATTRIBUTE, PART_TEXT, RECORD, SET_ATTRIBUTE, input_text};
 pub use subqueries::{first_row, only_value, present};
 
-/// The scalar functions of this folder.
+/// Returns the scalar functions of records and composite values.
 pub(super) fn udfs() -> Vec<ScalarUDF> {
     records::udfs()
 }

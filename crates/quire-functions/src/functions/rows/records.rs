@@ -1,4 +1,4 @@
-//! Rows and values of composite types: how they are made, their fields, and rows made of JSON.
+//! Rows and composite values: constructing them, reading and setting their fields, and filling them from JSON.
 
 use std::sync::Arc;
 
@@ -20,13 +20,13 @@ use crate::functions::casts::representations::PINNED;
 
 use Kind::{Any, Bool, Json, Jsonb, Text};
 
-/// The function that gives what the input function of its second argument's type takes for a part of a document.
+/// Name of the kernel that converts a JSON value to input text for the type of its second argument.
 pub const PART_TEXT: &str = "quire_part_text";
-/// The struct of the arguments.
+/// Name of the kernel that builds a row (an Arrow struct) from its arguments.
 pub const RECORD: &str = "quire_record";
-/// `quire_attribute(row, place)`: a field of a row.
+/// Name of the kernel `quire_attribute(row, position)`, which returns one field of a row.
 pub const ATTRIBUTE: &str = "quire_attribute";
-/// `quire_set_attribute(row, value, place)`: a composite value with one field replaced.
+/// Name of the kernel `quire_set_attribute(row, value, position)`, which replaces one field of a composite value.
 pub const SET_ATTRIBUTE: &str = "quire_set_attribute";
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
@@ -47,7 +47,7 @@ fn refused(error: ValueError) -> DataFusionError {
     sql_error(SqlError::from(error))
 }
 
-/// The composite type that a column is of.
+/// Returns the id of a column's composite type, if it has one.
 fn type_of(field: &Field) -> Option<TypeId> {
     match SqlType::of_rows(field).or_else(|| SqlType::of_field(field)) {
         Some(SqlType::Composite(id)) => Some(id),
@@ -62,12 +62,12 @@ fn of_fields(call: &Call) -> Result<ArrayRef> {
     Ok(Arc::new(StructArray::try_new_with_length(fields.clone(), call.arrays.clone(), None, call.rows)?))
 }
 
-/// The place that a call's last argument gives; `None` in a batch without rows.
+/// Returns the field position in a call's last argument; `None` for a batch without rows.
 fn place(call: &Call) -> Option<usize> {
     call.int4(call.arrays.len() - 1).values().first().map(|place| *place as usize)
 }
 
-/// The composite type of the first argument, and the name of the attribute at a place.
+/// Returns the composite type of the first argument, and the name of its attribute at the position `place`.
 fn attribute(call: &Call, place: usize) -> Result<(TypeId, String)> {
     let id = type_of(&call.fields[0]).ok_or_else(|| DataFusionError::Internal("only rows have fields".into()))?;
     let attributes = call.time_context.attributes(id).map_err(refused)?;
@@ -114,7 +114,7 @@ fn as_structs(array: &ArrayRef, field: &Field, time_context: &TimeContext<'_>) -
 
 // --- JSON ---------------------------------------------------------------------------------------
 
-/// The type of the first argument, which says what is wanted.
+/// Returns the result field of `json_populate_record`: the composite type of the first argument.
 fn row_type(args: &ReturnFieldArgs) -> Result<Field> {
     match type_of(&args.arg_fields[0]).filter(|id| *id != TypeId::RECORD) {
         Some(id) => Ok(SqlType::Composite(id).field("", true)),
@@ -146,7 +146,7 @@ fn populated(call: &Call) -> Result<ArrayRef> {
     Ok(Arc::new(rows.finish()))
 }
 
-/// The members of an object as the parts that are called like them.
+/// Builds a composite value from a JSON object, filling each attribute from the member of the same name, or else from `base`.
 fn row_of(document: &str, id: TypeId, base: Option<&str>, call: &Call) -> std::result::Result<String, ValueError> {
     let document = quire_values::trimmed(document);
     if kind(document) != json::Kind::Object {
@@ -167,7 +167,7 @@ fn part_text(call: &Call) -> Result<ArrayRef> {
     }))
 }
 
-/// What the input function of a type is given for a part of a document: NULL for null.
+/// Converts a JSON value to text for the input function of the type `ty`; `None` for JSON `null`.
 pub fn input_text(value: &str, ty: SqlType, time_context: &TimeContext<'_>) -> std::result::Result<Option<String>, ValueError> {
     let value = quire_values::trimmed(value);
     Ok(match (kind(value), ty) {

@@ -21,20 +21,21 @@ fn internal(message: &str) -> DataFusionError {
     DataFusionError::Internal(message.to_string())
 }
 
-/// What the aggregate gives: the first row's value, and whether there are more rows. NULL for none.
+/// Returns the result type of the [`first_row`] aggregate: a struct of the first row's value and whether there are more rows. It is NULL
+/// without rows.
 fn first_and_more(value: &DataType) -> DataType {
     DataType::Struct(vec![Field::new("value", value.clone(), true), Field::new("more", DataType::Boolean, true)].into())
 }
 
-/// The aggregate under a sub-query that may have one row only.
+/// Returns the aggregate for a scalar subquery, which keeps the first row's value and notes whether there are more rows.
 pub fn first_row() -> AggregateUDF {
     AggregateUDF::from(FirstRow { signature: Signature::any(1, Volatility::Immutable) })
 }
 
-/// The value that it found; 21000 when there were more. An error only where the value is asked for: the aggregate sees rows of groups that
-/// nobody asks about.
+/// Returns the function that unwraps the result of [`first_row`], and fails with 21000 if there were more rows. The aggregate itself must
+/// not fail, because it also sees groups whose value is never used.
 pub fn only_value() -> ScalarUDF {
-    // Volatile, so that it stays where it is.
+    // Volatile, so that the optimizer does not move it.
     ScalarUDF::from(OnlyValue { signature: Signature::any(1, Volatility::Volatile) })
 }
 
@@ -182,7 +183,7 @@ impl ScalarUDFImpl for OnlyValue {
     }
 }
 
-/// Each row's place, and none for a row that is NULL: its parts are NULL then, whatever lies there.
+/// Returns `take` indexes for a struct column: each row's own index, or NULL for a NULL row, so that its fields read as NULL too.
 pub fn present(rows: &StructArray) -> UInt32Array {
     (0..rows.len()).map(|row| rows.is_valid(row).then_some(row as u32)).collect()
 }

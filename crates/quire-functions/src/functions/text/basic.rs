@@ -36,7 +36,7 @@ fn length(value: usize) -> Row<i32> {
     i32::try_from(value).map(Some).map_err(|_| too_long())
 }
 
-/// Bytes of a text as it is stored in Postgres: `char(n)` has its blanks.
+/// Returns each text's length in bytes, multiplied by `times`. As in PostgreSQL, `char(n)` includes its padding.
 fn octets(call: &Call, times: usize) -> Result<ArrayRef> {
     let padded = match SqlType::of_field(&call.fields[0]) {
         Some(SqlType::Char(n)) => n as usize,
@@ -77,7 +77,7 @@ fn lengths() -> Vec<ScalarUDF> {
     ]
 }
 
-/// The part from a position (from 1, and perhaps before it) of so many: where it begins, from 0, and how many there are to take.
+/// Converts the one-based `start` and the `count` of `substring` to a zero-based offset and a length. `start` may lie before the text.
 #[inline]
 pub(crate) fn part(start: i32, count: Option<i32>) -> std::result::Result<(usize, usize), SqlError> {
     let start = i64::from(start);
@@ -111,7 +111,8 @@ fn bytes_part(call: &Call) -> Result<ArrayRef> {
     }))
 }
 
-/// The field at a place from 1, or from -1 at the end. Separators are found from the start in either case.
+/// Computes `split_part`: the field at a one-based position, or counted from the end if negative. Separators are always matched from the
+/// start.
 #[inline]
 fn field<'t>(text: &'t str, separator: &Finder, place: i64) -> Row<&'t str> {
     if place == 0 {
@@ -160,7 +161,8 @@ fn substrings() -> Vec<ScalarUDF> {
     vec![Function::udf("substring", with_patterns), Function::udf("substr", forms()), overlay()]
 }
 
-/// A value with another in the place of so many characters or bits from a position: as many as that has if nothing is said.
+/// Returns the function `overlay`, which replaces a part of a string with another string. By default it replaces as many characters or bits
+/// as it inserts.
 fn overlay() -> ScalarUDF {
     let (text, bits) = (Gives::Is(Text), Gives::Is(Bits));
     let of_bytes = Gives::Is(Bytea);
@@ -177,7 +179,7 @@ fn overlay() -> ScalarUDF {
     )
 }
 
-/// The positions, from 0, before which the old value is left, and from which it goes on.
+/// Returns the zero-based start and end of the part that `overlay` replaces in a row.
 fn gap(call: &Call, row: usize, length: usize) -> std::result::Result<(usize, usize), SqlError> {
     let start = call.int4(2).value(row);
     let count = match call.arrays.get(3) {
@@ -207,13 +209,13 @@ fn overlaid_bytes(call: &Call) -> Result<ArrayRef> {
     }))
 }
 
-/// A string constant.
+/// Quotes a text as an SQL string literal.
 pub(crate) fn quoted_literal(text: &str) -> String {
     let quoted = text.replace('\'', "''");
     if text.contains('\\') { format!("E'{}'", quoted.replace('\\', "\\\\")) } else { format!("'{quoted}'") }
 }
 
-/// Values as their types' output functions print them.
+/// Formats a column's values as text, as their type's output function does.
 pub(crate) fn outputs(array: &ArrayRef, field: &Field, time_context: &TimeContext<'_>) -> Result<StringViewArray> {
     if let Some(truths) = array.as_boolean_opt() {
         return Ok(truths.iter().map(|v| v.map(|v| if v { "t" } else { "f" })).collect());
@@ -222,7 +224,7 @@ pub(crate) fn outputs(array: &ArrayRef, field: &Field, time_context: &TimeContex
         return Ok(StringViewArray::from_iter(vec![None::<&str>; array.len()]));
     }
     let texts = match SqlType::of_field(field) {
-        // A cast would add its prefix to an address alone.
+        // A cast would append the prefix length to a host address.
         Some(SqlType::Inet) | None => crate::functions::casts::cast::shown(array, field, time_context)?,
         Some(ty) => quire_values::text_of(array, ty, time_context).map_err(|e| sql_error(SqlError::from(e)))?,
     };
@@ -258,7 +260,7 @@ fn quotes() -> Vec<ScalarUDF> {
     ]
 }
 
-/// The first argument as its cast to text has it, where a truth is a whole word.
+/// Converts the first argument as a cast to text does: booleans become `true` and `false`.
 fn as_cast(call: &Call) -> Result<StringViewArray> {
     match call.arrays[0].as_boolean_opt() {
         Some(truths) => Ok(truths.iter().map(|truth| truth.map(|truth| truth.to_string())).collect()),
@@ -275,12 +277,12 @@ fn format_rows(call: &Call) -> Result<ArrayRef> {
     }))
 }
 
-/// The argument that a specifier names or that comes next.
+/// Returns the argument of `format()` at the index `at`. Fails if there are too few arguments.
 fn argument<'v>(values: &[Option<&'v str>], at: usize) -> std::result::Result<Option<&'v str>, SqlError> {
     values.get(at).copied().ok_or_else(|| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "too few arguments for format()"))
 }
 
-/// `%[position$][-][width]type`
+/// Computes `format()`: expands each specifier `%[position$][-][width]type` of a template.
 pub(crate) fn formatted(template: &str, values: &[Option<&str>], room: &Room) -> std::result::Result<String, SqlError> {
     let unterminated = || {
         SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "unterminated format() type specifier").with_hint("For a single \"%\" use \"%%\".")
@@ -393,7 +395,7 @@ fn joins() -> Vec<ScalarUDF> {
     ]
 }
 
-/// The parts of a text between separators, perhaps with one that stands for NULL.
+/// Returns the overloads of `string_to_array` and `string_to_table`. An optional third argument is the text that stands for NULL.
 fn split() -> Vec<crate::functions::base::overloads::Form> {
     vec![
         form(&[Text, Text], Gives::List(Text), |call| {
@@ -409,7 +411,7 @@ fn split() -> Vec<crate::functions::base::overloads::Form> {
     ]
 }
 
-/// A text at its separators; at every character without one.
+/// Splits a text at a separator, or into single characters if the separator is `None`.
 fn pieces(text: &str, separator: Option<&str>) -> Vec<Option<String>> {
     match separator {
         _ if text.is_empty() => vec![],
@@ -419,7 +421,7 @@ fn pieces(text: &str, separator: Option<&str>) -> Vec<Option<String>> {
     }
 }
 
-/// All values that are there, one after the other, perhaps with a separator between them.
+/// Computes `concat` or `concat_ws`: joins the non-null arguments, with each row's separator if there is one.
 fn joined(call: &Call, separators: Option<&StringViewArray>) -> Result<ArrayRef> {
     let from = usize::from(separators.is_some());
     let columns = call.arrays[from..].iter().zip(&call.fields[from..]).map(|(array, field)| outputs(array, field, call.time_context));
@@ -433,7 +435,7 @@ fn joined(call: &Call, separators: Option<&StringViewArray>) -> Result<ArrayRef>
     }))
 }
 
-/// `\0061`, `\+000061`, `\u0061` and `\U00000061` to the characters that they are.
+/// Computes `unistr`: replaces the escapes `\0061`, `\+000061`, `\u0061` and `\U00000061` with their characters.
 fn unescaped(text: &str) -> std::result::Result<String, SqlError> {
     let invalid =
         || SqlError::syntax("invalid Unicode escape").with_hint("Unicode escapes must be \\XXXX, \\+XXXXXX, \\uXXXX, or \\UXXXXXXXX.");

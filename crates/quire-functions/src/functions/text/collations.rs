@@ -1,4 +1,4 @@
-//! The calls that the binder puts where a collation decides. A call over texts names the collation by its language tag.
+//! The functions that the binder inserts where a collation affects the result. A call over texts names the collation by its language tag.
 
 use std::cmp::Ordering;
 
@@ -64,7 +64,8 @@ fn recased(call: &Call, change: fn(&str, &LanguageIdentifier) -> String) -> Resu
     }))
 }
 
-/// `greatest` of an array's elements if the last argument is true, otherwise `least`. The first of equal ones counts.
+/// Returns the greatest element of each text array under a collation, or the least if the last argument is false. Among equal elements the
+/// first wins.
 fn chosen(call: &Call) -> Result<ArrayRef> {
     let mut arrays = Paths::of(&call.arrays[0])?;
     call.texts(call.strict(|row| {

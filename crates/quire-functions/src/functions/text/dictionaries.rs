@@ -24,7 +24,7 @@ pub(super) fn udfs() -> [ScalarUDF; 5] {
     ]
 }
 
-/// For each row, what the dictionary in the first argument makes of the second one.
+/// Computes `ts_lexize`: looks up each row's second argument in the dictionary of its first.
 fn lexemes(call: &Call) -> impl Iterator<Item = Result<Option<Vec<Option<String>>>, SqlError>> {
     let (catalog, mut last) = (call.time_context.catalog().map(Cow::Borrowed).unwrap_or_default(), None::<(i64, Dictionary)>);
     call.strict(move |row| {
@@ -41,7 +41,7 @@ fn lexemes(call: &Call) -> impl Iterator<Item = Result<Option<Vec<Option<String>
     })
 }
 
-/// `unaccent(dictionary, text)` leaves a text as it is if the dictionary has no lexeme for it.
+/// Computes `unaccent(dictionary, text)`. A text stays unchanged if the dictionary has no lexeme for it.
 fn unaccented(call: &Call) -> Result<ArrayRef> {
     let texts = call.strict(|row| Ok(Some(call.text(1).value(row))));
     call.texts(
@@ -51,7 +51,7 @@ fn unaccented(call: &Call) -> Result<ArrayRef> {
     )
 }
 
-/// One column of `ts_token_type`.
+/// Computes one column of `ts_token_type`, as a list with an element for each token type.
 fn token_types(call: &Call, column: fn((TokenType, &str, &str)) -> String) -> Result<ArrayRef> {
     call.text_lists(call.strict(|row| {
         let parser =

@@ -17,7 +17,7 @@ pub(crate) mod unicode;
 
 pub use patterns::{like_pattern, similar_pattern};
 
-/// The scalar functions of this folder.
+/// Returns the scalar functions of character strings.
 pub(super) fn udfs() -> Vec<ScalarUDF> {
     let mut all = vec![];
     all.extend(regexp::operators());

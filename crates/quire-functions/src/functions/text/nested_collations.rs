@@ -1,7 +1,7 @@
-//! Sort keys of values that have texts within them: rows, `jsonb`, and arrays.
+//! Sort keys of values that contain texts: rows, `jsonb`, and arrays.
 //!
-//! A call lists the collations, as in `0=de,2.1=~und-u-ks-level2`. Before each `=` stand the places of the fields that lead to a text or
-//! to a `jsonb`; an array adds no place. Behind it stands a language tag, with `~` if the collation is nondeterministic.
+//! A call lists the collations, as in `0=de,2.1=~und-u-ks-level2`. Before each `=` come the positions of the fields that lead to a text or
+//! to a `jsonb`; an array adds no position. After the `=` comes a language tag, with `~` if the collation is nondeterministic.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -21,18 +21,18 @@ use crate::functions::casts::representations::element_field;
 use crate::functions::comparison::coalesce::extreme_by;
 use crate::functions::comparison::keys::{as_bytes, keys, shapes};
 
-/// The collators of a call, by the paths of their texts.
+/// The collators for the texts within a nested value, by the field path to each text.
 struct Collators<'a> {
     by_path: Vec<(Vec<usize>, Collator)>,
     time_context: &'a TimeContext<'a>,
 }
 
-/// The keys of the first argument.
+/// Computes the collation-aware sort keys of the nested values in the first argument.
 pub(super) fn value_keys(call: &Call) -> Result<ArrayRef> {
     Collators::of(call, 1)?.bytes(&call.arrays[0], &call.fields[0], &[])
 }
 
-/// The arrays of the keys of the first argument's elements.
+/// Maps each array in the first argument to the array of its elements' collation-aware sort keys.
 pub(super) fn element_keys(call: &Call) -> Result<ArrayRef> {
     let collators = Collators::of(call, 1)?;
     match call.arrays[0].as_list_opt::<i32>().zip(element_field(&call.fields[0])) {
@@ -41,7 +41,7 @@ pub(super) fn element_keys(call: &Call) -> Result<ArrayRef> {
     }
 }
 
-/// `greatest` or `least` of the arguments behind the list of collations.
+/// Computes `greatest` or `least` of nested values under collations. The first argument is the list of collations.
 pub(super) fn extreme(call: &Call, stays: fn(Ordering) -> bool) -> Result<ArrayRef> {
     let collators = Collators::of(call, 0)?;
     extreme_by(&call.arrays[1..], &|place| collators.bytes(&call.arrays[place + 1], &call.fields[place + 1], &[]), stays)
@@ -66,7 +66,7 @@ impl<'a> Collators<'a> {
         Ok(Collators { by_path, time_context: call.time_context })
     }
 
-    /// Keys as bytes. Equal values of one type get equal bytes in all representations.
+    /// Returns the sort keys of a column as bytes. Equal values of one type get equal bytes in all representations.
     fn bytes(&self, array: &ArrayRef, field: &Field, path: &[usize]) -> Result<ArrayRef> {
         quire_kit::cancel::check().map_err(|_| sql_error(SqlError::cancelled()))?;
         if array.logical_null_count() == array.len() {

@@ -24,7 +24,7 @@ fn parts_of(call: &Call) -> Result<ArrayRef> {
     }))
 }
 
-/// 22023 for what is no name. What follows one is an error only if it is `strict`.
+/// Splits a qualified name into identifiers. Fails with 22023 if the text is no name, or if `strict` and other text follows the name.
 fn parts(text: &str, strict: bool) -> std::result::Result<Vec<String>, SqlError> {
     let invalid = || SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("string is not a valid identifier: \"{text}\""));
     let mut rest = text.trim_start_matches(is_blank);
@@ -63,7 +63,7 @@ fn parts(text: &str, strict: bool) -> std::result::Result<Vec<String>, SqlError>
     }
 }
 
-/// What stands before the closing quote, and what follows it.
+/// Parses a quoted identifier after its opening quote. Returns the identifier and the text after the closing quote.
 fn unquoted(text: &str) -> Option<(String, &str)> {
     let (mut part, mut rest) = (String::new(), text);
     loop {

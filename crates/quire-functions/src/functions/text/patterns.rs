@@ -1,4 +1,4 @@
-//! Patterns of LIKE … ESCAPE and SIMILAR TO, in the words of those that there are: LIKE with a backslash, and regular expressions.
+//! Translates the patterns of LIKE … ESCAPE into LIKE patterns with a backslash escape, and those of SIMILAR TO into regular expressions.
 
 use arrow::array::ArrayRef;
 use datafusion::common::Result as Planned;
@@ -9,10 +9,10 @@ use crate::functions::base::column_builders::bools;
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Form, Function, Gives, Kind, each2, form};
 
-/// The second argument of these functions is the escape character, or nothing.
+/// Name of the kernel that translates a LIKE pattern. Its second argument is the escape character, or empty for none.
 const LIKE_PATTERN: &str = "quire_like_pattern";
 const SIMILAR_PATTERN: &str = "quire_similar_pattern";
-/// A LIKE that can be cancelled, for patterns whose automaton would be slow.
+/// Name of a LIKE kernel that can be cancelled, for patterns whose automaton would be slow.
 const STEPWISE_LIKE: &str = "quire_stepwise_like";
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
@@ -42,7 +42,8 @@ fn written(call: &Call, in_words: fn(&str, Option<char>) -> Result<String, SqlEr
     }))
 }
 
-/// LIKE. A backslash at the pattern's end stands for itself, as in Arrow's kernel. On a mismatch only the last `%` takes another character.
+/// Whether a text matches a LIKE pattern. A backslash at the pattern's end stands for itself, as in Arrow's kernel. A mismatch backtracks
+/// only to the last `%`.
 pub(crate) fn matches_like(text: &str, pattern: &str) -> bool {
     let mut retries = 0u32;
     let (mut text, mut pattern, mut retry) = (text.chars(), pattern.chars(), None);
@@ -72,7 +73,7 @@ pub(crate) fn matches_like(text: &str, pattern: &str) -> bool {
     }
 }
 
-/// A LIKE pattern with the backslash for its escape character.
+/// Rewrites a LIKE pattern with the escape character `escape` to use the backslash instead.
 pub fn like_pattern(pattern: &str, escape: Option<char>) -> Result<String, SqlError> {
     let mut out = String::new();
     let mut characters = pattern.chars();
@@ -91,8 +92,8 @@ pub fn like_pattern(pattern: &str, escape: Option<char>) -> Result<String, SqlEr
     Ok(out)
 }
 
-/// SIMILAR TO's pattern as a regular expression over the whole string. The part that `substring` is to give stands between two double quotes with
-/// the escape character before them, and becomes a group.
+/// Translates a SIMILAR TO pattern into a regular expression over the whole string. The part between two escaped double quotes, which
+/// `substring` returns, becomes a capture group.
 pub fn similar_pattern(pattern: &str, escape: Option<char>) -> Result<String, SqlError> {
     let mut parts = similar_parts(pattern, escape).into_iter();
     match (parts.next().unwrap_or_default(), parts.next(), parts.next(), parts.next()) {
@@ -133,7 +134,7 @@ impl Part {
     }
 }
 
-/// The parts between escaped double quotes.
+/// Splits a SIMILAR TO pattern at its escaped double quotes, and translates each part into a regular expression.
 fn similar_parts(pattern: &str, escape: Option<char>) -> Vec<Part> {
     let (mut parts, mut part) = (vec![], Part::default());
     // The depth of brackets, as in `[[:alpha:]_]`, and the characters since the outermost: a `]` that comes first is a member.

@@ -25,17 +25,19 @@ mod operator;
 
 pub(crate) use operator::operators;
 
-/// Patterns that a process keeps, as many as a session of PostgreSQL; most take some ten kilobytes. Long ones are not kept.
+/// The most compiled regular expressions that the process caches, as many as a PostgreSQL session does. Most take about ten kilobytes. Long
+/// patterns are not cached.
 const RECENT_MAX: usize = 32;
 const RECENT_BYTES_MAX: usize = 1 << 10;
-/// A call of more rows gets search caches of its own, so that it does not wait for other calls.
+/// The most rows for which a call shares a regular expression's search caches. A larger call gets its own, so that it does not wait for
+/// other calls.
 const FEW_ROWS: usize = 64;
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     vec![
         Function::udf("regexp_like", two_or_three(Gives::Is(Kind::Bool), like)),
         Function::udf("regexp_match", two_or_three(Gives::List(Text), first_match)),
-        // Sets of rows are lists here; where they stand in a statement makes rows of them.
+        // Set-returning functions return lists here, which the plan expands into rows.
         Function::udf("quire_rows_of_regexp_matches", two_or_three(Gives::By(lists_of_texts), all_matches)),
         Function::udf("regexp_split_to_array", two_or_three(Gives::List(Text), split)),
         Function::udf("quire_rows_of_regexp_split_to_table", two_or_three(Gives::List(Text), split)),
@@ -61,7 +63,7 @@ fn two_or_three(gives: Gives, run: Run) -> Vec<Form> {
     vec![form(&[Text, Text], gives, run), form(&[Text, Text, Text], gives, run)]
 }
 
-/// `(string, pattern [, start [, more …] [, flags [, subexpression]]])`
+/// Returns the overloads of a regular expression function of the form `(string, pattern [, start [, more …] [, flags [, subexpression]]])`.
 fn starting(gives: Gives, more: &[Kind], run: Run) -> Vec<Form> {
     let mut forms = vec![costly(&[Text, Text], gives, run), costly(&[Text, Text, Int4], gives, run)];
     match more.len() {
@@ -86,7 +88,7 @@ fn lists_of_texts(_: &ReturnFieldArgs) -> Result<Field> {
     plain(DataType::List(Arc::new(Field::new("item", texts, true))))
 }
 
-/// A compiled pattern, cached for the next call: a scan makes a call for each batch, and a trigger for each row.
+/// Compiles a regular expression, or takes it from a process-wide cache: a scan makes a call for each batch, and a trigger for each row.
 fn for_call(call: &Call, pattern: &str, options: Options) -> std::result::Result<Expression, SqlError> {
     static RECENT: LazyLock<Mutex<HashMap<(String, Options), Expression>>> = LazyLock::new(Mutex::default);
     let options = Options { is_lenient: !call.time_context.style().strict_sql, ..options };
@@ -107,14 +109,14 @@ fn for_call(call: &Call, pattern: &str, options: Options) -> std::result::Result
     Ok(compiled)
 }
 
-/// The patterns of `text ~ ANY (…)`, compiled once for the rows of a call.
+/// A cache of the regular expressions in `text ~ ANY (…)`, compiled once for the rows of a call.
 pub(crate) struct Compiled {
     known: HashMap<(String, bool), Expression>,
     is_lenient: bool,
 }
 
 impl Compiled {
-    /// Each may take megabytes.
+    /// The most regular expressions that one call caches. Each may take megabytes.
     const KEPT_MAX: usize = 64;
 
     pub(crate) fn new(call: &Call) -> Compiled {
@@ -134,13 +136,14 @@ impl Compiled {
     }
 }
 
-/// What the rows of one call share: nearly always they have one pattern, which is compiled once.
+/// The pattern and flags arguments of a regular expression call. It caches the last compiled pattern, since nearly always all rows have the
+/// same.
 struct Patterns<'a> {
     call: &'a Call<'a>,
     patterns: &'a StringViewArray,
     flags: Option<&'a StringViewArray>,
     name: &'static str,
-    /// The last pattern and flags, their expression, and whether it is meant for all matches.
+    /// The last pattern and flags, their compiled expression, and whether the flags include `g` (all matches).
     last: Option<(&'a str, Option<&'a str>, Expression, bool)>,
 }
 
@@ -150,7 +153,7 @@ impl<'a> Patterns<'a> {
         Patterns { call, patterns: call.text(1), flags, name, last: None }
     }
 
-    /// The row's expression, and whether it is meant for all matches.
+    /// Returns a row's compiled regular expression, and whether its flags include `g` (all matches).
     fn of(&mut self, row: usize) -> std::result::Result<(&mut Expression, bool), SqlError> {
         let (pattern, flags) = (self.patterns.value(row), self.flags.map(|flags| flags.value(row)));
         if !matches!(&self.last, Some(last) if last.0 == pattern && last.1 == flags) {
@@ -166,7 +169,7 @@ impl<'a> Patterns<'a> {
         Ok((regex, *global))
     }
 
-    /// Row by row, NULL where an argument is.
+    /// Calls `f` with each row's text and compiled regular expression. A row is NULL if any argument is NULL.
     fn rows<R>(mut self, f: impl Fn(usize, &'a str, &mut Expression, bool) -> Row<R>) -> impl Iterator<Item = Row<R>> {
         let (call, texts) = (self.call, self.call.text(0));
         call.strict(move |row| {
@@ -176,7 +179,7 @@ impl<'a> Patterns<'a> {
     }
 }
 
-/// An integer argument that may be left out.
+/// Reads an optional integer argument, or `default` if it is omitted. Fails if the value is below `least`.
 fn int(call: &Call, position: usize, row: usize, default: i32, least: i32, name: &str) -> std::result::Result<usize, SqlError> {
     let value = match call.arrays.get(position) {
         Some(array) if *array.data_type() == DataType::Int32 => call.int4(position).value(row),
@@ -192,13 +195,13 @@ fn like(call: &Call) -> Result<ArrayRef> {
     bools(Patterns::new(call, Some(2), "regexp_like").rows(|_, text, regex, _| regex.is_match(text).map(Some)))
 }
 
-/// The groups of a match, or the whole of it where the pattern has none.
+/// Returns the capture groups of a match, or the whole match if the pattern has no groups.
 fn groups(found: &Found) -> Vec<Option<String>> {
     let text = |group| found.get(group).map(str::to_string);
     if found.count() == 1 { vec![text(0)] } else { (1..found.count()).map(text).collect() }
 }
 
-/// The match from a byte on. `at` moves to where the search for the next match starts.
+/// Finds the next match from the byte offset `at`, and advances `at` to where the following search starts.
 fn next_match<'e, 't>(regex: &'e mut Expression, text: &'t str, at: &mut usize) -> Row<Found<'e, 't>> {
     if *at > text.len() {
         return Ok(None);
@@ -240,7 +243,7 @@ fn all_matches(call: &Call) -> Result<ArrayRef> {
 
 fn split(call: &Call) -> Result<ArrayRef> {
     call.text_lists(Patterns::new(call, Some(2), "regexp_split_to_array").rows(|_, text, regex, _| {
-        // A match of nothing at the start, at the end or right after a match does not split.
+        // An empty match at the start, at the end or right after a match does not split.
         let (mut parts, mut from, mut last_end, mut at) = (vec![], 0, 0, 0);
         while let Some(found) = next_match(regex, text, &mut at)? {
             let found = found.whole();
@@ -255,7 +258,7 @@ fn split(call: &Call) -> Result<ArrayRef> {
     }))
 }
 
-/// The byte that a character position (from 1) is at; the end for what is beyond it.
+/// Returns the byte offset of a one-based character position, or the text's length if the position is beyond its end.
 fn byte_at(text: &str, character: usize) -> usize {
     prefix_bytes(text, character.saturating_sub(1))
 }
@@ -280,7 +283,7 @@ fn count(call: &Call) -> Result<ArrayRef> {
     }))
 }
 
-/// Where the search goes on after a match: past the next character when it was empty.
+/// Returns the byte offset at which to search after a match: its end, or one character further if the match was empty.
 fn next_start(text: &str, found: &Range<usize>) -> usize {
     if !found.is_empty() {
         return found.end;
@@ -288,7 +291,7 @@ fn next_start(text: &str, found: &Range<usize>) -> usize {
     text[found.end..].chars().next().map_or(text.len() + 1, |c| found.end + c.len_utf8())
 }
 
-/// The n-th match from a start, and the part of it that is asked for.
+/// Returns the byte range of the capture group `group` in the `n`-th match from the character position `start`.
 fn nth(regex: &mut Expression, text: &str, start: usize, n: usize, group: usize) -> Row<Range<usize>> {
     if start > characters::count(text) + 1 {
         return Ok(None);
@@ -335,7 +338,7 @@ fn replace(call: &Call) -> Result<ArrayRef> {
     call.written(&mut |row, out| {
         let (regex, global) = patterns.of(row)?;
         let (start, n) = if numbered { (int(call, 3, row, 1, 1, "start")?, int(call, 4, row, 1, 0, "n")?) } else { (1, 1) };
-        // Which one: all of them for `g` without a number, and for 0.
+        // All matches are replaced for `g` without a number, and for the number 0.
         let only = if n == 0 || global && call.arrays.len() < 5 { None } else { Some(n) };
         let (text, replacement) = (texts.value(row), replacements.value(row));
         let (mut at, mut copied, mut seen) = (byte_at(text, start), 0, 0);
@@ -355,7 +358,7 @@ fn replace(call: &Call) -> Result<ArrayRef> {
     })
 }
 
-/// `\1` to `\9` are groups, `\&` the match.
+/// Appends a replacement text to `out`, expanding `\1` to `\9` to capture groups and `\&` to the whole match.
 fn expand(replacement: &str, found: &Found, out: &mut Growing) -> std::result::Result<(), SqlError> {
     let mut rest = replacement;
     while let Some(at) = memchr::memchr(b'\\', rest.as_bytes()) {
@@ -366,7 +369,7 @@ fn expand(replacement: &str, found: &Found, out: &mut Growing) -> std::result::R
             Some(digit @ '1'..='9') => out.push(found.get(usize::from(digit as u8 - b'0')).unwrap_or_default())?,
             Some('\\') | None => out.push("\\")?,
             Some(_) => {
-                // Both as they are.
+                // Any other escape is copied unchanged.
                 out.push(&rest[at..rest.len() - after.as_str().len()])?;
             }
         }
@@ -375,7 +378,7 @@ fn expand(replacement: &str, found: &Found, out: &mut Growing) -> std::result::R
     out.push(rest)
 }
 
-/// `substring(text SIMILAR pattern ESCAPE character)`
+/// Computes `substring(text SIMILAR pattern ESCAPE character)`.
 pub(crate) fn substring_by_similar(call: &Call) -> Result<ArrayRef> {
     let mut last: Option<(&str, &str, Expression)> = None;
     call.texts(call.strict(|row| {
@@ -396,7 +399,7 @@ pub(crate) fn substring_by_similar(call: &Call) -> Result<ArrayRef> {
     }))
 }
 
-/// `substring(text from pattern)`: the first group, or the whole match.
+/// Computes `substring(text from pattern)`: the first capture group, or the whole match.
 pub(crate) fn substring_by_pattern(call: &Call) -> Result<ArrayRef> {
     call.texts(
         Patterns::new(call, None, "substring")

@@ -1,4 +1,4 @@
-//! Functions that make new texts of texts. They ask for room before they allocate a long one.
+//! Functions that build new texts from texts. They reserve memory before they allocate a long result.
 
 use std::borrow::Cow;
 
@@ -19,9 +19,9 @@ use crate::functions::base::result_limits::{VALUE_BYTES_MAX, cannot_enlarge, req
 
 use Kind::{Int4, Text};
 
-/// A character takes up to so many bytes, which is what Postgres reckons with.
+/// The most bytes of one character, which PostgreSQL assumes when it checks a result's size.
 const CHARACTER_BYTES_MAX: usize = 4;
-/// If a result of `replace` could be longer than this, a first search measures it, so that it is refused early or allocated once.
+/// The result size above which `replace` first counts the matches, so that it fails early or allocates once.
 const UNMEASURED_BYTES_MAX: usize = 1 << 20;
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
@@ -43,7 +43,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     ]
 }
 
-/// What `text || text` is planned as.
+/// Returns the kernel of `text || text`.
 fn concatenation() -> ScalarUDF {
     Function::udf("quire_concatenate", vec![form(&[Text, Text], Gives::Is(Text), concatenate)])
 }
@@ -67,7 +67,7 @@ pub(crate) fn upper(call: &Call) -> Result<ArrayRef> {
     recased(call, str::make_ascii_uppercase, upper_letter)
 }
 
-/// Changes the case letter by letter, as PostgreSQL does: no letter depends on those around it, or becomes two.
+/// Changes the case of texts letter by letter, as PostgreSQL does: no letter depends on its neighbors or becomes two letters.
 fn recased(call: &Call, of_ascii: fn(&mut str), of_letter: fn(char) -> char) -> Result<ArrayRef> {
     let texts = call.text(0);
     call.written(&mut |row, out| {
@@ -83,7 +83,7 @@ fn recased(call: &Call, of_ascii: fn(&mut str), of_letter: fn(char) -> char) -> 
     })
 }
 
-/// The character of a number. No text has that of 0.
+/// Computes `chr`: the character with a code point. Fails for 0, which no text may contain.
 fn character(number: i32) -> Row<String> {
     let refused = |message: String| Err(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message));
     match u32::try_from(number) {
@@ -105,7 +105,7 @@ fn repeat(call: &Call) -> Result<ArrayRef> {
     }))
 }
 
-/// Text with as many characters as are asked for: blanks are added, or another text again and again, or its end is cut off.
+/// Computes `lpad` (if `before`) or `rpad`: pads each text to a length with blanks or a repeated fill text, or truncates it.
 fn padded(call: &Call, before: bool) -> Result<ArrayRef> {
     let fills = (call.arrays.len() > 2).then(|| call.text(2));
     let (texts, lengths) = (call.text(0), call.int4(1));
@@ -173,7 +173,8 @@ fn replace(call: &Call) -> Result<ArrayRef> {
     })
 }
 
-/// Each character that the second text has becomes the one in its place in the third, or goes.
+/// Computes `translate`: replaces each character found in the second argument with the one at the same position in the third, or deletes
+/// it.
 fn translate(call: &Call) -> Result<ArrayRef> {
     // Nearly always all rows have the same texts.
     let known = std::cell::RefCell::new((String::new(), String::new(), HashMap::<char, Option<char>>::default()));

@@ -28,7 +28,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     [makers(), operators(), of_vectors(), of_queries()].into_iter().flatten().collect()
 }
 
-/// Something read from a text, once for rows that have the same.
+/// A cache of the value parsed from the most recent text, so that consecutive equal rows are parsed once.
 struct Last<T> {
     text: String,
     value: Option<T>,
@@ -52,7 +52,8 @@ impl<T> Last<T> {
     }
 }
 
-/// Makes a text of each row's second argument, by the configuration in the first one: an oid, or the name of a built-in one.
+/// Builds a text from each row's second argument with `make`, under the text search configuration in the first argument: an oid, or a
+/// built-in name.
 pub(crate) fn configured(call: &Call, mut make: impl FnMut(&Config, &str, usize) -> Answer<String>) -> Result<ArrayRef> {
     let (mut configs, mut named) = (BTreeMap::new(), Last::new());
     call.texts(call.strict(|row| {
@@ -93,7 +94,7 @@ fn makers() -> Vec<ScalarUDF> {
     ]
 }
 
-/// The strings of a document that are no keys.
+/// Appends the string values of a JSON document to `found`, without object keys.
 fn strings_of<'a>(value: &'a str, found: &mut Vec<std::borrow::Cow<'a, str>>) {
     quire_kit::cancel::checkpoint();
     match json::kind(value) {
@@ -104,7 +105,7 @@ fn strings_of<'a>(value: &'a str, found: &mut Vec<std::borrow::Cow<'a, str>>) {
     }
 }
 
-/// What operators are planned as, under the names that PostgreSQL has for it.
+/// Returns the kernels of the text search operators, under PostgreSQL's function names.
 fn operators() -> Vec<ScalarUDF> {
     let (vector, query) = (Gives::Is(Tsvector), Gives::Is(Tsquery));
     vec![
@@ -144,7 +145,7 @@ fn matched(call: &Call) -> Result<ArrayRef> {
     }))
 }
 
-/// Of an empty query the other is left.
+/// Combines two `tsquery` values with `join`. If one is empty, returns the other.
 fn together(one: &str, other: &str, join: impl FnOnce(Node, Node) -> Node) -> Answer<Query> {
     Ok(match (Query::read(one)?.0, Query::read(other)?.0) {
         (Some(one), Some(other)) => Query(Some(join(one, other))),
@@ -166,7 +167,7 @@ fn at_distance(call: &Call) -> Result<ArrayRef> {
     }))
 }
 
-/// `length`, the number of lexemes.
+/// Returns the overload of `length` for `tsvector`: the number of lexemes.
 pub(crate) fn length() -> Form {
     form(&[Tsvector], Gives::Is(Int4), |call| int4s(each1(call.text(0), |vector| Ok(Some(Vector::read(vector)?.0.len() as i32)))))
 }
@@ -217,7 +218,7 @@ fn of_words(call: &Call) -> Result<ArrayRef> {
     }))
 }
 
-/// Gives places a weight, of those lexemes that are wanted.
+/// Sets the weight `letter` on all positions of the lexemes of a `tsvector` that `is_wanted` accepts.
 fn weighted(vector: &str, letter: &str, is_wanted: impl Fn(&str) -> bool) -> Row<String> {
     let first = letter.chars().next();
     let weight = first
@@ -252,7 +253,7 @@ fn without(call: &Call) -> Result<ArrayRef> {
     })?)
 }
 
-/// The lexemes that have places of some weights, with those only.
+/// Computes `ts_filter`: keeps only the positions with the given weights, and the lexemes that have such positions.
 fn filtered(call: &Call) -> Result<ArrayRef> {
     call.texts(each_path(call, 1, |_, vector, letters| {
         let number = |letter: &Option<String>| {
@@ -307,10 +308,10 @@ fn headlines(call: &Call) -> Result<ArrayRef> {
     })
 }
 
-/// How much a document says about a query, given what places are worth, and how to divide.
+/// A text search ranking function: it scores a document for a query, given the four weights and the normalization flags.
 type Rank = fn(&[f32; 4], &Vector, &Query, i32) -> f32;
 
-/// The vector is the first argument, or the second behind what places are worth.
+/// Computes `ts_rank` or `ts_rank_cd`. `vector` is the index of the `tsvector` argument: 1 if an array of weights precedes it, otherwise 0.
 fn ranked(call: &Call, vector: usize, rank: Rank) -> Result<ArrayRef> {
     let mut worths = (vector > 0).then(|| Paths::of(&call.arrays[0])).transpose()?;
     let method = call.arrays.get(vector + 2).map(|method| cast(method, &DataType::Int32)).transpose()?;
@@ -331,7 +332,7 @@ fn ranked(call: &Call, vector: usize, rank: Rank) -> Result<ArrayRef> {
     Ok(Arc::new(ranks.map_err(sql_error)?))
 }
 
-/// What places count, from D to A; a negative number stands for the usual one.
+/// Parses the ranking weights for D, C, B and A. A negative number selects the default weight.
 fn worth(given: &[Option<String>]) -> Answer<[f32; 4]> {
     if given.len() < DEFAULT_WEIGHTS.len() {
         return Err(SqlError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, "array of weight is too short"));

@@ -9,7 +9,7 @@ use regex_syntax::hir::{Hir, HirKind};
 
 use super::trigrams::{each_place, reaches, trigram, trigram_bytes, trigrams};
 
-/// Calls `take` with each term of a text, with some of them more than once.
+/// Calls `take` with each trigram index term of a text. A term may be reported more than once.
 pub(crate) fn each_term(text: &str, take: &mut dyn FnMut(&[u8])) {
     let folded = (!text.is_ascii()).then(|| text.chars().map(folded).collect::<String>());
     for text in [Some(text), folded.as_deref()].into_iter().flatten() {
@@ -17,7 +17,8 @@ pub(crate) fn each_term(text: &str, take: &mut dyn FnMut(&[u8])) {
     }
 }
 
-/// The terms that an operator asks of the indexed text, given its other operand and, if it compares a similarity, its threshold.
+/// Returns the trigram terms that an indexed text must have to satisfy `operator` with `operand`. `threshold` applies to similarity
+/// operators.
 pub(crate) fn wanted(operator: &str, operand: &str, threshold: Option<f64>) -> Wanted {
     match operator {
         // At a threshold of 0 the operator is true of texts that share no trigram.
@@ -37,14 +38,15 @@ fn folded(letter: char) -> char {
     upper.to_lowercase().next().unwrap_or(upper)
 }
 
-/// No kind of similarity is above the share of the operand's trigrams that the indexed text has.
+/// Returns the trigram terms that a text needs to reach `threshold` against `text`. No similarity exceeds the fraction of the operand's
+/// trigrams that the indexed text has.
 fn similar(text: &str, threshold: f64) -> Wanted {
     let terms: Vec<Vec<u8>> = trigrams(text).into_iter().map(|trigram| trigram_bytes(trigram).into()).collect();
     let least = (1..=terms.len()).find(|shared| reaches(*shared as f32 / terms.len() as f32, threshold));
     least.map_or(Wanted::NOTHING, |least| Wanted::AtLeast(least, terms))
 }
 
-/// For a text that has this piece somewhere. A word at either end of the piece may go on, so it gets no blanks there.
+/// Returns the trigram terms of any text that contains `piece`. A word at either end of the piece may continue, so it is not padded there.
 fn containing(piece: &str) -> Wanted {
     let piece: String = piece.chars().map(folded).collect();
     let words: Vec<&str> = piece.split(|c: char| !c.is_alphanumeric()).collect();
@@ -59,7 +61,7 @@ fn containing(piece: &str) -> Wanted {
     Wanted::All(found.into_iter().map(|trigram| Wanted::Term(trigram_bytes(trigram).into())).collect())
 }
 
-/// The ends of the text end a word as a blank does.
+/// Returns the trigram terms of any text that matches a LIKE pattern. The ends of the text end a word as a blank does.
 fn like(pattern: &str) -> Wanted {
     let (mut wanted, mut piece, mut rest) = (vec![], String::from(" "), pattern.chars());
     while let Some(next) = rest.next() {
@@ -73,7 +75,7 @@ fn like(pattern: &str) -> Wanted {
     Wanted::All(wanted)
 }
 
-/// The parser has bounded the depth.
+/// Returns the trigram terms of any text that matches a parsed regular expression. The parser has bounded the recursion depth.
 fn matching(pattern: &Hir) -> Wanted {
     match pattern.kind() {
         HirKind::Literal(literal) => str::from_utf8(&literal.0).map_or(Wanted::ANYTHING, containing),

@@ -1,4 +1,4 @@
-//! How alike texts are, as pg_trgm has it: by the groups of three characters that they share.
+//! Text similarity as in pg_trgm: by the groups of three characters (trigrams) that texts share.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,16 +14,16 @@ use crate::functions::base::column_builders::{Row, bools, wanted};
 use crate::functions::base::native::{Call, plain, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, each3, form};
 
-/// The operator `%`.
+/// Name of the kernel for the pg_trgm similarity operator `%`.
 const SIMILAR: &str = "quire_similar";
-/// The operator `<->`.
+/// Name of the kernel for the pg_trgm distance operator `<->`.
 const DISTANCE: &str = "quire_text_distance";
 
-/// Three characters, or three bytes of the checksum of those that take more than a byte each. Each byte has its highest bit flipped:
-/// PostgreSQL sorts them as signed bytes.
+/// A trigram: three ASCII characters, or three bytes of a checksum if any character is multibyte. Each byte has its highest bit flipped,
+/// because PostgreSQL sorts them as signed bytes.
 type Trigram = u32;
 const SIGN_BITS: Trigram = 0x80_80_80;
-/// The trigrams of a long text are sorted after each so many, because one sort cannot be cancelled.
+/// How many trigrams of a long text are collected between sorts. A single sort cannot be cancelled.
 const SORTED_AT_ONCE: usize = 1 << 20;
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
@@ -61,7 +61,7 @@ fn alike(call: &Call, f: fn(&str, &str) -> f32) -> Result<ArrayRef> {
     bools(each3(call.text(0), call.text(1), call.float8(2), |a, b, threshold| Ok(Some(reaches(f(a, b), threshold)))))
 }
 
-/// PostgreSQL compares in double precision: the `real` 0.7 is below a threshold of 0.7.
+/// Whether a similarity reaches the threshold. PostgreSQL compares in double precision: the `real` 0.7 is below a threshold of 0.7.
 pub(super) fn reaches(similarity: f32, threshold: f64) -> bool {
     f64::from(similarity) >= threshold
 }
@@ -75,7 +75,7 @@ fn reals(call: &Call, f: fn(&str, &str) -> f32) -> Result<ArrayRef> {
     Ok(Arc::new(wanted(rows).collect::<std::result::Result<Float32Array, SqlError>>().map_err(sql_error)?))
 }
 
-/// The part that two texts share of all that they have.
+/// Returns the fraction of two texts' distinct trigrams that both texts have.
 fn similarity(a: &str, b: &str) -> f32 {
     let (a, b) = (trigrams(a), trigrams(b));
     if a.is_empty() || b.is_empty() {
@@ -85,15 +85,16 @@ fn similarity(a: &str, b: &str) -> f32 {
     shared as f32 / (a.len() + b.len() - shared) as f32
 }
 
-/// The greatest part that a text's trigrams share with those of a run in another text; with `whole`, of a run of whole words.
+/// Returns the greatest similarity between the trigrams of `text` and a contiguous run of trigrams in `among`; with `whole`, a run of whole
+/// words.
 ///
-/// A run ends at each trigram where it may, and begins there where it is most alike; the next one begins no earlier.
+/// For each possible end of a run, the best start is chosen. The next run starts no earlier.
 fn word_similarity(text: &str, among: &str, whole: bool) -> f32 {
     let wanted = trigrams(text);
     let mut places = Vec::with_capacity(among.len() + 1);
     each_place(among, |place| places.push(place));
     let alike = |run: &Run| run.shared as f32 / (wanted.len() + run.different - run.shared) as f32;
-    // Where each trigram of the run stands last.
+    // The last position of each trigram in the run.
     let mut last: HashMap<Trigram, usize, foldhash::fast::RandomState> = HashMap::default();
     let mut run: Option<Run> = whole.then(Run::default);
     let mut best = 0.0_f32;
@@ -133,7 +134,7 @@ fn word_similarity(text: &str, among: &str, whole: bool) -> f32 {
     best
 }
 
-/// Trigrams that follow each other in a text: how many different ones there are, and how many of these are looked for.
+/// A run of consecutive trigrams in a text: its start, its number of distinct trigrams, and how many of these the searched text has.
 #[derive(Clone, Copy, Default)]
 struct Run {
     begin: usize,
@@ -141,14 +142,14 @@ struct Run {
     shared: usize,
 }
 
-/// A trigram where it stands in a text.
+/// One occurrence of a trigram in a text, and whether it begins or ends a word.
 pub(super) struct Place {
     pub(super) trigram: Trigram,
     begins_word: bool,
     ends_word: bool,
 }
 
-/// Of each word, in small letters, with two blanks before it and one after.
+/// Calls `take` with each trigram of a text, in order. Each word is lowercased and padded with two blanks before it and one after.
 pub(super) fn each_place(text: &str, mut take: impl FnMut(Place)) {
     for word in text.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty()) {
         quire_kit::cancel::checkpoint();
@@ -161,7 +162,7 @@ pub(super) fn each_place(text: &str, mut take: impl FnMut(Place)) {
     }
 }
 
-/// Ascending, each once.
+/// Returns the distinct trigrams of a text in ascending order.
 pub(super) fn trigrams(text: &str) -> Vec<Trigram> {
     let mut found = Vec::with_capacity(text.len().min(SORTED_AT_ONCE) + 1);
     let mut unsorted_max = SORTED_AT_ONCE;
@@ -191,7 +192,7 @@ pub(super) fn trigram_bytes(trigram: Trigram) -> [u8; 3] {
     bytes
 }
 
-/// As PostgreSQL's older versions computed CRC-32: by the table for reflected bits, but shifted the other way.
+/// Computes PostgreSQL's legacy CRC-32, which uses the table for reflected bits but shifts the other way.
 fn checksum(bytes: &[u8]) -> u32 {
     let entry = |byte: u32| (0..8).fold(byte, |crc, _| if crc & 1 == 1 { crc >> 1 ^ 0xEDB8_8320 } else { crc >> 1 });
     !bytes.iter().fold(u32::MAX, |crc, byte| entry(crc >> 24 ^ u32::from(*byte)) ^ crc << 8)

@@ -23,14 +23,15 @@ mod number_read;
 
 use Kind::{Date, Exact, Float8, Int4, Int8, Interval, Numeric, Text, Timestamp, Timestamptz};
 
-/// A moment by a pattern, as the clock shows it that was read: in microseconds, and seconds east of UTC if the text has them.
+/// Parses a timestamp by a `to_timestamp` pattern. Returns the local time in microseconds, and the offset in seconds east of UTC if the
+/// text has one.
 pub(crate) fn read_moment(text: &str, pattern: &str) -> std::result::Result<(i64, Option<i64>), SqlError> {
     let read = read::moment(text, pattern)?;
     let micros = read.civil.micros().ok_or_else(|| SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "timestamp out of range"))?;
     Ok((micros, read.offset))
 }
 
-/// `to_char` of one value; `None` if the kernel has to decide.
+/// Computes `to_char` of one value; `None` if the row must be left to the kernel.
 pub(crate) fn of_value(value: &RowValue, ty: SqlType, pattern: &str, zone: &str) -> Option<String> {
     match (value, ty) {
         (RowValue::Int(at), SqlType::Timestamp) => moment::shown(moment::Moment::local(*at), pattern).ok()?,

@@ -1,4 +1,4 @@
-//! Dates, times and intervals by a pattern.
+//! Formats dates, times and intervals by a `to_char` pattern.
 
 use arrow::datatypes::IntervalMonthDayNano;
 use quire_error::{SqlError, sqlstate};
@@ -13,10 +13,10 @@ pub(super) const MONTHS: [&str; 12] =
 pub(super) const DAYS: [&str; 7] = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
 pub(super) const ROMAN_MONTHS: [&str; 12] = ["I", "II", "III", "IV", "V", "VI", "VII", "VIII", "IX", "X", "XI", "XII"];
 
-/// What is shown.
+/// A timestamp or interval, split into fields for formatting by `to_char`.
 pub(super) struct Moment {
     civil: Civil,
-    /// Seconds east of UTC and the zone's name then; nothing for a local time.
+    /// The offset in seconds east of UTC and the zone's abbreviation at that time; `None` for a value without a time zone.
     zone: Option<(i64, String)>,
     is_span: bool,
     infinite: bool,
@@ -39,7 +39,7 @@ impl Moment {
         Moment { civil, zone: None, is_span: true, infinite: false }
     }
 
-    /// Years before 1 are shown without their sign: BC says it.
+    /// Returns the year as `to_char` shows it. Years before 1 have no sign, since BC marks them.
     fn year(&self, year: i64) -> i64 {
         if self.is_span || year > 0 { year } else { 1 - year }
     }
@@ -49,7 +49,7 @@ impl Moment {
     }
 }
 
-/// NULL for an infinite moment or an empty pattern.
+/// Formats a timestamp or interval by a `to_char` pattern. An infinite timestamp yields NULL.
 pub(super) fn shown(moment: Moment, pattern: &str) -> Row<String> {
     if moment.infinite || pattern.is_empty() {
         return Ok(if pattern.is_empty() && !moment.infinite { Some(String::new()) } else { None });
@@ -74,7 +74,7 @@ pub(super) fn shown(moment: Moment, pattern: &str) -> Row<String> {
     Ok(Some(out))
 }
 
-/// th, st, nd or rd.
+/// Returns the English ordinal suffix of a number: th, st, nd or rd.
 pub(super) fn ordinal_of(digits: &str) -> &'static str {
     if digits.len() > 1 && digits.as_bytes()[digits.len() - 2] == b'1' {
         return "th";

@@ -1,4 +1,4 @@
-//! Numbers by a pattern. The steps are those of PostgreSQL's `formatting.c`, whose answers they must give.
+//! Formats numbers by a `to_char` pattern. The steps follow PostgreSQL's `formatting.c`, whose results they must match.
 
 use quire_error::SqlError;
 use quire_values::exact::{Decimal, Exact, Sign, parse};
@@ -7,7 +7,7 @@ use quire_values::numeric::{parse_decimal, write_decimal};
 use super::moment::ordinal_of;
 use super::pattern::{Case, case_of};
 
-/// What a node of a number's pattern is.
+/// One element of a `to_char` pattern for numbers.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Node {
     Nine,
@@ -58,11 +58,12 @@ pub(super) enum SignPlace {
     After,
 }
 
-/// A pattern taken apart, and what it says as a whole.
+/// A parsed `to_char` pattern for numbers: its elements, and the properties derived from them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Format {
     pub(super) nodes: Vec<Node>,
-    /// Digits before and after the point, and those that V shifts.
+    /// The number of digit positions before the decimal point. `post` counts the positions after the point, and `multi` those that V
+    /// shifts.
     pub(super) pre: usize,
     pub(super) post: usize,
     pub(super) multi: usize,
@@ -115,7 +116,8 @@ impl Format {
         Ok(format)
     }
 
-    /// Text up to the next quote, in which a backslash takes the character behind it as it is. Gives what follows.
+    /// Parses quoted literal text of a pattern, up to the closing quote; a backslash escapes the next character. Returns the rest of the
+    /// pattern.
     fn quoted<'a>(&mut self, text: &'a str) -> &'a str {
         let mut characters = text.chars();
         while let Some(c) = characters.next().filter(|c| *c != '"') {
@@ -219,7 +221,7 @@ pub(super) fn of_float(value: f64, pattern: &str) -> Result<String, SqlError> {
     if format.scientific {
         return Ok(scientific(format!("{value:.*e}", format.post)));
     }
-    // Beyond the digits that a float has there is nothing to show but noise.
+    // Digits beyond a float's precision would be noise.
     let whole = if value.abs() < 1.0 { 1 } else { value.abs().log10() as usize + 1 };
     let shifted = value * 10f64.powi(format.multi as i32);
     let mut digits = format!("{:.*}", format.post.min(15usize.saturating_sub(whole)), shifted.abs());
@@ -245,7 +247,7 @@ pub(super) fn of_numeric(value: i128, scale: i8, pattern: &str) -> Result<String
     Ok(fill_in(&format, rounded < 0, &String::from_utf8_lossy(&digits)))
 }
 
-/// Likewise, of a numeric with any number of digits.
+/// Formats a numeric of arbitrary precision by a `to_char` pattern.
 pub(super) fn of_exact(value: &Exact, pattern: &str) -> Result<String, SqlError> {
     let format = Format::parse(pattern)?;
     let decimal = value.decimal();
@@ -265,7 +267,7 @@ pub(super) fn of_exact(value: &Exact, pattern: &str) -> Result<String, SqlError>
     Ok(fill_in(&format, rounded.sign == Sign::Negative, text(&rounded).trim_start_matches('-')))
 }
 
-/// `1.5e3` with a sign's place before it and two digits in the exponent.
+/// Reformats a number such as `1.5e3` for the pattern EEEE: with a position for the sign, and at least two digits in the exponent.
 fn scientific(text: String) -> String {
     let (mantissa, exponent) = text.split_once('e').unwrap_or((&text, "0"));
     let exponent: i32 = exponent.parse().unwrap_or(0);
@@ -274,7 +276,7 @@ fn scientific(text: String) -> String {
     format!("{space}{mantissa}e{sign}{:02}", exponent.abs())
 }
 
-/// A plain number in scientific form with so many digits after the point, rounded half away from zero.
+/// Converts a plain decimal number to scientific notation with `post` fractional digits, rounding half away from zero.
 fn scientific_digits(text: &str, post: usize) -> String {
     let (sign, plain) = text.strip_prefix('-').map_or(("", text), |t| ("-", t));
     let (whole, fraction) = plain.split_once('.').unwrap_or((plain, ""));
@@ -334,24 +336,24 @@ fn roman(text: &str) -> Option<String> {
     Some(out)
 }
 
-/// The state of one number on its way into a pattern.
+/// The state of formatting one number by a `to_char` pattern.
 struct Filling<'a> {
     format: &'a Format,
-    /// The digits with their point; `####.##` when they do not fit.
+    /// The number's digits with their decimal point; `####.##` if they do not fit the pattern.
     digits: Vec<u8>,
     at: usize,
     negative: bool,
     sign: SignPlace,
     bracket: bool,
     sign_written: bool,
-    /// Digit places of the pattern that come before the number's first.
+    /// How many digit positions of the pattern precede the number's first digit.
     spaces: usize,
-    /// Where the last digit stands that FM keeps.
+    /// The index of the last digit that fill mode (FM) keeps.
     last: Option<usize>,
     zero_start: usize,
     places: usize,
     place: usize,
-    /// Whether a digit was written: commas before it are blanks.
+    /// Whether a digit was just written. Commas before the first digit become blanks.
     inside: bool,
     out: String,
 }
@@ -527,7 +529,7 @@ impl Filling<'_> {
     }
 }
 
-/// The last digit after the point that is not zero, or the point.
+/// Returns the index of the last nonzero digit after the decimal point, or of the point if there is none.
 fn last_relevant(digits: &[u8]) -> Option<usize> {
     let point = digits.iter().position(|b| *b == b'.')?;
     digits.iter().rposition(|b| *b != b'0').map(|last| last.max(point))

@@ -1,4 +1,4 @@
-//! `to_number`: a text read by a pattern. Each place of the pattern takes one character, whether or not it is what the place is for.
+//! `to_number`: parses a text by a pattern. Each position of the pattern consumes one character, whether or not the character matches.
 
 use quire_error::{SqlError, sqlstate};
 use quire_types::Digits;
@@ -6,10 +6,10 @@ use quire_values::exact::{Exact, parse};
 
 use super::number::{Format, Node, SignPlace};
 
-/// What cannot be skipped for another character: it belongs to the number.
+/// The characters that belong to a number, which `to_number` never skips in place of another character.
 const DATA: &str = "0123456789.,+-";
 
-/// The number that a text has in the places of a pattern.
+/// Computes `to_number`: parses a number from a text by a pattern.
 pub(super) fn read(text: &str, pattern: &str) -> Result<Exact, SqlError> {
     let format = Format::parse(pattern)?;
     if format.roman.is_some() {
@@ -31,10 +31,10 @@ pub(super) fn read(text: &str, pattern: &str) -> Result<Exact, SqlError> {
 struct Reader<'a> {
     format: &'a Format,
     rest: &'a str,
-    /// A blank until there is one.
+    /// The number's sign; a blank until one is read.
     sign: char,
     digits: String,
-    /// Digits before the point, and after it.
+    /// The number of digits read before the decimal point. `after` counts the digits after the point.
     before: usize,
     after: usize,
     has_point: bool,
@@ -65,7 +65,7 @@ impl Reader<'_> {
                 self.digit(node);
                 self.skip();
             }
-            // Without the blanks that FM leaves out there is none either.
+            // In fill mode (FM), no group separator is consumed.
             Node::Comma => _ = !self.format.fill && self.skip_if(|c| c == ','),
             Node::Currency => self.skip_other(1),
             Node::Ordinal { .. } if self.sign != '-' && !self.format.point => self.skip_other(2),
@@ -93,7 +93,7 @@ impl Reader<'_> {
         }
     }
 
-    /// A digit or the point, which is the next character then; and a sign in front of all digits, or behind the last one.
+    /// Reads a digit or the decimal point, without advancing past it. Also reads a sign before the first digit or after the last.
     fn digit(&mut self, node: Node) {
         self.skip_if(|c| c == ' ');
         if self.sign == ' ' && node != Node::Point && self.before + self.after == 0 {

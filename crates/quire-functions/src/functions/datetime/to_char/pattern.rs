@@ -1,13 +1,13 @@
-//! A pattern for dates and times, taken apart.
+//! Parses `to_char` patterns for dates and times.
 
-/// Words that mean a field. Where one begins another, the longer comes first.
+/// The keywords of date and time patterns. A keyword comes before any shorter keyword that is its prefix.
 const FIELDS: &[&str] = &[
     "A.D.", "A.M.", "AD", "AM", "B.C.", "BC", "CC", "DAY", "DDD", "DD", "DY", "D", "FF1", "FF2", "FF3", "FF4", "FF5", "FF6", "HH24",
     "HH12", "HH", "IDDD", "ID", "IW", "IYYY", "IYY", "IY", "I", "J", "MI", "MM", "MONTH", "MON", "MS", "OF", "P.M.", "PM", "Q", "RM",
     "SSSSS", "SSSS", "SS", "TZH", "TZM", "TZ", "US", "WW", "W", "Y,YYY", "YYYY", "YYY", "YY", "Y",
 ];
 
-/// How a word is written, which names follow.
+/// The letter case of a pattern keyword, which the month and day names in the output follow.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Case {
     Upper,
@@ -16,7 +16,7 @@ pub(super) enum Case {
 }
 
 impl Case {
-    /// A name that begins with a capital, in this case.
+    /// Converts a capitalized name to this letter case.
     pub(super) fn apply(self, name: &str) -> String {
         match self {
             Case::Upper => name.to_uppercase(),
@@ -26,10 +26,10 @@ impl Case {
     }
 }
 
-/// One node of a pattern.
+/// One element of a `to_char` pattern for dates and times.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Node {
-    /// A field by its word in capitals.
+    /// A date or time field, named by its keyword in upper case.
     Field {
         name: &'static str,
         case: Case,
@@ -37,12 +37,12 @@ pub(super) enum Node {
         ordinal: Option<Case>,
     },
     Space,
-    /// A sign that is neither letter nor digit.
+    /// A punctuation character: neither a letter nor a digit.
     Separator(char),
     Text(char),
 }
 
-/// The nodes of a pattern, and whether it holds to widths exactly (`FX`).
+/// Parses a date and time pattern. Returns its elements, and whether it demands exact field widths (`FX`).
 pub(super) fn parse(pattern: &str) -> (Vec<Node>, bool) {
     let mut nodes = vec![];
     let mut exact = false;
@@ -73,7 +73,7 @@ pub(super) fn parse(pattern: &str) -> (Vec<Node>, bool) {
             } else if let Some(after) = rest.strip_prefix("SP") {
                 rest = after;
             }
-            // Names in the session's language have no width in common.
+            // Localized names (TM) are not padded to a common width.
             let fill = fill || is_local && matches!(name, "DAY" | "MONTH");
             nodes.push(Node::Field { name, case, fill, ordinal });
             continue;
@@ -114,7 +114,8 @@ fn field(text: &str) -> Option<(&'static str, Case)> {
     })
 }
 
-/// How a word of capitals is written that a text begins with. Asked of each word, for each part of each row's pattern.
+/// Returns the letter case in which `text` begins with the upper-case keyword `word`; `None` if it does not. Runs for each keyword at each
+/// position of each row's pattern.
 pub(super) fn case_of(word: &str, text: &str) -> Option<Case> {
     let written = text.as_bytes().get(..word.len()).filter(|written| written.eq_ignore_ascii_case(word.as_bytes()))?;
     match written.iter().rposition(u8::is_ascii_uppercase) {

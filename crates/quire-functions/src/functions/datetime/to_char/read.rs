@@ -1,4 +1,4 @@
-//! Dates and times read by a pattern.
+//! Parses dates and times by a pattern, for `to_date` and `to_timestamp`.
 
 use quire_error::{SqlError, sqlstate};
 use quire_values::datetime::days_from_civil;
@@ -7,13 +7,13 @@ use super::moment::{DAYS, MONTHS, ROMAN_MONTHS};
 use super::pattern::{Node, parse};
 use crate::functions::datetime::calendar::{Civil, DAY, HOUR, JULIAN_EPOCH, SECOND, days_in_month};
 
-/// What was read: a local moment, and the seconds east of UTC when the text had them.
+/// A timestamp parsed by a pattern: the local time, and the offset in seconds east of UTC if the text has one.
 pub(super) struct Read {
     pub(super) civil: Civil,
     pub(super) offset: Option<i64>,
 }
 
-/// The fields as they are found; what the text does not have stays empty.
+/// The date and time fields parsed so far. Fields that the text lacks keep their defaults.
 #[derive(Default)]
 struct Fields {
     hour: i64,
@@ -57,7 +57,7 @@ impl Reader<'_> {
         (before - self.rest.chars().count()) as i64
     }
 
-    /// True when what follows in the pattern cannot be taken for digits of this field.
+    /// Whether the next pattern element cannot be mistaken for more digits of the current field.
     fn ends_field(&self) -> bool {
         match self.nodes.get(self.at + 1) {
             None => true,
@@ -69,7 +69,8 @@ impl Reader<'_> {
         }
     }
 
-    /// An integer of so many digits, or of as many as there are where nothing else can follow; and how many there were.
+    /// Parses an integer of `width` digits, or of all available digits if the field's end is unambiguous. Returns the value and its number
+    /// of digits.
     fn integer(&mut self, field: &str, width: usize, fill: bool) -> Result<(i64, usize), SqlError> {
         self.rest = self.rest.trim_start();
         let signed = usize::from(self.rest.starts_with(['-', '+']));
@@ -102,7 +103,7 @@ impl Reader<'_> {
         Ok((value, taken))
     }
 
-    /// Which of the names comes next, be it in any case.
+    /// Parses one of `names`, ignoring case, and returns its index.
     fn one_of(&mut self, names: &[&str], length: Option<usize>, field: &str) -> Result<i64, SqlError> {
         // A longer name is tried before one that it begins with (VIII, VII, VI, V).
         let mut order: Vec<usize> = (0..names.len()).collect();
@@ -119,7 +120,7 @@ impl Reader<'_> {
     }
 }
 
-/// A moment by a pattern. 22007 where the text does not follow it, 22008 where the calendar has no such day.
+/// Parses a timestamp by a pattern. Fails with 22007 if the text does not match, and with 22008 if the date does not exist.
 pub(super) fn moment(text: &str, pattern: &str) -> Result<Read, SqlError> {
     let (nodes, exact) = parse(pattern);
     let mut reader = Reader { rest: text, nodes, at: 0 };
@@ -158,7 +159,7 @@ pub(super) fn moment(text: &str, pattern: &str) -> Result<Read, SqlError> {
     assemble(&fields, text)
 }
 
-/// True where a sign before digits belongs to the zone's hours that come next.
+/// Whether the next character is the sign of a following time zone hour (TZH), and not a separator.
 fn signs_offset(reader: &Reader) -> bool {
     matches!(reader.nodes.get(reader.at + 1), Some(Node::Field { name: "TZH", .. })) && reader.rest.starts_with(['-', '+'])
 }
@@ -245,7 +246,7 @@ fn field(reader: &mut Reader, fields: &mut Fields, name: &'static str, fill: boo
         "IW" => fields.week = Some(reader.integer(name, 2, fill)?.0),
         "W" => fields.week_of_month = Some(reader.integer(name, 1, fill)?.0),
         "J" => fields.julian = Some(reader.integer(name, 7, fill)?.0),
-        // It does not say which month.
+        // The quarter does not determine a month, so it is ignored.
         "Q" => {
             reader.integer(name, 1, fill)?;
         }
@@ -300,7 +301,7 @@ fn assemble(fields: &Fields, text: &str) -> Result<Read, SqlError> {
     };
     let time = clock + fields.micros;
     let mut year = match (fields.year, fields.century) {
-        // The century says which of the years that end so.
+        // A short year lies within the given century.
         (Some(year), Some(century)) if fields.short_year > 0 && fields.short_year <= 2 => (century - 1) * 100 + year.rem_euclid(100),
         (Some(year), _) => year,
         (None, Some(century)) => (century - 1) * 100 + 1,
@@ -331,7 +332,7 @@ fn assemble(fields: &Fields, text: &str) -> Result<Read, SqlError> {
     } else if let (Some(week), None) = (fields.week, fields.month) {
         days_from_civil(year, 1, 1) + (week - 1) * 7
     } else {
-        // To PostgreSQL, 0 is a field that is not there.
+        // PostgreSQL treats a field of 0 as absent.
         let month = fields.month.filter(|month| *month != 0).unwrap_or(1);
         let day = fields.day.filter(|day| *day != 0).or(fields.week_of_month.map(|w| (w - 1) * 7 + 1)).unwrap_or(1);
         if !(1..=12).contains(&month) || day < 1 || day > days_in_month(year, month) {

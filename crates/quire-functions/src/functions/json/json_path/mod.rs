@@ -1,4 +1,4 @@
-//! `jsonb_path_query` and its kind: SQL/JSON paths over `jsonb` values.
+//! `jsonb_path_query` and related functions: SQL/JSON paths over `jsonb` values.
 
 mod moment;
 mod number;
@@ -22,7 +22,7 @@ use Kind::{Bool, Jsonb, Jsonpath, Text};
 
 type Function1 = fn(&Call) -> Result<ArrayRef>;
 
-/// Functions that are called by name. Those with `_tz` may use the session's time zone.
+/// Returns the `jsonb_path_*` functions. The variants with `_tz` may use the session's time zone.
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     let function = |name: &'static str, gives: Gives, run: Function1| {
         let forms = vec![
@@ -47,19 +47,19 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     ]
 }
 
-/// What @? and @@ are planned as: they are silent.
+/// Returns the kernels of the path operators `@?` and `@@`, which suppress non-fatal errors.
 pub(crate) fn operators() -> Vec<ScalarUDF> {
     let operator = |name, run: Function1| Function::udf(name, vec![form(&[Jsonb, Jsonpath], Gives::Is(Bool), run)]);
     vec![operator("quire_jsonb_path_exists", exists), operator("quire_jsonb_path_match", matches)]
 }
 
-/// Runs the path of each row over its value. NULL where an argument is, and where a silent call fails.
+/// Evaluates each row's JSON path on its document. A row is NULL if an argument is NULL or a silent call fails.
 fn each<R>(call: &Call, of: impl Fn(&Run<'_>) -> std::result::Result<Option<R>, Fault>) -> Vec<Row<R>> {
     let name = call.returns.name();
     let (uses_zone, is_operator) = (name.ends_with("_tz"), name.starts_with("quire_jsonb"));
     let (documents, texts) = (call.text(0), call.text(1));
     let patterns = Patterns::default();
-    // Most often there is one for all rows.
+    // Usually all rows have the same path.
     let mut paths: HashMap<&str, Path> = HashMap::new();
     let mut rows = Vec::with_capacity(call.rows);
     for row in 0..call.rows {

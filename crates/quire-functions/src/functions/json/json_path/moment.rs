@@ -1,4 +1,4 @@
-//! Dates and times that a path makes of strings.
+//! The date and time values that a JSON path parses from strings.
 
 use std::cmp::Ordering;
 
@@ -9,7 +9,7 @@ use quire_values::{Style, TimeContext};
 use crate::functions::datetime::calendar::{DAY, SECOND, days_in_month};
 use crate::functions::datetime::to_char::read_moment;
 
-/// Microseconds since 1970 or midnight by the clock that was read, and seconds east of UTC where the text has them.
+/// A date or time value in a JSON path: local microseconds since 1970 or midnight, with the offset in seconds east of UTC for zoned types.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Moment {
     Date(i64),
@@ -23,7 +23,8 @@ use Moment::{Date, Time, Timestamp, Timestamptz, Timetz};
 use quire_error::sqlstate;
 
 impl Moment {
-    /// By the forms of ISO 8601 that Postgres tries: a date, a time, or both with a blank or `T`, and an offset after a time.
+    /// Parses a date or time in the ISO 8601 forms that PostgreSQL tries: a date, a time, or both joined by a blank or `T`, with an
+    /// optional offset after a time.
     pub(super) fn read(text: &str) -> Option<Moment> {
         let (date, time) = match text.split_once([' ', 'T']) {
             Some((date, time)) if date.contains('-') && !date.contains(':') => (Some(date), Some(time)),
@@ -48,7 +49,7 @@ impl Moment {
         })
     }
 
-    /// By a pattern, whose fields say what it is.
+    /// Parses a date or time by a pattern, whose fields determine the value's type.
     pub(super) fn read_by(text: &str, pattern: &str) -> Result<Moment, SqlError> {
         let upper = pattern.to_uppercase();
         let has = |fields: &[&str]| fields.iter().any(|field| upper.contains(field));
@@ -75,7 +76,7 @@ impl Moment {
         }
     }
 
-    /// As JSON has it.
+    /// Formats the date or time in ISO 8601, as JSON output has it.
     pub(super) fn shown(self) -> String {
         let mut out = vec![];
         let date = |micros: i64, out: &mut Vec<u8>| write_date(micros.div_euclid(DAY) as i32, Style::default(), out);
@@ -96,7 +97,8 @@ impl Moment {
         text
     }
 
-    /// `None` for what cannot be compared. Whether the session's zone may be between the two is for the caller's caller to say.
+    /// Compares two date or time values; `None` if their types are not comparable. Fails if that needs the session's time zone and
+    /// `uses_zone` is false.
     pub(super) fn compare(self, other: Moment, uses_zone: bool, time_context: &TimeContext<'_>) -> Result<Option<Ordering>, SqlError> {
         let zoned = |micros: i64, from: &str, to: &str| {
             if !uses_zone {

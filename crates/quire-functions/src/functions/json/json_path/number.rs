@@ -1,4 +1,4 @@
-//! Arithmetic of a path's numbers, which have as many digits as numerics may have: values are texts, as `jsonb` keeps them.
+//! Arithmetic on the numbers of a JSON path, with the precision of numerics. Values are texts, as `jsonb` stores them.
 
 use std::str::FromStr;
 
@@ -9,7 +9,7 @@ use quire_values::json::canonical;
 
 type Computed = Result<String, SqlError>;
 
-/// Digits beyond those that are shown.
+/// Guard digits that a division computes beyond those of its result.
 const GUARD: usize = 8;
 
 fn exact(number: &str) -> DBig {
@@ -17,7 +17,7 @@ fn exact(number: &str) -> DBig {
     DBig::from_str(number).unwrap_or(DBig::ZERO).with_precision(0).value()
 }
 
-/// Digits after the point.
+/// Returns the number of digits after the decimal point.
 fn scale(number: &str) -> usize {
     number.split_once('.').map_or(0, |(_, fraction)| fraction.len())
 }
@@ -55,7 +55,7 @@ fn is_zero(number: &str) -> bool {
     number.bytes().all(|b| matches!(b, b'0' | b'.' | b'-'))
 }
 
-/// Digits after the point of a quotient: Postgres' `select_div_scale`, to the base of ten thousand.
+/// Returns the scale of a quotient, by PostgreSQL's `select_div_scale`, which counts in base 10,000.
 fn quotient_scale(left: &str, right: &str) -> usize {
     let ((left_weight, left_digit), (right_weight, right_digit)) = (leading(left), leading(right));
     let weight = left_weight - right_weight - i64::from(left_digit <= right_digit);
@@ -63,7 +63,7 @@ fn quotient_scale(left: &str, right: &str) -> usize {
     usize::try_from(16 - weight * 4).unwrap_or(0).max(least).min(1000)
 }
 
-/// The place of the first group of four digits that is not zero, and the group.
+/// Returns the weight and the value of a number's first nonzero digit in base 10,000.
 fn leading(number: &str) -> (i64, u32) {
     let number = number.trim_start_matches('-');
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
@@ -87,12 +87,12 @@ pub(super) fn ceiling(number: &str) -> Computed {
     shown(&exact(number).ceil(), 0)
 }
 
-/// A number as a place in an array: without its fraction.
+/// Truncates a JSON number to an array index; `None` if it is out of range.
 pub(super) fn place(number: &str) -> Option<i32> {
     number.split('.').next()?.parse().ok()
 }
 
-/// A float in the digits that it is sure of.
+/// Formats a float as a JSON number with 15 significant digits.
 pub(super) fn of_float(value: f64) -> Computed {
     let shown = format!("{value:.14e}");
     let (mantissa, exponent) = shown.split_once('e').unwrap_or((&shown, "0"));

@@ -1,8 +1,9 @@
-//! Where an object is in Postgres' binary form of a `jsonb`, which is how `.keyvalue()` tells objects apart.
+//! Computes an object's offset in PostgreSQL's binary `jsonb` format, which `.keyvalue()` uses as the object's id.
 
 use quire_values::json::{Kind, items, kind, members, plain};
 
-/// The place of a container that is a part of the root's text. `None` if it is none.
+/// Returns the offset that the container `part` has in the binary form of `root`; `None` unless `part` is a container within the text of
+/// `root`.
 pub(super) fn place(root: &str, part: &str) -> Option<usize> {
     let mut search = Search { wanted: part.as_ptr() as usize, found: None };
     search.after(root, 0);
@@ -15,7 +16,8 @@ struct Search {
 }
 
 impl Search {
-    /// Where a value ends that begins at `at`, or at the next place for numbers and containers after it.
+    /// Returns the offset at which a value ends in binary `jsonb` if it begins at `at`. Numbers and containers are first aligned to four
+    /// bytes.
     fn after(&mut self, value: &str, at: usize) -> usize {
         let aligned = at.next_multiple_of(4);
         match kind(value) {
@@ -36,7 +38,7 @@ impl Search {
     }
 }
 
-/// Groups of four digits, and a header that is longer for long numbers.
+/// Returns the size of a number in binary `jsonb`: two bytes for each four digits, and a header that is longer for long numbers.
 fn number_bytes(number: &str) -> usize {
     let (whole, fraction) = number.trim_start_matches('-').split_once('.').unwrap_or((number.trim_start_matches('-'), ""));
     let padded = "0".repeat((4 - whole.len() % 4) % 4) + whole + fraction;

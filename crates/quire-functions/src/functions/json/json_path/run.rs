@@ -1,7 +1,7 @@
-//! What a path finds in a value, by the rules of SQL/JSON as Postgres has them.
+//! Evaluates an SQL/JSON path on a value, as PostgreSQL does.
 //!
-//! In lax mode arrays are taken apart where a step wants their items, single values are arrays of one, and what is not there is skipped. A
-//! condition whose operands fail is unknown, and no error.
+//! In lax mode, arrays are unwrapped where a step needs their elements, a single value counts as an array of one, and missing parts are
+//! skipped. A condition whose operands fail is unknown, not an error.
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -16,7 +16,7 @@ use quire_values::regexp::{Expression as RegularExpression, path_pattern};
 use super::moment::Moment;
 use super::number;
 
-/// A value that was found.
+/// A value that a JSON path has selected or computed.
 #[derive(Clone, Debug)]
 pub(super) enum Item<'a> {
     Json(Cow<'a, str>),
@@ -50,7 +50,7 @@ impl<'a> Item<'a> {
         self.json().filter(|text| kind(text) == Kind::Number)
     }
 
-    /// Its values, if it has any: those of an array or of an object's members.
+    /// Returns the elements of a JSON array or the member values of an object; none for a scalar.
     fn parts(&self) -> Vec<Item<'a>> {
         let parts = |text: &str| -> Vec<(usize, usize)> {
             let place = |part: &str| (part.as_ptr() as usize - text.as_ptr() as usize, part.len());
@@ -67,7 +67,7 @@ impl<'a> Item<'a> {
         }
     }
 
-    /// A part of it that was found in its text.
+    /// Returns the part of a JSON item that `find` locates in the item's text.
     fn part(&self, find: impl for<'t> Fn(&'t str) -> Option<&'t str>) -> Option<Item<'a>> {
         match self {
             Item::Json(Cow::Borrowed(text)) => find(text).map(|part| Item::Json(Cow::Borrowed(part))),
@@ -77,7 +77,7 @@ impl<'a> Item<'a> {
     }
 }
 
-/// Why there is no result. What a condition turns to unknown, and `silent` to nothing, is not fatal.
+/// An error in evaluating a JSON path. Unless it is fatal, a condition turns it into unknown and `silent` suppresses it.
 pub(super) struct Fault {
     pub(super) error: SqlError,
     pub(super) is_fatal: bool,
@@ -91,46 +91,46 @@ fn fatal(error: SqlError) -> Fault {
     Fault { error, is_fatal: true }
 }
 
-/// Whether anything was found.
+/// Whether a JSON path selected any item, or the error that ended its evaluation.
 type Found = Result<bool, Fault>;
-/// True, false or unknown.
+/// The result of a JSON path condition: true, false or unknown (`None`), or an error.
 type Truth = Result<Option<bool>, Fault>;
-/// Where to put what is found; without it one value is enough.
+/// The list that collects the items that a JSON path selects. With `None`, evaluation stops at the first item.
 type Sink<'f, 'a> = Option<&'f mut Vec<Item<'a>>>;
 
-/// Patterns that were compiled, by their text and flags.
+/// A cache of compiled regular expressions, by their text and flags.
 pub(super) type Patterns = RefCell<HashMap<(String, String), RegularExpression>>;
 
-/// One evaluation.
+/// One evaluation of a JSON path on one document.
 pub(super) struct Run<'a> {
     pub(super) path: &'a Path,
     pub(super) root: &'a str,
     pub(super) variables: Option<&'a str>,
-    /// Whether the session's time zone may be between a moment and a clock.
+    /// Whether comparisons may use the session's time zone to convert between values with and without a zone.
     pub(super) uses_zone: bool,
     pub(super) time_context: &'a TimeContext<'a>,
     pub(super) patterns: &'a Patterns,
 }
 
-/// What a step is taken within.
+/// The context in which a step of a JSON path is evaluated: the current item, the enclosing array's length, and the error mode.
 #[derive(Clone)]
 struct Place<'a> {
     current: Item<'a>,
-    /// The length of the innermost array under a subscript.
+    /// The length of the innermost array that is being subscripted, for `last`.
     length: i64,
-    /// Whether parts that are not there are skipped.
+    /// Whether missing keys and elements are skipped instead of being errors.
     skips: bool,
 }
 
 impl<'a> Run<'a> {
-    /// All values that the path finds.
+    /// Returns all items that the JSON path selects.
     pub(super) fn all(&self) -> Result<Vec<Item<'a>>, Fault> {
         let mut found = vec![];
         self.node(&self.path.root, &self.place(), Some(&mut found))?;
         Ok(found)
     }
 
-    /// Whether it finds any. A strict path must do so without an error anywhere.
+    /// Whether the JSON path selects any item. A strict path is evaluated completely, so that any error is reported.
     pub(super) fn any(&self) -> Found {
         if self.path.is_strict {
             return self.all().map(|found| !found.is_empty());
@@ -175,7 +175,7 @@ impl<'a> Run<'a> {
             .ok_or_else(|| fatal(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("could not find jsonpath variable \"{name}\""))))
     }
 
-    /// What a node finds, with arrays taken apart.
+    /// Returns the items that a path node selects. If `unwraps`, lax mode replaces arrays with their elements.
     fn unwrapped(&self, node: &Node, place: &Place<'a>, unwraps: bool) -> Result<Vec<Item<'a>>, Fault> {
         let mut found = vec![];
         self.node(node, place, Some(&mut found))?;
@@ -221,7 +221,7 @@ impl<'a> Run<'a> {
         Ok(is_found)
     }
 
-    /// Takes the steps from a value on. In lax mode most take an array for its items, if it `unwraps`.
+    /// Applies the path's `steps` to a value. If `unwraps`, most steps apply to the elements of an array, as lax mode demands.
     fn steps(&self, steps: &[Step], value: &Item<'a>, place: &Place<'a>, mut into: Sink<'_, 'a>, unwraps: bool) -> Found {
         if quire_kit::cancel::check().is_err() {
             return Err(fatal(SqlError::cancelled()));
@@ -334,7 +334,8 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Values at some depths below a value; with `last` for both ends those that have none below them.
+    /// Evaluates `.**`: visits the values at the depths `first` to `last` below a value. If both bounds are the keyword `last`, visits only
+    /// the leaves.
     fn depths(
         &self,
         value: &Item<'a>,
@@ -406,7 +407,7 @@ impl<'a> Run<'a> {
     }
 
     fn truth(&self, node: &Node, place: &Place<'a>) -> Truth {
-        // An error within is unknown, unless it ends the statement.
+        // An error in an operand makes the condition unknown, unless it is fatal.
         let known = |found: Result<Vec<Item<'a>>, Fault>| match found {
             Ok(found) => Ok(Some(found)),
             Err(fault) if fault.is_fatal => Err(fault),
@@ -468,7 +469,7 @@ impl<'a> Run<'a> {
         Ok(compiled)
     }
 
-    /// Whether a condition holds for any two values. In strict mode it must be known for all of them.
+    /// Whether a condition holds for any pair of a left and a right item. In strict mode, one unknown pair makes the result unknown.
     fn decide(&self, left: &[Item<'a>], right: &[Item<'a>], holds: impl Fn(&Item<'a>, &Item<'a>) -> Truth) -> Truth {
         let (mut is_true, mut is_unknown) = (false, false);
         for one in left {
@@ -511,7 +512,7 @@ impl<'a> Run<'a> {
                     };
                     key(one).cmp(&key(other))
                 }
-                // To nothing else null is equal.
+                // `null` is unequal to every other value.
                 (Kind::Null, _) | (_, Kind::Null) => return Ok(Some(op == Comparison::NotEqual)),
                 _ => return Ok(None),
             },

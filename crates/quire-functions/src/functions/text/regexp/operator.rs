@@ -13,9 +13,9 @@ use crate::functions::base::column_builders::bools;
 use crate::functions::base::native::{Call, invoke};
 use crate::functions::base::prepared::Prepared;
 
-/// The function of `text ~ pattern`.
+/// Name of the kernel for `text ~ pattern`.
 const REGEX_MATCH: &str = "quire_regex_match";
-/// The function of `text ~* pattern`.
+/// Name of the kernel for `text ~* pattern`.
 const REGEX_IMATCH: &str = "quire_regex_imatch";
 
 pub(crate) fn operators() -> [ScalarUDF; 2] {
@@ -67,7 +67,8 @@ impl Matches {
     }
 }
 
-/// An equality or a LIKE, by which scans skip pages, for a pattern of plain characters: `^abc`, or `^(abc)$` as psql writes it.
+/// Rewrites a match against literal characters (`^abc`, or `^(abc)$` as psql writes it) as an equality or a LIKE, by which scans skip
+/// pages.
 fn without_regex(text: &Expr, pattern: &str) -> Option<Expr> {
     let (is_prefix, rest) = pattern.strip_prefix('^').map_or((false, pattern), |rest| (true, rest));
     let (is_suffix, rest) = rest.strip_suffix('$').map_or((false, rest), |rest| (true, rest));
