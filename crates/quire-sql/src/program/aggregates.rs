@@ -32,7 +32,7 @@ pub(crate) struct RowAggregate {
 
 enum Fold {
     Count,
-    /// `add` has the sum and an addend as its parameters, and `result` has the sum and the count.
+    /// `sum` or `avg`. The parameters of `add` are the sum and an addend; those of `result` are the sum and the count.
     Sum {
         add: Node,
         result: Node,
@@ -40,20 +40,20 @@ enum Fold {
     /// `min` or `max`. Under a collation, a second input is the sort key.
     Extreme(Ordering, Option<ValueKey>),
     Array,
-    /// `string_agg`
+    /// The aggregate `string_agg`.
     Joined,
-    /// A JSON array, with this text before each later item that is not NULL.
+    /// `json_agg` or `jsonb_agg`. Holds the separator that precedes each non-null item after the first.
     Json(&'static str),
     Kernel(AggregateKernel, Vec<SqlType>),
 }
 
-/// What an aggregate knows of one group.
+/// The accumulated state of an aggregate for one group.
 #[derive(Clone, Default)]
 pub(crate) struct AggregateState {
     count: i64,
     value: RowValue,
     key: RowValue,
-    /// The inputs of one row after the other.
+    /// The buffered input values, row after row.
     gathered: Vec<RowValue>,
 }
 
@@ -86,7 +86,7 @@ impl RowAggregate {
         !self.traits.has(Traits::COSTLY)
     }
 
-    /// Whether the state keeps no rows, so that a result after each row costs little.
+    /// Whether the aggregate buffers no rows, so that reading its result after each row is cheap.
     pub(crate) fn is_incremental(&self) -> bool {
         self.order.is_empty() && matches!(self.fold, Fold::Count | Fold::Sum { .. } | Fold::Extreme(..))
     }
@@ -109,7 +109,7 @@ impl RowAggregate {
         }
     }
 
-    /// Like [`RowAggregate::add`], for an aggregate that is not pure.
+    /// Adds a row to an aggregate whose inputs must be awaited. Returns by how many bytes the state has grown.
     pub(crate) async fn add_in(&self, state: &mut AggregateState, runtime: &mut dyn Runtime) -> Result<usize> {
         if let Some(filter) = &self.filter
             && !filter.value_in(runtime, &RowValue::Null).await?.is_true()
@@ -221,7 +221,7 @@ impl Fold {
     }
 }
 
-/// How an aggregate is computed, and from which values.
+/// Chooses how to compute an aggregate, and compiles its inputs.
 fn compile_fold(compiler: &mut Compiler<'_>, aggregate: &Aggregate) -> Result<(Fold, Vec<Node>)> {
     let (form, ty) = (Builtin::row_form(&aggregate.call.function), aggregate.ty);
     let is_array = |ty: Type| ty.element(&compiler.catalog).is_some();

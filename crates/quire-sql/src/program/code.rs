@@ -15,15 +15,15 @@ use super::expr::{RowExpr, RowFunction, ValueKey};
 use super::plan::{Fold, LockTarget, ScanSource, TermTest};
 use crate::base::row_value::RowValue;
 
-/// A place in the frame.
+/// The index of a value in a row program's frame.
 pub(super) type Slot = usize;
-/// A place in [`Program::labels`].
+/// A jump target: an index into [`Program::labels`].
 pub(super) type Label = usize;
 
 #[derive(Default)]
 pub(super) struct Program {
     pub(super) code: Vec<Instruction>,
-    /// Places in the code.
+    /// The instruction index of each label.
     pub(super) labels: Vec<usize>,
     pub(super) slots: usize,
     pub(super) outputs: Vec<Slot>,
@@ -31,23 +31,23 @@ pub(super) struct Program {
     pub(super) buffers: Vec<Vec<Slot>>,
     pub(super) scans: Vec<ScanCode>,
     pub(super) subqueries: Vec<SubqueryCode>,
-    /// Places in the counts of EXPLAIN ANALYZE.
+    /// The number of counters that the program updates for EXPLAIN ANALYZE.
     pub(super) counters: usize,
-    /// All expressions take little time.
+    /// Whether all of the program's expressions are quick to evaluate.
     pub(super) is_cheap: bool,
-    /// It reads one row by the key by which that is locked.
+    /// Whether the program reads a single row by the key that row locks use.
     pub(super) is_keyed: bool,
-    /// A run gives up after so much work.
+    /// The amount of work after which a run gives up and falls back to DataFusion.
     pub(super) budget: u64,
 }
 
-/// A label is where the instruction jumps if it has no row, or rejects the row.
+/// An instruction of a row program. A `Label` operand is usually the jump target for when there is no row, or the row is rejected.
 pub(super) enum Instruction {
     /// Ends the program, or a subquery.
     Return,
     /// Adds a row to the result.
     Yield,
-    /// A side effect follows, so the run can no longer give up.
+    /// Marks that a side effect follows, so the run can no longer fall back to DataFusion.
     Persist,
     Jump(Label),
     /// Jumps to the label in a slot.
@@ -57,7 +57,7 @@ pub(super) enum Instruction {
     Set(Slot, RowValue),
     Evaluate(RowExpr, Slot),
     Test(RowExpr, Label),
-    /// Folds `value` into `result`, and jumps once the result is certain. The buffer has the earlier values.
+    /// Folds a subquery row's `value` into `result`, and jumps to `decided` once the result is certain. `buffer` holds the earlier values.
     Fold {
         fold: Fold,
         value: Slot,
@@ -72,7 +72,7 @@ pub(super) enum Instruction {
     },
     /// Checks OFFSET and LIMIT, and jumps if the limit is 0.
     CheckCounts([Slot; 2], Label),
-    /// If the slot is above `floor`, counts it down and jumps.
+    /// If the slot `counter` is above `floor`, decrements it and jumps.
     CountDown {
         counter: Slot,
         floor: i64,
@@ -93,7 +93,7 @@ pub(super) enum Instruction {
         key: Option<ValueKey>,
         descending: bool,
     },
-    /// Fills a buffer with the rows of functions, each with its number of columns.
+    /// Fills a buffer with the rows of table functions, each listed with its number of columns.
     Functions(usize, Vec<(RowFunction, usize)>),
     Ephemeral {
         buffer: usize,
@@ -101,40 +101,41 @@ pub(super) enum Instruction {
         types: Vec<SqlType>,
     },
     Clear(usize),
-    /// Appends the buffer's slots as a row.
+    /// Appends the current values of a buffer's slots to the buffer as a row.
     Save(usize),
-    /// Sets the buffer's slots from its next row.
+    /// Loads a buffer's next row into its slots, or jumps if there is none.
     Load(usize, Label),
-    /// Sets the slots from the row that was saved last, at which the input is paused, and clears the buffer.
+    /// Reloads the slots from a buffer's last saved row, at which the input was paused, and clears the buffer.
     Restore(usize),
-    /// Evaluates an expression for all rows of a buffer: into a column, or else as a filter.
+    /// Evaluates an expression for all rows of a buffer. Stores the results in `column`, or without a column filters the rows.
     EvaluateAll {
         buffer: usize,
         expr: RowExpr,
         column: Option<usize>,
     },
-    /// The keys are columns of the buffer.
+    /// Sorts a buffer's rows by the given columns.
     Sort(usize, Vec<SortKey<usize>>),
-    /// Jumps if the last saved row has the same first columns as the others. Otherwise that row is held back for the next sort.
+    /// Jumps if a buffer's last row has the same leading `columns` as its other rows. Otherwise the last row is held back for the next
+    /// sort.
     JumpIfPeer {
         buffer: usize,
         columns: usize,
         to: Label,
     },
-    /// Rejects a row whose key the buffer has seen.
+    /// Jumps if the buffer has seen the key in the given slots before; otherwise records the key.
     Distinct(usize, Range<Slot>, Label),
-    /// Saves a row under a key.
+    /// Saves the current row in a buffer's hash table, under the key in the given slots.
     Insert(usize, Range<Slot>),
-    /// Selects the rows of a key for `Load`.
+    /// Selects the rows of a buffer's hash table that match a key, for `Load` to read.
     Probe(usize, Range<Slot>),
-    /// Selects the group of a key, which is saved if it is new.
+    /// Selects the group for a key in a buffer, and creates the group if it is new.
     Group(usize, Range<Slot>, Arc<[RowAggregate]>),
     /// Adds the row to the selected group's aggregates. The flag says that all of them are pure.
     Accumulate(usize, Arc<[RowAggregate]>, bool),
     /// Sets slots to the aggregates of the group that was just loaded.
     Finish(usize, Arc<[RowAggregate]>, Vec<Slot>),
     Window(Box<WindowCode>),
-    /// Sets slots from the row of a buffer at a position, which it advances. `end` bounds the position.
+    /// Loads `slots` from the buffer row at `position`, and advances the position. Jumps to `empty` at `end`, or at the end of the buffer.
     Read {
         buffer: usize,
         position: Slot,
@@ -142,12 +143,13 @@ pub(super) enum Instruction {
         slots: Vec<Slot>,
         empty: Label,
     },
-    /// Moves the range of a working table to the rows that its buffer has gained.
+    /// Starts the next iteration of a recursive query: the rows that its buffer has gained become the working table. Jumps if there are
+    /// none.
     Iterate(usize, [Slot; 2], Label),
     Copy(Slot, Slot),
     /// Jumps while the buffer has too few candidates for a lock request.
     JumpIfFew(Arc<LockCode>, Label),
-    /// Locks rows of a buffer, and selects these for `Load`.
+    /// Locks rows of a buffer, and selects the locked rows for `Load`.
     Lock(Arc<LockCode>),
     Count(usize),
 }
@@ -157,22 +159,22 @@ pub(super) struct ScanCode {
     pub(super) positions: Arc<[usize]>,
     pub(super) slots: Vec<Slot>,
     pub(super) row_id: Option<Slot>,
-    /// The fields of the plan's `Search`, as slots.
+    /// The slots with the values that the leading index keys must equal. This field and the next three mirror the plan's `Search`.
     pub(super) equal: Range<Slot>,
     pub(super) bounds: [Option<(Range<Slot>, bool)>; 2],
     pub(super) pattern: Option<Slot>,
     pub(super) terms: Vec<(TermTest, Slot, SqlType)>,
-    /// No row matches if one of these is NULL.
+    /// The slots of the search values that match no row if they are NULL.
     pub(super) strict: Vec<Slot>,
     pub(super) demand: Demand,
     pub(super) is_single: bool,
 }
 
-/// Computes a window function for all rows of a buffer, which are sorted.
+/// The operands of the instruction that computes a window function over the sorted rows of a buffer.
 pub(super) struct WindowCode {
     pub(super) buffer: usize,
     pub(super) function: WindowFunction,
-    /// Columns of the buffer.
+    /// The buffer columns that hold the PARTITION BY keys.
     pub(super) partition: Range<usize>,
     pub(super) order: Range<usize>,
     pub(super) result: usize,
@@ -182,24 +184,24 @@ pub(super) enum WindowFunction {
     RowNumber,
     Rank,
     DenseRank,
-    /// Over the partition's rows up to the last peer.
+    /// An aggregate over the partition's rows up to the current row's last peer.
     Aggregate(Box<RowAggregate>),
 }
 
-/// How many of an operator's rows are read.
+/// How many of an operator's rows its consumer will read.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Demand {
     All,
-    /// The reader may stop at any time.
+    /// The consumer may stop reading rows at any time.
     Unknown,
-    /// About as many as the counters of a limit say.
+    /// The consumer reads about as many rows as the OFFSET and LIMIT counters in these slots add up to.
     Counted([Slot; 2]),
 }
 
 pub(super) struct SubqueryCode {
     pub(super) start: Label,
     pub(super) result: Slot,
-    /// For a subquery that runs once: the slot that says that it has run.
+    /// For a subquery that runs only once, the slot that records whether it has run.
     pub(super) has_run: Option<Slot>,
 }
 

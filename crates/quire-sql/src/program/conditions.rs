@@ -1,4 +1,4 @@
-//! Questions that the planner asks of bound expressions.
+//! Analyzes bound expressions for the planner of row programs.
 
 use quire_binder::tree::walk::Node;
 use quire_binder::tree::{Constant, Expr, ExprKind, Function, Id, Quantifier, Test, Volatility};
@@ -34,7 +34,8 @@ pub(super) fn has_column(expr: &Expr) -> bool {
     expr.any(&mut |part| part.as_column().is_some())
 }
 
-/// Whether the node is a call that must not be repeated. Even a stable function of a user may raise a notice.
+/// Whether an expression's top node calls a volatile or user-defined function, and so must not be repeated. Even a stable user-defined
+/// function may raise a notice.
 pub(super) fn is_effect(expr: &Expr) -> bool {
     matches!(&expr.kind, ExprKind::Call(call) if matches!(call.function, Function::User(_)) || call.function.volatility() == Volatility::Volatile)
 }
@@ -52,7 +53,7 @@ pub(super) fn are_alike(one: Type, other: Type) -> bool {
     one.is(other) || one.is_integer() && other.is_integer() || is_text(one) && is_text(other)
 }
 
-/// An expression without the casts that can neither fail nor change its value.
+/// Strips COLLATE, and the casts that can neither fail nor change the value, from the top of an expression.
 pub(super) fn bare<'e>(mut expr: &'e Expr, catalog: &Catalog) -> &'e Expr {
     let is_lossless = |from: Type, to: Type| {
         let widens = matches!((from, to), (Type::INT2, Type::INT4) | (Type::INT2 | Type::INT4, Type::INT8));
@@ -71,7 +72,7 @@ pub(super) fn integer_of(expr: &Expr, catalog: &Catalog) -> Option<i64> {
     if let Constant::Integer(number) = bare(expr, catalog).as_constant()? { Some(*number) } else { None }
 }
 
-/// The name of an operator that compares by its type's keys. Geometric types have none.
+/// Returns an operator's name if it is a comparison by its type's keys. Geometric types have no keys.
 pub(super) fn comparison_name(operator: &builtins::Operator) -> Option<&'static str> {
     let has_keys = || builtins::type_info(operator.operands[0].oid).is_none_or(|info| info.category != b'G');
     (matches!(operator.name, "=" | "<>" | "<" | "<=" | ">" | ">=") && has_keys()).then_some(operator.name)
@@ -83,7 +84,7 @@ pub(super) fn comparison(condition: &Expr) -> Option<(&'static str, [&Expr; 2])>
     Some((comparison_name(operator)?, [left, right]))
 }
 
-/// The operands of an `=` that is true exactly where their keys are equal.
+/// Returns the operands of an `=` condition, if it is true exactly when their keys are equal.
 pub(super) fn equality(condition: &Expr) -> Option<[&Expr; 2]> {
     let ("=", [left, right]) = comparison(condition)? else { return None };
     let have_one_key = left.ty == right.ty || are_alike(left.ty, right.ty) && (left.ty.is_integer() || is_text(left.ty));
@@ -94,7 +95,7 @@ pub(super) fn is_anonymous(ty: Type) -> bool {
     matches!(ty.plain(), Type::RECORD | Type::RECORD_ARRAY | Type::UNKNOWN)
 }
 
-/// Whether a condition only compares columns. It then reveals nothing of a row, and treats equal values alike.
+/// Whether a condition only compares columns, constants and parameters. It then reveals nothing about a row, and treats equal values alike.
 #[recursive::recursive]
 pub(super) fn is_leakproof(condition: &Expr, catalog: &Catalog) -> bool {
     let is_value = |operand: &Expr| {
@@ -117,7 +118,7 @@ pub(super) fn is_leakproof(condition: &Expr, catalog: &Catalog) -> bool {
     }
 }
 
-/// Whether a condition cannot be true where an operand that passes the test is NULL.
+/// Whether a condition cannot be true if an operand for which `test` holds is NULL.
 pub(super) fn rejects_null(condition: &Expr, catalog: &Catalog, test: &dyn Fn(&Expr) -> bool) -> bool {
     let passes = |operand: &Expr| test(bare(operand, catalog));
     match &condition.kind {

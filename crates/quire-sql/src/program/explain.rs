@@ -1,4 +1,4 @@
-//! A row program in the nodes of PostgreSQL's EXPLAIN.
+//! Describes a row program in the nodes of PostgreSQL's EXPLAIN.
 
 use foldhash::HashMap;
 use quire_binder::Type;
@@ -23,20 +23,20 @@ use crate::planner::plan_node::{PlanNode, VARYING_BYTES, order_words};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// A program that counts the rows of its operators.
+/// A row program compiled for EXPLAIN, with counters for the rows of its operators.
 pub(crate) struct Explained {
-    /// Boxed, because the probes know its operators by their addresses.
+    /// The program's plan. It is boxed because the probes identify its operators by address.
     plan: Box<QueryPlan>,
     program: Program,
     probes: Probes,
-    /// The columns of all relations, and those of the result.
+    /// The columns of all relations in the query, by id.
     columns: HashMap<Id, Column>,
     result: Vec<Column>,
 }
 
 impl Explained {
-    /// `None` unless the query would run as a program that uses an index. Without one, DataFusion's plan says more: it is the plan for
-    /// when the tables have grown.
+    /// Compiles a query for EXPLAIN. Returns `None` unless it would run as a row program that uses an index. Without an index DataFusion's
+    /// plan is more informative, since it applies once the tables have grown.
     pub(crate) fn of(context: &StatementContext, query: &Query) -> Option<Explained> {
         let survey = Survey::of(query).filter(|_| planning::is_enabled(context))?;
         let (plan, mut probes) = (Box::new(planning::plan(context, query.clone(), &survey).0?), Probes::default());
@@ -54,12 +54,12 @@ impl Explained {
         has_index.then(|| Explained { plan, program, probes, columns, result: query.columns.clone() })
     }
 
-    /// The nodes without figures of a run.
+    /// Returns the program's EXPLAIN tree without execution statistics.
     pub(crate) fn nodes(&self, context: &StatementContext) -> Result<PlanNode, SqlError> {
         self.shown(context, &Figures::default())
     }
 
-    /// Runs the program; `None` if it gives up.
+    /// Runs the program, and returns its rows and its EXPLAIN ANALYZE tree. Returns `None` if the run gives up.
     pub(crate) async fn run(
         &self,
         context: &mut StatementContext,
@@ -85,7 +85,7 @@ impl Explained {
     }
 }
 
-/// A computed column is shown as its expression, unless the expressions of the columns that it reads add more nodes than this.
+/// The maximum number of nodes that EXPLAIN adds to a computed column's expression by inlining the columns that it reads.
 const SPELLED_NODES_MAX: usize = 1000;
 
 fn named(id: Id, name: &str, ty: Type) -> Column {
@@ -97,7 +97,7 @@ struct Writer<'a> {
     figures: &'a Figures,
     environment: SessionEnvironment<'a>,
     columns: HashMap<Id, Column>,
-    /// What the columns without a name stand for.
+    /// The expressions of the unnamed computed columns, by column id.
     computed: HashMap<Id, Expr>,
     subplans: usize,
 }
@@ -122,7 +122,7 @@ impl Writer<'_> {
         Ok(node)
     }
 
-    /// An operator that only computes or filters is a part of the node below it.
+    /// Builds the EXPLAIN node for one operator. An operator that only computes or filters is merged into the node below it.
     fn own_node(&mut self, plan: &Plan, mut below: Vec<PlanNode>) -> Result<PlanNode, SqlError> {
         let titled = |title: String, node: PlanNode| PlanNode { title, ..node };
         Ok(match &plan.operator {
@@ -209,7 +209,7 @@ impl Writer<'_> {
         node.output = columns.map(|column| column.name.clone()).collect();
     }
 
-    /// The subplans that an operator is the first to use.
+    /// Builds the EXPLAIN nodes of the subplans that an operator is the first to use.
     fn subplans_of(&mut self, operator: &Operator) -> Result<Vec<PlanNode>, SqlError> {
         let (mut ids, mut nodes) = (vec![], vec![]);
         operator.each_expr(&mut |expr| each_column(expr, &mut |id| ids.push(id)));
@@ -261,7 +261,7 @@ fn blocking(kind: &str, mut below: Vec<PlanNode>) -> PlanNode {
     PlanNode { waits_for_all: true, ..PlanNode::over(kind, below.remove(0)) }
 }
 
-/// The planner writes an outer join as an inner join with one row's outer join, and an IN list as a join with its elements.
+/// Builds the EXPLAIN node for a nested loop. Hides the extra joins by which the planner expresses outer joins and IN lists.
 fn join(plan: &Plan, mut below: Vec<PlanNode>) -> PlanNode {
     let is_left = |plan: &Plan| matches!(plan.operator, Operator::Join { is_left: true });
     if matches!(plan.inputs[0].operator, Operator::Row | Operator::Keys { .. } | Operator::Iterations(_)) {

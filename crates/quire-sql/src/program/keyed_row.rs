@@ -15,13 +15,13 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::locks::row_locks::row_key;
 use crate::transaction::scope::ScopeCell;
 
-/// The only row that a query reads.
+/// A query that reads a single row by its locking key: the table, the lock mode and the key's expressions.
 pub(crate) struct KeyedRow {
     pub(crate) table: Arc<TableDef>,
     pub(crate) lock: Option<RowLock>,
-    /// A condition, a policy or a limit may still reject the row.
+    /// Whether a condition, a policy or a limit may still reject the row.
     pub(crate) has_filter: bool,
-    /// Each with whether trailing blanks do not count.
+    /// The expression for each key column, with whether trailing blanks are ignored.
     key: Vec<(RowExpr, bool)>,
 }
 
@@ -56,7 +56,8 @@ impl KeyedRow {
         Some(KeyedRow { table: table.clone(), lock, has_filter, key })
     }
 
-    /// The values of the key's columns; `None` if one is NULL or fails, which the run then reports. A number may not fit its column.
+    /// Evaluates the key's columns. Returns `None` if a value is NULL or fails; running the query then reports the error. A number in the
+    /// result may be out of range for its column.
     pub(crate) fn key(&self, context: &StatementContext, parameters: &[RowValue]) -> Option<SmallVec<[RowValue; 4]>> {
         let frame = Frame::new(&context.cell, &[], parameters);
         let value = |(expr, is_padded): &(RowExpr, bool)| {

@@ -1,7 +1,7 @@
 //! Row programs: small queries that are compiled once and run over single rows, without DataFusion.
 //!
-//! `prepared_query` is the entry. `survey` refuses what only DataFusion can run, `planning` chooses indexes and the order of joins, and
-//! refuses what is large. `compiler` turns the `plan` into `code`, which `machine` runs. `expr` and `aggregates` compute values.
+//! `prepared_query` is the entry point. `survey` rejects what only DataFusion can run. `planning` chooses indexes and the join order, and
+//! rejects large queries. `compiler` turns the `plan` into `code`, which `machine` runs. `expr` and `aggregates` compute values.
 
 pub(crate) mod aggregates;
 mod code;

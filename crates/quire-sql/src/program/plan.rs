@@ -15,17 +15,17 @@ use quire_values::terms::Scheme;
 
 use crate::transaction::row_keys::RowKey;
 
-/// A search in an index takes about as long as reading so many rows.
+/// The cost of one index search, in rows read.
 pub(super) const SEEK_COST: u64 = 8;
 
 /// The plan of a whole query.
 pub(super) struct QueryPlan {
     pub(super) root: Plan,
     pub(super) outputs: Vec<Id>,
-    /// In expressions, a column with this id stands for the subquery.
+    /// The plans of subqueries, each under the column id that stands for it in expressions.
     pub(super) subplans: HashMap<Id, SubPlan>,
     pub(super) with: Vec<WithPlan>,
-    /// DataFusion is expected to be faster from this cost on.
+    /// The cost above which DataFusion is expected to be faster than a row program.
     pub(super) cost_max: f64,
 }
 
@@ -33,38 +33,38 @@ pub(super) struct Plan {
     pub(super) operator: Operator,
     pub(super) inputs: Vec<Plan>,
     pub(super) estimate: Estimate,
-    /// The columns of the last input that this or a later operator reads. `unused_columns` finds them.
+    /// The columns of the operator's last input that this or a later operator reads. `unused_columns` finds them.
     pub(super) kept: Vec<Id>,
 }
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct Estimate {
-    /// Less than 1 for a lookup that mostly finds nothing.
+    /// The estimated number of rows. It is less than 1 for a lookup that mostly finds nothing.
     pub(super) rows: f64,
-    /// The cost up to the first row, and up to the last.
+    /// The estimated cost until the first row is returned.
     pub(super) startup: f64,
     pub(super) cost: f64,
     /// The cost of hash tables, which are built once however often the plan runs.
     pub(super) once: f64,
-    /// The rows are sorted by so many keys of the order that was asked for.
+    /// The number of leading keys of the requested order by which the rows are sorted.
     pub(super) sorted: usize,
-    /// There is certainly at most one row.
+    /// Whether the plan is guaranteed to return at most one row.
     pub(super) is_single: bool,
-    /// The plan locks rows, or calls a volatile function or one of a user.
+    /// Whether the plan locks rows, or calls a volatile or user-defined function.
     pub(super) has_effects: bool,
 }
 
 pub(super) enum Operator {
-    /// One row without columns.
+    /// Yields one row without columns.
     Row,
     Scan(Box<Scan>),
-    /// The distinct elements of an array, sorted, as keys for a scan.
+    /// Yields the distinct elements of an array in sorted order, as search keys for a scan.
     Keys {
         id: Id,
         array: Expr,
         descending: bool,
     },
-    /// An id behind the functions' columns is the ordinality.
+    /// Yields the rows of table functions in the given columns. An extra last column is the ordinality.
     Functions(Vec<TableFunction>, Vec<Id>),
     Ephemeral(u64, Vec<Column>),
     /// Reads a WITH query; within its recursive term, the rows of the previous iteration.
@@ -73,20 +73,20 @@ pub(super) enum Operator {
         ids: Vec<Id>,
         is_working_table: bool,
     },
-    /// One row for each iteration of a recursive WITH query.
+    /// Yields one row for each iteration of a recursive WITH query.
     Iterations(usize),
-    /// Forgets the rows of a correlated WITH query, then runs the input.
+    /// Discards the buffered rows of a correlated WITH query, then runs the input.
     Reset(usize),
-    /// The conditions are tested in their order.
+    /// Yields the rows that meet all conditions, which are tested in order.
     Filter(Vec<Expr>),
     Compute(Vec<(Id, Expr)>),
-    /// A nested loop.
+    /// A nested loop join.
     Join {
         is_left: bool,
     },
-    /// Reads its uncorrelated input once, and yields the rows whose first expression of each pair equals the second.
+    /// Builds a hash table of its uncorrelated input once, and yields the rows for which the two expressions of each pair are equal.
     Hash(Vec<[Expr; 2]>),
-    /// All inputs set the same columns.
+    /// Yields the rows of all inputs in turn. The inputs set the same columns.
     Append,
     /// INTERSECT or EXCEPT of two inputs that set the same columns. The first has no duplicates.
     SetOp {
@@ -100,29 +100,29 @@ pub(super) enum Operator {
         children: Vec<TableId>,
     },
     Group(Box<Grouping>),
-    /// A window with the default frame, over an input that is sorted by its keys.
+    /// Computes window functions with the default frame, over an input that is sorted by the window's keys.
     Window(Box<Window>),
-    /// Yields the first row of each key.
+    /// Yields the first row for each distinct value of the key expressions.
     Distinct(Vec<Expr>),
-    /// The input is already sorted by the first `presorted` keys.
+    /// Sorts its input, which is already sorted by the first `presorted` keys.
     Sort {
         keys: Vec<SortKey<Expr>>,
         presorted: usize,
     },
-    /// OFFSET and LIMIT, and the columns in which they are counted down.
+    /// Applies OFFSET and LIMIT. The ids are the columns in which the two are counted down.
     Limit(Box<[Option<Expr>; 2]>, [Id; 2]),
-    /// Locks only as many rows as the counters of the limit above ask for.
+    /// Locks rows for a locking clause, but only as many as the counters of the limit above need.
     Lock(Vec<Arc<LockTarget>>, Option<[Id; 2]>),
 }
 
-/// Reads one table, without its partitions.
+/// A scan of one table, excluding its partitions.
 pub(super) struct Scan {
     pub(super) source: ScanSource,
-    /// Positions in the table.
+    /// The columns to read: each one's position in the table, and its id in the plan.
     pub(super) columns: Vec<(usize, Id)>,
     pub(super) row_id: Option<Id>,
     pub(super) search: Search,
-    /// The conditions that the search was made of, for EXPLAIN.
+    /// The conditions that the index search was derived from, for EXPLAIN.
     pub(super) conditions: Vec<Expr>,
 }
 
@@ -132,9 +132,9 @@ pub(super) struct ScanSource {
     pub(super) path: Option<Arc<AccessPath>>,
     pub(super) direction: Direction,
     pub(super) purpose: Purpose,
-    /// The statement changes the rows.
+    /// Whether the statement modifies the scanned rows.
     pub(super) is_target: bool,
-    /// Tells the committed rows of several partitions apart.
+    /// The offset added to committed row ids, to distinguish the rows of different partitions.
     pub(super) id_offset: u64,
 }
 
@@ -146,14 +146,14 @@ impl ScanSource {
     }
 }
 
-/// What a scan looks for in its index.
+/// The keys, bounds or terms that a scan looks up in its index.
 #[derive(Default)]
 pub(super) struct Search {
-    /// The first keys; `None` for IS NULL.
+    /// The values that the leading index keys must equal; `None` stands for IS NULL.
     pub(super) equal: Vec<Option<Expr>>,
-    /// The lower and the upper bound of the next keys, each with whether it is inclusive.
+    /// The lower and upper bound for the index keys after the equalities, each with whether it is inclusive.
     pub(super) bounds: [Option<(Vec<Expr>, bool)>; 2],
-    /// A LIKE pattern for the next key.
+    /// A LIKE pattern for the index key after the equalities.
     pub(super) pattern: Option<Expr>,
     pub(super) terms: Vec<(TermTest, Expr)>,
 }
@@ -168,7 +168,7 @@ pub(super) struct TermTest {
     pub(super) threshold: Option<f64>,
 }
 
-/// One relation of a locking clause.
+/// A relation whose rows a locking clause locks.
 pub(super) struct LockTarget {
     pub(super) lock: RowLock,
     pub(super) row_id: Id,
@@ -184,15 +184,15 @@ pub(super) struct LockedTable {
     pub(super) key_columns: Vec<Id>,
 }
 
-/// A subquery of an expression.
+/// The plan of a subquery that occurs in an expression.
 pub(super) struct SubPlan {
     pub(super) plan: Plan,
     pub(super) fold: Fold,
-    /// Is computed for each row.
+    /// The expression that is computed for each of the subquery's rows and folded into its result.
     pub(super) value: Expr,
-    /// The outer columns that it depends on.
+    /// The outer columns that the subquery depends on.
     pub(super) reads: Vec<Id>,
-    /// It runs at most once in a statement.
+    /// Whether the subquery runs at most once in a statement.
     pub(super) is_constant: bool,
     pub(super) is_volatile: bool,
 }
@@ -205,7 +205,7 @@ pub(super) enum Fold {
     Quantified(Quantifier),
 }
 
-/// A WITH query whose rows are kept. It runs only as far as they are read.
+/// The plan of a materialized WITH query. It runs only as far as its rows are read.
 pub(super) struct WithPlan {
     pub(super) name: String,
     pub(super) plan: Plan,
@@ -213,12 +213,12 @@ pub(super) struct WithPlan {
 }
 
 impl Estimate {
-    /// The cost of the first rows.
+    /// Returns the estimated cost of producing the first `wanted` rows.
     pub(super) fn cost_of(&self, wanted: f64) -> f64 {
         self.startup + (self.cost - self.startup) * (wanted / self.rows).min(1.0)
     }
 
-    /// A nested loop with this outer side.
+    /// Returns the estimate for a nested loop with `self` as the outer side.
     pub(super) fn joined(self, inner: Estimate) -> Estimate {
         Estimate {
             rows: self.rows.max(1.0) * inner.rows,
@@ -241,7 +241,7 @@ impl Plan {
         Plan::leaf(Operator::Row, 0.0).estimated(|estimate| estimate.is_single = true)
     }
 
-    /// An operator over this plan, with the same estimate.
+    /// Puts an operator on top of this plan, keeping the estimate.
     pub(super) fn then(self, operator: Operator) -> Plan {
         Plan { operator, estimate: self.estimate, inputs: vec![self], kept: vec![] }
     }
@@ -309,7 +309,7 @@ impl Operator {
 }
 
 impl Search {
-    /// The values that the search needs, in the order of the fields.
+    /// Returns the values that the search needs: equalities, bounds, pattern and terms, in that order.
     pub(super) fn values(&self) -> impl Iterator<Item = Option<&Expr>> {
         let bounds = self.bounds.iter().flatten().flat_map(|(values, _)| values);
         self.equal.iter().map(Option::as_ref).chain(bounds.chain(&self.pattern).chain(self.terms.iter().map(|(_, value)| value)).map(Some))

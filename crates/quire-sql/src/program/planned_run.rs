@@ -1,4 +1,4 @@
-//! Runs a query by DataFusion, where no row program does.
+//! Runs a query through DataFusion, when no row program can run it.
 
 use std::sync::Arc;
 
@@ -23,10 +23,10 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::ephemeral_relations::EphemeralRelation;
 use crate::transaction::state::Transaction;
 
-/// `Source::Ephemeral(STAGED + i)` reads the staged rows at `i` of a run's inputs.
+/// The base number of staged relations: `Source::Ephemeral(STAGED + i)` reads the `i`th staged relation of a run's inputs.
 pub(crate) const STAGED: u64 = 1 << 62;
 
-/// Starts a query without parameters. Volatile functions of users have run when this returns.
+/// Plans and starts a query without parameters through DataFusion. Volatile user-defined functions have run when this returns.
 pub(super) async fn start(
     context: &mut StatementContext,
     transaction: &mut Transaction,
@@ -45,7 +45,7 @@ pub(super) async fn start(
     Ok(query::with_metadata(stream, &query))
 }
 
-/// Makes ephemeral relations of the staged rows, and has the query read these.
+/// Registers staged rows as ephemeral relations, and points the query at them.
 fn stage(context: &StatementContext, query: &mut Query, staged: &[&[RecordBatch]]) -> Result<Vec<EphemeralRelation>, SqlError> {
     let relations = staged.iter().map(|batches| Ok(context.cell.ephemeral.add(Arc::new(table_of(batches).map_err(datafusion_error)?))));
     let relations = relations.collect::<Result<Vec<_>, SqlError>>()?;
@@ -61,7 +61,7 @@ fn stage(context: &StatementContext, query: &mut Query, staged: &[&[RecordBatch]
     Ok(relations)
 }
 
-/// Batches with the same types as a table whose columns have unique names.
+/// Builds an in-memory table with uniquely named columns from batches that have the same types.
 pub(crate) fn table_of(batches: &[RecordBatch]) -> datafusion::common::Result<MemTable> {
     let fields = batches.iter().take(1).flat_map(|first| first.schema_ref().fields().iter().enumerate());
     let fields: Fields =
@@ -77,7 +77,7 @@ pub(crate) fn table_of(batches: &[RecordBatch]) -> datafusion::common::Result<Me
     MemTable::try_new(schema.clone(), vec![batches.iter().map(renamed).collect::<Result<_, _>>()?])
 }
 
-/// The first rows of a stream. They count against the memory limit while they are gathered.
+/// Collects up to `rows_max` rows from a stream. They count against the memory limit while they are collected.
 pub(super) async fn collect(
     context: &StatementContext,
     stream: SendableRecordBatchStream,
@@ -100,7 +100,7 @@ pub(super) async fn collect(
     Ok(rows)
 }
 
-/// The first columns of a batch as tables store them. Anonymous records stay structs.
+/// Converts the leading columns of a batch to the storage types `types`. Anonymous records stay structs.
 pub(super) fn stored_columns(context: &StatementContext, batch: &RecordBatch, types: &[SqlType]) -> Result<Vec<ArrayRef>, SqlError> {
     let stored = |(column, ty): (&ArrayRef, &SqlType)| {
         let stays = *column.data_type() == ty.arrow() || ty.element().unwrap_or(*ty) == SqlType::Composite(TypeId::RECORD);

@@ -1,4 +1,4 @@
-//! [`PreparedQuery`]: the one entry for queries. It runs a row program where that pays, and DataFusion otherwise.
+//! [`PreparedQuery`]: the single entry point for queries. It runs a row program where that is faster, and DataFusion otherwise.
 
 use std::sync::{Arc, LazyLock};
 
@@ -23,11 +23,11 @@ use crate::planner::parameters::substitute_values;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// A program that is expected to cost no more, some hundred microseconds, may run on a thread that serves clients.
+/// The highest estimated cost, a few hundred microseconds, at which a row program may run on a thread that serves clients.
 const BRIEF_COST_MAX: f64 = 4_000.0;
-/// The most runs that go to DataFusion before a program is tried again.
+/// The maximum number of runs that go to DataFusion before a row program that gave up is tried again.
 const PAUSE_RUNS_MAX: u32 = 64;
-/// After so much work, a few milliseconds, a program's tables are compared with the sizes that it was planned for.
+/// The amount of work, a few milliseconds, after which a program's tables are compared with the sizes that it was planned for.
 const REVIEW_WORK: u64 = 20_000;
 
 static RUNS: LazyLock<metrics::Counter> = LazyLock::new(|| metrics::counter!("quire_sql_row_programs_total"));

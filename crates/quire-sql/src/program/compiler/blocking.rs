@@ -1,4 +1,4 @@
-//! The code of the operators that collect rows in a buffer.
+//! Compiles the operators that collect rows in a buffer.
 
 use std::sync::Arc;
 
@@ -14,10 +14,10 @@ use crate::program::conditions::{has_effects, is_effect};
 use crate::program::expr::{Resolver, RowExpr};
 use crate::program::plan::{LockTarget, Plan};
 
-/// With SKIP LOCKED the first request offers so many rows more than it needs. Finding them costs less than a second request.
+/// The number of extra candidates in the first lock request of SKIP LOCKED. Finding them costs less than a second request.
 const SPARE_ROWS: usize = 16;
 
-/// A condition, or the value of a column.
+/// A filter condition, or a computed value with the id of its column.
 type Step<'p> = (Option<Id>, &'p Expr);
 
 /// The columns of a buffer, for expressions that are evaluated over its rows.
@@ -32,7 +32,7 @@ impl Resolver for Layout {
     }
 }
 
-/// The labels of an operator that works through its input in several batches.
+/// The buffer, end flag and end label of an operator that processes its input in batches.
 struct Batches {
     buffer: usize,
     has_ended: Slot,
@@ -40,8 +40,8 @@ struct Batches {
 }
 
 impl Compiler<'_> {
-    /// A Filter or a Compute. If all rows are needed anyway, they are collected before the first step that has an Arrow kernel, which then
-    /// runs once for many rows, or that has a side effect, so that the run gives up before it if there are too many.
+    /// Compiles a Filter or Compute operator. If all rows are needed anyway, they are buffered before the first step that has an Arrow
+    /// kernel, which then runs once for many rows, or that has a side effect, so that the run can still give up if there are too many rows.
     pub(super) fn steps(&mut self, plan: &Plan, steps: Vec<Step<'_>>, done: Label, demand: Demand) -> Option<Label> {
         let input = &plan.inputs[0];
         let mut steps = steps.into_iter().map(|step| Some((step, self.expr(step.1, None)?))).collect::<Option<Vec<_>>>()?;
@@ -94,7 +94,7 @@ impl Compiler<'_> {
         Some(self.labeled(Instruction::Load(buffer, done)))
     }
 
-    /// Collects the keys of the second input, then looks up each row of the first.
+    /// Compiles INTERSECT or EXCEPT: collects the keys of the second input, then looks up each row of the first.
     pub(super) fn set_op(&mut self, plan: &Plan, keys: &[Expr], is_except: bool, done: Label, demand: Demand) -> Option<Label> {
         let (seen, filled, row) = (self.cleared_buffer(vec![]), self.label(), self.label());
         let next = self.rows(&plan.inputs[1], filled, Demand::All)?;
@@ -134,7 +134,7 @@ impl Compiler<'_> {
         Some(next)
     }
 
-    /// Also says whether one of the aggregates has a side effect.
+    /// Compiles the aggregates of a grouping. Also returns whether any of them has a side effect.
     fn aggregates(&mut self, grouping: &Grouping) -> Option<(Arc<[RowAggregate]>, bool)> {
         let (mut all, mut has_effects) = (vec![], false);
         for (_, aggregate) in &grouping.aggregates {
@@ -150,7 +150,8 @@ impl Compiler<'_> {
         Some((all.into(), has_effects))
     }
 
-    /// A row of the buffer has the kept columns, the functions' operands and results, and then the keys.
+    /// Compiles a window operator. Each buffered row has the columns needed later, the functions' operands and results, and then the
+    /// window's keys.
     pub(super) fn window(&mut self, plan: &Plan, window: &Window, done: Label) -> Option<Label> {
         let (mut layout, mut functions) = (Layout(plan.kept.clone()), vec![]);
         for (id, call) in &window.calls {
@@ -185,7 +186,7 @@ impl Compiler<'_> {
         }
     }
 
-    /// An input that has a part of the order is sorted one group of peers at a time.
+    /// Compiles a sort. An input that is presorted by the leading keys is sorted one group of peers at a time, unless all rows are needed.
     pub(super) fn sort(&mut self, plan: &Plan, keys: &[SortKey<Expr>], presorted: usize, done: Label, demand: Demand) -> Option<Label> {
         let (key_slots, is_incremental) = (self.new_slots(keys.len()), presorted > 0 && demand != Demand::All);
         let slots = key_slots.clone().chain(self.slots_of(&plan.kept)).collect();
@@ -225,7 +226,8 @@ impl Compiler<'_> {
         batches
     }
 
-    /// The code before falls through with a full batch. `process` selects its rows, and `refill` begins the next batch.
+    /// Emits the loop that processes a batch and yields its rows. The preceding code falls through with a full batch; `process` selects its
+    /// rows, and `refill` begins the next batch.
     fn end_batches(&mut self, Batches { buffer, has_ended, ended }: Batches, process: Instruction, refill: Label, done: Label) -> Label {
         let (full, drained) = (self.label(), self.label());
         self.jump_then(full, drained);

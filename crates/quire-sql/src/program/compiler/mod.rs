@@ -1,4 +1,4 @@
-//! Compiles a plan to instructions. A function that gives `None` has met an expression that only DataFusion computes.
+//! Compiles a plan to instructions. A function returns `None` if it meets an expression that only DataFusion can compute.
 
 mod blocking;
 mod operators;
@@ -20,18 +20,19 @@ use super::plan::{Plan, QueryPlan};
 use crate::base::row_value::RowValue;
 use crate::transaction::scope::ScopeCell;
 
-/// A run may do so many times the work up to which a program is planned. It has then lost little more than DataFusion's start.
+/// A run's work budget, as a multiple of the highest cost for which a row program is planned. A run that gives up then has lost little more
+/// than DataFusion's startup time.
 const BUDGET_FACTOR: f64 = 3.0;
 
-/// Where EXPLAIN ANALYZE finds the figures of each operator, by the operator's address.
+/// Maps each operator, by its address, to its counters for EXPLAIN ANALYZE.
 #[derive(Default)]
 pub(super) struct Probes(HashMap<usize, Probe>);
 
 #[derive(Clone, Copy)]
 pub(super) struct Probe {
-    /// The counter of the operator's starts. The next one counts its rows.
+    /// The index of the counter for the operator's starts. The next counter is for its rows.
     pub(super) counter: usize,
-    /// The operator's first scan.
+    /// The index of the operator's first scan.
     pub(super) scan: usize,
 }
 
@@ -53,7 +54,7 @@ struct Compiler<'a> {
     probes: Option<&'a mut Probes>,
 }
 
-/// A WITH query is a coroutine that appends one row to its buffer each time it is resumed.
+/// The buffer, entry label and state slots of a WITH query, which runs as a coroutine that appends one row each time it is resumed.
 #[derive(Clone, Copy)]
 struct WithCode {
     number: usize,
@@ -61,9 +62,9 @@ struct WithCode {
     entry: Label,
     has_started: Slot,
     has_ended: Slot,
-    /// Has the label of the reader that waits.
+    /// The slot that holds the label at which the waiting reader of a WITH query resumes.
     reader: Slot,
-    /// The range of the working table in the buffer.
+    /// The slots that hold the start and end of the working table within the buffer.
     working: [Slot; 2],
 }
 
@@ -101,7 +102,7 @@ impl Resolver for Compiler<'_> {
 }
 
 impl Compiler<'_> {
-    /// Compiles a plan that jumps to `done` when it has no more rows. Gives the label at which it is resumed.
+    /// Compiles a plan that jumps to `done` when it has no more rows. Returns the label at which it is resumed for the next row.
     #[recursive::recursive]
     fn rows(&mut self, plan: &Plan, done: Label, demand: Demand) -> Option<Label> {
         let Some(probes) = &mut self.probes else { return self.operator(plan, done, demand) };
@@ -118,7 +119,7 @@ impl Compiler<'_> {
         self.program.code.push(instruction);
     }
 
-    /// A label that is placed later.
+    /// Creates a label whose position is set later.
     fn label(&mut self) -> Label {
         self.program.labels.push(usize::MAX);
         self.program.labels.len() - 1
@@ -128,7 +129,7 @@ impl Compiler<'_> {
         self.program.labels[label] = self.program.code.len();
     }
 
-    /// Adds an instruction, and gives its label.
+    /// Emits an instruction, and returns a label for it.
     fn labeled(&mut self, instruction: Instruction) -> Label {
         let label = self.label();
         self.place(label);
@@ -136,7 +137,7 @@ impl Compiler<'_> {
         label
     }
 
-    /// Jumps to one label, and places another behind the jump.
+    /// Emits a jump to `to`, and places the label `placed` after the jump.
     fn jump_then(&mut self, to: Label, placed: Label) {
         self.push(Instruction::Jump(to));
         self.place(placed);
@@ -219,7 +220,7 @@ impl Compiler<'_> {
         self.expr(expr, key).map(|compiled| self.push(Instruction::Evaluate(compiled, slot)))
     }
 
-    /// Evaluates a value that is searched for among stored ones, which have no trailing blanks.
+    /// Emits the evaluation of a search value into a slot. Trailing blanks of a `char(n)` are trimmed, as in stored values.
     fn evaluate_searched(&mut self, value: &Expr, slot: Slot) -> Option<()> {
         self.evaluate(value, value.ty.is(Type::BPCHAR).then_some(KeyKind::Equality), slot)
     }

@@ -1,4 +1,4 @@
-//! The code of the operators that pass rows on one by one.
+//! Compiles the operators that pass rows on one by one.
 
 use quire_binder::tree::{Expr, Id, TableFunction};
 use quire_types::KeyKind;
@@ -102,7 +102,7 @@ impl Compiler<'_> {
         Some(self.labeled(Instruction::Load(buffer, done)))
     }
 
-    /// The inner side of a left join: its rows, or one row of NULLs.
+    /// Compiles the inner side of a left join, which yields its matching rows or else one row of NULLs.
     fn nullable(&mut self, join: &Plan, done: Label, demand: Demand) -> Option<Label> {
         let (has_matched, resume, ended, row) = (self.new_slot(), self.new_slot(), self.label(), self.label());
         self.set_flag(has_matched, false);
@@ -119,7 +119,7 @@ impl Compiler<'_> {
         Some(next)
     }
 
-    /// The inputs of an Append in turn, or the one that a Route chooses.
+    /// Compiles an Append, which runs its inputs in turn, or a Route, which runs one of them.
     fn alternatives(&mut self, plan: &Plan, done: Label, demand: Demand) -> Option<Label> {
         let (resume, row) = (self.new_slot(), self.label());
         let starts: Vec<Label> = plan.inputs.iter().map(|_| self.label()).collect();

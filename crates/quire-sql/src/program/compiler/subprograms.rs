@@ -1,4 +1,4 @@
-//! The code of subqueries and WITH queries, and of the operators that read the latter.
+//! Compiles subqueries, WITH queries, and the operators that read WITH queries.
 
 use quire_binder::tree::{Id, Quantifier};
 
@@ -8,7 +8,7 @@ use crate::program::code::{Demand, Instruction, Label, SubqueryCode};
 use crate::program::plan::{Fold, SubPlan};
 
 impl Compiler<'_> {
-    /// Compiles all that the code refers to, which may refer to more.
+    /// Compiles all subqueries and WITH queries that the code refers to, directly or indirectly.
     pub(super) fn subprograms(&mut self) -> Option<()> {
         let (query, mut coroutines) = (self.query, 0);
         loop {

@@ -59,7 +59,7 @@ impl Compiler<'_> {
         }
     }
 
-    /// The result as the function returns it.
+    /// Compiles a call of a user-defined function, and leaves the result in the form that the function returns.
     pub(super) fn user_call(&mut self, call: UserCall, args: &[Expr]) -> Result<Node> {
         let mut arguments = vec![];
         for (arg, declared) in args.iter().zip(call.function.given()) {
@@ -123,7 +123,8 @@ impl Compiler<'_> {
         Some((operands.iter().map(|operand| self.plain(operand.ty)).collect::<Option<_>>()?, self.plain(result)?))
     }
 
-    /// `shell` makes the expression for the kernel, which sees the operands that are constants.
+    /// Compiles an operation that has a scalar form. `shell` builds the expression for the fallback kernel, in which constant operands stay
+    /// constants.
     pub(super) fn form(&mut self, form: ScalarForm, operands: &[Expr], shell: &dyn Fn(Vec<Expr>) -> Expr, own: Traits) -> Result<Node> {
         let seen =
             |(place, operand): (usize, &Expr)| if operand.as_constant().is_some() { operand.clone() } else { input(place, operand.ty) };
@@ -131,7 +132,7 @@ impl Compiler<'_> {
         self.form_over(form, shell(operands.iter().enumerate().map(seen).collect()), &types, arguments, own)
     }
 
-    /// `to_json` or `to_jsonb`. A row that is made of its fields goes straight into the document.
+    /// Compiles `to_json` or `to_jsonb`. The fields of a row constructor go straight into the document.
     #[recursive::recursive]
     pub(crate) fn json(&mut self, value: &Expr, result: SqlType) -> Result<Node> {
         let ExprKind::Row(fields) = &value.kind else {
@@ -141,7 +142,7 @@ impl Compiler<'_> {
         self.document(values, Some((keys, true)), result)
     }
 
-    /// An array of values, or with `keys` an object: see [`JsonTemplate::with_keys`].
+    /// Compiles a JSON array of `values`, or with `keys` a JSON object: see [`JsonTemplate::with_keys`].
     fn document(&mut self, values: Vec<&Expr>, keys: Option<(Vec<&str>, bool)>, result: SqlType) -> Result<Node> {
         let (mut types, mut arguments) = (vec![], vec![]);
         for value in values {
@@ -158,7 +159,7 @@ fn filled(template: JsonTemplate, arguments: Vec<Node>) -> Node {
     Node::direct(arguments, move |values, _| template.fill(values).map_err(datafusion_error))
 }
 
-/// The keys among alternating keys and values, if all are constant texts.
+/// Returns the keys of an argument list of alternating keys and values, if all keys are text constants.
 fn constant_keys(args: &[Expr]) -> Option<Vec<&str>> {
     let keys = args.chunks(2).map(|pair| match pair {
         [Expr { kind: ExprKind::Constant(Constant::Text(key)), ty: Type::TEXT | Type::UNKNOWN, .. }, _] => Some(&**key),

@@ -18,7 +18,7 @@ fn cast_of(value: Expr, ty: Type, context: CastContext) -> Expr {
 }
 
 impl Compiler<'_> {
-    /// An expression in the representation of a type to which it is cast implicitly.
+    /// Compiles an expression with an implicit cast to `ty`.
     pub(crate) fn node_as(&mut self, expr: &Expr, ty: Type) -> Result<Node> {
         if expr.ty == ty || is_anonymous(ty) { self.node(expr) } else { self.cast(expr, ty, CastContext::Implicit) }
     }
@@ -42,7 +42,7 @@ impl Compiler<'_> {
         }
     }
 
-    /// A value once it has passed the checks of the domains in its type.
+    /// Wraps a node with the constraint checks of the domains in its type.
     pub(super) fn checked(&self, node: Node, ty: Type) -> Result<Node> {
         if ty.is_builtin() || ty.is_enum(&self.catalog) {
             return Ok(node);

@@ -1,4 +1,4 @@
-//! Compiles all that compares values, which it does by their keys.
+//! Compiles the expressions that compare values. Values are compared by their keys.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -18,10 +18,10 @@ use crate::program::expr::kernel::Extent;
 use crate::program::expr::node::{Node, Traits, truth};
 use crate::transaction::scope::ScopeCell;
 
-/// A constant list of at most so many values is searched from its start.
+/// The maximum length of a constant list that is searched linearly instead of hashed.
 const SEARCHED_MAX: usize = 8;
 
-/// Makes the keys for a type whose values are not their own keys.
+/// Computes comparison keys for a type whose values cannot be compared directly.
 #[derive(Clone, Copy)]
 pub(crate) struct ValueKey {
     ty: SqlType,
@@ -48,7 +48,7 @@ fn kind_of(comparison: Comparison) -> KeyKind {
 }
 
 impl Compiler<'_> {
-    /// The operator as a comparison of the keys of these types.
+    /// Returns the key comparison that an operator performs on these operand types, if it is one.
     pub(super) fn comparison(&self, operator: &Operator, left: Type, right: Type) -> Option<Comparison> {
         let comparison = Comparison::named(operator.name)?;
         let family = |ty: Type| match ty.base(&self.catalog).plain() {
@@ -82,7 +82,7 @@ impl Compiler<'_> {
         operands.iter().map(|operand| self.key(operand, kind_of(comparison))).collect()
     }
 
-    /// IS DISTINCT FROM, `nullif`, ANY and ALL, and comparisons of rows.
+    /// Compiles IS DISTINCT FROM, `nullif`, ANY, ALL and row comparisons.
     pub(super) fn comparing(&mut self, expr: &Expr) -> Result<Node> {
         let of_pair = |operator: &Operator, [left, right]: &[Expr; 2]| self.comparison(operator, left.ty, right.ty);
         match &expr.kind {
@@ -111,7 +111,7 @@ impl Compiler<'_> {
         }))
     }
 
-    /// The first pair that is not equal decides.
+    /// Compiles a row comparison, which the first unequal pair of fields decides.
     fn row_comparison(&mut self, pairs: &[(&'static Operator, [Expr; 2])]) -> Result<Node> {
         let comparison = pairs.last().and_then(|(operator, _)| Comparison::named(operator.name)).expect("compared rows have a field");
         let keys = pairs.iter().flat_map(|(_, pair)| pair).map(|operand| self.key(operand, KeyKind::Order)).collect::<Result<_>>()?;
@@ -121,7 +121,7 @@ impl Compiler<'_> {
         }))
     }
 
-    /// `greatest` or `least`. Of equal values the first one is the result.
+    /// Compiles `greatest` or `least`. Among equal values, the first is the result.
     pub(super) fn extreme(&mut self, is_greatest: bool, values: &[Expr], ty: Type) -> Result<Node> {
         let (key, better) = (ValueKey::of(ty, KeyKind::Order, &self.catalog), if is_greatest { Ordering::Greater } else { Ordering::Less });
         Ok(Node::direct(self.nodes_as(values, ty)?, move |values, cell| {
@@ -151,15 +151,15 @@ impl Compiler<'_> {
     }
 }
 
-/// `x op ANY (array)` or `x op ALL (array)`.
+/// The evaluator of `x op ANY (array)` or `x op ALL (array)`.
 struct Quantified {
     comparison: Comparison,
-    /// The truth for one element that decides the whole.
+    /// The result for a single element that decides the whole comparison: true for ANY, false for ALL.
     decisive: bool,
     element: SqlType,
     key: Option<ValueKey>,
     is_constant: bool,
-    /// For IN and NOT IN with one array for all rows: the last array, and the keys of its elements.
+    /// A cache for IN and NOT IN with the same array for all rows: the last array, and the keys of its elements.
     members: Option<Mutex<(RowValue, HashSet<RowValue>)>>,
 }
 

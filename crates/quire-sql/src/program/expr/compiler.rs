@@ -15,7 +15,8 @@ use crate::program::expr::kernel::Extent;
 use crate::program::expr::node::{Case, Kind, Node, Traits, truth};
 use crate::transaction::scope::ScopeCell;
 
-/// Nodes are evaluated by recursion, without a look at the stack. What lies deeper becomes one kernel.
+/// The maximum depth of a compiled expression, since nodes are evaluated recursively without a stack check. A deeper subtree becomes one
+/// kernel.
 const DEPTH_MAX: usize = 64;
 
 pub(crate) struct Compiler<'a> {
@@ -36,17 +37,17 @@ impl<'a> Compiler<'a> {
         Compiler { cell, catalog: cell.catalog(), resolver, operand: None, depth: 0 }
     }
 
-    /// How the values of a type are stored.
+    /// Returns the `SqlType` in which values of a bound type are stored.
     pub(crate) fn held(&self, ty: Type) -> Result<SqlType> {
         ty.sql_type(&self.catalog).ok_or_else(|| SqlError::unsupported(format!("the type {}", ty.name(&self.catalog))))
     }
 
-    /// Like [`Compiler::held`], unless the type only borrows the representation of another, as `bpchar` and `xid` do.
+    /// Returns a type's storage type, or `None` if the type only borrows the representation of another, as `bpchar` and `xid` do.
     pub(super) fn plain(&self, ty: Type) -> Option<SqlType> {
         ty.sql_type(&self.catalog).filter(|held| ty == Type::UNKNOWN || Type::of(*held).is(ty.base(&self.catalog)))
     }
 
-    /// The session's settings and types, at no particular time.
+    /// Returns a time context with the session's time zone, style and types, but no current time.
     pub(super) fn time_context(&self) -> TimeContext<'static> {
         let planning = self.cell.settings().lock().in_force().planning.clone();
         self.cell.types.known_at(TimeContext::new(planning.time_zone.to_string(), 0).styled(planning.style))
@@ -98,7 +99,7 @@ impl<'a> Compiler<'a> {
             ExprKind::Case(case) if case.branches.len() == 1 && case.otherwise.as_constant() == Some(&Constant::Null) => {
                 self.case(case, expr.ty)
             }
-            // Lowering gives the records among which one is chosen a common Arrow type.
+            // Lowering gives the alternative records a common Arrow type.
             ExprKind::Case(_) | ExprKind::Choice(..) | ExprKind::Array(_) if is_anonymous(expr.ty) => self.kernel(expr, Extent::Subtree),
             ExprKind::Case(case) => self.case(case, expr.ty),
             ExprKind::Choice(Choice::Coalesce, values) => {

@@ -1,4 +1,4 @@
-//! Nodes that run Arrow kernels: always, or where their scalar forms give up.
+//! Expression nodes that run Arrow kernels, either always or as the fallback of a scalar form.
 
 use std::sync::Arc;
 
@@ -19,25 +19,26 @@ use crate::program::expr::compiler::{Compiler, not_compiled};
 use crate::program::expr::node::{Node, Operation, Traits};
 use crate::transaction::scope::ScopeCell;
 
-/// The last arguments and result are kept up to this size. Nobody counts their memory.
+/// The maximum size of a kernel's cached arguments and result. This memory is not accounted for.
 const REMEMBERED_BYTES_MAX: usize = 16 << 10;
 
 /// How much of an expression one kernel computes.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Extent {
-    /// The top node, with the constants and constructors that are its operands.
+    /// The kernel computes only the top node, with the constants and constructors that are its operands.
     Node,
-    /// All but the leaves and the calls that have to be awaited.
+    /// The kernel computes the whole subtree, except for the leaves and the calls that have to be awaited.
     Subtree,
 }
 
-/// An expression over the columns that [`input`] names.
+/// An expression that is evaluated by an Arrow kernel, over the columns that [`input`] names.
 pub(super) struct Kernel {
     expr: Expr,
     inputs: Vec<(Type, SqlType)>,
     result: SqlType,
     compiled: Mutex<Option<Arc<RowKernel>>>,
-    /// The last result, followed by its arguments. Only an immutable kernel that every row calls with the same arguments has it.
+    /// A cache of the last result, followed by its arguments. Only present for an immutable kernel whose arguments are the same for every
+    /// row.
     last: Option<Mutex<Vec<RowValue>>>,
 }
 
@@ -63,7 +64,7 @@ impl Kernel {
         Ok(RowValue::all_of(&self.run(arrays.collect::<Result<_>>()?, rows, cell)?, self.result))
     }
 
-    /// The rows of a call that returns a set.
+    /// Runs a set-returning kernel and returns its rows.
     pub(super) fn members(&self, values: &[&RowValue], cell: &ScopeCell) -> Result<Vec<RowValue>> {
         Ok(RowValue::all_of(&self.run(self.arrays(values)?, 1, cell)?, self.result))
     }
@@ -97,7 +98,7 @@ impl Compiler<'_> {
         self.kernel_over(shell, &operands.iter().map(|operand| operand.ty).collect::<Vec<_>>(), arguments)
     }
 
-    /// `expr` reads the arguments, which have these types, as its inputs.
+    /// Builds a node that evaluates `expr` by an Arrow kernel, with `arguments` of the given `types` as its inputs.
     pub(super) fn kernel_over(&self, expr: Expr, types: &[Type], arguments: Vec<Node>) -> Result<Node> {
         if expr.any(&mut |part| matches!(part.kind, ExprKind::Grouping(_))) {
             return Err(not_compiled("GROUPING"));
@@ -115,7 +116,8 @@ impl Compiler<'_> {
         Ok(Node::apply(Operation::Kernel(Box::new(kernel)), arguments, traits))
     }
 
-    /// Like [`Compiler::kernel_over`] with a scalar form, which is applied at once to constants unless it varies.
+    /// Builds a node that applies a scalar form, with a kernel for `expr` as its fallback. Constant arguments are folded at once, unless
+    /// the operation is volatile.
     pub(super) fn form_over(&self, form: ScalarForm, expr: Expr, types: &[Type], arguments: Vec<Node>, own: Traits) -> Result<Node> {
         let constants = arguments.iter().map(Node::as_constant).collect::<Option<SmallVec<[_; 4]>>>();
         let folded = constants.filter(|_| !own.has(Traits::VARIES)).and_then(|constants| form.apply(&constants));
@@ -131,7 +133,7 @@ impl Compiler<'_> {
     }
 }
 
-/// The part of an expression that a kernel computes, and the expressions that are its inputs.
+/// Splits an expression into the part that a kernel computes and the subexpressions that are its inputs.
 fn split(expr: &Expr, extent: Extent) -> (Expr, Vec<Expr>) {
     let (mut shell, mut operands, mut case_operands, mut is_top) = (expr.clone(), vec![], vec![], true);
     shell.walk_mut(&mut |node| {
@@ -156,7 +158,7 @@ fn split(expr: &Expr, extent: Extent) -> (Expr, Vec<Expr>) {
     (shell, operands)
 }
 
-/// Whether lowering does better if it sees an operand, and not only its value.
+/// Whether an operand is a constant or a constructor, which lowering handles better as an expression than as a value.
 fn is_constructed(mut expr: &Expr) -> bool {
     while let ExprKind::Cast(value, _) | ExprKind::Collate(value, _) = &expr.kind {
         expr = value;

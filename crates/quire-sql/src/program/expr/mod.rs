@@ -31,17 +31,18 @@ pub(crate) use self::sets::RowFunction;
 use crate::base::row_value::RowValue;
 use crate::transaction::scope::ScopeCell;
 
-/// Says where the values of columns and subqueries come from. After `None` the expression is not compiled.
+/// Maps the columns and subqueries of an expression to their sources at run time. If a method returns `None`, the expression is not
+/// compiled.
 pub(crate) trait Resolver {
     fn slot(&mut self, id: Id) -> Option<usize>;
 
-    /// The number by which [`Runtime::subquery`] knows a subquery's node.
+    /// Returns the index under which [`Runtime::subquery`] evaluates a subquery expression.
     fn subquery(&mut self, _expr: &Expr) -> Option<usize> {
         None
     }
 }
 
-/// Each column has the slot of its position.
+/// A resolver that maps each column to the slot with its position in the list.
 struct Positions<'a>(&'a [Column]);
 
 impl Resolver for Positions<'_> {
@@ -50,7 +51,7 @@ impl Resolver for Positions<'_> {
     }
 }
 
-/// What an expression reads.
+/// The inputs for evaluating an expression: the scope, the current row's slots and the parameters.
 #[derive(Clone, Copy)]
 pub(crate) struct Frame<'a> {
     pub(crate) cell: &'a ScopeCell,
@@ -67,26 +68,27 @@ impl<'a> Frame<'a> {
     }
 }
 
-/// A compiled expression. Its values are those of its type as tables store it.
+/// An expression compiled for evaluation one row at a time. Its results have the representation in which tables store their type.
 pub(crate) struct RowExpr(Node);
 
 impl RowExpr {
-    /// An error means that only DataFusion can compute the expression, if anything can.
+    /// Compiles an expression for evaluation one row at a time. An error means that at best DataFusion can compute it.
     pub(crate) fn compile(cell: &ScopeCell, expr: &Expr, resolver: &mut dyn Resolver) -> Result<RowExpr> {
         Compiler::new(cell, resolver).node(expr).map(RowExpr)
     }
 
-    /// An expression over rows of these columns.
+    /// Compiles an expression over rows whose slots are `columns`, in order.
     pub(crate) fn over(cell: &ScopeCell, expr: &Expr, columns: &[Column]) -> Result<RowExpr> {
         RowExpr::compile(cell, expr, &mut Positions(columns))
     }
 
-    /// The key by which the expression's values are compared.
+    /// Compiles an expression that yields the comparison key of `expr`.
     pub(crate) fn compile_key(cell: &ScopeCell, expr: &Expr, kind: KeyKind, resolver: &mut dyn Resolver) -> Result<RowExpr> {
         Compiler::new(cell, resolver).key(expr, kind).map(RowExpr)
     }
 
-    /// The value. What has to be awaited blocks the thread here, and a subquery is an error: see [`RowExpr::evaluate_in`].
+    /// Evaluates the expression synchronously. Calls that have to be awaited block the thread, and a subquery is an error: see
+    /// [`RowExpr::evaluate_in`].
     #[inline]
     pub(crate) fn evaluate(&self, frame: &Frame<'_>) -> Result<RowValue> {
         self.0.value(frame).map(Cow::into_owned)
@@ -97,7 +99,7 @@ impl RowExpr {
         self.0.value(frame).map(|value| value.is_true())
     }
 
-    /// The values for rows with the same parameters. Each Arrow kernel that every row needs runs once.
+    /// Evaluates the expression for many rows with the same parameters. Each Arrow kernel that every row needs runs once.
     pub(crate) fn evaluate_all(&self, frames: &[Frame<'_>]) -> Result<Vec<RowValue>> {
         self.0.values(frames)
     }

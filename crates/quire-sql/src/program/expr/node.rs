@@ -18,7 +18,7 @@ use crate::program::expr::runtime::{advisory_lock, call_apart, next_value};
 use crate::transaction::locks::advisory_calls::LockFunction;
 use crate::transaction::scope::ScopeCell;
 
-/// What is true of a node, or of one below it.
+/// Flags for the properties of an expression node or any of its descendants.
 #[derive(Clone, Copy)]
 pub(crate) struct Traits(u8);
 
@@ -64,7 +64,7 @@ pub(super) enum Kind {
     Parameter(usize),
     Operand,
     Subquery(usize),
-    /// AND or OR, with the truth that decides it.
+    /// AND or OR. The flag is the value of a term that decides the result: false for AND, true for OR.
     Connective(bool, Vec<Node>),
     Coalesce(Vec<Node>),
     Case(Box<Case>),
@@ -73,7 +73,7 @@ pub(super) enum Kind {
 
 pub(super) struct Case {
     pub(super) operand: Option<Node>,
-    /// Conditions and results.
+    /// The condition and result of each WHEN branch.
     pub(super) branches: Vec<[Node; 2]>,
     pub(super) otherwise: Node,
 }
@@ -84,7 +84,7 @@ pub(super) enum Operation {
     Compare(Comparison),
     Form(ScalarForm, Box<Kernel>),
     Kernel(Box<Kernel>),
-    /// A function that needs no kernel for any argument.
+    /// A Rust closure that handles all argument values without an Arrow kernel.
     Direct(Box<dyn Fn(&[&RowValue], &ScopeCell) -> Result<RowValue> + Send + Sync>),
     Call(UserCall),
     NextValue,
@@ -113,7 +113,7 @@ impl Node {
         Node::apply(Operation::Direct(Box::new(run)), arguments, Traits::NONE)
     }
 
-    /// The list of the values of nodes.
+    /// Builds a node whose value is the list of the values of `elements`.
     pub(super) fn list(elements: Vec<Node>) -> Node {
         match elements.iter().map(|element| element.as_constant().cloned()).collect() {
             Some(constants) => Node::constant(RowValue::list(constants)),
@@ -165,7 +165,7 @@ impl Node {
         }
     }
 
-    /// The values for a chunk of rows.
+    /// Evaluates the node for a chunk of rows.
     pub(super) fn values(&self, frames: &[Frame<'_>]) -> Result<Vec<RowValue>> {
         match (&self.kind, frames) {
             (_, [first, ..]) if !self.traits.has(Traits::VARIES) => Ok(vec![self.computed(first)?; frames.len()]),

@@ -50,7 +50,7 @@ impl Compiler<'_> {
         }))
     }
 
-    /// IS NULL or IS NOT NULL, which must hold for every field.
+    /// Compiles IS NULL or IS NOT NULL for a row value. The test must hold for every field.
     pub(super) fn row_test(&mut self, row: &Expr, wants_null: bool) -> Result<Node> {
         let (held, catalog, holds) = (self.held(row.ty)?, self.catalog.clone(), move |value: &RowValue| value.is_null() == wants_null);
         Ok(match &row.kind {

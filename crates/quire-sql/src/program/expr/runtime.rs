@@ -18,11 +18,11 @@ use crate::transaction::locks::advisory_calls::{LockFunction, pair};
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 
-/// Runs what an expression cannot compute by itself.
+/// Evaluates subqueries and calls user-defined functions on behalf of a compiled expression.
 pub(crate) trait Runtime: Send {
     fn frame(&self) -> Frame<'_>;
 
-    /// The value of the subquery to which the resolver has given this number.
+    /// Evaluates the subquery that the resolver numbered `index`.
     fn subquery(&mut self, _index: usize) -> BoxFuture<'_, Result<RowValue>> {
         Box::pin(std::future::ready(Err(SqlError::internal("a subquery is evaluated without its program"))))
     }
@@ -49,12 +49,12 @@ impl Runtime for InStatement<'_> {
 }
 
 impl RowExpr {
-    /// The value of any expression.
+    /// Evaluates the expression, awaiting its subqueries and function calls through `runtime`.
     pub(crate) async fn evaluate_in(&self, runtime: &mut dyn Runtime) -> Result<RowValue> {
         self.0.value_in(runtime, &RowValue::Null).await
     }
 
-    /// The value of an expression without subqueries. Its functions run in the transaction.
+    /// Evaluates an expression without subqueries. Its user-defined functions run in `transaction`.
     pub(crate) async fn evaluate_with(
         &self,
         statement: &mut StatementContext,
@@ -147,7 +147,7 @@ async fn chosen(case: &Case, runtime: &mut dyn Runtime, outer: &RowValue) -> Res
     case.otherwise.value_in(runtime, &operand).await
 }
 
-/// `nextval`
+/// Implements `nextval` for one row.
 pub(super) fn next_value<'a>(sequence: &'a RowValue, cell: &'a ScopeCell) -> BoxFuture<'a, Result<RowValue>> {
     Box::pin(async move {
         let Some(id) = sequence.as_int().and_then(|oid| u32::try_from(oid).ok()).map(TableId) else { return Ok(RowValue::Null) };
@@ -157,7 +157,7 @@ pub(super) fn next_value<'a>(sequence: &'a RowValue, cell: &'a ScopeCell) -> Box
     })
 }
 
-/// Takes the lock of one `bigint`, or of two integers.
+/// Takes an advisory lock whose key is one `bigint` or two integers.
 pub(super) fn advisory_lock<'a>(
     function: LockFunction,
     first: &RowValue,
@@ -172,7 +172,7 @@ pub(super) fn advisory_lock<'a>(
     })
 }
 
-/// Calls a function as DataFusion's plans do: the thread blocks while a session runs it.
+/// Calls a user-defined function synchronously, as DataFusion's plans do: the thread blocks while a session runs the function.
 pub(super) fn call_apart(call: &UserCall, values: &[&RowValue], cell: &ScopeCell) -> Result<RowValue> {
     let arguments = values.iter().zip(call.function.given()).map(|(value, declared)| value.to_array(value_type(declared.ty)));
     let arguments = arguments.collect::<Result<_>>()?;

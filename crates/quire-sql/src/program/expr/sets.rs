@@ -19,24 +19,24 @@ use crate::program::expr::runtime::values_in;
 use crate::program::expr::{Frame, Resolver, Runtime};
 use crate::transaction::scope::ScopeCell;
 
-/// A call that yields rows.
+/// A compiled table function or set-returning call.
 pub(crate) struct RowFunction {
     source: Source,
     arguments: Vec<Node>,
-    /// The type of one row.
+    /// The storage type of one result row.
     held: SqlType,
     /// The number of columns into which each row is spread.
     fields: Option<usize>,
     catalog: Arc<Catalog>,
 }
 
-/// How the values of the arguments become rows.
+/// How a table function turns its argument values into rows.
 enum Source {
     Single,
     Elements,
     Integers,
     Timestamps(Box<Stepping>),
-    /// The only argument is the call of a user's function, which returns the set that this field describes.
+    /// Unpacks the set returned by a user-defined function, whose call is the only argument. The field describes the set.
     Members(FieldRef),
     Kernel(Box<Kernel>),
 }
@@ -67,7 +67,8 @@ impl RowFunction {
         !matches!(self.source, Source::Kernel(_) | Source::Timestamps(_)) && !Traits::of(&self.arguments).has(Traits::COSTLY)
     }
 
-    /// The values of all rows, one row after the other; `None` for a series of more than `rows_max` values.
+    /// Evaluates the function, and returns the values of all rows in row-major order. Returns `None` for a series of more than `rows_max`
+    /// values.
     pub(crate) async fn rows(&self, runtime: &mut dyn Runtime, rows_max: usize) -> Result<Option<Vec<RowValue>>> {
         let values = values_in(&self.arguments, runtime, &RowValue::Null).await?;
         self.rows_of(values, rows_max, runtime.frame().cell)

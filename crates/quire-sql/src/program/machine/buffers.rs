@@ -1,4 +1,4 @@
-//! The instructions that keep rows: for sorts, groups, hash tables and WITH queries.
+//! The instructions that buffer rows: for sorts, groups, hash tables and WITH queries.
 
 use std::cmp::Ordering;
 use std::collections::VecDeque;
@@ -18,7 +18,7 @@ use crate::program::code::{Instruction, Slot};
 use crate::program::expr::{Frame, RowExpr};
 use crate::program::plan::Fold;
 
-/// Rows for one call of an Arrow kernel. Their results are counted against the memory limit only afterwards.
+/// The number of rows in one call of an Arrow kernel. Their results are counted against the memory limit only afterwards.
 const CHUNK_ROWS: usize = 128;
 
 type Key = SmallVec<[RowValue; 1]>;
@@ -27,12 +27,12 @@ type Positions = SmallVec<[usize; 2]>;
 #[derive(Default)]
 pub(super) struct Buffer {
     pub(super) rows: ValueRows,
-    /// The rows that `Load` yields, in their order.
+    /// The indices of the rows that `Load` yields, in order.
     pub(super) selected: Positions,
-    /// The next place in `selected`.
+    /// The index in `selected` of the next row to load.
     next: usize,
     by_key: Option<HashMap<Key, Positions>>,
-    /// The states of all groups that are not finished, and the group that takes rows.
+    /// The aggregate states of all unfinished groups, group after group.
     states: VecDeque<AggregateState>,
     group: usize,
     bytes: usize,
@@ -44,7 +44,7 @@ impl Buffer {
         Buffer { rows: ValueRows::new(width), ..Buffer::default() }
     }
 
-    /// Appends a row, selects it, and gives its size.
+    /// Appends a row to the buffer, selects it, and returns its size in bytes.
     #[inline]
     pub(super) fn push(&mut self, row: impl IntoIterator<Item = RowValue>) -> usize {
         self.selected.push(self.rows.len());
@@ -173,7 +173,7 @@ impl Machine<'_> {
         true
     }
 
-    /// Files the row that is saved next under a key.
+    /// Adds a key to a buffer's hash table, pointing at the row that will be saved next.
     fn add_key(&mut self, buffer: usize, key: Range<Slot>) -> Result<()> {
         let (Buffer { by_key, rows, .. }, key) = (&mut self.buffers[buffer], &self.slots[key]);
         by_key.get_or_insert_default().entry(key.iter().cloned().collect()).or_default().push(rows.len());
@@ -240,7 +240,7 @@ impl Machine<'_> {
         Ok(())
     }
 
-    /// Says whether further rows can change the result.
+    /// Folds one row's value into a subquery's result. Returns whether further rows can change the result.
     fn fold(&mut self, fold: Fold, value: Slot, result: Slot, buffer: usize) -> Result<bool> {
         match fold {
             Fold::Only if !self.buffers[buffer].rows.is_empty() => {

@@ -12,11 +12,11 @@ use crate::program::plan::{LockTarget, LockedTable};
 use crate::transaction::locks::row_locks::{FoundKeys, FoundRows};
 use crate::transaction::scope::Scope;
 
-/// When others hold all candidates of SKIP LOCKED, the next request offers so many times more, up to a maximum.
+/// The factor by which SKIP LOCKED increases the extra candidates in each further lock request, up to `SPARE_ROWS_MAX`.
 const SPARE_GROWTH: usize = 4;
 const SPARE_ROWS_MAX: usize = 1_024;
 
-/// The buffer of a Lock operator.
+/// The buffered rows that a Lock operator may lock.
 struct Candidates<'c> {
     rows: &'c ValueRows,
     columns: &'c [Id],
@@ -56,7 +56,7 @@ impl Machine<'_> {
 }
 
 impl Candidates<'_> {
-    /// Takes positions from the front until it has locked enough rows, and gives the positions of those.
+    /// Locks rows from the front of `positions`, consuming them, until `enough` are locked. Returns the positions of the locked rows.
     async fn lock(&self, target: &LockTarget, positions: &mut &[usize], enough: usize) -> Result<Vec<usize>> {
         let mut locked = vec![];
         while !positions.is_empty() && locked.len() < enough {
@@ -71,7 +71,7 @@ impl Candidates<'_> {
         Ok(locked)
     }
 
-    /// The ids and keys of the first rows that lie in a table. One request can name the rows of one table.
+    /// Returns the ids and keys of the leading rows that belong to `table`. One lock request can name the rows of only one table.
     fn leading_rows(&self, target: &LockTarget, table: &LockedTable, positions: &[usize]) -> (Vec<u64>, Vec<RowValue>) {
         let (mut ids, mut keys) = (vec![], vec![]);
         for position in positions.iter().take_while(|position| self.table_of(target, **position).def.id == table.def.id) {

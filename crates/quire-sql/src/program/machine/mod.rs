@@ -30,32 +30,33 @@ use crate::transaction::state::Transaction;
 
 type Result<T> = std::result::Result<T, SqlError>;
 
-/// After so much work, a fraction of a millisecond, a run looks at its budget and lets other tasks have the thread.
+/// The amount of work, a fraction of a millisecond, after which a run checks its budget and yields to other tasks.
 const SLICE_WORK: u64 = 2_048;
-/// The work of one call of an Arrow kernel.
+/// The work units charged for one call of an Arrow kernel.
 const KERNEL_WORK: u64 = 4;
-/// A run that holds more gives up if it can, because DataFusion streams and spills. Otherwise it reserves memory in such steps.
+/// The memory that a run may hold without a reservation. Beyond it the run gives up if it can, because DataFusion streams and spills;
+/// otherwise it reserves memory in steps of this size.
 const UNCOUNTED_BYTES_MAX: usize = 4 << 20;
 
-/// What differs between the runs of a query.
+/// The inputs of one run of a prepared query: parameter values, a row limit and staged rows.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Inputs<'a> {
     pub(crate) parameters: &'a [RowValue],
-    /// Acts as a LIMIT.
+    /// The maximum number of rows to return, like a LIMIT.
     pub(crate) rows_max: Option<usize>,
-    /// Each has at least one batch, in stored types.
+    /// The in-memory relations that the query reads. Each has at least one batch, in storage types.
     pub(crate) staged: &'a [&'a [RecordBatch]],
 }
 
-/// What EXPLAIN ANALYZE shows of a run.
+/// The statistics of one run of a row program, for EXPLAIN ANALYZE.
 #[derive(Default)]
 pub(super) struct Figures {
-    /// How often each counter was passed, and the time since the counter before.
+    /// For each counter: how often it was reached, and the total time since the preceding counter.
     pub(super) counters: Vec<(u64, Duration)>,
     pub(super) scans: Vec<CursorCounts>,
 }
 
-/// The state of one run.
+/// The interpreter's state for one run of a row program.
 pub(super) struct Machine<'a> {
     program: &'a Program,
     context: &'a mut StatementContext,
@@ -75,7 +76,7 @@ pub(super) struct Machine<'a> {
     last_count: Option<clock::Instant>,
 }
 
-/// What follows an instruction.
+/// Where control goes after an instruction.
 enum Flow {
     Next,
     Jump(Label),
@@ -121,7 +122,7 @@ impl<'a> Machine<'a> {
         }
     }
 
-    /// The result; `None` if the run has given up, before any side effect.
+    /// Runs the program and returns its rows. Returns `None` if the run gave up, which happens only before any side effect.
     pub(super) async fn run(&mut self) -> Result<Option<ValueRows>> {
         let may_lack_rows = self.program.scans.iter().any(|scan| scan.source.may_lack_rows());
         let mut ended = if may_lack_rows { self.open_before_effects().boxed().await } else { Ok(()) };
@@ -130,7 +131,7 @@ impl<'a> Machine<'a> {
         }
         match ended {
             Err(_) if self.has_given_up => Ok(None),
-            // A value that fails may be of a row that a later condition or a join leaves out. DataFusion's plans hold such errors back.
+            // The failing value may belong to a row that a later condition or a join drops. DataFusion's plans defer such errors.
             Err(error) if self.may_give_up && error.code.starts_with("22") && !self.program.scans.is_empty() => Ok(None),
             ended => {
                 self.close_scans();
@@ -151,7 +152,7 @@ impl<'a> Machine<'a> {
         Ok(())
     }
 
-    /// Runs instructions until one has to wait, and gives its place; `None` at the end.
+    /// Runs instructions until one has to wait, and returns its index. Returns `None` when the program ends.
     fn advance(&mut self, mut place: usize) -> Result<Option<usize>> {
         let program = self.program;
         while self.work < self.slice_end {
@@ -213,7 +214,7 @@ impl<'a> Machine<'a> {
         Ok(Flow::Next)
     }
 
-    /// Each kind of wait is boxed by itself, so that the frequent ones stay small.
+    /// Runs the instruction at `place` asynchronously. Each kind of wait is boxed separately, so that the frequent futures stay small.
     fn wait(&mut self, place: usize) -> BoxFuture<'_, Result<Flow>> {
         match &self.program.code[place] {
             _ if self.work >= self.slice_end => self.end_slice().boxed(),
@@ -241,7 +242,7 @@ impl<'a> Machine<'a> {
         Ok(Flow::Again)
     }
 
-    /// A kernel may take long for one value.
+    /// If a kernel is about to run, charges its work and checks for cancellation, since a kernel may take long for one value.
     #[inline]
     fn note_kernel(&mut self, has_kernel: bool) -> Result<()> {
         if has_kernel {
@@ -251,19 +252,19 @@ impl<'a> Machine<'a> {
         Ok(())
     }
 
-    /// Gives up if so much more work is beyond the budget, and if that is still possible.
+    /// Gives up the run if `more` work would exceed its budget and giving up is still possible.
     #[inline]
     fn expect_work(&mut self, more: u64) -> Result<()> {
         if self.may_give_up && self.work.saturating_add(more) > self.program.budget { Err(self.give_up()) } else { Ok(()) }
     }
 
-    /// The error only unwinds to [`Machine::run`].
+    /// Marks the run as given up, and returns an error that only serves to unwind to [`Machine::run`].
     fn give_up(&mut self) -> SqlError {
         self.has_given_up = self.may_give_up;
         SqlError::internal("a row program cannot go on")
     }
 
-    /// Counts memory that the run now holds: 53200.
+    /// Accounts for `bytes` more memory held by the run. Fails with 53200 if the memory limit is exceeded.
     #[inline]
     fn hold(&mut self, bytes: usize) -> Result<()> {
         self.held_bytes += bytes;
@@ -282,19 +283,19 @@ impl<'a> Machine<'a> {
         Ok(if self.inputs.rows_max.is_some_and(|rows| self.result.len() >= rows) { Flow::Return } else { Flow::Next })
     }
 
-    /// A count, a position or a label.
+    /// Reads the count, position or label in a slot.
     #[inline]
     fn number(&self, slot: Slot) -> usize {
         self.slots[slot].as_int().expect("the code sets a counter before it reads it") as usize
     }
 
-    /// The rows that a limit still takes or skips.
+    /// Returns how many rows a limit will still skip or return.
     #[inline]
     fn rows_wanted(&self, [offset, limit]: [Slot; 2]) -> usize {
         self.number(offset).saturating_add(self.number(limit))
     }
 
-    /// Replaces NULL counts, and says whether any row is wanted.
+    /// Validates OFFSET and LIMIT, and replaces NULL with their defaults. Returns whether the limit allows any row.
     fn check_counts(&mut self, [offset, limit]: [Slot; 2]) -> Result<bool> {
         for (slot, absent, code, clause) in [
             (offset, 0, sqlstate::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE, "OFFSET"),

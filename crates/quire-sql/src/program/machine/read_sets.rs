@@ -1,4 +1,4 @@
-//! What a search reads at SERIALIZABLE: the committed row with a primary key, the absence of that key, or else the whole table.
+//! Records what a search reads at SERIALIZABLE: the committed row with a primary key, the absence of that key, or else the whole table.
 
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ pub(super) async fn note(reads: &TableReadSet, scan: &ScanCode, equal: &[RowValu
     Ok(())
 }
 
-/// The primary key and its value, if the search is for a value that the key's columns can hold.
+/// Returns the primary key and the searched value, if the scan looks up one primary key value that the key's columns can hold.
 fn primary_key(scan: &ScanCode, equal: &[RowValue]) -> Option<(UniqueKey, RecordBatch)> {
     let (table, path) = (&scan.source.access.def, scan.source.path.as_ref()?);
     let constraint = table.constraints.get(path.ordinal as usize)?;

@@ -20,18 +20,18 @@ use crate::program::code::{Demand, Instruction, Label, ScanCode, Slot};
 use crate::program::plan::{SEEK_COST, ScanSource};
 use crate::transaction::scope::Scope;
 
-/// A row that a scan finds passes further operators, so it is expected to cost so much.
+/// The expected work for each row that a scan finds, including the operators above the scan.
 const CANDIDATE_WORK: u64 = 2;
 
 pub(super) struct OpenScan {
     cursor: Cursor,
-    /// The transaction is SERIALIZABLE, and each search has to be noted.
+    /// Whether each search must be recorded in the read set, because the transaction is SERIALIZABLE.
     notes_reads: bool,
-    /// The size of the search's range is still to be compared with the budget.
+    /// Whether the size of the search's range has yet to be checked against the run's budget.
     is_unchecked: bool,
 }
 
-/// Only the rows to change are found in the scope's newer view.
+/// Returns the read view for a scan: the scope's newer view for rows that the statement changes, and otherwise its snapshot.
 pub(super) fn view_of<'s>(scope: &'s Scope, source: &ScanSource) -> &'s Arc<View> {
     scope.target_view.as_ref().filter(|_| source.is_target && source.purpose == tree::Purpose::Find).unwrap_or(&scope.view)
 }
@@ -179,7 +179,7 @@ impl Machine<'_> {
         Ok(children.iter().find(|(child, _)| Some(*child) == found).map_or(Flow::Next, |(_, start)| Flow::Jump(*start)))
     }
 
-    /// Adds what the cursors have counted to the figures of the tables and of the statement.
+    /// Adds the cursors' counters to the statistics of the tables and of the statement.
     pub(super) fn close_scans(&mut self) {
         if self.program.counters > 0 {
             self.figures.scans = self.scans.iter().map(|scan| scan.as_ref().map(|scan| scan.cursor.counts()).unwrap_or_default()).collect();
@@ -197,14 +197,14 @@ impl Machine<'_> {
     }
 }
 
-/// A row comparison with a NULL is decided by the values before it, if at all.
+/// Builds a range bound from slots. The bound ends before the first NULL, since only the values before it can decide a row comparison.
 fn bound_of<'v>(bound: Option<&(Range<Slot>, bool)>, slots: &'v [RowValue]) -> Bound<&'v [RowValue]> {
     let Some((range, is_inclusive)) = bound else { return Bound::Unbounded };
     let values = slots[range.clone()].split(RowValue::is_null).next().unwrap_or_default();
     if *is_inclusive { Bound::Included(values) } else { Bound::Excluded(values) }
 }
 
-/// The first text that a LIKE pattern can match, and one that is greater than all matches.
+/// Returns the range of texts that a LIKE pattern can match: its literal prefix, and an exclusive upper bound if there is one.
 fn prefix_range(pattern: &str) -> ([RowValue; 1], Option<[RowValue; 1]>) {
     let (mut prefix, mut letters) = (String::new(), pattern.chars());
     while let Some(letter) = letters.next().filter(|letter| !matches!(letter, '%' | '_')) {

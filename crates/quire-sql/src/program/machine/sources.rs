@@ -12,7 +12,7 @@ use crate::program::expr::{RowFunction, ValueKey};
 use crate::program::plan::SEEK_COST;
 use crate::program::planned_run::{STAGED, stored_columns};
 
-/// A function's row passes several operators, so a series of more than this share of the budget is DataFusion's.
+/// A series with more rows than the budget divided by this number is left to DataFusion, since each row passes several operators.
 const SERIES_BUDGET_DIVISOR: u64 = 3;
 
 impl Machine<'_> {
@@ -28,7 +28,7 @@ impl Machine<'_> {
         self.hold_in(buffer, bytes)
     }
 
-    /// The rows of several functions stand side by side. A function that has run out of rows gives NULLs.
+    /// Fills a buffer with the rows of table functions, side by side. A function that has run out of rows is padded with NULLs.
     pub(super) async fn fill_with_functions(&mut self, buffer: usize, functions: &[(RowFunction, usize)]) -> Result<Flow> {
         let mut results = Vec::with_capacity(functions.len());
         for (function, width) in functions {

@@ -36,7 +36,7 @@ impl Machine<'_> {
         Ok(())
     }
 
-    /// Adds rows to the aggregate, if the function is one, and gives its value so far.
+    /// Adds a group of peer rows to a window's aggregate and returns its running value. Returns NULL if the function is not an aggregate.
     fn aggregate_peers(&mut self, window: &WindowCode, state: &mut AggregateState, peers: Range<usize>) -> Result<RowValue> {
         let WindowFunction::Aggregate(aggregate) = &window.function else { return Ok(RowValue::Null) };
         for at in peers {

@@ -9,7 +9,7 @@ use super::{Goal, Planner};
 use crate::program::conditions::is_leakproof;
 use crate::program::plan::{Operator, Plan};
 
-/// A condition stays above a query whose expressions would add more nodes to it than this. Each query of a chain may double it.
+/// The maximum number of expression nodes that pushing a condition into a subquery may add. Each query in a chain may double the condition.
 const PUSHED_NODES_MAX: usize = 2000;
 
 impl Planner<'_> {
@@ -38,7 +38,7 @@ impl Planner<'_> {
         Some(self.filter(self.compute(plan, self.whole_row(relation).into_iter().collect()), conditions))
     }
 
-    /// The relation's columns as one value, if the statement reads that.
+    /// Returns the id and row constructor of a relation's whole-row reference, if the statement reads it.
     pub(super) fn whole_row(&self, relation: &Relation) -> Option<(Id, Expr)> {
         self.survey.reads_hidden(relation.id, HiddenColumn::WholeRow).then(|| {
             // The fields of a named row type keep their names, whatever aliases the columns have.
@@ -48,7 +48,7 @@ impl Planner<'_> {
         })
     }
 
-    /// A target that nothing reads must not count in the estimates.
+    /// Removes subqueries from the select-list items that nothing reads, so that they do not count in the estimates.
     fn drop_unread_subqueries(&self, query: &mut Query, relation: &Relation) {
         let Body::Select(select) = &mut query.body else { return };
         if select.distinct.is_some() || self.survey.reads_hidden(relation.id, HiddenColumn::WholeRow) {
@@ -62,7 +62,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Adds a condition over a query's result to the query's WHERE, where that means the same. Says whether all rows then meet it.
+    /// Pushes a condition over a query's result into its WHERE clause, where that is equivalent. Returns whether all result rows now meet
+    /// the condition.
     #[recursive::recursive]
     fn push(&self, query: &mut Query, columns: &[Column], condition: &Expr) -> bool {
         if query.limit.is_some() || query.offset.is_some() {
@@ -82,7 +83,7 @@ impl Planner<'_> {
         }
     }
 
-    /// A condition over a SELECT's result, written over the columns of its FROM.
+    /// Rewrites a condition over a SELECT's result in terms of its FROM columns. Returns `None` if the condition cannot be pushed down.
     fn over_input(&self, select: &Select, columns: &[Column], condition: &Expr) -> Option<Expr> {
         let merges_rows = select.distinct.is_some() || select.grouping.is_some() || !select.windows.is_empty();
         let mut is_possible = !merges_rows || is_leakproof(condition, self.catalog);

@@ -10,7 +10,7 @@ use super::{Planner, WithSource, ids_of, is_volatile};
 use crate::program::conditions::{bare, conjuncts, equality, has_effects, is_leakproof, rejects_null, split};
 use crate::program::plan::LockTarget;
 
-/// Matching conditions with each other and with indexes takes quadratic time.
+/// The maximum number of conditions in a FROM list of a row program. Matching them with each other and with indexes takes quadratic time.
 const CONDITIONS_MAX: usize = 100;
 
 #[derive(Default)]
@@ -21,13 +21,13 @@ pub(super) struct FromList {
 
 pub(super) struct Item {
     pub(super) kind: ItemKind,
-    /// Its columns, ascending.
+    /// The ids of the item's columns, in ascending order.
     ids: Vec<Id>,
-    /// The columns of other items and of outer queries that it cannot run without.
+    /// The columns of other items and of outer queries that this item depends on.
     pub(super) reads: Vec<Id>,
-    /// It must not run more often than the statement says.
+    /// Whether the item is volatile, and so must not run more often than the statement says.
     pub(super) is_volatile: bool,
-    /// For a semi-join: the keys of which duplicates do not count.
+    /// The inner keys of a semi-join, on which duplicate rows are removed. Empty for other items.
     pub(super) semi_keys: Vec<Expr>,
 }
 
@@ -99,7 +99,8 @@ impl Planner<'_> {
         Some(())
     }
 
-    /// Each side runs twice, so only functions without side effects qualify. Such joins compare documents and arrays.
+    /// Builds the item for a FULL JOIN. Each side runs twice, so only table functions without side effects qualify. Such joins compare
+    /// documents and arrays.
     fn full_join(&mut self, sides: Vec<FromItem>, condition: Expr) -> Option<Item> {
         let is_repeatable = |expr: &Expr| !has_effects(expr) && !expr.has_subquery();
         let qualifies = |side: &FromItem| {
@@ -113,7 +114,7 @@ impl Planner<'_> {
         both.conditions.iter().any(|condition| equality(condition).is_some()).then(|| self.nested(both, ItemKind::Full))
     }
 
-    /// A list as one item of another.
+    /// Wraps a FROM list as a single item of an enclosing list.
     fn nested(&self, side: FromList, kind: fn(FromList) -> ItemKind) -> Item {
         let mut ids: Vec<Id> = side.items.iter().flat_map(|item| &item.ids).copied().collect();
         let mut reads: Vec<Id> = side.items.iter().flat_map(|item| &item.reads).copied().collect();
@@ -156,7 +157,7 @@ impl Planner<'_> {
         Some(())
     }
 
-    /// An outer join is an inner one if a condition rejects the rows that it pads with NULLs.
+    /// Turns an outer join into an inner join if a condition rejects the rows that it pads with NULLs.
     fn reduce_outer_joins(&self, list: &mut FromList) {
         let is_reducible = |item: &Item, conditions: &[Expr]| {
             let is_own = |operand: &Expr| operand.as_column().is_some_and(|id| item.has(id));
@@ -170,7 +171,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Turns one `a = b` into `b = v`, where another condition says `a = v` of a value from outside the list. Says whether it has.
+    /// Rewrites one `a = b` as `b = v`, where another condition says `a = v` for a value from outside the list. Returns whether it rewrote
+    /// a condition.
     fn derive_equality(&self, list: &mut FromList) -> bool {
         let column = |operand: &Expr| bare(operand, self.catalog).as_column().filter(|id| list.has(*id));
         let is_fixed = |value: &Expr| !self.reads_any(value, &|id| list.has(id)) && !self.varies(value);
@@ -185,7 +187,7 @@ impl Planner<'_> {
         derived.map(|(place, kind)| list.conditions[place].kind = kind).is_some()
     }
 
-    /// The relations whose rows the query locks. Those with SKIP LOCKED come first, so that no row is waited for and then skipped.
+    /// Returns the relations whose rows the query locks. Those with SKIP LOCKED come first, so that no row is waited for and then skipped.
     pub(super) fn lock_targets(&self, list: &FromList) -> Option<Vec<Arc<LockTarget>>> {
         let mut targets = vec![];
         for item in &list.items {

@@ -42,7 +42,7 @@ impl Planner<'_> {
         }))
     }
 
-    /// If all aggregates are `min` or `max`: for each of them the row that decides it.
+    /// If all aggregates are `min` or `max`, builds a plan that reads only the deciding row for each from an index.
     fn extreme_rows(&mut self, list: &FromList, grouping: &Grouping) -> Option<Plan> {
         let varies = list.conditions.iter().any(|condition| self.varies(condition));
         if !grouping.keys.is_empty() || grouping.aggregates.is_empty() || varies || !matches!(&list.items[..], [only] if !only.is_volatile)

@@ -12,32 +12,32 @@ use super::{DEFAULT_SELECTIVITY, Planner};
 use crate::program::conditions::{is_text, rejects_null};
 use crate::program::plan::{Search, TermTest};
 
-/// The rows that are expected to share a value of which nothing is known.
+/// The default estimate of how many rows have the same value in a column without statistics.
 const ROWS_PER_VALUE: f64 = 10.0;
-/// The share of rows that are expected within a partial index, or to have a NULL.
+/// The estimated fraction of a table's rows that are in a partial index, or that have a NULL.
 const SUBSET_SELECTIVITY: f64 = 0.2;
-/// The most rows that are expected of a closed range or of an inverted index. An open range has three times as many.
+/// The cap on the estimated rows of a closed range or an inverted index search. For an open range the cap is three times as high.
 const RANGE_ROWS_MAX: f64 = 100.0;
-/// Above so many rows an estimate for a key grows slowly: applications look for the rare values of a column.
+/// The row estimate for a key above which it grows only slowly, since applications look for the rare values of a column.
 const KEY_ROWS_TRUSTED: f64 = 1_000.0;
 
-/// One way to read a table.
+/// A candidate way to read a table: an index and a search in it, or a full scan.
 pub(super) struct IndexMatch<'i> {
     pub(super) index: Option<&'i Index>,
     pub(super) search: Search,
-    /// IN lists, of which each element is searched for.
+    /// The IN lists of an index search. Each element is looked up separately.
     pub(super) lists: Vec<KeyList>,
-    /// Places of conditions, each with whether the search makes the condition needless.
+    /// The indices of the conditions that the search uses, each with whether the search makes it redundant.
     pub(super) used: Vec<(usize, bool)>,
     pub(super) direction: Direction,
     pub(super) sorted: usize,
-    /// Of one search.
+    /// The estimated number of rows that one search returns.
     pub(super) rows: f64,
     pub(super) is_unique: bool,
 }
 
 pub(super) struct KeyList {
-    /// The place among the index's keys.
+    /// The position of the index key that the list is matched with.
     place: usize,
     pub(super) id: Id,
     pub(super) array: Expr,
@@ -60,7 +60,7 @@ impl<'i> IndexMatch<'i> {
         IndexMatch { index, search, lists: vec![], used: vec![], direction, sorted: 0, rows, is_unique: false }
     }
 
-    /// Whether it reads only a part of the table.
+    /// Whether the scan reads only a part of the table.
     pub(super) fn narrows(&self) -> bool {
         !self.used.is_empty() || self.index.is_some_and(|index| index.predicate.is_some())
     }
@@ -71,7 +71,7 @@ impl<'i> IndexMatch<'i> {
 }
 
 impl Planner<'_> {
-    /// The share of a table's rows that pass a restriction.
+    /// Estimates the fraction of a table's rows that pass a restriction.
     pub(super) fn selectivity(&self, table: &StoredTable, restriction: &Restriction<'_>) -> f64 {
         let of_value =
             || 1.0 / table.distinct(restriction.key, self.scope).unwrap_or((table.rows / ROWS_PER_VALUE).clamp(2.0, KEY_ROWS_TRUSTED));
@@ -120,7 +120,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Has a search yield its rows in as much of an order as the index has.
+    /// Chooses the search's direction so that it yields rows sorted by as many keys of `order` as the index allows.
     pub(super) fn match_order(&self, found: &mut IndexMatch<'_>, order: &[SortKey<Expr>], table: &StoredTable, conditions: &[Expr]) {
         let Some(index) = found.index.filter(|index| index.scheme.is_none()) else { return };
         let (fixed, mut lists_done, mut is_useful) = (found.search.equal.len(), 0, false);

@@ -18,9 +18,9 @@ use crate::transaction::locks::row_locks::row_key;
 use crate::transaction::row_keys::RowKey;
 use crate::transaction::scope::Scope;
 
-/// Each partition is planned and compiled by itself.
+/// The maximum number of tables in one relation of a row program, since each partition is planned and compiled separately.
 const TABLES_MAX: usize = 256;
-/// A longer IN list proves no predicate of a partial index.
+/// The maximum length of an IN list that is used to prove the predicate of a partial index.
 const PROVEN_ELEMENTS_MAX: usize = 16;
 
 /// A relation whose source is a table.
@@ -30,7 +30,7 @@ pub(super) struct StoredRelation {
     pub(super) purpose: Purpose,
     pub(super) lock: Option<RowLock>,
     pub(super) policy: Vec<Expr>,
-    /// The table and its descendants, as far as they hold rows.
+    /// The table and its descendants, except for those that store no rows themselves.
     pub(super) tables: Vec<StoredTable>,
 }
 
@@ -38,7 +38,7 @@ pub(super) struct StoredTable {
     pub(super) access: Arc<TableAccess>,
     /// The position in this table of each column of the relation.
     pub(super) columns: Vec<(usize, Id)>,
-    /// The key by which rows are locked comes first.
+    /// The table's usable indexes. The index of the key that row locks use comes first.
     pub(super) indexes: Vec<Index>,
     pub(super) rows: f64,
     pub(super) id_offset: u64,
@@ -46,7 +46,7 @@ pub(super) struct StoredTable {
 
 pub(super) struct Index {
     pub(super) path: Arc<AccessPath>,
-    /// One for each key of the path.
+    /// The expression for each key of the index, over the relation's columns.
     pub(super) keys: Vec<Expr>,
     pub(super) predicate: Option<Expr>,
     pub(super) scheme: Option<Scheme>,
@@ -112,7 +112,7 @@ impl Planner<'_> {
 }
 
 impl StoredTable {
-    /// The number of a column's distinct values, if it is known.
+    /// Returns the number of distinct values of a key, if it is known.
     pub(super) fn distinct(&self, key: &Expr, scope: &Scope) -> Option<f64> {
         if self.indexes.iter().any(|index| index.path.is_unique && index.predicate.is_none() && index.keys == std::slice::from_ref(key)) {
             return Some(self.rows);
@@ -136,7 +136,7 @@ impl StoredRelation {
     }
 }
 
-/// A condition with its short IN lists spelled out, for proofs of implication.
+/// Rewrites the short IN lists of a condition as ORs, for proofs of implication.
 pub(super) fn with_lists_as_or(mut condition: Expr) -> Expr {
     condition.walk_mut(&mut replacing(|expr| {
         let ExprKind::Quantified(operator, Quantifier::Any, pair) = &expr.kind else { return None };

@@ -8,37 +8,38 @@ use super::{Goal, HELD_ROW_COST, Planner};
 use crate::program::conditions::{bare, equality, is_leakproof};
 use crate::program::plan::{Estimate, Operator, Plan, SEEK_COST};
 
-/// An order other than the written one has to save this much.
+/// The minimum cost that another join order must save to replace the written order.
 const REORDER_GAIN_MIN: f64 = 20.0;
-/// An inner side is expected to run at least so often, unless the outer side certainly has one row.
+/// The minimum number of times that a join's inner side is assumed to run, unless the outer side has at most one row.
 const LOOPS_MIN: f64 = 4.0;
-/// The most that is expected of a plan behind a condition on outer values. Such a condition is mostly there to skip the plan.
+/// The cap on the estimated cost of a plan that is guarded by a condition on outer values. Such a condition is mostly there to skip the
+/// plan.
 const GATED_COST_MAX: f64 = 200.0;
 
-/// The search for one list. A set of items is a bit mask.
+/// The state of the join order search for one FROM list. Sets of items are bit masks.
 struct JoinSearch<'l> {
     list: &'l FromList,
-    /// Each with the items that it reads.
+    /// The join conditions, each with the bit mask of the items that it reads.
     conditions: Vec<(u64, Expr)>,
-    /// How often the whole list runs.
+    /// The estimated number of times that the whole FROM list runs.
     loops: f64,
-    /// The plans of items so far.
+    /// The plans built so far, by item and placement.
     planned: Vec<(Placement, Option<Plan>)>,
 }
 
-/// All that an item's plan depends on.
+/// The position of a FROM item in a join order, reduced to what its plan depends on.
 #[derive(Clone, Copy, PartialEq)]
 struct Placement {
     item: usize,
-    /// The earlier items that share a condition with it.
+    /// The bit mask of the earlier items that share a condition with this item.
     neighbours: u64,
-    /// How often it runs, rounded to a power of two.
+    /// The estimated number of times that the item runs, rounded up to a power of two.
     loops: u64,
     has_goal: bool,
 }
 
 impl Planner<'_> {
-    /// The rows of a list that also meet further conditions.
+    /// Plans the join of a FROM list, with the additional conditions `further`.
     pub(super) fn join(&mut self, list: &FromList, further: Vec<Expr>, goal: Goal<'_>) -> Option<Plan> {
         self.join_in_loop(list, further, goal, 1.0)
     }
@@ -63,7 +64,7 @@ impl Planner<'_> {
         Some(self.filter(self.gate(first, plan), last))
     }
 
-    /// Runs a plan only if conditions hold that do not read its rows.
+    /// Guards a plan with conditions that do not read its rows, so that it runs only if they hold.
     pub(super) fn gate(&self, conditions: Vec<Expr>, plan: Plan) -> Plan {
         let is_test = |condition: &Expr| matches!(condition.kind, ExprKind::Is(..));
         let share = if conditions.iter().any(is_test) { (GATED_COST_MAX / plan.estimate.cost).min(1.0) } else { 1.0 };
@@ -86,7 +87,8 @@ impl Planner<'_> {
         best?.1.into_iter().try_fold(Plan::one_row(), |outer, at| Some(outer.join(search.planned[at].1.take()?, false)))
     }
 
-    /// The cost of the order that begins with an item, and the places of its plans; `None` if it costs too much.
+    /// Greedily builds a join order that begins with the item `first`. Returns its cost and the indices of its plans, or `None` if it costs
+    /// more than `cost_max`.
     fn order_from(
         &mut self,
         search: &mut JoinSearch<'_>,
@@ -124,7 +126,7 @@ impl Planner<'_> {
         Some((goal.cost(&outer), order))
     }
 
-    /// Plans an item behind others, unless that was done before. Gives the plan's place.
+    /// Plans a FROM item after the items in `joined`, or reuses an earlier plan. Returns the plan's index.
     fn placed(&mut self, search: &mut JoinSearch<'_>, (item, joined): (usize, u64), loops: f64, goal: Option<Goal<'_>>) -> usize {
         let own = || search.conditions.iter().filter(|(items, _)| items & (1 << item) != 0);
         let neighbours = own().fold(0, |all, (items, _)| all | items) & !(1 << item);
@@ -145,7 +147,7 @@ impl Planner<'_> {
         search.planned.len() - 1
     }
 
-    /// The rows of an item that meet conditions: found anew in each loop, or kept in a hash table.
+    /// Plans the rows of a FROM item that meet `conditions`: by a search in each loop, or through a hash table.
     fn item_plan(&mut self, item: &Item, conditions: Vec<Expr>, goal: Goal<'_>, loops: f64, list: &FromList) -> Option<Plan> {
         let can_hash = item.reads.is_empty() && !matches!(item.kind, ItemKind::Nullable(_));
         if item.is_volatile && loops > 1.0 {
@@ -186,7 +188,7 @@ impl Planner<'_> {
                 |[own, other]: &[&Expr; 2]| !self.reads_any(own, &|id| !item.has(id)) && !self.reads_any(other, &|id| item.has(id));
             let pair = equality(&condition).and_then(|[left, right]| [[left, right], [right, left]].into_iter().find(is_pair));
             match pair.map(|pair| pair.map(Expr::clone)) {
-                // A condition that may fail stays behind the correlated ones that stand before it.
+                // A condition that may fail must run after the correlated conditions that precede it.
                 _ if !self.reads_any(&condition, &|id| !item.has(id))
                     && (keys.is_empty() && rest.is_empty() || self.cannot_fail(&condition)) =>
                 {
@@ -226,7 +228,7 @@ impl Planner<'_> {
         }
     }
 
-    /// The rows of the left join, then those of the right side that have no match.
+    /// Plans a FULL JOIN as a left join, followed by the unmatched rows of the right side.
     fn full_join_rows(&mut self, both: &FromList, loops: f64) -> Option<Plan> {
         let [left, right] = &both.items[..] else { return None };
         let matched = self.new_id();

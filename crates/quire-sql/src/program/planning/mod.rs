@@ -1,4 +1,4 @@
-//! Plans a bound query as a row program. A function that gives `None` leaves the query to DataFusion.
+//! Plans a bound query as a row program. A function that returns `None` leaves the query to DataFusion.
 //!
 //! Estimates are optimistic wherever a run finds out cheaply that they were wrong.
 
@@ -31,19 +31,20 @@ use super::unused_columns;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::scope::Scope;
 
-/// DataFusion needs about this long to plan and start the scan of one relation.
+/// The cost, in cursor rows, for DataFusion to plan and start the scan of one relation.
 const RELATION_COST: f64 = 8_000.0;
-/// For a join DataFusion may scan whole tables, about so many times faster than a cursor.
+/// How many times faster DataFusion scans rows than a cursor does. For a join it may scan whole tables.
 const VECTORIZED_SPEEDUP: f64 = 16.0;
-/// No program is expected to take more than a few milliseconds.
+/// The highest estimated cost of any row program: a few milliseconds.
 const COST_MAX: f64 = 60_000.0;
 /// The cost of sorting, hashing or aggregating a row.
 const HELD_ROW_COST: f64 = 0.5;
-/// The share of rows that passes a condition of which nothing is known.
+/// The assumed fraction of rows that pass a condition without statistics.
 const DEFAULT_SELECTIVITY: f64 = 0.5;
-/// Relations that are planned for one query, alternatives included. Nested views would otherwise take exponential time.
+/// The maximum number of relations that are planned for one query, alternatives included. Nested views would otherwise take exponential
+/// time.
 const STEPS_MAX: usize = 2_000;
-/// The planner's own columns have ids that no binder reaches.
+/// The base of the ids for the planner's own columns, above all ids that the binder assigns.
 const FIRST_ID: u32 = 1 << 30;
 
 struct Planner<'a> {
@@ -54,22 +55,22 @@ struct Planner<'a> {
     cost_max: f64,
     subplans: HashMap<Id, SubPlan>,
     with: Vec<WithPlan>,
-    /// The WITH queries in sight, each with the outer columns that it depends on.
+    /// The WITH queries in scope, each with the outer columns that it depends on.
     with_sources: HashMap<Id, (WithSource, Vec<Id>)>,
     last_id: u32,
     steps: usize,
-    /// A partial index might serve if the parameters were known.
+    /// Whether a partial index might be usable if the parameters' values were known.
     wants_values: bool,
 }
 
 enum WithSource {
-    /// The only reference plans the query as its own subquery.
+    /// A WITH query that has one reference, and is planned there as a subquery.
     Inlined(Arc<Query>),
     Kept(usize),
     WorkingTable(usize),
 }
 
-/// What the reader of a plan wants: so many rows, best in this order.
+/// How many rows the consumer of a plan wants, and in which order it prefers them.
 #[derive(Clone, Copy)]
 struct Goal<'g> {
     order: &'g [SortKey<Expr>],
@@ -80,7 +81,7 @@ impl Goal<'_> {
     const ALL: Goal<'static> = Goal { order: &[], rows: f64::INFINITY };
     const FIRST: Goal<'static> = Goal { order: &[], rows: 1.0 };
 
-    /// What reaching the goal by a plan costs, with a sort if it needs one.
+    /// Returns the cost of producing the wanted rows with a plan, including a sort if one is needed.
     fn cost(&self, plan: &Estimate) -> f64 {
         plan.once
             + match plan.sorted {
@@ -92,7 +93,7 @@ impl Goal<'_> {
     }
 }
 
-/// Whether the session allows row programs. One that forces distribution or pushdown wants DataFusion for every query.
+/// Whether the session allows row programs. A session that forces distribution or pushdown runs every query through DataFusion.
 #[inline]
 pub(super) fn is_enabled(context: &StatementContext) -> bool {
     let allows =
@@ -100,7 +101,8 @@ pub(super) fn is_enabled(context: &StatementContext) -> bool {
     context.applied.as_deref().map_or_else(|| allows(&context.in_force()), allows)
 }
 
-/// The plan, if the query is small, and whether a partial index might serve if the parameters were known.
+/// Plans a query as a row program, if it is small enough. Also returns whether a partial index might be usable if the parameters' values
+/// were known.
 pub(super) fn plan(context: &StatementContext, query: Query, survey: &Survey) -> (Option<QueryPlan>, bool) {
     let scope = context.cell.get();
     let mut planner = Planner::new(context, &scope, survey);
@@ -182,7 +184,7 @@ impl<'a> Planner<'a> {
         self.survey.has_effects && expr.is_volatile() || self.has_subplan(expr, |subplan| subplan.is_volatile && !subplan.is_constant)
     }
 
-    /// The columns that a part of the statement reads and does not define.
+    /// Returns the columns that a part of the statement reads but does not define.
     fn outer_columns(&self, walk: &dyn Fn(&mut Visit<'_>)) -> Vec<Id> {
         let (mut defined, mut read) = (HashSet::<Id>::default(), vec![]);
         walk(&mut |node| {
@@ -214,7 +216,7 @@ impl<'a> Planner<'a> {
         read
     }
 
-    /// Adds what an expression costs if it is evaluated for each row.
+    /// Adds the cost and side effects of evaluating an expression for each row to an estimate.
     fn charge(&self, estimate: &mut Estimate, expr: &Expr) {
         estimate.has_effects |= self.survey.has_effects && has_effects(expr);
         if self.subplans.is_empty() {
@@ -249,7 +251,7 @@ impl<'a> Planner<'a> {
         if values.is_empty() { plan } else { plan.then(Operator::Compute(values)) }
     }
 
-    /// Replaces an expression by a new column, which `values` then has to compute.
+    /// Replaces an expression with a new column, and adds the column's definition to `values`.
     fn hoist(&mut self, expr: &mut Expr, values: &mut Vec<(Id, Expr)>) {
         if expr.as_constant().is_none() && expr.as_column().is_none_or(|id| self.subplans.contains_key(&id)) {
             let id = self.new_id();
@@ -266,7 +268,7 @@ pub(super) fn rows_with_descendants(scope: &Scope, table: &Arc<TableDef>) -> u64
     }
 }
 
-/// About how many rows a table has, without those of its partitions.
+/// Estimates the number of rows in a table, including the transaction's own changes but not its partitions.
 fn table_rows(scope: &Scope, table: &TableDef) -> u64 {
     let committed = scope.view.tables.get(&table.id).map_or(0, |rows| rows.row_count());
     let Some(own) = scope.own.get(&table.id) else { return committed };
@@ -274,7 +276,7 @@ fn table_rows(scope: &Scope, table: &TableDef) -> u64 {
     (added + if own.truncated { 0 } else { committed }).saturating_sub(own.deleted.len())
 }
 
-/// All columns of a relation.
+/// Returns the ids of all columns of a relation, including the hidden ones.
 fn ids_of(relation: &Relation) -> impl Iterator<Item = Id> {
     relation.columns.iter().map(|column| column.id).chain(HiddenColumn::ALL.map(|column| column.id(relation.id)))
 }

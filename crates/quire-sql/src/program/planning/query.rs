@@ -1,4 +1,4 @@
-//! The clauses of a query in their order: FROM and WHERE, groups, windows, sets, ORDER BY, DISTINCT, locks, limits, targets.
+//! Plans the clauses of a query in their order: FROM and WHERE, groups, windows, sets, ORDER BY, DISTINCT, locks, limits, targets.
 
 use std::sync::Arc;
 
@@ -14,20 +14,20 @@ use crate::lower::kernels::{Builtin, RowForm};
 use crate::program::conditions::{bare, conjuncts, has_effects, integer_of, is_anonymous};
 use crate::program::plan::{LockTarget, Operator, Plan};
 
-/// The rows that are expected of a LIMIT, an OFFSET, an array or a function whose value is unknown.
+/// The assumed row count of a LIMIT, an OFFSET, an array or a function whose value is unknown.
 pub(super) const UNKNOWN_ROWS: f64 = 20.0;
 
-/// The rows of a query's body, and what is still to be done with them.
+/// The plan of a query's body, with the targets, DISTINCT and locks that remain to be applied.
 struct BodyRows {
     plan: Plan,
     targets: Vec<Expr>,
-    /// Places among the targets.
+    /// The indices of the targets that DISTINCT compares, if there is a DISTINCT.
     distinct: Option<Vec<usize>>,
     locks: Vec<Arc<LockTarget>>,
 }
 
 impl Planner<'_> {
-    /// Plans a query that sets these columns. The goal's order is over them.
+    /// Plans a query whose result sets the columns `outputs`. The goal's order refers to these columns.
     #[recursive::recursive]
     pub(super) fn query(&mut self, query: Query, outputs: &[Id], goal: Goal<'_>) -> Option<Plan> {
         let Query { with, body, columns, mut order, offset, limit, locks, with_ties: _ } = query;
@@ -93,7 +93,8 @@ impl Planner<'_> {
         Some(BodyRows { plan, targets, distinct, locks })
     }
 
-    /// Replaces the calls that return sets by columns.
+    /// Replaces the set-returning calls in a select list with new columns. Returns the calls and the columns' ids, or `None` if such calls
+    /// are nested.
     fn take_set_calls(&mut self, targets: &mut [Expr]) -> Option<(Vec<TableFunction>, Vec<Id>)> {
         let (mut calls, mut are_nested) = (vec![], false);
         for target in targets {
@@ -160,7 +161,7 @@ impl Planner<'_> {
         if plan.estimate.has_effects { None } else { Some(BodyRows { plan, targets, distinct: None, locks: vec![] }) }
     }
 
-    /// One query of a set operation, in the types of the operation's columns.
+    /// Plans one operand of a set operation, and casts its columns to the operation's types.
     pub(super) fn term(&mut self, term: Query, outputs: &[Id], columns: &[Column]) -> Option<Plan> {
         let (mut own, mut casts) = (outputs.to_vec(), vec![]);
         for ((id, from), to) in own.iter_mut().zip(&term.columns).zip(columns).filter(|((_, from), to)| from.ty != to.ty) {
@@ -171,7 +172,7 @@ impl Planner<'_> {
         Some(self.compute(plan, casts))
     }
 
-    /// Sorts rows and removes duplicates. As in PostgreSQL, volatile and costly targets that nothing compares wait for the limit.
+    /// Plans ORDER BY and DISTINCT. As in PostgreSQL, volatile and costly targets that are not compared are computed after the limit.
     fn arrange(&mut self, mut rows: BodyRows, order: &[SortKey<usize>]) -> BodyRows {
         let (presorted, mut early) = (rows.plan.estimate.sorted, vec![]);
         if rows.plan.estimate.is_single && !self.survey.has_effects {
@@ -229,12 +230,12 @@ fn with_key<T, U>(order: &SortKey<T>, key: U) -> SortKey<U> {
     SortKey { key, descending: order.descending, nulls_first: order.nulls_first }
 }
 
-/// The first keys of an order that are among these columns, as places.
+/// Converts the leading sort keys that are among the columns `ids` to indices into `ids`.
 fn places_of(order: &[SortKey<Expr>], ids: &[Id]) -> Vec<SortKey<usize>> {
     order.iter().map_while(|key| Some(with_key(key, ids.iter().position(|id| key.key.as_column() == Some(*id))?))).collect()
 }
 
-/// DISTINCT ON sorts by its keys, also by those that ORDER BY leaves out.
+/// Appends to a sort order the DISTINCT ON keys that ORDER BY leaves out.
 fn add_distinct_keys(body: &Body, order: &mut Vec<SortKey<usize>>) {
     if let Body::Select(select) = body
         && let Some(Distinct::On(places)) = &select.distinct
@@ -247,7 +248,8 @@ fn add_distinct_keys(body: &Body, order: &mut Vec<SortKey<usize>>) {
     }
 }
 
-/// The columns of rows that come from several sources; `None` for anonymous records, whose fields may differ between those.
+/// Builds references to the columns of rows that come from several sources. Returns `None` for anonymous records, whose fields may differ
+/// between the sources.
 pub(super) fn references(ids: &[Id], columns: &[Column]) -> Option<Vec<Expr>> {
     ids.iter().zip(columns).map(|(id, column)| (!is_anonymous(column.ty)).then(|| Expr::column(*id, column.ty))).collect()
 }

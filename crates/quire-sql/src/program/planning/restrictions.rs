@@ -1,4 +1,4 @@
-//! What conditions say about a table's keys, in the forms that an index can search for.
+//! Turns conditions into restrictions on a table's keys, in the forms that an index can search for.
 
 use std::borrow::Cow;
 
@@ -13,28 +13,28 @@ use crate::program::conditions::{are_alike, bare, comparison, comparison_name, h
 const NEAR_DATE_BYTES: usize = 10;
 
 pub(super) struct Restriction<'c> {
-    /// An expression over the table's columns.
+    /// The restricted expression over the table's columns, which may match an index key.
     pub(super) key: &'c Expr,
     pub(super) test: KeyTest<'c>,
-    /// The place of the condition.
+    /// The index of the condition that the restriction comes from.
     pub(super) condition: usize,
-    /// The condition says nothing more.
+    /// Whether the restriction is equivalent to its condition, so that the condition need not be rechecked.
     pub(super) is_exact: bool,
 }
 
-/// No value reads the table's columns.
+/// A test of an index key against values that do not depend on the table's columns.
 pub(super) enum KeyTest<'c> {
     Equal(Cow<'c, Expr>),
     Null,
     /// The key is an element of the array.
     Among(&'c Expr),
-    /// The keys and values of a row comparison, or one pair.
+    /// A lower or upper bound: one key and value, or several for a row comparison.
     Bound {
         pairs: Vec<(&'c Expr, Cow<'c, Expr>)>,
         is_upper: bool,
         is_inclusive: bool,
     },
-    /// Any other operator.
+    /// A test of the key by another operator, such as LIKE or containment.
     Other {
         operator: &'static str,
         is_key_left: bool,
@@ -91,7 +91,7 @@ impl Planner<'_> {
         }
     }
 
-    /// The operand that reads the table, the one that does not, and whether the former is on the left.
+    /// Returns the operand that reads the table, the operand that does not, and whether the former is on the left.
     fn sides<'c>(&self, [left, right]: [&'c Expr; 2], is_own: IsOwn<'_>) -> Option<(&'c Expr, &'c Expr, bool)> {
         match (self.reads_any(left, is_own), self.reads_any(right, is_own)) {
             (true, false) => Some((left, right, true)),
@@ -110,7 +110,8 @@ impl Planner<'_> {
         ))
     }
 
-    /// A value in the type of the key that it is compared with; `None` if the two are compared by other rules.
+    /// Converts a value to the type of the key that it is compared with. Returns `None` if the comparison does not follow the key type's
+    /// rules.
     fn as_key_value<'c>(&self, value: &'c Expr, key: Type) -> Option<Cow<'c, Expr>> {
         let is_convertible = match (value.ty.plain(), key.plain()) {
             _ if are_alike(value.ty, key) => return (!key.is_row(self.catalog)).then_some(Cow::Borrowed(value)),
@@ -125,7 +126,7 @@ impl Planner<'_> {
         is_convertible.then(|| Cow::Owned(converted(value.clone(), key.plain())))
     }
 
-    /// `a > x OR a = x AND …` implies `a >= x`. Clients without row comparisons write a keyset so.
+    /// Derives the bound `a >= x` from `a > x OR a = x AND …`, the form in which clients without row comparisons write keyset pagination.
     fn keyset_bound<'c>(&self, arms: &'c [Expr], is_own: IsOwn<'_>) -> Option<(&'c Expr, KeyTest<'c>)> {
         let test = |condition: &'c Expr| comparison(condition).and_then(|(name, operands)| self.compared(name, operands, is_own));
         let (place, (key, bound)) = arms.iter().enumerate().find_map(|(place, arm)| Some((place, test(arm)?)))?;
@@ -145,7 +146,7 @@ impl Planner<'_> {
     }
 }
 
-/// Whether an expression of the statement is a key of an index. Neither has lossless casts around it.
+/// Whether an expression of the statement matches an index key. Lossless casts must have been stripped from both.
 pub(super) fn is_key(expr: &Expr, key: &Expr) -> bool {
     match (expr.as_column(), key.as_column()) {
         (None, None) => expr.matches_key(key),

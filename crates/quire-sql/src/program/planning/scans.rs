@@ -14,14 +14,14 @@ use super::{DEFAULT_SELECTIVITY, Goal, Planner, RELATION_COST, ids_of};
 use crate::program::conditions::{conjuncts, has_column, is_leakproof, is_text};
 use crate::program::plan::{Estimate, Operator, Plan, SEEK_COST, Scan, ScanSource};
 
-/// A row of a large table costs so much more if no index narrows the scan. Such scans are DataFusion's, unless a limit ends them soon.
+/// The cost factor for the rows of a large table that no index narrows. Such scans are left to DataFusion, unless a limit ends them soon.
 const LARGE_SCAN_FACTOR: f64 = 4.0;
-/// Reading all rows in the order of an index costs so much more than reading them as they are stored.
+/// The cost factor for reading all rows in index order instead of storage order.
 const ORDERED_SCAN_FACTOR: f64 = 2.0;
-/// An OR with more arms is only a filter.
+/// The maximum number of arms of an OR that is planned as one index search for each arm. A longer OR is only a filter.
 const ARMS_MAX: usize = 200;
 
-/// One table of a relation.
+/// One table to scan, with the relation that it is a part of.
 #[derive(Clone, Copy)]
 struct Scanned<'s> {
     stored: &'s StoredRelation,
@@ -41,7 +41,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Where the conditions give the whole partition key, a run reads one partition.
+    /// Plans the scan of a partitioned table. If the conditions fix the whole partition key, a run reads only one partition.
     #[recursive::recursive]
     fn partitions(&mut self, stored: &StoredRelation, def: &Arc<TableDef>, conditions: &[Expr], goal: Goal<'_>) -> Option<Plan> {
         if !def.is_partitioned() {
@@ -88,8 +88,8 @@ impl Planner<'_> {
         Some(self.filter_with(plan, rest, &|place| shares[place]))
     }
 
-    /// The best way, its cost, and for each condition the share of the rows found that pass it. Any index that narrows the scan is better
-    /// than none, because the table may grow.
+    /// Chooses the cheapest way to read a table. Returns it with its cost and each condition's remaining selectivity. Any index that
+    /// narrows the scan beats a full scan, because the table may grow.
     fn best_match<'s>(&mut self, scanned: Scanned<'s>, conditions: &[Expr], goal: Goal<'_>) -> (IndexMatch<'s>, f64, Vec<f64>) {
         let (table, restrictions) = (scanned.table, self.restrictions_of(scanned.stored, conditions));
         let mut shares = vec![DEFAULT_SELECTIVITY; conditions.len()];
@@ -136,7 +136,8 @@ impl Planner<'_> {
         is_implied
     }
 
-    /// A superset of the rows, each once, if an index serves each arm of an OR.
+    /// Plans an OR condition as a union of index searches, one for each arm. The plan yields a superset of the matching rows, without
+    /// duplicates.
     fn union_of_arms(&mut self, scanned: Scanned<'_>, conditions: &[Expr]) -> Option<Plan> {
         let (relation, mut best) = (&scanned.stored.relation, None::<Plan>);
         for condition in conditions.iter().filter(|_| !scanned.table.indexes.is_empty()) {
@@ -203,7 +204,7 @@ fn parses_text(value: &Expr) -> bool {
     value.any(&mut |part| matches!(&part.kind, ExprKind::Cast(from, _) if is_text(from.ty) && !is_text(part.ty)))
 }
 
-/// The estimate of one search.
+/// Estimates the rows and cost of one search.
 fn estimate_of(found: &IndexMatch<'_>) -> Estimate {
     let row_cost = match found.index {
         _ if found.narrows() => 1.0,

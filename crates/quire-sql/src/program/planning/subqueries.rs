@@ -9,7 +9,7 @@ use super::{Goal, Planner, is_volatile};
 use crate::program::conditions::{conjuncts, equality, has_column, is_anonymous, is_leakproof};
 use crate::program::plan::{Fold, Operator, Plan, SubPlan};
 
-/// A subquery as a relation of which at most one row may match.
+/// A subquery converted to the inner relation of a semi-join, with the join's conditions.
 pub(super) struct SemiJoin {
     pub(super) relation: Relation,
     pub(super) conditions: Vec<Expr>,
@@ -33,10 +33,10 @@ impl Planner<'_> {
         planned
     }
 
-    /// Has stable calls that read no column evaluated once. Policies call such functions for every row.
+    /// Turns stable calls that read no column into subplans that are evaluated once. Policies call such functions for every row.
     ///
-    /// If the query may change a setting, each row sees the value of its moment. As in PostgreSQL, that does not hold for a condition that is
-    /// stable as a whole and reads no column.
+    /// If the query may change a setting, each row sees the setting's current value. As in PostgreSQL, that does not hold for a condition
+    /// that is stable as a whole and reads no column.
     pub(super) fn plan_stable_calls(&mut self, condition: &mut Expr) {
         if self.survey.changes_settings && (has_column(condition) || condition.is_volatile()) {
             return;
@@ -96,7 +96,8 @@ impl Planner<'_> {
         Some(SubPlan { plan: self.compute(Plan::one_row(), operands).join(plan, false), fold, value, reads, is_constant, is_volatile })
     }
 
-    /// The operands that do not read the subquery's columns are computed once, not for each of its rows.
+    /// Hoists the operands of a subquery comparison that do not read the subquery's columns, so that they are computed once and not for
+    /// each of its rows.
     fn hoist_operands(&mut self, test: &mut Expr, ids: &[Id], operands: &mut Vec<(Id, Expr)>) {
         test.walk_mut(&mut |node| {
             let NodeMut::Expr(expr) = node else { return false };
@@ -108,7 +109,8 @@ impl Planner<'_> {
         });
     }
 
-    /// A condition as a semi-join, if only equalities tie its subquery to the columns that pass the test. Either side can then drive.
+    /// Converts an IN or EXISTS condition to a semi-join, if only equalities tie its subquery to the outer columns. Either side can then
+    /// drive the join.
     pub(super) fn semi_join(&mut self, condition: &Expr, is_outer: &dyn Fn(Id) -> bool) -> Option<SemiJoin> {
         let (query, conditions) = match &condition.kind {
             ExprKind::Subquery(query, SubqueryKind::Compared(Some(Quantifier::Any), test)) => {
@@ -165,7 +167,8 @@ impl Planner<'_> {
     }
 }
 
-/// Drops the targets, DISTINCT and ORDER BY if they do not decide whether the query has a row, and says whether it has.
+/// Drops a query's targets, DISTINCT and ORDER BY if they do not affect whether it has a row. Returns whether no targets, order or offset
+/// remain.
 fn drop_targets(query: &mut Query) -> bool {
     crate::lower::query::survey::drop_targets(query);
     query.columns.is_empty() && query.offset.is_none() && query.order.is_empty()

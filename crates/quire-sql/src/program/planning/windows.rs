@@ -1,4 +1,4 @@
-//! Windows that have the default frame, and that one sort serves.
+//! Plans window functions that have the default frame and can share one sort.
 
 use quire_binder::tree::{Aggregate, Expr, SortKey, Window};
 

@@ -8,12 +8,12 @@ use super::query::{UNKNOWN_ROWS, references};
 use super::{Goal, Planner, WithSource, is_volatile};
 use crate::program::plan::{Operator, Plan, WithPlan};
 
-/// The expected depth of a recursion, and the rows of each of its iterations.
+/// The assumed number of iterations of a recursive query.
 const ITERATIONS: f64 = 4.0;
 const WORKING_ROWS: f64 = 4.0;
 
 impl Planner<'_> {
-    /// Brings WITH queries into sight. Gives the numbers of those whose rows depend on outer columns.
+    /// Plans WITH queries and brings them into scope. Returns the numbers of those that depend on outer columns.
     pub(super) fn with_queries(&mut self, queries: Vec<Cte>) -> Option<Vec<usize>> {
         let mut correlated = vec![];
         for Cte { id, name, materialized, is_recursive, statement, column_aliases: _ } in queries {
@@ -50,7 +50,7 @@ impl Planner<'_> {
         Some(if union.all { plan } else { plan.then(Operator::Distinct(keys)) })
     }
 
-    /// Reads a WITH query that is not inlined into these columns.
+    /// Plans a scan of a materialized WITH query into the columns `ids`.
     pub(super) fn with_scan(&self, id: Id, ids: Vec<Id>) -> Option<Plan> {
         match self.with_sources.get(&id)?.0 {
             WithSource::Inlined(_) => None,
