@@ -1,4 +1,4 @@
-//! What a transaction asks the log to commit.
+//! Builds the commit that a transaction sends to the log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,13 +12,13 @@ use crate::transaction::pending_write::PendingWrite;
 use crate::transaction::state::Transaction;
 
 impl Transaction {
-    /// What it does to permanent tables, in the order of their ids.
+    /// Returns the transaction's pending writes to permanent tables, ordered by table id.
     pub(crate) fn writes(&self) -> impl Iterator<Item = (&Arc<TableDef>, &PendingWrite)> {
         let permanent = self.writes.iter().filter(|(id, write)| !write.is_empty() && !self.is_temp(**id));
         permanent.filter_map(|(id, write)| Some((self.catalog().tables.get(id)?, write)))
     }
 
-    /// The commit to send. Below level 7 of the log all its checks count as made at the oldest of their views.
+    /// Builds the commit to send to the log. Below log level 7, all its checks count as made on the oldest of their read views.
     pub(crate) fn to_commit(&self) -> Result<Commit, SqlError> {
         let has_locks = self.locks().owner().is_some();
         let writes = self.writes.iter().filter(|(id, write)| !write.is_empty() && !self.is_temp(**id));
@@ -57,7 +57,8 @@ impl Transaction {
         Ok(commit)
     }
 
-    /// LOCK TABLE keeps writers out of these tables from now on. A writer may have lost its locks, so the log certifies that too.
+    /// Records tables that LOCK TABLE protects from writers. A writer may have lost its locks, so the log also certifies that the tables
+    /// stay unwritten.
     pub(crate) fn keep_unwritten(&mut self, tables: impl Iterator<Item = TableId>) {
         let granted_at = self.locks().newest(self.view().lsn).map_or(self.view().lsn, |newest| newest.lsn);
         for table in tables.filter(|_| !self.read_only) {
@@ -65,7 +66,7 @@ impl Transaction {
         }
     }
 
-    /// Adds that claim to the writes, which are in the order of their tables' ids.
+    /// Adds to `writes`, which are ordered by table id, the claim that the tables locked by LOCK TABLE have not been written since.
     fn certify_locked_tables(&self, writes: &mut Vec<TableWrite>) {
         for (id, granted_at) in &self.locked_tables {
             let Some(table) = self.catalog().tables.get(id) else { continue };
@@ -81,26 +82,28 @@ impl Transaction {
         }
     }
 
-    /// A foreign key or an exclusion constraint of a table has looked at these keys.
+    /// Records the keys that a foreign key or exclusion constraint has checked, in case the commit must check them again.
     pub(crate) fn note_checked(&mut self, table: TableId, constraint: &str, keys: Waiting) {
         if !self.is_temp(table) {
             self.checked.entry((table, constraint.to_string())).or_default().add(keys);
         }
     }
 
-    /// Whether its keys can be checked again: the log takes later checks, it may take a new id, and its constraints are still those that it has checked.
+    /// Whether the transaction can recheck its keys after a rejected commit: the log accepts later checks, the transaction may take a new
+    /// id, and its constraints are unchanged.
     pub(crate) fn can_recheck(&self) -> bool {
         self.locks().owner().is_some()
             && self.locks().state().is_some_and(|state| !state.has_shown_id)
             && !self.changes.iter().any(|change| matches!(change, CatalogChange::ReplaceTable(_)))
     }
 
-    /// Whether it has done something because a key was not there, other than insert the key.
+    /// Whether the transaction may have acted on the absence of a key, other than by inserting the key.
     pub(crate) fn depends_on_absent_keys(&self) -> bool {
         self.has_upserted || self.isolation == Isolation::Serializable
     }
 
-    /// All its keys have been checked on this view. It commits under a new id, because the log remembers the refusal.
+    /// Records that all the transaction's keys have been rechecked on `view`. The transaction gets a new id, because the log remembers the
+    /// rejection of the old one.
     pub(crate) fn rechecked(&mut self, view: &View) {
         self.id = TxnId(quire_kit::random::u128());
         for (id, write) in self.writes.iter_mut() {

@@ -1,6 +1,6 @@
-//! On which rows cursors stand, for `WHERE CURRENT OF`.
+//! Tracks the current row of cursors, for `WHERE CURRENT OF`.
 //!
-//! Only a cursor that locks its rows reads their ids, so others cannot tell.
+//! Only a cursor that locks its rows reads their ids, so other cursors have no known position.
 
 use arrow::array::AsArray;
 use arrow::record_batch::RecordBatch;
@@ -9,22 +9,22 @@ use quire_types::TableId;
 
 use crate::transaction::locks::row_handles::RowHandle;
 
-/// Where a cursor stands that locks rows.
+/// The current row of a cursor that locks its rows, for `WHERE CURRENT OF`.
 #[derive(Debug)]
 pub(crate) struct CursorPlace {
-    /// So many of the last columns of the cursor's rows are row handles.
+    /// The number of trailing columns of the cursor's rows that are row handles.
     handles: usize,
-    /// The table and the id of each locked row that the current row is made of. Empty before the first row and behind the last.
+    /// The table and row id of each locked row that makes up the cursor's current row. Empty before the first row and after the last.
     pub(crate) rows: Mutex<Vec<(TableId, u64)>>,
 }
 
 impl CursorPlace {
-    /// Before the first row.
+    /// Creates a cursor position before the first row.
     pub(crate) fn new(handles: usize) -> CursorPlace {
         CursorPlace { handles, rows: Mutex::default() }
     }
 
-    /// The cursor has moved.
+    /// Records the cursor's new current row; `None` if the cursor is not on a row.
     pub(crate) fn stand_on(&self, row: Option<&RecordBatch>) {
         let rows_of = |row: &RecordBatch| -> Vec<(TableId, u64)> {
             let columns = &row.columns()[row.num_columns() - self.handles..];

@@ -1,4 +1,4 @@
-//! A session's cursors: the rows of each, its place among them, and where a FETCH takes it.
+//! A session's cursors: their buffered rows, their positions, and how FETCH moves them.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -16,53 +16,54 @@ use crate::SqlError;
 use crate::base::result::OutputColumn;
 use crate::transaction::cursor_places::CursorPlace;
 
-/// By their names. A session shares them with the functions that run in its transaction.
+/// The open cursors by name. A session shares them with the functions that run in its transaction.
 pub(crate) type Cursors = Arc<parking_lot::Mutex<HashMap<String, Cursor>>>;
 
-/// One cursor. A FETCH's rows are taken from it as they are sent, so both hold it.
+/// An open SQL cursor. A FETCH's result shares the cursor's rows, and takes them as they are sent.
 #[derive(Clone)]
 pub(crate) struct Cursor {
     pub(crate) columns: Arc<Vec<OutputColumn>>,
-    /// Each has the ids of the rows that it locks behind its columns.
+    /// The cursor's rows. The handles of the locked table rows, if any, follow the visible columns.
     pub(crate) rows: Arc<CursorRows>,
     pub(crate) locks_rows: bool,
     pub(crate) is_binary: bool,
-    /// WITH HOLD: it outlives its transaction when that commits.
+    /// Whether the cursor was declared WITH HOLD, and so outlives its transaction if that commits.
     pub(crate) is_held: bool,
-    /// Its transaction has committed.
+    /// Whether the cursor is held and its transaction has committed.
     pub(crate) is_kept: bool,
 }
 
-/// A cursor's rows, wherever they are held.
+/// A cursor's rows and position, shared by the cursor and its running FETCH.
 pub(crate) type CursorRows = Mutex<ScrolledRows>;
 
-/// What a FETCH or a MOVE asks for.
+/// The movement that a FETCH or MOVE requests from a cursor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wanted {
-    /// So many rows from here on.
+    /// Fetch this number of following rows.
     Forward(usize),
-    /// So many rows before this one, the nearest first.
+    /// Fetch this number of preceding rows, the nearest first.
     Backward(usize),
-    /// The row of that number, from the end when it is negative.
+    /// Fetch the row with this number, counted from the end if negative.
     Absolute(i64),
-    /// The row so many further on. 0 is the current one, once more.
+    /// Fetch the row at this offset from the current row. 0 fetches the current row again.
     Relative(i64),
 }
 
-/// Bytes of rows behind it that a cursor keeps which said neither SCROLL nor NO SCROLL: as long as it has forgotten none, it can go back.
+/// The maximum bytes of past rows that a cursor without SCROLL or NO SCROLL retains. The cursor can move backward until it has discarded a
+/// row.
 const BEHIND_BYTES_MAX: usize = 64 << 10;
 
-/// Which rows behind the current one a cursor keeps.
+/// Which rows before its current row a cursor retains for moving backward.
 pub(crate) enum Behind {
-    /// SCROLL: all, which count as memory.
+    /// SCROLL: the cursor retains all past rows, counted against the memory limit.
     All(MemoryReservation),
-    /// As long as they are few.
+    /// Neither SCROLL nor NO SCROLL: the cursor retains past rows while they are few.
     Few,
-    /// NO SCROLL
+    /// NO SCROLL: the cursor retains no past rows.
     None,
 }
 
-/// What is wanted of a cursor's rows: so many of their columns.
+/// Moves a cursor and streams the fetched rows, cut to their first `columns` columns.
 pub(crate) fn wanted_rows(rows: Arc<CursorRows>, wanted: Wanted, columns: usize) -> BoxStream<'static, Result<RecordBatch, SqlError>> {
     let shown = move |batch: RecordBatch| match batch.num_columns() == columns {
         true => Ok(batch),
@@ -79,21 +80,21 @@ pub(crate) fn wanted_rows(rows: Arc<CursorRows>, wanted: Wanted, columns: usize)
     stream.boxed()
 }
 
-/// The rows of a cursor: those that are to come, and those that may be asked for again.
+/// The rows of a cursor: the stream of unread rows, and a buffer of rows that may be fetched again.
 pub(crate) struct ScrolledRows {
     to_come: BoxStream<'static, Result<RecordBatch, SqlError>>,
-    /// Those that it keeps, and those from the current row on.
+    /// The buffered batches: the retained past rows, the current row, and rows read ahead.
     read: VecDeque<RecordBatch>,
-    /// Rows before the first of `read`.
+    /// The number of rows discarded before the first buffered batch.
     forgotten: usize,
-    /// Rows up to the current one; 0 before the first.
+    /// The 1-based number of the cursor's current row; 0 before the first row.
     at: usize,
-    /// The current place is behind the last row.
+    /// Whether the cursor is positioned after the last row.
     is_past_end: bool,
-    /// Reading has failed or was stopped: what may still come is not what follows.
+    /// Whether a read has failed or was cancelled, so that the stream may no longer continue at the right row.
     is_broken: bool,
     behind: Behind,
-    /// Where to say what the current row is.
+    /// Where the cursor publishes its current row, for `WHERE CURRENT OF`.
     place: Option<Arc<CursorPlace>>,
 }
 
@@ -106,7 +107,8 @@ impl ScrolledRows {
         ScrolledRows { place, ..self }
     }
 
-    /// Some of the rows that are wanted, and what is wanted then. `None` when there are no more.
+    /// Moves the cursor, and returns the next batch of fetched rows with the movement that remains. Returns `None` when there are no more
+    /// rows.
     pub(crate) async fn fetch(&mut self, wanted: Wanted) -> Result<Option<(RecordBatch, Option<Wanted>)>, SqlError> {
         let fetched = self.go_on(wanted).await;
         if let Some(place) = &self.place {
@@ -149,18 +151,18 @@ impl ScrolledRows {
             }
             Wanted::Relative(steps) => {
                 let rows = self.previous(steps.unsigned_abs() as usize)?;
-                // Those on the way are not wanted; without them all there is none to give.
+                // Only the last of these rows is fetched. If the cursor has moved before the first row, there is none.
                 one(rows.filter(|_| self.at > 0).map(|rows| rows.slice(rows.num_rows() - 1, 1)))
             }
         }
     }
 
-    /// Rows read so far, those included that were forgotten.
+    /// Returns the number of rows read from the stream so far, including discarded rows.
     fn known(&self) -> usize {
         self.forgotten + self.read.iter().map(RecordBatch::num_rows).sum::<usize>()
     }
 
-    /// Reads some more; false at the end.
+    /// Reads the next batch from the stream into the buffer. Returns false at the end.
     async fn read_on(&mut self) -> Result<bool, SqlError> {
         if std::mem::replace(&mut self.is_broken, true) {
             return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, "cursor cannot be run again after it has failed"));
@@ -181,7 +183,7 @@ impl ScrolledRows {
         Ok(false)
     }
 
-    /// The next rows, at most so many; as many as lie together.
+    /// Advances the cursor and returns up to `limit` rows, all from one batch.
     async fn next(&mut self, limit: usize) -> Result<Option<RecordBatch>, SqlError> {
         if self.is_past_end {
             return Ok(None);
@@ -198,7 +200,7 @@ impl ScrolledRows {
         Ok(Some(rows))
     }
 
-    /// Rows before the current one, the nearest first.
+    /// Moves the cursor backward and returns up to `count` preceding rows, the nearest first.
     fn previous(&mut self, count: usize) -> Result<Option<RecordBatch>, SqlError> {
         self.check_scroll()?;
         let before = if self.is_past_end { self.at } else { self.at.saturating_sub(1) };
@@ -213,13 +215,13 @@ impl ScrolledRows {
         interleave_record_batch(&read, &places).map(Some).map_err(|error| SqlError::internal(error.to_string()))
     }
 
-    /// The current row; none before the first and behind the last.
+    /// Returns the cursor's current row; `None` before the first row and after the last.
     fn current(&self) -> Option<RecordBatch> {
         let (batch, row) = self.place_of(self.at.checked_sub(1).filter(|_| !self.is_past_end)?)?;
         Some(self.read[batch].slice(row, 1))
     }
 
-    /// Goes to where so many rows are behind.
+    /// Positions the cursor on row number `rows`, or past the end if there are fewer rows.
     async fn go_to(&mut self, rows: usize) -> Result<(), SqlError> {
         if self.is_past_end && rows >= self.at {
             return Ok(());
@@ -239,7 +241,7 @@ impl ScrolledRows {
         Ok(())
     }
 
-    /// Where a row is, among the batches that were read.
+    /// Returns the index of the buffered batch that contains a row, and the row's offset in that batch.
     fn place_of(&self, row: usize) -> Option<(usize, usize)> {
         let mut row = row.checked_sub(self.forgotten)?;
         for (i, rows) in self.read.iter().enumerate() {
@@ -251,7 +253,7 @@ impl ScrolledRows {
         None
     }
 
-    /// Lets go of the batches before the current row, unless they may be asked for.
+    /// Discards the buffered batches before the current row, unless the cursor may scroll back to them.
     fn forget(&mut self) {
         let kept_max = match self.behind {
             Behind::All(_) => return,
@@ -289,7 +291,7 @@ mod tests {
 
     use super::*;
 
-    /// 1 to 5, in batches of two.
+    /// Creates cursor rows with the values 1 to 5, in batches of two.
     fn rows(behind: Behind) -> ScrolledRows {
         let batch = |values: Vec<i32>| RecordBatch::try_from_iter([("n", Arc::new(Int32Array::from(values)) as ArrayRef)]).unwrap();
         let batches = [vec![1, 2], vec![], vec![3, 4], vec![5]].map(|values| Ok(batch(values)));

@@ -1,4 +1,4 @@
-//! What the sessions of a database see of the catalog.
+//! Restricts the catalog to the part that the sessions of one database see.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,12 +10,12 @@ use quire_types::{Catalog, DatabaseId};
 
 use crate::SqlError;
 
-/// The definitions of each database, made once for all sessions: those of all, of which they are a part, and its own.
+/// A node-wide cache of each database's catalog, together with the catalog of all databases that it was derived from.
 #[derive(Default)]
 pub(crate) struct DatabaseViews(Mutex<HashMap<DatabaseId, (Arc<Catalog>, Arc<Catalog>)>>);
 
 impl DatabaseViews {
-    /// A snapshot without what is in other databases. 3D000 when the database is gone.
+    /// Restricts a read view's catalog to one database. Fails with 3D000 if the database has been dropped.
     pub(crate) fn view(&self, id: DatabaseId, view: &View) -> Result<Arc<View>, SqlError> {
         if !view.catalog.databases.contains_key(&id) {
             self.0.lock().remove(&id);

@@ -1,4 +1,4 @@
-//! Which keys and foreign keys a transaction is still to check, and which triggers to fire.
+//! The constraint checks and triggers that a transaction has deferred.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,29 +10,29 @@ use quire_types::{ConstraintDef, Deferrable, TableId, TriggerDef, compact};
 
 use crate::transaction::row_events::RowEvents;
 
-/// A constraint: its table and name.
+/// Identifies a constraint by its table and name.
 pub(crate) type Key = (TableId, String);
 
-/// What waits for the end of a transaction.
+/// The constraint checks and triggers that are deferred to the end of a transaction.
 #[derive(Clone, Default)]
 pub(crate) struct Deferred {
-    /// SET CONSTRAINTS ALL: whether they are deferred.
+    /// Whether SET CONSTRAINTS ALL has deferred all constraints; `None` if it has not been run.
     all: Option<bool>,
-    /// SET CONSTRAINTS name, since then.
+    /// Whether each constraint named by SET CONSTRAINTS is deferred. SET CONSTRAINTS ALL clears this map.
     named: BTreeMap<Key, bool>,
     pub(crate) waiting: OrdMap<Key, Waiting>,
-    /// Constraint triggers that are still to fire, in order.
+    /// The deferred constraint triggers with their events, in firing order.
     fired: Vector<(Arc<TriggerDef>, RowEvents)>,
 }
 
-/// What a constraint will have to look at: keys, in the order of its columns.
+/// The keys that a constraint still has to check, in the constraint's column order.
 #[derive(Clone, Default)]
 pub(crate) struct Waiting {
-    /// New rows point at them.
+    /// The keys that new rows reference by a foreign key.
     pub(crate) pointed: Vec<RecordBatch>,
-    /// They were taken away.
+    /// The referenced keys that were deleted or changed.
     pub(crate) gone: Vec<RecordBatch>,
-    /// New rows have them.
+    /// The keys of new rows, to be checked for conflicts.
     pub(crate) added: Vec<RecordBatch>,
 }
 
@@ -44,7 +44,7 @@ impl Waiting {
     }
 }
 
-/// Adds batches to others. Small ones become one, so that a transaction of many statements has few, and a copy of it stays cheap.
+/// Appends batches to a list, merging small ones, so that a transaction of many statements has few batches and stays cheap to clone.
 fn append(batches: &mut Vec<RecordBatch>, more: Vec<RecordBatch>) {
     const JOINED_ROWS_MAX: usize = 16_384;
     for mut last in more {
@@ -67,7 +67,7 @@ impl Deferred {
         self.waits(table, &constraint.name, constraint.deferrable)
     }
 
-    /// Likewise of what may be a constraint trigger.
+    /// Whether the constraint or constraint trigger with this name is deferred to the end of the transaction.
     pub(crate) fn waits(&self, table: TableId, name: &str, deferrable: Deferrable) -> bool {
         if deferrable == Deferrable::Not {
             return false;
@@ -76,14 +76,14 @@ impl Deferred {
         said.unwrap_or(deferrable == Deferrable::InitiallyDeferred)
     }
 
-    /// A trigger is to fire for rows.
+    /// Queues a deferred trigger to fire for these rows.
     pub(crate) fn fires(&mut self, trigger: &Arc<TriggerDef>, events: RowEvents) {
         if events.rows() > 0 {
             self.fired.push_back((trigger.clone(), events));
         }
     }
 
-    /// The triggers that are to fire now: all, or those of these constraints.
+    /// Removes and returns the deferred triggers to fire now: all, or those of the given constraints.
     pub(crate) fn take_fired(&mut self, keys: Option<&[Key]>) -> Vec<(Arc<TriggerDef>, RowEvents)> {
         let is_meant = |trigger: &TriggerDef| keys.is_none_or(|keys| keys.contains(&(trigger.table, trigger.name.clone())));
         let (now, later): (Vec<_>, Vec<_>) = std::mem::take(&mut self.fired).into_iter().partition(|(trigger, _)| is_meant(trigger));
@@ -91,22 +91,22 @@ impl Deferred {
         now
     }
 
-    /// Whether triggers of a table are still to fire.
+    /// Whether a table has deferred triggers that have not fired yet.
     pub(crate) fn will_fire_on(&self, table: TableId) -> bool {
         self.fired.iter().any(|(trigger, _)| trigger.table == table)
     }
 
-    /// New rows of the table point at keys.
+    /// Queues a deferred foreign key check for the keys that new rows of the table reference.
     pub(crate) fn pointed(&mut self, table: TableId, name: &str, keys: Vec<RecordBatch>) {
         append(&mut self.waiting.entry((table, name.to_string())).or_default().pointed, keys);
     }
 
-    /// Keys that rows of the table may point at are gone.
+    /// Queues a deferred foreign key check for removed keys that rows of the table may still reference.
     pub(crate) fn gone(&mut self, table: TableId, name: &str, keys: RecordBatch) {
         append(&mut self.waiting.entry((table, name.to_string())).or_default().gone, vec![keys]);
     }
 
-    /// New rows of the table have keys.
+    /// Queues a deferred check of the keys of a table's new rows.
     pub(crate) fn added(&mut self, table: TableId, name: &str, keys: Vec<RecordBatch>) {
         append(&mut self.waiting.entry((table, name.to_string())).or_default().added, keys);
     }
@@ -115,7 +115,7 @@ impl Deferred {
         !self.waiting.is_empty() || !self.fired.is_empty()
     }
 
-    /// A constraint has another name from now on.
+    /// Moves a constraint's deferred checks and SET CONSTRAINTS mode to its new name.
     pub(crate) fn renamed(&mut self, table: TableId, old: &str, new: &str) {
         let (old, new) = ((table, old.to_string()), (table, new.to_string()));
         if let Some(waiting) = self.waiting.remove(&old) {

@@ -1,5 +1,5 @@
-//! Rows of a statement that its next queries read as a relation: what it has written, for RETURNING, what parts of a WITH returned, keys that are
-//! gone. PostgreSQL calls such relations ephemeral.
+//! Rows that a statement makes available to its own later queries as a relation: written rows for RETURNING, results of WITH parts, and
+//! removed keys. PostgreSQL calls such relations ephemeral.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use datafusion::catalog::TableProvider;
 use parking_lot::RwLock;
 
-/// Those of a session, by number.
+/// A session's ephemeral relations by number: intermediate rows that a statement's later queries read.
 #[derive(Default)]
 pub(crate) struct EphemeralRelations(RwLock<BTreeMap<u64, Arc<dyn TableProvider>>>);
 
@@ -24,8 +24,8 @@ impl EphemeralRelations {
     }
 }
 
-/// Such a relation. Queries can be planned over it for as long as this is there, and it goes however the statement ends: with an error, a
-/// cancellation or a panic, too.
+/// A guard that keeps an ephemeral relation available to queries. Dropping it removes the relation, also after an error, cancellation or
+/// panic.
 #[must_use = "the rows go with it"]
 pub(crate) struct EphemeralRelation {
     all: Arc<EphemeralRelations>,

@@ -1,8 +1,9 @@
-//! Joint transactions: single statements of one node that wait for the locks on the same rows are committed as one.
+//! Joint transactions: autocommit statements on one node that wait for the same row locks share one commit.
 //!
-//! A lock is held for a snapshot and a commit, which take several times as long as the statement. So the first to wait is the host of those that come
-//! while it does. Once it has the locks it takes one snapshot, after all of them have begun, and runs; then each guest runs in the transaction as the one
-//! before left it. Nobody's client hears anything before the log has decided. Who fails, is late, or has lost with the others runs again alone.
+//! A lock is held for a snapshot and a commit, which take several times as long as the statement. So the first statement to wait becomes
+//! the *host*, and statements that arrive meanwhile are its *guests*. Once the host has the locks, it takes one snapshot, after all guests
+//! have begun, and runs. Each guest then runs in the transaction as the previous one left it. No client gets a reply before the log has
+//! decided. A statement is retried alone if it fails, times out, or the shared commit conflicts.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,28 +18,30 @@ use tokio::sync::{mpsc, oneshot};
 use crate::SqlError;
 use crate::transaction::state::Transaction;
 
-/// A guest waits so long for its host. Then it waits for the locks itself, where others can see it wait.
+/// How long a statement waits to be offered a joint transaction. After that it waits for the locks itself, where the wait is visible to
+/// other sessions.
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(1);
-/// Of one host; the next to come is another's.
+/// The maximum number of statements that wait for one joint transaction. The next statement starts another.
 const GUESTS_MAX: usize = 32;
 
-/// What the log says of the transaction. Whoever waits for it asks: the host's client may be gone.
+/// The shared future for the outcome of a joint transaction's commit. Any waiting statement can drive it, because the host's client may
+/// have disconnected.
 pub(crate) type Verdict = Shared<BoxFuture<'static, Result<Outcome, SqlError>>>;
 
-/// The single statements of a compute node that change rows by their keys.
+/// A compute node's registry of autocommit statements that change rows by key, used to form joint transactions.
 #[derive(Default)]
 pub(crate) struct Hosts {
-    /// The hosts that still wait, by their rows.
+    /// The guest queues of the joint transactions that still wait for their locks, by the rows to lock.
     waiting: Mutex<HashMap<Vec<LockName>, mpsc::Sender<oneshot::Sender<Offer>>>>,
-    /// How many statements under way change each row.
+    /// The number of running statements that change each row.
     announced: Mutex<HashMap<LockName, usize>>,
 }
 
-/// A statement that changes rows, for as long as it is under way.
+/// A guard that registers the rows which a running statement changes, so that other statements can detect contention.
 pub(crate) struct Announced {
     rows: Vec<LockName>,
     hosts: Arc<Hosts>,
-    /// Another statement was under way with one of the rows.
+    /// Whether another running statement was already changing one of the rows.
     pub(crate) is_contended: bool,
 }
 
@@ -53,7 +56,7 @@ impl Drop for Announced {
     }
 }
 
-/// What a statement is to the others.
+/// A statement's role in a joint transaction: host or guest.
 pub(crate) enum Part {
     Host(Host),
     Guest(Guest),
@@ -67,7 +70,7 @@ impl Hosts {
         Announced { rows: rows.to_vec(), hosts: self.clone(), is_contended }
     }
 
-    /// For a statement that changes these rows.
+    /// Adds a statement that changes `rows` to a waiting joint transaction as a guest, or else makes it the host of a new one.
     pub(crate) fn join(self: &Arc<Self>, rows: &[LockName]) -> Part {
         let mut hosts = self.waiting.lock();
         let (guest, offer) = oneshot::channel();
@@ -80,7 +83,7 @@ impl Hosts {
     }
 }
 
-/// The statement that has the locks and the snapshot for all.
+/// The statement that takes the locks and the snapshot for a joint transaction.
 pub(crate) struct Host {
     rows: Vec<LockName>,
     guests: mpsc::Receiver<oneshot::Sender<Offer>>,
@@ -88,7 +91,8 @@ pub(crate) struct Host {
 }
 
 impl Host {
-    /// Lets in no more. Before the snapshot is asked for: it must have what was acknowledged before any of them began.
+    /// Stops admitting guests to the joint transaction. Call this before taking the snapshot, which must include every commit acknowledged
+    /// before any guest began.
     pub(crate) fn close(&mut self) {
         let mut hosts = self.hosts.waiting.lock();
         self.guests.close();
@@ -97,7 +101,8 @@ impl Host {
         }
     }
 
-    /// The transaction after the guests have run in it until it is too late, and where those that did wait to be told.
+    /// Lets each guest run in the joint transaction in turn, until `too_late` completes. Returns the transaction, and a channel for the
+    /// commit outcome to each guest that ran.
     pub(crate) async fn pass_round(
         mut self,
         mut transaction: Transaction,
@@ -131,24 +136,25 @@ impl Drop for Host {
     }
 }
 
-/// A statement that waits for the transaction.
+/// A statement that waits for its turn in a joint transaction.
 pub(crate) struct Guest(oneshot::Receiver<Offer>);
 
 impl Guest {
-    /// `None` when the host has given up, or takes too long.
+    /// Waits for this statement's turn in the joint transaction. Returns `None` if the host has given up or takes too long.
     pub(crate) async fn offer(self) -> Option<Offer> {
         clock::timeout(WAIT_MAX, self.0).await.ok()?.ok()
     }
 }
 
-/// A copy of the transaction. Unless it is given back, the others go on as if the guest had not come.
+/// A copy of a joint transaction in which a guest runs its statement. Unless the guest gives it back, the guest's changes are discarded.
 pub(crate) struct Offer {
     pub(crate) transaction: Transaction,
     back: oneshot::Sender<(Transaction, oneshot::Sender<Verdict>)>,
 }
 
 impl Offer {
-    /// `None` when what the guest did never goes to the log.
+    /// Returns the changed transaction to the host, and gets the future of the commit outcome. Returns `None` if the guest's changes will
+    /// not be committed.
     pub(crate) async fn give_back(self) -> Option<Verdict> {
         let (guest, verdict) = oneshot::channel();
         self.back.send((self.transaction, guest)).ok()?;
@@ -180,7 +186,7 @@ mod tests {
         Transaction::begin(Arc::default(), Isolation::ReadCommitted, false, 0)
     }
 
-    /// Leaves a digit in the transaction; whether it is told of a commit.
+    /// Runs a guest that appends a digit to the transaction's start time. Returns whether the guest receives a commit outcome.
     async fn adds(guest: Guest, digit: i64) -> bool {
         let Some(mut offer) = guest.offer().await else { return false };
         offer.transaction.begin_at(10 * offer.transaction.began() + digit);

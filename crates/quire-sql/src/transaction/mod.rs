@@ -1,4 +1,5 @@
-//! A transaction on its way to the log: its snapshot, its own rows, locks, sequences, temporary tables. And the sessions that have them.
+//! The state of a transaction until it commits: its snapshot, own rows, locks, sequences, cursors and temporary tables, and the scope that
+//! its statements see.
 
 pub(crate) mod access;
 mod commit;

@@ -12,16 +12,16 @@ use crate::transaction::cursor_places::CursorPlace;
 #[derive(Default)]
 pub(crate) struct Listed {
     pub(crate) statements: Mutex<BTreeMap<String, ListedStatement>>,
-    /// Those of its functions, too.
+    /// The session's open cursors by name, including those opened by its functions.
     pub(crate) cursors: Arc<Mutex<BTreeMap<String, ListedCursor>>>,
 }
 
 pub(crate) struct ListedStatement {
     pub(crate) text: SourceText,
     pub(crate) parameters: Vec<WireType>,
-    /// By PREPARE, not by the protocol.
+    /// Whether the statement was created by SQL's PREPARE, not by the protocol.
     pub(crate) is_by_sql: bool,
-    /// In microseconds since 1970.
+    /// When the statement was prepared, in microseconds since 1970.
     pub(crate) made: i64,
 }
 
@@ -30,8 +30,8 @@ pub(crate) struct ListedCursor {
     pub(crate) is_holdable: bool,
     pub(crate) is_scrollable: bool,
     pub(crate) is_binary: bool,
-    /// Where it stands, if it locks rows.
+    /// The cursor's current row. Set only if the cursor locks rows.
     pub(crate) place: Option<Arc<CursorPlace>>,
-    /// In microseconds since 1970.
+    /// When the cursor was declared, in microseconds since 1970.
     pub(crate) made: i64,
 }

@@ -1,7 +1,8 @@
 //! Keeps old snapshots readable for as long as a transaction or cursor uses them.
 //!
-//! Storage removes what no new snapshot names after a time. Whoever reads longer than that has to say so. Statements do nothing for it: sessions
-//! note when their transaction began, and a snapshot that was taken later is not older than what was known then.
+//! After a while, storage removes data that no new snapshot refers to, so a node that reads for longer must report its oldest snapshot.
+//! This costs statements nothing: sessions record when their transaction began, and a snapshot taken later is not older than the LSN known
+//! at that time.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -12,14 +13,15 @@ use quire_kit::clock;
 use quire_node::open_sessions::{self, OpenSessions, SessionActivity};
 use quire_types::Lsn;
 
-/// Storage keeps what it was told for a minute, and everything for longer than this.
+/// How often a node reports its oldest snapshot in use to storage. Storage honors a report for a minute, and retains all data for longer
+/// than this interval.
 const SAY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Says it until the node's sessions are gone.
+/// Periodically asks storage to retain the oldest snapshot that the node's sessions use. Ends when the session list is dropped.
 pub(crate) async fn keep_readable(client: StorageClient, sessions: Weak<OpenSessions>) {
     let mut known = Known::new();
     while let Some(sessions) = sessions.upgrade() {
-        // In this order: who begins after `now` knows at least this.
+        // The order matters: a transaction that begins after `now` sees at least this LSN.
         let lsn = client.known_view().map_or(Lsn(0), |view| view.lsn);
         let now = open_sessions::now();
         let (oldest, as_of) = oldest_readers(&sessions);
@@ -33,13 +35,13 @@ pub(crate) async fn keep_readable(client: StorageClient, sessions: Weak<OpenSess
     }
 }
 
-/// Since when the oldest transaction reads, and the earliest point that one reads as it was.
+/// Returns the time since which the oldest transaction has been reading, and the earliest LSN that a session reads by `quire.as_of`.
 fn oldest_readers(sessions: &Arc<OpenSessions>) -> (Option<i64>, Option<Lsn>) {
     let doing: Vec<SessionActivity> = sessions.all().iter().map(|session| session.doing()).collect();
     (doing.iter().filter_map(SessionActivity::reads_since).min(), doing.iter().filter_map(|doing| doing.as_of).min())
 }
 
-/// What the node knew of the log, and when, in microseconds since 1970. Oldest first, never empty.
+/// The history of the newest LSN that the node knew, by time in microseconds since 1970. Oldest first, never empty.
 struct Known(VecDeque<(i64, Lsn)>);
 
 impl Known {
@@ -47,7 +49,7 @@ impl Known {
         Known(VecDeque::from([(i64::MIN, Lsn(0))]))
     }
 
-    /// Nobody will ask for what was known before `needed`.
+    /// Records the LSN known at time `now`, and drops the entries that are only needed for times before `needed`.
     fn note(&mut self, now: i64, lsn: Lsn, needed: i64) {
         self.0.push_back((now, lsn));
         while self.0.get(1).is_some_and(|(at, _)| *at <= needed) {
@@ -55,7 +57,7 @@ impl Known {
         }
     }
 
-    /// What was known at that time at least.
+    /// Returns a lower bound of the LSN that the node knew at the given time.
     fn at(&self, time: i64) -> Lsn {
         self.0.iter().rev().find(|(at, _)| *at <= time).map_or(Lsn(0), |(_, lsn)| *lsn)
     }

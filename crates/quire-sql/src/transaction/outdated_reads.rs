@@ -1,8 +1,8 @@
-//! Fails a SERIALIZABLE transaction at a statement once it is certain that the log will refuse the commit.
+//! Fails a SERIALIZABLE transaction at a statement once it is certain that the log will reject the commit.
 //!
-//! The log refuses a transaction with changes if another transaction has written what it read. PostgreSQL reports such a write skew at the
-//! first statement after the other commit, and the application does no further work in vain. This check looks only at a sample of the
-//! reads, so it may miss a conflict. The log certifies all reads.
+//! The log rejects a transaction with changes if another transaction has written what it read. PostgreSQL reports such a write skew at the
+//! first statement after the other commit, which saves the application further work. This check examines only a sample of the reads, so it
+//! may miss a conflict. The log certifies all reads.
 
 use std::sync::Arc;
 
@@ -21,12 +21,13 @@ use crate::base::errors::{client_error, outcome_error};
 use crate::transaction::state::Transaction;
 
 impl Transaction {
-    /// The reads that the log will certify. A transaction that has only read and locked is serializable at its snapshot.
+    /// Returns the reads that the log will certify at commit. Returns `None` for a transaction that has only read and locked, which is
+    /// serializable at its snapshot.
     pub(crate) fn reads_to_certify(&self) -> Option<Arc<Reads>> {
         self.certified_reads().filter(|_| self.has_effects())
     }
 
-    /// 40001 if a commit since the transaction's snapshot has written what the transaction read.
+    /// Fails with 40001 if a commit since the transaction's snapshot has written data that the transaction read.
     pub(crate) async fn check_reads(&self, client: &StorageClient, source: &PageColumns) -> Result<(), SqlError> {
         let samples = self.reads_to_certify().map(|reads| reads.samples()).unwrap_or_default();
         if samples.is_empty() {

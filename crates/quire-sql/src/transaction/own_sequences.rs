@@ -1,4 +1,4 @@
-//! A session's own state of sequences.
+//! The per-session state of sequences.
 
 use std::collections::HashMap;
 
@@ -6,17 +6,17 @@ use quire_types::{SequencePosition, TableId};
 
 use crate::transaction::sequence_blocks::Identity;
 
-/// What a session remembers of sequences.
+/// A session's sequence state: the values for `currval` and `lastval`, and the positions of uncommitted sequences.
 #[derive(Default)]
 pub(crate) struct OwnSequences {
-    /// What `currval` gives.
+    /// The value that `currval` returns for each sequence.
     pub(super) values: HashMap<Identity, i64>,
     pub(super) last: Option<Identity>,
-    /// Where sequences are that the transaction has made or altered.
+    /// The positions of the sequences that the transaction has created or altered.
     pub(super) uncommitted: HashMap<TableId, SequencePosition>,
 }
 
-/// What `currval` and `lastval` give, for a session that moves to another node or a statement that runs again.
+/// A saved copy of the values for `currval` and `lastval`, for a session that moves to another node or a statement that runs again.
 #[derive(Clone, Default, PartialEq, serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 pub(crate) struct SequencesState {
@@ -33,17 +33,17 @@ impl OwnSequences {
         (self.values, self.last) = (state.values.iter().copied().collect(), state.last);
     }
 
-    /// Where the transaction has brought a sequence that it made or altered.
+    /// Returns the position of a sequence that the transaction has created or altered and then advanced.
     pub(crate) fn uncommitted(&self, id: TableId) -> Option<SequencePosition> {
         self.uncommitted.get(&id).copied()
     }
 
-    /// The transaction defines the sequence (again).
+    /// Discards a sequence's uncommitted position, because the transaction creates or redefines the sequence.
     pub(crate) fn defined(&mut self, id: TableId) {
         self.uncommitted.remove(&id);
     }
 
-    /// DISCARD SEQUENCES.
+    /// Clears the values for `currval` and `lastval`, for DISCARD SEQUENCES.
     pub(crate) fn discard(&mut self) {
         self.values.clear();
         self.last = None;

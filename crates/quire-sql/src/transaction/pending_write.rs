@@ -1,4 +1,4 @@
-//! What a transaction does to one table, until the commit.
+//! A transaction's uncommitted writes to each table.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,24 +19,26 @@ use quire_types::{
 use crate::SqlError;
 use crate::transaction::pinned_ids::{IdPin, PinCount};
 
-/// Keys that a commit names one by one; more, and it claims the whole table (`all_keys`). 64 Ki hashes are 1 MiB of log.
+/// The maximum number of keys that a commit lists for a table. With more, it claims the whole table (`all_keys`). 64 Ki hashes take 1 MiB
+/// of log.
 pub(crate) const KEYS_MAX: usize = 65_536;
 
-/// Deleted own rows are not worth a copy of the others while they are fewer than this and all rows are smaller than that.
+/// The number of deleted own rows below which a transaction does not copy the remaining rows to free them, unless all rows together reach
+/// `COPIED_BYTES_MIN`.
 const DEAD_ROWS_MIN: usize = 256;
 const COPIED_BYTES_MIN: usize = 256 << 10;
 
-/// The rows of small statements are written out between a session's statements, so those of functions and triggers pile up until then.
-/// Beyond this size they count against the memory limit.
+/// The size beyond which a transaction's buffered rows count against the memory limit. Rows are written out only between a session's
+/// statements, so those of functions and triggers accumulate until then.
 pub(crate) const PILED_BYTES_MAX: usize = 64 << 20;
-/// Deleted rows that a commit lists; more go as a bitmap, where the log takes one.
+/// The maximum number of deleted rows that a commit lists by id. More are sent as a bitmap, if the log supports that.
 const LISTED_ROWS_MAX: u64 = 4096;
 
-/// Keys that a commit claims, each with the LSN of the view on which it was checked.
+/// The keys that a commit claims, each with the LSN of the read view on which it was checked.
 #[derive(Clone, Default)]
 pub(crate) struct Claims {
     pub(super) named: Vector<(KeyAssert, Lsn)>,
-    /// They are too many to name; the oldest LSN.
+    /// Set if there are too many keys to list, so that the whole table is claimed: the oldest LSN at which a key was checked.
     all: Option<Lsn>,
 }
 
@@ -52,14 +54,14 @@ impl Claims {
         Ok(())
     }
 
-    /// Claims one key.
+    /// Claims one key, which was checked at the LSN `checked_at`.
     pub(crate) fn add_one(&mut self, key: KeyAssert, checked_at: Lsn) {
         if self.has_room(1, checked_at) && self.named.back().is_none_or(|(last, _)| *last != key) {
             self.named.push_back((key, checked_at));
         }
     }
 
-    /// Whether so many more keys can be named. If not, the whole table is claimed.
+    /// Whether `count` more keys can be listed in the commit. If not, switches to claiming the whole table.
     fn has_room(&mut self, count: usize, checked_at: Lsn) -> bool {
         if self.all.is_some() || self.named.len() + count > KEYS_MAX {
             let named = std::mem::take(&mut self.named).into_iter().map(|(_, lsn)| lsn);
@@ -68,13 +70,13 @@ impl Claims {
         self.all.is_none()
     }
 
-    /// All of them have been checked again on a later view.
+    /// Records that all claimed keys have been rechecked at a later LSN.
     pub(super) fn rechecked(&mut self, lsn: Lsn) {
         self.named.iter_mut().for_each(|(_, checked_at)| *checked_at = lsn);
         self.all = self.all.map(|_| lsn);
     }
 
-    /// Each key once, with its oldest LSN.
+    /// Returns the claimed keys, sorted and without duplicates, and the oldest LSN at which each was checked.
     fn sorted(&self) -> (Vec<KeyAssert>, Vec<Lsn>) {
         let mut keys: Vec<(KeyAssert, Lsn)> = self.named.iter().copied().collect();
         keys.sort_unstable();
@@ -83,29 +85,29 @@ impl Claims {
     }
 }
 
-/// What the transaction does to one table.
+/// A transaction's uncommitted changes to one table: inserted and deleted rows, and claimed keys.
 #[derive(Clone, Default)]
 pub(crate) struct PendingWrite {
     pub(crate) version: u64,
     pub(crate) own: OwnRows,
-    /// The bytes of the rows in its batches, as they were written.
+    /// The size in bytes of the buffered rows, as they were written.
     pub(crate) batch_bytes: usize,
-    /// The deleted rows among its batches.
+    /// The number of buffered rows that the transaction has deleted again.
     dead_rows: usize,
-    /// What `batch_bytes` was when deleted rows were last dropped.
+    /// The size in bytes of the buffered rows after deleted rows were last dropped.
     kept_bytes: usize,
-    /// Unique keys that rows get or lose.
+    /// The values of unique keys that the transaction inserts or removes.
     pub(crate) keys: Claims,
-    /// Keys of the table that foreign keys of rows elsewhere point at.
+    /// The keys of this table that the transaction's new rows reference by foreign keys.
     pub(crate) key_reads: Claims,
-    /// The committed rows from this id on may have come after its keys were checked.
+    /// The first row id that may have been committed after the transaction's keys were checked.
     pub(crate) unseen_from: RowId,
-    /// The view on which the table was emptied or checked as a whole, once its statement has ended.
+    /// The LSN of the read view on which the table was truncated or checked as a whole. Set when that statement ends.
     pub(crate) table_checked_at: Option<Lsn>,
-    /// Every row was looked at, for a new constraint.
+    /// Whether the commit requires that no other transaction has written the table, because all rows were checked for a new constraint.
     pub(crate) unwritten: bool,
     pins: PinCount,
-    /// The segments of another table with which this new table begins.
+    /// The segments of another table that this new table starts with, as a clone.
     pub(crate) share: Option<Arc<Share>>,
 }
 
@@ -114,28 +116,28 @@ impl PendingWrite {
         PendingWrite { version, unseen_from, ..PendingWrite::default() }
     }
 
-    /// The write of a table that has lost all its rows.
+    /// Creates the pending write of a truncated table.
     pub(crate) fn emptied(version: u64) -> PendingWrite {
         PendingWrite { version, own: OwnRows { truncated: true, ..OwnRows::default() }, ..PendingWrite::default() }
     }
 
-    /// The rows of a temporary table after a commit. Nobody else writes there, so nothing is claimed.
+    /// Returns the rows of a temporary table to keep after a commit. No keys are claimed, because no other session writes there.
     pub(super) fn committed(self) -> PendingWrite {
         let PendingWrite { version, own, batch_bytes, dead_rows, kept_bytes, .. } = self;
         PendingWrite { version, own: OwnRows { truncated: false, ..own }, batch_bytes, dead_rows, kept_bytes, ..PendingWrite::default() }
     }
 
-    /// Keeps the ids that the rows have now.
+    /// Pins the current ids of the transaction's own rows in this table, so that they are not renumbered.
     pub(crate) fn pin_ids(&self, pin: &mut IdPin) {
         pin.add(&self.pins);
     }
 
-    /// False after a TRUNCATE, which forgets all pins.
+    /// Whether `pin` still pins the ids of this table's own rows. False after a TRUNCATE, which drops all pins.
     pub(crate) fn is_pinned_by(&self, pin: &IdPin) -> bool {
         pin.has(&self.pins)
     }
 
-    /// True when it changes nothing.
+    /// Whether the pending write has nothing to commit or certify.
     pub(crate) fn is_empty(&self) -> bool {
         !self.changes_rows() && !self.unwritten && self.key_reads.is_empty() && self.share.is_none()
     }
@@ -144,22 +146,22 @@ impl PendingWrite {
         self.own.truncated || self.batch_rows() > 0 || !self.own.segments.is_empty() || self.own.deleted.len() > self.dead_rows as u64
     }
 
-    /// Whether the statement under way has emptied the table, or checked it as a whole.
+    /// Whether the current statement has truncated the table or checked it as a whole.
     pub(super) fn is_newly_checked(&self) -> bool {
         (self.own.truncated || self.unwritten) && self.table_checked_at.is_none()
     }
 
-    /// Rows with these keys are new, or such rows go: nobody else may have a say in them between the view at this LSN and the commit.
+    /// Claims the keys of inserted or deleted rows: no other transaction may write these keys between the LSN `checked_at` and the commit.
     pub(crate) fn claim_keys(&mut self, key: &UniqueKey, keys: &RecordBatch, checked_at: Lsn) -> Result<(), SqlError> {
         self.keys.add(keys.num_rows(), || key.asserts(keys), checked_at)
     }
 
-    /// Likewise of keys that are given by their hashes.
+    /// Claims keys given by their hashes: no other transaction may write them between the LSN `checked_at` and the commit.
     pub(crate) fn claim_hashes(&mut self, keys: Vec<KeyAssert>, checked_at: Lsn) -> Result<(), SqlError> {
         self.keys.add(keys.len(), || Ok(keys), checked_at)
     }
 
-    /// Foreign keys of rows elsewhere point at these keys, which must stay until the commit.
+    /// Records keys of this table that foreign keys reference, which must still exist at the commit.
     pub(crate) fn read_keys(&mut self, key: &UniqueKey, wanted: &RecordBatch, checked_at: Lsn) -> Result<(), SqlError> {
         self.key_reads.add(wanted.num_rows(), || key.asserts(wanted), checked_at)
     }
@@ -168,17 +170,17 @@ impl PendingWrite {
         !self.keys.is_empty()
     }
 
-    /// Whether it has too many keys to name, so that any other commit to the table is a conflict.
+    /// Whether the write has too many keys to list, so that any other commit to the table is a conflict.
     pub(crate) fn claims_whole_table(&self) -> bool {
         self.keys.all.is_some() || self.key_reads.all.is_some()
     }
 
-    /// Whether it says no more than that foreign keys point at the table.
+    /// Whether the write changes nothing in the table, and only records keys that foreign keys reference.
     pub(super) fn only_references(&self) -> bool {
         !self.changes_rows() && !self.unwritten && !self.claims_keys()
     }
 
-    /// Rows of its segments.
+    /// Returns the number of rows in the segments that the transaction has uploaded for the table.
     pub(crate) fn segment_rows(&self) -> u64 {
         self.own.segments.iter().map(|s| s.rows).sum()
     }
@@ -190,12 +192,12 @@ impl PendingWrite {
         self.own.segments.push(Arc::new(SegmentMeta { row_ids: RowIds::Base(first), row_id_min: first, row_id_max: last, ..meta }));
     }
 
-    /// The rows that are in no segment, without the deleted ones.
+    /// Returns the buffered rows, which are in no segment yet, without the deleted ones.
     pub(crate) fn live_batches(&self) -> Result<Vec<RecordBatch>, SqlError> {
         if self.dead_rows == 0 { Ok(self.own.batches.iter().cloned().collect()) } else { self.own.live_batches().map_err(arrow_error) }
     }
 
-    /// Takes those rows away. Their ids are not used again.
+    /// Removes and returns the buffered rows, without the deleted ones. Their ids are not reused.
     pub(crate) fn take_batches(&mut self) -> Result<Vec<RecordBatch>, SqlError> {
         let (live, dead) = (self.live_batches()?, self.own.deleted.iter_from(RowId(OWN_BATCH_ROWS)).collect::<RowSet>());
         self.own.deleted.remove(&dead);
@@ -204,7 +206,7 @@ impl PendingWrite {
         Ok(live)
     }
 
-    /// Takes note of deleted rows, by the ids that a scan of the transaction's scope gave.
+    /// Records rows as deleted, by the ids that a scan in the transaction's scope returned.
     pub(crate) fn delete(&mut self, rows: impl IntoIterator<Item = u64>) -> Result<(), SqlError> {
         let (given_up, mut has_own_rows, mut has_moved) = (OWN_BATCH_ROWS..OWN_BATCH_ROWS + self.own.used_up, false, false);
         self.own.deleted.extend(rows.into_iter().map(|id| {
@@ -218,8 +220,8 @@ impl PendingWrite {
         if has_moved { Err(SqlError::internal("a row has moved that a statement was to change")) } else { Ok(()) }
     }
 
-    /// Takes rows, in the table's schema. Small batches become one, so that a transaction of many small statements has few.
-    /// `held_rows` counts the new batch.
+    /// Buffers inserted rows, which have the table's schema. Small batches are merged, so that many small statements leave few batches.
+    /// `held_rows` accounts for the memory of the new batch.
     pub(crate) fn push(&mut self, rows: RecordBatch, held_rows: Option<&Arc<HeldRows>>) -> Result<(), SqlError> {
         self.batch_bytes += bytes_of_rows(&rows);
         self.own.batches.append(rows).map_err(arrow_error)?;
@@ -231,15 +233,15 @@ impl PendingWrite {
         Ok(())
     }
 
-    /// Whether the deleted rows are to be dropped now: they are a quarter of the rows, or the bytes have doubled. So each row is copied a
-    /// constant number of times on average.
+    /// Whether deleted rows should be dropped from the buffer now: they are a quarter of the rows, or the bytes have doubled. So each row
+    /// is copied a constant number of times on average.
     pub(super) fn has_much_waste(&self) -> bool {
         let are_many =
             || 4 * self.dead_rows >= self.own.batches.rows() && (self.dead_rows >= DEAD_ROWS_MIN || self.batch_bytes >= COPIED_BYTES_MIN);
         self.dead_rows > 0 && (are_many() || self.batch_bytes > 2 * self.kept_bytes + COPIED_BYTES_MIN) && self.pins.is_zero()
     }
 
-    /// Drops the deleted rows, and gives the others new ids.
+    /// Drops the deleted rows from the buffer, and gives the remaining rows new ids.
     pub(super) fn drop_dead_rows(&mut self, held_rows: Option<&Arc<HeldRows>>) -> Result<(), SqlError> {
         for rows in self.take_batches()? {
             // Texts share their buffers with the deleted rows. `held_rows` copies them where that is worth the memory.
@@ -249,14 +251,14 @@ impl PendingWrite {
         Ok(())
     }
 
-    /// Counts the batches of a temporary table that has got new columns. 53200 when they no longer fit.
+    /// Recounts the memory of a temporary table's rows after columns were added. Fails with 53200 if the rows no longer fit.
     pub(crate) fn count_again(&mut self, held_rows: &Arc<HeldRows>) -> Result<(), SqlError> {
         self.own.batches = self.own.batches.iter().map(|rows| held_rows.count(rows.clone())).collect::<Result<_, _>>()?;
         self.batch_bytes = self.own.batches.iter().map(bytes_of_rows).sum();
         held_rows.check_temporary(self.batch_bytes)
     }
 
-    /// Brings the rows to another definition of their table. Deleted rows go first, because they need not satisfy it.
+    /// Converts the buffered rows to a new definition of their table. Deleted rows are dropped first, because they need not satisfy it.
     pub(super) fn widen(&mut self, def: &TableDef) -> Result<(), SqlError> {
         let batches = if self.dead_rows > 0 { self.take_batches()? } else { self.live_batches()? };
         self.own.batches = batches.into_iter().map(|rows| widen(def, rows).map_err(scan_error)).collect::<Result<_, _>>()?;
@@ -264,13 +266,13 @@ impl PendingWrite {
         Ok(())
     }
 
-    /// Rows that would travel in the log.
+    /// Returns the number of buffered rows that the commit would carry in the log.
     #[inline]
     pub(crate) fn batch_rows(&self) -> usize {
         self.own.batches.rows() - self.dead_rows
     }
 
-    /// `has_bitmaps`: the log takes deleted rows as bitmaps.
+    /// Encodes the pending write for the commit. `has_bitmaps` says whether the log accepts deleted rows as bitmaps.
     pub(super) fn to_write(&self, table: TableId, has_bitmaps: bool) -> Result<TableWrite, SqlError> {
         let ((keys, keys_at), (key_reads, key_reads_at)) = (self.keys.sorted(), self.key_reads.sorted());
         let committed = || self.own.deleted.iter().take_while(|id| id.0 < OWN_SEGMENT_ROWS);
@@ -307,12 +309,12 @@ impl PendingWrite {
     }
 }
 
-/// What a transaction does to all tables. Copies share the writes until one of them changes.
+/// A transaction's pending writes to all tables. Clones share them, copy-on-write.
 #[derive(Clone, Default)]
 pub(crate) struct Writes(Option<Arc<BTreeMap<TableId, Arc<PendingWrite>>>>);
 
 impl Writes {
-    /// The transaction's own rows in a table.
+    /// Returns the transaction's uncommitted rows in a table.
     #[inline]
     pub(crate) fn get(&self, table: &TableId) -> Option<&OwnRows> {
         self.of(*table).map(|write| &write.own)
@@ -352,19 +354,19 @@ impl Writes {
     }
 }
 
-/// A batch in slices of so many rows.
+/// Splits a batch into slices of at most `rows` rows.
 pub(crate) fn slices(batch: RecordBatch, rows: usize) -> impl Iterator<Item = RecordBatch> {
     let all = batch.num_rows();
     (0..all).step_by(rows).map(move |first| if rows >= all { batch.clone() } else { batch.slice(first, rows.min(all - first)) })
 }
 
-/// The id that the next own row of a table gets.
+/// Returns the id for the next row that the transaction inserts into a table.
 #[inline]
 pub(crate) fn next_own_id(own: Option<&OwnRows>) -> u64 {
     OWN_BATCH_ROWS + own.map_or(0, |own| own.used_up + own.batches.rows() as u64)
 }
 
-/// Batches as the bytes that the log carries; nothing for none.
+/// Encodes batches as the bytes that the log carries. The result is empty if there are no batches.
 fn encode(batches: &[RecordBatch]) -> Result<Bytes, quire_segment::SegmentError> {
     let Some(first) = batches.first() else { return Ok(Bytes::new()) };
     if batches.len() == 1 {

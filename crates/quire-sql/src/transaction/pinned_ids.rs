@@ -1,14 +1,15 @@
-//! Keeps the ids of a transaction's own rows usable while a statement is under way.
+//! Keeps the ids of a transaction's own rows stable while a statement runs.
 //!
-//! The id of an own row is its position among the table's own rows, deleted ones included. Dropping the deleted rows renumbers the others,
-//! so that waits until no statement has pinned the table. Statements of functions and triggers run within others.
+//! The id of an own row is its position among the table's own rows, including deleted ones. Dropping the deleted rows renumbers the others,
+//! so it waits until no statement has pinned the table. Statements of functions and triggers run inside other statements.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use smallvec::SmallVec;
 
-/// The number of pins on one table's rows. All copies of a transaction share it.
+/// The number of statements that have pinned the ids of a transaction's own rows in one table. All copies of the transaction share the
+/// count.
 #[derive(Clone, Default)]
 pub(crate) struct PinCount(Arc<AtomicUsize>);
 
@@ -18,7 +19,7 @@ impl PinCount {
     }
 }
 
-/// Ids stay pinned until this is dropped, also when the statement fails or is cancelled.
+/// A guard that keeps the ids of a transaction's own rows from being renumbered until it is dropped, also on error or cancellation.
 #[derive(Default)]
 pub(crate) struct IdPin(SmallVec<[PinCount; 2]>);
 

@@ -1,6 +1,6 @@
-//! The keys that single rows reference, in case the commit has to check them again.
+//! The keys that singly written rows reference by foreign keys, in case the commit has to check them again.
 //!
-//! They outlast ROLLBACK TO, since that check counts only the keys that rows still reference.
+//! The keys outlast ROLLBACK TO, since that check counts only the keys that rows still reference.
 
 use std::sync::Arc;
 
@@ -12,13 +12,14 @@ use crate::SqlError;
 use crate::base::row_value::RowValue;
 use crate::transaction::row_keys::KeyParts;
 
-/// So many keys wait as values, which take ten times the memory of a batch.
+/// The number of referenced keys that are buffered as single values before being converted to a batch. Single values take ten times the
+/// memory.
 const VALUES_MAX: usize = 4096;
 
 /// A table, and the ordinal of one of its foreign keys.
 pub(crate) type ForeignKey = (Arc<TableDef>, usize);
 
-/// Keys have the order of their foreign key's columns.
+/// The keys that a transaction's new rows reference, for a recheck at commit. Each key has the column order of its foreign key.
 #[derive(Default)]
 pub(crate) struct ReferencedKeys {
     values: Vec<(ForeignKey, KeyParts)>,
@@ -31,7 +32,7 @@ impl ReferencedKeys {
         if self.values.len() < VALUES_MAX { Ok(()) } else { self.batches().map(drop) }
     }
 
-    /// Turns the values into batches, and gives all batches.
+    /// Converts the buffered key values to batches, and returns all batches.
     pub(super) fn batches(&mut self) -> Result<&[(ForeignKey, RecordBatch)], SqlError> {
         let origin = |((table, ordinal), _): &(ForeignKey, KeyParts)| (Arc::as_ptr(table), *ordinal);
         self.values.sort_by_key(origin);

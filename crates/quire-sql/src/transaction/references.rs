@@ -1,4 +1,4 @@
-//! Which tables have foreign keys that point at which.
+//! Finds the foreign keys that reference a table.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use crate::SqlError;
 use crate::names::inherited::columns_in;
 use crate::transaction::state::Transaction;
 
-/// The table that a constraint points at.
+/// Returns the table that a constraint references, if it is a foreign key.
 fn pointed_at(constraint: &ConstraintDef) -> Option<TableId> {
     match &constraint.kind {
         ConstraintKind::ForeignKey { references, .. } => Some(*references),
@@ -18,19 +18,19 @@ fn pointed_at(constraint: &ConstraintDef) -> Option<TableId> {
     }
 }
 
-/// Which tables point at which, by the definitions that somebody asked about last: each statement that changes rows wants to know, and most of
-/// them have the same definitions.
+/// A cache of which tables reference which by foreign keys, for the most recently used catalog. Every statement that changes rows needs
+/// this, and most have the same catalog.
 #[derive(Default)]
 pub(crate) struct References(Mutex<Option<(Arc<Catalog>, Arc<Pointing>)>>);
 
-/// Tables with foreign keys, by the table that those point at.
+/// Maps each referenced table to the tables whose foreign keys reference it.
 type Pointing = HashMap<TableId, Vec<TableId>>;
 
 impl References {
-    /// Foreign keys that point at a table, each with its own.
+    /// Returns the foreign keys that reference a table, each with its referencing table.
     pub(crate) fn to(&self, table: TableId, catalog: &Arc<Catalog>) -> Vec<(Arc<TableDef>, ConstraintDef)> {
         let mut found = self.to_itself(table, catalog);
-        // Who points at a partitioned table points at rows of its partitions.
+        // A foreign key that references a partitioned table references rows of its partitions.
         if let Some(def) = catalog.tables.get(&table).filter(|def| def.is_partition()) {
             for above in catalog.ancestors(def) {
                 found.extend(self.to_itself(above.id, catalog).into_iter().filter_map(|(child, constraint)| {
@@ -79,21 +79,21 @@ impl References {
 }
 
 impl Transaction {
-    /// A table at the other end of a foreign key of the table `own`, with its partitions.
+    /// Returns the table `other` at the far end of a foreign key of `own`, or its partitions if it is partitioned. `own` is left out.
     fn other_ends(&self, own: TableId, other: TableId) -> Vec<Arc<TableDef>> {
         let Some(other) = self.catalog().tables.get(&other) else { return vec![] };
         let tables = if other.is_partitioned() { self.catalog().descendants(other) } else { vec![other.clone()] };
         tables.into_iter().filter(|table| table.id != own).collect()
     }
 
-    /// The tables that new foreign keys of a definition point at get a new version. A statement that changes their rows, and was planned
-    /// without those foreign keys, has to be planned again.
+    /// Increments the version of the tables that new foreign keys reference. A statement that changes their rows, and was planned without
+    /// those foreign keys, must be planned again.
     pub(crate) fn touch_referenced(&mut self, what: &str, def: &TableDef, new: &[&ConstraintDef]) -> Result<(), SqlError> {
         let referenced = new.iter().filter_map(|constraint| pointed_at(constraint)).flat_map(|id| self.other_ends(def.id, id));
         referenced.map(|table| table.id).collect::<BTreeSet<_>>().into_iter().try_for_each(|id| self.touch(what, id))
     }
 
-    /// A foreign key between two tables has been checked: the commit fails if the other table has been written since.
+    /// Makes the commit fail if the table `other` is written after a foreign key between it and `own` was validated.
     pub(crate) fn keep_other_end(&mut self, own: TableId, other: TableId) -> Result<(), SqlError> {
         for table in self.other_ends(own, other) {
             self.write("ALTER TABLE", table.id, table.version)?.unwritten = true;

@@ -13,7 +13,7 @@ use crate::base::oids::new_oid;
 use crate::transaction::pending_write::PendingWrite;
 use crate::transaction::state::Transaction;
 
-/// What a statement does to rows.
+/// The kind of change that fires a trigger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Operation {
     Insert,
@@ -23,7 +23,7 @@ pub(crate) enum Operation {
 }
 
 impl Operation {
-    /// TG_OP
+    /// Returns the operation's name as TG_OP shows it.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Operation::Insert => "INSERT",
@@ -34,7 +34,7 @@ impl Operation {
     }
 }
 
-/// Rows that were changed: as they were, and as they are.
+/// The old and new versions of the rows that an operation has changed, for triggers.
 #[derive(Clone)]
 pub(crate) struct RowEvents {
     pub(crate) operation: Operation,
@@ -47,13 +47,13 @@ impl RowEvents {
         self.old.as_ref().or(self.new.as_ref()).map_or(0, RecordBatch::num_rows)
     }
 
-    /// One of them.
+    /// Returns the event of a single row.
     pub(crate) fn row(&self, row: usize) -> RowEvents {
         let one = |rows: &Option<RecordBatch>| rows.as_ref().map(|rows| rows.slice(row, 1));
         RowEvents { operation: self.operation, old: one(&self.old), new: one(&self.new) }
     }
 
-    /// Those of which something holds.
+    /// Returns the events of the rows for which `wanted` is true.
     pub(crate) fn chosen(&self, wanted: &BooleanArray) -> Result<RowEvents, SqlError> {
         let left = |rows: &Option<RecordBatch>| rows.as_ref().map(|rows| filter_record_batch(rows, wanted)).transpose();
         let (old, new) = (left(&self.old), left(&self.new));
@@ -62,23 +62,23 @@ impl RowEvents {
     }
 }
 
-/// Rows of a table, as a relation that a trigger's function can read (REFERENCING).
+/// A transition table: the changed rows, as a relation that a trigger function can read (REFERENCING).
 pub(crate) struct TransitionTable<'a> {
     pub(crate) name: &'a str,
     pub(crate) table: &'a TableDef,
     pub(crate) rows: Vec<RecordBatch>,
 }
 
-/// What [`Transaction::show`] has put into a transaction, and what it has put aside for that.
+/// The transition tables that [`Transaction::show`] has added to a transaction, and the temporary tables that they hide.
 pub(crate) struct ShownTables {
     shown: Vec<TableId>,
     hidden: Vec<Arc<TableDef>>,
-    /// There was no temporary schema before.
+    /// Whether the temporary schema was created just for the transition tables.
     is_first: bool,
 }
 
 impl Transaction {
-    /// Lets statements read these tables, as temporary ones.
+    /// Makes transition tables readable by a trigger's statements, as temporary tables.
     pub(crate) fn show(&mut self, tables: Vec<TransitionTable<'_>>, backend_pid: i32) -> ShownTables {
         let mut shown = ShownTables { shown: vec![], hidden: vec![], is_first: !self.catalog().schemas.contains_key(&TEMP_SCHEMA) };
         for TransitionTable { name, table, rows } in tables {

@@ -1,4 +1,4 @@
-//! The unique keys of single rows: their hashes, which name locks and claims, and the lookup of the rows that have them.
+//! The unique keys of single rows: their hashes, which identify locks and claims, and the lookup of rows by key.
 
 use std::sync::Arc;
 
@@ -16,14 +16,14 @@ use smallvec::SmallVec;
 use crate::SqlError;
 use crate::base::row_value::RowValue;
 
-/// Arrow's row format has a text of up to 32 bytes in blocks of 8.
+/// The block size in which Arrow's row format encodes a text of up to 32 bytes.
 const BLOCK_BYTES: usize = 8;
 const SHORT_TEXT_BYTES_MAX: usize = 32;
 
 /// The values of a key's columns.
 pub(crate) type KeyParts = SmallVec<[RowValue; 2]>;
 
-/// A key over columns, for rows that are values.
+/// A unique key over plain columns, with their types, for rows held as single values instead of arrays.
 pub(crate) struct RowKey {
     pub(crate) key: UniqueKey,
     types: Vec<SqlType>,
@@ -38,12 +38,12 @@ impl RowKey {
         self.types.len()
     }
 
-    /// The name of the lock on a value of the key.
+    /// Returns the name of the lock on one value of the key.
     pub(crate) fn lock_name(&self, table: TableId, parts: &[RowValue]) -> Result<LockName, SqlError> {
         Ok(LockName::of_key(table, KeyAssert { constraint: self.key.ordinal, hash: self.hash(parts)? }))
     }
 
-    /// What [`UniqueKey::hashes`] gives. Integers and short texts are encoded here, without arrays.
+    /// Hashes one key value, with the same result as [`UniqueKey::hashes`]. Integers and short texts are encoded directly, without arrays.
     fn hash(&self, parts: &[RowValue]) -> Result<u64, SqlError> {
         let mut bytes = SmallVec::new();
         if !self.key.is_hashed() && parts.iter().zip(&self.types).all(|(part, ty)| encode(part, *ty, &mut bytes).is_some()) {
@@ -52,14 +52,14 @@ impl RowKey {
         Ok(self.key.hashes(&self.columns(parts)?)?[0])
     }
 
-    /// Values of the key, row after row, as columns.
+    /// Converts key values, given row after row, to a batch of the key's columns.
     pub(crate) fn columns(&self, parts: &[RowValue]) -> Result<RecordBatch, SqlError> {
         let column = |(at, ty): (usize, &SqlType)| Ok(("key", RowValue::array_of(parts.iter().skip(at).step_by(self.width()), *ty)?));
         RecordBatch::try_from_iter(self.types.iter().enumerate().map(column).collect::<Result<Vec<_>, SqlError>>()?).map_err(arrow_error)
     }
 }
 
-/// Appends a value in Arrow's row format; `None` for a value that is left to Arrow.
+/// Appends a value in Arrow's row format. Returns `None` for a value that only Arrow can encode.
 fn encode(value: &RowValue, ty: SqlType, bytes: &mut SmallVec<[u8; 64]>) -> Option<()> {
     let mut fixed = |value: &[u8]| {
         bytes.push(1);
@@ -108,7 +108,7 @@ impl IndexedKey {
         &self.of_rows.key
     }
 
-    /// The value of a key over columns, from these positions of a row; `None` if one of them is NULL.
+    /// Extracts the key's value from the given positions of a row. Returns `None` if any column is null.
     pub(crate) fn value_at(self: &Arc<Self>, row: &[RowValue], positions: &[usize]) -> Result<Option<KeyValue>, SqlError> {
         if positions.iter().any(|position| row[*position].is_null()) {
             return Ok(None);
@@ -117,12 +117,13 @@ impl IndexedKey {
         Ok(Some(KeyValue { hash: self.of_rows.hash(&parts)?, key: self.clone(), sought: Sought::Parts(parts) }))
     }
 
-    /// The value of a computed key in each row; `None` for a row that is not in the index.
+    /// Evaluates a computed unique key for each new row; `None` for a row that is not in the index.
     pub(crate) fn computed_values(self: &Arc<Self>, rows: &RecordBatch) -> Result<Vec<Option<KeyValue>>, SqlError> {
         self.values_of(self.key().of_new(rows)?)
     }
 
-    /// Like [`IndexedKey::computed_values`], for rows that the table has. A row whose key fails under the present settings has none.
+    /// Evaluates a computed unique key for each existing row of the table. Unlike in [`IndexedKey::computed_values`], a row whose key fails
+    /// under the current settings yields `None`.
     pub(crate) fn stored_values(self: &Arc<Self>, rows: &RecordBatch) -> Result<Vec<Option<KeyValue>>, SqlError> {
         self.values_of(self.key().project(rows)?)
     }
@@ -137,7 +138,7 @@ impl IndexedKey {
         Ok(self.key().hashes(&keys)?.into_iter().enumerate().map(value).collect())
     }
 
-    /// A cursor over the index that reads these columns, or only row ids.
+    /// Opens a cursor over the key's index that reads the given columns, or only row ids.
     pub(crate) async fn cursor(&self, view: &View, own: Option<&OwnRows>, columns: Option<&Arc<[usize]>>) -> Result<Cursor, SqlError> {
         let permit = Permit::for_constraint(self.table());
         let open = match self.access.open_now(view, permit, own)? {
@@ -159,7 +160,7 @@ pub(crate) struct KeyValue {
 #[derive(Clone)]
 enum Sought {
     Parts(KeyParts),
-    /// A row among keys.
+    /// The value of a computed key: a batch of keys, and the index of the row.
     Computed(RecordBatch, usize),
 }
 
@@ -184,7 +185,7 @@ impl KeyValue {
             }
     }
 
-    /// The value as one row of the key's columns.
+    /// Returns the key value as a one-row batch of the key's columns.
     pub(crate) fn to_batch(&self) -> Result<RecordBatch, SqlError> {
         match &self.sought {
             Sought::Parts(parts) => self.key.of_rows.columns(parts),
@@ -192,7 +193,7 @@ impl KeyValue {
         }
     }
 
-    /// Puts a cursor of the key before the rows that have the value.
+    /// Positions an index cursor before the rows that have this key value.
     pub(crate) fn seek(&self, cursor: &mut Cursor, rows_wanted: usize) -> Result<(), SqlError> {
         match &self.sought {
             Sought::Parts(_) if self.key.key().is_hashed() => cursor.seek_key(&self.to_batch()?, 0),
@@ -201,7 +202,7 @@ impl KeyValue {
         }
     }
 
-    /// The id of a row that has the value.
+    /// Returns the id of a row that has this key value, if there is one.
     pub(crate) async fn first_row(&self, view: &View, own: Option<&OwnRows>) -> Result<Option<u64>, SqlError> {
         let mut cursor = self.key.cursor(view, own, None).await?;
         self.seek(&mut cursor, 1)?;
@@ -209,7 +210,7 @@ impl KeyValue {
     }
 }
 
-/// Whether nothing has happened to a table's rows between two views.
+/// Whether a table's rows are unchanged between two read views.
 pub(crate) fn has_same_rows(one: &View, other: &View, table: TableId) -> bool {
     one.tables.get(&table).map(Arc::as_ptr) == other.tables.get(&table).map(Arc::as_ptr)
 }
@@ -220,7 +221,7 @@ mod tests {
 
     use super::*;
 
-    /// Locks and claims of single rows have to meet those of batches, and those of nodes of other versions.
+    /// The locks and claims of single rows must match those of batches, and those of nodes of other versions.
     #[test]
     fn values_are_encoded_as_arrow_encodes_them() {
         let numbers = [SqlType::Int2, SqlType::Int4, SqlType::Int8, SqlType::Date, SqlType::Timestamp, SqlType::Timestamptz];

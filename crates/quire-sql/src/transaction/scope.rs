@@ -1,4 +1,4 @@
-//! What a statement sees: committed rows at a snapshot, the changes of its transaction, and what functions ask of the session.
+//! The scope of a statement: committed rows at a snapshot, its transaction's changes, and the session state that functions need.
 
 use std::fmt;
 use std::sync::atomic::AtomicI32;
@@ -32,91 +32,91 @@ use crate::transaction::own_sequences::OwnSequences;
 use crate::transaction::pending_write::Writes;
 use crate::transaction::sequences::Sequences;
 
-/// What a statement sees: committed rows at a snapshot, and the transaction's own changes.
+/// The data that a statement sees: committed rows at a snapshot, and its transaction's own changes.
 #[derive(Clone)]
 pub(crate) struct Scope {
-    /// Committed state.
+    /// The read view with the committed state.
     pub(crate) view: Arc<View>,
-    /// The view in which a statement finds the rows that it changes, where that is a newer one.
+    /// A newer read view in which the statement finds the rows that it changes, if there is one.
     pub(crate) target_view: Option<Arc<View>>,
-    /// Definitions, the transaction's own included.
+    /// The catalog, including the transaction's uncommitted definitions.
     pub(crate) catalog: Arc<Catalog>,
-    /// The transaction's own rows.
+    /// The transaction's uncommitted rows.
     pub(crate) own: Writes,
-    /// The transaction.
     pub(crate) txn_id: TxnId,
-    /// When it began, in microseconds since 1970.
+    /// When the transaction began, in microseconds since 1970.
     pub(crate) began: i64,
-    /// Where to say what is read, when that is certified.
+    /// The read set in which a SERIALIZABLE transaction records its reads for certification.
     pub(crate) reads: Option<Arc<Reads>>,
-    /// The earlier point that `view` shows, if it is not of now.
+    /// The earlier point that the statement reads; `None` if it reads the present.
     pub(crate) as_of: Option<PastPoint>,
     /// The transaction's locks.
     pub(crate) locks: Locks,
-    /// The transaction has one snapshot for all its statements.
+    /// Whether the transaction uses one snapshot for all its statements.
     pub(crate) is_repeatable: bool,
-    /// The statement may begin again on a newer view.
+    /// Whether the statement may be restarted on a newer read view.
     pub(crate) may_restart: bool,
-    /// The statement belongs to a function or a trigger.
+    /// Whether the statement belongs to a function or a trigger.
     pub(crate) is_within_statement: bool,
 }
 
 impl Scope {
-    /// For who keeps the scope only for its view and its locks.
+    /// Returns the scope without the transaction's own rows, for a holder that needs only the read view and the locks.
     pub(crate) fn without_own_rows(self) -> Scope {
         Scope { own: Writes::default(), ..self }
     }
 
-    /// Where to say what is read of a table; `None` also for one that the transaction made itself.
+    /// Returns the read set in which to record reads of a table. Returns `None` if reads are not certified, or the transaction created the
+    /// table.
     pub(crate) fn reads_of(&self, table: TableId) -> Option<TableReadSet> {
         let reads = self.reads.clone()?;
         Some(TableReadSet::new(reads, table, self.view.catalog.tables.get(&table)?.version))
     }
 }
 
-/// Where a session keeps its current scope; the providers below look here.
+/// Holds a session's current scope, and the session state that table providers and functions read.
 pub(crate) struct ScopeCell {
     scope: RwLock<Scope>,
-    /// When the statement and the transaction under way began.
+    /// The start times of the current statement and transaction.
     pub(crate) moments: Moments,
-    /// The types that the statement under way sees.
+    /// The user-defined types that the current statement sees.
     pub(crate) types: InTypes,
     source: Arc<PageColumns>,
     state: RwLock<Weak<RwLock<SessionState>>>,
-    /// Where the scope's snapshot may be old: what is defined now.
+    /// The newest catalog. Set when the scope's snapshot may be outdated.
     newest: RwLock<Option<Arc<Catalog>>>,
-    /// What the statement under way has its queries read.
+    /// The ephemeral relations that the current statement provides to its own queries.
     pub(crate) ephemeral: Arc<EphemeralRelations>,
-    /// The session's, for functions that ask for them.
+    /// The session's settings, for the functions that read them.
     settings: SharedSettings,
-    /// Who has logged in; the template that sessions are cloned from has nobody.
+    /// The role that logged in; `None` for the template that sessions are cloned from.
     login: Option<RoleId>,
     database: DatabaseId,
     backend_pid: i32,
     /// Prepared statements and cursors of the session.
     pub(crate) listed: Listed,
-    /// Those of the client's session, also within functions.
+    /// The advisory locks of the client's session, also inside functions.
     pub(crate) advisory_locks: AdvisoryLocks,
-    /// What others tell the session.
+    /// The queue in which the session receives notifications.
     pub(crate) inbox: Arc<Inbox>,
-    /// What the statement under way has said by `pg_notify`.
+    /// The notifications that the current statement has raised with `pg_notify`.
     pub(crate) saying: Mutex<Vec<Notification>>,
-    /// Of the node.
+    /// The open sessions of the compute node.
     open_sessions: Arc<OpenSessions>,
-    /// The node's; the template that sessions are cloned from has none.
+    /// The node's allocator of sequence values; `None` for the template that sessions are cloned from.
     sequences: Option<Arc<Sequences>>,
     own_sequences: Arc<Mutex<OwnSequences>>,
-    /// Whose rights count, where it is not the session's role: within functions with their owners' rights.
+    /// The role whose privileges apply instead of the session's, such as the owner of a SECURITY DEFINER function.
     pub(crate) acting: Mutex<Option<RoleId>>,
-    /// While the action of a foreign key runs as a table's owner: what `acting` was for the statement that caused the action.
+    /// While a foreign key's action runs as a table's owner: the value that `acting` had in the statement that caused the action.
     pub(super) acting_before_action: Mutex<Option<Option<RoleId>>>,
-    /// The tables that the statement under way may open.
+    /// The permits for the tables that the current statement may open.
     pub(crate) permits: Permits,
     /// The last snapshot that the session has imported from an open transaction.
     pub(crate) imported: Arc<Mutex<Option<PastPoint>>>,
-    /// How many triggers are under way, one within the other.
+    /// The nesting depth of the running triggers.
     pub(crate) trigger_depth: Arc<AtomicI32>,
-    /// Who runs the functions that expressions call.
+    /// The executor of the user-defined functions that expressions call.
     pub(crate) calls: Arc<Calls>,
 }
 
@@ -171,7 +171,7 @@ impl ScopeCell {
         &self.source
     }
 
-    /// With where values of sequences come from.
+    /// Sets the allocator from which the session gets sequence values.
     pub(crate) fn with_sequences(self, sequences: Arc<Sequences>) -> ScopeCell {
         ScopeCell { sequences: Some(sequences), ..self }
     }
@@ -184,13 +184,13 @@ impl ScopeCell {
         &self.own_sequences
     }
 
-    /// With what functions may ask of the session.
+    /// Sets the session's settings, login role and process id, which functions can read.
     pub(crate) fn of_session(self, settings: SharedSettings, options: &SessionOptions) -> ScopeCell {
         let login = options.login.as_ref().and_then(|login| login.role.as_ref()).map(|role| role.id);
         ScopeCell { settings, login, backend_pid: options.backend_pid, ..self }
     }
 
-    /// In which database the session is.
+    /// Sets the session's database.
     pub(crate) fn in_database(self, database: DatabaseId) -> ScopeCell {
         ScopeCell { database, ..self }
     }
@@ -199,7 +199,7 @@ impl ScopeCell {
         self.database
     }
 
-    /// With the sessions of its node.
+    /// Sets the list of the node's open sessions.
     pub(crate) fn among(self, open_sessions: Arc<OpenSessions>) -> ScopeCell {
         ScopeCell { open_sessions, ..self }
     }
@@ -208,12 +208,12 @@ impl ScopeCell {
         &self.open_sessions
     }
 
-    /// The session as others see it.
+    /// Returns this session's entry in the node's list of open sessions.
     pub(crate) fn own_session(&self) -> Option<Arc<OpenSession>> {
         self.open_sessions.find(self.backend_pid)
     }
 
-    /// Shows others how far the statement has come, for as long as what this gives is kept.
+    /// Publishes a statement's progress to other sessions for as long as the returned value is alive.
     pub(crate) fn showing(&self, progress: Arc<Progress>) -> Arc<Progress> {
         if let Some(session) = self.own_session() {
             session.show(&progress);
@@ -248,7 +248,7 @@ impl ScopeCell {
         }
     }
 
-    /// With what statements of functions share with those that call them.
+    /// Makes a function's nested session share its caller's state: start times, sequences, advisory locks, notifications and cursors.
     pub(crate) fn called_from(self, caller: &ScopeCell) -> ScopeCell {
         let begins_restricted = self.is_in_restricted_operation() && !caller.is_in_restricted_operation();
         let cursors = if begins_restricted { Arc::default() } else { caller.listed.cursors.clone() };
@@ -268,22 +268,22 @@ impl ScopeCell {
         self.scope.read().clone()
     }
 
-    /// Looks at the scope without a copy of it.
+    /// Calls `look` on the current scope without cloning it.
     pub(crate) fn with<T>(&self, look: impl FnOnce(&Scope) -> T) -> T {
         look(&self.scope.read())
     }
 
-    /// Definitions, the transaction's own included.
+    /// Returns the current scope's catalog, including the transaction's uncommitted definitions.
     pub(crate) fn catalog(&self) -> Arc<Catalog> {
         self.scope.read().catalog.clone()
     }
 
-    /// The earlier point that the statement reads, if any.
+    /// Returns the earlier point that the statement reads, if any.
     pub(crate) fn point(&self) -> Option<PastPoint> {
         self.scope.read().as_of
     }
 
-    /// What is defined now, where the scope may not tell.
+    /// Returns the newest catalog, which is set when the scope's snapshot may be outdated.
     pub(crate) fn newest_catalog(&self) -> Option<Arc<Catalog>> {
         self.newest.read().clone()
     }
@@ -292,17 +292,18 @@ impl ScopeCell {
         *self.newest.write() = newest;
     }
 
-    /// Views are planned with the session's own state.
+    /// Sets the session's DataFusion state, with which views are planned.
     pub(crate) fn set_state(&self, state: Weak<RwLock<SessionState>>) {
         *self.state.write() = state;
     }
 
-    /// The session's own state, while there is one.
+    /// Returns the session's DataFusion state, if it still exists.
     pub(crate) fn state(&self) -> Option<Arc<RwLock<SessionState>>> {
         self.state.read().upgrade()
     }
 
-    /// A table for the planner. Without a permit for the purpose it has no rows, and a scan of it fails with 42501.
+    /// Creates the planner's table provider for a table. Without a permit for the purpose, the provider has no rows, and scanning it fails
+    /// with 42501.
     pub(crate) async fn new_table(&self, id: TableId, purpose: Purpose) -> Result<Option<QuireTable>> {
         let scope = self.get();
         let Some(def) = scope.catalog.tables.get(&id).cloned() else { return Ok(None) };
@@ -318,7 +319,7 @@ impl ScopeCell {
         Ok(Some(QuireTable::new(def, rows, view.lsn, own, self.source.clone()).certified(reads)))
     }
 
-    /// A table's rows under the definition that a view or a policy knows.
+    /// Creates a table provider for a table's rows under the definition that a view or policy uses.
     pub(crate) async fn table_as(&self, def: TableDef) -> Result<QuireTable> {
         let scope = self.get();
         let permit = match self.permits.table(&def, Purpose::Find, &scope.catalog) {
@@ -334,7 +335,7 @@ impl ScopeCell {
         Ok(QuireTable::new(Arc::new(def), rows, scope.view.lsn, own, self.source.clone()).certified(reads))
     }
 
-    /// The answers of all nodes. The client gets a warning for each node that does not answer.
+    /// Sends a request to all compute nodes and merges their replies. The client gets a warning for each node that does not answer.
     pub(crate) async fn ask_all(&self, question: ClusterRequest) -> ClusterReply {
         Box::pin(self.open_sessions().ask_all(&question, |warning| self.settings().lock().warn(warning))).await
     }

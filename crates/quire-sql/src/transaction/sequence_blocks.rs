@@ -1,17 +1,18 @@
-//! The values that a compute node has taken of sequences, and not given out.
+//! The blocks of sequence values that a compute node has reserved and not yet handed out.
 
 use std::collections::{HashMap, VecDeque};
 
 use quire_types::{Catalog, SequenceDef, SequencePosition, TableId};
 
-/// Values of a node's first block of a sequence. Each further one is twice as large: a log entry for 32 rows, then for 64, ….
+/// The number of values in a node's first block of a sequence. Each further block, which costs one log entry, is twice as large.
 const BLOCK_FIRST: u64 = 32;
-/// So many values are lost at most when a node stops, and so few log entries are needed by one that inserts without end.
+/// The maximum number of values in a block of a sequence. It bounds the values lost when a node stops, and sets how seldom a busy node
+/// needs a log entry.
 const BLOCK_MAX: u64 = 4096;
-/// Blocks of dropped sequences are looked for when there are this many more than sequences.
+/// By how many the cached sequence blocks may outnumber the sequences before the blocks of dropped sequences are evicted.
 const DROPPED_MAX: usize = 1024;
 
-/// What tells a sequence from all others, also from a dropped one that had its id.
+/// Identifies a sequence uniquely, also against a dropped sequence that had the same id.
 pub(crate) type Identity = (TableId, u32);
 
 pub(super) fn identity(sequence: &SequenceDef) -> Identity {
@@ -21,13 +22,13 @@ pub(super) fn identity(sequence: &SequenceDef) -> Identity {
 #[derive(Default)]
 pub(crate) struct Blocks(HashMap<Identity, Block>);
 
-/// Values of one sequence.
+/// The values of one sequence that this node has reserved.
 struct Block {
     epoch: u64,
     increment: i64,
-    /// (first value, how many)
+    /// The reserved ranges of sequence values, as (first value, count).
     runs: VecDeque<(i64, u64)>,
-    /// Size of the next block.
+    /// The number of sequence values to reserve next time.
     next_size: u64,
 }
 
@@ -50,7 +51,8 @@ impl Block {
 }
 
 impl Blocks {
-    /// The next values of a sequence as a statement sees it; `None` when they are too few.
+    /// Takes the next `count` reserved values of a sequence, whose definition the statement sees as `seen`. Returns `None` if too few are
+    /// left.
     pub(super) fn next(&mut self, seen: &SequenceDef, count: u64) -> Option<Vec<i64>> {
         let block = self.0.get_mut(&identity(seen))?;
         if block.epoch < seen.epoch {
@@ -67,12 +69,12 @@ impl Blocks {
         self.0.get(&identity(sequence)).filter(|block| block.epoch == sequence.epoch)
     }
 
-    /// The size of a sequence's next block, and how many values are left.
+    /// Returns the size of a sequence's next block, and the number of reserved values left.
     pub(super) fn next_size(&self, sequence: &SequenceDef) -> (u64, u64) {
         self.of_epoch(sequence).map_or((BLOCK_FIRST, 0), |block| (block.next_size, block.left()))
     }
 
-    /// Values that were taken for a block of that size.
+    /// Adds a newly reserved range of values for a sequence, and sets the next block's size to twice `size`.
     pub(super) fn keep(&mut self, sequence: &SequenceDef, run: (i64, u64), size: u64) {
         let fresh = || Block { epoch: sequence.epoch, increment: sequence.increment, runs: VecDeque::new(), next_size: BLOCK_FIRST };
         let block = self.0.entry(identity(sequence)).or_insert_with(fresh);
@@ -86,7 +88,7 @@ impl Blocks {
         }
     }
 
-    /// The value that this node gave out last, when it has the sequence's latest values.
+    /// Returns the position of the last value that this node handed out, if the node holds the sequence's latest reserved values.
     pub(super) fn given_out(&self, sequence: &SequenceDef) -> Option<SequencePosition> {
         let block = self.of_epoch(sequence)?;
         // Other nodes may have given out values between two runs.
@@ -105,7 +107,7 @@ impl Blocks {
         self.0.remove(&identity(sequence));
     }
 
-    /// Forgets those of sequences that the latest catalog does not have, once they are many.
+    /// Evicts the blocks of sequences that are no longer in the latest catalog, once there are many.
     pub(super) fn forget_dropped(&mut self, latest: &Catalog) {
         if self.0.len() > latest.sequences.len() + DROPPED_MAX {
             self.0.retain(|own, _| latest.sequences.get(&own.0).is_some_and(|sequence| identity(sequence) == *own));

@@ -1,13 +1,13 @@
-//! Sequences: each compute node takes values a block at a time, by a log entry of its own, and gives them out from memory.
+//! Sequences: each compute node reserves values a block at a time, with a separate log entry, and hands them out from memory.
 //!
-//! A value is taken before it is given out and outside the transaction that asks for it, so none is given out twice, whatever rolls
-//! back, fails or restarts; what a node had left is a gap. Blocks carry the sequence's epoch: `setval` and ALTER SEQUENCE begin the
-//! next one, and a block of an earlier epoch is thrown away by the first statement whose snapshot shows it.
+//! A value is reserved before it is handed out, and outside the transaction that asks for it, so no value is used twice, whatever rolls
+//! back, fails or restarts. Values that a node had left become a gap. Blocks carry the sequence's epoch: `setval` and ALTER SEQUENCE begin
+//! the next epoch, and the first statement whose snapshot shows that discards the older block.
 //!
-//! Blocks put the values of different nodes out of order. With `quire.ordered_sequences` each call takes just its own values from the log.
+//! Blocks put the values of different nodes out of order. With `quire.ordered_sequences` each call reserves just its own values in the log.
 //!
-//! A sequence that the transaction itself has made or altered is not in the log yet: the session moves it, and the commit carries
-//! where it has come.
+//! A sequence that the transaction itself has created or altered is not in the log yet: the session advances it, and the commit carries its
+//! final position.
 
 use std::sync::Arc;
 
@@ -25,14 +25,15 @@ use crate::transaction::scope::{Scope, ScopeCell};
 use crate::transaction::sequence_blocks::{Blocks, identity};
 use crate::transaction::state::Transaction;
 
-/// Other nodes take blocks of the same sequence at the same moment; each attempt is one of theirs that succeeded.
+/// The maximum number of attempts to reserve or set sequence values. Each failed attempt means that another node succeeded at the same
+/// moment.
 const ATTEMPTS_MAX: usize = 100;
 
-/// What a compute node has taken and not given out. Shared by its sessions.
+/// A compute node's allocator of sequence values, shared by its sessions. It caches blocks of reserved values.
 pub(crate) struct Sequences {
     client: StorageClient,
     blocks: Mutex<Blocks>,
-    /// One refill at a time.
+    /// Serializes the reservation of new sequence values.
     refill: tokio::sync::Mutex<()>,
 }
 
@@ -41,7 +42,8 @@ impl Sequences {
         Sequences { client, blocks: Mutex::default(), refill: tokio::sync::Mutex::default() }
     }
 
-    /// The next `count` values of a committed sequence, as the statement's snapshot shows it.
+    /// Returns the next `count` values of a committed sequence, reserving a new block if needed. `seen` is the definition in the
+    /// statement's snapshot.
     async fn next(&self, seen: &SequenceDef, count: u64) -> Result<Vec<i64>, SqlError> {
         if let Some(values) = self.blocks.lock().next(seen, count) {
             return Ok(values);
@@ -63,7 +65,7 @@ impl Sequences {
         }
     }
 
-    /// The next `count` values without a block: they come after all values that any node has given out.
+    /// Reserves the next `count` values of a sequence directly in the log, so that they follow all values that any node has handed out.
     async fn next_ordered(&self, seen: &SequenceDef, count: usize) -> Result<Vec<i64>, SqlError> {
         let _one = self.refill.lock().await;
         let mut values = Vec::with_capacity(count);
@@ -75,8 +77,8 @@ impl Sequences {
         Ok(values)
     }
 
-    /// Takes values by a log entry of its own, at most as many as `wanted` says of the newest definition. Returns that definition, the
-    /// first value and the number of values.
+    /// Reserves sequence values with a separate log entry, at most as many as `wanted` returns for the newest definition. Returns that
+    /// definition, the first value and the number of values.
     async fn take(&self, seen: &SequenceDef, wanted: impl Fn(&SequenceDef) -> u64) -> Result<(Arc<SequenceDef>, (i64, u64)), SqlError> {
         for _ in 0..ATTEMPTS_MAX {
             let view = self.client.snapshot().await.map_err(client_error)?;
@@ -97,7 +99,7 @@ impl Sequences {
             .with_hint("Give it a larger CACHE."))
     }
 
-    /// `setval`: a log entry of its own, which makes void what nodes have taken.
+    /// Implements `setval` with a separate log entry, which invalidates the blocks that nodes have reserved.
     async fn set(&self, seen: &SequenceDef, position: SequencePosition) -> Result<(), SqlError> {
         for _ in 0..ATTEMPTS_MAX {
             let view = self.client.snapshot().await.map_err(client_error)?;
@@ -133,7 +135,7 @@ fn check_settable(sequence: &SequenceDef, value: i64) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// 2200H.
+/// Returns the error 2200H for a sequence that has reached its limit.
 fn exhausted(sequence: &SequenceDef) -> SqlError {
     let (end, bound) = if sequence.increment > 0 { ("maximum", sequence.max) } else { ("minimum", sequence.min) };
     SqlError::new(
@@ -143,7 +145,7 @@ fn exhausted(sequence: &SequenceDef) -> SqlError {
 }
 
 impl Scope {
-    /// The sequence as the statement sees it, and whether it is committed just so.
+    /// Returns a sequence's definition as the statement sees it, and whether that definition is committed.
     fn sequence(&self, id: TableId) -> Result<(Arc<SequenceDef>, bool), SqlError> {
         let missing = || SqlError::new(sqlstate::UNDEFINED_TABLE, format!("could not open relation with OID {id}"));
         let sequence = self.catalog.sequences.get(&id).cloned().ok_or_else(missing)?;
@@ -151,8 +153,8 @@ impl Scope {
         Ok((sequence, committed))
     }
 
-    /// Like [`Scope::sequence`], for a caller that moves the sequence. It waits for an uncommitted ALTER SEQUENCE, and gives the
-    /// definition that this has left.
+    /// Locks a sequence in order to advance it, waiting for an uncommitted ALTER SEQUENCE. Returns the resulting definition, and whether it
+    /// is committed.
     async fn lock_sequence(&self, id: TableId) -> Result<(Arc<SequenceDef>, bool), SqlError> {
         let (seen, committed) = self.sequence(id)?;
         if !committed {
@@ -165,7 +167,7 @@ impl Scope {
 }
 
 impl ScopeCell {
-    /// The scope in which a sequence is locked. After the transaction's end the lock lasts as long as the second value.
+    /// Returns the scope in which to lock a sequence. If the transaction has ended, the lock lasts as long as the returned guard.
     fn locking_scope(&self) -> (Scope, Option<Arc<OwnedLocks>>) {
         let scope = self.get();
         match scope.locks.successor() {
@@ -174,7 +176,7 @@ impl ScopeCell {
         }
     }
 
-    /// 25006 in a transaction that only reads, unless the sequence is temporary.
+    /// Checks that a sequence may be advanced or set. Fails with 25006 in a read-only transaction, unless the sequence is temporary.
     pub(crate) fn check_movable(&self, id: TableId, function: &str) -> Result<(), SqlError> {
         let only_reads = self.settings().lock().only_reads();
         if only_reads && self.catalog().sequences.get(&id).is_none_or(|sequence| sequence.schema != TEMP_SCHEMA) {
@@ -186,7 +188,7 @@ impl ScopeCell {
         Ok(())
     }
 
-    /// `nextval`, so many times.
+    /// Implements `nextval` for `count` values at once.
     pub(crate) async fn next_values(&self, id: TableId, count: usize) -> Result<Vec<i64>, SqlError> {
         if count == 0 {
             return Ok(vec![]);
@@ -222,13 +224,13 @@ impl ScopeCell {
         Ok(values)
     }
 
-    /// `nextval`, from where nothing can be awaited.
+    /// Implements `nextval` for synchronous callers, blocking the thread.
     pub(crate) fn next_value(&self, id: TableId) -> Result<i64, SqlError> {
         let values = task::wait(self.next_values(id, 1))?;
         values.first().copied().ok_or_else(|| SqlError::internal("a sequence gave nothing"))
     }
 
-    /// `setval`.
+    /// Implements `setval`.
     pub(crate) fn set_value(&self, id: TableId, value: i64, called: bool) -> Result<(), SqlError> {
         let (scope, _locks) = self.locking_scope();
         self.require_locks()?;
@@ -246,7 +248,7 @@ impl ScopeCell {
         Ok(())
     }
 
-    /// `currval`.
+    /// Implements `currval`.
     pub(crate) fn current_value(&self, id: TableId) -> Result<i64, SqlError> {
         let (sequence, _) = self.get().sequence(id)?;
         let value = self.own_sequences().lock().values.get(&identity(&sequence)).copied();
@@ -258,14 +260,14 @@ impl ScopeCell {
         })
     }
 
-    /// `lastval`.
+    /// Implements `lastval`.
     pub(crate) fn last_value(&self) -> Result<i64, SqlError> {
         let own = self.own_sequences().lock();
         let value = own.last.and_then(|id| own.values.get(&id).copied());
         value.ok_or_else(|| SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, "lastval is not yet defined in this session"))
     }
 
-    /// Where a sequence is: what `SELECT last_value, is_called FROM s` shows.
+    /// Returns a sequence's position, as `SELECT last_value, is_called FROM s` shows it.
     pub(crate) fn sequence_position(&self, sequence: &SequenceDef) -> SequencePosition {
         if let Some(position) = self.own_sequences().lock().uncommitted(sequence.id) {
             return position;

@@ -1,4 +1,4 @@
-//! The functions of settings and of the transaction that plans and row programs share.
+//! The SQL functions for settings and the transaction id, shared by plans and row programs.
 
 use quire_error::sqlstate;
 
@@ -6,13 +6,13 @@ use crate::SqlError;
 use crate::transaction::access::restricted_settings::needs_superuser;
 use crate::transaction::scope::ScopeCell;
 
-/// `txid_current()`: the same within a transaction, higher in one that began later, and another one in each session.
+/// Implements `txid_current()`: a number that is constant within a transaction, higher in a later one, and differs between sessions.
 pub(crate) fn transaction_number(cell: &ScopeCell) -> i64 {
     const SESSIONS: i64 = 1 << 10;
     cell.with(|scope| scope.began) * SESSIONS + i64::from(cell.backend_pid()).rem_euclid(SESSIONS)
 }
 
-/// `current_setting(name, may_be_missing)`.
+/// Implements `current_setting(name, may_be_missing)`.
 pub(crate) fn setting(cell: &ScopeCell, name: Option<&str>, may_be_missing: bool) -> Result<Option<String>, SqlError> {
     match name.map(|name| cell.settings().lock().shown(name)) {
         Some(Err(_)) if may_be_missing => Ok(None),
@@ -20,7 +20,7 @@ pub(crate) fn setting(cell: &ScopeCell, name: Option<&str>, may_be_missing: bool
     }
 }
 
-/// `set_config(name, value, is_local)`.
+/// Implements `set_config(name, value, is_local)`.
 pub(crate) fn change_setting(cell: &ScopeCell, name: Option<&str>, value: Option<&str>, is_local: bool) -> Result<String, SqlError> {
     let Some(name) = name else { return Err(SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "SET requires parameter name")) };
     let catalog = cell.catalog();

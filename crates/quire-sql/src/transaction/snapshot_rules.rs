@@ -1,4 +1,4 @@
-//! What a transaction's snapshot allows: reading a past point, and meeting rows that are newer than the snapshot.
+//! Rules for a transaction's snapshot: reading a past point, and encountering rows that are newer than the snapshot.
 
 use quire_client::PastPoint;
 use quire_scan::OWN_SEGMENT_ROWS;
@@ -9,7 +9,8 @@ use crate::transaction::locks::row_locks::concurrent;
 use crate::transaction::state::Transaction;
 
 impl Transaction {
-    /// 40001 if a transaction with one snapshot has met one of these rows on a newer view only: by a key, or by a foreign key's action.
+    /// Fails with 40001 if a transaction at REPEATABLE READ or above has reached one of these rows on a newer read view only, through a key
+    /// or a foreign key's action.
     pub(crate) fn check_visible(&self, table: quire_types::TableId, ids: &[u64]) -> Result<(), SqlError> {
         let Some(rows) = self.is_repeatable().then(|| self.view().tables.get(&table)).flatten() else { return Ok(()) };
         if ids.iter().any(|id| (rows.next_row_id.0..OWN_SEGMENT_ROWS).contains(id)) { Err(concurrent("update")) } else { Ok(()) }
@@ -17,14 +18,14 @@ impl Transaction {
 }
 
 impl Transaction {
-    /// Restarts a statement that has begun without a snapshot.
+    /// Returns the error that restarts the statement if it has begun on a cached read view instead of a new snapshot.
     pub(crate) fn require_snapshot(&self) -> Result<(), SqlError> {
         if self.is_at_hand() { Err(self.locks().restart(concurrent("update"))) } else { Ok(()) }
     }
 }
 
 impl Transaction {
-    /// It has one snapshot, and changes nothing; `None` is an ordinary one.
+    /// Makes the transaction read at an earlier point, read-only and with one snapshot. With `None` it reads the present.
     pub(crate) fn read_as_of(&mut self, point: Option<PastPoint>) {
         self.as_of = point;
         if point.is_some() {

@@ -1,4 +1,4 @@
-//! A transaction on its way: the snapshot it reads, and what it will ask the log to commit.
+//! `Transaction`: the snapshot that an open transaction reads, and the changes that it will commit to the log.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -33,96 +33,97 @@ use crate::transaction::pinned_ids::IdPin;
 use crate::transaction::scope::Scope;
 use crate::transaction::temporary_tables::{TempObjects, is_temporary};
 
-/// Rows and keys that make a commit in no time.
+/// The maximum number of rows and keys in a transaction that counts as cheap to commit.
 const SMALL_MAX: u64 = 4096;
 
-/// One transaction. A copy is cheap: rows and what was read are shared.
+/// An open transaction: its snapshot, locks and uncommitted changes. Cloning is cheap, because rows and the read set are shared.
 #[derive(Clone)]
 pub(crate) struct Transaction {
     pub(crate) id: TxnId,
     pub(crate) isolation: Isolation,
     pub(crate) read_only: bool,
-    /// It reads the database as it was, and changes nothing.
+    /// The earlier point that the transaction reads, if any. Such a transaction is read-only.
     pub(crate) as_of: Option<PastPoint>,
-    /// In a database that has nothing of its own: roles are all that can change.
+    /// Whether the transaction runs in the template database, where only roles can be changed.
     pub(crate) roles_only: bool,
-    /// READ COMMITTED, by the name of READ UNCOMMITTED.
+    /// Whether the isolation level was requested as READ UNCOMMITTED, which behaves as READ COMMITTED.
     pub(crate) uncommitted: bool,
-    /// DEFERRABLE, which makes no difference.
+    /// Whether the transaction was declared DEFERRABLE, which has no effect.
     pub(crate) deferrable: bool,
-    /// It has run a statement: its modes stand, and so does its snapshot, if it has one for all of them.
+    /// Whether the transaction has run a statement. That fixes its modes and, at REPEATABLE READ or above, its snapshot.
     pub(crate) queried: bool,
-    /// The statement under way may begin again on a newer view: the transaction is at READ COMMITTED, or this is its first statement.
+    /// Whether the current statement may be restarted on a newer read view: at READ COMMITTED, or as the transaction's first statement.
     pub(crate) may_restart: bool,
-    /// A function has the transaction. Its statements take no snapshots, and move on only to the views that locks bring.
+    /// Whether a function is running in the transaction. Its statements take no snapshots, and advance only to the read views that come
+    /// with locks.
     pub(crate) is_within_statement: bool,
-    /// When it began, in microseconds since 1970: what now() says in it.
+    /// When the transaction began, in microseconds since 1970: the value of `now()`.
     began: i64,
     view: Arc<View>,
     catalog: Arc<Catalog>,
     pub(super) changes: Arc<Vec<CatalogChange>>,
     pub(super) writes: Writes,
-    /// The snapshot of the first statement that wrote: what its commit is certified against, but for checks with LSNs of their own.
+    /// The snapshot of the first statement that wrote. The commit is certified against it, except for checks that have their own LSN.
     pub(super) write_snapshot: Option<Lsn>,
-    /// The statement under way reuses a cached snapshot, so it may read only what COMMIT certifies.
+    /// Whether the current statement reuses a cached read view instead of a new snapshot, and so may read only what COMMIT certifies.
     at_hand: bool,
     locks: Locks,
-    /// Keeps them until its last copy is gone.
+    /// Holds the transaction's locks until its last copy is dropped.
     _owned_locks: Option<Arc<OwnedLocks>>,
-    /// Relations that the statement under way has redefined or dropped, and the mode in which that needs them locked.
+    /// The relations that the current statement has redefined or dropped, each with the lock mode that the change requires.
     redefined: Vec<(TableId, LockMode)>,
-    /// Tables that LOCK TABLE keeps writers out of, each with the LSN of the view that came with its lock.
+    /// The tables that LOCK TABLE protects from writers, each with the LSN of the read view that came with its lock.
     pub(super) locked_tables: BTreeMap<TableId, Lsn>,
-    /// What foreign keys and exclusion constraints have looked at, in case that has to be checked again.
+    /// The keys that foreign keys and exclusion constraints have checked, in case the commit must check them again.
     pub(crate) checked: OrdMap<Key, Waiting>,
-    /// It has decided by ON CONFLICT whether to insert a row.
+    /// Whether the transaction has used ON CONFLICT to decide whether to insert a row.
     pub(crate) has_upserted: bool,
-    /// What it read, when it is SERIALIZABLE.
+    /// The transaction's read set, which is recorded at SERIALIZABLE.
     reads: Arc<Reads>,
-    /// Where a function that only reads notes what it reads, if its caller is SERIALIZABLE.
+    /// The read set of a SERIALIZABLE caller, in which a read-only function records its reads.
     caller_reads: Option<Arc<Reads>>,
-    /// What becomes of temporary tables when it commits.
+    /// The ON COMMIT action of each temporary table.
     on_commit: BTreeMap<TableId, OnCommit>,
-    /// Checks of foreign keys that wait for its end.
+    /// The constraint checks and triggers that are deferred to the end of the transaction.
     pub(crate) deferred: Deferred,
-    /// Who the statement under way runs as: what it makes is theirs.
+    /// The role that the current statement runs as, which owns the objects that the statement creates.
     role: RoleId,
-    /// What its changes were allowed by.
+    /// The privileges that the transaction's changes required, which the commit carries to the log.
     pub(super) needs: Vec<Need>,
-    /// What it tells others.
+    /// The notifications that the transaction sends when it commits.
     pub(crate) notifications: Vector<Notification>,
-    /// What it says of channels to listen to.
+    /// The transaction's LISTEN and UNLISTEN commands, which take effect when it commits.
     pub(crate) said: Vec<ListenCommand>,
-    /// The locks that stand for the snapshots which it has exported. They end with the transaction.
+    /// The locks that represent the snapshots which the transaction has exported. They are released when it ends.
     pub(crate) exported: Vec<Arc<Mutex<SessionLocks>>>,
 }
 
 impl Transaction {
-    /// A table's newest rows, the transaction's own included, for a look at their keys.
+    /// Returns a table's newest rows, including the transaction's own, for checking keys.
     pub(crate) async fn key_rows(&self, table: &Arc<TableDef>, source: &PageColumns) -> Result<KeyRows, SqlError> {
         let view = self.scope().newest_view([table.id])?;
         self.key_rows_in(&view, table, source).await
     }
 
-    /// Likewise its rows in a view.
+    /// Returns a table's rows in the given read view, including the transaction's own, for checking keys.
     pub(crate) async fn key_rows_in(&self, view: &View, table: &Arc<TableDef>, source: &PageColumns) -> Result<KeyRows, SqlError> {
         let committed = source.rows(view, Permit::for_constraint(table)).await.map_err(scan_error)?;
         let own = self.writes.get(&table.id).cloned().unwrap_or_default();
         Ok(KeyRows { table: table.clone(), committed, own, lsn: view.lsn })
     }
 
-    /// What settings tell of it.
+    /// Returns the transaction's isolation level and other modes, as the settings show them.
     pub(crate) fn modes(&self) -> Modes {
         Modes::new(self.isolation, self.uncommitted, self.read_only, self.deferrable)
     }
 
-    /// Those of another transaction, to which it is chained.
+    /// Adopts the modes of the previous transaction, for AND CHAIN.
     pub(crate) fn take_modes(&mut self, modes: &Modes) {
         (self.isolation, self.uncommitted, self.read_only, self.deferrable) =
             (modes.isolation, modes.uncommitted, modes.read_only, modes.deferrable);
     }
 
-    /// `began` is when, in microseconds since 1970.
+    /// Begins a transaction on a read view. `began` is its start time, in microseconds since 1970.
     pub(crate) fn begin(view: Arc<View>, isolation: Isolation, read_only: bool, began: i64) -> Transaction {
         Transaction {
             id: TxnId(quire_kit::random::u128()),
@@ -160,12 +161,12 @@ impl Transaction {
         }
     }
 
-    /// The transaction, for who gives it back. What stays here meanwhile has no rows.
+    /// Moves the transaction out for a callee that will return it. The copy left behind has no rows or notifications.
     pub(crate) fn lend(&mut self) -> Transaction {
         Transaction { writes: std::mem::take(&mut self.writes), notifications: std::mem::take(&mut self.notifications), ..self.clone() }
     }
 
-    /// What changes with every change of a table's rows.
+    /// Returns a fingerprint that changes whenever the transaction changes the table's rows.
     pub(crate) fn write_mark(&self, table: TableId) -> (u64, usize, usize, u64, bool) {
         self.writes
             .get(&table)
@@ -173,14 +174,15 @@ impl Transaction {
             .unwrap_or_default()
     }
 
-    /// Pins the ids of its own rows: in one table, or in all.
+    /// Pins the ids of the transaction's own rows, in one table or in all, so that they are not renumbered.
     pub(crate) fn pin_ids(&self, only: Option<TableId>) -> IdPin {
         let mut pin = IdPin::default();
         self.writes.iter().filter(|(id, _)| only.is_none_or(|only| only == **id)).for_each(|(_, write)| write.pin_ids(&mut pin));
         pin
     }
 
-    /// Frees the own rows that it has deleted, where that is worth a copy and no statement has pinned their ids.
+    /// Frees the rows that the transaction has inserted and deleted again, where that is worth a copy and no statement has pinned their
+    /// ids.
     pub(crate) fn drop_dead_rows(&mut self, held_rows: &Arc<HeldRows>) -> Result<(), SqlError> {
         let wasteful: Vec<TableId> = self.writes.iter().filter(|(_, write)| write.has_much_waste()).map(|(id, _)| *id).collect();
         for table in wasteful {
@@ -192,20 +194,20 @@ impl Transaction {
         Ok(())
     }
 
-    /// What it has written so far.
+    /// Returns the transaction's uncommitted writes.
     #[inline]
     pub(crate) fn own(&self) -> &Writes {
         &self.writes
     }
 
-    /// Gives a table a new version: whoever planned a change of its rows must plan it again.
+    /// Increments a table's version, so that statements which change its rows must be planned again.
     pub(crate) fn touch(&mut self, what: &str, table: TableId) -> Result<(), SqlError> {
         let Some(table) = self.catalog.tables.get(&table).cloned() else { return Ok(()) };
         let ordinals: Vec<Option<u32>> = (0..table.constraints.len() as u32).map(Some).collect();
         self.redefine(what, TableDef { version: table.version + 1, ..table.as_ref().clone() }, &ordinals)
     }
 
-    /// One that sees what a statement sees, and changes nothing.
+    /// Creates a read-only transaction that sees the same data as a statement's scope.
     pub(crate) fn reading(scope: &Scope) -> Transaction {
         let mut transaction = Transaction::begin(scope.view.clone(), Isolation::RepeatableRead, true, scope.began);
         transaction.writes = scope.own.clone();
@@ -217,17 +219,17 @@ impl Transaction {
         transaction
     }
 
-    /// When it began, in microseconds since 1970.
+    /// Returns when the transaction began, in microseconds since 1970.
     pub(crate) fn began(&self) -> i64 {
         self.began
     }
 
-    /// It begins later than the statement that it is of.
+    /// Sets the transaction's start time, for a transaction that begins later than its enclosing statement.
     pub(crate) fn begin_at(&mut self, began: i64) {
         self.began = began;
     }
 
-    /// As the owner of these locks.
+    /// Makes the transaction the owner of a lock set.
     pub(crate) fn with_locks(self, locks: Arc<OwnedLocks>) -> Transaction {
         Transaction { locks: locks.0.clone(), _owned_locks: Some(locks), ..self }
     }
@@ -237,19 +239,19 @@ impl Transaction {
         &self.locks
     }
 
-    /// Whether it has one snapshot for all its statements.
+    /// Whether the transaction uses one snapshot for all its statements: REPEATABLE READ or SERIALIZABLE.
     #[inline]
     pub(crate) fn is_repeatable(&self) -> bool {
         self.isolation != Isolation::ReadCommitted
     }
 
-    /// Whether the statement has redefined, dropped, emptied or checked a table as a whole.
+    /// Whether the current statement has redefined, dropped or truncated a table, or checked one as a whole.
     pub(crate) fn has_redefined(&self) -> bool {
         !self.redefined.is_empty() || !self.read_only && self.writes.iter().any(|(_, write)| write.is_newly_checked())
     }
 
-    /// Those tables, the mode in which each has to be locked, and whether the statement depends on its rows. Their checks count as made
-    /// on the view at this LSN.
+    /// Takes the tables that the statement has redefined, dropped, truncated or checked, each with its lock mode and whether the statement
+    /// depends on its rows. Their checks count as made at the LSN `checked_at`.
     pub(crate) fn take_redefined(&mut self, checked_at: Lsn) -> Vec<(TableId, LockMode, bool)> {
         let mut tables: Vec<_> = self.redefined.drain(..).map(|(table, mode)| (table, mode, false)).collect();
         for (id, write) in self.writes.iter_mut().filter(|(_, write)| write.is_newly_checked()) {
@@ -261,7 +263,7 @@ impl Transaction {
         tables
     }
 
-    /// With the session's temporary tables.
+    /// Adds the session's temporary objects and their rows to the transaction.
     pub(crate) fn with_temp(mut self, temp: &TempObjects) -> Transaction {
         if temp.schema.is_some() {
             temp.add_to(Arc::make_mut(&mut self.catalog));
@@ -271,7 +273,7 @@ impl Transaction {
         self
     }
 
-    /// What the session is to keep of temporary tables, once the transaction has committed.
+    /// Returns the temporary objects that the session keeps once the transaction has committed.
     pub(crate) fn temp(&self) -> TempObjects {
         let mut temp = TempObjects::of(&self.catalog);
         if temp.schema.is_some() {
@@ -281,7 +283,7 @@ impl Transaction {
         temp.committed()
     }
 
-    /// The schema of temporary tables, made when there is none.
+    /// Returns the schema of temporary tables, creating it if needed.
     pub(crate) fn temp_schema(&mut self, backend_pid: i32) -> Arc<SchemaDef> {
         let database = self.catalog.database;
         if !self.catalog.schemas.contains_key(&TEMP_SCHEMA) {
@@ -291,14 +293,14 @@ impl Transaction {
         self.catalog.schemas[&TEMP_SCHEMA].clone()
     }
 
-    /// Takes the temporary table of a name out of sight. Its rows stay.
+    /// Removes the temporary table with this name from the catalog, and returns its definition. Its rows stay.
     pub(crate) fn put_aside(&mut self, name: &str) -> Option<Arc<TableDef>> {
         let known = self.catalog.table_by_name(TEMP_SCHEMA, name)?.clone();
         Arc::make_mut(&mut self.catalog).tables.remove(&known.id);
         Some(known)
     }
 
-    /// A temporary table with its rows, which every role may read.
+    /// Adds a temporary table with the given rows, which every role may read.
     pub(crate) fn put_temporary(&mut self, def: TableDef, rows: PendingWrite) {
         self.writes.tables_mut().insert(def.id, Arc::new(rows));
         let catalog = Arc::make_mut(&mut self.catalog);
@@ -307,7 +309,8 @@ impl Transaction {
         catalog.tables.insert(def.id, Arc::new(def));
     }
 
-    /// Takes such tables away, for others that were put aside.
+    /// Removes the given temporary tables, and restores those in `back` that they had hidden. With `and_schema`, also removes the temporary
+    /// schema if no table is left.
     pub(crate) fn take_temporary(&mut self, tables: &[TableId], back: Vec<Arc<TableDef>>, and_schema: bool) {
         self.writes.tables_mut().retain(|id, _| !tables.contains(id));
         let catalog = Arc::make_mut(&mut self.catalog);
@@ -319,12 +322,12 @@ impl Transaction {
         }
     }
 
-    /// ON COMMIT of a temporary table.
+    /// Sets the ON COMMIT action of a temporary table.
     pub(crate) fn on_commit(&mut self, table: TableId, what: OnCommit) {
         self.on_commit.insert(table, what);
     }
 
-    /// DISCARD TEMP.
+    /// Drops all temporary objects, for DISCARD TEMP.
     pub(crate) fn discard_temp(&mut self) {
         let temp = TempObjects::of(&self.catalog);
         let catalog = Arc::make_mut(&mut self.catalog);
@@ -340,12 +343,12 @@ impl Transaction {
         self.catalog.tables.get(&table).is_some_and(|table| table.schema == TEMP_SCHEMA)
     }
 
-    /// READ COMMITTED: the next statement sees what has been committed since. 40001 when a table that the transaction has written to was
-    /// altered: its rows were made for the old definition.
+    /// Moves the transaction to a newer read view, as READ COMMITTED does for each statement. Fails with 40001 if a table that the
+    /// transaction has written was altered, because its rows were built for the old definition.
     pub(crate) fn refresh(&mut self, view: Arc<View>) -> Result<(), SqlError> {
         if !Arc::ptr_eq(&view.catalog, &self.view.catalog) {
             self.catalog = self.defined_over(view.catalog.clone())?;
-            // What it has written is good for the new versions, and what it writes from now on is made for those.
+            // The rows written so far are valid for the new table versions, and further rows are built for those versions.
             self.writes
                 .iter_mut()
                 .for_each(|(id, write)| write.version = self.catalog.tables.get(id).map_or(write.version, |table| table.version));
@@ -355,7 +358,8 @@ impl Transaction {
         Ok(())
     }
 
-    /// What is defined, with the transaction's own changes.
+    /// Applies the transaction's own catalog changes to a newer catalog. Fails if a table that the transaction has written was altered
+    /// incompatibly.
     fn defined_over(&self, mut catalog: Arc<Catalog>) -> Result<Arc<Catalog>, SqlError> {
         if !self.changes.is_empty() || self.catalog.schemas.contains_key(&TEMP_SCHEMA) {
             let own = Arc::make_mut(&mut catalog);
@@ -373,14 +377,14 @@ impl Transaction {
         Ok(catalog)
     }
 
-    /// Likewise with a view that was at hand.
+    /// Moves the transaction to a cached read view instead of a new snapshot. The statement may then read only what COMMIT certifies.
     pub(crate) fn borrow(&mut self, view: Arc<View>) -> Result<(), SqlError> {
         self.refresh(view)?;
         self.at_hand = true;
         Ok(())
     }
 
-    /// Whether the statement under way runs on a view that was at hand.
+    /// Whether the current statement runs on a cached read view instead of a new snapshot.
     pub(crate) fn is_at_hand(&self) -> bool {
         self.at_hand
     }
@@ -395,7 +399,7 @@ impl Transaction {
         &self.catalog
     }
 
-    /// What the next statement sees.
+    /// Returns the scope for the transaction's next statement: its read view, catalog and own rows.
     pub(crate) fn scope(&self) -> Scope {
         Scope {
             view: self.view.clone(),
@@ -413,17 +417,18 @@ impl Transaction {
         }
     }
 
-    /// Where to say what is read; `None` when that is not certified. A transaction that writes nothing is serializable by its snapshot.
+    /// Returns the read set in which to record reads; `None` if they are not certified. A read-only transaction is serializable by its
+    /// snapshot.
     pub(crate) fn certified_reads(&self) -> Option<Arc<Reads>> {
         (self.isolation == Isolation::Serializable && !self.read_only).then(|| self.reads.clone())
     }
 
-    /// True when there is something to commit.
+    /// Whether the transaction has anything to commit to the log.
     pub(crate) fn has_changes(&self) -> bool {
         self.has_effects() || self.locks.are_certified()
     }
 
-    /// Whether others will see something of it after its commit. Locks are no such thing.
+    /// Whether the transaction's commit has effects that other sessions will see. Locks do not count.
     pub(super) fn has_effects(&self) -> bool {
         let writes = self.writes.iter().any(|(id, write)| !write.is_empty() && !self.is_temp(*id));
         !self.changes.is_empty() || writes || !self.notifications.is_empty()
@@ -457,7 +462,7 @@ impl Transaction {
             CatalogChange::ReplaceTable(new) => {
                 let old = self.catalog.tables.get(&new.id);
                 new.earlier = old.map(|old| old.earlier_versions_after(new)).unwrap_or_default();
-                // The weakest mode that keeps out those whose commits the new version would fail, and others who define the table.
+                // The weakest mode that blocks transactions whose commits the new version would fail, and other DDL on the table.
                 let mode = match new.earlier {
                     EarlierVersions { reads: 0, .. } => LockMode::AccessExclusive,
                     _ if old.is_some_and(|old| gains_partition(old, new)) => LockMode::ShareUpdateExclusive,
@@ -473,7 +478,7 @@ impl Transaction {
         if let CatalogChange::DropTable { id, .. } = &change {
             self.writes.tables_mut().remove(id);
             if self.changes.iter().any(|c| matches!(c, CatalogChange::CreateTable(def) if def.id == *id)) {
-                // Created and dropped by the same transaction: the log need not hear of it.
+                // Created and dropped by the same transaction: nothing goes to the log.
                 Arc::make_mut(&mut self.changes).retain(|c| c.relation() != Some(*id));
                 Arc::make_mut(&mut self.catalog).apply(&change);
                 return Ok(());
@@ -494,7 +499,7 @@ impl Transaction {
         Ok(())
     }
 
-    /// Records changes that make copies of objects, which bring their own owners and rights.
+    /// Records catalog changes that create copies of objects, with their own owners and privileges.
     pub(crate) fn copy(&mut self, what: &str, changes: Vec<CatalogChange>) -> Result<(), SqlError> {
         self.check_writable(what)?;
         self.write_snapshot.get_or_insert(self.view.lsn);
@@ -503,12 +508,13 @@ impl Transaction {
         Ok(())
     }
 
-    /// The tables that the transaction drops.
+    /// Returns the tables that the transaction drops.
     pub(crate) fn dropped_tables(&self) -> HashSet<TableId> {
         self.changes.iter().filter(|change| matches!(change, CatalogChange::DropTable { .. })).filter_map(CatalogChange::relation).collect()
     }
 
-    /// Gives a new table the segments of a table in `source`. Only the statement under way sees their rows, so it must be the last one.
+    /// Makes a new table a clone that shares the segments of a table in `source`. Only the current statement sees their rows, so it must be
+    /// the transaction's last.
     pub(crate) fn share(&mut self, what: &str, table: &TableDef, share: Share, source: &View) -> Result<(), SqlError> {
         let segments = source.tables.get(&share.from).map(|rows| rows.segments.clone()).unwrap_or_default();
         let rows = TableView { next_row_id: share.next_row_id, segments, deleted: share.deleted.clone(), ..TableView::default() };
@@ -517,7 +523,7 @@ impl Transaction {
         Ok(())
     }
 
-    /// Statements run as this role from now on, and have been allowed by that.
+    /// Sets the role that statements run as, and records the privileges that they required.
     pub(crate) fn acts_as(&mut self, role: RoleId, needs: impl IntoIterator<Item = Need>) {
         self.role = role;
         for need in needs {
@@ -527,11 +533,11 @@ impl Transaction {
         }
     }
 
-    /// The pending write of a table, made when there is none.
+    /// Returns the pending write of a table, creating it if needed.
     pub(crate) fn write(&mut self, what: &str, table: TableId, version: u64) -> Result<&mut PendingWrite, SqlError> {
         if !self.is_temp(table) {
             self.check_writable(what)?;
-            // What reads nothing has nothing to be certified against: it leaves that to the first that does.
+            // A statement on a cached view reads nothing to certify, so the first statement that does read sets the snapshot.
             if !self.at_hand {
                 self.write_snapshot.get_or_insert(self.view.lsn);
             }
@@ -540,12 +546,12 @@ impl Transaction {
         Ok(Arc::make_mut(self.writes.tables_mut().entry(table).or_insert_with(|| Arc::new(PendingWrite::new(version, unseen_from())))))
     }
 
-    /// The pending write of a table, if there is one.
+    /// Returns the pending write of a table, if there is one.
     pub(crate) fn written_to(&mut self, table: TableId) -> Option<&mut PendingWrite> {
         self.writes.get_mut(table)
     }
 
-    /// The permanent tables of which more rows, or more bytes, wait in memory.
+    /// Returns the permanent tables for which the transaction has buffered more than `rows_max` rows or `bytes_max` bytes.
     pub(crate) fn tables_above(&self, (rows_max, bytes_max): (usize, usize)) -> impl Iterator<Item = &Arc<TableDef>> {
         let above = self.writes.iter().filter(move |(_, write)| write.batch_bytes > bytes_max || write.batch_rows() > rows_max);
         above.filter_map(|(id, _)| self.catalog.tables.get(id)).filter(|table| table.schema != TEMP_SCHEMA)
@@ -563,7 +569,7 @@ impl Transaction {
         Ok(())
     }
 
-    /// What a statement would see if the table were defined so.
+    /// Returns the scope that a statement would see if the table had the definition `def`.
     pub(crate) fn scope_with(&self, def: &TableDef) -> Result<Scope, SqlError> {
         let mut scope = self.scope();
         Arc::make_mut(&mut scope.catalog).tables.insert(def.id, Arc::new(def.clone()));
@@ -573,8 +579,8 @@ impl Transaction {
         Ok(scope)
     }
 
-    /// Defines a table anew. `ordinals` tells, for each constraint, which one it was: the transaction's own rows stay, under the new
-    /// definition, and so do comments on what is called otherwise now.
+    /// Replaces a table's definition. `ordinals` has the previous ordinal of each constraint. The transaction's own rows are converted to
+    /// the new definition, and comments follow renamed constraints.
     pub(crate) fn redefine(&mut self, what: &str, def: TableDef, ordinals: &[Option<u32>]) -> Result<(), SqlError> {
         if let Some(write) = self.writes.get_mut(def.id) {
             write.version = def.version;
@@ -592,7 +598,7 @@ impl Transaction {
         self.say_again(what, moved)
     }
 
-    /// Comments on constraints and indexes that get another name, on what they are called then.
+    /// Returns the comments on the constraints and indexes that a new table definition renames, attached to the new names.
     fn moved_comments(&self, def: &TableDef, ordinals: &[Option<u32>]) -> Vec<(CommentTarget, Arc<str>)> {
         let Some(old) = self.catalog.tables.get(&def.id) else { return vec![] };
         let of_kind: [fn(TableId, String) -> CommentTarget; 2] = [CommentTarget::Constraint, CommentTarget::Index];
@@ -611,7 +617,7 @@ impl Transaction {
         moved
     }
 
-    /// Comments that a change took along, although what they are about is there again.
+    /// Restores comments that a catalog change removed, although their objects exist again.
     pub(crate) fn say_again(&mut self, what: &str, comments: Vec<(CommentTarget, Arc<str>)>) -> Result<(), SqlError> {
         for (target, text) in comments {
             self.change(what, CatalogChange::SetComment { target, text: Some(text) })?;
@@ -619,7 +625,8 @@ impl Transaction {
         Ok(())
     }
 
-    /// Defines a sequence anew. What the transaction itself has made goes to the log once, as it is at the end.
+    /// Replaces a sequence's definition. A sequence that the transaction has already created or altered goes to the log once, in its final
+    /// state.
     pub(crate) fn redefine_sequence(&mut self, old: &SequenceDef, new: SequenceDef) -> Result<(), SqlError> {
         self.check_writable("ALTER SEQUENCE")?;
         let own = Arc::make_mut(&mut self.changes).iter_mut().find_map(|change| match change {
@@ -639,7 +646,7 @@ impl Transaction {
         }
     }
 
-    /// Where the session has brought sequences that the transaction defines.
+    /// Copies the session's current positions into the sequences that the transaction has created or altered, before the commit.
     pub(crate) fn settle_sequences(&mut self, own: &OwnSequences) {
         if self.changes.is_empty() {
             return;
@@ -653,7 +660,7 @@ impl Transaction {
         }
     }
 
-    /// Whether it can be committed, or change a row more, in no time.
+    /// Whether the transaction is so small that committing it, or changing one more row, is cheap.
     pub(crate) fn is_small(&self) -> bool {
         let size = |write: &PendingWrite| {
             write.batch_rows() as u64 + write.own.deleted.len() + (write.keys.named.len() + write.key_reads.named.len()) as u64
@@ -661,14 +668,14 @@ impl Transaction {
         self.changes.is_empty() && !self.deferred.is_waiting() && self.writes.iter().map(|(_, write)| size(write)).sum::<u64>() <= SMALL_MAX
     }
 
-    /// Whether any session could go on with it, and commit it: it is small, and has nothing but rows, none of them temporary.
+    /// Whether any session could continue and commit the transaction: it is small, and has only changed rows of permanent tables.
     pub(crate) fn changes_few_rows_only(&self) -> bool {
         let says_nothing = self.notifications.is_empty() && self.said.is_empty() && !self.locks.are_certified();
         let has_loaded = self.writes.iter().any(|(_, write)| !write.own.segments.is_empty());
         self.is_small() && Arc::ptr_eq(&self.catalog, &self.view.catalog) && says_nothing && !has_loaded
     }
 
-    /// What it tells others, once each.
+    /// Removes duplicates from the transaction's notifications, and returns them.
     pub(crate) fn tell(&mut self) -> Vec<Notification> {
         let mut seen = HashSet::new();
         self.notifications.retain(|told| seen.insert(told.clone()));
@@ -683,7 +690,7 @@ fn gains_partition(old: &TableDef, new: &TableDef) -> bool {
     old.is_partitioned() && before != after && before.len() <= after.len()
 }
 
-/// Databases share roles and memberships.
+/// Whether a catalog change concerns objects that all databases share: roles, memberships and the databases themselves.
 fn is_of_all_databases(change: &CatalogChange) -> bool {
     matches!(change, CatalogChange::Access(AccessChange::Role { .. } | AccessChange::Member { .. }) | CatalogChange::Database(_))
 }

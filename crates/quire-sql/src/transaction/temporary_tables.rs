@@ -1,7 +1,7 @@
-//! Temporary tables and views: the session's own, in its compute node's memory.
+//! Temporary tables and views, which belong to a session and live in its compute node's memory.
 //!
-//! To a transaction they are tables like any other, of which every row is its own. What it makes of them goes back to the session when
-//! it commits; the log never hears of them.
+//! A transaction treats them like other tables, in which every row is its own. At commit their new state goes back to the session; nothing
+//! goes to the log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,23 +20,23 @@ use crate::transaction::pending_write::PendingWrite;
 /// A session's temporary tables and views, between transactions.
 #[derive(Clone, Default)]
 pub(crate) struct TempObjects {
-    /// Once there has been one, until a commit leaves nothing in it.
+    /// The temporary schema. It exists from the first temporary object until a commit leaves it empty.
     pub(crate) schema: Option<Arc<SchemaDef>>,
     pub(crate) tables: BTreeMap<TableId, Arc<TableDef>>,
     pub(crate) views: BTreeMap<TableId, Arc<ViewDef>>,
-    /// Those that columns own.
+    /// The temporary sequences, which columns of temporary tables own.
     pub(crate) sequences: BTreeMap<TableId, Arc<SequenceDef>>,
     pub(crate) triggers: Vec<Arc<TriggerDef>>,
     pub(crate) rows: BTreeMap<TableId, PendingWrite>,
     pub(crate) comments: BTreeMap<CommentTarget, Arc<str>>,
     pub(crate) owners: BTreeMap<RightsTarget, RoleId>,
     pub(crate) grants: BTreeMap<RightsTarget, Arc<[Grant]>>,
-    /// ON COMMIT, where it says that not all stays.
+    /// The ON COMMIT actions of the temporary tables that do not preserve their rows.
     pub(crate) on_commit: BTreeMap<TableId, OnCommit>,
 }
 
 impl TempObjects {
-    /// Puts the definitions into a catalog.
+    /// Adds the definitions of the temporary objects to a catalog.
     pub(crate) fn add_to(&self, catalog: &mut Catalog) {
         if let Some(schema) = &self.schema {
             catalog.schemas.insert(TEMP_SCHEMA, schema.clone());
@@ -46,7 +46,7 @@ impl TempObjects {
         catalog.sequences.extend(self.sequences.iter().map(|(id, sequence)| (*id, sequence.clone())));
         catalog.access.owners.extend(&self.owners);
         catalog.access.grants.extend(self.grants.iter().map(|(on, grants)| (*on, grants.clone())));
-        // Another session may have dropped a function, knowing nothing of these.
+        // Another session may have dropped a function without knowing of these triggers.
         let has_function =
             |trigger: &&Arc<TriggerDef>| trigger.function.0 < FunctionId::FIRST.0 || catalog.functions.get(trigger.function).is_some();
         let triggers: Vec<_> = self.triggers.iter().filter(has_function).cloned().collect();
@@ -54,7 +54,7 @@ impl TempObjects {
         catalog.comments.extend(self.comments.iter().map(|(target, text)| (target.clone(), text.clone())));
     }
 
-    /// The definitions in a catalog.
+    /// Extracts the definitions of the temporary objects from a catalog.
     pub(crate) fn of(catalog: &Catalog) -> TempObjects {
         let Some(schema) = catalog.schemas.get(&TEMP_SCHEMA) else { return TempObjects::default() };
         let tables = catalog.tables.iter().filter(|(_, table)| table.schema == TEMP_SCHEMA);
@@ -77,7 +77,7 @@ impl TempObjects {
         }
     }
 
-    /// The transaction has committed: ON COMMIT DELETE ROWS, ON COMMIT DROP.
+    /// Applies ON COMMIT DELETE ROWS and ON COMMIT DROP after the transaction has committed.
     pub(crate) fn committed(mut self) -> TempObjects {
         for write in self.rows.values_mut() {
             *write = std::mem::take(write).committed();
@@ -103,11 +103,11 @@ impl TempObjects {
         self.owners.retain(|of, _| is_left(of));
         self.grants.retain(|on, _| is_left(on));
         let nothing = self.tables.is_empty() && self.views.is_empty() && self.sequences.is_empty();
-        // Then the session's catalog is everyone's again.
+        // Without temporary objects, the session uses the shared catalog again.
         if nothing { TempObjects::default() } else { self }
     }
 
-    /// With those over these, and so on.
+    /// Drops the temporary views that depend on a relation, recursively.
     fn drop_views_over(&mut self, relation: TableId) {
         let over: Vec<TableId> =
             self.views.values().filter(|view| view.reads.iter().any(|read| read.id == relation)).map(|view| view.id).collect();
@@ -122,7 +122,7 @@ pub(crate) fn is_temporary_relation(id: TableId, catalog: &Catalog) -> bool {
     catalog.schema_of(id) == Some(TEMP_SCHEMA)
 }
 
-/// Whether a change is of a temporary object of this catalog.
+/// Whether a catalog change concerns a temporary object.
 pub(crate) fn is_temporary(change: &CatalogChange, catalog: &Catalog) -> bool {
     match change {
         CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => table.schema == TEMP_SCHEMA,
@@ -140,7 +140,7 @@ pub(crate) fn is_temporary(change: &CatalogChange, catalog: &Catalog) -> bool {
     }
 }
 
-/// A foreign key is between temporary tables, or between others.
+/// Checks that a table's foreign keys connect only temporary tables, or only permanent tables.
 pub(crate) fn check_references(def: &TableDef, catalog: &Catalog) -> Result<(), SqlError> {
     for constraint in &def.constraints {
         if let ConstraintKind::ForeignKey { references, .. } = &constraint.kind

@@ -1,8 +1,8 @@
-//! Who may read an earlier point, and which of its definitions.
+//! Decides which roles may read an earlier point of the database, and which of its definitions they may use.
 //!
-//! Rights are those of now, and they were given on the definitions of now. So only a superuser may use a table, column, view or
-//! function that has been dropped or redefined since. These rules hold for `quire.as_of`, and for a clone or a branch with AS OF. A copy
-//! may also bring back what its maker owned at the point and has not given away since.
+//! The current privileges apply, and they were granted on the current definitions. So only a superuser may use a table, column, view or
+//! function that has been dropped or redefined since. These rules hold for `quire.as_of`, and for a clone or branch with AS OF. A copy may
+//! also restore objects that its creator owned at that point and has not transferred since.
 
 use quire_client::PastPoint;
 use quire_error::sqlstate;
@@ -14,19 +14,19 @@ use crate::transaction::scope::ScopeCell;
 /// The role whose members may set `quire.as_of`. It is an ordinary role, which an administrator creates.
 const HISTORY_ROLE: &str = "quire_read_history";
 
-/// Whether a role may read any earlier point.
+/// Whether a role may read the database at any earlier point.
 pub(crate) fn reads_history(access: &Access, role: RoleId) -> bool {
     access.is_superuser(role) || access.role_named(HISTORY_ROLE).is_some_and(|history| access.has_rights_of(role, history.id))
 }
 
-/// 42501 for a role that may not.
+/// Returns the error 42501 for a role that may not read an earlier point of the database.
 pub(crate) fn history_denied() -> SqlError {
     SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied to read an earlier point")
         .with_detail(format!("Only superusers and members of the role \"{HISTORY_ROLE}\" may use \"quire.as_of\"."))
 }
 
 impl ScopeCell {
-    /// 42501 unless the session may read at the point, by the roles of now.
+    /// Fails with 42501 unless the session may read the database at `point`, according to the current roles.
     pub(crate) fn check_point(&self, point: PastPoint, access: &Access) -> Result<(), SqlError> {
         let is_allowed = self.is_imported(point) || reads_history(access, self.session_role(access)?);
         if is_allowed { Ok(()) } else { Err(history_denied()) }
@@ -37,8 +37,8 @@ impl ScopeCell {
         *self.imported.lock() == Some(point)
     }
 
-    /// The earlier point that the statement reads, unless the session's role is a superuser. The owner of a SECURITY DEFINER function
-    /// does not count here: the session has chosen the point.
+    /// Returns the earlier point that the statement reads, or `None` if the session's role is a superuser. The owner of a SECURITY DEFINER
+    /// function does not count here, because the session has chosen the point.
     pub(crate) fn restricted_point(&self) -> Result<Option<PastPoint>, SqlError> {
         let Some(point) = self.point() else { return Ok(None) };
         let catalog = self.catalog();
@@ -46,19 +46,20 @@ impl ScopeCell {
     }
 }
 
-/// 42501 for a policy with a subquery or a user's function. At an earlier point such a policy would see other tables as they were, and
-/// so admit a role that has been shut out since.
+/// Returns the error 42501 for a policy that has a subquery or user-defined function and would apply at an earlier point. Such a policy
+/// would see other tables as they were, and so admit a role that has been excluded since.
 pub(crate) fn querying_policy_denied(table: &str) -> SqlError {
     SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("permission denied for table {table}"))
         .with_detail("A policy with a subquery or a user-defined function cannot be applied at an earlier point.")
 }
 
-/// Whether a role owns an object now, or owned it then if it is gone.
+/// Whether a role owns an object in the catalog `now` or, if the object has been dropped, owned it in `then`.
 pub(crate) fn owns(role: RoleId, object: RightsTarget, then: &Catalog, now: &Catalog) -> bool {
     now.access.has_rights_of(role, if now.has_target(object) { now } else { then }.owner_of(object))
 }
 
-/// 42501 if a role's copy of an earlier point would bring back an object, or a column, that the role may not use at that point.
+/// Fails with 42501 if a role's clone or branch of an earlier point would restore an object or column that the role may not use at that
+/// point.
 pub(crate) fn check_copied(role: RoleId, object: RightsTarget, then: &Catalog, now: &Catalog) -> Result<(), SqlError> {
     match object {
         _ if owns(role, object, then, now) && now.access.has_rights_of(role, then.owner_of(object)) => Ok(()),
@@ -71,7 +72,7 @@ pub(crate) fn check_copied(role: RoleId, object: RightsTarget, then: &Catalog, n
     }
 }
 
-/// 42501 unless a relation, and these columns of it, are defined now as they were then.
+/// Fails with 42501 unless a relation and the given columns have the same definition in the catalogs `then` and `now`.
 pub(crate) fn check_relation(id: TableId, columns: &[ColumnId], then: &Catalog, now: &Catalog) -> Result<(), SqlError> {
     let is_same = if let Some(table) = then.tables.get(&id) {
         let ty = |catalog: &Catalog, column: ColumnId| Some(catalog.tables.get(&id)?.column(column)?.ty);
@@ -85,7 +86,7 @@ pub(crate) fn check_relation(id: TableId, columns: &[ColumnId], then: &Catalog, 
     if is_same { Ok(()) } else { Err(redefined(RightsTarget::Relation(id), then)) }
 }
 
-/// 42501 unless a function is defined now as it was then.
+/// Fails with 42501 unless a function has the same definition in the catalogs `then` and `now`.
 pub(crate) fn check_function(function: &FunctionDef, then: &Catalog, now: &Catalog) -> Result<(), SqlError> {
     let on = RightsTarget::Function(function.id);
     // Built-in trigger functions are in no catalog.

@@ -11,17 +11,18 @@ use crate::SqlError;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 
-/// Who a session is.
+/// The session user and the current role of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
-    /// Who has logged in, or what SET SESSION AUTHORIZATION made of it.
+    /// The session user: the role that logged in, or the one chosen by SET SESSION AUTHORIZATION.
     pub(crate) session: RoleId,
-    /// Likewise, or what SET ROLE made of it: whose rights count.
+    /// The role whose privileges apply: the session user, or the role chosen by SET ROLE.
     pub(crate) current: RoleId,
 }
 
 impl Identity {
-    /// Checked by each statement, because a role or a membership may go at any time.
+    /// Resolves and validates the session user and current role from the login and the settings. Each statement does this, because a role
+    /// or membership can be dropped at any time.
     pub(crate) fn of(access: &Access, login: Option<RoleId>, set: &EffectiveSettings) -> Result<Identity, SqlError> {
         let login = login.unwrap_or(FIRST_ROLE.0);
         if !access.roles.contains_key(&login) {
@@ -56,11 +57,11 @@ impl Identity {
 }
 
 impl ScopeCell {
-    /// Who the session is, at the current scope.
+    /// Returns the session user and current role, according to the current scope's catalog.
     pub(crate) fn identity(&self) -> Result<Identity, SqlError> {
         let set = self.settings().lock().in_force().clone();
         let (login, acting) = (self.login().unwrap_or(FIRST_ROLE.0), *self.acting.lock());
-        // Most sessions are the first role's, which cannot go.
+        // Most sessions belong to the first role, which cannot be dropped.
         let is_first = login == FIRST_ROLE.0 && set.role.is_none() && set.owner.is_none();
         let own = match set.session_authorization.is_none() && (is_first || acting.is_some()) {
             true => Identity { session: login, current: login },
@@ -69,12 +70,12 @@ impl ScopeCell {
         Ok(Identity { current: acting.unwrap_or(own.current), ..own })
     }
 
-    /// Ties the names that `role` and `session_authorization` have just been given to the roles that have these names now.
+    /// Resolves the names just assigned to the settings `role` and `session_authorization` to role ids.
     pub(crate) fn bind_roles(&self, access: &Access) {
         self.settings().lock().bind_roles(access);
     }
 
-    /// Lets `"$user"` in the search path stand for the present name of the current role.
+    /// Updates `"$user"` in the search path if the current role has been renamed.
     pub(crate) fn follow_rename(&self, access: &Access) {
         let mut settings = self.settings().lock();
         let known = &settings.in_force().user;
@@ -88,7 +89,7 @@ impl ScopeCell {
         self.settings().lock().in_force().owner.is_some()
     }
 
-    /// 42501 within a security-restricted operation, for an action whose effect would outlast the operation.
+    /// Fails with 42501 inside a security-restricted operation. Call this before an action whose effect would outlast the operation.
     pub(crate) fn check_unrestricted(&self, action: &str) -> Result<(), SqlError> {
         match self.is_in_restricted_operation() {
             true => Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("cannot {action} within security-restricted operation"))),
@@ -96,13 +97,14 @@ impl ScopeCell {
         }
     }
 
-    /// The role that SET ROLE has left, also within a SECURITY DEFINER function. In a security-restricted operation it is the owner.
+    /// Returns the session's role after SET ROLE, ignoring SECURITY DEFINER functions. In a security-restricted operation, returns the
+    /// owner that the operation runs as.
     pub(crate) fn session_role(&self, access: &Access) -> Result<RoleId, SqlError> {
         let set = self.settings().lock().in_force().clone();
         Ok(Identity::of(access, self.login(), &set)?.current)
     }
 
-    /// 42501 unless the session has one of these rights.
+    /// Fails with 42501 unless the current role has one of these privileges on the object.
     pub(crate) fn check_right(&self, on: RightsTarget, any_of: Rights) -> Result<(), SqlError> {
         let role = self.identity()?.current;
         let (catalog, need) = (self.catalog(), Need { role, on, any_of });
@@ -114,7 +116,7 @@ impl ScopeCell {
     }
 }
 
-/// Makes another role the current one until it is dropped.
+/// A guard that makes another role the current role until it is dropped.
 pub(crate) struct ActingAs {
     cell: Arc<ScopeCell>,
     before: (Option<RoleId>, Option<Option<RoleId>>),
@@ -125,14 +127,14 @@ impl ActingAs {
         ActingAs::begin(cell, Some(role))
     }
 
-    /// For the action of a foreign key, which runs as the owner of the referencing table.
+    /// Switches to the owner of the referencing table, for the action of a foreign key.
     pub(crate) fn owner_in_action(cell: &Arc<ScopeCell>, owner: RoleId) -> ActingAs {
         let acting = ActingAs::role(cell, owner);
         cell.acting_before_action.lock().get_or_insert(acting.before.0);
         acting
     }
 
-    /// For AFTER triggers, which run as the role of the statement, also where an action has changed the rows.
+    /// Switches back to the statement's role for AFTER triggers, if a foreign key's action is running as a table's owner.
     pub(crate) fn outside_actions(cell: &Arc<ScopeCell>) -> Option<ActingAs> {
         let acting = (*cell.acting_before_action.lock())?;
         Some(ActingAs::begin(cell, acting))
@@ -151,13 +153,13 @@ impl Drop for ActingAs {
 }
 
 impl Transaction {
-    /// Whose a view is and who may do what with it, for one that is made anew.
+    /// Returns the owner and grants of a view, so that they can be restored after the view is recreated.
     pub(crate) fn rights_on(&self, id: TableId) -> (RoleId, Vec<(RightsTarget, Arc<[Grant]>)>) {
         let grants = self.catalog().access.grants.of(RightsTarget::Relation(id));
         (self.catalog().owner_of(RightsTarget::Relation(id)), grants.map(|(on, grants)| (*on, grants.clone())).collect())
     }
 
-    /// Says again what [`Transaction::rights_on`] gave.
+    /// Restores a relation's owner and grants as returned by [`Transaction::rights_on`].
     pub(crate) fn restore_rights(
         &mut self,
         what: &str,

@@ -1,8 +1,8 @@
 //! Run-time parameters that not every role may set.
 //!
-//! A parameter of superusers is checked where its value enters: here for SET, RESET, `set_config` and the call of a function, in
-//! `base/settings/start` for a login, and in `ddl/stored_settings` for what ALTER and CREATE store. Code that uses the value checks nothing.
-//! The role and the earlier point are checked again by each statement, because a membership may be revoked.
+//! A superuser-only parameter is checked where its value enters: here for SET, RESET, `set_config` and function calls, in quire-settings
+//! for a login, and in `ddl/stored_settings` for values that ALTER and CREATE store. Code that uses the value checks nothing. Each
+//! statement checks the role and the earlier point again, because a membership may be revoked.
 
 use quire_settings::parameter::{Context, Parameter};
 use quire_settings::parameters::{parameter, superusers_parameter};
@@ -19,18 +19,18 @@ const ROLE: &str = "role";
 const SESSION_AUTHORIZATION: &str = "session_authorization";
 const AS_OF: &str = "quire.as_of";
 
-/// Whether [`ScopeCell::check_setting`] may refuse the parameter.
+/// Whether a parameter's values need a privilege check by [`ScopeCell::check_setting`]: `role`, `session_authorization` and `quire.as_of`.
 pub(crate) fn is_restricted(name: &str) -> bool {
     parameter(name).is_some_and(|p| [ROLE, SESSION_AUTHORIZATION, AS_OF].contains(&p.name))
 }
 
-/// The parameter of that name, if a session can change it and only a superuser may.
+/// Returns the parameter with this name, if it can be changed within a session but only by a superuser.
 pub(crate) fn needs_superuser(name: &str) -> Option<&'static Parameter> {
     superusers_parameter(name).filter(|parameter| parameter.context == Context::Superuser)
 }
 
 impl ScopeCell {
-    /// Whether the current role may set or reset a parameter of superusers. If not, the answer is 42501, or `false` with a warning.
+    /// Whether the current role may set or reset a superuser-only parameter. If not, fails with 42501 or returns `false` with a warning.
     pub(crate) fn may_set(&self, parameter: &Parameter, access: &Access) -> Result<bool, SqlError> {
         let acting = *self.acting.lock();
         if access.is_superuser(acting.map_or_else(|| self.session_role(access), Ok)?) {
@@ -39,7 +39,8 @@ impl ScopeCell {
         self.settings().lock().deny(parameter).map(|()| false)
     }
 
-    /// Applies the SET clauses of a function. As in PostgreSQL, the role that the function runs as needs the right to each of them.
+    /// Applies the SET clauses of a function. As in PostgreSQL, the role that the function runs as needs the privilege to set each
+    /// parameter.
     pub(crate) fn set_for_function(&self, stored: &[Entry]) -> Result<(), SqlError> {
         for (name, value) in stored {
             let restricted = needs_superuser(name).filter(|parameter| has_effect(parameter));
@@ -50,7 +51,7 @@ impl ScopeCell {
         Ok(())
     }
 
-    /// 42501 unless the session may give the parameter this value.
+    /// Fails with 42501 unless the session may set the parameter to this value.
     pub(crate) fn check_setting(&self, name: &str, value: &str, access: &Access) -> Result<(), SqlError> {
         let Some(parameter) = parameter(name) else { return Ok(()) };
         match parameter.name {

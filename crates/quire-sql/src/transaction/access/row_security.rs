@@ -1,5 +1,5 @@
-//! Which policies of a table apply to a role. The binder turns them into conditions. A statement that runs without a plan asks
-//! [`ScopeCell::is_restricted`] first.
+//! Finds the row security policies of a table that apply to a role. The binder turns them into conditions. A statement that runs without a
+//! plan calls [`ScopeCell::is_restricted`] first.
 
 use std::sync::Arc;
 
@@ -10,7 +10,8 @@ use crate::SqlError;
 use crate::transaction::scope::ScopeCell;
 
 impl ScopeCell {
-    /// The catalog with a table's present policies. A transaction may see an old table, but not the rows that old policies show.
+    /// Returns the catalog with a table's current policies. A transaction may see an old version of a table, but old policies must not
+    /// decide which rows it sees.
     fn catalog_of_policies(&self, id: TableId) -> Arc<Catalog> {
         let scope = self.get();
         // What the transaction itself has defined is in its own catalog only.
@@ -19,7 +20,8 @@ impl ScopeCell {
         self.newest_catalog().filter(|newest| is_committed && newest.tables.contains_key(&id)).unwrap_or_else(|| scope.catalog.clone())
     }
 
-    /// The policies for a role; `None` if row security does not apply to the role. 42501 if it does and `row_security` is off.
+    /// Returns a table's policies for a role, or `None` if row security does not apply to the role. Fails with 42501 if it applies and
+    /// `row_security` is off.
     pub(crate) fn policies(&self, table: &TableDef, role: RoleId) -> Result<Option<Vec<PolicyDef>>, SqlError> {
         if !self.may_have_policies(table) {
             return Ok(None);
@@ -43,7 +45,7 @@ impl ScopeCell {
         Ok(Some(table.row_security.policies.iter().filter(|policy| policy.roles.iter().any(is_member)).cloned().collect()))
     }
 
-    /// Whether row security applies to the session's role.
+    /// Whether row security on this table applies to the current role.
     pub(crate) fn is_restricted(&self, table: &TableDef) -> bool {
         self.may_have_policies(table) && !matches!(self.identity().and_then(|identity| self.policies(table, identity.current)), Ok(None))
     }

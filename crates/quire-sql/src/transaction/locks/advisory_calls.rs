@@ -9,7 +9,7 @@ use crate::transaction::locks::advisory_counts::Level;
 use crate::transaction::locks::advisory_locks::Grant;
 use crate::transaction::scope::ScopeCell;
 
-/// What the name of such a function says.
+/// The level, mode and waiting behaviour of an advisory lock function, as its name specifies.
 #[derive(Clone, Copy)]
 pub(crate) struct LockFunction {
     pub(crate) level: Level,
@@ -29,7 +29,7 @@ impl LockFunction {
         Some(LockFunction { level, is_shared: name.ends_with("_shared"), waits })
     }
 
-    /// Takes the lock of each row, in order, and says whether the session has got it.
+    /// Takes the advisory lock of each row, in order, and returns for each whether it was granted.
     pub(crate) fn take(self, cell: &ScopeCell, locks: Vec<Option<AdvisoryLock>>) -> BoxFuture<'_, Result<Vec<Option<bool>>, SqlError>> {
         cell.advisory_locks.call(self.take_each(cell, locks).boxed()).boxed()
     }
@@ -60,7 +60,7 @@ impl LockFunction {
     }
 }
 
-/// Two `integer` keys as one, the first in the upper half. `None` when one of them is no `integer`.
+/// Packs two `integer` advisory lock keys into one, the first in the upper half. Returns `None` if either is out of range.
 pub(crate) fn pair(first: i64, second: i64) -> Option<i64> {
     let (first, second) = (i32::try_from(first).ok()?, i32::try_from(second).ok()?);
     Some(i64::from(first) << 32 | i64::from(second as u32))

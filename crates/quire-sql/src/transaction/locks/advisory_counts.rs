@@ -1,44 +1,46 @@
-//! How often, and until when, a session wants each of its advisory locks. This bookkeeping is pure; the storage leader has the locks.
+//! Counts how often a session holds each advisory lock, and until when. This is pure bookkeeping: the storage leader has the locks.
 //!
-//! A statement that is restarted calls its functions again. So the changes of session-level counts are journaled, and a restart undoes
-//! them without releasing anything: the next attempt finds its locks, and what it does not take again is released when the statement ends.
+//! A restarted statement calls its functions again. So changes of session-level counts are journaled, and a restart undoes them without
+//! releasing anything: the next attempt finds its locks still held, and those that it does not take again are released when the statement
+//! ends.
 
 use std::collections::BTreeMap;
 
 use quire_client::AdvisoryLock;
 
-/// Until when a lock is held.
+/// How long an advisory lock is held: for the session or for the transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Level {
-    /// Until it is unlocked as often as it was locked.
+    /// The advisory lock is held until it has been unlocked as often as it was locked.
     Session,
-    /// Until the transaction ends, or rolls back to an earlier savepoint.
+    /// The advisory lock is held until the transaction ends, or rolls back to an earlier savepoint.
     Transaction,
 }
 
-/// A transaction-level lock.
+/// Records when and where a transaction-level advisory lock was taken.
 #[derive(Debug)]
 struct Taken {
-    /// The number of transaction-level locks that the session had taken before.
+    /// The number of transaction-level advisory locks that the session had taken before this one.
     number: usize,
     /// The depth in function calls of the outermost statement that has taken the lock.
     depth: usize,
 }
 
-/// The advisory locks of one session. The leader has one hold for each entry of `session` and of `transaction`.
+/// The counts of one session's advisory locks. The leader has one hold for each entry of `session` and of `transaction`.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
-    /// A count of 0 is of a lock that only an undone attempt has taken.
+    /// The hold count of each session-level advisory lock. A count of 0 means that only an undone attempt has taken the lock.
     session: BTreeMap<AdvisoryLock, u64>,
     transaction: BTreeMap<AdvisoryLock, Taken>,
     next_number: usize,
-    /// Each change of `session` by the statement under way, with the count before the change.
+    /// Each change that the current statement made to a session-level lock's count, with the previous count.
     journal: Vec<(AdvisoryLock, u64)>,
-    /// How often undone attempts have unlocked a lock that is released by now. So many unlocks of the next attempt succeed.
+    /// For each advisory lock that is now released, how often undone attempts have unlocked it. That many unlocks of the next attempt
+    /// succeed.
     unlocked: BTreeMap<AdvisoryLock, u64>,
-    /// Locks whose count an undone attempt has left at 0.
+    /// The advisory locks whose count an undone attempt has left at 0.
     spare: Vec<AdvisoryLock>,
-    /// Holds that the leader is to release.
+    /// The advisory locks that the leader must still be told to release.
     pub(crate) unwanted: Vec<AdvisoryLock>,
 }
 
@@ -51,7 +53,7 @@ impl Counts {
         !self.session.is_empty()
     }
 
-    /// Takes a lock once more if the session holds it at this level already.
+    /// Takes an advisory lock once more if the session already holds it at this level. Returns whether it did.
     pub(super) fn take_again(&mut self, lock: AdvisoryLock, level: Level, depth: usize) -> bool {
         let is_held = match level {
             Level::Session => self.session.contains_key(&lock),
@@ -63,7 +65,7 @@ impl Counts {
         is_held
     }
 
-    /// Counts a lock that the leader has granted.
+    /// Records an advisory lock that the leader has granted.
     pub(crate) fn add(&mut self, lock: AdvisoryLock, level: Level, depth: usize) {
         match level {
             Level::Session => {
@@ -79,7 +81,7 @@ impl Counts {
         }
     }
 
-    /// Unlocks a session-level lock once. False when the session does not hold it.
+    /// Decrements the count of a session-level advisory lock. Returns false if the session does not hold the lock.
     pub(super) fn unlock(&mut self, lock: AdvisoryLock) -> bool {
         let Some(count) = self.session.get_mut(&lock).filter(|count| **count > 0) else {
             let Some(left) = self.unlocked.get_mut(&lock).filter(|left| **left > 0) else { return false };
@@ -100,7 +102,7 @@ impl Counts {
         self.unwanted.extend(std::mem::take(&mut self.session).into_keys());
     }
 
-    /// What [`Counts::roll_back`] goes back to.
+    /// Returns the current position among the transaction-level advisory locks, for [`Counts::roll_back`].
     pub(super) fn savepoint(&self) -> usize {
         self.next_number
     }
@@ -116,12 +118,12 @@ impl Counts {
         });
     }
 
-    /// What [`Counts::undo`] goes back to.
+    /// Returns the current position in the journal of session-level advisory locks, for [`Counts::undo`].
     pub(crate) fn attempt(&self) -> usize {
         self.journal.len()
     }
 
-    /// Restores the session-level counts as they were before an attempt.
+    /// Restores the counts of session-level advisory locks to their values before an attempt.
     pub(super) fn undo(&mut self, attempt: usize) {
         if attempt >= self.journal.len() {
             return;
@@ -143,7 +145,7 @@ impl Counts {
         }
     }
 
-    /// No attempt so far will be undone.
+    /// Makes all attempts so far final: clears the journal, and queues the release of advisory locks that only undone attempts took.
     pub(super) fn end_attempts(&mut self) {
         self.journal = vec![];
         self.unlocked.clear();

@@ -1,7 +1,7 @@
-//! A session's advisory locks, which the session shares with the sessions of its functions.
+//! A session's advisory locks, which it shares with the nested sessions of its functions.
 //!
-//! The storage leader has the locks for as long as the session's stream lives (`quire_client::SessionLocks`). A release is sent at once and
-//! without a wait, also after an error; the end of the statement waits for the leader's reply.
+//! The storage leader keeps the locks for as long as the session's stream lives (`quire_client::SessionLocks`). A release is sent at once
+//! without waiting, also after an error. The end of the statement waits for the leader's reply.
 
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};
@@ -21,9 +21,9 @@ use crate::base::errors::client_error;
 use crate::transaction::locks::advisory_counts::{Counts, Level};
 use crate::transaction::locks::transaction_locks::{Locker, deadlock};
 
-/// For so long a statement that has ended waits to hear that its locks are released. They are, also when that takes longer.
+/// How long a finished statement waits for confirmation that its advisory locks are released. They are released even if that takes longer.
 const RELEASE_MAX: Duration = Duration::from_secs(1);
-/// So often a call that waits checks whether its statement is cancelled. A session whose statement fails interrupts the call sooner,
+/// How often a call that waits for an advisory lock checks for cancellation. A session whose statement fails interrupts the call sooner,
 /// unless the call runs on the session's own task.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -31,9 +31,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Default)]
 pub(crate) struct AdvisoryLocks {
     shared: Arc<Shared>,
-    /// How many functions have called each other for the statements that use this handle.
+    /// The function call depth of the statements that use this handle.
     depth: usize,
-    /// The locks end with this handle, however long a plan keeps another.
+    /// Whether dropping this handle releases the advisory locks, even if a plan still has another handle.
     is_owner: bool,
 }
 
@@ -47,71 +47,72 @@ impl Drop for AdvisoryLocks {
 
 #[derive(Default)]
 struct Shared {
-    /// Of the client's session.
+    /// The lock client of the top-level session.
     locker: OnceLock<Arc<Locker>>,
     state: Mutex<State>,
-    /// Open while there are locks. The leader takes one request at a time, and parts of a query may ask side by side.
+    /// The lock stream to the leader, open while advisory locks are held. The mutex serializes requests, because the leader takes one at a
+    /// time and parts of a query run in parallel.
     stream: tokio::sync::Mutex<Option<SessionLocks>>,
-    /// Ends the calls that are under way.
+    /// Interrupts the advisory lock calls in progress.
     interrupt: Notify,
 }
 
 #[derive(Default)]
 struct State {
     counts: Counts,
-    /// The stream may be open, or in use. Statements of other sessions skip all work.
+    /// Whether the lock stream may be open or in use. If not, statements skip all advisory lock work.
     is_in_use: bool,
-    /// Others may hold what the session takes for its own.
+    /// Whether the advisory locks were lost, so that other sessions may hold locks which this session believes it has.
     is_lost: bool,
     is_closed: bool,
 }
 
-/// What became of a request for a lock.
+/// The outcome of a request for an advisory lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Grant {
     /// The leader has granted the lock now.
     New,
     /// The session held the lock already.
     Again,
-    /// Another session holds the lock, and the request was not to wait.
+    /// Another session holds the lock, and the request does not wait.
     Busy,
 }
 
-/// What the session does.
+/// The operations that the session calls.
 impl AdvisoryLocks {
-    /// Makes this handle that of a client's session.
+    /// Makes this handle the owner of the advisory locks of a client's session.
     pub(crate) fn belong_to(&mut self, locker: &Arc<Locker>) {
         self.shared.locker.get_or_init(|| locker.clone());
         self.is_owner = true;
     }
 
-    /// Another handle on the same locks.
+    /// Returns another handle on the same advisory locks.
     pub(crate) fn share(&self) -> AdvisoryLocks {
         AdvisoryLocks { shared: self.shared.clone(), depth: self.depth, is_owner: false }
     }
 
-    /// A handle on the same locks for the statements of a function.
+    /// Returns a handle on the same advisory locks for the statements of a called function.
     pub(crate) fn for_callee(&self) -> AdvisoryLocks {
         AdvisoryLocks { shared: self.shared.clone(), depth: self.depth + 1, is_owner: false }
     }
 
-    /// Whether the session relies on any lock.
+    /// Whether the session holds any advisory lock, or has lost locks that it relies on.
     pub(crate) fn are_held(&self) -> bool {
         let state = self.shared.state.lock();
         !state.counts.is_empty() || state.is_lost
     }
 
-    /// Whether it holds a lock that does not end with its transaction.
+    /// Whether the session holds a session-level advisory lock, which outlasts its transaction.
     pub(crate) fn outlast_transaction(&self) -> bool {
         self.shared.state.lock().counts.has_session_locks()
     }
 
-    /// The error that ends a session which has lost its locks: it must not go on without them.
+    /// Returns the error that terminates the session if it has lost its advisory locks, since it must not continue without them.
     pub(crate) fn lost(&self) -> Option<SqlError> {
         self.shared.state.lock().is_lost.then(lost_locks)
     }
 
-    /// Makes sure that the leader still has the locks: 57P01.
+    /// Confirms with the leader that the session still holds its advisory locks. Fails with 57P01 if they were lost.
     pub(crate) async fn confirm(&self) -> Result<(), SqlError> {
         let mut stream = self.shared.stream.lock().await;
         if let Some(stream) = stream.as_mut()
@@ -124,38 +125,38 @@ impl AdvisoryLocks {
         self.lost().map_or(Ok(()), Err)
     }
 
-    /// What [`AdvisoryLocks::roll_back`] goes back to.
+    /// Returns the current position among the transaction-level advisory locks, for [`AdvisoryLocks::roll_back`].
     pub(crate) fn savepoint(&self) -> usize {
         self.shared.state.lock().counts.savepoint()
     }
 
-    /// Releases the transaction-level locks that were taken since a savepoint; all of them for 0.
+    /// Releases the transaction-level advisory locks taken since a savepoint; all of them for 0.
     pub(crate) fn roll_back(&self, savepoint: usize) {
         self.release(|counts| counts.roll_back(savepoint, self.depth));
     }
 
-    /// Releases all session-level locks.
+    /// Releases all session-level advisory locks.
     pub(crate) fn discard(&self) {
         self.release(Counts::unlock_all);
     }
 
-    /// What [`AdvisoryLocks::undo`] goes back to.
+    /// Returns a marker for the start of a statement's attempt, for [`AdvisoryLocks::undo`].
     pub(crate) fn attempt(&self) -> usize {
         self.shared.state.lock().counts.attempt()
     }
 
-    /// A statement will run again: its session-level locks and unlocks so far do not count.
+    /// Undoes the session-level advisory locks and unlocks since `attempt`, because the statement will run again.
     pub(crate) fn undo(&self, attempt: usize) {
         self.shared.state.lock().counts.undo(attempt);
     }
 
-    /// Nothing that has run so far will run again.
+    /// Makes the advisory locks and unlocks so far final, because nothing that has run will be retried.
     pub(crate) fn end_attempts(&self) {
         self.release(Counts::end_attempts);
     }
 
-    /// The client's statement has ended. Its transaction keeps the locks from before a savepoint, or all with `None`. Gives whether there is
-    /// reason to [await the release](AdvisoryLocks::await_release).
+    /// Releases advisory locks at the end of a client's statement. The transaction keeps those from before `savepoint`, or all for `None`.
+    /// Returns whether the caller should [await the release](AdvisoryLocks::await_release).
     pub(crate) fn end_statement(&self, savepoint: Option<usize>) -> bool {
         if !self.shared.state.lock().is_in_use {
             return false;
@@ -167,8 +168,8 @@ impl AdvisoryLocks {
         true
     }
 
-    /// Waits until the leader has released what the session has let go of, and has forgotten a wait that was cancelled: the client may count
-    /// on both on another node at once. Closes the stream when no lock is left.
+    /// Waits until the leader has processed the session's releases and cancelled waits, because the client may rely on both on another node
+    /// at once. Closes the lock stream if no lock is left.
     pub(crate) async fn await_release(&self) {
         let released = async {
             let mut stream = self.shared.stream.lock().await;
@@ -187,14 +188,14 @@ impl AdvisoryLocks {
         }
     }
 
-    /// The session ends, and its locks with it.
+    /// Releases all advisory locks because the session ends.
     pub(crate) fn close(&self) {
         self.shared.state.lock().is_closed = true;
         self.interrupt();
         self.send_if_free();
     }
 
-    /// Ends the calls that are under way. After a statement that has succeeded those of its cursor go on.
+    /// Interrupts the advisory lock calls in progress. Not called after a successful statement, whose cursor's calls continue.
     pub(crate) fn interrupt(&self) {
         self.shared.interrupt.notify_waiters();
     }
@@ -209,7 +210,7 @@ impl AdvisoryLocks {
         }
     }
 
-    /// A call that has the stream sends the releases when it ends.
+    /// Sends the pending releases if the lock stream is free. Otherwise the call that is using the stream sends them when it ends.
     fn send_if_free(&self) {
         if let Ok(mut stream) = self.shared.stream.try_lock() {
             self.send_unwanted(&mut stream);
@@ -227,9 +228,9 @@ impl AdvisoryLocks {
     }
 }
 
-/// What the SQL functions do.
+/// The operations that the SQL functions call.
 impl AdvisoryLocks {
-    /// Runs a function's work until it is done or its statement has ended.
+    /// Runs the work of an advisory lock function until it completes, or its statement is cancelled or interrupted.
     pub(crate) async fn call<T>(&self, work: BoxFuture<'_, Result<T, SqlError>>) -> Result<T, SqlError> {
         let interrupted = self.shared.interrupt.notified();
         let stopped = async {
@@ -246,7 +247,8 @@ impl AdvisoryLocks {
         done
     }
 
-    /// Takes a lock: 55P03, 40P01, 53200, 57P01. `waits` has the timeouts of a request that waits for other sessions.
+    /// Takes an advisory lock. `waits` has the timeouts if the request waits for other sessions. Fails with 55P03 on timeout, 40P01 on
+    /// deadlock, 53200 for too many locks, and 57P01 if the locks were lost.
     pub(crate) async fn take(&self, lock: AdvisoryLock, level: Level, waits: Option<&EffectiveSettings>) -> Result<Grant, SqlError> {
         let locker = self.shared.locker.get().ok_or_else(|| SqlError::internal("advisory locks are a session's"))?;
         let mut stream = self.shared.stream.lock().await;
@@ -295,13 +297,14 @@ impl AdvisoryLocks {
         }
     }
 
-    /// Unlocks a session-level lock once; false when the session does not hold it. [`AdvisoryLocks::flush`] has to follow.
+    /// Unlocks a session-level advisory lock once. Returns false if the session does not hold it. The caller must then call
+    /// [`AdvisoryLocks::flush`].
     pub(crate) fn unlock(&self, lock: AdvisoryLock) -> bool {
         self.shared.state.lock().counts.unlock(lock)
     }
 
-    /// Waits until the leader has released what was unlocked. 57P01 if the locks were lost before: what the statement did under them
-    /// must not commit.
+    /// Waits until the leader has released the unlocked advisory locks. Fails with 57P01 if the locks had been lost, so that the work done
+    /// under them does not commit.
     pub(crate) async fn flush(&self) -> Result<(), SqlError> {
         let mut stream = self.shared.stream.lock().await;
         let has_unlocked = !self.shared.state.lock().counts.unwanted.is_empty();
@@ -312,7 +315,7 @@ impl AdvisoryLocks {
         }
     }
 
-    /// Unlocks all session-level locks. [`AdvisoryLocks::flush`] has to follow.
+    /// Unlocks all session-level advisory locks. The caller must then call [`AdvisoryLocks::flush`].
     pub(crate) fn unlock_all(&self) {
         self.shared.state.lock().counts.unlock_all();
     }

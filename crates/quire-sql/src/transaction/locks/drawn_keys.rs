@@ -1,17 +1,19 @@
-//! Locks on keys that a default has just drawn. Nobody else is likely to hold one, so no statement waits for the leader to grant them.
+//! Locks on keys that a column default has just generated. No other transaction is likely to hold one, so no statement waits for the leader
+//! to grant them.
 //!
-//! They are sent when the transaction is about to wait, for its client or anything else. One that commits before then sends none.
+//! The locks are sent when the transaction is about to wait, for its client or anything else. A transaction that commits before then sends
+//! none.
 
 use quire_client::WantedLock;
 
 use crate::transaction::locks::transaction_locks::Locks;
 
-/// This bounds the leader's memory for one transaction. The commit checks further keys.
+/// The maximum number of locks on generated keys in one transaction, which bounds the leader's memory. Further keys are checked at commit.
 const LOCKS_MAX: usize = 65_536;
 
 #[derive(Default)]
 pub(crate) struct DrawnKeys {
-    /// Each with the mark of its savepoint, ascending.
+    /// The locks on generated keys that have not been sent to the leader, each with its savepoint's lock mark, in ascending order.
     unsent: Vec<(u64, WantedLock)>,
     sent: usize,
 }
@@ -30,7 +32,7 @@ impl Locks {
         }
     }
 
-    /// Sends the locks now, without waiting for the answer.
+    /// Sends the pending locks on generated keys to the leader, without waiting for the reply.
     pub(crate) fn send_drawn_keys(&self) {
         if self.reserve_drawn_keys()
             && let Some(owner) = self.owner()
@@ -39,7 +41,7 @@ impl Locks {
         }
     }
 
-    /// Lets the locks go with the next request. Says whether there are any.
+    /// Attaches the pending locks on generated keys to the next request to the leader. Returns whether there are any.
     pub(super) fn reserve_drawn_keys(&self) -> bool {
         let Some(mut state) = self.state() else { return false };
         let unsent = std::mem::take(&mut state.drawn_keys.unsent);

@@ -1,6 +1,6 @@
-//! Locks on values of unique keys: those that a statement inserts, references or takes away.
+//! Locks on the values of unique keys that a statement inserts, references or removes.
 //!
-//! Another transaction may have locked the row with such a value by a bitmap, which has only the row's id. So while the table has a bitmap
+//! Another transaction may have locked the row with such a value by a bitmap, which contains only row ids. So while the table has a bitmap
 //! in a conflicting mode, the leader skips the value, and the statement asks again with the id of the row that has the value.
 
 use std::sync::Arc;
@@ -16,23 +16,23 @@ use quire_types::{KeyAssert, LockMode, LockName, RowId, TableDef, TableId};
 use crate::SqlError;
 use crate::transaction::scope::Scope;
 
-/// Beyond so many locks a transaction uses bitmaps for all rows, and locks no more keys: those are checked again if the commit meets a
-/// conflict.
+/// The number of locks beyond which a transaction locks all rows by bitmaps, and locks no more keys. Unlocked keys are rechecked if the
+/// commit conflicts.
 pub(crate) const KEY_LOCKS_MAX: usize = 65_536;
 
-/// The names of the locks on values of a key.
+/// Returns the lock name for each value of a unique key.
 pub(crate) fn key_names(table: TableId, key: &UniqueKey, values: &RecordBatch) -> Result<Vec<LockName>, SqlError> {
     Ok(key.hashes(values)?.into_iter().map(|hash| LockName::of_key(table, KeyAssert { constraint: key.ordinal, hash })).collect())
 }
 
-/// Values of one key, none of which has a NULL, and the modes in which each is to be locked.
+/// The non-null values of one unique key, and the modes in which to lock each.
 pub(crate) struct KeyValues<'a> {
     pub(crate) key: &'a UniqueKey,
     pub(crate) values: RecordBatch,
     pub(crate) modes: &'a [LockMode],
 }
 
-/// A lock that the leader has skipped, with its key and its one value.
+/// A key lock that the leader has skipped because of a conflicting bitmap lock, with its key and value.
 struct Skipped<'a> {
     lock: WantedLock,
     key: &'a UniqueKey,
@@ -40,13 +40,15 @@ struct Skipped<'a> {
 }
 
 impl Scope {
-    /// Whether the transaction locks so many more keys of a table, if it may hold `locks_max` locks then.
+    /// Whether the transaction should lock `keys` more keys of a table: it takes key locks, other sessions can write the table, and its
+    /// locks stay within `locks_max`.
     pub(crate) fn locks_keys(&self, table: TableId, keys: usize, locks_max: usize) -> bool {
         let takes_locks = self.locks.state().is_some_and(|state| !state.leaves_keys);
         keys > 0 && takes_locks && self.shares_rows(table) && self.locks.count() + keys <= locks_max
     }
 
-    /// Locks keys without regard to bitmaps: keys of rows that the transaction has locked, or of an exclusion constraint.
+    /// Locks keys without checking for bitmap locks. Used for keys of rows that the transaction has already locked, and for exclusion
+    /// constraints.
     pub(crate) async fn lock_keys(&self, table: TableId, wanted: &[WantedLock], locks_max: usize) -> Result<(), SqlError> {
         if self.locks_keys(table, wanted.len(), locks_max) {
             self.locks.take(wanted, IfLocked::Wait, self.view.lsn).await?;
@@ -54,8 +56,8 @@ impl Scope {
         Ok(())
     }
 
-    /// Locks values of a table's unique keys, and waits for the holders of rows that have them. Gives the locks that the transaction did not
-    /// hold before.
+    /// Locks values of a table's unique keys, waiting for transactions that have locked rows with those values. Returns the locks that are
+    /// new to the transaction.
     pub(crate) async fn lock_values(
         &self,
         table: &Arc<TableDef>,
@@ -86,7 +88,8 @@ impl Scope {
         Ok(wanted)
     }
 
-    /// Asks for locks with the ids of their rows, and again if a row has got another id meanwhile: the next bitmap may have that id.
+    /// Requests skipped key locks together with their row ids. Repeats if a row has got a new id meanwhile, because the next bitmap may
+    /// contain that id.
     async fn lock_with_rows(&self, table: &Arc<TableDef>, mut left: Vec<Skipped<'_>>, source: &PageColumns) -> Result<(), SqlError> {
         for (skipped, row) in self.rows_of(table, &left, source).await?.into_iter().enumerate() {
             left[skipped].lock.row = row;
@@ -100,7 +103,7 @@ impl Scope {
         Ok(())
     }
 
-    /// For each value the newest committed row that has it.
+    /// Returns, for each key value, the id of the newest committed row that has the value.
     async fn rows_of(&self, table: &Arc<TableDef>, values: &[Skipped<'_>], source: &PageColumns) -> Result<Vec<Option<RowId>>, SqlError> {
         let view = self.newest_view([table.id])?;
         let committed = source.rows(&view, Permit::for_constraint(table)).await.map_err(scan_error)?;

@@ -1,29 +1,32 @@
-//! Which rows a transaction has locked, and when: what its commit tells the log, which certifies the locks.
+//! Records which rows a transaction has locked, and at which LSN. The commit passes this to the log, which certifies the locks.
 
 use std::collections::BTreeMap;
 
 use quire_types::{Commit, LockMode, Lsn, RowId, RowSet, RowsCheckedAt, TableDef, TableId, TableRead};
 
-/// Rows that a commit names with an LSN each, at 10 bytes a row. Further rows share the LSN of the last of them.
+/// The maximum number of locked rows that a commit lists with their own LSN, at 10 bytes a row. Further rows share the LSN of the last of
+/// them.
 const LISTED_MAX: usize = 1 << 18;
 
-/// Everything here has the mark of the savepoint after which it happened.
+/// The rows that a transaction has locked, and at which LSN. Each entry has the lock mark of the preceding savepoint.
 #[derive(Default)]
 pub(crate) struct LockedRows {
     listed: Vec<(u64, TableId, RowId, Lsn)>,
-    /// By table, for the rows that are not listed: the mark and the statement that locked the first of them, and the LSN of the last.
+    /// For the locked rows that are not listed singly, by table: the lock mark and statement of the first such lock, and the LSN of the
+    /// last.
     others: BTreeMap<TableId, (u64, u64, Lsn)>,
-    /// The rows of locking clauses by table, mark and whether the lock is shared, with the version of the table.
+    /// The rows locked by FOR UPDATE or FOR SHARE clauses, with the table's version. Keyed by table, lock mark and whether the lock is
+    /// shared.
     clauses: BTreeMap<(TableId, u64, bool), (u64, RowSet)>,
-    /// Counts the statements.
+    /// The number of the transaction's current statement.
     statement: u64,
-    /// The oldest view on which a row was found.
+    /// The LSN of the oldest read view on which a locked row was found.
     oldest: Option<Lsn>,
 }
 
-/// Rows that were locked together.
+/// A group of rows of one table that were locked together.
 pub(crate) struct Locked<'a> {
-    /// The committed definition.
+    /// The committed definition of the locked rows' table.
     pub(crate) table: &'a TableDef,
     pub(crate) rows: &'a [RowId],
     pub(crate) mode: LockMode,
@@ -42,7 +45,8 @@ impl LockedRows {
         !self.clauses.is_empty()
     }
 
-    /// Whether an earlier lock now has the later LSN of this one. The log then cannot tell if the earlier lock was lost in between.
+    /// Records newly locked rows. Returns whether an earlier lock now has this lock's later LSN, in which case the log cannot tell if the
+    /// earlier lock was lost in between.
     pub(crate) fn add(&mut self, Locked { table, rows, mode, is_set, mark, found_at, locked_at }: Locked<'_>) -> bool {
         let (id, is_shared) = (table.id, matches!(mode, LockMode::ForKeyShare | LockMode::ForShare));
         self.oldest = Some(self.oldest.map_or(found_at, |oldest| oldest.min(found_at)));
@@ -66,8 +70,8 @@ impl LockedRows {
         has_moved
     }
 
-    /// Gives those of the rows that were locked FOR SHARE the LSN of a stronger lock, since others may have shared them until then. Whether
-    /// there are any.
+    /// Moves the rows that were locked FOR SHARE to the LSN of a stronger lock, since other transactions may have shared them until then.
+    /// Returns whether there were any.
     fn upgrade(&mut self, table: TableId, rows: &[RowId], locked_at: Lsn) -> bool {
         let shared = self.clauses.range((table, 0, false)..=(table, u64::MAX, true)).filter(|((.., is_shared), _)| *is_shared);
         let upgraded: RowSet = shared.flat_map(|(_, (_, shared))| rows.iter().copied().filter(|row| shared.contains(*row))).collect();
@@ -89,7 +93,8 @@ impl LockedRows {
         self.clauses.retain(|(_, taken_at, _), _| *taken_at < mark);
     }
 
-    /// Adds the rows of locking clauses to what a commit asserts. A row that the transaction has deleted needs no lock in the log.
+    /// Adds the rows locked by FOR UPDATE or FOR SHARE to the reads that a commit certifies. A row that the transaction has deleted needs
+    /// no lock in the log.
     pub(crate) fn add_clauses(&self, reads: &mut BTreeMap<TableId, TableRead>, deleted: impl Fn(TableId) -> Option<RowSet>) {
         let mut all: BTreeMap<(TableId, bool), (u64, RowSet)> = BTreeMap::new();
         for ((table, _, is_shared), (version, rows)) in &self.clauses {
@@ -102,12 +107,12 @@ impl LockedRows {
         }
     }
 
-    /// The oldest view on which the transaction has found a row that it locks or changes.
+    /// Returns the LSN of the oldest read view on which the transaction found a row that it locks or changes.
     pub(crate) fn oldest(&self) -> Option<Lsn> {
         self.oldest
     }
 
-    /// Says in a commit when its rows were locked.
+    /// Writes into a commit the LSNs at which its rows were locked.
     pub(crate) fn add_lsns(&self, commit: &mut Commit) {
         let mut listed: Vec<(TableId, RowId, Lsn)> = self.listed.iter().map(|(_, table, row, lsn)| (*table, *row, *lsn)).collect();
         listed.sort_unstable();

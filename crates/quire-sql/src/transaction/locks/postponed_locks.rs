@@ -1,7 +1,7 @@
-//! The locks that statements of functions and triggers have noted instead of taking them, which would cost each a round trip.
+//! Locks that statements of functions and triggers record instead of taking at once, which would cost a round trip each.
 //!
-//! The outermost statement [settles](super::settled_locks) them in one request, which never waits. If a lock is not free, or something
-//! that it would have guarded has changed, that statement runs again and takes each lock at once.
+//! The outermost statement [settles](super::settled_locks) them in one request, which never waits. If a lock is not free, or data that it
+//! would have protected has changed, that statement runs again and takes each lock at once.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,62 +16,66 @@ use crate::SqlError;
 use crate::transaction::own_sequences::{OwnSequences, SequencesState};
 use crate::transaction::row_keys::{KeyValue, has_same_rows};
 
-/// So many locks fill one request. A long statement takes them then, and so learns early of contention.
+/// The maximum number of postponed locks in one request. A long statement takes its locks when it reaches this number, and so detects
+/// contention early.
 const UNASKED_MAX: usize = 4096;
-/// So many values of sequences are kept for a second run. Further ones leave gaps.
+/// The maximum number of sequence values saved for reuse when a statement runs again. Further values leave gaps.
 const DRAWN_MAX: usize = 4096;
-/// The least and the greatest number of statements for which a session postpones nothing after contention.
+/// The minimum number of statements for which a session stops postponing locks after contention. `PAUSE_MAX` is the maximum.
 const PAUSE_MIN: u32 = 16;
 const PAUSE_MAX: u32 = 4096;
 
-/// A lock on a row, on a key that is inserted or referenced, or on a key that goes.
+/// A lock that is recorded now and requested later: on a row, or on a key that is inserted, referenced or removed.
 pub(crate) struct PostponedLock {
     pub(crate) lock: WantedLock,
-    /// The savepoint after which it was needed.
+    /// The lock mark of the savepoint after which the lock was needed.
     pub(crate) mark: u64,
-    /// The view on which the row was found or the key checked.
+    /// The read view on which the row was found or the key was checked.
     pub(crate) view: Arc<View>,
-    /// The key that is inserted or referenced.
+    /// The key value that is inserted or referenced.
     pub(crate) value: Option<KeyValue>,
 }
 
 impl PostponedLock {
-    /// Whether the lock only has to be free: DO NOTHING waits for whoever changes the row that it meets, and keeps no lock.
+    /// Whether the lock only has to be free, and is not kept. ON CONFLICT DO NOTHING waits for a transaction that changes the conflicting
+    /// row, but keeps no lock.
     fn is_probe(&self) -> bool {
         self.lock.mode == LockMode::Insert && self.value.is_none()
     }
 }
 
-/// The postponed locks of one request.
+/// The postponed locks to send to the leader in one request.
 #[derive(Default)]
 pub(crate) struct PostponedRequest {
     pub(crate) kept: Vec<WantedLock>,
-    /// Locks that only have to be free.
+    /// The locks that only have to be free, and are not kept.
     pub(crate) probes: Vec<WantedLock>,
 }
 
-/// What the statement under way has postponed.
+/// The locks that the current statement has postponed, and what is needed to validate them or to run the statement again.
 #[derive(Default)]
 pub(crate) struct Postponed {
-    /// While locks may be postponed: the savepoint that was the last when the statement began.
+    /// The lock mark at the start of the statement. Set only while the statement may postpone locks.
     pub(crate) allowed_at: Option<u64>,
-    /// The statement has to run again.
+    /// Whether a postponed lock was contended, so that the statement must run again.
     pub(crate) has_failed: bool,
-    /// The mark of the locks that were taken after the first postponed one, and so out of order.
+    /// The lock mark of the locks that were taken after the first postponed lock, and thus out of order.
     pub(crate) first_mark: Option<u64>,
     locks: Vec<PostponedLock>,
     names: Option<HashSet<(LockName, LockMode)>>,
-    /// The leader has been asked for so many of the locks.
+    /// The number of postponed locks that have already been requested from the leader.
     asked: usize,
-    /// Locks that were rolled back before the leader was asked. They have to be free: their holder may change what made the block fail.
+    /// The postponed locks that were rolled back before being requested. They must still be free, because their holder may change the data
+    /// that made the block fail.
     undone: Vec<WantedLock>,
-    /// The tables that were read after the first lock that has not been asked for. An earlier holder may have written them meanwhile.
+    /// The tables read after the first postponed lock that is not yet requested. An earlier holder of the lock may have written them
+    /// meanwhile.
     reads: Vec<(TableId, Arc<View>)>,
-    /// The values that sequences gave before the first postponed lock. Later ones are not kept, because the lock may be what orders them.
+    /// The sequence values generated before the first postponed lock. Later values are not saved, because the lock may be what orders them.
     drawn: VecDeque<(TableId, i64)>,
-    /// In a second run: those values of the first run that it has not got again yet.
+    /// When a statement runs again: the sequence values of its first run that have not been reused yet.
     pub(crate) redrawn: VecDeque<(TableId, i64)>,
-    /// What `currval` and `lastval` gave before the statement drew its first value.
+    /// The state of `currval` and `lastval` before the statement generated its first sequence value.
     pub(crate) sequences_before: Option<SequencesState>,
 }
 
@@ -110,7 +114,7 @@ impl Postponed {
         }
     }
 
-    /// The values that the first run got at this point. Once the runs differ, there are none.
+    /// Returns the sequence values that the statement's first run got at this point, for reuse. Returns `None` once the runs have diverged.
     pub(crate) fn draw_again(&mut self, sequence: TableId, count: usize) -> Option<Vec<i64>> {
         if self.redrawn.len() < count || self.redrawn.iter().take(count).any(|(of, _)| *of != sequence) {
             self.redrawn.clear();
@@ -119,7 +123,7 @@ impl Postponed {
         Some(self.redrawn.drain(..count).map(|(_, value)| value).collect())
     }
 
-    /// Ends the first run, and gives its `first_mark`.
+    /// Resets the postponed locks at the end of a statement's first run, and returns the mark of the locks taken out of order.
     pub(super) fn end_run(&mut self, runs_again: bool) -> Option<u64> {
         let Postponed { first_mark, drawn, .. } = std::mem::take(self);
         if runs_again {
@@ -128,7 +132,7 @@ impl Postponed {
         first_mark
     }
 
-    /// The locks that the leader has not been asked for yet.
+    /// Returns the postponed locks that have not been requested from the leader yet, and marks them as requested.
     pub(super) fn next_request(&mut self) -> PostponedRequest {
         let from = std::mem::replace(&mut self.asked, self.locks.len());
         let mut request = PostponedRequest { kept: vec![], probes: std::mem::take(&mut self.undone) };
@@ -141,13 +145,14 @@ impl Postponed {
         request
     }
 
-    /// Those locks that the next request keeps and that are from before a savepoint, with their marks.
+    /// Returns the postponed locks from before a savepoint that are not yet requested, with their marks. Probes are left out.
     pub(super) fn unasked_before(&self, mark: u64) -> Vec<(u64, WantedLock)> {
         let earlier = self.locks[self.asked..].iter().filter(|postponed| postponed.mark < mark && !postponed.is_probe());
         earlier.map(|postponed| (postponed.mark, postponed.lock)).collect()
     }
 
-    /// Whether the statement may go on after a request, which has brought this view.
+    /// Records the leader's reply to a request for postponed locks. Returns whether the statement may continue: the locks were free, and
+    /// the tables read are unchanged in `newest`.
     pub(super) fn note_answer(&mut self, are_free: bool, newest: Option<&View>) -> bool {
         let are_current = self
             .reads
@@ -157,7 +162,8 @@ impl Postponed {
         !self.has_failed
     }
 
-    /// The last request, and all locks. It has the earlier ones again: the node forgets those that it took within a block that has failed.
+    /// Takes all postponed locks, and builds the final request. The request repeats earlier locks, because the node forgets those taken
+    /// within a block that has failed.
     pub(super) fn take_locks(&mut self) -> (PostponedRequest, Vec<PostponedLock>) {
         let (asked, mut request) = (self.asked, self.next_request());
         request.kept.extend(self.locks[..asked].iter().filter(|postponed| !postponed.is_probe()).map(|postponed| postponed.lock));
@@ -165,7 +171,7 @@ impl Postponed {
         (request, std::mem::take(&mut self.locks))
     }
 
-    /// The transaction rolls back to a savepoint: one within the statement, or one before it.
+    /// Removes the postponed locks recorded since a savepoint, which may be inside or before the current statement.
     pub(super) fn forget_since(&mut self, mark: u64) {
         if self.allowed_at.is_some_and(|began| mark <= began) {
             *self = self.after_end();
@@ -180,27 +186,28 @@ impl Postponed {
         self.asked = self.asked.min(self.locks.len());
     }
 
-    /// What is left when the statement's locks are released.
+    /// Returns the state of postponed locks that remains after the statement's locks are released.
     pub(super) fn after_end(&self) -> Postponed {
         Postponed { has_failed: self.has_failed, sequences_before: self.sequences_before.clone(), ..Postponed::default() }
     }
 }
 
-/// The error that ends a statement which has to run again. `EXCEPTION WHEN OTHERS` does not catch its code, and no client sees it.
+/// Returns the internal error that aborts a statement which has to run again. `EXCEPTION WHEN OTHERS` does not catch its code, and no
+/// client sees it.
 pub(super) fn unwinding() -> SqlError {
     SqlError::new(sqlstate::QUERY_CANCELED, "canceling statement because another transaction has used its rows")
 }
 
-/// Keeps a session whose locks are contended from running its statements twice.
+/// Suspends the postponing of locks for a session whose locks are contended, so that it does not keep running statements twice.
 #[derive(Default)]
 pub(crate) struct BackOff {
-    /// The length of the last pause, and what is left of it, in statements.
+    /// The length of the last pause in postponing locks, in statements. `left` is the remainder of that pause.
     pause: AtomicU32,
     left: AtomicU32,
 }
 
 impl BackOff {
-    /// Counts a statement, and says whether it may postpone locks.
+    /// Counts a statement, and returns whether it may postpone locks.
     pub(crate) fn allows(&self) -> bool {
         self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_err()
     }

@@ -1,7 +1,7 @@
-//! Row handles: one value with all that a locking clause needs to lock a row, computed where the row is scanned.
+//! Row handles: one binary value with everything that a locking clause needs to lock a row, computed where the row is scanned.
 //!
-//! A handle is the id of the table, the id of the row, and the row's [key](super::row_locks::row_key) in Arrow's row format. So the rows of
-//! partitions with different keys pass through a union, a sort or a join in one column.
+//! A handle consists of the table id, the row id, and the row's [key](super::row_locks::row_key) in Arrow's row format. So rows of
+//! partitions with different keys can pass through a union, sort or join in one column.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -25,10 +25,10 @@ use crate::transaction::locks::row_locks::{FoundKeys, FoundRows, row_key};
 use crate::transaction::row_keys::RowKey;
 use crate::transaction::scope::{Scope, ScopeCell};
 
-/// What the names of columns with handles begin with.
+/// The prefix of the names of columns that contain row handles.
 pub(crate) const HANDLE_COLUMN: &str = "quire:lock:";
 
-/// The key by which a table's rows are locked, if it has one.
+/// Returns the unique key by which a table's rows are locked, if the table has one.
 pub(crate) fn locking_key(table: &TableDef) -> Result<Option<UniqueKey>, SqlError> {
     let wanted = row_key(table);
     let key = table.certain_keys().find(|(ordinal, ..)| Some(*ordinal) == wanted);
@@ -36,13 +36,13 @@ pub(crate) fn locking_key(table: &TableDef) -> Result<Option<UniqueKey>, SqlErro
 }
 
 impl RowKey {
-    /// The table's [`locking_key`].
+    /// Returns the table's [`locking_key`], by which its rows are locked, for use with single values.
     pub(crate) fn locking(table: &TableDef) -> Result<Option<RowKey>, SqlError> {
         Ok(locking_key(table)?.map(|key| RowKey::new(table, key)))
     }
 }
 
-/// A handle, taken apart.
+/// A decoded row handle: the table, row id and key that are needed to lock a row.
 #[derive(Clone, Copy)]
 pub(crate) struct RowHandle<'a> {
     pub(crate) table: TableId,
@@ -58,7 +58,7 @@ impl RowHandle<'_> {
     }
 }
 
-/// Locks rows by their handles, in the scope that they were found in.
+/// Locks rows by their handles, in the scope in which the rows were found.
 #[derive(Clone)]
 pub(crate) struct RowLocker {
     pub(crate) lock: RowLock,
@@ -71,7 +71,8 @@ impl RowLocker {
         RowLocker { lock, cell: cell.clone(), scope: cell.get().without_own_rows() }
     }
 
-    /// Locks rows of one table, like [`Scope::lock_as_asked`].
+    /// Locks rows of one table by their handles, until `enough` are locked. Returns for each examined row whether it was locked, like
+    /// [`Scope::lock_as_asked`].
     pub(crate) async fn lock_handles(&self, handles: &[RowHandle<'_>], enough: usize) -> Result<Vec<bool>, SqlError> {
         let Some(first) = handles.first() else { return Ok(vec![]) };
         let table = self.scope.catalog.tables.get(&first.table).ok_or_else(|| SqlError::internal("the table of a row to lock is gone"))?;
@@ -96,8 +97,8 @@ fn key_columns(table: &TableDef, key: &UniqueKey, handles: &[RowHandle<'_>]) -> 
 }
 
 impl Scope {
-    /// Locks rows in their order, as a locking clause asks, until it has enough. Says for each row that it has looked at whether it has
-    /// locked the row.
+    /// Locks rows in order for a locking clause such as FOR UPDATE, until `enough` are locked. Returns for each examined row whether it was
+    /// locked.
     pub(crate) async fn lock_as_asked(
         &self,
         found: &FoundRows<'_>,
@@ -122,7 +123,7 @@ impl fmt::Debug for RowLocker {
     }
 }
 
-/// All lockers of one plan have the same scope.
+/// Compares only the lock, because all lockers of one plan have the same scope.
 impl PartialEq for RowLocker {
     fn eq(&self, other: &Self) -> bool {
         self.lock == other.lock
@@ -137,7 +138,7 @@ impl Hash for RowLocker {
     }
 }
 
-/// The function that makes the handles of a table's rows, from their ids and the columns of their [`locking_key`].
+/// The scalar function that builds row handles from a table's row ids and the columns of its [`locking_key`].
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(crate) struct MakeHandles {
     table: TableId,

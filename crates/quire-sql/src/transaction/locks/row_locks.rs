@@ -1,8 +1,9 @@
-//! Locks on rows that a statement has found.
+//! Locks on the rows that a statement has found.
 //!
-//! A row is locked by its primary key, which outlives updates, so that a hot row has one queue; without such a key, by its id. Many rows
-//! are locked by a bitmap of their ids. Once the lock is granted, the row may turn out to have been changed since it was found. Then a
-//! statement at READ COMMITTED looks at the new version or is restarted, and one at a higher level fails, as in PostgreSQL.
+//! A row is locked by its primary key, which outlives updates, so that a hot row has one wait queue. Without such a key it is locked by its
+//! id. Many rows are locked by a bitmap of their ids. Once the lock is granted, the row may turn out to have changed since it was found.
+//! Then, as in PostgreSQL, a statement at READ COMMITTED examines the new version or is restarted, and a statement at a higher isolation
+//! level fails.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -29,14 +30,15 @@ use crate::transaction::locks::transaction_locks::Locks;
 use crate::transaction::row_keys::RowKey;
 use crate::transaction::scope::Scope;
 
-/// So many rows are a statement's few.
+/// The maximum number of rows that a statement can lock at once without counting as a large statement.
 const FEW_ROWS_MAX: usize = 16;
-/// A transaction that would hold more locks by name locks further rows by bitmaps, unless they are few.
+/// The number of locks beyond which a transaction locks further rows by bitmaps instead of by name, unless those rows are few.
 const NAMES_MAX: usize = 4096;
-/// With SKIP LOCKED a request names so many rows more than it needs.
+/// The number of extra candidate rows in a SKIP LOCKED request, beyond those it needs.
 const SPARE_ROWS: usize = 256;
 
-/// The ordinal of the key by which a table's rows are locked: its primary key, or else the first UNIQUE constraint over NOT NULL columns.
+/// Returns the ordinal of the key by which a table's rows are locked: its primary key, or else the first UNIQUE constraint over NOT NULL
+/// columns.
 pub(crate) fn row_key(table: &TableDef) -> Option<u32> {
     let kind = |ordinal: u32| &table.constraints[ordinal as usize].kind;
     let primary = table.certain_keys().find(|(ordinal, ..)| matches!(kind(*ordinal), ConstraintKind::PrimaryKey(_)));
@@ -46,7 +48,7 @@ pub(crate) fn row_key(table: &TableDef) -> Option<u32> {
     primary.or_else(unique).map(|(ordinal, ..)| ordinal)
 }
 
-/// Rows of one table, as a statement has found them in its scope. A row may come several times.
+/// The ids and keys of the rows of one table that a statement has found and wants to lock. A row may occur several times.
 pub(crate) struct FoundRows<'a> {
     /// The table that holds the rows: a partition, not its parent.
     pub(crate) table: &'a Arc<TableDef>,
@@ -54,24 +56,24 @@ pub(crate) struct FoundRows<'a> {
     pub(crate) keys: FoundKeys<'a>,
 }
 
-/// The table's [`row_key`], and its value in each of some rows.
+/// The values of the key by which a table's rows are locked ([`row_key`]), for a set of rows.
 pub(crate) enum FoundKeys<'a> {
-    /// The table has no such key.
+    /// The table has no key to lock rows by, so they are locked by id.
     None,
     Columns(&'a UniqueKey, RecordBatch),
-    /// Row after row.
+    /// The key's column values as single values, row after row.
     Values(&'a RowKey, &'a [RowValue]),
 }
 
 impl<'a> FoundKeys<'a> {
-    /// The keys of rows that have all the table's columns.
+    /// Extracts the locking keys from rows that have all the table's columns.
     pub(crate) fn of(key: Option<&'a UniqueKey>, rows: &RecordBatch) -> Result<FoundKeys<'a>, SqlError> {
         key.map_or(Ok(FoundKeys::None), |key| Ok(FoundKeys::Columns(key, key.project(rows)?)))
     }
 }
 
 impl FoundRows<'_> {
-    /// A lock for each row; `None` for the transaction's own rows, which nobody else sees.
+    /// Returns the lock to request for each row; `None` for the transaction's own rows, which no other session sees.
     fn wanted(&self, mode: LockMode) -> Result<SmallVec<[Option<WantedLock>; 1]>, SqlError> {
         let names: SmallVec<[LockName; 1]> = match &self.keys {
             FoundKeys::Columns(key, values) => key_names(self.table.id, key, values)?.into(),
@@ -94,8 +96,8 @@ impl Scope {
         self.is_shared(table) && !self.locks.holds(LockName::Table(table), LockMode::Exclusive)
     }
 
-    /// Locks rows in their order, waiting or with NOWAIT, and makes sure that they are unchanged: 55P03, 40P01, 40001. The transaction has
-    /// to hold a lock on the table.
+    /// Locks rows in order, waiting or with NOWAIT, and checks that they are unchanged. The transaction must hold a lock on the table.
+    /// Fails with 55P03 if a lock is unavailable, 40P01 on deadlock, and 40001 if a row has changed.
     pub(crate) async fn lock_rows(
         &self,
         found: &FoundRows<'_>,
@@ -114,7 +116,8 @@ impl Scope {
         Err(self.locks.restart(concurrent("update")))
     }
 
-    /// Likewise, but at READ COMMITTED it gives the places of the rows that have changed, ascending, instead of restarting the statement.
+    /// Locks rows in order. At READ COMMITTED, returns the ascending positions of the rows that have changed since they were found, instead
+    /// of restarting the statement.
     pub(crate) async fn lock_or_find_changed(
         &self,
         found: &FoundRows<'_>,
@@ -174,7 +177,7 @@ impl Scope {
         Ok(changed)
     }
 
-    /// Locks rows by a bitmap. Gives the names of the table's keys that others hold, if there are any.
+    /// Locks rows by a bitmap of their ids. Returns the names of the table's keys that other transactions have locked, if any.
     async fn lock_set(
         &self,
         table: TableId,
@@ -186,9 +189,9 @@ impl Scope {
         Ok((!contended.is_empty()).then(|| contended.into_iter().collect()))
     }
 
-    /// SKIP LOCKED: locks rows in their order until it has enough. Says for each row that it has looked at whether it has got it.
+    /// Implements SKIP LOCKED: locks rows in order until `enough` are locked. Returns for each examined row whether it was locked.
     ///
-    /// A row that has been changed since it was found was locked at some time during the statement, so at READ COMMITTED it is skipped too.
+    /// A row that has changed since it was found was locked at some time during the statement, so at READ COMMITTED it is skipped too.
     pub(crate) async fn lock_free_rows(
         &self,
         found: &FoundRows<'_>,
@@ -231,8 +234,8 @@ impl Scope {
         Ok(has)
     }
 
-    /// The places of the rows that other transactions have deleted or replaced since they were found. For FOR KEY SHARE a row counts only
-    /// if its key is gone.
+    /// Returns the positions of the rows that other transactions have deleted or replaced since they were found. For FOR KEY SHARE, a row
+    /// counts only if its key is gone.
     pub(crate) async fn changed(&self, found: &FoundRows<'_>, mode: LockMode, source: &PageColumns) -> Result<Vec<usize>, SqlError> {
         let table = found.table.id;
         let (Some(newest), Some(client)) = (self.locks.newest(self.view.lsn), self.locks.client()) else { return Ok(vec![]) };
@@ -256,7 +259,7 @@ impl Scope {
         Ok(changed)
     }
 
-    /// Whether the newest rows of the table have the keys of all these rows; `None` for a table without a key.
+    /// Whether the keys of all found rows at `places` still exist among the table's newest rows; `None` for a table without a key.
     async fn have_their_keys(&self, found: &FoundRows<'_>, places: &[usize], source: &PageColumns) -> Result<Option<bool>, SqlError> {
         let (key, values) = match &found.keys {
             FoundKeys::None => return Ok(None),
@@ -271,7 +274,7 @@ impl Scope {
         Ok(Some(!key.present(&values, &rows, source).await?.contains(&false)))
     }
 
-    /// The error of a transaction with one snapshot that has found the row at this place changed.
+    /// Returns the serialization error for a transaction at REPEATABLE READ or above whose row at `place` was changed concurrently.
     async fn conflict(&self, found: &FoundRows<'_>, place: usize, mode: LockMode, source: &PageColumns) -> Result<SqlError, SqlError> {
         let changes_it = matches!(mode, LockMode::Update | LockMode::Delete);
         let is_deleted = changes_it && self.have_their_keys(found, &[place], source).await? == Some(false);
@@ -291,7 +294,7 @@ impl Scope {
             return self.locks.need_at_commit();
         }
         if mode == LockMode::Delete {
-            // So only this lock keeps the row for those who hold it FOR KEY SHARE.
+            // A deleted row is protected for transactions that hold it FOR KEY SHARE by this lock alone.
             self.locks.need_at_commit();
         }
         let found_at = self.view.lsn;
@@ -304,7 +307,7 @@ impl Scope {
 }
 
 impl FoundRows<'_> {
-    /// So many of the rows, from a place on.
+    /// Returns `rows` of the found rows, starting at position `from`.
     pub(crate) fn slice(&self, from: usize, rows: usize) -> FoundRows<'_> {
         FoundRows {
             table: self.table,
@@ -318,7 +321,7 @@ impl FoundRows<'_> {
     }
 }
 
-/// 40001 for a row that another transaction has updated or deleted.
+/// Returns the error 40001 for a row that another transaction has updated or deleted.
 pub(crate) fn concurrent(change: &str) -> SqlError {
     SqlError::new(sqlstate::SERIALIZATION_FAILURE, format!("could not serialize access due to concurrent {change}"))
 }
@@ -328,28 +331,29 @@ impl Locks {
         self.owner().map_or(0, |owner| owner.count())
     }
 
-    /// The statement locks many rows: its locks get a mark of their own.
+    /// Marks the statement as locking many rows, and gives its locks their own lock mark.
     fn begin_large(&self) {
         if let Some(mut state) = self.state() {
             state.large.get_or_insert_with(|| (self.new_mark(), None));
         }
     }
 
-    /// The statement needs these locks, should it have taken them ahead.
+    /// Marks locks as needed, so that those taken in advance are not released at the end of the statement.
     pub(crate) fn confirm(&self, wanted: &[WantedLock]) {
         if let Some(mut state) = self.state() {
             state.taken_ahead.retain(|(name, _)| !wanted.iter().any(|lock| lock.name == *name));
         }
     }
 
-    /// Takes note of locks that the statement has taken before it knows whether their rows are there.
+    /// Records locks that the statement has taken in advance, before it knows whether their rows exist.
     pub(crate) fn note_ahead(&self, locks: impl IntoIterator<Item = (LockName, LockMode)>) {
         if let Some(mut state) = self.state() {
             state.taken_ahead.extend(locks);
         }
     }
 
-    /// For a large statement that is restarted again and again: releases its rows, so that the table's writers can end, and gives the table.
+    /// Releases the row locks of a large statement that keeps being restarted, so that the table's other writers can finish. Returns the
+    /// contended table.
     pub(crate) fn release_large(&self) -> Option<TableId> {
         let (mark, table) = self.state()?.large?;
         table.inspect(|_| self.release_since(mark))

@@ -1,4 +1,5 @@
-//! Decides when locks are [postponed](super::postponed_locks), and settles them: takes them, and checks that it was right to go on without.
+//! Decides when locks are [postponed](super::postponed_locks), and settles them: takes them, and checks that the data they protect has not
+//! changed meanwhile.
 
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use crate::transaction::row_keys::{KeyValue, has_same_rows};
 use crate::transaction::scope::{Scope, ScopeCell};
 
 impl Locks {
-    /// An outermost statement begins that can be undone and run again.
+    /// Lets an outermost statement that can be undone and run again postpone its locks, unless the session is backing off after contention.
     pub(crate) fn allow_postponing(&self) {
         let allowed_at = self.back_off().is_some_and(BackOff::allows).then(|| self.mark());
         if let Some(mut state) = self.state() {
@@ -24,7 +25,7 @@ impl Locks {
         }
     }
 
-    /// From now on the statement takes each lock at once. Says whether it has locks to settle.
+    /// Makes the statement take each further lock at once. Returns whether it has postponed locks to settle.
     pub(crate) fn end_postponing(&self) -> bool {
         self.state().is_some_and(|mut state| {
             state.postponed.allowed_at = None;
@@ -36,13 +37,14 @@ impl Locks {
         self.state().is_some_and(|state| state.postponed.needs_settling())
     }
 
-    /// Comes before a request in the midst of a statement. A lock has the mark of its first grant, and the rollback of the block under way
-    /// must not release what was postponed before that block.
+    /// Reserves the locks that were postponed before the current exception block, under their original marks. Call this before a lock
+    /// request in mid-statement: a lock has the mark of its first grant, and the block's rollback must not release earlier locks.
     pub(super) fn keep_marks(&self) {
         self.reserve(&self.postponed_before_block());
     }
 
-    /// Likewise before a request that does not wait, and so leaves the other postponed locks for later.
+    /// Reserves, under their original marks, the locks among `wanted` that were postponed before the current exception block. Used before a
+    /// request that does not wait, and so leaves the other postponed locks for later.
     pub(super) fn keep_marks_of(&self, wanted: &[WantedLock]) {
         let mut earlier = self.postponed_before_block();
         earlier.retain(|(_, lock)| wanted.iter().any(|other| other.name == lock.name));
@@ -53,7 +55,7 @@ impl Locks {
         self.state().map(|state| state.postponed.unasked_before(self.mark())).unwrap_or_default()
     }
 
-    /// Notes a lock on a row that was found in a view, or on a key that was checked there.
+    /// Records a lock to take later, on a row that was found in `view` or a key that was checked there.
     pub(crate) fn postpone(&self, lock: WantedLock, view: &Arc<View>, value: Option<KeyValue>) {
         if let Some(mut state) = self.state() {
             state.postponed.first_mark.get_or_insert_with(|| self.new_mark());
@@ -63,7 +65,8 @@ impl Locks {
 }
 
 impl ScopeCell {
-    /// Settles the locks and postpones no more, before a step that a second run of the statement could not undo.
+    /// Takes and validates the postponed locks, and stops postponing. Call this before a step that a second run of the statement could not
+    /// undo.
     pub(crate) fn require_locks(&self) -> Result<(), SqlError> {
         let scope = self.get();
         if scope.locks.end_postponing() { task::wait(scope.require_locks(self.source())) } else { Ok(()) }
@@ -76,7 +79,8 @@ impl Scope {
         self.is_within_statement && self.locks.owner().is_some() && self.locks.state().is_some_and(|state| state.postponed.has_room())
     }
 
-    /// The statement depends on rows of a table that it does not lock.
+    /// Records that a function's statement has read a table without locking its rows, so that postponed locks can be validated against that
+    /// read.
     #[inline]
     pub(crate) fn note_read(&self, table: TableId) {
         if self.is_within_statement
@@ -86,7 +90,7 @@ impl Scope {
         }
     }
 
-    /// Settles the locks at the outermost statement's end. False if the statement has to run again.
+    /// Takes and validates the postponed locks at the end of the outermost statement. Returns false if the statement must run again.
     pub(crate) async fn settle_locks(&self, cell: &ScopeCell) -> Result<bool, SqlError> {
         let is_settled = self.take_and_check(cell.source()).await?;
         let sequences = self.locks.state().and_then(|mut state| state.postponed.sequences_before.take());
@@ -101,7 +105,8 @@ impl Scope {
         Ok(is_settled)
     }
 
-    /// Settles the locks before a function does what cannot be repeated. The error unwinds the outermost statement.
+    /// Takes and validates the postponed locks before a function does something that cannot be repeated. On contention, the error aborts
+    /// the outermost statement, which runs again.
     pub(crate) async fn require_locks(&self, source: &PageColumns) -> Result<(), SqlError> {
         self.locks.keep_marks();
         if self.take_and_check(source).await? {
@@ -129,7 +134,7 @@ impl Scope {
         Ok(true)
     }
 
-    /// Whether the newest view agrees with this scope's about what a lock guards.
+    /// Whether the row or key that a postponed lock protects is the same in the newest read view as in this scope's.
     async fn is_unchanged(&self, PostponedLock { lock, mark, value, .. }: &PostponedLock, source: &PageColumns) -> Result<bool, SqlError> {
         let id = lock.name.table().unwrap_or_default();
         if let Some(value) = value {

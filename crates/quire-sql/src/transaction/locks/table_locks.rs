@@ -1,4 +1,4 @@
-//! Locks on tables and views, and the newest rows of a table that is locked.
+//! Locks on tables and views, and access to the newest rows of a locked table.
 
 use std::sync::Arc;
 
@@ -10,23 +10,24 @@ use crate::SqlError;
 use crate::base::errors::outcome_error;
 use crate::transaction::scope::Scope;
 
-/// How far a statement has come when it locks a table.
+/// How far a statement has progressed when it locks a table, which decides when it is restarted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// It has done nothing yet, so it begins again whenever a lock brings a newer view.
+    /// The statement has done nothing yet, so it restarts whenever a lock brings a newer read view.
     Beginning,
-    /// It begins again only if the table's definition has changed.
+    /// The statement is already running, so it restarts only if the table's definition has changed.
     UnderWay,
 }
 
 impl Scope {
-    /// Whether other transactions know the relation: it is neither temporary nor new.
+    /// Whether a relation is visible to other transactions: it is neither temporary nor created by this transaction.
     pub(crate) fn is_shared(&self, relation: TableId) -> bool {
         let Catalog { tables, views, sequences, .. } = self.view.catalog.as_ref();
         self.as_of.is_none() && (tables.contains_key(&relation) || views.contains_key(&relation) || sequences.contains_key(&relation))
     }
 
-    /// Locks tables and views in the order given: 55P03, 40P01, or the error of a restart.
+    /// Locks tables and views in the given order. Fails with 55P03 if a lock is unavailable, 40P01 on deadlock, or the error that restarts
+    /// the statement.
     pub(crate) async fn lock_tables(&self, tables: &[(TableId, LockMode)], if_locked: IfLocked, stage: Stage) -> Result<(), SqlError> {
         // A transaction that reads on its snapshot need not wait for a new leader.
         let goes_without = |mode: LockMode| mode == LockMode::AccessShare && self.locks.owner().is_some_and(|owner| owner.has_lost_locks());
@@ -48,12 +49,12 @@ impl Scope {
         Ok(())
     }
 
-    /// Locks a table that the statement comes upon while it runs.
+    /// Locks a table that the statement encounters while it runs.
     pub(crate) async fn lock_table(&self, table: TableId, mode: LockMode) -> Result<(), SqlError> {
         self.lock_tables(&[(table, mode)], IfLocked::Wait, Stage::UnderWay).await
     }
 
-    /// Whether a newer view still accepts what is written, or read, by the scope's definition of a relation.
+    /// Whether a newer read view still accepts writes, or reads, made under this scope's definition of a relation.
     fn is_current(&self, id: TableId, writes: bool, newer: &View) -> bool {
         match (self.view.catalog.tables.get(&id), newer.catalog.tables.get(&id)) {
             (Some(known), Some(now)) if writes => now.accepts_writes_of(known.version),
@@ -63,13 +64,13 @@ impl Scope {
         }
     }
 
-    /// The error of a statement whose table another transaction has changed.
+    /// Returns the error that restarts a statement because another transaction has altered its table.
     pub(crate) fn altered(&self, table: TableId) -> SqlError {
         self.locks.restart(outcome_error(&Outcome::SchemaConflict { table }, |id| self.catalog.tables.get(&id).cloned()))
     }
 
-    /// The scope's view, in which these tables have the newest rows that the transaction's locks have brought. Keys are checked on such a
-    /// view at every isolation level.
+    /// Returns the scope's read view, with these tables updated to the newest rows that the transaction's locks have brought. Keys are
+    /// checked on such a view at every isolation level.
     pub(crate) fn newest_view(&self, tables: impl IntoIterator<Item = TableId>) -> Result<Arc<View>, SqlError> {
         let Some(newest) = self.locks.newest(self.view.lsn).filter(|_| self.as_of.is_none()) else { return Ok(self.view.clone()) };
         let mut view = View { lsn: newest.lsn, ..View::clone(&self.view) };
@@ -80,7 +81,8 @@ impl Scope {
         Ok(Arc::new(view))
     }
 
-    /// Like [`Scope::newest_view`], for a caller that uses only the view's LSN and this table's rows.
+    /// Returns the newest read view that the transaction's locks have brought. Unlike with [`Scope::newest_view`], the caller may use only
+    /// the view's LSN and this table's rows.
     pub(crate) fn newest_rows(&self, table: TableId) -> Result<Arc<View>, SqlError> {
         match self.locks.newest(self.view.lsn).filter(|_| self.is_shared(table)) {
             Some(newest) if self.is_current(table, false, &newest) => Ok(newest),
@@ -89,7 +91,7 @@ impl Scope {
         }
     }
 
-    /// The scope with such a view.
+    /// Returns this scope with the given tables updated to the newest rows that the transaction's locks have brought.
     pub(crate) fn at_newest(self, tables: impl IntoIterator<Item = TableId>) -> Result<Scope, SqlError> {
         Ok(Scope { view: self.newest_view(tables)?, ..self })
     }

@@ -1,8 +1,8 @@
-//! A transaction's locks: how it waits for them, and what it learns while it does.
+//! A transaction's locks: waiting for them, and the newer read views that come with them.
 //!
-//! Locks order the work, and the log decides. A lock comes with a view that has the commits of all earlier holders. The transaction keeps
-//! the newest such view: it checks keys there, and sees there whether a row that it found has changed since. If one has, a statement at
-//! READ COMMITTED is *restarted*: it runs again on that view, and keeps its locks.
+//! Locks order the work, and the log decides. A lock comes with a read view that contains the commits of all earlier holders. The
+//! transaction keeps the newest such view, and uses it to check keys and to see whether a row has changed since it was found. If a row has,
+//! a statement at READ COMMITTED is *restarted*: it runs again on that view, and keeps its locks.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,16 +28,16 @@ use crate::transaction::locks::postponed_locks::{BackOff, Postponed, PostponedRe
 use crate::transaction::referenced_keys::{ForeignKey, ReferencedKeys};
 use crate::transaction::row_keys::KeyParts;
 
-/// For so long a statement that has ended waits to hear that its locks are released. They are, also when that takes longer.
+/// How long a finished statement waits for confirmation that its locks are released. They are released even if that takes longer.
 const RELEASE_MAX: Duration = Duration::from_secs(1);
 
-/// What the transactions of one session take their locks with.
+/// A session's lock client, through which all its transactions take their locks.
 pub(crate) struct Locker {
     pub(crate) client: StorageClient,
     pub(crate) session: LockSession,
     settings: SharedSettings,
     listed: Arc<OpenSession>,
-    /// The leader is being told of a release.
+    /// Whether a lock release has been sent to the leader and not yet awaited.
     is_releasing: AtomicBool,
     back_off: BackOff,
 }
@@ -54,13 +54,13 @@ impl Locker {
         })
     }
 
-    /// The locks of a new transaction.
+    /// Creates the empty lock set of a new transaction.
     pub(crate) fn begin(self: &Arc<Self>) -> Arc<OwnedLocks> {
         let held = Held { locker: self.clone(), owner: self.client.transaction_locks(self.session), state: Mutex::default() };
         Arc::new(OwnedLocks(Locks(Some(Arc::new(held)))))
     }
 
-    /// Shows and counts a wait, until the result is dropped.
+    /// Shows a lock wait in `pg_stat_activity` until the returned guard is dropped, and counts it in the metrics.
     pub(super) fn show_wait(&self, name: LockName) -> Box<dyn Send> {
         let (wait, kind) = match name {
             LockName::Advisory { .. } => (Wait::AdvisoryLock, "advisory"),
@@ -76,7 +76,7 @@ impl Locker {
         self.is_releasing.load(Ordering::Relaxed)
     }
 
-    /// Waits until the leader has released what the session has let go of: its client may count on that on another node at once.
+    /// Waits until the leader has processed the session's lock releases, because the client may rely on them on another node at once.
     pub(crate) async fn await_release(&self) {
         self.is_releasing.store(false, Ordering::Relaxed);
         // A leader that does not answer loses all locks.
@@ -84,7 +84,8 @@ impl Locker {
     }
 }
 
-/// Ends a transaction's locks when the last copy of the transaction is dropped. Scopes and plans, which may live longer, have [`Locks`].
+/// A guard that releases a transaction's locks when the last copy of the transaction is dropped. Scopes and plans, which may live longer,
+/// hold [`Locks`] instead.
 pub(crate) struct OwnedLocks(pub(crate) Locks);
 
 impl Drop for OwnedLocks {
@@ -93,7 +94,7 @@ impl Drop for OwnedLocks {
     }
 }
 
-/// A transaction's locks. The default is of a transaction that takes none.
+/// A shared handle on a transaction's locks. The default value is for a transaction that takes no locks.
 #[derive(Clone, Default)]
 pub(crate) struct Locks(Option<Arc<Held>>);
 
@@ -105,29 +106,29 @@ struct Held {
 
 #[derive(Default)]
 pub(crate) struct State {
-    /// The newest view that a lock has brought, with the catalog of all databases.
+    /// The newest read view that came with a lock, with the catalog of all databases.
     newest: Option<Arc<View>>,
-    /// The transaction is over, and takes no more locks.
+    /// Whether the transaction has ended, and takes no more locks.
     has_ended: bool,
-    /// The error under way asks for a restart.
+    /// Whether the statement's current error requests a restart.
     restarts: bool,
-    /// Locks that the statement took before it ran, and of whose rows it has not shown yet that it needs them.
+    /// The locks that the statement took before it ran, and has not yet turned out to need.
     pub(crate) taken_ahead: Vec<(LockName, LockMode)>,
-    /// The mark of the locks of the statement under way, once it locks many rows, and the table on which it has found one changed.
+    /// Set once the current statement locks many rows: the mark of those locks, and the table in which it has found a changed row.
     pub(crate) large: Option<(u64, Option<TableId>)>,
-    /// Keys are not locked one statement at a time: the leader locks them with the commit, or they are being checked again.
+    /// Whether statements skip key locks, because the leader takes them at commit or the keys are being rechecked.
     pub(crate) leaves_keys: bool,
     pub(crate) rows: LockedRows,
     pub(crate) postponed: Postponed,
     pub(crate) drawn_keys: DrawnKeys,
     referenced: ReferencedKeys,
-    /// The commit must not happen without the locks.
+    /// Whether the transaction must still hold its locks in order to commit.
     pub(crate) are_needed: bool,
-    /// The client may know the transaction's id, and ask for the outcome under that id.
+    /// Whether the client may know the transaction's id, and may ask for the outcome under that id.
     pub(crate) has_shown_id: bool,
 }
 
-/// Shows a wait in `pg_stat_activity`, and counts it.
+/// A guard that shows a lock wait in `pg_stat_activity`, and records its duration when dropped.
 struct ShownWait {
     _waiting: Waiting,
     kind: &'static str,
@@ -140,7 +141,7 @@ impl Drop for ShownWait {
     }
 }
 
-/// What a request is for.
+/// The subject of a lock request: named locks, or a bitmap of a table's rows.
 enum Request<'a> {
     Named(&'a [WantedLock]),
     Rows(TableId, &'a RowSet, LockMode),
@@ -163,7 +164,7 @@ impl Held {
         taken.map_err(|error| self.refusal(error, if_locked))
     }
 
-    /// Likewise, with the view that goes with the locks.
+    /// Requests locks from the leader, and records the read view that contains the commits of their earlier holders.
     async fn ask_with_view(&self, request: Request<'_>, if_locked: IfLocked, timeout: Option<Duration>) -> Result<AcquiredLocks, SqlError> {
         let taken = self.ask(request, if_locked, timeout).await?;
         let client = &self.locker.client;
@@ -204,7 +205,7 @@ impl Held {
     }
 }
 
-/// 40P01, with the waits of the cycle as PostgreSQL lists them.
+/// Returns the deadlock error 40P01, with the waits of the cycle listed as in PostgreSQL.
 pub(crate) fn deadlock(cycle: &[ListedLock]) -> SqlError {
     metrics::counter!("quire_sql_deadlocks_total").increment(1);
     let line = |wait: &ListedLock| {
@@ -221,7 +222,7 @@ pub(crate) fn deadlock(cycle: &[ListedLock]) -> SqlError {
 }
 
 impl Locks {
-    /// What the commit hands to the leader; `None` where transactions take no locks.
+    /// Returns the lock owner that the commit passes to the leader; `None` if the transaction takes no locks.
     pub(crate) fn owner(&self) -> Option<&TransactionLocks> {
         self.0.as_ref().filter(|held| held.locker.client.has_locks()).map(|held| &held.owner)
     }
@@ -234,7 +235,7 @@ impl Locks {
         self.0.as_ref().map(|held| held.state.lock())
     }
 
-    /// Locks of a new owner, if the transaction is over: a query outside a block makes its rows after its commit.
+    /// Returns a new lock set if the transaction has ended. An autocommit query needs one, because it produces its rows after its commit.
     pub(crate) fn successor(&self) -> Option<Arc<OwnedLocks>> {
         self.0.as_ref().filter(|held| held.state.lock().has_ended).map(|held| held.locker.begin())
     }
@@ -244,8 +245,8 @@ impl Locks {
         self.0.as_ref().is_some_and(|held| held.owner.holds(name, mode))
     }
 
-    /// Takes locks in the order given: 55P03, 40P01. Afterwards [`Locks::newest`] has the commits of all earlier holders, unless `seen`
-    /// has them: the LSN of a view that the caller has.
+    /// Takes locks in the given order. Fails with 55P03 if a lock is unavailable, and 40P01 on deadlock. Afterwards [`Locks::newest`]
+    /// contains the commits of all earlier holders, unless the caller's read view at LSN `seen` already does.
     pub(crate) async fn take(&self, wanted: &[WantedLock], if_locked: IfLocked, seen: Lsn) -> Result<AcquiredLocks, SqlError> {
         let skips = if let IfLocked::Skip { enough } = if_locked { Some(enough) } else { None };
         let done = skips.unwrap_or(usize::MAX).min(wanted.len());
@@ -260,14 +261,14 @@ impl Locks {
         if matches!(if_locked, IfLocked::Skip { .. } | IfLocked::Fail) {
             self.keep_marks_of(wanted);
         } else {
-            // They need no request of their own here.
+            // The locks on generated keys go with this request.
             self.reserve_drawn_keys();
             self.take_postponed().await?;
         }
         Box::pin(held.ask_with_view(Request::Named(wanted), if_locked, None)).await
     }
 
-    /// With the next request the leader grants those of these locks that are free, each with its mark.
+    /// Attaches locks to the next request to the leader, which grants those that are free, each under its given mark.
     pub(super) fn reserve(&self, locks: &[(u64, WantedLock)]) {
         let Some(owner) = self.owner() else { return };
         for part in locks.chunk_by(|one, other| one.0 == other.0) {
@@ -275,8 +276,8 @@ impl Locks {
         }
     }
 
-    /// Takes the postponed locks, which come before anything that the statement may wait for. If one is not free, the error unwinds the
-    /// statement.
+    /// Takes the postponed locks, which must precede anything that the statement may wait for. If one is not free, the error aborts the
+    /// statement, which runs again.
     pub(crate) async fn take_postponed(&self) -> Result<(), SqlError> {
         self.send_drawn_keys();
         self.keep_marks();
@@ -285,7 +286,7 @@ impl Locks {
         if is_empty || Box::pin(self.try_postponed(request)).await? { Ok(()) } else { Err(unwinding()) }
     }
 
-    /// Whether postponed locks were free, and the tables that were read without them are unchanged.
+    /// Requests postponed locks without waiting. Returns whether all were free, and the tables read without them are unchanged.
     pub(super) async fn try_postponed(&self, request: PostponedRequest) -> Result<bool, SqlError> {
         let Some(held) = &self.0 else { return Ok(true) };
         let PostponedRequest { kept: mut wanted, mut probes } = request;
@@ -308,7 +309,7 @@ impl Locks {
         self.0.as_ref().map(|held| &held.locker.back_off)
     }
 
-    /// A new row references a key.
+    /// Records a key that a new row references by a foreign key, in case the commit must check it again.
     pub(crate) fn note_referenced(&self, foreign_key: ForeignKey, parts: KeyParts) -> Result<(), SqlError> {
         self.state().map_or(Ok(()), |mut state| state.referenced.add(foreign_key, parts))
     }
@@ -317,18 +318,18 @@ impl Locks {
         self.state().map_or(Ok(vec![]), |mut state| state.referenced.batches().map(<[_]>::to_vec))
     }
 
-    /// Whether the leader locks the transaction's keys with its commit, or they are being checked again.
+    /// Whether statements skip key locks, because the leader takes them at commit or the keys are being rechecked.
     pub(crate) fn leaves_keys(&self) -> bool {
         self.state().is_some_and(|state| state.leaves_keys)
     }
 
-    /// Likewise for a caller that takes a snapshot afterwards in any case.
+    /// Takes locks without fetching a newer read view, for a caller that takes a snapshot afterwards anyway.
     pub(crate) async fn take_before_snapshot(&self, wanted: &[WantedLock], if_locked: IfLocked) -> Result<AcquiredLocks, SqlError> {
         let Some(held) = &self.0 else { return Ok(AcquiredLocks::default()) };
         Box::pin(held.ask(Request::Named(wanted), if_locked, None)).await
     }
 
-    /// Likewise with waits of at most so long, and no longer than `lock_timeout`: 55P03.
+    /// Takes locks, waiting at most `timeout` and no longer than `lock_timeout`. Fails with 55P03 after that.
     pub(crate) async fn take_within(&self, wanted: &[WantedLock], timeout: Duration) -> Result<AcquiredLocks, SqlError> {
         let Some(held) = &self.0 else { return Ok(AcquiredLocks::default()) };
         Box::pin(held.ask_with_view(Request::Named(wanted), IfLocked::Wait, Some(timeout))).await
@@ -347,7 +348,7 @@ impl Locks {
         Box::pin(held.ask_with_view(Request::Rows(table, rows, mode), if_locked, None)).await
     }
 
-    /// Releases locks that have turned out to be needless.
+    /// Releases locks that have turned out to be unnecessary.
     pub(crate) fn release(&self, locks: Vec<(LockName, LockMode)>) {
         if let Some(held) = self.0.as_ref().filter(|_| !locks.is_empty()) {
             held.owner.release(locks);
@@ -355,17 +356,17 @@ impl Locks {
         }
     }
 
-    /// The newest view that a lock has brought, if it is newer than this LSN. Its catalog is that of all databases.
+    /// Returns the newest read view that came with a lock, if it is newer than the LSN `than`. Its catalog is that of all databases.
     pub(crate) fn newest(&self, than: Lsn) -> Option<Arc<View>> {
         self.state()?.newest.clone().filter(|newest| newest.lsn > than)
     }
 
-    /// Takes note of a snapshot as if a lock had brought it.
+    /// Records a snapshot as the transaction's newest read view, as if it had come with a lock.
     pub(crate) fn note_view(&self, view: Arc<View>) {
         self.0.iter().for_each(|held| held.note_view(view.clone()));
     }
 
-    /// Takes a snapshot, for a lock that has brought none.
+    /// Takes a snapshot and records it as the newest read view, for a lock that came without one.
     pub(crate) async fn note_snapshot(&self) -> Result<(), SqlError> {
         if let Some(held) = &self.0 {
             held.note_view(held.locker.client.snapshot().await.map_err(client_error)?);
@@ -373,18 +374,19 @@ impl Locks {
         Ok(())
     }
 
-    /// The error that asks for a restart of the statement. Where there can be none, it is what the client gets.
+    /// Marks an error as a request to restart the statement, and returns it. If no restart is possible, the client gets the error.
     pub(crate) fn restart(&self, error: SqlError) -> SqlError {
         self.state().into_iter().for_each(|mut state| state.restarts = true);
         error
     }
 
-    /// Whether an error of the statement under way asks for a restart.
+    /// Whether an error of the current statement requests a restart.
     pub(crate) fn is_restart(&self, error: &SqlError) -> bool {
         error.code == sqlstate::SERIALIZATION_FAILURE && self.state().is_some_and(|state| state.restarts)
     }
 
-    /// A statement begins, or begins again. `is_outermost`: it is no statement of a function, and this is its first attempt.
+    /// Resets the per-statement lock state when a statement starts or restarts. `is_outermost` is set for the first attempt of a statement
+    /// outside any function.
     pub(crate) fn begin_attempt(&self, is_outermost: bool) {
         if let Some(mut state) = self.state() {
             state.restarts = false;
@@ -396,12 +398,12 @@ impl Locks {
         }
     }
 
-    /// The statement has succeeded: it releases what it took ahead for rows that it did not change.
+    /// After a successful statement, releases the locks that it took in advance for rows that it did not change.
     pub(crate) fn end_statement(&self) {
         self.release(self.state().map(|mut state| std::mem::take(&mut state.taken_ahead)).unwrap_or_default());
     }
 
-    /// Begins a savepoint, and gives its mark.
+    /// Starts a savepoint among the transaction's locks, and returns its lock mark.
     pub(crate) fn new_mark(&self) -> u64 {
         self.0.as_ref().map_or(0, |held| held.owner.new_mark())
     }
@@ -410,7 +412,7 @@ impl Locks {
         self.0.as_ref().map_or(0, |held| held.owner.mark())
     }
 
-    /// Releases all locks, for good.
+    /// Releases all locks of the transaction, which takes no more afterwards.
     pub(crate) fn end(&self) {
         if let Some(held) = &self.0 {
             held.note_release(held.owner.end());
@@ -431,7 +433,7 @@ impl Locks {
         }
     }
 
-    /// The transaction must not commit without the locks that it holds now: the log cannot certify what they guard.
+    /// Requires the transaction to still hold its current locks at commit, because the log cannot certify what they protect.
     pub(crate) fn need_at_commit(&self) {
         if let (Some(owner), Some(mut state)) = (self.owner(), self.state()) {
             owner.need_at_commit();
@@ -439,7 +441,7 @@ impl Locks {
         }
     }
 
-    /// The leader is to lock the transaction's keys when it gets the commit.
+    /// Makes the leader lock the transaction's keys when it receives the commit, instead of statement by statement.
     pub(crate) fn leave_keys_to_commit(&self) {
         if let Some(owner) = self.owner() {
             owner.lock_keys_at_commit();
@@ -451,12 +453,12 @@ impl Locks {
         self.state().into_iter().for_each(|mut state| state.leaves_keys = true);
     }
 
-    /// The client is told the transaction's id, so the transaction must not commit under another one.
+    /// Records that the client has been told the transaction's id, so the transaction must not commit under another id.
     pub(crate) fn keep_id(&self) {
         self.state().into_iter().for_each(|mut state| state.has_shown_id = true);
     }
 
-    /// Whether the commit has something to certify for the locks alone.
+    /// Whether the transaction's locks must be certified by a commit, even if it has written nothing.
     pub(crate) fn are_certified(&self) -> bool {
         self.state().is_some_and(|state| state.are_needed || state.rows.has_clauses())
     }
