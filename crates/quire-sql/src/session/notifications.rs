@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quire_error::sqlstate;
-use quire_node::notifications::{Before, Inbox, ListenCommand};
+use quire_node::notifications::{Inbox, ListenCommand, PreviousChannels};
 use quire_syntax::identifiers::fold;
 use quire_types::{Lsn, Notification};
 use sqlparser::ast::{Ident, Statement};
@@ -18,7 +18,7 @@ use crate::transaction::state::Transaction;
 /// A transaction's LISTEN and UNLISTEN commands, held from the start of its commit until the outcome is known.
 pub(crate) struct Listens {
     said: Vec<ListenCommand>,
-    before: Before,
+    before: PreviousChannels,
 }
 
 impl Session {
