@@ -91,7 +91,7 @@ pub(crate) async fn hold_referenced_keys(
 
 /// Locks the wanted keys that exist in a table FOR KEY SHARE. Returns which keys exist, and the LSN of the read view that was checked.
 ///
-/// As in PostgreSQL, a transaction with one snapshot references only rows that it can see, and fails with 40001 if such a row was removed
+/// A transaction with one snapshot references only rows that it can see, as in PostgreSQL, and fails with 40001 if such a row was removed
 /// since.
 async fn lock_referenced(
     cx: &StatementContext,
