@@ -79,7 +79,7 @@ impl Connection {
     pub(crate) fn reject(&mut self, error: &SqlError) {
         self.session.fail();
         self.extended.close_portals();
-        let lost = self.session.take_loss().then(lost_transaction);
+        let lost = self.session.take_lost_flag().then(lost_transaction);
         self.send_error(lost.as_ref().unwrap_or(error));
         self.skipping = true;
     }
@@ -92,7 +92,7 @@ impl Connection {
         }
         let sent = self.relayed.is_some().then(|| (parse.query.clone(), parse.type_oids.clone()));
         let bytes = parse.query.len();
-        let statements = match self.session.known_statement(&parse.query) {
+        let statements = match self.session.cached_statement(&parse.query) {
             Some(known) => Ok(vec![known]),
             None => self.split(parse.query).await?.map(|statements| statements.into_iter().map(Arc::new).collect()),
         };
@@ -128,7 +128,7 @@ impl Connection {
                 }
             }
         };
-        self.session.keep_statement(name, prepared, sent);
+        self.session.store_statement(name, prepared, sent);
         self.send_state_to_proxy();
         self.wire.send(Out::ParseComplete(ParseComplete::new()));
         Ok(())
@@ -163,7 +163,7 @@ impl Connection {
         let types = prepared.as_ref().map(|p| p.parameters.as_slice()).unwrap_or_default();
         let parameters =
             params::decode(types, &bind.parameter_format_codes, &bind.parameters, &self.session, self.wire.encoding.as_deref())
-                .map_err(|error| self.session.in_users_words(error))?;
+                .map_err(|error| self.session.with_type_names(error))?;
         let columns = prepared.as_ref().and_then(|p| p.columns.as_ref()).map_or(0, |c| c.len());
         let codes: &[i16] = if columns == 0 { &[] } else { &bind.result_column_format_codes };
         Ok(Portal { formats: Formats::new(codes, columns)?, prepared, parameters, progress: Progress::Bound })
@@ -216,7 +216,7 @@ impl Connection {
             TARGET_TYPE_BYTE_STATEMENT => self.session.close_statement(name),
             TARGET_TYPE_BYTE_PORTAL => match self.extended.portals.remove(name) {
                 Some(_) => {}
-                None => self.session.forget_cursor(name),
+                None => self.session.close_cursor_if_open(name),
             },
             other => return self.reject(&SqlError::new(sqlstate::PROTOCOL_VIOLATION, format!("invalid CLOSE message subtype {other}"))),
         }

@@ -106,7 +106,7 @@ pub(crate) async fn refresh_view(cx: &mut StatementContext, asked: &Refresh, tra
 /// Restores the statement's scope and role after a materialized view's query, whose functions may have run as another role.
 fn resume_after_query(cx: &StatementContext, transaction: &mut Transaction) -> Result<(), SqlError> {
     cx.cell.set(transaction.scope());
-    transaction.acts_as(cx.cell.identity()?.current, []);
+    transaction.set_role_and_needs(cx.cell.identity()?.current, []);
     Ok(())
 }
 

@@ -108,7 +108,7 @@ pub(crate) async fn create_table(cx: &mut WriteContext, create: CreateTable, tra
         }
         link_to_parents(cx, "CREATE TABLE", id, transaction).await?;
     }
-    transaction.say_again("CREATE TABLE", new.comments)?;
+    transaction.restore_comments("CREATE TABLE", new.comments)?;
     Ok(Response::Complete("CREATE TABLE".into()))
 }
 

@@ -234,6 +234,6 @@ pub(crate) fn move_view(transaction: &mut Transaction, what: &str, view: ViewDef
     for trigger in triggers {
         transaction.change(what, CatalogChange::Trigger(TriggerChange { was: None, now: Some(trigger) }))?;
     }
-    transaction.say_again(what, comments)?;
+    transaction.restore_comments(what, comments)?;
     transaction.restore_rights(what, id, rights)
 }

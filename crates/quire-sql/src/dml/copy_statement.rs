@@ -86,7 +86,7 @@ pub(crate) async fn copy_from(
     };
     let mut copy = CopyIn::new(table, targets, binary, decoder, taken);
     copy.wanted = wanted;
-    cx.cell.showing(copy.progress.clone());
+    cx.cell.show_progress(copy.progress.clone());
     Ok(Response::CopyIn(Box::new(copy)))
 }
 
@@ -106,7 +106,7 @@ pub(crate) fn copy_progress(cx: &StatementContext, what: &CopySubject, transacti
         CopySubject::Query(_) => None,
         CopySubject::Table { name, .. } => Some(cx.resolver(transaction, &cx.search_path()).table(name)?.id),
     };
-    Ok(cx.cell.showing(Progress::new(Work::CopyTo, table, 0)))
+    Ok(cx.cell.show_progress(Progress::new(Work::CopyTo, table, 0)))
 }
 
 /// Returns the statement whose rows a COPY TO sends: the given query, or a SELECT from the table.

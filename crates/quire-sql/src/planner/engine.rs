@@ -22,7 +22,7 @@ use crate::SqlError;
 use crate::planner::function_service::NestedSessions;
 use crate::planner::plan_cache::Plans;
 use crate::transaction::databases::DatabaseViews;
-use crate::transaction::joint::Hosts;
+use crate::transaction::joint::JointTransactions;
 use crate::transaction::references::References;
 use crate::transaction::sequences::Sequences;
 
@@ -32,7 +32,7 @@ pub struct Engine {
     pub(crate) source: Arc<PageColumns>,
     pub(crate) sequences: Arc<Sequences>,
     /// Tracks the autocommit statements that change rows by key, and which of them host a joint transaction.
-    pub(crate) hosts: Arc<Hosts>,
+    pub(crate) hosts: Arc<JointTransactions>,
     pub(crate) plans: Arc<Plans>,
     pub(crate) references: References,
     pub(crate) open_sessions: Arc<OpenSessions>,

@@ -61,7 +61,7 @@ impl StatementContext {
     pub(crate) fn end_restricted(&mut self, operation: &mut StatementContext) {
         self.notices.append(&mut operation.notices);
         self.notices.extend(operation.settings.lock().take_notices());
-        self.cell.saying.lock().append(&mut operation.cell.saying.lock());
+        self.cell.pending_notifications.lock().append(&mut operation.cell.pending_notifications.lock());
         self.work.plan = operation.work.plan.take().or(self.work.plan.take());
     }
 }

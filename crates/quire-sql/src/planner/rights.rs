@@ -133,14 +133,14 @@ impl StatementContext {
     /// missing.
     pub(crate) fn authorize_also(&self, findings: &Findings, transaction: &mut Transaction) -> Result<(), SqlError> {
         let Authorization { role, needs, checked } = self.check_bound(findings, transaction.catalog())?;
-        transaction.acts_as(role, needs);
+        transaction.set_role_and_needs(role, needs);
         self.cell.permits.add(&checked);
         Ok(())
     }
 
     /// Grants a statement its permits, and records in the transaction the role and the privileges that the commit needs.
     pub(crate) fn give_permits(&self, authorization: &Authorization, transaction: &mut Transaction) {
-        transaction.acts_as(authorization.role, authorization.needs.iter().copied());
+        transaction.set_role_and_needs(authorization.role, authorization.needs.iter().copied());
         self.cell.permits.replace(&authorization.checked);
     }
 
@@ -208,7 +208,7 @@ impl StatementContext {
         }
         // The log knows no temporary relation.
         let is_stored = transaction.catalog().schema_of(relation) != Some(TEMP_SCHEMA);
-        transaction.acts_as(self.cell.identity()?.current, needs.into_iter().filter(|_| is_stored));
+        transaction.set_role_and_needs(self.cell.identity()?.current, needs.into_iter().filter(|_| is_stored));
         Ok(())
     }
 
@@ -220,7 +220,7 @@ impl StatementContext {
             found = checker(&self.cell, role, transaction.catalog(), None)?.check_all(&[privilege])?;
         }
         self.cell.permits.add(&found.checked);
-        transaction.acts_as(role, found.needs);
+        transaction.set_role_and_needs(role, found.needs);
         Ok(())
     }
 

@@ -19,7 +19,7 @@ use crate::planner::parameters::{Parameters, Sender};
 use crate::session::connection::Session;
 use crate::session::executable::Executable;
 use crate::session::explain::statement;
-use crate::session::prepared::{Analysed, KeptStatement, Prepared};
+use crate::session::prepared::{AnalysisKey, Prepared, ReusableStatement};
 use crate::session::show;
 
 impl Session {
@@ -51,7 +51,7 @@ impl Session {
         let known = |ty: Type| if exists(ty) && ty.sql_type(&catalog).is_some() { ty.plain() } else { Type::UNKNOWN };
         let given: Vec<Type> = given.into_iter().map(known).collect();
         let analysed =
-            self.statement.binding_context().ok().map(|context| Analysed { context, given: given.clone(), is_named: !name.is_empty() });
+            self.statement.binding_context().ok().map(|context| AnalysisKey { context, given: given.clone(), is_named: !name.is_empty() });
         let is_same =
             |known: &&Arc<Prepared>| Arc::ptr_eq(&known.statement.parsed, &parsed) && analysed.is_some() && known.analysed == analysed;
         let prepared = match self.texts.prepared.get(&parsed.source).filter(is_same) {
@@ -63,7 +63,7 @@ impl Session {
     }
 
     /// Binds a statement to find its parameter types and result columns.
-    fn described(&self, parsed: Arc<Parsed>, given: Parameters, analysed: Option<Analysed>) -> Result<Prepared, SqlError> {
+    fn described(&self, parsed: Arc<Parsed>, given: Parameters, analysed: Option<AnalysisKey>) -> Result<Prepared, SqlError> {
         let env = given.environment(&self.statement.cell);
         let mut columns = None;
         let bound = match (&parsed.command, call_in(&parsed)) {
@@ -88,7 +88,7 @@ impl Session {
             None => with_text_for_unknown(&given.types),
         };
         let parameters = types.iter().map(|ty| WireType::new(*ty, &env.catalog)).collect();
-        let statement = Arc::new(KeptStatement::new(parsed, Parameters::new(types, vec![], given.sender)));
+        let statement = Arc::new(ReusableStatement::new(parsed, Parameters::new(types, vec![], given.sender)));
         // A tree in which types were inferred may contain parameters that were bound before their types were known. An error is ignored
         // here, because execution reports it again.
         if let Some(bound) = bound.filter(|bound| statement.is_of_rows && bound.findings.parameters == given.types)

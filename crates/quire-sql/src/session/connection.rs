@@ -37,10 +37,10 @@ use crate::planner::statement_context::StatementContext;
 use crate::planner::statement_stats::Running;
 use crate::session::engine::contexts::session_context;
 use crate::session::functions::sql_bodies::SqlBodies;
-use crate::session::moving::{Mobility, lost_transaction};
+use crate::session::moving::{RelayState, lost_transaction};
 use crate::session::prepared::{Job, Prepared, Request, Statements};
 use crate::session::procedural::function_cache::Procedural;
-use crate::session::text_cache::KnownTexts;
+use crate::session::text_cache::StatementCaches;
 use crate::session::transactions::transaction_block::{Block, Savepoint, Shared, TransactionStatus, leaves_failed_block};
 use crate::transaction::locks::advisory_locks::AdvisoryLocks;
 use crate::transaction::locks::transaction_locks::Locker;
@@ -69,7 +69,7 @@ pub struct Session {
     shapes: LastShapes,
     /// The normalized form of the last executed statement, under which its statistics are recorded.
     pub(super) shape: Option<Shape>,
-    pub(super) texts: KnownTexts,
+    pub(super) texts: StatementCaches,
     /// The latest catalog of all databases that the session has seen, and the part of that catalog for the session's database.
     pub(super) likely_catalogs: Option<(Arc<Catalog>, Arc<Catalog>)>,
     /// The snapshot taken for the last Parse message. The next statement reuses it if the client sent that statement before the snapshot
@@ -79,9 +79,9 @@ pub struct Session {
     /// Whether the current statement does not count as activity that keeps compute nodes running.
     pub(super) is_lightweight: bool,
     /// The value of `is_superuser` that was last reported to the client.
-    pub(super) told_superuser: bool,
+    pub(super) reported_superuser: bool,
     /// The state needed to move the session to another node. Set only if a proxy relays the session.
-    pub(super) mobility: Option<Box<Mobility>>,
+    pub(super) mobility: Option<Box<RelayState>>,
     /// The time spent parsing the last query string. It is deducted from the timeout of the string's first statement.
     parsed_in: Duration,
     pub(super) cancel: CancelHandle,
@@ -107,7 +107,7 @@ impl Session {
         if let Some(view) = session.statement.engine.client.known_view() {
             session.statement.cell.bind_roles(&view.catalog.access);
         }
-        session.told_superuser = session.statement.settings.lock().is_superuser();
+        session.reported_superuser = session.statement.settings.lock().is_superuser();
         session.advisory_locks.belong_to(&session.locker);
         Ok(session)
     }
@@ -135,12 +135,12 @@ impl Session {
             source: SourceText::default(),
             shapes: LastShapes::default(),
             shape: None,
-            texts: KnownTexts::default(),
+            texts: StatementCaches::default(),
             likely_catalogs: None,
             parse_snapshot: None,
             sql_bodies: SqlBodies::default(),
             is_lightweight: false,
-            told_superuser: false,
+            reported_superuser: false,
             mobility: None,
             parsed_in: Duration::ZERO,
             cancel,
@@ -182,7 +182,7 @@ impl Session {
     pub fn take_parameter_changes(&mut self) -> Vec<(String, String)> {
         let mut settings = self.statement.settings.lock();
         let (mut changes, is_superuser) = (settings.take_changes(), settings.is_superuser());
-        if std::mem::replace(&mut self.told_superuser, is_superuser) != is_superuser {
+        if std::mem::replace(&mut self.reported_superuser, is_superuser) != is_superuser {
             changes.push((IS_SUPERUSER.into(), if is_superuser { "on" } else { "off" }.into()));
         }
         changes
@@ -244,7 +244,7 @@ impl Session {
     ) -> BoxFuture<'a, Result<Arc<Prepared>, SqlError>> {
         async move {
             if matches!(self.block, Block::Failed) && !leaves_failed_block(&statement.command) {
-                return Err(if self.take_loss() { lost_transaction() } else { SqlError::aborted_block() });
+                return Err(if self.take_lost_flag() { lost_transaction() } else { SqlError::aborted_block() });
             }
             self.source = statement.source.clone();
             self.listed.runs(&self.source, open_sessions::now(), !matches!(self.block, Block::None));
@@ -262,11 +262,11 @@ impl Session {
 
     /// Adds to an error its position in the current statement's text, and the names of user-defined types.
     fn located(&self, error: SqlError) -> SqlError {
-        self.in_users_words(error).located_in(&self.source)
+        self.with_type_names(error).located_in(&self.source)
     }
 
     /// Fills in the names of user-defined types in an error's text.
-    pub fn in_users_words(&self, error: SqlError) -> SqlError {
+    pub fn with_type_names(&self, error: SqlError) -> SqlError {
         user_types::named_error(&self.statement.cell.catalog(), &self.statement.search_path(), error)
     }
 
@@ -304,7 +304,7 @@ impl Session {
         };
         let mut ended = lifetime.run(work).await.and_then(|response| self.for_client(response));
         self.parse_snapshot = None;
-        if self.take_loss() && ended.is_err() {
+        if self.take_lost_flag() && ended.is_err() {
             ended = Err(lost_transaction());
         }
         // An idle session does not hold on to the statement's text.
@@ -327,7 +327,7 @@ impl Session {
         }
         match ended {
             Ok(response) => Ok(response.within(lifetime)),
-            Err(error) => Err(self.in_users_words(error).located_in(&source)),
+            Err(error) => Err(self.with_type_names(error).located_in(&source)),
         }
     }
 
@@ -353,7 +353,7 @@ impl Session {
     fn begin_statement(&mut self) {
         self.statement.cell.moments.begin_statement();
         if matches!(self.block, Block::None) {
-            self.forget_stopped_end();
+            self.clean_up_interrupted_end();
             self.statement.settings.lock().end_local();
         }
         self.apply_settings();
@@ -361,7 +361,7 @@ impl Session {
 
     /// Handles an error, such as that of a result stream: fails the open transaction block and releases the locks of the failed part.
     pub fn fail(&mut self) {
-        self.leave_own_block();
+        self.abort_own_block();
         if matches!(self.block, Block::Open(_)) {
             self.block = Block::Failed;
         }

@@ -21,8 +21,8 @@ use crate::program::prepared_query::{Inputs, PreparedQuery};
 use crate::session::connection::Session;
 use crate::session::prepared::Request;
 use crate::session::transactions::transaction_block::Block;
-use crate::transaction::cursor_places::CursorPlace;
-use crate::transaction::cursor_rows::{Behind, Cursor, ScrolledRows, Wanted, wanted_rows};
+use crate::transaction::cursor_places::CursorPosition;
+use crate::transaction::cursor_rows::{Cursor, ScrollBuffer, ScrolledRows, Wanted, wanted_rows};
 use crate::transaction::named_statements::ListedCursor;
 use crate::transaction::state::Transaction;
 
@@ -73,16 +73,16 @@ impl Session {
                 (planned.columns_before(handles), handles, self.statement.rows(planned.columns_before(0), stream, "FETCH", true))
             }
         };
-        let place = (handles > 0).then(|| Arc::new(CursorPlace::new(handles)));
+        let place = (handles > 0).then(|| Arc::new(CursorPosition::new(handles)));
         let behind = match declare.scroll {
-            Some(true) => Behind::All(MemoryConsumer::new("cursor").register(&self.statement.engine.memory())),
-            None if handles == 0 => Behind::Few,
-            _ => Behind::None,
+            Some(true) => ScrollBuffer::All(MemoryConsumer::new("cursor").register(&self.statement.engine.memory())),
+            None if handles == 0 => ScrollBuffer::Few,
+            _ => ScrollBuffer::None,
         };
         if locks_rows {
             rows = self.statement.all_locked(rows).await?;
         }
-        let rows = Arc::new(Mutex::new(ScrolledRows::new(rows.stream, behind).standing_at(place.clone())));
+        let rows = Arc::new(Mutex::new(ScrolledRows::new(rows.stream, behind).with_position(place.clone())));
         let is_held = declare.hold == Some(true);
         let is_scrollable = declare.scroll == Some(true);
         let (locks_rows, is_binary) = (place.is_some(), declare.binary == Some(true));
@@ -137,7 +137,7 @@ impl Session {
     }
 
     /// Closes a cursor if it exists, as the protocol's Close message does.
-    pub fn forget_cursor(&mut self, name: &str) {
+    pub fn close_cursor_if_open(&mut self, name: &str) {
         if self.statement.cursors.lock().remove(name).is_some() {
             self.statement.cell.listed.cursors.lock().remove(name);
         }
@@ -149,19 +149,19 @@ impl Session {
     }
 
     /// Closes the cursors for which `stays` returns false.
-    pub(crate) fn keep_cursors(&self, mut stays: impl FnMut(&str, &mut Cursor) -> bool) {
+    pub(crate) fn retain_cursors(&self, mut stays: impl FnMut(&str, &mut Cursor) -> bool) {
         for (name, _) in self.statement.cursors.lock().extract_if(|name, cursor| !stays(name, cursor)) {
             self.statement.cell.listed.cursors.lock().remove(&name);
         }
     }
 
     pub(crate) fn close_cursors(&mut self) {
-        self.keep_cursors(|_, _| false);
+        self.retain_cursors(|_, _| false);
     }
 
     /// Closes the cursors of a transaction that has ended. Cursors WITH HOLD stay open if the transaction has committed.
     pub(crate) fn end_cursors(&mut self, committed: bool) {
-        self.keep_cursors(|_, cursor| {
+        self.retain_cursors(|_, cursor| {
             cursor.is_kept |= cursor.is_held && committed;
             cursor.is_kept
         });
@@ -201,7 +201,7 @@ impl Session {
             CloseCursor::Specific { name } => {
                 let name = fold(name);
                 self.cursor(&name)?;
-                self.forget_cursor(&name);
+                self.close_cursor_if_open(&name);
                 Ok(Response::Complete("CLOSE CURSOR".into()))
             }
         }

@@ -36,7 +36,7 @@ use crate::session::connection::Session;
 use crate::session::explain::statement;
 use crate::session::prepared::Job;
 use crate::session::show;
-use crate::session::transactions::transaction_block::{Block, is_transaction_control, leaves_failure};
+use crate::session::transactions::transaction_block::{Block, is_commit_or_rollback, is_transaction_control};
 use crate::transaction::state::Transaction;
 
 impl Session {
@@ -59,7 +59,7 @@ impl Session {
     /// Runs a utility statement of a function. Postponed locks are taken first, because the statement may take long or have effects that a
     /// restart does not undo.
     async fn run_nested_utility(&mut self, job: Job<'_>) -> Result<Response, SqlError> {
-        if let Some(action) = job.sql().and_then(change_of_session) {
+        if let Some(action) = job.sql().and_then(session_state_change) {
             self.statement.cell.check_unrestricted(action)?;
         }
         let can_be_undone = matches!(job.sql(), Some(Statement::NOTIFY { .. })) || call_in(&job.statement.parsed).is_some();
@@ -76,7 +76,7 @@ impl Session {
     }
 
     async fn dispatched(&mut self, statement: &Statement, job: Job<'_>) -> Result<Response, SqlError> {
-        if matches!(self.block, Block::Failed) && !leaves_failure(statement) {
+        if matches!(self.block, Block::Failed) && !is_commit_or_rollback(statement) {
             return Err(SqlError::aborted_block());
         }
         self.check_alone(statement)?;
@@ -100,7 +100,7 @@ impl Session {
                 Box::pin(self.prepare_named(name, data_types, Statement::clone(statement))).await
             }
             Statement::Execute { name: Some(name), parameters, immediate: false, .. } => {
-                match self.executed_with_constants(name, parameters)? {
+                match self.constant_execute_request(name, parameters)? {
                     Some(executed) => self.dispatch(Job::new(&executed.statement, &executed.values)).await,
                     None => self.in_transaction(job, None).await,
                 }
@@ -123,14 +123,14 @@ impl Session {
             other => {
                 let source = changes_policies(other).then(|| self.source.clone());
                 let response = self.in_transaction(job, None).await?;
-                source.iter().for_each(|source| self.note_rights(source));
+                source.iter().for_each(|source| self.log_privilege_change(source));
                 Ok(response)
             }
         }
     }
 
     /// Writes an audit record of a statement that changed roles, privileges or policies.
-    fn note_rights(&self, source: &SourceText) {
+    fn log_privilege_change(&self, source: &SourceText) {
         tracing::info!(role = self.statement.options.user, statement = &**source, "roles or rights changed");
     }
 
@@ -158,7 +158,7 @@ impl Session {
         match statement {
             PgStatement::Move { cursor, direction } => return self.move_cursor(cursor, direction).await,
             PgStatement::Access(AccessStatement::SetIdentity { what, local, role, resets }) => {
-                self.become_role(*what, *local, role.as_ref()).await?;
+                self.set_role(*what, *local, role.as_ref()).await?;
                 return Ok(Response::Complete(if *resets { "RESET" } else { "SET" }.into()));
             }
             PgStatement::SetConstraints { .. } if !self.is_in_block() => {
@@ -175,20 +175,20 @@ impl Session {
         }
         let source = matches!(*statement, PgStatement::Access(_)).then(|| self.source.clone());
         let response = self.in_transaction(job, None).await?;
-        source.iter().for_each(|source| self.note_rights(source));
+        source.iter().for_each(|source| self.log_privilege_change(source));
         Ok(response)
     }
 
     pub(super) async fn step(&mut self, job: Job<'_>, transaction: &mut Transaction) -> Result<Response, SqlError> {
         self.statement.is_in_block = !matches!(self.block, Block::None);
-        self.statement.cell.saying.lock().clear();
+        self.statement.cell.pending_notifications.lock().clear();
         let began_on = transaction.view().clone();
         let mut done = match job.statement.is_of_rows {
             true => self.run_rows_job(job, transaction).await,
             false => Box::pin(self.run_utility_job(job, transaction)).await,
         };
         if done.is_ok() {
-            transaction.notifications.extend(self.statement.cell.saying.lock().drain(..));
+            transaction.notifications.extend(self.statement.cell.pending_notifications.lock().drain(..));
         }
         if done.is_ok() && transaction.has_redefined() {
             done = Box::pin(self.statement.lock_redefined_tables(began_on, transaction)).await.and(done);
@@ -237,7 +237,7 @@ impl Session {
         }
         match statement {
             Statement::Explain { .. } => statement::explain(self, statement, transaction).await,
-            _ => self.run_once_only(&statement, transaction).await,
+            _ => self.run_inner_statement(&statement, transaction).await,
         }
     }
 
@@ -283,7 +283,7 @@ impl Session {
         let options = copy_options(&self.statement, copy)?;
         let statement = copy_to_statement(&self.statement, &copy.what, transaction)?;
         let progress = copy_progress(&self.statement, &copy.what, transaction)?;
-        let rows = match self.run_once_only(&statement, transaction).await? {
+        let rows = match self.run_inner_statement(&statement, transaction).await? {
             Response::Rows(rows) => rows,
             Response::Values(values) => self.statement.streamed(values)?,
             _ => return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY query must have a RETURNING clause")),
@@ -294,7 +294,7 @@ impl Session {
 
 /// Describes how a statement changes session state, worded for the error that forbids it in a security-restricted operation. Returns `None`
 /// for other statements.
-fn change_of_session(statement: &Statement) -> Option<&'static str> {
+fn session_state_change(statement: &Statement) -> Option<&'static str> {
     Some(match statement {
         Statement::Prepare { .. } => "execute PREPARE",
         Statement::Deallocate { .. } => "execute DEALLOCATE",

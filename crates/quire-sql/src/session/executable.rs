@@ -44,7 +44,7 @@ pub(crate) struct Executable {
     /// The positions and types of the parameters whose values a client may give as object names, such as `regclass`.
     pub(super) named_parameters: Vec<(usize, Type)>,
     /// Whether the statement's only table is in the first schema of the search path, so that no newer table can hide it.
-    is_found_first: bool,
+    is_in_first_schema: bool,
 }
 
 pub(crate) enum Body {
@@ -108,7 +108,7 @@ impl Executable {
             has_effects,
             exports_snapshot,
             named_parameters: unchecked.iter().map(|ty| ty.base(catalog)).enumerate().filter(may_be_name).collect(),
-            is_found_first: body.table().zip(first_schema).is_some_and(|(table, schema)| table.schema == schema.id),
+            is_in_first_schema: body.table().zip(first_schema).is_some_and(|(table, schema)| table.schema == schema.id),
             body,
         })
     }
@@ -157,7 +157,7 @@ impl Executable {
     /// Whether the statement reads only `rows`, and the transaction holds their locks, so that no other session can have changed them. A
     /// query of a table that the transaction has not written always takes a snapshot, to check its privileges.
     pub(super) fn reads_only_held(&self, rows: &NamedRows, transaction: &Transaction) -> bool {
-        self.is_found_first
+        self.is_in_first_schema
             && self
                 .change()
                 .map_or_else(|| self.is_brief() && transaction.own().get(&rows.table).is_some(), PreparedChange::reads_only_named_rows)
@@ -167,7 +167,7 @@ impl Executable {
     /// Whether the statement is an INSERT of given values. If such an INSERT succeeds on an older read view, it would succeed on a new one
     /// too, or else the log rejects the commit.
     pub(super) fn inserts_values(&self) -> bool {
-        self.is_found_first && self.named_parameters.is_empty() && self.change().is_some_and(PreparedChange::inserts_values)
+        self.is_in_first_schema && self.named_parameters.is_empty() && self.change().is_some_and(PreparedChange::inserts_values)
     }
 
     /// Returns the parameter values with object names, such as those given for `regclass`, resolved to the objects.

@@ -19,7 +19,7 @@ use crate::ddl::locks::lock_waits::is_of_rows;
 use crate::names::resolver::Resolver;
 use crate::session::connection::Session;
 use crate::session::executable::Executable;
-use crate::session::prepared::{KeptStatement, Request};
+use crate::session::prepared::{Request, ReusableStatement};
 use crate::session::transactions::transaction_block::{Block, is_transaction_control};
 
 /// The maximum length of a statement that is bound before its snapshot. Longer ones are not, because a statement that fails early is bound
@@ -81,11 +81,11 @@ impl Session {
 
     /// Prepares a query or DML statement under the last known catalog, before its snapshot. Returns `None` for an invalid statement, whose
     /// error is reported when it runs.
-    pub(super) fn forecast(&mut self, statement: &KeptStatement) -> Option<Arc<Executable>> {
+    pub(super) fn forecast(&mut self, statement: &ReusableStatement) -> Option<Arc<Executable>> {
         statement.is_of_rows.then(|| self.forecast_if(statement, &|_| statement.parsed.source.len() <= TEXT_BYTES_MAX))?
     }
 
-    fn forecast_if(&mut self, statement: &KeptStatement, may_bind: &dyn Fn(&Session) -> bool) -> Option<Arc<Executable>> {
+    fn forecast_if(&mut self, statement: &ReusableStatement, may_bind: &dyn Fn(&Session) -> bool) -> Option<Arc<Executable>> {
         self.enter_likely_scope()?;
         statement.executable(&self.statement).or_else(|| {
             let sql = statement.parsed.command.sql().filter(|_| !statement.is_template && may_bind(self))?;

@@ -19,9 +19,9 @@ use crate::planner::parameters::{Parameters, Sender, substitute_values_in};
 use crate::session::analysis::inferred;
 use crate::session::connection::Session;
 use crate::session::executable::Executable;
-use crate::session::prepared::{KeptStatement, Prepared, Request};
+use crate::session::prepared::{Prepared, Request, ReusableStatement};
 use crate::session::templates::Template;
-use crate::session::text_cache::{TEXT_BYTES_MAX, TriedTemplate};
+use crate::session::text_cache::{TEXT_BYTES_MAX, TemplateForm};
 use crate::session::transactions::transaction_block::is_transaction_control;
 
 /// The maximum number of prepared forms cached for one statement template: for constants of different types (`5` and `5.5`), and for a few
@@ -50,7 +50,7 @@ const PLAIN_TYPES: [Type; 16] = [
 
 impl Session {
     /// Returns the cached parse of the text of a Parse message.
-    pub fn known_statement(&self, sql: &str) -> Option<Arc<Parsed>> {
+    pub fn cached_statement(&self, sql: &str) -> Option<Arc<Parsed>> {
         self.texts.prepared.get(sql).map(|known| known.statement.parsed.clone())
     }
 
@@ -58,7 +58,7 @@ impl Session {
     pub fn remember(&mut self, prepared: &Arc<Prepared>, bytes: usize) {
         let text = &prepared.statement.parsed.source;
         let is_known = self.texts.prepared.get(text).is_some_and(|known| Arc::ptr_eq(known, prepared));
-        if !is_known && self.texts.prepared.recurs(text) && self.may_keep(&prepared.statement, bytes) {
+        if !is_known && self.texts.prepared.recurs(text) && self.may_cache(&prepared.statement, bytes) {
             self.texts.prepared.insert(text, prepared.clone());
         }
     }
@@ -67,10 +67,10 @@ impl Session {
     /// string as sent.
     pub fn requests(&mut self, statements: Vec<Parsed>, bytes: usize) -> Vec<Request> {
         let requests: Vec<Request> =
-            statements.into_iter().map(|parsed| Request::of(Arc::new(KeptStatement::of(parsed)), vec![])).collect();
+            statements.into_iter().map(|parsed| Request::of(Arc::new(ReusableStatement::of(parsed)), vec![])).collect();
         if let [Request { statement, source, .. }] = &requests[..]
             && self.texts.simple.recurs(source)
-            && self.may_keep(statement, bytes)
+            && self.may_cache(statement, bytes)
         {
             self.texts.simple.insert(source, statement.clone());
         }
@@ -79,7 +79,7 @@ impl Session {
 
     /// Whether a statement may be cached by its text: it is of a kind that recurs, and its syntax tree depends on the text alone. A text
     /// that is shorter than the `bytes` sent had a name truncated, and the client must get that notice each time.
-    fn may_keep(&self, statement: &KeptStatement, bytes: usize) -> bool {
+    fn may_cache(&self, statement: &ReusableStatement, bytes: usize) -> bool {
         let Parsed { command, source } = &*statement.parsed;
         let (text, database) = (source.to_lowercase().replace('"', ""), self.statement.options.database.to_lowercase());
         (statement.is_of_rows || command.sql().is_some_and(is_transaction_control))
@@ -88,7 +88,7 @@ impl Session {
     }
 
     /// Returns a request for a query string without parsing it, if the string or its template is cached.
-    pub fn known_request(&mut self, sql: &str) -> Option<Request> {
+    pub fn cached_request(&mut self, sql: &str) -> Option<Request> {
         if let Some(known) = self.texts.simple.get(sql) {
             return Some(Request::of(known.clone(), vec![]));
         }
@@ -119,7 +119,7 @@ impl Session {
         let mut forms = forms[forms.len().saturating_sub(FORMS_MAX - 1)..].to_vec();
         self.enter_scope_to_prepare()?;
         let prepared = self.try_template(sql, template, given.clone().collect()).map(Arc::new);
-        forms.push(TriedTemplate { context, given: given.collect(), prepared: prepared.clone() });
+        forms.push(TemplateForm { context, given: given.collect(), prepared: prepared.clone() });
         self.texts.templates.insert(&template.text, forms);
         prepared
     }
@@ -130,8 +130,8 @@ impl Session {
         if !is_short(sql) || long_names::cut(sql).is_some() {
             return None;
         }
-        let (cx, text) = (&self.statement, KeptStatement::of(only_statement(sql)?));
-        let written = text.parsed.command.sql().filter(|written| self.binds_briefly(written) && self.may_keep(&text, sql.len()))?;
+        let (cx, text) = (&self.statement, ReusableStatement::of(only_statement(sql)?));
+        let written = text.parsed.command.sql().filter(|written| self.binds_briefly(written) && self.may_cache(&text, sql.len()))?;
         let meant = cx.bind_with(&text.parameters, &mut |binder| binder.statement(written)).ok()?.statement;
         let (parsed, env) = (Arc::new(only_statement(&template.text)?), text.parameters.environment(&cx.cell));
         let open = parsed.command.sql()?;
@@ -143,7 +143,7 @@ impl Session {
         }
         let mut filled = bound.statement.clone();
         substitute_values_in(&mut filled, &self.read_constants(template, &parameters)?, &cx.cell).ok().filter(|()| filled == meant)?;
-        let mut statement = KeptStatement::new(parsed, Parameters::new(bound.findings.parameters.clone(), vec![], Sender::Client));
+        let mut statement = ReusableStatement::new(parsed, Parameters::new(bound.findings.parameters.clone(), vec![], Sender::Client));
         statement.is_template = true;
         statement.keep(Executable::new(cx, bound, &statement.parameters, &env).ok().filter(Executable::is_brief)?);
         Some(Prepared { statement: Arc::new(statement), parameters, columns: None, analysed: None })

@@ -43,9 +43,9 @@ pub type StateEntry = (String, Vec<u8>);
 
 /// The session state that has been reported to the proxy, and the changes still to be reported.
 #[derive(Default)]
-pub(crate) struct Mobility {
+pub(crate) struct RelayState {
     changes: Vec<StateEntry>,
-    has_told_identity: bool,
+    has_reported_identity: bool,
     settings: Option<SettingsState>,
     sequences: SequencesState,
     dormant: HashMap<String, StatementState>,
@@ -108,7 +108,7 @@ impl Session {
     fn restore(&mut self, entry: &StateEntry) -> Result<(), SqlError> {
         let mobility = self.mobility.get_or_insert_default();
         match (entry.0.as_str(), entry.0.strip_prefix(STATEMENT_KEY)) {
-            (IDENTITY, _) => mobility.has_told_identity = true,
+            (IDENTITY, _) => mobility.has_reported_identity = true,
             (SETTINGS, _) => {
                 let state = mobility.settings.insert(decoded(entry)?);
                 self.statement.settings.lock().adopt(state, self.statement.options.is_superuser())?;
@@ -145,7 +145,7 @@ impl Session {
     }
 
     /// Returns whether the client has yet to be told that its transaction was lost with a node, and clears that flag.
-    pub fn take_loss(&mut self) -> bool {
+    pub fn take_lost_flag(&mut self) -> bool {
         self.mobility.as_mut().is_some_and(|mobility| std::mem::take(&mut mobility.is_lost))
     }
 
@@ -168,7 +168,7 @@ impl Session {
     pub fn take_state_changes(&mut self) -> Vec<StateEntry> {
         let Some(mobility) = &mut self.mobility else { return vec![] };
         let cell = &self.statement.cell;
-        if !std::mem::replace(&mut mobility.has_told_identity, true) {
+        if !std::mem::replace(&mut mobility.has_reported_identity, true) {
             let identity = IdentityState { role: cell.login().unwrap_or_default(), database: cell.database(), began: self.listed.began };
             mobility.changes.push(encoded(IDENTITY, &identity));
         }
@@ -298,7 +298,7 @@ pub fn resume_session<'a>(
         state.iter().try_for_each(|entry| session.restore(entry))?;
         // An earlier version hands over only the names of roles.
         session.statement.cell.bind_roles(&catalog.access);
-        session.told_superuser = session.statement.settings.lock().is_superuser();
+        session.reported_superuser = session.statement.settings.lock().is_superuser();
         session.apply_settings();
         Ok(session)
     }

@@ -16,7 +16,7 @@ use crate::session::connection::Session;
 use crate::transaction::state::Transaction;
 
 /// A transaction's LISTEN and UNLISTEN commands, held from the start of its commit until the outcome is known.
-pub(crate) struct Listens {
+pub(crate) struct PendingListens {
     said: Vec<ListenCommand>,
     before: PreviousChannels,
 }
@@ -48,7 +48,7 @@ impl Session {
     }
 
     /// Starts applying a transaction's LISTEN and UNLISTEN commands, just before the transaction commits.
-    pub(crate) async fn begin_listening(&self, said: Vec<ListenCommand>) -> Result<Listens, SqlError> {
+    pub(crate) async fn begin_listening(&self, said: Vec<ListenCommand>) -> Result<PendingListens, SqlError> {
         let inbox = &self.statement.cell.inbox;
         let listens = said.iter().any(|said| matches!(said, ListenCommand::Listen(_)));
         let since = if listens { self.statement.engine.client.snapshot().await.map_err(client_error)?.lsn } else { Lsn(0) };
@@ -57,18 +57,18 @@ impl Session {
             inbox.settle(before, &said, false);
             return Err(SqlError::new(sqlstate::IO_ERROR, missed.to_string()));
         }
-        Ok(Listens { said, before })
+        Ok(PendingListens { said, before })
     }
 
     /// Makes a transaction's LISTEN and UNLISTEN commands final if it has committed, and undoes them otherwise.
-    pub(crate) fn end_listening(&self, listens: Option<Listens>, committed: bool) {
-        if let Some(Listens { said, before }) = listens {
+    pub(crate) fn end_listening(&self, listens: Option<PendingListens>, committed: bool) {
+        if let Some(PendingListens { said, before }) = listens {
             self.statement.cell.inbox.settle(before, &said, committed);
         }
     }
 
     /// Waits until the notifications that the session sent to itself have arrived, so that they precede the reply to its COMMIT.
-    pub(crate) async fn hear_own(&self, told: &[Notification], lsn: Lsn) {
+    pub(crate) async fn await_own_notifications(&self, told: &[Notification], lsn: Lsn) {
         if self.statement.cell.inbox.listens_to_any(told) {
             self.statement.engine.listeners.heard(lsn).await;
         }

@@ -23,7 +23,7 @@ use crate::session::executable::Executable;
 
 /// A reusable statement of a client or function, with its cached executable. A query or DML statement is prepared on its first execution,
 /// and again when its binding context changes.
-pub(crate) struct KeptStatement {
+pub(crate) struct ReusableStatement {
     pub(crate) parsed: Arc<Parsed>,
     /// The statement's parameters. Their values, if any, are only samples that show the fields of anonymous records.
     pub(crate) parameters: Parameters,
@@ -38,9 +38,9 @@ pub(crate) struct KeptStatement {
     executable: Mutex<Option<Arc<Executable>>>,
 }
 
-impl KeptStatement {
-    pub(crate) fn new(parsed: Arc<Parsed>, parameters: Parameters) -> KeptStatement {
-        KeptStatement {
+impl ReusableStatement {
+    pub(crate) fn new(parsed: Arc<Parsed>, parameters: Parameters) -> ReusableStatement {
+        ReusableStatement {
             is_of_rows: parsed.command.sql().is_some_and(is_of_rows),
             is_lightweight: parsed.kind() == StatementKind::Lightweight,
             is_template: false,
@@ -52,8 +52,8 @@ impl KeptStatement {
     }
 
     /// Creates a reusable statement without parameters.
-    pub(crate) fn of(parsed: Parsed) -> KeptStatement {
-        KeptStatement::new(Arc::new(parsed), Parameters::default())
+    pub(crate) fn of(parsed: Parsed) -> ReusableStatement {
+        ReusableStatement::new(Arc::new(parsed), Parameters::default())
     }
 
     /// Returns the statement's cached executable, if it is still valid in the current scope.
@@ -69,18 +69,18 @@ impl KeptStatement {
 
 /// A prepared statement, with its parameter types and result columns.
 pub struct Prepared {
-    pub(crate) statement: Arc<KeptStatement>,
+    pub(crate) statement: Arc<ReusableStatement>,
     /// The types of the parameters `$1`, `$2`, ….
     pub parameters: Vec<WireType>,
     /// The result columns; `None` if the statement returns no rows.
     pub columns: Option<Arc<Vec<OutputColumn>>>,
     /// The inputs of the statement's analysis. Set if the analysis can be reused for the same text.
-    pub(super) analysed: Option<Analysed>,
+    pub(super) analysed: Option<AnalysisKey>,
 }
 
 /// Everything besides its text that the analysis of a statement depends on.
 #[derive(PartialEq)]
-pub(crate) struct Analysed {
+pub(crate) struct AnalysisKey {
     pub(super) context: BindingContext,
     pub(super) given: Vec<Type>,
     pub(super) is_named: bool,
@@ -98,7 +98,7 @@ pub(crate) type Statements = HashMap<String, Option<Arc<Prepared>>, foldhash::fa
 
 /// A client's request to execute a statement with given parameter values.
 pub struct Request {
-    pub(super) statement: Arc<KeptStatement>,
+    pub(super) statement: Arc<ReusableStatement>,
     pub(super) values: Vec<RowValue>,
     /// The statement's text as the client sent it.
     pub(super) source: SourceText,
@@ -112,7 +112,7 @@ impl Request {
         Request::of(prepared.statement.clone(), values)
     }
 
-    pub(super) fn of(statement: Arc<KeptStatement>, values: Vec<RowValue>) -> Request {
+    pub(super) fn of(statement: Arc<ReusableStatement>, values: Vec<RowValue>) -> Request {
         Request { source: statement.parsed.source.clone(), statement, values, expected: None }
     }
 
@@ -125,7 +125,7 @@ impl Request {
 /// One execution of a statement, with its parameter values.
 #[derive(Clone, Copy)]
 pub(crate) struct Job<'a> {
-    pub(crate) statement: &'a KeptStatement,
+    pub(crate) statement: &'a ReusableStatement,
     pub(crate) values: &'a [RowValue],
     /// The maximum number of rows that a query returns and locks.
     pub(crate) rows_max: Option<usize>,
@@ -133,7 +133,7 @@ pub(crate) struct Job<'a> {
 
 impl<'a> Job<'a> {
     #[inline]
-    pub(crate) fn new(statement: &'a KeptStatement, values: &'a [RowValue]) -> Job<'a> {
+    pub(crate) fn new(statement: &'a ReusableStatement, values: &'a [RowValue]) -> Job<'a> {
         Job { statement, values, rows_max: None }
     }
 

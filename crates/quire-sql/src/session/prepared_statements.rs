@@ -55,7 +55,7 @@ impl Session {
 
     /// Stores a prepared statement under a name that was already checked. A session that can move needs `sent`: the Parse message's text
     /// and type oids.
-    pub fn keep_statement(&mut self, name: String, prepared: Option<Arc<Prepared>>, sent: Option<(String, Vec<u32>)>) {
+    pub fn store_statement(&mut self, name: String, prepared: Option<Arc<Prepared>>, sent: Option<(String, Vec<u32>)>) {
         self.note_prepared(&name, prepared.as_deref(), sent);
         self.keep(name, prepared, false);
     }
@@ -104,7 +104,7 @@ impl Session {
     }
 
     /// Returns the prepared statement that an EXECUTE names, and checks that it has `given` parameters.
-    fn meant_by(&self, name: &ast::ObjectName, given: usize) -> Result<Arc<Prepared>, SqlError> {
+    fn statement_to_execute(&self, name: &ast::ObjectName, given: usize) -> Result<Arc<Prepared>, SqlError> {
         let (_, name) = quire_syntax::identifiers::split(name)?;
         let Some(prepared) = self.statement_named(&name)? else { return Err(SqlError::syntax("the prepared statement is empty")) };
         let wanted = prepared.parameters.len();
@@ -117,8 +117,8 @@ impl Session {
 
     /// Converts an EXECUTE whose arguments are all plain constants to a request like those of the protocol, since such arguments need no
     /// snapshot. Returns `None` for other arguments.
-    pub(crate) fn executed_with_constants(&self, name: &ast::ObjectName, given: &[Expr]) -> Result<Option<Request>, SqlError> {
-        let (prepared, env) = (self.meant_by(name, given.len())?, SessionEnvironment::new(&self.statement.cell));
+    pub(crate) fn constant_execute_request(&self, name: &ast::ObjectName, given: &[Expr]) -> Result<Option<Request>, SqlError> {
+        let (prepared, env) = (self.statement_to_execute(name, given.len())?, SessionEnvironment::new(&self.statement.cell));
         let mut binder = Binder::new(&env, Options::default(), vec![]);
         // An invalid argument is reported later, when the arguments are evaluated.
         let values = given.iter().zip(&prepared.parameters).map(|(expr, ty)| {
@@ -139,7 +139,7 @@ impl Session {
         given: &[Expr],
         transaction: &mut Transaction,
     ) -> Result<Statement, SqlError> {
-        let prepared = self.meant_by(name, given.len())?;
+        let prepared = self.statement_to_execute(name, given.len())?;
         self.statement.fetch_rights(transaction).await?;
         let arguments = self.statement.bind_with(&self.statement.parameters, &mut |binder| bind_arguments(binder, &prepared, given))?;
         let values = self.statement.evaluate_arguments(arguments, transaction).await?;

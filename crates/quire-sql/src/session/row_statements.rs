@@ -19,7 +19,7 @@ use crate::planner::parameters::Parameters;
 use crate::program::prepared_query::QueryRows;
 use crate::session::connection::Session;
 use crate::session::executable::{Body, Executable};
-use crate::session::prepared::{Job, KeptStatement};
+use crate::session::prepared::{Job, ReusableStatement};
 use crate::transaction::locks::table_locks::Stage;
 use crate::transaction::state::Transaction;
 
@@ -34,7 +34,7 @@ impl Session {
     }
 
     /// Runs the query or the change within a utility statement, with the parameters of that statement.
-    pub(super) fn run_once_only<'a>(
+    pub(super) fn run_inner_statement<'a>(
         &'a mut self,
         statement: &'a Statement,
         transaction: &'a mut Transaction,
@@ -48,13 +48,13 @@ impl Session {
         .boxed()
     }
 
-    async fn prepare_to_run(&self, statement: &KeptStatement, transaction: &mut Transaction) -> Result<Arc<Executable>, SqlError> {
+    async fn prepare_to_run(&self, statement: &ReusableStatement, transaction: &mut Transaction) -> Result<Arc<Executable>, SqlError> {
         // Only the speculatively prepared executable can run without a snapshot.
         if transaction.is_at_hand() && !transaction.is_within_statement {
             transaction.refresh(self.snapshot().await?)?;
             self.statement.cell.set(transaction.scope());
         }
-        let as_sent = if statement.is_template { parse::split(&self.source)?.pop().map(KeptStatement::of) } else { None };
+        let as_sent = if statement.is_template { parse::split(&self.source)?.pop().map(ReusableStatement::of) } else { None };
         let (statement, mut reached) = (as_sent.as_ref().unwrap_or(statement), Findings::default());
         let sql = statement.parsed.command.sql().ok_or_else(|| SqlError::internal("a utility statement has no executable"))?;
         match Executable::bind(&self.statement, sql, &statement.parameters, &mut reached) {

@@ -10,7 +10,7 @@ use sqlparser::ast::{ObjectName, SchemaName, Statement};
 use crate::SqlError;
 use crate::dml::response::Response;
 use crate::session::connection::Session;
-use crate::session::prepared::{Job, KeptStatement};
+use crate::session::prepared::{Job, ReusableStatement};
 use crate::transaction::access::identity::ActingAs;
 use crate::transaction::state::Transaction;
 
@@ -56,7 +56,7 @@ impl Session {
     async fn fill(&mut self, elements: &[Command], transaction: &mut Transaction) -> Result<(), SqlError> {
         for element in elements {
             self.statement.cell.set(transaction.scope());
-            let statement = KeptStatement::of(Parsed { command: element.clone(), source: self.source.clone() });
+            let statement = ReusableStatement::of(Parsed { command: element.clone(), source: self.source.clone() });
             Box::pin(self.step(Job::new(&statement, &[]), transaction)).await?;
         }
         Ok(())

@@ -28,7 +28,7 @@ use crate::dml::response::Response;
 use crate::planner::query_run;
 use crate::session::connection::Session;
 use crate::session::show;
-use crate::session::text_cache::KnownTexts;
+use crate::session::text_cache::StatementCaches;
 use crate::session::transactions::as_of::AS_OF;
 use crate::session::transactions::transaction_block::Block;
 use crate::transaction::access::restricted_settings::{is_restricted, needs_superuser};
@@ -239,7 +239,7 @@ impl Session {
     }
 
     /// Runs SET ROLE, SET SESSION AUTHORIZATION or their RESET.
-    pub(crate) async fn become_role(&mut self, what: Identity, local: bool, role: Option<&Ident>) -> Result<(), SqlError> {
+    pub(crate) async fn set_role(&mut self, what: Identity, local: bool, role: Option<&Ident>) -> Result<(), SqlError> {
         let name = role.map(fold);
         let roles = if name.is_some() { Some(self.current_roles().await?) } else { None };
         if let Some((name, roles)) = name.as_ref().zip(roles.as_ref()) {
@@ -291,7 +291,7 @@ impl Session {
         }?;
         drop(settings);
         if is_point {
-            self.take_point();
+            self.apply_as_of();
         }
         Ok(())
     }
@@ -337,7 +337,7 @@ impl Session {
         // DISCARD ALL keeps the plans: the cache is shared by the node, and pools send DISCARD ALL whenever they reuse a connection.
         if *what == DiscardObject::PLANS {
             self.statement.engine.plans.clear();
-            self.texts = KnownTexts::default();
+            self.texts = StatementCaches::default();
         }
         Ok(Response::Complete(format!("DISCARD {what}")))
     }

@@ -8,7 +8,7 @@ use foldhash::fast::RandomState;
 use quire_binder::Type;
 
 use crate::planner::binding_context::BindingContext;
-use crate::session::prepared::{KeptStatement, Prepared};
+use crate::session::prepared::{Prepared, ReusableStatement};
 
 /// The maximum total bytes of statement text in one cache. A statement's trees take about 100 times the bytes of its text, and each session
 /// has its own caches.
@@ -22,19 +22,19 @@ const SEEN_MAX: usize = 512;
 
 /// A session's statement caches, keyed by text.
 #[derive(Default)]
-pub(crate) struct KnownTexts {
+pub(crate) struct StatementCaches {
     /// The cached statements of Parse messages.
     pub(super) prepared: TextCache<Arc<Prepared>>,
     /// The cached statements of simple query strings.
-    pub(super) simple: TextCache<Arc<KeptStatement>>,
+    pub(super) simple: TextCache<Arc<ReusableStatement>>,
     /// The cached templates: query strings without their constants. Each has several forms, because the constants' types may differ between
     /// texts.
-    pub(super) templates: TextCache<Vec<TriedTemplate>>,
+    pub(super) templates: TextCache<Vec<TemplateForm>>,
 }
 
 /// The cached result of checking whether a statement template can replace its texts, for one binding context and set of constant types.
 #[derive(Clone)]
-pub(crate) struct TriedTemplate {
+pub(crate) struct TemplateForm {
     pub(super) context: BindingContext,
     /// The types of the template's constants.
     pub(super) given: Vec<Type>,

@@ -59,7 +59,7 @@ impl Transaction {
 
     /// Records tables that LOCK TABLE protects from writers. A writer may have lost its locks, so the log also certifies that the tables
     /// stay unwritten.
-    pub(crate) fn keep_unwritten(&mut self, tables: impl Iterator<Item = TableId>) {
+    pub(crate) fn certify_unwritten(&mut self, tables: impl Iterator<Item = TableId>) {
         let granted_at = self.locks().newest(self.view().lsn).map_or(self.view().lsn, |newest| newest.lsn);
         for table in tables.filter(|_| !self.read_only) {
             self.locked_tables.entry(table).or_insert(granted_at);

@@ -11,21 +11,21 @@ use crate::transaction::locks::row_handles::RowHandle;
 
 /// The current row of a cursor that locks its rows, for `WHERE CURRENT OF`.
 #[derive(Debug)]
-pub(crate) struct CursorPlace {
+pub(crate) struct CursorPosition {
     /// The number of trailing columns of the cursor's rows that are row handles.
     handles: usize,
     /// The table and row id of each locked row that makes up the cursor's current row. Empty before the first row and after the last.
     pub(crate) rows: Mutex<Vec<(TableId, u64)>>,
 }
 
-impl CursorPlace {
+impl CursorPosition {
     /// Creates a cursor position before the first row.
-    pub(crate) fn new(handles: usize) -> CursorPlace {
-        CursorPlace { handles, rows: Mutex::default() }
+    pub(crate) fn new(handles: usize) -> CursorPosition {
+        CursorPosition { handles, rows: Mutex::default() }
     }
 
     /// Records the cursor's new current row; `None` if the cursor is not on a row.
-    pub(crate) fn stand_on(&self, row: Option<&RecordBatch>) {
+    pub(crate) fn set_current_row(&self, row: Option<&RecordBatch>) {
         let rows_of = |row: &RecordBatch| -> Vec<(TableId, u64)> {
             let columns = &row.columns()[row.num_columns() - self.handles..];
             let handles = columns.iter().filter_map(|column| RowHandle::read(column.as_binary_view_opt()?.value(0)));

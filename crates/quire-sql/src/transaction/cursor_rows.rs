@@ -14,7 +14,7 @@ use tokio::sync::Mutex;
 
 use crate::SqlError;
 use crate::base::result::OutputColumn;
-use crate::transaction::cursor_places::CursorPlace;
+use crate::transaction::cursor_places::CursorPosition;
 
 /// The open cursors by name. A session shares them with the functions that run in its transaction.
 pub(crate) type Cursors = Arc<parking_lot::Mutex<HashMap<String, Cursor>>>;
@@ -51,10 +51,10 @@ pub(crate) enum Wanted {
 
 /// The maximum bytes of past rows that a cursor without SCROLL or NO SCROLL retains. The cursor can move backward until it has discarded a
 /// row.
-const BEHIND_BYTES_MAX: usize = 64 << 10;
+const PAST_ROWS_BYTES_MAX: usize = 64 << 10;
 
 /// Which rows before its current row a cursor retains for moving backward.
-pub(crate) enum Behind {
+pub(crate) enum ScrollBuffer {
     /// SCROLL: the cursor retains all past rows, counted against the memory limit.
     All(MemoryReservation),
     /// Neither SCROLL nor NO SCROLL: the cursor retains past rows while they are few.
@@ -82,7 +82,7 @@ pub(crate) fn wanted_rows(rows: Arc<CursorRows>, wanted: Wanted, columns: usize)
 
 /// The rows of a cursor: the stream of unread rows, and a buffer of rows that may be fetched again.
 pub(crate) struct ScrolledRows {
-    to_come: BoxStream<'static, Result<RecordBatch, SqlError>>,
+    unread_batches: BoxStream<'static, Result<RecordBatch, SqlError>>,
     /// The buffered batches: the retained past rows, the current row, and rows read ahead.
     read: VecDeque<RecordBatch>,
     /// The number of rows discarded before the first buffered batch.
@@ -93,17 +93,26 @@ pub(crate) struct ScrolledRows {
     is_past_end: bool,
     /// Whether a read has failed or was cancelled, so that the stream may no longer continue at the right row.
     is_broken: bool,
-    behind: Behind,
+    behind: ScrollBuffer,
     /// Where the cursor publishes its current row, for `WHERE CURRENT OF`.
-    place: Option<Arc<CursorPlace>>,
+    place: Option<Arc<CursorPosition>>,
 }
 
 impl ScrolledRows {
-    pub(crate) fn new(to_come: BoxStream<'static, Result<RecordBatch, SqlError>>, behind: Behind) -> ScrolledRows {
-        ScrolledRows { to_come, read: VecDeque::new(), forgotten: 0, at: 0, is_past_end: false, is_broken: false, behind, place: None }
+    pub(crate) fn new(unread_batches: BoxStream<'static, Result<RecordBatch, SqlError>>, behind: ScrollBuffer) -> ScrolledRows {
+        ScrolledRows {
+            unread_batches,
+            read: VecDeque::new(),
+            forgotten: 0,
+            at: 0,
+            is_past_end: false,
+            is_broken: false,
+            behind,
+            place: None,
+        }
     }
 
-    pub(crate) fn standing_at(self, place: Option<Arc<CursorPlace>>) -> ScrolledRows {
+    pub(crate) fn with_position(self, place: Option<Arc<CursorPosition>>) -> ScrolledRows {
         ScrolledRows { place, ..self }
     }
 
@@ -112,7 +121,7 @@ impl ScrolledRows {
     pub(crate) async fn fetch(&mut self, wanted: Wanted) -> Result<Option<(RecordBatch, Option<Wanted>)>, SqlError> {
         let fetched = self.go_on(wanted).await;
         if let Some(place) = &self.place {
-            place.stand_on(self.current().as_ref());
+            place.set_current_row(self.current().as_ref());
         }
         fetched
     }
@@ -138,7 +147,7 @@ impl ScrolledRows {
                     0 => 0,
                     from_end => {
                         self.check_scroll()?;
-                        while self.read_on().await? {}
+                        while self.read_batch().await? {}
                         (self.known() as i64 + from_end).max(-1)
                     }
                 };
@@ -163,16 +172,16 @@ impl ScrolledRows {
     }
 
     /// Reads the next batch from the stream into the buffer. Returns false at the end.
-    async fn read_on(&mut self) -> Result<bool, SqlError> {
+    async fn read_batch(&mut self) -> Result<bool, SqlError> {
         if std::mem::replace(&mut self.is_broken, true) {
             return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, "cursor cannot be run again after it has failed"));
         }
-        while let Some(rows) = self.to_come.next().await {
+        while let Some(rows) = self.unread_batches.next().await {
             let rows = rows?;
             if rows.num_rows() == 0 {
                 continue;
             }
-            if let Behind::All(kept) = &self.behind {
+            if let ScrollBuffer::All(kept) = &self.behind {
                 kept.try_grow(bytes_of_rows(&rows)).map_err(datafusion_error)?;
             }
             self.read.push_back(rows);
@@ -188,7 +197,7 @@ impl ScrolledRows {
         if self.is_past_end {
             return Ok(None);
         }
-        if self.at == self.known() && !self.read_on().await? {
+        if self.at == self.known() && !self.read_batch().await? {
             self.is_past_end = true;
             return Ok(None);
         }
@@ -230,7 +239,7 @@ impl ScrolledRows {
             self.check_scroll()?;
         }
         while self.known() < rows {
-            if !self.read_on().await? {
+            if !self.read_batch().await? {
                 (self.at, self.is_past_end) = (self.known(), true);
                 return Ok(());
             }
@@ -256,9 +265,9 @@ impl ScrolledRows {
     /// Discards the buffered batches before the current row, unless the cursor may scroll back to them.
     fn forget(&mut self) {
         let kept_max = match self.behind {
-            Behind::All(_) => return,
-            Behind::Few if self.forgotten == 0 => BEHIND_BYTES_MAX,
-            Behind::Few | Behind::None => 0,
+            ScrollBuffer::All(_) => return,
+            ScrollBuffer::Few if self.forgotten == 0 => PAST_ROWS_BYTES_MAX,
+            ScrollBuffer::Few | ScrollBuffer::None => 0,
         };
         if kept_max > 0 && self.read.iter().map(bytes_of_rows).sum::<usize>() <= kept_max {
             return;
@@ -273,10 +282,12 @@ impl ScrolledRows {
 
     fn check_scroll(&self) -> Result<(), SqlError> {
         match &self.behind {
-            Behind::All(_) => Ok(()),
-            Behind::Few if self.forgotten == 0 => Ok(()),
-            Behind::Few | Behind::None => Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, "cursor can only scan forward")
-                .with_hint("Declare it with SCROLL option to enable backward scan.")),
+            ScrollBuffer::All(_) => Ok(()),
+            ScrollBuffer::Few if self.forgotten == 0 => Ok(()),
+            ScrollBuffer::Few | ScrollBuffer::None => {
+                Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, "cursor can only scan forward")
+                    .with_hint("Declare it with SCROLL option to enable backward scan."))
+            }
         }
     }
 }
@@ -292,7 +303,7 @@ mod tests {
     use super::*;
 
     /// Creates cursor rows with the values 1 to 5, in batches of two.
-    fn rows(behind: Behind) -> ScrolledRows {
+    fn rows(behind: ScrollBuffer) -> ScrolledRows {
         let batch = |values: Vec<i32>| RecordBatch::try_from_iter([("n", Arc::new(Int32Array::from(values)) as ArrayRef)]).unwrap();
         let batches = [vec![1, 2], vec![], vec![3, 4], vec![5]].map(|values| Ok(batch(values)));
         ScrolledRows::new(stream::iter(batches).boxed(), behind)
@@ -311,7 +322,7 @@ mod tests {
     #[tokio::test]
     async fn a_scroll_cursor_goes_wherever_postgres_goes() {
         let pool: Arc<dyn MemoryPool> = Arc::new(UnboundedMemoryPool::default());
-        let mut rows = rows(Behind::All(MemoryConsumer::new("cursor").register(&pool)));
+        let mut rows = rows(ScrollBuffer::All(MemoryConsumer::new("cursor").register(&pool)));
         let steps: &[(Wanted, &[i32])] = &[
             (Wanted::Relative(0), &[]),
             (Wanted::Forward(3), &[1, 2, 3]),
@@ -342,14 +353,14 @@ mod tests {
 
     #[tokio::test]
     async fn one_that_says_nothing_goes_back_over_few_rows() {
-        let mut rows = rows(Behind::Few);
+        let mut rows = rows(ScrollBuffer::Few);
         assert_eq!(fetch(&mut rows, Wanted::Forward(4)).await, Ok(vec![1, 2, 3, 4]));
         assert_eq!(fetch(&mut rows, Wanted::Backward(2)).await, Ok(vec![3, 2]));
     }
 
     #[tokio::test]
     async fn others_go_forward_and_keep_no_more_than_they_must() {
-        let mut rows = rows(Behind::None);
+        let mut rows = rows(ScrollBuffer::None);
         assert_eq!(fetch(&mut rows, Wanted::Forward(3)).await, Ok(vec![1, 2, 3]));
         assert_eq!(rows.read.len(), 1);
         assert_eq!(fetch(&mut rows, Wanted::Relative(0)).await, Ok(vec![3]));

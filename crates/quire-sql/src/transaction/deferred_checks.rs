@@ -84,7 +84,7 @@ impl Deferred {
     }
 
     /// Removes and returns the deferred triggers to fire now: all, or those of the given constraints.
-    pub(crate) fn take_fired(&mut self, keys: Option<&[Key]>) -> Vec<(Arc<TriggerDef>, RowEvents)> {
+    pub(crate) fn take_pending_triggers(&mut self, keys: Option<&[Key]>) -> Vec<(Arc<TriggerDef>, RowEvents)> {
         let is_meant = |trigger: &TriggerDef| keys.is_none_or(|keys| keys.contains(&(trigger.table, trigger.name.clone())));
         let (now, later): (Vec<_>, Vec<_>) = std::mem::take(&mut self.fired).into_iter().partition(|(trigger, _)| is_meant(trigger));
         self.fired = later.into();
@@ -92,7 +92,7 @@ impl Deferred {
     }
 
     /// Whether a table has deferred triggers that have not fired yet.
-    pub(crate) fn will_fire_on(&self, table: TableId) -> bool {
+    pub(crate) fn has_pending_triggers(&self, table: TableId) -> bool {
         self.fired.iter().any(|(trigger, _)| trigger.table == table)
     }
 

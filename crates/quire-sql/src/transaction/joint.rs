@@ -26,11 +26,11 @@ const GUESTS_MAX: usize = 32;
 
 /// The shared future for the outcome of a joint transaction's commit. Any waiting statement can drive it, because the host's client may
 /// have disconnected.
-pub(crate) type Verdict = Shared<BoxFuture<'static, Result<Outcome, SqlError>>>;
+pub(crate) type SharedOutcome = Shared<BoxFuture<'static, Result<Outcome, SqlError>>>;
 
 /// A compute node's registry of autocommit statements that change rows by key, used to form joint transactions.
 #[derive(Default)]
-pub(crate) struct Hosts {
+pub(crate) struct JointTransactions {
     /// The guest queues of the joint transactions that still wait for their locks, by the rows to lock.
     waiting: Mutex<HashMap<Vec<LockName>, mpsc::Sender<oneshot::Sender<Offer>>>>,
     /// The number of running statements that change each row.
@@ -38,14 +38,14 @@ pub(crate) struct Hosts {
 }
 
 /// A guard that registers the rows which a running statement changes, so that other statements can detect contention.
-pub(crate) struct Announced {
+pub(crate) struct RowRegistration {
     rows: Vec<LockName>,
-    hosts: Arc<Hosts>,
+    hosts: Arc<JointTransactions>,
     /// Whether another running statement was already changing one of the rows.
     pub(crate) is_contended: bool,
 }
 
-impl Drop for Announced {
+impl Drop for RowRegistration {
     fn drop(&mut self) {
         let mut announced = self.hosts.announced.lock();
         for row in &self.rows {
@@ -62,12 +62,12 @@ pub(crate) enum Part {
     Guest(Guest),
 }
 
-impl Hosts {
-    pub(crate) fn announce(self: &Arc<Self>, rows: &[LockName]) -> Announced {
+impl JointTransactions {
+    pub(crate) fn announce(self: &Arc<Self>, rows: &[LockName]) -> RowRegistration {
         let mut announced = self.announced.lock();
         let is_contended = rows.iter().any(|row| announced.contains_key(row));
         rows.iter().for_each(|row| *announced.entry(*row).or_default() += 1);
-        Announced { rows: rows.to_vec(), hosts: self.clone(), is_contended }
+        RowRegistration { rows: rows.to_vec(), hosts: self.clone(), is_contended }
     }
 
     /// Adds a statement that changes `rows` to a waiting joint transaction as a guest, or else makes it the host of a new one.
@@ -87,7 +87,7 @@ impl Hosts {
 pub(crate) struct Host {
     rows: Vec<LockName>,
     guests: mpsc::Receiver<oneshot::Sender<Offer>>,
-    hosts: Arc<Hosts>,
+    hosts: Arc<JointTransactions>,
 }
 
 impl Host {
@@ -103,11 +103,11 @@ impl Host {
 
     /// Lets each guest run in the joint transaction in turn, until `too_late` completes. Returns the transaction, and a channel for the
     /// commit outcome to each guest that ran.
-    pub(crate) async fn pass_round(
+    pub(crate) async fn run_guests(
         mut self,
         mut transaction: Transaction,
         too_late: impl Future<Output = ()>,
-    ) -> (Transaction, Vec<oneshot::Sender<Verdict>>) {
+    ) -> (Transaction, Vec<oneshot::Sender<SharedOutcome>>) {
         let mut waiting = vec![];
         let round = async {
             while let Ok(guest) = self.guests.try_recv() {
@@ -149,13 +149,13 @@ impl Guest {
 /// A copy of a joint transaction in which a guest runs its statement. Unless the guest gives it back, the guest's changes are discarded.
 pub(crate) struct Offer {
     pub(crate) transaction: Transaction,
-    back: oneshot::Sender<(Transaction, oneshot::Sender<Verdict>)>,
+    back: oneshot::Sender<(Transaction, oneshot::Sender<SharedOutcome>)>,
 }
 
 impl Offer {
     /// Returns the changed transaction to the host, and gets the future of the commit outcome. Returns `None` if the guest's changes will
     /// not be committed.
-    pub(crate) async fn give_back(self) -> Option<Verdict> {
+    pub(crate) async fn give_back(self) -> Option<SharedOutcome> {
         let (guest, verdict) = oneshot::channel();
         self.back.send((self.transaction, guest)).ok()?;
         verdict.await.ok()
@@ -172,12 +172,12 @@ mod tests {
 
     const ROWS: [LockName; 1] = [LockName::Key(TableId(1), 7)];
 
-    fn host(hosts: &Arc<Hosts>) -> Host {
+    fn host(hosts: &Arc<JointTransactions>) -> Host {
         let Part::Host(host) = hosts.join(&ROWS) else { panic!("a guest") };
         host
     }
 
-    fn guest(hosts: &Arc<Hosts>) -> Guest {
+    fn guest(hosts: &Arc<JointTransactions>) -> Guest {
         let Part::Guest(guest) = hosts.join(&ROWS) else { panic!("a host") };
         guest
     }
@@ -195,14 +195,14 @@ mod tests {
 
     #[tokio::test]
     async fn those_are_told_whose_changes_are_in_it() {
-        let hosts = Arc::new(Hosts::default());
+        let hosts = Arc::new(JointTransactions::default());
         let mut host = host(&hosts);
         let [first, gone, failed, second, late, left] = std::array::from_fn(|_| guest(&hosts));
         drop(gone);
         host.close();
         let (late_one_runs, too_late) = oneshot::channel();
         let hosting = async {
-            let (transaction, waiting) = host.pass_round(transaction(), too_late.map(drop)).await;
+            let (transaction, waiting) = host.run_guests(transaction(), too_late.map(drop)).await;
             let verdict = std::future::ready(Ok(Outcome::Committed(Lsn(1)))).boxed().shared();
             assert!(waiting.into_iter().all(|guest| guest.send(verdict.clone()).is_ok()));
             transaction.began()
@@ -221,15 +221,15 @@ mod tests {
 
     #[tokio::test]
     async fn nobody_is_told_by_a_host_that_gives_up() {
-        let hosts = Arc::new(Hosts::default());
+        let hosts = Arc::new(JointTransactions::default());
         let (host, guest) = (host(&hosts), guest(&hosts));
-        let ((), is_told) = tokio::join!(host.pass_round(transaction(), std::future::pending()).map(drop), adds(guest, 1));
+        let ((), is_told) = tokio::join!(host.run_guests(transaction(), std::future::pending()).map(drop), adds(guest, 1));
         assert!(!is_told);
     }
 
     #[test]
     fn who_comes_after_the_snapshot_or_finds_no_room_is_a_host() {
-        let hosts = Arc::new(Hosts::default());
+        let hosts = Arc::new(JointTransactions::default());
         let mut first = host(&hosts);
         first.close();
         let full = host(&hosts);

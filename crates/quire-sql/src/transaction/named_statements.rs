@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use quire_syntax::source_text::SourceText;
 
 use crate::base::wire_type::WireType;
-use crate::transaction::cursor_places::CursorPlace;
+use crate::transaction::cursor_places::CursorPosition;
 
 #[derive(Default)]
 pub(crate) struct Listed {
@@ -31,7 +31,7 @@ pub(crate) struct ListedCursor {
     pub(crate) is_scrollable: bool,
     pub(crate) is_binary: bool,
     /// The cursor's current row. Set only if the cursor locks rows.
-    pub(crate) place: Option<Arc<CursorPlace>>,
+    pub(crate) place: Option<Arc<CursorPosition>>,
     /// When the cursor was declared, in microseconds since 1970.
     pub(crate) made: i64,
 }

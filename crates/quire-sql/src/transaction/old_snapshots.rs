@@ -15,7 +15,7 @@ use quire_types::Lsn;
 
 /// How often a node reports its oldest snapshot in use to storage. Storage honors a report for a minute, and retains all data for longer
 /// than this interval.
-const SAY_INTERVAL: Duration = Duration::from_secs(5);
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Periodically asks storage to retain the oldest snapshot that the node's sessions use. Ends when the session list is dropped.
 pub(crate) async fn keep_readable(client: StorageClient, sessions: Weak<OpenSessions>) {
@@ -27,11 +27,11 @@ pub(crate) async fn keep_readable(client: StorageClient, sessions: Weak<OpenSess
         let (oldest, as_of) = oldest_readers(&sessions);
         drop(sessions);
         known.note(now, lsn, oldest.unwrap_or(now));
-        let taken = oldest.filter(|since| now - since > SAY_INTERVAL.as_micros() as i64).map(|since| known.at(since));
+        let taken = oldest.filter(|since| now - since > REPORT_INTERVAL.as_micros() as i64).map(|since| known.at(since));
         if let Some(held) = taken.into_iter().chain(as_of).min() {
             client.hold_snapshots(held).await;
         }
-        clock::sleep(SAY_INTERVAL).await;
+        clock::sleep(REPORT_INTERVAL).await;
     }
 }
 

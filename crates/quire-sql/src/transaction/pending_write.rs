@@ -30,7 +30,7 @@ const COPIED_BYTES_MIN: usize = 256 << 10;
 
 /// The size beyond which a transaction's buffered rows count against the memory limit. Rows are written out only between a session's
 /// statements, so those of functions and triggers accumulate until then.
-pub(crate) const PILED_BYTES_MAX: usize = 64 << 20;
+pub(crate) const UNCOUNTED_WRITE_BYTES_MAX: usize = 64 << 20;
 /// The maximum number of deleted rows that a commit lists by id. More are sent as a bitmap, if the log supports that.
 const LISTED_ROWS_MAX: u64 = 4096;
 
@@ -235,7 +235,7 @@ impl PendingWrite {
 
     /// Whether deleted rows should be dropped from the buffer now: they are a quarter of the rows, or the bytes have doubled. So each row
     /// is copied a constant number of times on average.
-    pub(super) fn has_much_waste(&self) -> bool {
+    pub(super) fn should_drop_dead_rows(&self) -> bool {
         let are_many =
             || 4 * self.dead_rows >= self.own.batches.rows() && (self.dead_rows >= DEAD_ROWS_MIN || self.batch_bytes >= COPIED_BYTES_MIN);
         self.dead_rows > 0 && (are_many() || self.batch_bytes > 2 * self.kept_bytes + COPIED_BYTES_MIN) && self.pins.is_zero()
@@ -252,7 +252,7 @@ impl PendingWrite {
     }
 
     /// Recounts the memory of a temporary table's rows after columns were added. Fails with 53200 if the rows no longer fit.
-    pub(crate) fn count_again(&mut self, held_rows: &Arc<HeldRows>) -> Result<(), SqlError> {
+    pub(crate) fn recount_memory(&mut self, held_rows: &Arc<HeldRows>) -> Result<(), SqlError> {
         self.own.batches = self.own.batches.iter().map(|rows| held_rows.count(rows.clone())).collect::<Result<_, _>>()?;
         self.batch_bytes = self.own.batches.iter().map(bytes_of_rows).sum();
         held_rows.check_temporary(self.batch_bytes)

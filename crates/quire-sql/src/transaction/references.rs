@@ -21,10 +21,10 @@ fn pointed_at(constraint: &ConstraintDef) -> Option<TableId> {
 /// A cache of which tables reference which by foreign keys, for the most recently used catalog. Every statement that changes rows needs
 /// this, and most have the same catalog.
 #[derive(Default)]
-pub(crate) struct References(Mutex<Option<(Arc<Catalog>, Arc<Pointing>)>>);
+pub(crate) struct References(Mutex<Option<(Arc<Catalog>, Arc<ReferencingTables>)>>);
 
 /// Maps each referenced table to the tables whose foreign keys reference it.
-type Pointing = HashMap<TableId, Vec<TableId>>;
+type ReferencingTables = HashMap<TableId, Vec<TableId>>;
 
 impl References {
     /// Returns the foreign keys that reference a table, each with its referencing table.
@@ -58,12 +58,12 @@ impl References {
         children.flat_map(of).collect()
     }
 
-    fn of(&self, catalog: &Arc<Catalog>) -> Arc<Pointing> {
+    fn of(&self, catalog: &Arc<Catalog>) -> Arc<ReferencingTables> {
         let mut known = self.0.lock();
         if let Some((_, pointing)) = known.as_ref().filter(|(of, _)| Arc::ptr_eq(of, catalog)) {
             return pointing.clone();
         }
-        let mut pointing = Pointing::new();
+        let mut pointing = ReferencingTables::new();
         for child in catalog.tables.values() {
             for table in child.constraints.iter().filter_map(pointed_at) {
                 let children = pointing.entry(table).or_default();
@@ -94,7 +94,7 @@ impl Transaction {
     }
 
     /// Makes the commit fail if the table `other` is written after a foreign key between it and `own` was validated.
-    pub(crate) fn keep_other_end(&mut self, own: TableId, other: TableId) -> Result<(), SqlError> {
+    pub(crate) fn certify_other_end(&mut self, own: TableId, other: TableId) -> Result<(), SqlError> {
         for table in self.other_ends(own, other) {
             self.write("ALTER TABLE", table.id, table.version)?.unwritten = true;
         }

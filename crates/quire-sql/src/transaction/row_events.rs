@@ -70,7 +70,7 @@ pub(crate) struct TransitionTable<'a> {
 }
 
 /// The transition tables that [`Transaction::show`] has added to a transaction, and the temporary tables that they hide.
-pub(crate) struct ShownTables {
+pub(crate) struct TransitionTables {
     shown: Vec<TableId>,
     hidden: Vec<Arc<TableDef>>,
     /// Whether the temporary schema was created just for the transition tables.
@@ -79,8 +79,8 @@ pub(crate) struct ShownTables {
 
 impl Transaction {
     /// Makes transition tables readable by a trigger's statements, as temporary tables.
-    pub(crate) fn show(&mut self, tables: Vec<TransitionTable<'_>>, backend_pid: i32) -> ShownTables {
-        let mut shown = ShownTables { shown: vec![], hidden: vec![], is_first: !self.catalog().schemas.contains_key(&TEMP_SCHEMA) };
+    pub(crate) fn show(&mut self, tables: Vec<TransitionTable<'_>>, backend_pid: i32) -> TransitionTables {
+        let mut shown = TransitionTables { shown: vec![], hidden: vec![], is_first: !self.catalog().schemas.contains_key(&TEMP_SCHEMA) };
         for TransitionTable { name, table, rows } in tables {
             let schema = self.temp_schema(backend_pid).id;
             let id = TableId(new_oid());
@@ -92,14 +92,14 @@ impl Transaction {
             def.row_security = Default::default();
             let mut write = PendingWrite::new(1, RowId::default());
             write.own.batches = rows.into_iter().filter(|rows| rows.num_rows() > 0).collect();
-            shown.hidden.extend(self.put_aside(name));
+            shown.hidden.extend(self.hide_temporary(name));
             shown.shown.push(id);
-            self.put_temporary(def, write);
+            self.add_temporary(def, write);
         }
         shown
     }
 
-    pub(crate) fn hide(&mut self, tables: ShownTables) {
-        self.take_temporary(&tables.shown, tables.hidden, tables.is_first);
+    pub(crate) fn hide(&mut self, tables: TransitionTables) {
+        self.remove_temporary(&tables.shown, tables.hidden, tables.is_first);
     }
 }

@@ -114,7 +114,7 @@ impl IndexedKey {
             return Ok(None);
         }
         let parts: KeyParts = positions.iter().map(|position| row[*position].clone().into_owned()).collect();
-        Ok(Some(KeyValue { hash: self.of_rows.hash(&parts)?, key: self.clone(), sought: Sought::Parts(parts) }))
+        Ok(Some(KeyValue { hash: self.of_rows.hash(&parts)?, key: self.clone(), sought: KeyData::Parts(parts) }))
     }
 
     /// Evaluates a computed unique key for each new row; `None` for a row that is not in the index.
@@ -133,7 +133,7 @@ impl IndexedKey {
             return Ok(vec![None; keys.num_rows()]);
         }
         let value = |(row, hash)| {
-            keys.column(0).is_valid(row).then(|| KeyValue { key: self.clone(), hash, sought: Sought::Computed(keys.clone(), row) })
+            keys.column(0).is_valid(row).then(|| KeyValue { key: self.clone(), hash, sought: KeyData::Computed(keys.clone(), row) })
         };
         Ok(self.key().hashes(&keys)?.into_iter().enumerate().map(value).collect())
     }
@@ -154,11 +154,11 @@ impl IndexedKey {
 pub(crate) struct KeyValue {
     pub(crate) key: Arc<IndexedKey>,
     pub(crate) hash: u64,
-    sought: Sought,
+    sought: KeyData,
 }
 
 #[derive(Clone)]
-enum Sought {
+enum KeyData {
     Parts(KeyParts),
     /// The value of a computed key: a batch of keys, and the index of the row.
     Computed(RecordBatch, usize),
@@ -179,8 +179,8 @@ impl KeyValue {
     pub(crate) fn is_same(&self, other: &KeyValue) -> bool {
         self.hash == other.hash
             && match (&self.sought, &other.sought) {
-                (Sought::Parts(own), Sought::Parts(other)) => own.iter().zip(other).all(|(own, other)| own.is_identical(other)),
-                (Sought::Computed(own, at), Sought::Computed(other, other_at)) => own.slice(*at, 1) == other.slice(*other_at, 1),
+                (KeyData::Parts(own), KeyData::Parts(other)) => own.iter().zip(other).all(|(own, other)| own.is_identical(other)),
+                (KeyData::Computed(own, at), KeyData::Computed(other, other_at)) => own.slice(*at, 1) == other.slice(*other_at, 1),
                 _ => false,
             }
     }
@@ -188,17 +188,17 @@ impl KeyValue {
     /// Returns the key value as a one-row batch of the key's columns.
     pub(crate) fn to_batch(&self) -> Result<RecordBatch, SqlError> {
         match &self.sought {
-            Sought::Parts(parts) => self.key.of_rows.columns(parts),
-            Sought::Computed(keys, row) => Ok(keys.slice(*row, 1)),
+            KeyData::Parts(parts) => self.key.of_rows.columns(parts),
+            KeyData::Computed(keys, row) => Ok(keys.slice(*row, 1)),
         }
     }
 
     /// Positions an index cursor before the rows that have this key value.
     pub(crate) fn seek(&self, cursor: &mut Cursor, rows_wanted: usize) -> Result<(), SqlError> {
         match &self.sought {
-            Sought::Parts(_) if self.key.key().is_hashed() => cursor.seek_key(&self.to_batch()?, 0),
-            Sought::Parts(parts) => cursor.seek(&KeyRange::equal(parts), Direction::Unordered, rows_wanted),
-            Sought::Computed(keys, row) => cursor.seek_key(keys, *row),
+            KeyData::Parts(_) if self.key.key().is_hashed() => cursor.seek_key(&self.to_batch()?, 0),
+            KeyData::Parts(parts) => cursor.seek(&KeyRange::equal(parts), Direction::Unordered, rows_wanted),
+            KeyData::Computed(keys, row) => cursor.seek_key(keys, *row),
         }
     }
 

@@ -100,7 +100,7 @@ pub(crate) struct ScopeCell {
     /// The queue in which the session receives notifications.
     pub(crate) inbox: Arc<Inbox>,
     /// The notifications that the current statement has raised with `pg_notify`.
-    pub(crate) saying: Mutex<Vec<Notification>>,
+    pub(crate) pending_notifications: Mutex<Vec<Notification>>,
     /// The open sessions of the compute node.
     open_sessions: Arc<OpenSessions>,
     /// The node's allocator of sequence values; `None` for the template that sessions are cloned from.
@@ -154,7 +154,7 @@ impl ScopeCell {
             listed: Listed::default(),
             advisory_locks: AdvisoryLocks::default(),
             inbox: Arc::default(),
-            saying: Mutex::default(),
+            pending_notifications: Mutex::default(),
             open_sessions: Arc::default(),
             sequences: None,
             own_sequences: Arc::default(),
@@ -214,7 +214,7 @@ impl ScopeCell {
     }
 
     /// Publishes a statement's progress to other sessions for as long as the returned value is alive.
-    pub(crate) fn showing(&self, progress: Arc<Progress>) -> Arc<Progress> {
+    pub(crate) fn show_progress(&self, progress: Arc<Progress>) -> Arc<Progress> {
         if let Some(session) = self.own_session() {
             session.show(&progress);
         }

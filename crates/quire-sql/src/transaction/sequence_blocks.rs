@@ -89,7 +89,7 @@ impl Blocks {
     }
 
     /// Returns the position of the last value that this node handed out, if the node holds the sequence's latest reserved values.
-    pub(super) fn given_out(&self, sequence: &SequenceDef) -> Option<SequencePosition> {
+    pub(super) fn last_issued(&self, sequence: &SequenceDef) -> Option<SequencePosition> {
         let block = self.of_epoch(sequence)?;
         // Other nodes may have given out values between two runs.
         let (first, count) = block.runs.back()?;

@@ -272,6 +272,6 @@ impl ScopeCell {
         if let Some(position) = self.own_sequences().lock().uncommitted(sequence.id) {
             return position;
         }
-        self.sequences().ok().and_then(|s| s.blocks.lock().given_out(sequence)).unwrap_or(sequence.position)
+        self.sequences().ok().and_then(|s| s.blocks.lock().last_issued(sequence)).unwrap_or(sequence.position)
     }
 }

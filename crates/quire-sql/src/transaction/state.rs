@@ -24,11 +24,11 @@ use sqlparser::ast::OnCommit;
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::errors::outcome_error;
-use crate::transaction::access::default_privileges::first_rights;
+use crate::transaction::access::default_privileges::initial_privileges;
 use crate::transaction::deferred_checks::{Deferred, Key, Waiting};
 use crate::transaction::locks::transaction_locks::{Locks, OwnedLocks};
 use crate::transaction::own_sequences::OwnSequences;
-use crate::transaction::pending_write::{PILED_BYTES_MAX, PendingWrite, Writes};
+use crate::transaction::pending_write::{PendingWrite, UNCOUNTED_WRITE_BYTES_MAX, Writes};
 use crate::transaction::pinned_ids::IdPin;
 use crate::transaction::scope::Scope;
 use crate::transaction::temporary_tables::{TempObjects, is_temporary};
@@ -184,11 +184,11 @@ impl Transaction {
     /// Frees the rows that the transaction has inserted and deleted again, where that is worth a copy and no statement has pinned their
     /// ids.
     pub(crate) fn drop_dead_rows(&mut self, held_rows: &Arc<HeldRows>) -> Result<(), SqlError> {
-        let wasteful: Vec<TableId> = self.writes.iter().filter(|(_, write)| write.has_much_waste()).map(|(id, _)| *id).collect();
+        let wasteful: Vec<TableId> = self.writes.iter().filter(|(_, write)| write.should_drop_dead_rows()).map(|(id, _)| *id).collect();
         for table in wasteful {
             let is_temporary = self.is_temp(table);
             if let Some(write) = self.writes.get_mut(table) {
-                write.drop_dead_rows((is_temporary || write.batch_bytes > PILED_BYTES_MAX).then_some(held_rows))?;
+                write.drop_dead_rows((is_temporary || write.batch_bytes > UNCOUNTED_WRITE_BYTES_MAX).then_some(held_rows))?;
             }
         }
         Ok(())
@@ -294,14 +294,14 @@ impl Transaction {
     }
 
     /// Removes the temporary table with this name from the catalog, and returns its definition. Its rows stay.
-    pub(crate) fn put_aside(&mut self, name: &str) -> Option<Arc<TableDef>> {
+    pub(crate) fn hide_temporary(&mut self, name: &str) -> Option<Arc<TableDef>> {
         let known = self.catalog.table_by_name(TEMP_SCHEMA, name)?.clone();
         Arc::make_mut(&mut self.catalog).tables.remove(&known.id);
         Some(known)
     }
 
     /// Adds a temporary table with the given rows, which every role may read.
-    pub(crate) fn put_temporary(&mut self, def: TableDef, rows: PendingWrite) {
+    pub(crate) fn add_temporary(&mut self, def: TableDef, rows: PendingWrite) {
         self.writes.tables_mut().insert(def.id, Arc::new(rows));
         let catalog = Arc::make_mut(&mut self.catalog);
         let to_all = Grant { to: PUBLIC, by: FIRST_ROLE.0, rights: Rights::SELECT, grantable: Rights::NONE };
@@ -311,7 +311,7 @@ impl Transaction {
 
     /// Removes the given temporary tables, and restores those in `back` that they had hidden. With `and_schema`, also removes the temporary
     /// schema if no table is left.
-    pub(crate) fn take_temporary(&mut self, tables: &[TableId], back: Vec<Arc<TableDef>>, and_schema: bool) {
+    pub(crate) fn remove_temporary(&mut self, tables: &[TableId], back: Vec<Arc<TableDef>>, and_schema: bool) {
         self.writes.tables_mut().retain(|id, _| !tables.contains(id));
         let catalog = Arc::make_mut(&mut self.catalog);
         catalog.tables.retain(|id, _| !tables.contains(id));
@@ -347,7 +347,7 @@ impl Transaction {
     /// transaction has written was altered, because its rows were built for the old definition.
     pub(crate) fn refresh(&mut self, view: Arc<View>) -> Result<(), SqlError> {
         if !Arc::ptr_eq(&view.catalog, &self.view.catalog) {
-            self.catalog = self.defined_over(view.catalog.clone())?;
+            self.catalog = self.apply_own_changes(view.catalog.clone())?;
             // The rows written so far are valid for the new table versions, and further rows are built for those versions.
             self.writes
                 .iter_mut()
@@ -360,7 +360,7 @@ impl Transaction {
 
     /// Applies the transaction's own catalog changes to a newer catalog. Fails if a table that the transaction has written was altered
     /// incompatibly.
-    fn defined_over(&self, mut catalog: Arc<Catalog>) -> Result<Arc<Catalog>, SqlError> {
+    fn apply_own_changes(&self, mut catalog: Arc<Catalog>) -> Result<Arc<Catalog>, SqlError> {
         if !self.changes.is_empty() || self.catalog.schemas.contains_key(&TEMP_SCHEMA) {
             let own = Arc::make_mut(&mut catalog);
             self.changes.iter().for_each(|change| own.apply(change));
@@ -448,7 +448,7 @@ impl Transaction {
                 self.writes.tables_mut().remove(id);
                 self.on_commit.remove(id);
             }
-            let rights = first_rights(&change, &self.catalog, self.role);
+            let rights = initial_privileges(&change, &self.catalog, self.role);
             let catalog = Arc::make_mut(&mut self.catalog);
             std::iter::once(&change).chain(&rights).for_each(|change| catalog.apply(change));
             return Ok(());
@@ -491,7 +491,7 @@ impl Transaction {
             Arc::make_mut(&mut self.catalog).apply(&change);
             return Ok(());
         }
-        let rights = first_rights(&change, &self.catalog, self.role);
+        let rights = initial_privileges(&change, &self.catalog, self.role);
         for change in std::iter::once(change).chain(rights) {
             Arc::make_mut(&mut self.catalog).apply(&change);
             Arc::make_mut(&mut self.changes).push(change);
@@ -524,7 +524,7 @@ impl Transaction {
     }
 
     /// Sets the role that statements run as, and records the privileges that they required.
-    pub(crate) fn acts_as(&mut self, role: RoleId, needs: impl IntoIterator<Item = Need>) {
+    pub(crate) fn set_role_and_needs(&mut self, role: RoleId, needs: impl IntoIterator<Item = Need>) {
         self.role = role;
         for need in needs {
             if !self.needs.contains(&need) {
@@ -547,7 +547,7 @@ impl Transaction {
     }
 
     /// Returns the pending write of a table, if there is one.
-    pub(crate) fn written_to(&mut self, table: TableId) -> Option<&mut PendingWrite> {
+    pub(crate) fn existing_write(&mut self, table: TableId) -> Option<&mut PendingWrite> {
         self.writes.get_mut(table)
     }
 
@@ -595,7 +595,7 @@ impl Transaction {
         }
         let moved = self.moved_comments(&def, ordinals);
         self.change(what, CatalogChange::ReplaceTable(def))?;
-        self.say_again(what, moved)
+        self.restore_comments(what, moved)
     }
 
     /// Returns the comments on the constraints and indexes that a new table definition renames, attached to the new names.
@@ -618,7 +618,7 @@ impl Transaction {
     }
 
     /// Restores comments that a catalog change removed, although their objects exist again.
-    pub(crate) fn say_again(&mut self, what: &str, comments: Vec<(CommentTarget, Arc<str>)>) -> Result<(), SqlError> {
+    pub(crate) fn restore_comments(&mut self, what: &str, comments: Vec<(CommentTarget, Arc<str>)>) -> Result<(), SqlError> {
         for (target, text) in comments {
             self.change(what, CatalogChange::SetComment { target, text: Some(text) })?;
         }
@@ -676,7 +676,7 @@ impl Transaction {
     }
 
     /// Removes duplicates from the transaction's notifications, and returns them.
-    pub(crate) fn tell(&mut self) -> Vec<Notification> {
+    pub(crate) fn distinct_notifications(&mut self) -> Vec<Notification> {
         let mut seen = HashSet::new();
         self.notifications.retain(|told| seen.insert(told.clone()));
         self.notifications.iter().cloned().collect()

@@ -28,7 +28,7 @@ pub(crate) async fn change_access(
     transaction: &mut Transaction,
 ) -> Result<Response, SqlError> {
     let role = cx.cell.identity()?.current;
-    transaction.acts_as(role, []);
+    transaction.set_role_and_needs(role, []);
     let tag = match statement {
         AccessStatement::CreateRole { name, options } => {
             create_role(cx, name, options, transaction)?;

@@ -94,7 +94,7 @@ pub(crate) async fn create_index(
     alteration.builder.index(name, create.unique, form);
     let work = if create.concurrently { Work::CreateIndexConcurrently } else { Work::CreateIndex };
     let rows = cx.cell.get().view.tables.get(&table.id).map_or(0, |rows| rows.row_count());
-    let _shown = cx.cell.showing(Progress::new(work, Some(table.id), rows));
+    let _shown = cx.cell.show_progress(Progress::new(work, Some(table.id), rows));
     finish_alteration(cx, alteration, transaction).await?;
     if rows >= quire_segment::RUN_ROWS_MIN {
         cx.engine.source.runs.missed(table.id);

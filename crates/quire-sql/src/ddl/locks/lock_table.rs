@@ -39,7 +39,7 @@ pub(crate) async fn lock_tables(cx: &mut StatementContext, lock: &Lock, transact
         scope.locks.need_at_commit();
     }
     if mode >= LockMode::Share {
-        transaction.keep_unwritten(tables.into_iter().map(|(id, _)| id));
+        transaction.certify_unwritten(tables.into_iter().map(|(id, _)| id));
     }
     Ok(Response::Complete("LOCK TABLE".into()))
 }

@@ -31,7 +31,7 @@ pub(crate) async fn check_foreign_keys(
         check_comparable(&constraint.name, (&child, columns), (&parent, referenced))?;
         check_constraint(cx, &child, &constraint, transaction).await?;
         let other = if child.id == def.id { parent } else { child };
-        transaction.keep_other_end(def.id, other.id)?;
+        transaction.certify_other_end(def.id, other.id)?;
     }
     Ok(())
 }

@@ -114,14 +114,14 @@ pub(crate) async fn check_existing_rows(
     let (id, version) = (new.def.id, new.def.version);
     let widens_temporary = new.def.schema == TEMP_SCHEMA && new.def.columns.iter().any(|column| new.old.column(column.id).is_none());
     transaction.redefine("ALTER TABLE", new.def, &new.origins)?;
-    if widens_temporary && let Some(write) = transaction.written_to(id) {
-        write.count_again(&cx.engine.held_rows)?;
+    if widens_temporary && let Some(write) = transaction.existing_write(id) {
+        write.recount_memory(&cx.engine.held_rows)?;
     }
     if needs_unwritten {
         transaction.write("ALTER TABLE", id, version)?.unwritten = true;
     }
     for parent in parents {
-        transaction.keep_other_end(id, parent.id)?;
+        transaction.certify_other_end(id, parent.id)?;
     }
     cx.cell.set(transaction.scope());
     Ok(())

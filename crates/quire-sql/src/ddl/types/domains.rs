@@ -138,7 +138,7 @@ pub(crate) async fn alter_domain(
     };
     let now = Arc::new(TypeDef { kind: TypeKind::Domain(domain), ..was.as_ref().clone() });
     transaction.change("ALTER DOMAIN", CatalogChange::Type(TypeChange { was: Some(was), now: Some(now.clone()) }))?;
-    transaction.say_again("ALTER DOMAIN", renamed.into_iter().collect())?;
+    transaction.restore_comments("ALTER DOMAIN", renamed.into_iter().collect())?;
     check_domain(cx, &now, transaction)?;
     let tables: Vec<Arc<TableDef>> = transaction.catalog().tables.values().cloned().collect();
     for table in tables {

@@ -60,7 +60,7 @@ pub(crate) fn has_rows_to_flush(transaction: &Transaction, before: FlushPoint) -
 pub(crate) async fn flush_to_segments(transaction: &mut Transaction, before: FlushPoint, client: &StorageClient) -> Result<(), SqlError> {
     let tables: Vec<Arc<TableDef>> = transaction.tables_above(before.limits()).cloned().collect();
     for table in tables {
-        let write = transaction.written_to(table.id).ok_or_else(|| SqlError::internal("a table has lost its new rows"))?;
+        let write = transaction.existing_write(table.id).ok_or_else(|| SqlError::internal("a table has lost its new rows"))?;
         let mut waiting = VecDeque::from(write.take_batches()?);
         while !waiting.is_empty() {
             let rows = take_rows(&mut waiting, SEGMENT_ROWS, SEGMENT_BYTES_MAX);

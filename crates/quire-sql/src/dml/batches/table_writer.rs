@@ -35,10 +35,10 @@ use crate::dml::rules::row_values::{
 use crate::dml::rules::unique_key::{duplicate_after_read, sets_key};
 use crate::lower::domain_checks::DomainChecks;
 use crate::transaction::locks::key_locks::{KEY_LOCKS_MAX, KeyValues};
-use crate::transaction::pending_write::{PILED_BYTES_MAX, PendingWrite};
+use crate::transaction::pending_write::{PendingWrite, UNCOUNTED_WRITE_BYTES_MAX};
 use crate::transaction::scope::Scope;
 
-/// The most bytes that a statement keeps in memory once its transaction has buffered more than [`PILED_BYTES_MAX`]. A larger statement
+/// The most bytes that a statement keeps in memory once its transaction has buffered more than [`UNCOUNTED_WRITE_BYTES_MAX`]. A larger statement
 /// uploads its own rows.
 pub(crate) const PILED_STATEMENT_BYTES_MAX: usize = 256 << 10;
 /// The most rows in a batch that stays in memory until the commit. A key check visits each batch.
@@ -269,7 +269,7 @@ impl TableWriter {
 
     /// Uploads or buffers the remaining rows, checks their unique keys, and returns the pending writes.
     pub(crate) async fn finish(mut self) -> Result<FinishedWrite, SqlError> {
-        let has_piled_up = self.write.batch_bytes > PILED_BYTES_MAX;
+        let has_piled_up = self.write.batch_bytes > UNCOUNTED_WRITE_BYTES_MAX;
         let bytes_max = if has_piled_up { PILED_STATEMENT_BYTES_MAX } else { LOG_BYTES_MAX };
         let small =
             self.is_temporary() || self.waiting_rows <= LOG_ROWS_MAX && self.waiting.iter().map(bytes_of_rows).sum::<usize>() <= bytes_max;

@@ -38,7 +38,7 @@ const AHEAD_KEYS_MAX: usize = 256;
 pub(crate) async fn check_deferred(cx: &mut WriteContext, keys: Option<&[Key]>, transaction: &mut Transaction) -> Result<(), SqlError> {
     loop {
         // A trigger's changes may queue further triggers.
-        let fired = transaction.deferred.take_fired(keys);
+        let fired = transaction.deferred.take_pending_triggers(keys);
         if fired.is_empty() {
             break;
         }
@@ -127,7 +127,7 @@ pub(crate) async fn check_no_pending_events(
 ) -> Result<(), SqlError> {
     let pending =
         || SqlError::new(sqlstate::OBJECT_IN_USE, format!("cannot ALTER TABLE \"{}\" because it has pending trigger events", table.name));
-    if transaction.deferred.will_fire_on(table.id) {
+    if transaction.deferred.has_pending_triggers(table.id) {
         return Err(pending());
     }
     for constraint in &table.constraints {

@@ -133,7 +133,7 @@ impl KeyChecks {
                 false => locks_all = false,
             }
         }
-        if added < self.added.len() && scope.is_shared(id) && !scope.locks.leaves_keys() {
+        if added < self.added.len() && scope.is_shared(id) && !scope.locks.skips_key_locks() {
             let drawn = self.added.iter().filter(|(_, needs_lock)| !*needs_lock);
             let drawn = drawn.map(|(value, _)| WantedLock::new(value.lock_name(), LockMode::Insert));
             if request.wanted.is_empty() {
@@ -143,7 +143,7 @@ impl KeyChecks {
             }
         }
         // Without a snapshot, the locks bring the rows that the keys are checked against.
-        if !locks_all && transaction.is_at_hand() && !scope.locks.leaves_keys() {
+        if !locks_all && transaction.is_at_hand() && !scope.locks.skips_key_locks() {
             Box::pin(scope.locks.note_snapshot()).await?;
         }
         request.send().await?;

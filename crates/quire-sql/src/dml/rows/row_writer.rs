@@ -23,7 +23,7 @@ use crate::dml::rules::row_values::check_partition_constraints;
 use crate::dml::rules::unique_key::is_locked_with_row;
 use crate::dml::statement_end::{end_foreign_keys, end_triggers};
 use crate::dml::write_context::WriteContext;
-use crate::transaction::pending_write::PILED_BYTES_MAX;
+use crate::transaction::pending_write::UNCOUNTED_WRITE_BYTES_MAX;
 use crate::transaction::pinned_ids::IdPin;
 use crate::transaction::row_events::{Operation, RowEvents};
 use crate::transaction::row_keys::{IndexedKey, KeyValue};
@@ -269,7 +269,7 @@ impl<'a> RowWriter<'a> {
             write.delete(ids)?;
         }
         let Some(new) = new else { return Ok(()) };
-        write.push(new, (is_temporary || write.batch_bytes > PILED_BYTES_MAX).then_some(held_rows))?;
+        write.push(new, (is_temporary || write.batch_bytes > UNCOUNTED_WRITE_BYTES_MAX).then_some(held_rows))?;
         if is_temporary { held_rows.check_temporary(write.batch_bytes) } else { Ok(()) }
     }
 

@@ -297,7 +297,7 @@ pub(crate) async fn fire_after(
     operations: &[Operation],
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
-    let _as_statement = ActingAs::outside_actions(&cx.cell);
+    let _as_statement = ActingAs::statement_role(&cx.cell);
     let changed = in_batches(std::mem::take(&mut triggers.changed), &triggers.table)?;
     for events in &changed {
         let (mut now, mut later) = (vec![], vec![]);

@@ -35,7 +35,7 @@ fn notify(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, 
     let text = |value: Option<&str>| value.unwrap_or_default().to_string();
     for (channel, payload) in channels.as_string::<i32>().iter().zip(payloads.as_string::<i32>()) {
         let told = notification(cell, text(channel), text(payload))?;
-        cell.saying.lock().push(told);
+        cell.pending_notifications.lock().push(told);
     }
     Ok(nothing((0..rows).map(|_| true)))
 }

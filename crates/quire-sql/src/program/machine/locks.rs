@@ -64,7 +64,7 @@ impl Candidates<'_> {
             let (ids, values) = self.leading_rows(target, table, positions);
             let keys = table.key.as_ref().map_or(FoundKeys::None, |key| FoundKeys::Values(key, &values));
             let found = FoundRows { table: &table.def, ids: &ids, keys };
-            let has = self.scope.lock_as_asked(&found, target.lock, ids.len().min(enough - locked.len()), self.source).await?;
+            let has = self.scope.lock_for_clause(&found, target.lock, ids.len().min(enough - locked.len()), self.source).await?;
             locked.extend(positions.iter().zip(&has).filter(|(_, has)| **has).map(|(position, _)| *position));
             *positions = &positions[has.len()..];
         }

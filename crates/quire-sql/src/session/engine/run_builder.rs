@@ -84,7 +84,7 @@ async fn look(engine: &Arc<Engine>, tables: &mut HashMap<TableId, Progress>) {
             _ => {}
         }
         let job = Job { engine: engine.clone(), table: id, is_missed };
-        let outcome = if is_missed || has_computed_index(&view.catalog, table) { job.run_apart().await } else { Ok(true) };
+        let outcome = if is_missed || has_computed_index(&view.catalog, table) { job.run_on_worker().await } else { Ok(true) };
         let progress = match (outcome, tables.remove(&id)) {
             (Ok(true), _) => Progress::Done(table.clone(), rows.segments.ids().collect()),
             (Ok(false), _) => continue,
@@ -119,7 +119,7 @@ struct Job {
 impl Job {
     /// Builds a table's missing index runs on a worker thread, with a timeout. Returns whether none were missing. A panic fails only this
     /// job.
-    async fn run_apart(self) -> Result<bool, SqlError> {
+    async fn run_on_worker(self) -> Result<bool, SqlError> {
         let work = std::panic::AssertUnwindSafe(threads::spawn_on_workers("build a run", self.run().boxed())).catch_unwind();
         let ended = clock::timeout(BUILD_TIMEOUT, work).await.map_err(|_| SqlError::internal("the keys of a segment take too long"))?;
         ended.map_err(|_| SqlError::internal("the computation of the keys has panicked"))?

@@ -147,7 +147,7 @@ pub(super) fn without_ids(name: &str) -> String {
 }
 
 /// Reformats the date and timestamp constants in a line of EXPLAIN in the session's date style and time zone.
-pub(super) fn with_moments_shown(line: &str, time_context: &TimeContext<'_>) -> String {
+pub(super) fn with_local_timestamps(line: &str, time_context: &TimeContext<'_>) -> String {
     const CONSTANT: &str = r"'([^']*)'::((?:(?:tstz|ts|date)(?:multi)?range|date|timestamp with(?:out)? time zone)(?:\[\])?)";
     static PATTERN: LazyLock<Regex> = LazyLock::new(|| Regex::new(CONSTANT).expect("the pattern is a constant"));
     let shown = |found: &Captures<'_>| {

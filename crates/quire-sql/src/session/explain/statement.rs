@@ -21,7 +21,7 @@ use crate::planner::query;
 use crate::program::explain::Explained;
 use crate::program::prepared_query::Inputs;
 use crate::session::connection::Session;
-use crate::session::explain::expressions::with_moments_shown;
+use crate::session::explain::expressions::with_local_timestamps;
 use crate::session::explain::format::{Asked, Figure, Part};
 use crate::session::explain::markup::Format;
 use crate::session::show::{setting_text, text_column, text_rows};
@@ -100,11 +100,11 @@ pub(crate) async fn explain(session: &mut Session, statement: Statement, transac
     let (bound, _) = Box::pin(session.statement.bind_and_admit(&explainable(*statement, &asked)?, transaction)).await?;
     asked.hides_rows = bound.findings.hides_rows;
     let parts = match asked.analyze && asked.hides_rows {
-        true => Box::pin(session.analyzed_as_a_whole(bound.statement, &asked, transaction)).await?,
+        true => Box::pin(session.analyze_without_details(bound.statement, &asked, transaction)).await?,
         false => Box::pin(session.explained(bound.statement, &asked, transaction)).await?,
     };
     let time_context = session.statement.statement_time_context();
-    let lines: Vec<String> = asked.written(parts).iter().map(|line| with_moments_shown(line, &time_context)).collect();
+    let lines: Vec<String> = asked.written(parts).iter().map(|line| with_local_timestamps(line, &time_context)).collect();
     text_rows(columns, vec![lines.iter().map(String::as_str).collect()], "EXPLAIN")
 }
 
@@ -125,7 +125,7 @@ fn explainable(statement: Statement, asked: &Asked) -> Result<Statement, SqlErro
 impl Session {
     /// Runs EXPLAIN ANALYZE for a statement from which rows are hidden. Shows only the plan before execution, and the total rows and time.
     /// Counts of single nodes, the bounds that a join passes to a scan, and plan changes at run time would all reveal hidden rows.
-    async fn analyzed_as_a_whole(
+    async fn analyze_without_details(
         &mut self,
         statement: tree::Statement,
         asked: &Asked,

@@ -46,16 +46,16 @@ struct Before {
 }
 
 /// A guard that adds one to `pg_trigger_depth` until it is dropped, also on cancellation.
-struct WithinTrigger(Arc<AtomicI32>);
+struct TriggerDepthGuard(Arc<AtomicI32>);
 
-impl WithinTrigger {
-    fn of(cell: &ScopeCell) -> WithinTrigger {
+impl TriggerDepthGuard {
+    fn of(cell: &ScopeCell) -> TriggerDepthGuard {
         cell.trigger_depth.fetch_add(1, Ordering::Relaxed);
-        WithinTrigger(cell.trigger_depth.clone())
+        TriggerDepthGuard(cell.trigger_depth.clone())
     }
 }
 
-impl Drop for WithinTrigger {
+impl Drop for TriggerDepthGuard {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -195,7 +195,7 @@ impl Session {
     /// Calls a function once, under the function's own role and settings.
     async fn run_once(&mut self, function: &Arc<FunctionDef>, arguments: &[RowValue], gives: &FieldRef) -> Result<RowValue, SqlError> {
         self.check_execute(function)?;
-        let (before, set) = self.assume(function);
+        let (before, set) = self.enter_function_context(function);
         let ran = match (set, function.language.as_str()) {
             (Err(error), _) => Err(error),
             (Ok(()), "sql") => self.run_sql(function, arguments, gives).await,
@@ -208,7 +208,7 @@ impl Session {
     }
 
     /// Switches to the role and settings that a function runs with, and returns the previous ones.
-    fn assume(&mut self, function: &FunctionDef) -> (Before, Result<(), SqlError>) {
+    fn enter_function_context(&mut self, function: &FunctionDef) -> (Before, Result<(), SqlError>) {
         let (settings, acting) = (&self.statement.settings, *self.statement.cell.acting.lock());
         let before = Before { acting, settings: (!function.settings.is_empty()).then(|| Box::new(settings.lock().clone())) };
         let defined = self.statement.cell.point().map_or(Ok(()), |_| self.check_still_defined(function));
@@ -339,8 +339,8 @@ impl RunFunctions for Session {
     ) -> BoxFuture<'_, Result<(Triggered, Transaction), SqlError>> {
         async move {
             let was_within = self.enter_call(acting, transaction, false);
-            let _within = WithinTrigger::of(&self.statement.cell);
-            let (before, set) = self.assume(&fired.function);
+            let _within = TriggerDepthGuard::of(&self.statement.cell);
+            let (before, set) = self.enter_function_context(&fired.function);
             let ran = match set {
                 Ok(()) => self.run_fired(&fired).await,
                 Err(error) => Err(error),

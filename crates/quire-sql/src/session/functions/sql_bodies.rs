@@ -11,7 +11,7 @@ use crate::SqlError;
 use crate::base::row_value::RowValue;
 use crate::planner::function_bodies::statements_of;
 use crate::planner::parameters::{Parameters, Sender, is_anonymous};
-use crate::session::prepared::KeptStatement;
+use crate::session::prepared::ReusableStatement;
 use crate::transaction::scope::ScopeCell;
 
 /// The maximum number of SQL functions whose bodies a session caches. Only a session that keeps defining functions reaches it, and the
@@ -25,7 +25,7 @@ pub(crate) struct SqlBodies(HashMap<FunctionId, Vec<Body>, foldhash::fast::Rando
 
 struct Body {
     function: Arc<FunctionDef>,
-    statements: Arc<[KeptStatement]>,
+    statements: Arc<[ReusableStatement]>,
 }
 
 impl SqlBodies {
@@ -35,7 +35,7 @@ impl SqlBodies {
         function: &Arc<FunctionDef>,
         arguments: &[RowValue],
         cell: &ScopeCell,
-    ) -> Result<Arc<[KeptStatement]>, SqlError> {
+    ) -> Result<Arc<[ReusableStatement]>, SqlError> {
         let is_same = |body: &&Body| Arc::ptr_eq(&body.function, function) || body.function == *function;
         if let Some(known) = self.0.get(&function.id).and_then(|bodies| bodies.iter().find(is_same)) {
             return Ok(known.statements.clone());
@@ -56,7 +56,7 @@ impl SqlBodies {
     }
 }
 
-fn read(function: &FunctionDef, parameters: &Parameters) -> Result<Arc<[KeptStatement]>, SqlError> {
+fn read(function: &FunctionDef, parameters: &Parameters) -> Result<Arc<[ReusableStatement]>, SqlError> {
     let statements = statements_of(function, TextSource::Stored)?;
-    Ok(statements.into_iter().map(|parsed| KeptStatement::new(Arc::new(parsed), parameters.clone())).collect())
+    Ok(statements.into_iter().map(|parsed| ReusableStatement::new(Arc::new(parsed), parameters.clone())).collect())
 }

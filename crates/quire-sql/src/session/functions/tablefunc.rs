@@ -23,7 +23,7 @@ use crate::base::row_value::RowValue;
 use crate::dml::response::Response;
 use crate::planner::parameters::Parameters;
 use crate::session::connection::Session;
-use crate::session::prepared::{Job, KeptStatement};
+use crate::session::prepared::{Job, ReusableStatement};
 
 type TextRow = Vec<Option<String>>;
 
@@ -150,7 +150,7 @@ impl Session {
             if !matches!(parsed.command.sql(), Some(Statement::Query(_))) {
                 return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "only a query is allowed in a non-volatile function"));
             }
-            let statement = KeptStatement::new(Arc::new(parsed), Parameters::default());
+            let statement = ReusableStatement::new(Arc::new(parsed), Parameters::default());
             let mut rows = match self.run_nested(Job::new(&statement, &[])).await.map_err(SqlError::without_place)? {
                 Response::Values(values) => self.statement.streamed(values)?,
                 Response::Rows(rows) => rows,

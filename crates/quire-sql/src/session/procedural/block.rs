@@ -111,7 +111,7 @@ impl Session {
     }
 
     /// Resets the PL/pgSQL state, and discards the transaction owned by a DO or CALL that was cancelled or has panicked.
-    pub(crate) fn leave_own_block(&mut self) {
+    pub(crate) fn abort_own_block(&mut self) {
         self.procedural.depth = 0;
         self.end_shared_snapshots();
         self.procedural.may_commit = false;
@@ -119,7 +119,7 @@ impl Session {
             self.block = Block::None;
             self.implicit = false;
             self.savepoints.clear();
-            self.forget_stopped_end();
+            self.clean_up_interrupted_end();
         }
     }
 

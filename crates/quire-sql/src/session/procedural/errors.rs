@@ -23,10 +23,10 @@ pub(crate) fn inner(error: SqlError) -> Error {
     }
 }
 
-/// Converts a statement's error to a PL/pgSQL error with its position in `text`. `put_before` is the number of characters that were
+/// Converts a statement's error to a PL/pgSQL error with its position in `text`. `prefix_length` is the number of characters that were
 /// prepended to `text`.
-pub(crate) fn inner_in(error: SqlError, text: &str, put_before: usize) -> Error {
-    let position = error.position.and_then(|position| position.checked_sub(put_before)).filter(|position| *position > 0);
+pub(crate) fn inner_in(error: SqlError, text: &str, prefix_length: usize) -> Error {
+    let position = error.position.and_then(|position| position.checked_sub(prefix_length)).filter(|position| *position > 0);
     let mut error = inner(error);
     if let (None, Some(position)) = (&error.inner, position) {
         error.inner = Some((text.to_string(), position));

@@ -21,10 +21,10 @@ use crate::dml::call_statement::{bind_call, call_in};
 use crate::dml::response::Response;
 use crate::planner::binding_context::BindingContext;
 use crate::session::connection::Session;
-use crate::session::prepared::{Job, KeptStatement};
+use crate::session::prepared::{Job, ReusableStatement};
 use crate::session::procedural::errors::inner;
 use crate::session::procedural::results::{
-    Listed, Stepped, Streamed, columns_of, outcome_of_rows, outcome_of_values, outcome_without_rows, wanted,
+    Listed, SteppedCursor, StreamedRows, columns_of, outcome_of_rows, outcome_of_values, outcome_without_rows, wanted,
 };
 use crate::session::procedural::sql_text::Text;
 use crate::session::procedural::values::{expanded, items, shown};
@@ -65,11 +65,11 @@ impl<'a> SessionHost<'a> {
     }
 
     fn error(&self, error: SqlError) -> Error {
-        inner(self.session.in_users_words(error))
+        inner(self.session.with_type_names(error))
     }
 
     fn error_in(&self, text: &Text, error: SqlError) -> Error {
-        text.error(self.session.in_users_words(error))
+        text.error(self.session.with_type_names(error))
     }
 
     /// Returns a PL/pgSQL query's parsed SQL and its variant for the argument types, and loads the arguments as parameter values.
@@ -83,7 +83,7 @@ impl<'a> SessionHost<'a> {
     }
 
     /// Runs a statement with the loaded parameters in the open transaction.
-    async fn respond(&mut self, text: &Text, statement: &KeptStatement, rows_max: Option<usize>) -> Result<Response, Error> {
+    async fn respond(&mut self, text: &Text, statement: &ReusableStatement, rows_max: Option<usize>) -> Result<Response, Error> {
         self.context = None;
         if self.session.needs_snapshot(statement.is_of_rows) {
             self.session.share_snapshot().await.map_err(inner)?;
@@ -131,7 +131,7 @@ impl Host for SessionHost<'_> {
         async move {
             let (text, variant) = self.load(&query)?;
             match self.respond(&text, variant.statement(&text.parsed), None).await? {
-                Response::Rows(rows) => Ok(Streamed::boxed(rows, self.session.statement.cell.catalog())),
+                Response::Rows(rows) => Ok(StreamedRows::boxed(rows, self.session.statement.cell.catalog())),
                 Response::Values(result) => {
                     Ok(Box::new(Listed { columns: variant.columns(&result.columns), rows: result.rows, taken: 0 }) as Box<dyn RowSource>)
                 }
@@ -173,7 +173,7 @@ impl Host for SessionHost<'_> {
         async move {
             let name = name.map_or_else(|| self.session.unnamed_portal(), str::to_string);
             let (text, variant) = self.load(&query)?;
-            self.respond(&text, &KeptStatement::new(text.declared_as(&name, scroll)?, variant.parameters.clone()), None).await?;
+            self.respond(&text, &ReusableStatement::new(text.declared_as(&name, scroll)?, variant.parameters.clone()), None).await?;
             Ok(name)
         }
         .boxed()
@@ -191,9 +191,9 @@ impl Host for SessionHost<'_> {
     fn cursor_rows(&mut self, cursor: &str) -> Result<Box<dyn RowSource>, Error> {
         let (cursor, catalog) = (self.session.cursor(cursor).map_err(inner)?, self.session.statement.cell.catalog());
         if cursor.locks_rows {
-            return Ok(Box::new(Stepped { columns: columns_of(&cursor.columns), rows: cursor.rows.clone(), catalog }));
+            return Ok(Box::new(SteppedCursor { columns: columns_of(&cursor.columns), rows: cursor.rows.clone(), catalog }));
         }
-        Ok(Streamed::boxed(self.session.fetched(&cursor, Wanted::Forward(usize::MAX)), catalog))
+        Ok(StreamedRows::boxed(self.session.fetched(&cursor, Wanted::Forward(usize::MAX)), catalog))
     }
 
     fn close(&mut self, cursor: &str) -> Result<(), Error> {
@@ -201,7 +201,7 @@ impl Host for SessionHost<'_> {
         if matches!(&self.session.block, Block::Open(transaction) if transaction.locks().end_postponing()) {
             quire_kit::task::wait(self.session.take_postponed_locks()).map_err(inner)?;
         }
-        self.session.forget_cursor(cursor);
+        self.session.close_cursor_if_open(cursor);
         Ok(())
     }
 
@@ -226,7 +226,7 @@ impl Host for SessionHost<'_> {
             let Some(at) = self.begun.pop().filter(|at| *at < self.session.savepoints.len()) else { return Ok(()) };
             if !keeps {
                 self.context = None;
-                self.session.go_back_to(at);
+                self.session.roll_back_to_index(at);
             }
             self.session.savepoints.truncate(at);
             Ok(())

@@ -98,19 +98,19 @@ impl RowSource for Listed {
 }
 
 /// A PL/pgSQL row source that pulls batches from a stream on demand.
-pub(super) struct Streamed {
+pub(super) struct StreamedRows {
     columns: Columns,
     batches: BoxStream<'static, Result<RecordBatch, SqlError>>,
     catalog: Arc<Catalog>,
 }
 
-impl Streamed {
+impl StreamedRows {
     pub(super) fn boxed(rows: Rows, catalog: Arc<Catalog>) -> Box<dyn RowSource> {
-        Box::new(Streamed { columns: columns_of(&rows.columns), batches: stream(rows), catalog })
+        Box::new(StreamedRows { columns: columns_of(&rows.columns), batches: stream(rows), catalog })
     }
 }
 
-impl RowSource for Streamed {
+impl RowSource for StreamedRows {
     fn columns(&self) -> Columns {
         self.columns.clone()
     }
@@ -130,13 +130,13 @@ impl RowSource for Streamed {
 }
 
 /// A PL/pgSQL row source that advances a cursor one row at a time, so that `WHERE CURRENT OF` sees the current row.
-pub(super) struct Stepped {
+pub(super) struct SteppedCursor {
     pub(super) columns: Columns,
     pub(super) rows: Arc<CursorRows>,
     pub(super) catalog: Arc<Catalog>,
 }
 
-impl RowSource for Stepped {
+impl RowSource for SteppedCursor {
     fn columns(&self) -> Columns {
         self.columns.clone()
     }
@@ -144,7 +144,7 @@ impl RowSource for Stepped {
     fn next(&mut self) -> BoxFuture<'_, Result<Vec<Vec<Value>>, Error>> {
         let next = wanted_rows(self.rows.clone(), Wanted::Forward(1), self.columns.len());
         let batches = threads::stream_on_workers("result", next).boxed();
-        let mut one = Streamed { columns: self.columns.clone(), batches, catalog: self.catalog.clone() };
+        let mut one = StreamedRows { columns: self.columns.clone(), batches, catalog: self.catalog.clone() };
         async move { one.next().await }.boxed()
     }
 }

@@ -28,19 +28,19 @@ pub(crate) struct Text {
     /// The SQL text as written in the function.
     shown: Arc<str>,
     /// The number of characters that were prepended to the function's SQL text before parsing.
-    put_before: usize,
+    prefix_length: usize,
     pub(super) variants: Variants,
 }
 
 impl Text {
     /// Parses a SQL statement or expression of a PL/pgSQL function. Fails with 42601 unless the text is exactly one statement.
     pub(crate) fn read(sql: &str, kind: Sql, from: TextSource) -> Result<Text, Error> {
-        let put_before = if kind == Sql::Expression { SELECT.len() } else { 0 };
+        let prefix_length = if kind == Sql::Expression { SELECT.len() } else { 0 };
         let text = if kind == Sql::Expression { format!("{SELECT}{sql}") } else { sql.to_string() };
         let source = SourceText::from(Arc::<str>::from(text));
-        let mut parsed = parse::split_from(&source, from).map_err(|error| inner_in(error.located_in(&source), sql, put_before))?;
+        let mut parsed = parse::split_from(&source, from).map_err(|error| inner_in(error.located_in(&source), sql, prefix_length))?;
         match (parsed.pop(), parsed.is_empty()) {
-            (Some(parsed), true) => Ok(Text { parsed: Arc::new(parsed), shown: sql.into(), put_before, variants: Variants::default() }),
+            (Some(parsed), true) => Ok(Text { parsed: Arc::new(parsed), shown: sql.into(), prefix_length, variants: Variants::default() }),
             (None, _) => Err(Error::syntax("missing SQL statement")),
             (Some(_), false) => Err(Error::syntax("cannot insert multiple commands into a prepared statement")),
         }
@@ -77,13 +77,13 @@ impl Text {
 
     /// Converts an error of this statement to a PL/pgSQL error with its position in the function's SQL text.
     pub(crate) fn error(&self, error: SqlError) -> Error {
-        inner_in(error.located_in(&self.parsed.source), &self.shown, self.put_before)
+        inner_in(error.located_in(&self.parsed.source), &self.shown, self.prefix_length)
     }
 
     /// Returns the SELECT that wraps a PL/pgSQL expression; `None` if the text is a statement.
     #[inline]
     pub(super) fn expression(&self) -> Option<&Statement> {
-        self.parsed.command.sql().filter(|_| self.put_before > 0)
+        self.parsed.command.sql().filter(|_| self.prefix_length > 0)
     }
 
     /// Builds a DECLARE CURSOR statement for this query.

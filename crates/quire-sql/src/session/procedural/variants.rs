@@ -18,7 +18,7 @@ use crate::base::result::OutputColumn;
 use crate::base::row_value::RowValue;
 use crate::planner::parameters::{Parameters, is_anonymous};
 use crate::planner::row_parameters::RowParameter;
-use crate::session::prepared::KeptStatement;
+use crate::session::prepared::ReusableStatement;
 use crate::session::procedural::errors::outer;
 use crate::session::procedural::expressions::Compilation;
 use crate::session::procedural::results::columns_of;
@@ -56,7 +56,7 @@ pub(super) struct Variant {
     shapes: Vec<Shape>,
     pub(super) parameters: Parameters,
     pub(super) compilation: Mutex<Option<Compilation>>,
-    statement: OnceLock<KeptStatement>,
+    statement: OnceLock<ReusableStatement>,
     /// The columns of the last result, and their cached conversion for the PL/pgSQL interpreter.
     columns: Mutex<Option<(Arc<Vec<OutputColumn>>, Columns)>>,
 }
@@ -133,8 +133,8 @@ impl Variant {
     }
 
     #[inline]
-    pub(super) fn statement(&self, parsed: &Arc<Parsed>) -> &KeptStatement {
-        self.statement.get_or_init(|| KeptStatement::new(parsed.clone(), self.parameters.clone()))
+    pub(super) fn statement(&self, parsed: &Arc<Parsed>) -> &ReusableStatement {
+        self.statement.get_or_init(|| ReusableStatement::new(parsed.clone(), self.parameters.clone()))
     }
 
     pub(super) fn columns(&self, columns: &Arc<Vec<OutputColumn>>) -> Columns {

@@ -110,7 +110,7 @@ impl Session {
     }
 
     /// Makes the open transaction block read at the point that `quire.as_of` now names.
-    pub(crate) fn take_point(&mut self) {
+    pub(crate) fn apply_as_of(&mut self) {
         let set = self.statement.in_force();
         if let Block::Open(transaction) = &mut self.block {
             transaction.read_as_of(set.as_of);

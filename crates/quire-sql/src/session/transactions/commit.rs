@@ -63,7 +63,7 @@ impl Session {
             Box::pin(self.advisory_locks.confirm()).await?;
         }
         transaction.settle_sequences(&self.statement.cell.own_sequences().lock());
-        let told = transaction.tell();
+        let told = transaction.distinct_notifications();
         let mut rechecks = 0;
         loop {
             let committing = self.cancel.committing();
@@ -71,7 +71,7 @@ impl Session {
             if let Outcome::Committed(lsn) = outcome {
                 self.temp = temp;
                 if !told.is_empty() {
-                    Box::pin(self.hear_own(&told, lsn)).await;
+                    Box::pin(self.await_own_notifications(&told, lsn)).await;
                 }
                 return Ok(());
             }

@@ -19,7 +19,7 @@ use crate::session::executable::Executable;
 use crate::session::prepared::Job;
 use crate::session::transactions::attempts::wanted_ahead;
 use crate::session::transactions::commit::send;
-use crate::transaction::joint::{Guest, Host, Part, Verdict, WAIT_MAX};
+use crate::transaction::joint::{Guest, Host, Part, SharedOutcome, WAIT_MAX};
 use crate::transaction::state::Transaction;
 
 /// The time limit for all guest statements of a joint transaction together, because a cancel cannot undo what has already run.
@@ -39,7 +39,7 @@ impl Session {
 
     /// Runs a statement in a joint transaction with other sessions' statements. Returns `None` if the statement had no effect and must run
     /// alone.
-    pub(super) async fn jointly(&mut self, job: Job<'_>, rows: &NamedRows) -> Result<Option<Response>, SqlError> {
+    pub(super) async fn run_jointly(&mut self, job: Job<'_>, rows: &NamedRows) -> Result<Option<Response>, SqlError> {
         let done = match self.statement.engine.hosts.join(&rows.names) {
             Part::Host(host) => self.as_host(host, job, rows).await,
             Part::Guest(guest) => self.as_guest(guest, job).await,
@@ -71,7 +71,7 @@ impl Session {
                 committed => committed.map(|()| Some(response)),
             };
         }
-        let (transaction, guests) = host.pass_round(transaction, clock::sleep(GUESTS_TIME_MAX)).await;
+        let (transaction, guests) = host.run_guests(transaction, clock::sleep(GUESTS_TIME_MAX)).await;
         let client = self.statement.engine.client.clone();
         let verdict = match transaction.has_changes() {
             true => async move { send(&client, &transaction).await }.boxed(),
@@ -117,6 +117,6 @@ impl Session {
 
 /// Returns the response if the joint transaction has committed. Otherwise returns `None`, and each statement finds its own error by running
 /// alone, because the rejection may concern another session's privileges.
-async fn if_committed(verdict: Verdict, response: Response) -> Result<Option<Response>, SqlError> {
+async fn if_committed(verdict: SharedOutcome, response: Response) -> Result<Option<Response>, SqlError> {
     Ok(verdict.await?.committed().map(|_| response))
 }

@@ -112,7 +112,7 @@ impl Session {
         let announced = rows.as_ref().map(|rows| self.statement.engine.hosts.announce(&rows.names));
         if let Some(rows) = rows.as_ref().filter(|_| announced.as_ref().is_some_and(|announced| announced.is_contended))
             && change.as_ref().is_some_and(|change| self.may_join(change))
-            && let Some(response) = Box::pin(self.jointly(job, rows)).await?
+            && let Some(response) = Box::pin(self.run_jointly(job, rows)).await?
         {
             return Ok(response);
         }
@@ -139,7 +139,7 @@ impl Session {
             (transaction.may_restart, self.parse_snapshot) = (true, None);
             if is_early {
                 transaction.borrow(view)?;
-                transaction.locks().leave_keys_to_commit();
+                transaction.locks().defer_key_locks();
             }
             // COPY FROM STDIN commits when its data has come: it cannot be run again from here.
             let streams = matches!(job.pg(), Some(PgStatement::Copy(copy)) if copy.is_in());

@@ -68,19 +68,19 @@ impl Session {
     /// Runs ROLLBACK TO SAVEPOINT, which also recovers a failed block. The savepoint remains.
     pub(crate) fn rollback_to(&mut self, name: &Ident) -> Result<Response, SqlError> {
         self.in_explicit_block("ROLLBACK TO SAVEPOINT")?;
-        self.go_back_to(self.savepoint_named(name)?);
+        self.roll_back_to_index(self.savepoint_named(name)?);
         Ok(Response::Complete("ROLLBACK".into()))
     }
 
     /// Restores the transaction block to the savepoint at index `at`. The savepoint remains.
-    pub(crate) fn go_back_to(&mut self, at: usize) {
+    pub(crate) fn roll_back_to_index(&mut self, at: usize) {
         self.savepoints.truncate(at + 1);
         let Savepoint { transaction, settings, cursors, advisory_locks, mark, .. } = &self.savepoints[at];
         transaction.locks().release_since(*mark);
         self.advisory_locks.roll_back(*advisory_locks);
         self.block = Block::Open(Box::new(transaction.clone()));
         self.statement.settings.lock().restore(settings.clone());
-        self.keep_cursors(|name, cursor| {
+        self.retain_cursors(|name, cursor| {
             cursors.iter().any(|(n, rows)| n == name && std::ptr::eq(rows.as_ptr(), Arc::as_ptr(&cursor.rows)))
         });
         self.apply_settings();

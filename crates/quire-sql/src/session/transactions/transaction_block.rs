@@ -53,14 +53,14 @@ pub(crate) struct Savepoint {
 }
 
 /// Whether a statement is accepted in a failed transaction block: COMMIT, ROLLBACK or ROLLBACK TO.
-pub(crate) fn leaves_failure(statement: &Statement) -> bool {
+pub(crate) fn is_commit_or_rollback(statement: &Statement) -> bool {
     matches!(statement, Statement::Commit { .. } | Statement::Rollback { .. })
 }
 
 /// Whether a command is accepted in a failed transaction block: COMMIT, ROLLBACK, ROLLBACK TO or a two-phase commit command.
 pub(crate) fn leaves_failed_block(command: &Command) -> bool {
     match command {
-        Command::Sql(statement) => leaves_failure(statement),
+        Command::Sql(statement) => is_commit_or_rollback(statement),
         Command::Pg(statement) => matches!(**statement, PgStatement::TwoPhase { .. }),
     }
 }
@@ -68,5 +68,5 @@ pub(crate) fn leaves_failed_block(command: &Command) -> bool {
 /// Whether a statement begins or ends a transaction, or must run outside one (DISCARD ALL).
 pub(crate) fn is_transaction_control(statement: &Statement) -> bool {
     let is_begin = matches!(statement, Statement::StartTransaction { .. });
-    is_begin || leaves_failure(statement) || matches!(statement, Statement::Discard { object_type: DiscardObject::ALL })
+    is_begin || is_commit_or_rollback(statement) || matches!(statement, Statement::Discard { object_type: DiscardObject::ALL })
 }

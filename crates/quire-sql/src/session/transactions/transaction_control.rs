@@ -168,7 +168,7 @@ impl Session {
             Block::None => None,
         };
         let tag = if self.finish(commit).await? { "COMMIT" } else { "ROLLBACK" };
-        if self.take_loss() && commit {
+        if self.take_lost_flag() && commit {
             return Err(lost_transaction());
         }
         if chain {
@@ -212,7 +212,7 @@ impl Session {
     }
 
     /// Cleans up after a transaction whose end was interrupted: closes its cursors and restores the settings.
-    pub(crate) fn forget_stopped_end(&mut self) {
+    pub(crate) fn clean_up_interrupted_end(&mut self) {
         self.end_cursors(false);
         self.restore_settings();
     }

@@ -5,7 +5,7 @@ use quire_types::{
 };
 
 /// Returns the object that a catalog change creates, with its kind and schema.
-fn made_by(change: &CatalogChange, before: &Catalog) -> Option<(RightsTarget, ObjectKind, Option<SchemaId>)> {
+fn created_object(change: &CatalogChange, before: &Catalog) -> Option<(RightsTarget, ObjectKind, Option<SchemaId>)> {
     match change {
         CatalogChange::CreateSchema(schema) => Some((RightsTarget::Schema(schema.id), ObjectKind::Schema, None)),
         CatalogChange::CreateTable(table) => Some((RightsTarget::Relation(table.id), ObjectKind::Table, Some(table.schema))),
@@ -24,8 +24,8 @@ fn made_by(change: &CatalogChange, before: &Catalog) -> Option<(RightsTarget, Ob
 }
 
 /// Returns the catalog changes that give a new object its owner, `role`, and the privileges from ALTER DEFAULT PRIVILEGES.
-pub(crate) fn first_rights(change: &CatalogChange, before: &Catalog, role: RoleId) -> Vec<CatalogChange> {
-    let Some((target, kind, schema)) = made_by(change, before) else { return vec![] };
+pub(crate) fn initial_privileges(change: &CatalogChange, before: &Catalog, role: RoleId) -> Vec<CatalogChange> {
+    let Some((target, kind, schema)) = created_object(change, before) else { return vec![] };
     let owner = (role != FIRST_ROLE.0).then_some(AccessChange::Owner { of: target, was: FIRST_ROLE.0, now: role });
     let grants = before.grants_for_new(role, schema, kind);
     let grants = grants.map(|grants| AccessChange::Grants { on: target, was: None, now: Some(grants.into()) });

@@ -135,7 +135,7 @@ impl ActingAs {
     }
 
     /// Switches back to the statement's role for AFTER triggers, if a foreign key's action is running as a table's owner.
-    pub(crate) fn outside_actions(cell: &Arc<ScopeCell>) -> Option<ActingAs> {
+    pub(crate) fn statement_role(cell: &Arc<ScopeCell>) -> Option<ActingAs> {
         let acting = (*cell.acting_before_action.lock())?;
         Some(ActingAs::begin(cell, acting))
     }

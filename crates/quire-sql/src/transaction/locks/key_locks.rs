@@ -43,7 +43,7 @@ impl Scope {
     /// Whether the transaction should lock `keys` more keys of a table: it takes key locks, other sessions can write the table, and its
     /// locks stay within `locks_max`.
     pub(crate) fn locks_keys(&self, table: TableId, keys: usize, locks_max: usize) -> bool {
-        let takes_locks = self.locks.state().is_some_and(|state| !state.leaves_keys);
+        let takes_locks = self.locks.state().is_some_and(|state| !state.skips_key_locks);
         keys > 0 && takes_locks && self.shares_rows(table) && self.locks.count() + keys <= locks_max
     }
 

@@ -194,7 +194,7 @@ impl Postponed {
 
 /// Returns the internal error that aborts a statement which has to run again. `EXCEPTION WHEN OTHERS` does not catch its code, and no
 /// client sees it.
-pub(super) fn unwinding() -> SqlError {
+pub(super) fn rerun_error() -> SqlError {
     SqlError::new(sqlstate::QUERY_CANCELED, "canceling statement because another transaction has used its rows")
 }
 

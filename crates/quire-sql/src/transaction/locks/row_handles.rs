@@ -72,7 +72,7 @@ impl RowLocker {
     }
 
     /// Locks rows of one table by their handles, until `enough` are locked. Returns for each examined row whether it was locked, like
-    /// [`Scope::lock_as_asked`].
+    /// [`Scope::lock_for_clause`].
     pub(crate) async fn lock_handles(&self, handles: &[RowHandle<'_>], enough: usize) -> Result<Vec<bool>, SqlError> {
         let Some(first) = handles.first() else { return Ok(vec![]) };
         let table = self.scope.catalog.tables.get(&first.table).ok_or_else(|| SqlError::internal("the table of a row to lock is gone"))?;
@@ -82,7 +82,7 @@ impl RowLocker {
             Some(key) => FoundKeys::Columns(key, key_columns(table, key, handles)?),
             None => FoundKeys::None,
         };
-        self.scope.lock_as_asked(&FoundRows { table, ids: &ids, keys }, self.lock, enough, self.cell.source()).await
+        self.scope.lock_for_clause(&FoundRows { table, ids: &ids, keys }, self.lock, enough, self.cell.source()).await
     }
 }
 
@@ -99,7 +99,7 @@ fn key_columns(table: &TableDef, key: &UniqueKey, handles: &[RowHandle<'_>]) -> 
 impl Scope {
     /// Locks rows in order for a locking clause such as FOR UPDATE, until `enough` are locked. Returns for each examined row whether it was
     /// locked.
-    pub(crate) async fn lock_as_asked(
+    pub(crate) async fn lock_for_clause(
         &self,
         found: &FoundRows<'_>,
         lock: RowLock,

@@ -252,7 +252,7 @@ impl Scope {
         let mut changed: Vec<usize> = (0..found.ids.len()).filter(|place| is_gone(found.ids[*place])).collect();
         if mode == LockMode::ForKeyShare
             && !changed.is_empty()
-            && Box::pin(self.have_their_keys(found, &changed, source)).await? == Some(true)
+            && Box::pin(self.keys_still_exist(found, &changed, source)).await? == Some(true)
         {
             changed.clear();
         }
@@ -260,7 +260,7 @@ impl Scope {
     }
 
     /// Whether the keys of all found rows at `places` still exist among the table's newest rows; `None` for a table without a key.
-    async fn have_their_keys(&self, found: &FoundRows<'_>, places: &[usize], source: &PageColumns) -> Result<Option<bool>, SqlError> {
+    async fn keys_still_exist(&self, found: &FoundRows<'_>, places: &[usize], source: &PageColumns) -> Result<Option<bool>, SqlError> {
         let (key, values) = match &found.keys {
             FoundKeys::None => return Ok(None),
             FoundKeys::Columns(key, values) => (*key, values.clone()),
@@ -277,7 +277,7 @@ impl Scope {
     /// Returns the serialization error for a transaction at REPEATABLE READ or above whose row at `place` was changed concurrently.
     async fn conflict(&self, found: &FoundRows<'_>, place: usize, mode: LockMode, source: &PageColumns) -> Result<SqlError, SqlError> {
         let changes_it = matches!(mode, LockMode::Update | LockMode::Delete);
-        let is_deleted = changes_it && self.have_their_keys(found, &[place], source).await? == Some(false);
+        let is_deleted = changes_it && self.keys_still_exist(found, &[place], source).await? == Some(false);
         Ok(concurrent(if is_deleted { "delete" } else { "update" }))
     }
 

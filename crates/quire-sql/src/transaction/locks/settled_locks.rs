@@ -9,7 +9,7 @@ use quire_table::page_reader::PageColumns;
 use quire_types::{LockMode, TableId};
 
 use crate::SqlError;
-use crate::transaction::locks::postponed_locks::{BackOff, Postponed, PostponedLock, unwinding};
+use crate::transaction::locks::postponed_locks::{BackOff, Postponed, PostponedLock, rerun_error};
 use crate::transaction::locks::row_locks::{FoundKeys, FoundRows};
 use crate::transaction::locks::transaction_locks::Locks;
 use crate::transaction::row_keys::{KeyValue, has_same_rows};
@@ -113,7 +113,7 @@ impl Scope {
             return Ok(());
         }
         self.locks.state().into_iter().for_each(|mut state| state.postponed.has_failed = true);
-        Err(unwinding())
+        Err(rerun_error())
     }
 
     async fn take_and_check(&self, source: &PageColumns) -> Result<bool, SqlError> {

@@ -24,7 +24,7 @@ use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::transaction::locks::drawn_keys::DrawnKeys;
 use crate::transaction::locks::locked_rows::LockedRows;
-use crate::transaction::locks::postponed_locks::{BackOff, Postponed, PostponedRequest, unwinding};
+use crate::transaction::locks::postponed_locks::{BackOff, Postponed, PostponedRequest, rerun_error};
 use crate::transaction::referenced_keys::{ForeignKey, ReferencedKeys};
 use crate::transaction::row_keys::KeyParts;
 
@@ -117,7 +117,7 @@ pub(crate) struct State {
     /// Set once the current statement locks many rows: the mark of those locks, and the table in which it has found a changed row.
     pub(crate) large: Option<(u64, Option<TableId>)>,
     /// Whether statements skip key locks, because the leader takes them at commit or the keys are being rechecked.
-    pub(crate) leaves_keys: bool,
+    pub(crate) skips_key_locks: bool,
     pub(crate) rows: LockedRows,
     pub(crate) postponed: Postponed,
     pub(crate) drawn_keys: DrawnKeys,
@@ -283,7 +283,7 @@ impl Locks {
         self.keep_marks();
         let request = self.state().map(|mut state| state.postponed.next_request()).unwrap_or_default();
         let is_empty = request.kept.is_empty() && request.probes.is_empty();
-        if is_empty || Box::pin(self.try_postponed(request)).await? { Ok(()) } else { Err(unwinding()) }
+        if is_empty || Box::pin(self.try_postponed(request)).await? { Ok(()) } else { Err(rerun_error()) }
     }
 
     /// Requests postponed locks without waiting. Returns whether all were free, and the tables read without them are unchanged.
@@ -319,8 +319,8 @@ impl Locks {
     }
 
     /// Whether statements skip key locks, because the leader takes them at commit or the keys are being rechecked.
-    pub(crate) fn leaves_keys(&self) -> bool {
-        self.state().is_some_and(|state| state.leaves_keys)
+    pub(crate) fn skips_key_locks(&self) -> bool {
+        self.state().is_some_and(|state| state.skips_key_locks)
     }
 
     /// Takes locks without fetching a newer read view, for a caller that takes a snapshot afterwards anyway.
@@ -442,7 +442,7 @@ impl Locks {
     }
 
     /// Makes the leader lock the transaction's keys when it receives the commit, instead of statement by statement.
-    pub(crate) fn leave_keys_to_commit(&self) {
+    pub(crate) fn defer_key_locks(&self) {
         if let Some(owner) = self.owner() {
             owner.lock_keys_at_commit();
             self.lock_no_more_keys();
@@ -450,7 +450,7 @@ impl Locks {
     }
 
     pub(crate) fn lock_no_more_keys(&self) {
-        self.state().into_iter().for_each(|mut state| state.leaves_keys = true);
+        self.state().into_iter().for_each(|mut state| state.skips_key_locks = true);
     }
 
     /// Records that the client has been told the transaction's id, so the transaction must not commit under another id.
