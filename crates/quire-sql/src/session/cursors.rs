@@ -22,7 +22,7 @@ use crate::session::connection::Session;
 use crate::session::prepared::Request;
 use crate::session::transactions::transaction_block::Block;
 use crate::transaction::cursor_places::CursorPosition;
-use crate::transaction::cursor_rows::{Cursor, ScrollBuffer, ScrolledRows, Wanted, wanted_rows};
+use crate::transaction::cursor_rows::{Cursor, CursorMove, ScrollBuffer, ScrolledRows, fetch_stream};
 use crate::transaction::named_statements::ListedCursor;
 use crate::transaction::state::Transaction;
 
@@ -133,7 +133,7 @@ impl Session {
             return Err(SqlError::aborted_block());
         }
         let cursor = self.cursor(name)?;
-        Ok(Rows { tag: "SELECT", ..self.fetched(&cursor, Wanted::Forward(limit)) })
+        Ok(Rows { tag: "SELECT", ..self.fetched(&cursor, CursorMove::Forward(limit)) })
     }
 
     /// Closes a cursor if it exists, as the protocol's Close message does.
@@ -183,9 +183,9 @@ impl Session {
         Ok(Response::Complete(format!("MOVE {moved}")))
     }
 
-    pub(crate) fn fetched(&self, cursor: &Cursor, wanted: Wanted) -> Rows {
+    pub(crate) fn fetched(&self, cursor: &Cursor, wanted: CursorMove) -> Rows {
         let columns = cursor.columns.clone();
-        let stream = wanted_rows(cursor.rows.clone(), wanted, columns.len());
+        let stream = fetch_stream(cursor.rows.clone(), wanted, columns.len());
         let style = self.statement.in_force().planning.style;
         let run = Run { is_binary: cursor.is_binary, ..self.statement.run_of(&columns) };
         Rows { columns, style, stream, tag: "FETCH", counted: true, run }
@@ -222,7 +222,7 @@ pub enum PortalCommand {
 impl Request {
     /// Returns the cursor or portal name and the command, if the statement is a forward FETCH, a forward MOVE or a CLOSE.
     pub fn portal_command(&self) -> Option<(String, PortalCommand)> {
-        let forward = |direction| if let Ok(Wanted::Forward(count)) = wanted(direction) { Some(count) } else { None };
+        let forward = |direction| if let Ok(CursorMove::Forward(count)) = wanted(direction) { Some(count) } else { None };
         match &self.statement.parsed.command {
             Command::Pg(statement) if let PgStatement::Move { cursor, direction } = statement.as_ref() => {
                 Some((fold(cursor), PortalCommand::Move(forward(direction)?)))
@@ -237,7 +237,7 @@ impl Request {
 }
 
 /// Converts the direction of FETCH or MOVE to a cursor movement. Counts are signed: `FETCH FORWARD -2` moves backward.
-fn wanted(direction: &FetchDirection) -> Result<Wanted, SqlError> {
+fn wanted(direction: &FetchDirection) -> Result<CursorMove, SqlError> {
     let number = |limit: &ValueWithSpan| -> Result<i64, SqlError> {
         let Value::Number(digits, _) = &limit.value else { return Err(SqlError::syntax("FETCH needs a number")) };
         let number = digits.parse::<i32>().map(i64::from);
@@ -246,19 +246,19 @@ fn wanted(direction: &FetchDirection) -> Result<Wanted, SqlError> {
         })
     };
     let towards = |count: i64| match count {
-        0.. => Wanted::Forward(count as usize),
-        _ => Wanted::Backward(count.unsigned_abs() as usize),
+        0.. => CursorMove::Forward(count as usize),
+        _ => CursorMove::Backward(count.unsigned_abs() as usize),
     };
     Ok(match direction {
-        FetchDirection::Next | FetchDirection::Forward { limit: None } => Wanted::Forward(1),
-        FetchDirection::Prior | FetchDirection::Backward { limit: None } => Wanted::Backward(1),
-        FetchDirection::All | FetchDirection::ForwardAll => Wanted::Forward(usize::MAX),
-        FetchDirection::BackwardAll => Wanted::Backward(usize::MAX),
+        FetchDirection::Next | FetchDirection::Forward { limit: None } => CursorMove::Forward(1),
+        FetchDirection::Prior | FetchDirection::Backward { limit: None } => CursorMove::Backward(1),
+        FetchDirection::All | FetchDirection::ForwardAll => CursorMove::Forward(usize::MAX),
+        FetchDirection::BackwardAll => CursorMove::Backward(usize::MAX),
         FetchDirection::Count { limit } | FetchDirection::Forward { limit: Some(limit) } => towards(number(limit)?),
         FetchDirection::Backward { limit: Some(limit) } => towards(-number(limit)?),
-        FetchDirection::First => Wanted::Absolute(1),
-        FetchDirection::Last => Wanted::Absolute(-1),
-        FetchDirection::Absolute { limit } => Wanted::Absolute(number(limit)?),
-        FetchDirection::Relative { limit } => Wanted::Relative(number(limit)?),
+        FetchDirection::First => CursorMove::Absolute(1),
+        FetchDirection::Last => CursorMove::Absolute(-1),
+        FetchDirection::Absolute { limit } => CursorMove::Absolute(number(limit)?),
+        FetchDirection::Relative { limit } => CursorMove::Relative(number(limit)?),
     })
 }

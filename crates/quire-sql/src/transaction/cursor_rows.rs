@@ -38,7 +38,7 @@ pub(crate) type CursorRows = Mutex<ScrolledRows>;
 
 /// The movement that a FETCH or MOVE requests from a cursor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wanted {
+pub(crate) enum CursorMove {
     /// Fetch this number of following rows.
     Forward(usize),
     /// Fetch this number of preceding rows, the nearest first.
@@ -64,7 +64,7 @@ pub(crate) enum ScrollBuffer {
 }
 
 /// Moves a cursor and streams the fetched rows, cut to their first `columns` columns.
-pub(crate) fn wanted_rows(rows: Arc<CursorRows>, wanted: Wanted, columns: usize) -> BoxStream<'static, Result<RecordBatch, SqlError>> {
+pub(crate) fn fetch_stream(rows: Arc<CursorRows>, wanted: CursorMove, columns: usize) -> BoxStream<'static, Result<RecordBatch, SqlError>> {
     let shown = move |batch: RecordBatch| match batch.num_columns() == columns {
         true => Ok(batch),
         false => batch.project(&(0..columns).collect::<Vec<_>>()).map_err(|error| SqlError::internal(error.to_string())),
@@ -118,31 +118,31 @@ impl ScrolledRows {
 
     /// Moves the cursor, and returns the next batch of fetched rows with the movement that remains. Returns `None` when there are no more
     /// rows.
-    pub(crate) async fn fetch(&mut self, wanted: Wanted) -> Result<Option<(RecordBatch, Option<Wanted>)>, SqlError> {
-        let fetched = self.go_on(wanted).await;
+    pub(crate) async fn fetch(&mut self, wanted: CursorMove) -> Result<Option<(RecordBatch, Option<CursorMove>)>, SqlError> {
+        let fetched = self.apply_move(wanted).await;
         if let Some(place) = &self.place {
             place.set_current_row(self.current().as_ref());
         }
         fetched
     }
 
-    async fn go_on(&mut self, wanted: Wanted) -> Result<Option<(RecordBatch, Option<Wanted>)>, SqlError> {
+    async fn apply_move(&mut self, wanted: CursorMove) -> Result<Option<(RecordBatch, Option<CursorMove>)>, SqlError> {
         let one = |rows: Option<RecordBatch>| Ok(rows.map(|rows| (rows, None)));
         match wanted {
-            Wanted::Forward(0) | Wanted::Backward(0) | Wanted::Relative(0) => one(self.current()),
-            Wanted::Forward(count) => {
+            CursorMove::Forward(0) | CursorMove::Backward(0) | CursorMove::Relative(0) => one(self.current()),
+            CursorMove::Forward(count) => {
                 let rows = self.next(count).await?;
                 Ok(rows.map(|rows| {
                     let left = count - rows.num_rows();
-                    (rows, (left > 0).then_some(Wanted::Forward(left)))
+                    (rows, (left > 0).then_some(CursorMove::Forward(left)))
                 }))
             }
-            Wanted::Backward(count) => one(self.previous(count)?),
-            Wanted::Absolute(number @ 1..) => {
+            CursorMove::Backward(count) => one(self.previous(count)?),
+            CursorMove::Absolute(number @ 1..) => {
                 self.go_to(number as usize - 1).await?;
                 one(self.next(1).await?)
             }
-            Wanted::Absolute(number) => {
+            CursorMove::Absolute(number) => {
                 let before = match number {
                     0 => 0,
                     from_end => {
@@ -154,11 +154,11 @@ impl ScrolledRows {
                 self.go_to(before.max(0) as usize).await?;
                 if number == 0 || before < 0 { Ok(None) } else { one(self.next(1).await?) }
             }
-            Wanted::Relative(steps @ 1..) => {
+            CursorMove::Relative(steps @ 1..) => {
                 self.go_to(self.at.saturating_add(steps as usize - 1)).await?;
                 one(self.next(1).await?)
             }
-            Wanted::Relative(steps) => {
+            CursorMove::Relative(steps) => {
                 let rows = self.previous(steps.unsigned_abs() as usize)?;
                 // Only the last of these rows is fetched. If the cursor has moved before the first row, there is none.
                 one(rows.filter(|_| self.at > 0).map(|rows| rows.slice(rows.num_rows() - 1, 1)))
@@ -309,7 +309,7 @@ mod tests {
         ScrolledRows::new(stream::iter(batches).boxed(), behind)
     }
 
-    async fn fetch(rows: &mut ScrolledRows, wanted: Wanted) -> Result<Vec<i32>, &'static str> {
+    async fn fetch(rows: &mut ScrolledRows, wanted: CursorMove) -> Result<Vec<i32>, &'static str> {
         let (mut found, mut next) = (vec![], Some(wanted));
         while let Some(wanted) = next {
             let Some((batch, more)) = rows.fetch(wanted).await.map_err(|error| error.code)? else { break };
@@ -323,28 +323,28 @@ mod tests {
     async fn a_scroll_cursor_goes_wherever_postgres_goes() {
         let pool: Arc<dyn MemoryPool> = Arc::new(UnboundedMemoryPool::default());
         let mut rows = rows(ScrollBuffer::All(MemoryConsumer::new("cursor").register(&pool)));
-        let steps: &[(Wanted, &[i32])] = &[
-            (Wanted::Relative(0), &[]),
-            (Wanted::Forward(3), &[1, 2, 3]),
-            (Wanted::Relative(0), &[3]),
-            (Wanted::Backward(1), &[2]),
-            (Wanted::Forward(usize::MAX), &[3, 4, 5]),
-            (Wanted::Forward(1), &[]),
-            (Wanted::Relative(0), &[]),
-            (Wanted::Backward(2), &[5, 4]),
-            (Wanted::Backward(usize::MAX), &[3, 2, 1]),
-            (Wanted::Forward(1), &[1]),
-            (Wanted::Absolute(4), &[4]),
-            (Wanted::Absolute(-1), &[5]),
-            (Wanted::Absolute(-5), &[1]),
-            (Wanted::Absolute(-6), &[]),
-            (Wanted::Relative(2), &[2]),
-            (Wanted::Relative(-1), &[1]),
-            (Wanted::Relative(-1), &[]),
-            (Wanted::Absolute(9), &[]),
-            (Wanted::Relative(-1), &[5]),
-            (Wanted::Absolute(0), &[]),
-            (Wanted::Forward(2), &[1, 2]),
+        let steps: &[(CursorMove, &[i32])] = &[
+            (CursorMove::Relative(0), &[]),
+            (CursorMove::Forward(3), &[1, 2, 3]),
+            (CursorMove::Relative(0), &[3]),
+            (CursorMove::Backward(1), &[2]),
+            (CursorMove::Forward(usize::MAX), &[3, 4, 5]),
+            (CursorMove::Forward(1), &[]),
+            (CursorMove::Relative(0), &[]),
+            (CursorMove::Backward(2), &[5, 4]),
+            (CursorMove::Backward(usize::MAX), &[3, 2, 1]),
+            (CursorMove::Forward(1), &[1]),
+            (CursorMove::Absolute(4), &[4]),
+            (CursorMove::Absolute(-1), &[5]),
+            (CursorMove::Absolute(-5), &[1]),
+            (CursorMove::Absolute(-6), &[]),
+            (CursorMove::Relative(2), &[2]),
+            (CursorMove::Relative(-1), &[1]),
+            (CursorMove::Relative(-1), &[]),
+            (CursorMove::Absolute(9), &[]),
+            (CursorMove::Relative(-1), &[5]),
+            (CursorMove::Absolute(0), &[]),
+            (CursorMove::Forward(2), &[1, 2]),
         ];
         for (i, (wanted, expected)) in steps.iter().enumerate() {
             assert_eq!(fetch(&mut rows, *wanted).await.unwrap(), *expected, "step {i}: {wanted:?}");
@@ -354,19 +354,19 @@ mod tests {
     #[tokio::test]
     async fn one_that_says_nothing_goes_back_over_few_rows() {
         let mut rows = rows(ScrollBuffer::Few);
-        assert_eq!(fetch(&mut rows, Wanted::Forward(4)).await, Ok(vec![1, 2, 3, 4]));
-        assert_eq!(fetch(&mut rows, Wanted::Backward(2)).await, Ok(vec![3, 2]));
+        assert_eq!(fetch(&mut rows, CursorMove::Forward(4)).await, Ok(vec![1, 2, 3, 4]));
+        assert_eq!(fetch(&mut rows, CursorMove::Backward(2)).await, Ok(vec![3, 2]));
     }
 
     #[tokio::test]
     async fn others_go_forward_and_keep_no_more_than_they_must() {
         let mut rows = rows(ScrollBuffer::None);
-        assert_eq!(fetch(&mut rows, Wanted::Forward(3)).await, Ok(vec![1, 2, 3]));
+        assert_eq!(fetch(&mut rows, CursorMove::Forward(3)).await, Ok(vec![1, 2, 3]));
         assert_eq!(rows.read.len(), 1);
-        assert_eq!(fetch(&mut rows, Wanted::Relative(0)).await, Ok(vec![3]));
-        assert_eq!(fetch(&mut rows, Wanted::Backward(1)).await, Err(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE));
-        assert_eq!(fetch(&mut rows, Wanted::Absolute(1)).await, Err(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE));
-        assert_eq!(fetch(&mut rows, Wanted::Absolute(5)).await, Ok(vec![5]));
-        assert_eq!(fetch(&mut rows, Wanted::Forward(1)).await, Ok(vec![]));
+        assert_eq!(fetch(&mut rows, CursorMove::Relative(0)).await, Ok(vec![3]));
+        assert_eq!(fetch(&mut rows, CursorMove::Backward(1)).await, Err(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE));
+        assert_eq!(fetch(&mut rows, CursorMove::Absolute(1)).await, Err(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE));
+        assert_eq!(fetch(&mut rows, CursorMove::Absolute(5)).await, Ok(vec![5]));
+        assert_eq!(fetch(&mut rows, CursorMove::Forward(1)).await, Ok(vec![]));
     }
 }

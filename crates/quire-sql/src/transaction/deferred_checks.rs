@@ -15,7 +15,7 @@ pub(crate) type Key = (TableId, String);
 
 /// The constraint checks and triggers that are deferred to the end of a transaction.
 #[derive(Clone, Default)]
-pub(crate) struct Deferred {
+pub(crate) struct DeferredChecks {
     /// Whether SET CONSTRAINTS ALL has deferred all constraints; `None` if it has not been run.
     all: Option<bool>,
     /// Whether each constraint named by SET CONSTRAINTS is deferred. SET CONSTRAINTS ALL clears this map.
@@ -61,7 +61,7 @@ fn append(batches: &mut Vec<RecordBatch>, more: Vec<RecordBatch>) {
     }
 }
 
-impl Deferred {
+impl DeferredChecks {
     /// Whether a constraint is checked at the end of the transaction.
     pub(crate) fn is_deferred(&self, table: TableId, constraint: &ConstraintDef) -> bool {
         self.waits(table, &constraint.name, constraint.deferrable)

@@ -19,7 +19,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Periodically asks storage to retain the oldest snapshot that the node's sessions use. Ends when the session list is dropped.
 pub(crate) async fn keep_readable(client: StorageClient, sessions: Weak<OpenSessions>) {
-    let mut known = Known::new();
+    let mut known = LsnHistory::new();
     while let Some(sessions) = sessions.upgrade() {
         // The order matters: a transaction that begins after `now` sees at least this LSN.
         let lsn = client.known_view().map_or(Lsn(0), |view| view.lsn);
@@ -42,11 +42,11 @@ fn oldest_readers(sessions: &Arc<OpenSessions>) -> (Option<i64>, Option<Lsn>) {
 }
 
 /// The history of the newest LSN that the node knew, by time in microseconds since 1970. Oldest first, never empty.
-struct Known(VecDeque<(i64, Lsn)>);
+struct LsnHistory(VecDeque<(i64, Lsn)>);
 
-impl Known {
-    fn new() -> Known {
-        Known(VecDeque::from([(i64::MIN, Lsn(0))]))
+impl LsnHistory {
+    fn new() -> LsnHistory {
+        LsnHistory(VecDeque::from([(i64::MIN, Lsn(0))]))
     }
 
     /// Records the LSN known at time `now`, and drops the entries that are only needed for times before `needed`.
@@ -69,7 +69,7 @@ mod tests {
 
     #[test]
     fn a_snapshot_is_not_older_than_what_was_known_before_it() {
-        let mut known = Known::new();
+        let mut known = LsnHistory::new();
         assert_eq!(known.at(5), Lsn(0), "nothing was known");
         known.note(10, Lsn(100), 10);
         known.note(20, Lsn(200), 12);

@@ -11,7 +11,7 @@ use crate::names::inherited::columns_in;
 use crate::transaction::state::Transaction;
 
 /// Returns the table that a constraint references, if it is a foreign key.
-fn pointed_at(constraint: &ConstraintDef) -> Option<TableId> {
+fn foreign_key_target(constraint: &ConstraintDef) -> Option<TableId> {
     match &constraint.kind {
         ConstraintKind::ForeignKey { references, .. } => Some(*references),
         _ => None,
@@ -52,7 +52,7 @@ impl References {
         // The rows of a partitioned table are its partitions', which have its foreign keys.
         let children = children.filter(|child| !child.is_partitioned());
         let of = |child: &Arc<TableDef>| {
-            let constraints = child.constraints.iter().filter(|constraint| pointed_at(constraint) == Some(table));
+            let constraints = child.constraints.iter().filter(|constraint| foreign_key_target(constraint) == Some(table));
             constraints.map(|constraint| (child.clone(), constraint.clone())).collect::<Vec<_>>()
         };
         children.flat_map(of).collect()
@@ -65,7 +65,7 @@ impl References {
         }
         let mut pointing = ReferencingTables::new();
         for child in catalog.tables.values() {
-            for table in child.constraints.iter().filter_map(pointed_at) {
+            for table in child.constraints.iter().filter_map(foreign_key_target) {
                 let children = pointing.entry(table).or_default();
                 if children.last() != Some(&child.id) {
                     children.push(child.id);
@@ -89,7 +89,7 @@ impl Transaction {
     /// Increments the version of the tables that new foreign keys reference. A statement that changes their rows, and was planned without
     /// those foreign keys, must be planned again.
     pub(crate) fn touch_referenced(&mut self, what: &str, def: &TableDef, new: &[&ConstraintDef]) -> Result<(), SqlError> {
-        let referenced = new.iter().filter_map(|constraint| pointed_at(constraint)).flat_map(|id| self.other_ends(def.id, id));
+        let referenced = new.iter().filter_map(|constraint| foreign_key_target(constraint)).flat_map(|id| self.other_ends(def.id, id));
         referenced.map(|table| table.id).collect::<BTreeSet<_>>().into_iter().try_for_each(|id| self.touch(what, id))
     }
 

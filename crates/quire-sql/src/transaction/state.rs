@@ -25,7 +25,7 @@ use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::errors::outcome_error;
 use crate::transaction::access::default_privileges::initial_privileges;
-use crate::transaction::deferred_checks::{Deferred, Key, Waiting};
+use crate::transaction::deferred_checks::{DeferredChecks, Key, Waiting};
 use crate::transaction::locks::transaction_locks::{Locks, OwnedLocks};
 use crate::transaction::own_sequences::OwnSequences;
 use crate::transaction::pending_write::{PendingWrite, UNCOUNTED_WRITE_BYTES_MAX, Writes};
@@ -85,7 +85,7 @@ pub(crate) struct Transaction {
     /// The ON COMMIT action of each temporary table.
     on_commit: BTreeMap<TableId, OnCommit>,
     /// The constraint checks and triggers that are deferred to the end of the transaction.
-    pub(crate) deferred: Deferred,
+    pub(crate) deferred: DeferredChecks,
     /// The role that the current statement runs as, which owns the objects that the statement creates.
     role: RoleId,
     /// The privileges that the transaction's changes required, which the commit carries to the log.
@@ -152,7 +152,7 @@ impl Transaction {
             reads: Arc::default(),
             caller_reads: None,
             on_commit: BTreeMap::new(),
-            deferred: Deferred::default(),
+            deferred: DeferredChecks::default(),
             role: FIRST_ROLE.0,
             needs: vec![],
             notifications: Vector::new(),

@@ -69,7 +69,7 @@ impl Figure {
 
 /// The options of an EXPLAIN statement.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Asked {
+pub(crate) struct ExplainOptions {
     pub(crate) analyze: bool,
     pub(crate) verbose: bool,
     /// Whether EXPLAIN shows estimated costs and row counts.
@@ -86,7 +86,7 @@ pub(crate) struct Asked {
     pub(crate) format: Format,
 }
 
-impl Asked {
+impl ExplainOptions {
     /// Formats EXPLAIN's result rows: one row for each line of text, or a single row in the other formats.
     pub(crate) fn written(&self, parts: Vec<Part>) -> Vec<String> {
         if self.operators {
@@ -201,15 +201,15 @@ impl Asked {
     }
 
     /// Returns the counters of a scan node under EXPLAIN ANALYZE; `None` for other nodes or without ANALYZE.
-    fn counted(&self, node: &PlanNode) -> Option<Counted> {
+    fn counted(&self, node: &PlanNode) -> Option<ScanFigures> {
         let count = |name: &str| node.counted.iter().find(|(counter, _)| *counter == name).map(|(_, count)| *count);
         let pages_read = count("pages_disk")? + count("pages_remote")?;
-        self.analyze.then_some(Counted { removed: count("rows_filtered")?, pages_hit: count("pages_memory")?, pages_read })
+        self.analyze.then_some(ScanFigures { removed: count("rows_filtered")?, pages_hit: count("pages_memory")?, pages_read })
     }
 }
 
 /// The counters of a scan that have an equivalent in PostgreSQL's EXPLAIN.
-struct Counted {
+struct ScanFigures {
     removed: u64,
     pages_hit: u64,
     pages_read: u64,
@@ -239,13 +239,13 @@ fn gathered(parts: Vec<Part>, notes: &mut Vec<(&'static str, Figure)>) -> Vec<Pl
 mod tests {
     use std::time::Duration;
 
-    use super::{Asked, Figure, Format, Part};
+    use super::{ExplainOptions, Figure, Format, Part};
 
     fn written(format: Format, operators: bool) -> String {
         let below = vec![Part::Remark("a < \"b\"")];
         let change = Part::Change { operation: "Update", table: "t".into(), rows: Some(2), below };
         let time = Part::Note("Execution Time", Figure::Time(Duration::from_micros(1500)));
-        Asked { analyze: true, operators, format, ..Asked::default() }.written(vec![change, time]).join("\n")
+        ExplainOptions { analyze: true, operators, format, ..ExplainOptions::default() }.written(vec![change, time]).join("\n")
     }
 
     #[test]

@@ -7,14 +7,14 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::display::DisplayableExecutionPlan;
 
 use crate::planner::query_size::expected_rows;
-use crate::session::explain::format::{Asked, Figure, NOT_DISTRIBUTED, Part};
+use crate::session::explain::format::{ExplainOptions, Figure, NOT_DISTRIBUTED, Part};
 use crate::session::explain::markup::{Format, Node, Value, count};
 
 /// The name that EXPLAIN shows for a statement that ran as a row program, without operators.
 const ROW_PROGRAM: &str = "Row Program";
 
 /// Formats the result rows of EXPLAIN with the engine's operators: one row for each line of text, or a single row in the other formats.
-pub(crate) fn written(parts: Vec<Part>, asked: &Asked) -> Vec<String> {
+pub(crate) fn written(parts: Vec<Part>, asked: &ExplainOptions) -> Vec<String> {
     match asked.format {
         Format::Text => parts.iter().flat_map(|part| part.lines(asked)).collect(),
         format => vec![format.written(outline(parts, asked.costs))],
@@ -22,8 +22,8 @@ pub(crate) fn written(parts: Vec<Part>, asked: &Asked) -> Vec<String> {
 }
 
 impl Part {
-    fn lines(&self, asked: &Asked) -> Vec<String> {
-        let Asked { verbose, costs, hides_rows, .. } = *asked;
+    fn lines(&self, asked: &ExplainOptions) -> Vec<String> {
+        let ExplainOptions { verbose, costs, hides_rows, .. } = *asked;
         match self {
             Part::Change { operation, table, rows, below } => {
                 let rows = rows.map(|rows| format!(": rows={rows}")).unwrap_or_default();

@@ -22,7 +22,7 @@ use crate::program::explain::Explained;
 use crate::program::prepared_query::Inputs;
 use crate::session::connection::Session;
 use crate::session::explain::expressions::with_local_timestamps;
-use crate::session::explain::format::{Asked, Figure, Part};
+use crate::session::explain::format::{ExplainOptions, Figure, Part};
 use crate::session::explain::markup::Format;
 use crate::session::show::{setting_text, text_column, text_rows};
 use crate::transaction::state::Transaction;
@@ -31,14 +31,14 @@ const NO_PLAN: &str = "Rows from no table: no plan";
 
 /// Returns the result columns of EXPLAIN with these options.
 pub(crate) fn columns(options: Option<&[UtilityOption]>) -> Result<Vec<OutputColumn>, SqlError> {
-    let ty = Asked::of(options.unwrap_or_default())?.format.column_type();
+    let ty = ExplainOptions::of(options.unwrap_or_default())?.format.column_type();
     Ok(vec![OutputColumn { ty: WireType::of(ty), ..text_column("QUERY PLAN") }])
 }
 
-impl Asked {
+impl ExplainOptions {
     /// Parses EXPLAIN's options. Fails with 42601 for an option that PostgreSQL does not have. SETTINGS and WAL have nothing to show.
-    fn of(options: &[UtilityOption]) -> Result<Asked, SqlError> {
-        let mut asked = Asked { costs: true, timing: true, ..Asked::default() };
+    fn of(options: &[UtilityOption]) -> Result<ExplainOptions, SqlError> {
+        let mut asked = ExplainOptions { costs: true, timing: true, ..ExplainOptions::default() };
         let (mut summary, mut of_a_run) = (None, None);
         for option in options {
             let name = option.name.value.to_lowercase();
@@ -66,7 +66,7 @@ impl Asked {
             Some(option) if !asked.analyze => {
                 Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("EXPLAIN option {option} requires ANALYZE")))
             }
-            _ => Ok(Asked { summary: summary.unwrap_or(asked.analyze), ..asked }),
+            _ => Ok(ExplainOptions { summary: summary.unwrap_or(asked.analyze), ..asked }),
         }
     }
 }
@@ -92,7 +92,7 @@ pub(crate) async fn explain(session: &mut Session, statement: Statement, transac
         return Err(SqlError::syntax(format!("syntax error at or near \"{format}\"")).with_hint("Write EXPLAIN (FORMAT …)."));
     }
     let columns = columns(options.as_deref())?;
-    let mut asked = Asked::of(options.as_deref().unwrap_or_default())?;
+    let mut asked = ExplainOptions::of(options.as_deref().unwrap_or_default())?;
     asked.summary |= analyze;
     asked.analyze |= analyze;
     asked.verbose |= verbose;
@@ -109,7 +109,7 @@ pub(crate) async fn explain(session: &mut Session, statement: Statement, transac
 }
 
 /// Returns the query or DML statement that EXPLAIN shows for a statement, such as the query of a DECLARE.
-fn explainable(statement: Statement, asked: &Asked) -> Result<Statement, SqlError> {
+fn explainable(statement: Statement, asked: &ExplainOptions) -> Result<Statement, SqlError> {
     let query = match &statement {
         Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Merge(_) => {
             return Ok(statement);
@@ -128,10 +128,10 @@ impl Session {
     async fn analyze_without_details(
         &mut self,
         statement: tree::Statement,
-        asked: &Asked,
+        asked: &ExplainOptions,
         transaction: &mut Transaction,
     ) -> Result<Vec<Part>, SqlError> {
-        let (began, unrun) = (clock::now(), Asked { analyze: false, summary: false, ..*asked });
+        let (began, unrun) = (clock::now(), ExplainOptions { analyze: false, summary: false, ..*asked });
         let mut parts = Box::pin(self.explained(statement.clone(), &unrun, transaction)).await?;
         let planning = began.elapsed();
         let ran = Box::pin(self.explained(statement, asked, transaction)).await?;
@@ -144,7 +144,12 @@ impl Session {
         Ok(parts)
     }
 
-    async fn explained(&mut self, statement: tree::Statement, asked: &Asked, transaction: &mut Transaction) -> Result<Vec<Part>, SqlError> {
+    async fn explained(
+        &mut self,
+        statement: tree::Statement,
+        asked: &ExplainOptions,
+        transaction: &mut Transaction,
+    ) -> Result<Vec<Part>, SqlError> {
         match (changes_rows(&statement), statement) {
             (false, tree::Statement::Query(query)) => Box::pin(self.explained_query(*query, asked, transaction)).await,
             (_, statement) if !asked.analyze => Box::pin(self.explained_changes(statement, asked, transaction)).await,
@@ -156,7 +161,12 @@ impl Session {
     }
 
     /// Explains a query, as a row program if it compiles to one. With ANALYZE the query also runs.
-    async fn explained_query(&mut self, query: tree::Query, asked: &Asked, transaction: &mut Transaction) -> Result<Vec<Part>, SqlError> {
+    async fn explained_query(
+        &mut self,
+        query: tree::Query,
+        asked: &ExplainOptions,
+        transaction: &mut Transaction,
+    ) -> Result<Vec<Part>, SqlError> {
         let began = clock::now();
         if let Some(program) = Explained::of(&self.statement, &query).filter(|_| !asked.operators) {
             let planning = began.elapsed();
@@ -177,7 +187,7 @@ impl Session {
     }
 
     /// Explains a query that DataFusion executes. With ANALYZE the query also runs.
-    async fn explained_operators(&mut self, statement: tree::Query, asked: &Asked) -> Result<Vec<Part>, SqlError> {
+    async fn explained_operators(&mut self, statement: tree::Query, asked: &ExplainOptions) -> Result<Vec<Part>, SqlError> {
         let began = clock::now();
         let Runnable { query: planned, physical, origin } = match asked.verbose && asked.operators {
             // VERBOSE also shows the logical plan before optimization.
@@ -221,7 +231,7 @@ impl Session {
     async fn explained_changes(
         &mut self,
         statement: tree::Statement,
-        asked: &Asked,
+        asked: &ExplainOptions,
         transaction: &mut Transaction,
     ) -> Result<Vec<Part>, SqlError> {
         let mut parts = vec![];
@@ -239,7 +249,12 @@ impl Session {
     }
 
     /// Runs a DML statement for EXPLAIN ANALYZE, and returns its plan and row count.
-    async fn analyzed_change(&mut self, change: tree::Change, asked: &Asked, transaction: &mut Transaction) -> Result<Vec<Part>, SqlError> {
+    async fn analyzed_change(
+        &mut self,
+        change: tree::Change,
+        asked: &ExplainOptions,
+        transaction: &mut Transaction,
+    ) -> Result<Vec<Part>, SqlError> {
         let began = clock::now();
         let (operation, table) = heading(&change);
         (self.statement.work.plan, self.statement.work.analyzed) = (None, Some(vec![]));
@@ -262,7 +277,7 @@ impl Session {
     async fn analyzed_within(
         &mut self,
         statement: tree::Statement,
-        asked: &Asked,
+        asked: &ExplainOptions,
         transaction: &mut Transaction,
     ) -> Result<Vec<Part>, SqlError> {
         let began = clock::now();

@@ -24,7 +24,7 @@ use crate::session::prepared::Job;
 use crate::session::transactions::transaction_block::is_transaction_control;
 
 /// The columns and rows that the last statement of a SQL function returned.
-struct Given {
+struct LastResult {
     columns: Arc<Vec<OutputColumn>>,
     batches: Vec<RecordBatch>,
 }
@@ -53,14 +53,14 @@ impl Session {
                 Response::Rows(rows) => rows,
                 _ => continue,
             };
-            last = is_result.then_some(Given { columns: rows.columns, batches: rows.stream.try_collect().await? });
+            last = is_result.then_some(LastResult { columns: rows.columns, batches: rows.stream.try_collect().await? });
         }
         let (array, ty) = (self.value_of(function, last, gives)?, value_type(function.returns));
         Ok(if array.is_valid(0) && array.data_type().is_nested() { RowValue::Other(array, 0) } else { RowValue::from_array(&array, 0, ty) })
     }
 
     /// Builds a SQL function's result from its last statement's rows: the first row, or all rows if the function returns a set.
-    fn value_of(&self, function: &FunctionDef, given: Option<Given>, gives: &FieldRef) -> Result<ArrayRef, SqlError> {
+    fn value_of(&self, function: &FunctionDef, given: Option<LastResult>, gives: &FieldRef) -> Result<ArrayRef, SqlError> {
         if function.returns == FunctionType::VOID && function.results().next().is_none() {
             return Ok(new_null_array(gives.data_type(), 1));
         }

@@ -30,7 +30,7 @@ use crate::session::procedural::sql_text::Text;
 use crate::session::procedural::values::{expanded, items, shown};
 use crate::session::procedural::variants::Variant;
 use crate::session::transactions::transaction_block::Block;
-use crate::transaction::cursor_rows::Wanted;
+use crate::transaction::cursor_rows::CursorMove;
 
 /// The memory charged for each pending notice, in addition to its texts.
 const NOTICE_BYTES: usize = 200;
@@ -193,7 +193,7 @@ impl Host for SessionHost<'_> {
         if cursor.locks_rows {
             return Ok(Box::new(SteppedCursor { columns: columns_of(&cursor.columns), rows: cursor.rows.clone(), catalog }));
         }
-        Ok(StreamedRows::boxed(self.session.fetched(&cursor, Wanted::Forward(usize::MAX)), catalog))
+        Ok(StreamedRows::boxed(self.session.fetched(&cursor, CursorMove::Forward(usize::MAX)), catalog))
     }
 
     fn close(&mut self, cursor: &str) -> Result<(), Error> {

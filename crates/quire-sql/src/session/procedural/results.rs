@@ -18,7 +18,7 @@ use crate::base::value_rows::ValueRows;
 use crate::dml::response::Response;
 use crate::session::procedural::errors::inner;
 use crate::session::procedural::values::from_result;
-use crate::transaction::cursor_rows::{CursorRows, Wanted, wanted_rows};
+use crate::transaction::cursor_rows::{CursorMove, CursorRows, fetch_stream};
 
 /// The number of rows converted to typed PL/pgSQL values at a time. The conversion doubles their size.
 const TYPED_ROWS_MAX: usize = 256;
@@ -142,24 +142,24 @@ impl RowSource for SteppedCursor {
     }
 
     fn next(&mut self) -> BoxFuture<'_, Result<Vec<Vec<Value>>, Error>> {
-        let next = wanted_rows(self.rows.clone(), Wanted::Forward(1), self.columns.len());
+        let next = fetch_stream(self.rows.clone(), CursorMove::Forward(1), self.columns.len());
         let batches = threads::stream_on_workers("result", next).boxed();
         let mut one = StreamedRows { columns: self.columns.clone(), batches, catalog: self.catalog.clone() };
         async move { one.next().await }.boxed()
     }
 }
 
-pub(super) fn wanted(direction: Direction) -> Wanted {
+pub(super) fn wanted(direction: Direction) -> CursorMove {
     let towards = |count: i64| match count {
-        0.. => Wanted::Forward(count as usize),
-        _ => Wanted::Backward(count.unsigned_abs() as usize),
+        0.. => CursorMove::Forward(count as usize),
+        _ => CursorMove::Backward(count.unsigned_abs() as usize),
     };
     match direction {
         Direction::Forward(count) => towards(count),
         Direction::Backward(count) => towards(-count),
-        Direction::Absolute(number) => Wanted::Absolute(number),
-        Direction::Relative(count) => Wanted::Relative(count),
-        Direction::ForwardAll => Wanted::Forward(usize::MAX),
-        Direction::BackwardAll => Wanted::Backward(usize::MAX),
+        Direction::Absolute(number) => CursorMove::Absolute(number),
+        Direction::Relative(count) => CursorMove::Relative(count),
+        Direction::ForwardAll => CursorMove::Forward(usize::MAX),
+        Direction::BackwardAll => CursorMove::Backward(usize::MAX),
     }
 }

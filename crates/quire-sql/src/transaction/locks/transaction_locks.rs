@@ -56,7 +56,7 @@ impl Locker {
 
     /// Creates the empty lock set of a new transaction.
     pub(crate) fn begin(self: &Arc<Self>) -> Arc<OwnedLocks> {
-        let held = Held { locker: self.clone(), owner: self.client.transaction_locks(self.session), state: Mutex::default() };
+        let held = LockSet { locker: self.clone(), owner: self.client.transaction_locks(self.session), state: Mutex::default() };
         Arc::new(OwnedLocks(Locks(Some(Arc::new(held)))))
     }
 
@@ -96,9 +96,9 @@ impl Drop for OwnedLocks {
 
 /// A shared handle on a transaction's locks. The default value is for a transaction that takes no locks.
 #[derive(Clone, Default)]
-pub(crate) struct Locks(Option<Arc<Held>>);
+pub(crate) struct Locks(Option<Arc<LockSet>>);
 
-struct Held {
+struct LockSet {
     locker: Arc<Locker>,
     owner: TransactionLocks,
     state: Mutex<State>,
@@ -147,7 +147,7 @@ enum Request<'a> {
     Rows(TableId, &'a RowSet, LockMode),
 }
 
-impl Held {
+impl LockSet {
     fn note_release(&self, is_being_told: bool) {
         self.locker.is_releasing.fetch_or(is_being_told, Ordering::Relaxed);
     }
