@@ -7,7 +7,7 @@ use quire_client::View;
 use quire_types::{CatalogChange, Commit, EarlierVersions, Isolation, TableDef, TableId, TableRead, TableWrite, TxnId, WriteCheckedAt};
 
 use crate::SqlError;
-use crate::transaction::deferred_checks::Waiting;
+use crate::transaction::deferred_checks::PendingKeys;
 use crate::transaction::pending_write::PendingWrite;
 use crate::transaction::state::Transaction;
 
@@ -83,7 +83,7 @@ impl Transaction {
     }
 
     /// Records the keys that a foreign key or exclusion constraint has checked, in case the commit must check them again.
-    pub(crate) fn note_checked(&mut self, table: TableId, constraint: &str, keys: Waiting) {
+    pub(crate) fn note_checked(&mut self, table: TableId, constraint: &str, keys: PendingKeys) {
         if !self.is_temp(table) {
             self.checked.entry((table, constraint.to_string())).or_default().add(keys);
         }

@@ -20,14 +20,14 @@ pub(crate) struct DeferredChecks {
     all: Option<bool>,
     /// Whether each constraint named by SET CONSTRAINTS is deferred. SET CONSTRAINTS ALL clears this map.
     named: BTreeMap<Key, bool>,
-    pub(crate) waiting: OrdMap<Key, Waiting>,
+    pub(crate) waiting: OrdMap<Key, PendingKeys>,
     /// The deferred constraint triggers with their events, in firing order.
     fired: Vector<(Arc<TriggerDef>, RowEvents)>,
 }
 
 /// The keys that a constraint still has to check, in the constraint's column order.
 #[derive(Clone, Default)]
-pub(crate) struct Waiting {
+pub(crate) struct PendingKeys {
     /// The keys that new rows reference by a foreign key.
     pub(crate) pointed: Vec<RecordBatch>,
     /// The referenced keys that were deleted or changed.
@@ -36,8 +36,8 @@ pub(crate) struct Waiting {
     pub(crate) added: Vec<RecordBatch>,
 }
 
-impl Waiting {
-    pub(crate) fn add(&mut self, more: Waiting) {
+impl PendingKeys {
+    pub(crate) fn add(&mut self, more: PendingKeys) {
         append(&mut self.pointed, more.pointed);
         append(&mut self.gone, more.gone);
         append(&mut self.added, more.added);
@@ -136,7 +136,7 @@ impl DeferredChecks {
         }
     }
 
-    pub(crate) fn take(&mut self, keys: Option<&[Key]>) -> OrdMap<Key, Waiting> {
+    pub(crate) fn take(&mut self, keys: Option<&[Key]>) -> OrdMap<Key, PendingKeys> {
         match keys {
             None => std::mem::take(&mut self.waiting),
             Some(keys) => keys.iter().filter_map(|key| self.waiting.remove_with_key(key)).collect(),

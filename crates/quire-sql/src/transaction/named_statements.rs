@@ -10,7 +10,7 @@ use crate::base::wire_type::WireType;
 use crate::transaction::cursor_places::CursorPosition;
 
 #[derive(Default)]
-pub(crate) struct Listed {
+pub(crate) struct StatementsAndCursors {
     pub(crate) statements: Mutex<BTreeMap<String, ListedStatement>>,
     /// The session's open cursors by name, including those opened by its functions.
     pub(crate) cursors: Arc<Mutex<BTreeMap<String, ListedCursor>>>,

@@ -27,7 +27,7 @@ use crate::names::user_function::Calls;
 use crate::transaction::ephemeral_relations::EphemeralRelations;
 use crate::transaction::locks::advisory_locks::AdvisoryLocks;
 use crate::transaction::locks::transaction_locks::Locks;
-use crate::transaction::named_statements::Listed;
+use crate::transaction::named_statements::StatementsAndCursors;
 use crate::transaction::own_sequences::OwnSequences;
 use crate::transaction::pending_write::Writes;
 use crate::transaction::sequences::Sequences;
@@ -94,7 +94,7 @@ pub(crate) struct ScopeCell {
     database: DatabaseId,
     backend_pid: i32,
     /// Prepared statements and cursors of the session.
-    pub(crate) listed: Listed,
+    pub(crate) listed: StatementsAndCursors,
     /// The advisory locks of the client's session, also inside functions.
     pub(crate) advisory_locks: AdvisoryLocks,
     /// The queue in which the session receives notifications.
@@ -151,7 +151,7 @@ impl ScopeCell {
             login: None,
             database: FIRST_DATABASE.0,
             backend_pid: 0,
-            listed: Listed::default(),
+            listed: StatementsAndCursors::default(),
             advisory_locks: AdvisoryLocks::default(),
             inbox: Arc::default(),
             pending_notifications: Mutex::default(),
@@ -257,7 +257,7 @@ impl ScopeCell {
             own_sequences: caller.own_sequences.clone(),
             advisory_locks: caller.advisory_locks.for_callee(),
             inbox: caller.inbox.clone(),
-            listed: Listed { cursors, ..Listed::default() },
+            listed: StatementsAndCursors { cursors, ..StatementsAndCursors::default() },
             imported: caller.imported.clone(),
             trigger_depth: caller.trigger_depth.clone(),
             ..self

@@ -25,7 +25,7 @@ use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::errors::outcome_error;
 use crate::transaction::access::default_privileges::initial_privileges;
-use crate::transaction::deferred_checks::{DeferredChecks, Key, Waiting};
+use crate::transaction::deferred_checks::{DeferredChecks, Key, PendingKeys};
 use crate::transaction::locks::transaction_locks::{Locks, OwnedLocks};
 use crate::transaction::own_sequences::OwnSequences;
 use crate::transaction::pending_write::{PendingWrite, UNCOUNTED_WRITE_BYTES_MAX, Writes};
@@ -75,7 +75,7 @@ pub(crate) struct Transaction {
     /// The tables that LOCK TABLE protects from writers, each with the LSN of the read view that came with its lock.
     pub(super) locked_tables: BTreeMap<TableId, Lsn>,
     /// The keys that foreign keys and exclusion constraints have checked, in case the commit must check them again.
-    pub(crate) checked: OrdMap<Key, Waiting>,
+    pub(crate) checked: OrdMap<Key, PendingKeys>,
     /// Whether the transaction has used ON CONFLICT to decide whether to insert a row.
     pub(crate) has_upserted: bool,
     /// The transaction's read set, which is recorded at SERIALIZABLE.

@@ -26,7 +26,7 @@ use crate::dml::rules::foreign_key::missing_referenced_key;
 use crate::dml::triggers::firing::fire_deferred;
 use crate::dml::write_context::WriteContext;
 use crate::planner::statement_context::StatementContext;
-use crate::transaction::deferred_checks::{Key, Waiting};
+use crate::transaction::deferred_checks::{Key, PendingKeys};
 use crate::transaction::locks::key_locks::{KEY_LOCKS_MAX, key_names};
 use crate::transaction::state::Transaction;
 
@@ -46,7 +46,7 @@ pub(crate) async fn check_deferred(cx: &mut WriteContext, keys: Option<&[Key]>, 
             fire_deferred(cx, &trigger, &events, transaction).await?;
         }
     }
-    let due: Vec<(Key, Waiting)> = transaction.deferred.take(keys).into_iter().collect();
+    let due: Vec<(Key, PendingKeys)> = transaction.deferred.take(keys).into_iter().collect();
     if due.len() > 1 {
         Box::pin(lock_referenced_ahead(cx, &due, transaction)).await?;
     }
@@ -62,7 +62,7 @@ pub(crate) async fn check_deferred(cx: &mut WriteContext, keys: Option<&[Key]>, 
 }
 
 /// Locks the keys that several foreign keys reference in one request, which spares each check a round trip.
-async fn lock_referenced_ahead(cx: &StatementContext, due: &[(Key, Waiting)], transaction: &Transaction) -> Result<(), SqlError> {
+async fn lock_referenced_ahead(cx: &StatementContext, due: &[(Key, PendingKeys)], transaction: &Transaction) -> Result<(), SqlError> {
     let (scope, time_context, mut wanted) = (transaction.scope(), cx.statement_time_context(), vec![]);
     for ((table, name), waiting) in due {
         let kind = scope.catalog.tables.get(table).and_then(|table| table.constraints.iter().find(|c| c.name == *name)).map(|c| &c.kind);
@@ -85,7 +85,7 @@ async fn lock_referenced_ahead(cx: &StatementContext, due: &[(Key, Waiting)], tr
 pub(super) async fn check_deferred_keys(
     cx: &mut WriteContext,
     (table, name): &Key,
-    waiting: Waiting,
+    waiting: PendingKeys,
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
     // A table or constraint that was dropped meanwhile needs no check.

@@ -32,7 +32,7 @@ use crate::dml::own_queries::{
 use crate::pg_catalog::objects::indexes::shown_keys;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
-use crate::transaction::deferred_checks::Waiting;
+use crate::transaction::deferred_checks::PendingKeys;
 use crate::transaction::ephemeral_relations::EphemeralRelation;
 use crate::transaction::locks::key_locks::KEY_LOCKS_MAX;
 use crate::transaction::state::Transaction;
@@ -64,7 +64,7 @@ pub(crate) async fn enforce_exclusion(
     if table.schema != TEMP_SCHEMA {
         transaction.write(what, table.id, table.version)?.claim_hashes(keys, scope.view.lsn)?;
     }
-    transaction.note_checked(table.id, &constraint.name, Waiting { added: vec![rows.clone()], ..Waiting::default() });
+    transaction.note_checked(table.id, &constraint.name, PendingKeys { added: vec![rows.clone()], ..PendingKeys::default() });
     // At commit, the expressions of a restricted operation's owner would run as the session's role.
     if transaction.deferred.is_deferred(table.id, constraint) && !cx.cell.is_in_restricted_operation() {
         transaction.deferred.added(table.id, &constraint.name, vec![rows]);

@@ -28,7 +28,7 @@ use crate::dml::triggers::firing::FIRE_DEFERRED;
 use crate::dml::write_context::WriteContext;
 use crate::names::inherited::holders;
 use crate::planner::statement_context::StatementContext;
-use crate::transaction::deferred_checks::Waiting;
+use crate::transaction::deferred_checks::PendingKeys;
 use crate::transaction::locks::key_locks::{KEY_LOCKS_MAX, KeyValues};
 use crate::transaction::locks::row_locks::{FoundKeys, FoundRows, concurrent, row_key};
 use crate::transaction::row_keys::has_same_rows;
@@ -55,7 +55,7 @@ pub(super) async fn check_new_references(
     let schema = outgoing.pointed[0].schema();
     let keys = distinct(&concat_batches(&schema, &outgoing.pointed).map_err(arrow_error)?)?;
     let there = hold_referenced_keys(cx, (&parent, referenced), &keys, what, transaction).await?;
-    transaction.note_checked(table.id, &constraint.name, Waiting { pointed: vec![keys.clone()], ..Waiting::default() });
+    transaction.note_checked(table.id, &constraint.name, PendingKeys { pointed: vec![keys.clone()], ..PendingKeys::default() });
     let Some(first) = there.iter().position(|there| !there) else { return Ok(()) };
     let mut key = keys.slice(first, 1);
     if outgoing.may_be_outdated && find_referenced_key(cx, table, columns, &key, transaction).await?.is_none() {

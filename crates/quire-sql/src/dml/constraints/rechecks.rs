@@ -21,7 +21,7 @@ use crate::dml::own_queries::{compose, id_and_columns, own_rows, select};
 use crate::dml::write_context::WriteContext;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
-use crate::transaction::deferred_checks::Waiting;
+use crate::transaction::deferred_checks::PendingKeys;
 use crate::transaction::state::Transaction;
 
 /// Checks a transaction's keys against the rows that other transactions have committed meanwhile. Fails with 23505, 23503 or 23P01.
@@ -55,7 +55,7 @@ pub(crate) async fn recheck_keys(cx: &mut WriteContext, transaction: &mut Transa
     }
     for ((table, ordinal), keys) in locks.referenced()? {
         let constraint = (table.id, table.constraints[ordinal].name.clone());
-        check_deferred_keys(cx, &constraint, Waiting { pointed: vec![keys], ..Waiting::default() }, &mut trial).await?;
+        check_deferred_keys(cx, &constraint, PendingKeys { pointed: vec![keys], ..PendingKeys::default() }, &mut trial).await?;
     }
     transaction.rechecked(&view);
     Ok(())

@@ -30,7 +30,7 @@ use crate::dml::write_context::WriteContext;
 use crate::planner::statement_context::StatementContext;
 use crate::program::prepared_query::{Inputs, STAGED};
 use crate::transaction::access::identity::ActingAs;
-use crate::transaction::deferred_checks::Waiting;
+use crate::transaction::deferred_checks::PendingKeys;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
 
@@ -101,7 +101,11 @@ async fn enforce_removed_keys(
                     is_deferred = true;
                     return None;
                 }
-                transaction.note_checked(child.id, &constraint.name, Waiting { gone: vec![gone.keys.clone()], ..Waiting::default() });
+                transaction.note_checked(
+                    child.id,
+                    &constraint.name,
+                    PendingKeys { gone: vec![gone.keys.clone()], ..PendingKeys::default() },
+                );
                 Some((child, constraint.name.clone(), columns.clone(), action))
             }
             _ => None,

@@ -40,7 +40,7 @@ use crate::transaction::state::Transaction;
 const DEPTH_MAX: usize = 200;
 
 /// The role and settings that a session had before a function switched to its own.
-struct Before {
+struct SavedRoleAndSettings {
     acting: Option<RoleId>,
     settings: Option<Box<Settings>>,
 }
@@ -208,9 +208,9 @@ impl Session {
     }
 
     /// Switches to the role and settings that a function runs with, and returns the previous ones.
-    fn enter_function_context(&mut self, function: &FunctionDef) -> (Before, Result<(), SqlError>) {
+    fn enter_function_context(&mut self, function: &FunctionDef) -> (SavedRoleAndSettings, Result<(), SqlError>) {
         let (settings, acting) = (&self.statement.settings, *self.statement.cell.acting.lock());
-        let before = Before { acting, settings: (!function.settings.is_empty()).then(|| Box::new(settings.lock().clone())) };
+        let before = SavedRoleAndSettings { acting, settings: (!function.settings.is_empty()).then(|| Box::new(settings.lock().clone())) };
         let defined = self.statement.cell.point().map_or(Ok(()), |_| self.check_still_defined(function));
         if function.security_definer {
             let owner = self.statement.cell.catalog().owner_of(RightsTarget::Function(function.id));
@@ -224,7 +224,7 @@ impl Session {
         (before, set)
     }
 
-    fn resume(&mut self, function: &FunctionDef, before: Before) {
+    fn resume(&mut self, function: &FunctionDef, before: SavedRoleAndSettings) {
         *self.statement.cell.acting.lock() = before.acting;
         if let Some(settings) = before.settings {
             function.settings.iter().for_each(|(name, _)| self.statement.settings.lock().restore_parameter(name, &settings));
