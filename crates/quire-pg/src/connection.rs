@@ -13,7 +13,7 @@ use pgwire::messages::startup::ParameterStatus;
 use pgwire::messages::{PgWireBackendMessage as Out, PgWireFrontendMessage as In};
 use quire_error::sqlstate;
 use quire_kit::{Shutdown, clock};
-use quire_sql::{Inbox, Parsed, Request, Response, Session, Shared, SqlError, TransactionStatus};
+use quire_sql::{ImplicitTransaction, Inbox, Parsed, Request, Response, Session, SqlError, TransactionStatus};
 
 use crate::extended::Extended;
 use crate::frame::Incoming;
@@ -332,7 +332,7 @@ impl Connection {
         }
         let several = statements.len() > 1;
         if several {
-            self.session.begin_implicit(Shared::QueryString);
+            self.session.begin_implicit(ImplicitTransaction::QueryString);
         }
         // The last statement's CommandComplete waits until the implicit transaction has committed.
         let mut last_tag = None;

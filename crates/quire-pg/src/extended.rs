@@ -14,8 +14,8 @@ use pgwire::messages::response::EmptyQueryResponse;
 use quire_error::sqlstate;
 use quire_kit::clock;
 use quire_sql::{
-    CHANGED_RESULT, OutputColumn, PortalCommand, Prepared, Request, Response, RowValue, Rows, Shared, SqlError, TransactionStatus,
-    ValueResult, lost_transaction,
+    CHANGED_RESULT, ImplicitTransaction, OutputColumn, PortalCommand, Prepared, Request, Response, RowValue, Rows, SqlError,
+    TransactionStatus, ValueResult, lost_transaction,
 };
 
 use crate::connection::{Completion, Connection, Sent, tag_of};
@@ -379,7 +379,7 @@ impl Connection {
             // Statements between two Syncs share an implicit transaction. A lone statement needs none, and can then be retried
             // transparently.
             if portal.prepared.is_some() && !self.pipeline && !self.wire.syncs_next() {
-                self.session.begin_implicit(Shared::Pipeline);
+                self.session.begin_implicit(ImplicitTransaction::Pipeline);
                 self.pipeline = true;
             }
             match self.start(portal).await? {

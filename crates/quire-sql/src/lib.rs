@@ -56,4 +56,4 @@ pub use session::cursors::PortalCommand;
 pub use session::engine::startup::{open_session, start_engine};
 pub use session::moving::{STATEMENT_KEY, StateEntry, lost_transaction, resume_session, statement_text};
 pub use session::prepared::{Prepared, Request};
-pub use session::transactions::transaction_block::{Shared, TransactionStatus};
+pub use session::transactions::transaction_block::{ImplicitTransaction, TransactionStatus};

@@ -41,7 +41,7 @@ use crate::session::moving::{RelayState, lost_transaction};
 use crate::session::prepared::{Job, Prepared, Request, Statements};
 use crate::session::procedural::function_cache::Procedural;
 use crate::session::text_cache::StatementCaches;
-use crate::session::transactions::transaction_block::{Block, Savepoint, Shared, TransactionStatus, leaves_failed_block};
+use crate::session::transactions::transaction_block::{Block, ImplicitTransaction, Savepoint, TransactionStatus, leaves_failed_block};
 use crate::transaction::locks::advisory_locks::AdvisoryLocks;
 use crate::transaction::locks::transaction_locks::Locker;
 use crate::transaction::temporary_tables::TempObjects;
@@ -58,7 +58,7 @@ pub struct Session {
     /// The savepoints of the transaction block, oldest first. They remain when the block fails.
     pub(crate) savepoints: Vec<Savepoint>,
     /// Which statements outside a transaction block currently share an implicit transaction: those of a query string or of a pipeline.
-    pub(crate) shared: Option<Shared>,
+    pub(crate) shared: Option<ImplicitTransaction>,
     /// Whether the open block is an implicit transaction, and was not started by BEGIN.
     pub(crate) implicit: bool,
     pub(crate) statements: Statements,

@@ -14,7 +14,7 @@ use crate::session::connection::Session;
 use crate::session::procedural::errors::outer;
 use crate::session::procedural::host::SessionHost;
 use crate::session::procedural::types::SessionParseContext;
-use crate::session::transactions::transaction_block::{Block, Shared};
+use crate::session::transactions::transaction_block::{Block, ImplicitTransaction};
 
 /// The maximum nesting depth of PL/pgSQL calls. Each level takes stack space.
 const DEPTH_MAX: usize = 64;
@@ -69,7 +69,7 @@ impl Session {
         async move {
             let is_outside = matches!(self.block, Block::None);
             let is_nested = self.procedural.depth > 0 && self.procedural.may_commit && self.savepoints.is_empty();
-            let may_commit = is_nested || is_outside && self.shared != Some(Shared::QueryString);
+            let may_commit = is_nested || is_outside && self.shared != Some(ImplicitTransaction::QueryString);
             let is_own = is_outside && self.shared.is_none();
             let (mut attempt, advisory) = (1, self.advisory_locks.attempt());
             loop {

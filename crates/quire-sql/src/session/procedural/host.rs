@@ -24,7 +24,7 @@ use crate::session::connection::Session;
 use crate::session::prepared::{Job, ReusableStatement};
 use crate::session::procedural::errors::inner;
 use crate::session::procedural::results::{
-    Listed, SteppedCursor, StreamedRows, columns_of, outcome_of_rows, outcome_of_values, outcome_without_rows, wanted,
+    InMemoryRows, SteppedCursor, StreamedRows, columns_of, outcome_of_rows, outcome_of_values, outcome_without_rows, wanted,
 };
 use crate::session::procedural::sql_text::Text;
 use crate::session::procedural::values::{expanded, items, shown};
@@ -133,7 +133,8 @@ impl Host for SessionHost<'_> {
             match self.respond(&text, variant.statement(&text.parsed), None).await? {
                 Response::Rows(rows) => Ok(StreamedRows::boxed(rows, self.session.statement.cell.catalog())),
                 Response::Values(result) => {
-                    Ok(Box::new(Listed { columns: variant.columns(&result.columns), rows: result.rows, taken: 0 }) as Box<dyn RowSource>)
+                    Ok(Box::new(InMemoryRows { columns: variant.columns(&result.columns), rows: result.rows, taken: 0 })
+                        as Box<dyn RowSource>)
                 }
                 _ => Err(Error::new(sqlstate::INVALID_CURSOR_DEFINITION, "cannot open non-SELECT query as cursor")),
             }

@@ -79,13 +79,13 @@ pub(super) fn outcome_without_rows(response: &Response) -> Result<Outcome, Error
 }
 
 /// A PL/pgSQL row source over rows that are all in memory.
-pub(super) struct Listed {
+pub(super) struct InMemoryRows {
     pub(super) columns: Columns,
     pub(super) rows: ValueRows,
     pub(super) taken: usize,
 }
 
-impl RowSource for Listed {
+impl RowSource for InMemoryRows {
     fn columns(&self) -> Columns {
         self.columns.clone()
     }

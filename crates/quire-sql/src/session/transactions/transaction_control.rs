@@ -16,7 +16,7 @@ use crate::dml::response::Response;
 use crate::session::connection::Session;
 use crate::session::moving::lost_transaction;
 use crate::session::transactions::as_of::AS_OF;
-use crate::session::transactions::transaction_block::{Block, Shared};
+use crate::session::transactions::transaction_block::{Block, ImplicitTransaction};
 use crate::transaction::state::Transaction;
 
 /// A BEGIN without modes, or a COMMIT without AND CHAIN. These two take a fast path that avoids the large future of the other utility
@@ -46,7 +46,7 @@ impl Session {
     }
 
     /// Makes the following statements share an implicit transaction, unless they are in a block or control the transaction themselves.
-    pub fn begin_implicit(&mut self, shared: Shared) {
+    pub fn begin_implicit(&mut self, shared: ImplicitTransaction) {
         self.shared = Some(shared);
     }
 
@@ -78,7 +78,7 @@ impl Session {
     /// Whether commands that require a transaction block are allowed. As in PostgreSQL, a query string of several statements counts as a
     /// block, and a pipeline does not.
     pub(crate) fn is_in_block(&self) -> bool {
-        let is_of_pipeline = self.implicit && self.shared == Some(Shared::Pipeline);
+        let is_of_pipeline = self.implicit && self.shared == Some(ImplicitTransaction::Pipeline);
         !matches!(self.block, Block::None) && !is_of_pipeline
     }
 
@@ -91,7 +91,7 @@ impl Session {
     }
 
     pub(crate) fn check_outside(&self, what: &str) -> Result<(), SqlError> {
-        if self.is_in_block() || self.shared == Some(Shared::QueryString) {
+        if self.is_in_block() || self.shared == Some(ImplicitTransaction::QueryString) {
             return Err(SqlError::new(sqlstate::ACTIVE_SQL_TRANSACTION, format!("{what} cannot run inside a transaction block")));
         }
         match self.block {
