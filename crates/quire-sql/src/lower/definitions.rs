@@ -1,4 +1,4 @@
-//! The stored expressions of tables, triggers and domains, bound and ready to evaluate without a plan.
+//! Binds the stored expressions of tables, triggers and domains, and compiles them for evaluation without a plan.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::transaction::scope::ScopeCell;
 
 type Compiled = Arc<dyn PhysicalExpr>;
 
-/// Expressions over the columns of a row.
+/// Bound expressions, with the columns of the row that they are evaluated on.
 pub(crate) struct BoundRow {
     pub(crate) columns: Vec<Column>,
     pub(crate) exprs: Vec<Expr>,
@@ -29,7 +29,7 @@ impl BoundRow {
         BoundRow { columns: definition.relations.into_iter().flat_map(|relation| relation.columns).collect(), exprs: vec![definition.expr] }
     }
 
-    /// The places of the columns that the expressions read.
+    /// Returns the indexes of the columns that the expressions read.
     pub(crate) fn reads(&self) -> Vec<usize> {
         let is_read = |column: &Column| self.exprs.iter().any(|expr| expr.any(&mut |part| part.as_column() == Some(column.id)));
         (0..self.columns.len()).filter(|at| is_read(&self.columns[*at])).collect()
@@ -41,7 +41,7 @@ impl BoundRow {
     }
 }
 
-/// Binds conditions and keys of a table. A key gets the type that is stored with it.
+/// Binds a table's stored conditions and key expressions. A key gets the type that is stored with it.
 pub(crate) fn bind_over(cell: &ScopeCell, table: &TableDef, texts: &[(&str, Clause)]) -> Result<BoundRow, SqlError> {
     let env = SessionEnvironment::new(cell);
     let mut binder = Binder::new(&env, Options::default(), vec![]);
@@ -59,7 +59,7 @@ pub(crate) fn bind_over(cell: &ScopeCell, table: &TableDef, texts: &[(&str, Clau
     Ok(BoundRow { columns, exprs: texts.iter().map(bind).collect::<Result<_, _>>()? })
 }
 
-/// Compiles a condition or a key for batches of all the table's columns.
+/// Compiles a table's stored condition or key expression for batches of all the table's columns.
 pub(crate) fn compile_stored(
     state: &SessionState,
     cell: &ScopeCell,
@@ -82,32 +82,32 @@ pub(crate) fn compile_generated(
     Ok(BoundRow::of(bound).compile(state, cell)?.remove(0))
 }
 
-/// A column's DEFAULT or the next value of its identity, in the column's type.
+/// Binds a column's DEFAULT or the next value of its identity, in the column's type; `None` if it has neither.
 pub(crate) fn bind_default(cell: &ScopeCell, column: &ColumnDef) -> Result<Option<Expr>, SqlError> {
     Binder::new(&SessionEnvironment::new(cell), Options::default(), vec![]).column_default(column)
 }
 
-/// Compiles [`bind_default`] for batches without columns.
+/// Compiles a column's default (see [`bind_default`]) for batches without columns.
 pub(crate) fn compile_default(state: &SessionState, cell: &ScopeCell, column: &ColumnDef) -> Result<Option<Compiled>, SqlError> {
     bind_default(cell, column)?.map(|default| row_expressions::compile(state, cell, &default, &[])).transpose()
 }
 
-/// A trigger's WHEN, over the columns of OLD and then those of NEW.
+/// Binds a trigger's WHEN condition, over the columns of OLD followed by those of NEW.
 pub(crate) fn trigger_condition(cell: &ScopeCell, table: &TableDef, sql: &str) -> Result<BoundRow, SqlError> {
     Site::Trigger(table).read(&SessionEnvironment::new(cell), sql).map(BoundRow::of)
 }
 
-/// A CHECK of a domain, over one column.
+/// Binds a domain's CHECK condition, over one column of the base type.
 pub(crate) fn domain_check(cell: &ScopeCell, base: Type, sql: &str) -> Result<BoundRow, SqlError> {
     Site::Domain(base).read(&SessionEnvironment::new(cell), sql).map(BoundRow::of)
 }
 
-/// The columns that a stored expression of a table names, in the order of their first use.
+/// Returns the columns that a table's stored expression references, in the order of their first use.
 pub(crate) fn columns_read(cell: &ScopeCell, table: &TableDef, sql: &str) -> Result<Vec<ColumnId>, SqlError> {
     Ok(Site::Table(table, Clause::IndexExpression).read(&SessionEnvironment::new(cell), sql)?.columns())
 }
 
-/// The statements of a body that is bound when its function is made, and what they name; none for a body in quotes.
+/// Binds the SQL-standard body of a function. Returns its statements and their dependencies, or nothing for a quoted body.
 pub(crate) fn bound_body(env: &dyn Environment, function: &FunctionDef) -> Result<(Vec<Statement>, Vec<Dependency>), SqlError> {
     let (mut statements, mut dependencies) = (vec![], vec![]);
     if let FunctionBody::Parsed { sql, .. } = &function.body {
@@ -120,7 +120,8 @@ pub(crate) fn bound_body(env: &dyn Environment, function: &FunctionDef) -> Resul
     Ok((statements, dependencies))
 }
 
-/// `None` for a stored text that no longer binds, because something that it names is gone. Such a definition depends on nothing.
+/// Turns the error of a stored definition that no longer binds, because an object that it names is gone, into `None`. Such a definition
+/// depends on nothing.
 pub(crate) fn if_meaningful<T>(bound: Result<T, SqlError>) -> Result<Option<T>, SqlError> {
     match bound {
         Err(error) if ["42", "22", "3F", "0A"].iter().any(|class| error.code.starts_with(class)) => Ok(None),
@@ -128,7 +129,7 @@ pub(crate) fn if_meaningful<T>(bound: Result<T, SqlError>) -> Result<Option<T>, 
     }
 }
 
-/// What PostgreSQL calls the columns of an index: the keys, then those of INCLUDE.
+/// Returns the names that PostgreSQL gives the columns of an index: the keys, then the INCLUDE columns.
 pub(crate) fn index_column_names(cell: &ScopeCell, table: &TableDef, form: &IndexForm) -> Vec<String> {
     let column = |id: &ColumnId| table.column(*id).map(|column| column.name.clone());
     let keys = form.keys.iter().map(|key| match &key.part {
@@ -147,7 +148,7 @@ pub(crate) fn index_column_names(cell: &ScopeCell, table: &TableDef, form: &Inde
     names
 }
 
-/// The collation that a key has without a COLLATE behind it; `None` for the database's.
+/// Returns the collation of an index key that has no COLLATE clause; `None` for the database's default.
 pub(crate) fn collation_of(cell: &ScopeCell, table: &TableDef, part: &KeyPart) -> Result<Option<quire_types::Collation>, SqlError> {
     match part {
         KeyPart::Column(id) => Ok(table.column(*id).and_then(|column| column.collation.clone())),

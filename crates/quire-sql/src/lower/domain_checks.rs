@@ -26,7 +26,7 @@ use crate::lower::row_expressions::compile_for_reuse;
 use crate::lower::value::Value;
 use crate::transaction::scope::ScopeCell;
 
-/// What the values of a type must satisfy, in the order of checking.
+/// The domain constraints that the values of a type must satisfy, in the order in which they are checked.
 #[derive(Debug)]
 pub(crate) struct DomainChecks(Vec<Rule>);
 
@@ -47,7 +47,7 @@ impl DomainChecks {
         self.0.is_empty()
     }
 
-    /// Whether a check calls a volatile function of a user.
+    /// Whether any domain constraint calls a volatile user-defined function.
     pub(crate) fn are_volatile(&self) -> bool {
         self.0.iter().any(|rule| match rule {
             Rule::Elements(checks) => checks.are_volatile(),
@@ -57,7 +57,7 @@ impl DomainChecks {
         })
     }
 
-    /// Checks values that are held as tables store them.
+    /// Checks the domain constraints on values in their stored representation.
     pub(crate) fn check(&self, values: &ArrayRef) -> Result<()> {
         self.0.iter().try_for_each(|rule| rule.check(values))
     }
@@ -90,7 +90,7 @@ impl Rule {
 }
 
 impl Lowering<'_> {
-    /// The value, once it has passed the checks of its type.
+    /// Wraps a value in a call that checks the domain constraints of its type, if there are any.
     pub(super) fn within_domains(&self, value: Value) -> Result<Value> {
         let checks = self.domain_checks(value.ty)?;
         if checks.is_empty() {
@@ -134,14 +134,14 @@ impl Lowering<'_> {
     }
 }
 
-/// A check may cast to a domain, even to its own. No schema nests checks this deep unless they form a circle.
+/// The maximum nesting of domain checks. A check may cast to a domain, even to its own; only a cycle nests this deep.
 const NESTING_MAX: usize = 16;
 
 thread_local! {
     static NESTING: Cell<usize> = const { Cell::new(0) };
 }
 
-/// Counts the checks that this thread is compiling.
+/// A guard that counts the nested domain checks that this thread is compiling.
 struct Nested;
 
 impl Nested {
@@ -157,7 +157,7 @@ impl Drop for Nested {
     }
 }
 
-/// Returns its argument, or fails.
+/// A scalar function that returns its argument, or fails if the argument violates a domain constraint.
 #[derive(Debug)]
 struct InDomain {
     ty: Type,

@@ -1,4 +1,4 @@
-//! The session as the binder sees it.
+//! The binder's view of a session: its catalog, settings and role.
 
 use std::cell::{Cell, OnceCell};
 use std::sync::Arc;
@@ -15,18 +15,18 @@ use crate::lower::kernels::foreign_signature;
 use crate::postgres::relations;
 use crate::transaction::scope::ScopeCell;
 
-/// Bytes of function bodies that replace calls in one statement: some 10,000 more expressions to plan.
+/// The most bytes of function bodies that are inlined into one statement: about 10,000 more expressions to plan.
 const INLINED_BYTES_MAX: usize = 100_000;
 
-/// The settings and the time by which literals are read.
+/// The settings and the current time with which literals are parsed.
 #[derive(Clone)]
 pub(crate) struct LiteralContext {
     pub(crate) planning: Arc<Planning>,
-    /// What `now` means, in microseconds since 1970.
+    /// The time that the literal `now` stands for, in microseconds since 1970.
     pub(crate) now: i64,
 }
 
-/// The definitions and settings of a session, for one statement.
+/// The catalog and settings of a session, as the binder uses them for one statement.
 pub(crate) struct SessionEnvironment<'a> {
     cell: &'a ScopeCell,
     pub(crate) catalog: Arc<Catalog>,
@@ -41,7 +41,7 @@ pub(crate) struct SessionEnvironment<'a> {
 }
 
 impl<'a> SessionEnvironment<'a> {
-    /// The environment of the cell's current scope.
+    /// Creates the binder's environment from the session's current catalog and settings.
     pub(crate) fn new(cell: &'a ScopeCell) -> SessionEnvironment<'a> {
         let planning = cell.settings().lock().in_force().planning.clone();
         SessionEnvironment {
@@ -58,22 +58,22 @@ impl<'a> SessionEnvironment<'a> {
         }
     }
 
-    /// Uses other definitions than the scope's.
+    /// Replaces the session's catalog with `catalog`.
     pub(crate) fn with_catalog(self, catalog: Arc<Catalog>) -> Self {
         SessionEnvironment { catalog, ..self }
     }
 
-    /// Reads literals as at another time.
+    /// Replaces the settings and the time with which literals are parsed.
     pub(crate) fn with_literals(self, literals: LiteralContext) -> Self {
         SessionEnvironment { literals, ..self }
     }
 
-    /// Whether a literal was read that may mean another value later: `'today'`, or the name of a `regclass`.
+    /// Whether the binder parsed a literal whose value may change later, such as `'today'` or the name of a `regclass`.
     pub(crate) fn has_transient_literal(&self) -> bool {
         self.has_transient_literal.get()
     }
 
-    /// Whether a literal was read that may mean another value later although the definitions are the same.
+    /// Whether the binder parsed a literal, such as `'today'`, whose value may change later even if the catalog does not.
     pub(crate) fn has_timed_literal(&self) -> bool {
         self.has_timed_literal.get()
     }
@@ -135,7 +135,7 @@ impl Environment for SessionEnvironment<'_> {
         let (FunctionBody::Text(sql) | FunctionBody::Parsed { sql, .. }) = &function.body;
         self.inlined_bytes.set(self.inlined_bytes.get() + sql.len());
         let may_execute = |role| self.catalog.allows(&Need { role, on: RightsTarget::Function(function.id), any_of: Rights::EXECUTE });
-        // At an earlier point the call itself checks that the function is still defined so.
+        // In a query of an earlier point in history, the call itself checks that the function's definition is unchanged.
         self.inlined_bytes.get() <= INLINED_BYTES_MAX
             && self.role().is_ok_and(may_execute)
             && matches!(self.cell.restricted_point(), Ok(None))

@@ -15,17 +15,18 @@ use crate::lower::numeric::{has_own_scale, without_scale};
 use crate::lower::value::{Value, pinned, plain_field};
 
 impl Lowering<'_> {
-    /// The key by which the values of one expression are compared with each other; `None` if the value is its own key.
+    /// Returns the key by which the values of one expression are compared with each other; `None` if the value is its own key.
     pub(crate) fn key(&self, value: &Value, kind: KeyKind) -> Result<Option<Expr>> {
         Ok(self.key_value(value, kind)?.map(|key| key.expr))
     }
 
-    /// [`Lowering::key`], with the key's field.
+    /// Returns a value's comparison key like [`Lowering::key`], but with the key's field.
     pub(crate) fn key_value(&self, value: &Value, kind: KeyKind) -> Result<Option<Value>> {
         if value.field.metadata().contains_key(FIELD_UNIFORM_SCALE) { Ok(None) } else { self.shared_key(value, kind) }
     }
 
-    /// A key that also compares with those of other expressions in the same representation.
+    /// Returns a comparison key that is also comparable with the keys of other expressions in the same representation; `None` if the value
+    /// is its own key.
     pub(super) fn shared_key(&self, value: &Value, kind: KeyKind) -> Result<Option<Value>> {
         let by = |name: &str, key: DataType| Some(pinned(name, vec![value.clone()], value.ty, plain_field(key)));
         let ty = value.sql_type();

@@ -32,14 +32,14 @@ use crate::SqlError;
 use crate::transaction::scope::ScopeCell;
 use quire_values::TimeContext;
 
-/// Lowers one query, or expressions over one row.
+/// The state for lowering one bound query, or expressions over one row, to DataFusion's plans and expressions.
 pub(crate) struct Lowering<'a> {
     pub(crate) state: &'a SessionState,
     pub(crate) cell: &'a ScopeCell,
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) time_context: TimeContext<'a>,
     context: query::Context,
-    /// The nodes of bound expressions that have been lowered.
+    /// The number of bound expression nodes that have been lowered so far.
     bound_nodes: usize,
 }
 
@@ -50,7 +50,7 @@ impl<'a> Lowering<'a> {
     }
 }
 
-/// 54001 for a statement whose plan would have too many copies of one of its parts.
+/// Returns the error 54001 for a statement whose plan would have too many copies of one of its parts.
 fn too_many_copies(part: &str) -> SqlError {
     SqlError::new(sqlstate::STATEMENT_TOO_COMPLEX, format!("statement is too complex: its plan repeats {part} too often"))
         .with_hint("Store intermediate results in a temporary table.")

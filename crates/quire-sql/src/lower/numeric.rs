@@ -22,31 +22,32 @@ use quire_walk::Walk;
 use crate::lower::Lowering;
 use crate::lower::value::{Value, arguments_of, is_repeatable, pinned, plain_field, widened};
 
-/// PostgreSQL gives a quotient at least this many significant digits.
+/// The fewest significant digits that PostgreSQL gives a numeric quotient.
 const QUOTIENT_DIGITS: u8 = 16;
-/// DataFusion gives a sum this many digits more than its argument.
+/// The digits that DataFusion adds to a decimal's precision for its sum.
 const SUM_DIGITS: u8 = 10;
-/// Columns of at most this precision, and their products of at most this scale, are summed in 128 bits even if their declared digits
-/// could overflow: TPC-H's first query multiplies three `numeric(15, 2)`. A value that does overflow is an error.
+/// The highest precision of columns that are summed in 128 bits even if their declared digits could overflow, as are their products up to
+/// [`NARROW_SCALE_MAX`]: TPC-H's first query multiplies three `numeric(15, 2)`. An actual overflow is an error.
 const NARROW_PRECISION_MAX: u8 = 20;
 const NARROW_SCALE_MAX: u8 = 12;
-/// A subquery's computed column of at most this precision is summed in 128 bits, as such a product is.
+/// The highest precision of a subquery's computed column that is summed in 128 bits, like a product of narrow columns.
 const NARROW_PRODUCT_MAX: u8 = 34;
 
-/// A scale's expression repeats parts of its decimal's. Beyond this size, arbitrary precision is quicker to plan.
+/// The most nodes of an expression that computes a numeric's scale, which repeats parts of the decimal's expression. Beyond this size,
+/// arbitrary precision is faster to plan.
 const SCALE_NODES_MAX: usize = 48;
 
-/// Adds an aggregate of one argument to a plan, and returns its column.
+/// A callback that adds an aggregate of one argument to a plan, and returns its column.
 pub(crate) type Emit<'e> = dyn FnMut(Arc<AggregateUDF>, Expr, FieldRef) -> Result<Expr> + 'e;
 
-/// What arithmetic does about a result that might have more than 38 digits.
+/// How numeric arithmetic handles a result that might have more than 38 digits: by arbitrary precision, or by failing on overflow.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Overflow {
     Widens,
     Fails,
 }
 
-/// The digits of an integer or a decimal, before and after the point.
+/// The number of digits of an integer or decimal type, before and after the decimal point.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Digits {
     pub(super) whole: u8,
@@ -69,7 +70,7 @@ impl Digits {
         Some(Digits { whole: precision - scale, scale })
     }
 
-    /// The digits of a Decimal128 that holds each of the values.
+    /// Returns the digits of a Decimal128 type that holds all the values; `None` if there is no such type.
     pub(super) fn of_all<'v>(values: impl IntoIterator<Item = &'v Value>) -> Option<Digits> {
         values.into_iter().map(Digits::of).reduce(|all, own| Some(all?.union(own?)))?.filter(|all| all.fit())
     }
@@ -95,7 +96,7 @@ impl Digits {
     }
 }
 
-/// A numeric literal as the narrowest Decimal128. Other values stay as they are.
+/// Converts a numeric literal to the narrowest Decimal128. Other values are unchanged.
 pub(super) fn narrowed(value: Value) -> Value {
     let ty = value.ty;
     value.as_literal().and_then(narrowest).map_or(value, |literal| Value::scalar(literal, ty))
@@ -110,12 +111,12 @@ fn has_long_scale(value: &Value) -> bool {
     arguments_of(WITH_SCALE, value).is_some_and(|(arguments, _)| arguments[1].exists(|_| Ok(counts.next().is_none())).unwrap_or(true))
 }
 
-/// An equal value that may show another scale.
+/// Drops a numeric's per-row display scale, and returns the equal decimal. Other values are unchanged.
 pub(crate) fn without_scale(value: Value) -> Value {
     split(value).0
 }
 
-/// The decimal and the scale within `quire_with_scale`; any other value has no scale beside it.
+/// Splits a `quire_with_scale` call into its decimal and its scale expression. Any other value is returned without a scale.
 pub(super) fn split(value: Value) -> (Value, Option<Expr>) {
     match arguments_of(WITH_SCALE, &value) {
         Some(([decimal, scale], field)) => (Value::new(decimal.clone(), value.ty, field.clone()), Some(scale.clone())),
@@ -132,7 +133,7 @@ fn scale_of(decimal: &Value, own: Option<Expr>) -> Expr {
     own.unwrap_or_else(|| lit(Digits::of(decimal).map_or(0, |digits| i32::from(digits.scale))))
 }
 
-/// Numerics of different scales among which one is chosen, as decimals of one type.
+/// The alternatives of a choice (such as CASE) among numerics of different scales: decimals of one type, each with its display scale.
 pub(super) struct Scaled {
     pub(super) decimals: Vec<Expr>,
     pub(super) scales: Vec<Expr>,
@@ -161,7 +162,7 @@ impl Scaled {
     }
 }
 
-/// The operator as arithmetic of numbers.
+/// Returns DataFusion's arithmetic operator for a built-in operator on numbers; `None` for other operators.
 pub(super) fn arithmetic_of(operator: &builtins::Operator) -> Option<Operator> {
     let op = match operator.name {
         "+" => Operator::Plus,
@@ -174,7 +175,8 @@ pub(super) fn arithmetic_of(operator: &builtins::Operator) -> Option<Operator> {
     operator.operands.iter().all(|ty| ty.is_number()).then_some(op)
 }
 
-/// The digits that Arrow gives the result; `None` if it has no operator for the operands that gives PostgreSQL's value.
+/// Returns the digits of the result of Arrow's decimal arithmetic; `None` if Arrow has no operator for the operands that yields
+/// PostgreSQL's value.
 fn result_digits(op: Operator, left: &Value, right: &Value) -> Option<Digits> {
     let (left, right) = (Digits::of(left)?, Digits::of(right)?);
     match op {
@@ -184,7 +186,7 @@ fn result_digits(op: Operator, left: &Value, right: &Value) -> Option<Digits> {
     }
 }
 
-/// `1 / divisor`, if the divisor is a literal by which every quotient is exact.
+/// Returns `1 / divisor`, if the divisor is a literal by which every quotient is exact.
 fn reciprocal(dividend: &Value, divisor: &Value) -> Option<Value> {
     let ScalarValue::Decimal128(Some(unscaled), _, scale) = divisor.as_literal()? else { return None };
     let exponent = (*scale as u32..=QUOTIENT_DIGITS.into()).find(|exponent| 10i128.pow(*exponent).checked_rem(*unscaled) == Some(0))?;
@@ -194,7 +196,7 @@ fn reciprocal(dividend: &Value, divisor: &Value) -> Option<Value> {
     (is_exact && is_repeatable(&dividend.expr)).then(|| Value::scalar(factor, Type::NUMERIC))
 }
 
-/// The scale of a sum or a product; `None` if it is the decimal's own in all rows.
+/// Returns the expression for the display scale of a sum or a product; `None` if that is the decimal's own scale in all rows.
 fn result_scale(op: Operator, digits: Digits, operands: [(&Value, Option<Expr>); 2]) -> Option<Expr> {
     let is_full =
         |(decimal, own): &(&Value, Option<Expr>)| own.is_none() && Digits::of(decimal).is_some_and(|own| own.scale == digits.scale);
@@ -207,7 +209,8 @@ fn result_scale(op: Operator, digits: Digits, operands: [(&Value, Option<Expr>);
     Some(if op == Operator::Multiply { operator_call("quire_add", vec![left, right]) } else { greatest().call(vec![left, right]) })
 }
 
-/// Whether a scale is that of one of several decimals. Such a scale is not greater than their common one, but a quotient's may be.
+/// Whether a scale expression only chooses among the scales of several decimals. Such a scale is not greater than their common scale, but a
+/// quotient's may be.
 fn is_chosen_literal(scale: &Expr) -> bool {
     match scale {
         Expr::Case(case) => case.when_then_expr.iter().map(|(_, then)| then).chain(&case.else_expr).all(|scale| is_chosen_literal(scale)),
@@ -215,7 +218,8 @@ fn is_chosen_literal(scale: &Expr) -> bool {
     }
 }
 
-/// DataFusion replaces a product with zero by that zero, whose type is not the product's.
+/// Whether the optimizer may fold an operand to zero. DataFusion replaces a product with zero by that zero, whose type is not the
+/// product's.
 fn may_become_zero(value: &Value) -> bool {
     match &value.expr {
         Expr::Literal(ScalarValue::Decimal128(unscaled, ..), _) => unscaled.is_none_or(|unscaled| unscaled == 0),
@@ -260,7 +264,7 @@ impl Lowering<'_> {
         narrowed(self.folded(Value::plain(operator_call(name, vec![left.expr, right.expr]), Type::NUMERIC, DataType::LargeBinary)))
     }
 
-    /// `- x` of a number of any type.
+    /// Lowers the unary minus of a number of any type.
     pub(super) fn negated(&self, value: Value) -> Value {
         let (Value { expr, ty, field }, scale) = split(value);
         let negated = match field.data_type() {
@@ -275,7 +279,7 @@ impl Lowering<'_> {
         Ok(self.narrow_addend(expr)?.0)
     }
 
-    /// Also returns whether the value is computed from narrow operands only.
+    /// Lowers the argument of a sum or an average, and also returns whether it is computed only from operands of small precision.
     #[recursive::recursive]
     fn narrow_addend(&mut self, expr: &tree::Expr) -> Result<(Value, bool)> {
         if let ExprKind::Operator(operator, operands) = &expr.kind
@@ -290,7 +294,7 @@ impl Lowering<'_> {
         Ok((value, is_narrow))
     }
 
-    /// `sum` or `avg` of numbers. An average is a sum and a count.
+    /// Lowers `sum` or `avg` of numbers. An average is computed from a sum and a count.
     pub(crate) fn sum_or_average(&self, aggregate: &Aggregate, mut value: Value, emit: &mut Emit<'_>) -> Result<Value> {
         if aggregate.distinct && value.data_type().is_floating() {
             value = self.key_value(&value, KeyKind::Equality)?.unwrap_or(value);
@@ -327,12 +331,12 @@ impl Lowering<'_> {
                 let total = summed(widened(value, digits.data_type()), Type::NUMERIC, digits.longer(SUM_DIGITS).data_type())?;
                 let scale = scale.map(|scale| match &scale {
                     Expr::ScalarFunction(call) if call.name() == QUOTIENT_SCALE => scale,
-                    // The scale beside a NULL does not count.
+                    // The scale of a NULL value is ignored.
                     _ => Expr::Case(Case::new(None, vec![(is_given, Box::new(scale))], None)),
                 });
                 Ok(with_scale(total, scale.map(|scale| emit(max_udaf(), scale, plain_field(DataType::Int32))).transpose()?))
             }
-            // The halves of a wide decimal are summed apart, each in 128 bits.
+            // The halves of a wide decimal are summed separately, each in 128 bits.
             (_, Some(digits)) if !is_distinct && scale.is_none() => {
                 let result = DataType::Decimal128(HALF_DIGITS + SUM_DIGITS, 0);
                 let [high, low] = HALVES

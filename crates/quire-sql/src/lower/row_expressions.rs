@@ -21,7 +21,7 @@ use crate::lower::Lowering;
 use crate::lower::value::is_constant;
 use crate::transaction::scope::ScopeCell;
 
-/// Compiles an expression over a batch of these columns, by position. The columns and the result are held as tables store them.
+/// Compiles an expression over a batch of these columns, by position. The columns and the result are in their stored representations.
 pub(crate) fn compile(
     state: &SessionState,
     cell: &ScopeCell,
@@ -32,7 +32,7 @@ pub(crate) fn compile(
     physical(state, expr, schema).map_err(datafusion_error)
 }
 
-/// Like [`compile`], for an expression that later statements evaluate too: it reads the time when it runs.
+/// Compiles an expression like [`compile`], for reuse by later statements: it reads the current time when it runs.
 pub(super) fn compile_for_reuse(
     state: &SessionState,
     cell: &ScopeCell,
@@ -69,7 +69,7 @@ pub(super) fn physical(state: &SessionState, expr: Expr, schema: Schema) -> data
     planned(state, simplified(expr, &schema, &ExprSimplifier::new(context))?, &schema)
 }
 
-/// Like [`physical`], but no call is replaced by its value of now.
+/// Creates a physical expression without simplifying it, so that no call is replaced by its current value.
 pub(super) fn unsimplified(state: &SessionState, expr: Expr, schema: Schema) -> datafusion::common::Result<Arc<dyn PhysicalExpr>> {
     planned(state, expr, &DFSchema::try_from(schema)?)
 }
@@ -81,7 +81,7 @@ fn planned(state: &SessionState, expr: Expr, schema: &DFSchema) -> datafusion::c
 }
 
 impl Lowering<'_> {
-    /// The value of an expression, held as tables store it; `None` if the expression is not constant.
+    /// Evaluates a bound expression, in its stored representation; `None` if the expression is not constant.
     pub(crate) fn evaluate(&mut self, expr: &tree::Expr) -> Result<Option<ScalarValue>> {
         if expr.is_volatile() || expr.has_subquery() {
             return Ok(None);
@@ -94,7 +94,7 @@ impl Lowering<'_> {
         }
     }
 
-    /// The value of a lowered expression that is constant.
+    /// Evaluates a lowered expression that is constant.
     pub(super) fn computed(&self, constant: Expr) -> datafusion::common::Result<ScalarValue> {
         let row = RecordBatch::try_new_with_options(Arc::new(Schema::empty()), vec![], &RecordBatchOptions::new().with_row_count(Some(1)))?;
         ScalarValue::try_from_array(&physical(self.state, constant, Schema::empty())?.evaluate(&row)?.into_array(1)?, 0)

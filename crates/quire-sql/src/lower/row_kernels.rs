@@ -24,10 +24,10 @@ use crate::lower::row_expressions::{physical, unsimplified};
 use crate::lower::{Lowering, Value};
 use crate::transaction::scope::ScopeCell;
 
-/// The ids of inputs lie above the binder's, and below the temporary ones of a lowering.
+/// The first column id of a row kernel's inputs: above the binder's ids, and below the temporary ids of lowering.
 const FIRST_INPUT: u32 = u32::MAX / 4;
 
-/// The column that stands for a kernel's input.
+/// Returns the bound column that stands for a row kernel's input at the index `place`.
 pub(crate) fn input(place: usize, ty: Type) -> tree::Expr {
     tree::Expr::column(Id(FIRST_INPUT + place as u32), ty)
 }
@@ -37,12 +37,12 @@ pub(crate) fn with_state<T>(cell: &ScopeCell, work: impl FnOnce(&SessionState) -
     work(&state.read_recursive())
 }
 
-/// The fields of a batch, while expressions over it are lowered.
+/// The fields of a row kernel's input batch, collected while its expressions are lowered.
 #[derive(Default)]
 struct Inputs(Vec<Field>);
 
 impl Inputs {
-    /// Defines the columns of [`input`]. A sample tells the Arrow type of an anonymous record.
+    /// Defines the columns of [`input`] in a lowering. A sample array supplies the Arrow type of an anonymous record.
     fn define(lowering: &mut Lowering<'_>, types: &[Type], samples: &[ArrayRef]) -> Result<Inputs> {
         let mut inputs = Inputs::default();
         for (place, ty) in types.iter().enumerate() {
@@ -64,7 +64,7 @@ impl Inputs {
         Ok(inputs)
     }
 
-    /// The fields have no metadata, which DataFusion would copy for each call.
+    /// Adds an input field and returns its column. The field has no metadata, which DataFusion would copy for each call.
     fn push(&mut self, data_type: &DataType) -> Expr {
         let name = format!("input#{}", self.0.len());
         self.0.push(Field::new(&name, data_type.clone(), true));
@@ -96,10 +96,11 @@ impl Step {
     }
 }
 
-/// An expression over arrays. They and the result are held as tables store them.
+/// A compiled expression over Arrow arrays. The inputs and the result are in their stored representations.
 pub(crate) struct RowKernel {
     value: Step,
-    /// For a call that returns a set: makes the rows of the inputs and of the elements of the list that `value` gives.
+    /// For a set-returning call: the step that builds the result rows from the inputs and from the elements of the list that `value`
+    /// yields.
     members: Option<Step>,
     is_reusable: bool,
 }
@@ -136,7 +137,7 @@ impl RowKernel {
         Ok(RowKernel { value, members: Some(inputs.step(lowering.state, lowering.widest(member)?.expr)?), is_reusable: true })
     }
 
-    /// Whether the kernel may run again, over these arrays.
+    /// Whether the compiled kernel can be reused for these input arrays.
     pub(crate) fn is_for(&self, arrays: &[ArrayRef]) -> bool {
         let fits = |(array, field): (&ArrayRef, &FieldRef)| {
             array.data_type() == field.data_type() || field.data_type().is_null() && array.null_count() == array.len()
@@ -144,7 +145,7 @@ impl RowKernel {
         self.is_reusable && arrays.iter().zip(self.value.schema.fields()).all(fits)
     }
 
-    /// A value for each row; for a set, the members that the only row yields.
+    /// Evaluates the kernel. Returns a value for each row, or for a set-returning call the rows that the single input row yields.
     pub(crate) fn run(&self, arrays: Vec<ArrayRef>, rows: usize) -> Result<ArrayRef> {
         let Some(members) = &self.members else { return self.value.run(arrays, rows) };
         let lists = self.value.run(arrays.clone(), rows)?;
@@ -164,11 +165,11 @@ impl RowKernel {
     }
 }
 
-/// An aggregate over the arrays of its arguments. The caller applies FILTER, DISTINCT and ORDER BY.
+/// A compiled aggregate over the arrays of its arguments. The caller applies FILTER, DISTINCT and ORDER BY.
 pub(crate) struct AggregateKernel {
     /// DataFusion's aggregates, each with its arguments.
     calls: Vec<(AggregateFunctionExpr, Vec<Step>)>,
-    /// An expression over their results.
+    /// The expression that computes the final result from the results of DataFusion's aggregates.
     result: Step,
     held: SqlType,
 }

@@ -1,4 +1,5 @@
-//! Calls of users' functions and aggregates. Such a call computes nothing itself: it hands its arguments to the session's [`Calls`].
+//! Lowers calls of user-defined functions and aggregates. Such a call computes nothing itself: it hands its arguments to the session's
+//! [`Calls`].
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -26,16 +27,16 @@ use crate::names::functions::{instantiated, result_field, value_type};
 use crate::names::user_aggregate::Fold;
 use crate::names::user_function::{Calls, FunctionCall};
 
-/// A user's function with the types of one call.
+/// A user-defined function, instantiated with the types of one call.
 #[derive(Clone, Debug)]
 pub(crate) struct UserCall {
     pub(crate) function: Arc<FunctionDef>,
-    /// The result. A set is a list of its rows.
+    /// The field of the function's result. A set is a list of its rows.
     pub(crate) gives: FieldRef,
 }
 
 impl UserCall {
-    /// `None` unless a session runs the function: a built-in function and the constructor of a range have kernels.
+    /// Instantiates the user-defined function of a call; `None` for built-in functions and range constructors, which have kernels.
     pub(crate) fn of(call: &Call, ty: Type, catalog: &Catalog) -> Option<UserCall> {
         let Function::User(def) = &call.function else { return None };
         let args: Vec<Type> = call.args.iter().map(|arg| arg.ty).collect();
@@ -44,7 +45,7 @@ impl UserCall {
     }
 }
 
-/// A function for these arguments and this result, and the field of the result.
+/// Instantiates a user-defined function for these argument and result types. Also returns the field of the result.
 fn with_types(def: &Arc<FunctionDef>, call: &Call, args: &[Type], ty: Type, catalog: &Catalog) -> (Arc<FunctionDef>, Field) {
     let results: Vec<Type> = call.columns.iter().map(|(_, ty)| *ty).collect();
     let row = result_field(ty, &call.columns, catalog);
@@ -55,7 +56,7 @@ fn with_types(def: &Arc<FunctionDef>, call: &Call, args: &[Type], ty: Type, cata
 }
 
 impl Lowering<'_> {
-    /// A call of a user's function. A set is a list of its rows.
+    /// Lowers a call of a user-defined function. A set is a list of its rows.
     pub(crate) fn user_call(&mut self, call: &Call, args: Vec<Value>, ty: Type) -> Result<Value, SqlError> {
         let Function::User(def) = &call.function else { return Err(SqlError::internal("a built-in function is called as a user's")) };
         let (function, field) = with_types(&def.0, call, &args.iter().map(|arg| arg.ty).collect::<Vec<_>>(), ty, &self.catalog);
@@ -68,7 +69,7 @@ impl Lowering<'_> {
         Ok(self.served_call(function, None, exprs, (ty, field)))
     }
 
-    /// A user's aggregate: `array_agg` gathers the arguments, and the aggregate's functions fold each group's list.
+    /// Lowers a user-defined aggregate: `array_agg` collects the arguments, and the aggregate's functions fold each group's list.
     pub(crate) fn user_aggregate(
         &mut self,
         aggregate: &Aggregate,
@@ -99,11 +100,11 @@ impl Lowering<'_> {
     }
 }
 
-/// One function of a user, with the types of one call.
+/// The DataFusion scalar function that runs a user-defined function or aggregate, with the types of one call.
 pub(crate) struct UserFunction {
     name: String,
     function: Arc<FunctionDef>,
-    /// Set for an aggregate.
+    /// The functions of a user-defined aggregate; `None` for a plain function.
     fold: Option<Fold>,
     result: FieldRef,
     calls: Arc<Calls>,

@@ -19,12 +19,12 @@ use quire_walk::Walk;
 
 use crate::lower::Lowering;
 
-/// DataFusion drops metadata, so lowering never asks it for a type.
+/// A lowered expression with its SQL type and Arrow field. DataFusion drops metadata, so lowering never asks it for a type.
 #[derive(Clone, Debug)]
 pub(crate) struct Value {
     pub(crate) expr: Expr,
     pub(crate) ty: Type,
-    /// The exact Arrow type, with the SQL type's metadata. Its name and nullability mean nothing.
+    /// The value's exact Arrow type, with the SQL type's metadata. The field's name and nullability are meaningless.
     pub(crate) field: FieldRef,
 }
 
@@ -33,7 +33,7 @@ impl Value {
         Value { expr, ty, field }
     }
 
-    /// A value whose Arrow type implies its SQL type.
+    /// Creates a value whose Arrow type implies its SQL type, so that its field needs no metadata.
     pub(crate) fn plain(expr: Expr, ty: Type, data_type: DataType) -> Value {
         Value { expr, ty, field: plain_field(data_type) }
     }
@@ -42,7 +42,7 @@ impl Value {
         Value::plain(expr, Type::BOOL, DataType::Boolean)
     }
 
-    /// A constant whose Arrow type implies its SQL type.
+    /// Creates a literal whose Arrow type implies its SQL type.
     pub(crate) fn scalar(value: ScalarValue, ty: Type) -> Value {
         let data_type = value.data_type();
         Value::plain(Expr::Literal(value, None), ty, data_type)
@@ -61,7 +61,7 @@ impl Value {
         Ok(Value { expr: Expr::Literal(null, None), ty, field })
     }
 
-    /// Another expression of the same type and representation.
+    /// Returns a value with another expression, but the same type and representation.
     pub(crate) fn with_expr(&self, expr: Expr) -> Value {
         Value { expr, ty: self.ty, field: self.field.clone() }
     }
@@ -70,7 +70,7 @@ impl Value {
         self.field.data_type()
     }
 
-    /// The type that the representation stands for.
+    /// Returns the SQL type that the value's Arrow field stands for.
     pub(crate) fn sql_type(&self) -> SqlType {
         sql_type_of(&self.field)
     }
@@ -94,7 +94,7 @@ pub(super) fn sql_type_of(field: &Field) -> SqlType {
     SqlType::of_rows(field).or_else(|| SqlType::of_field(field)).unwrap_or(SqlType::Text)
 }
 
-/// Whether a second evaluation gives the same result, and runs no query or function of a user.
+/// Whether evaluating an expression again yields the same result, and runs no subquery or user-defined function.
 pub(super) fn is_repeatable(expr: &Expr) -> bool {
     let is_costly = |part: &Expr| match part {
         Expr::ScalarFunction(call) => part.is_volatile_node() || call.name().starts_with(USER_FUNCTION),
@@ -103,18 +103,18 @@ pub(super) fn is_repeatable(expr: &Expr) -> bool {
     expr.exists(|part| Ok(is_costly(part))).is_ok_and(|found| !found)
 }
 
-/// Whether the optimizer replaces an expression by its value.
+/// Whether an expression is constant, so that the optimizer replaces it with its value.
 pub(super) fn is_constant(expr: &Expr) -> bool {
     matches!(expr, Expr::Literal(..)) || !expr.any_column_refs() && !expr.contains_outer() && is_repeatable(expr)
 }
 
-/// Calls one of quire-functions' own functions, with the fields of the arguments and of the result pinned.
+/// Builds a call of a function of quire-functions, with the fields of the arguments and of the result fixed.
 pub(super) fn pinned(name: &str, args: Vec<Value>, ty: Type, field: FieldRef) -> Value {
     let (exprs, fields) = args.into_iter().map(|arg| (arg.expr, arg.field)).unzip();
     Value { expr: Typed::udf(registered(name), fields, field.clone()).call(exprs), ty, field }
 }
 
-/// The arguments of a value that is a [`pinned`] call of this function, and the field of the first one.
+/// If a value is a [`pinned`] call of the function `name`, returns the arguments and the first argument's field.
 pub(super) fn arguments_of<'v>(name: &str, value: &'v Value) -> Option<(&'v [Expr], &'v FieldRef)> {
     match &value.expr {
         Expr::ScalarFunction(call) if call.name() == name => Some((&call.args, Typed::of(&call.func)?.arguments().first()?)),
@@ -122,12 +122,12 @@ pub(super) fn arguments_of<'v>(name: &str, value: &'v Value) -> Option<(&'v [Exp
     }
 }
 
-/// A field without metadata.
+/// Returns a nullable field of this Arrow type, without name or metadata.
 pub(super) fn plain_field(data_type: DataType) -> FieldRef {
     Arc::new(Field::new("", data_type, true))
 }
 
-/// Arrow's cast, for a conversion that cannot fail.
+/// Casts a value with Arrow's cast. Only for conversions that cannot fail.
 pub(super) fn widened(value: Value, to: DataType) -> Value {
     let expr = match value.as_literal().map(|literal| literal.cast_to(&to)) {
         Some(Ok(literal)) => Expr::Literal(literal, None),
@@ -138,7 +138,7 @@ pub(super) fn widened(value: Value, to: DataType) -> Value {
 }
 
 impl Lowering<'_> {
-    /// The representation that holds every value of a type, and that tables store. That of a `record` holds only NULL.
+    /// Returns the Arrow field that holds every value of a type, and that tables store. The field of a `record` holds only NULL.
     pub(crate) fn field_of(&self, ty: Type) -> Result<FieldRef> {
         let element = self.innermost(ty);
         if element.is(Type::RECORD) {
@@ -156,12 +156,12 @@ impl Lowering<'_> {
         Ok(Arc::new(field))
     }
 
-    /// An expression in the representation of [`Lowering::field_of`].
+    /// Wraps an expression as a value of the type `ty`, in the representation of [`Lowering::field_of`].
     pub(crate) fn value(&self, expr: Expr, ty: Type) -> Result<Value> {
         Ok(Value { expr, ty, field: self.field_of(ty)? })
     }
 
-    /// The base type of a scalar, or of an array's elements.
+    /// Returns the base type of a scalar type, or of an array type's elements.
     pub(super) fn innermost(&self, ty: Type) -> Type {
         let base = ty.base(&self.catalog);
         base.element(&self.catalog).map_or(base, |element| element.base(&self.catalog))

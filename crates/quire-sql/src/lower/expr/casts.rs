@@ -13,11 +13,11 @@ use crate::lower::Lowering;
 use crate::lower::numeric::{Digits, narrowed, without_scale};
 use crate::lower::value::{Value, pinned, sql_type_of, widened};
 
-/// Arrow rounds a decimal of more digits twice on its way to a float.
+/// The highest decimal precision for which Arrow's cast to a float is used. With more digits, Arrow rounds twice.
 const FLOAT_DIGITS_MAX: u8 = 15;
 
 impl Lowering<'_> {
-    /// An implicit cast.
+    /// Casts a value implicitly to `ty`, unless it has that type already.
     pub(crate) fn convert(&self, value: Value, ty: Type) -> Result<Value> {
         if value.ty == ty { Ok(value) } else { self.cast(value, ty, CastContext::Implicit) }
     }
@@ -96,13 +96,13 @@ impl Lowering<'_> {
     }
 }
 
-/// The type itself, or that of an array's elements.
+/// Returns the element type of an array type, or any other type unchanged.
 pub(super) fn scalar_of(ty: SqlType) -> SqlType {
     ty.element().unwrap_or(ty)
 }
 
-/// Whether each value of one type is a value of the other, with the same bytes. A text that has an order of its own keeps its cast, so
-/// that no scan takes a comparison of texts for one of the column.
+/// Whether a cast between two types leaves all bytes unchanged and can be dropped. A text-like type with its own order keeps its cast, so
+/// that no scan mistakes a text comparison for a comparison of the column.
 fn has_same_values(from: SqlType, to: SqlType) -> bool {
     match (from, to) {
         (SqlType::Array(from), SqlType::Array(to)) => has_same_values(from.ty(), to.ty()),

@@ -16,9 +16,9 @@ use crate::lower::Lowering;
 use crate::lower::numeric::Scaled;
 use crate::lower::value::{Value, is_repeatable, pinned};
 
-/// The size up to which an operand of `coalesce` is written twice, in a CASE.
+/// The largest operand of `coalesce`, in expression nodes, that is duplicated in a CASE.
 const DOUBLED_SIZE_MAX: usize = 32;
-/// The size up to which the conditions or the operands of a choice among numerics are repeated to choose the scale.
+/// The largest total size of conditions or operands that a choice among numerics repeats to compute its result's scale.
 const SCALED_SIZE_MAX: usize = 1000;
 
 impl Lowering<'_> {
@@ -43,7 +43,7 @@ impl Lowering<'_> {
         }
     }
 
-    /// There is one result more than there are conditions.
+    /// Builds a CASE from lowered conditions and results. The last result, which has no condition, is the ELSE.
     fn chosen(&self, operand: Option<Expr>, conditions: Vec<Expr>, results: Vec<Value>, ty: Type) -> Result<Value> {
         if let Some(scaled) = Scaled::of(&results, ty).filter(|_| can_choose_scale(operand.iter().chain(&conditions))) {
             let scale = case_of(operand.clone(), conditions.clone(), scaled.scales.clone(), &DataType::Int32)?;
@@ -99,7 +99,8 @@ impl Lowering<'_> {
     }
 }
 
-/// The common left side of equalities, and their right sides. DataFusion evaluates such an operand once, and looks up constants.
+/// Returns the common left side and the right sides if all conditions are equalities on one operand. DataFusion evaluates such an operand
+/// once, and looks up constants.
 fn with_one_operand(conditions: &[Expr]) -> Option<(Expr, Vec<Expr>)> {
     let Expr::BinaryExpr(BinaryExpr { left: operand, .. }) = conditions.first()? else { return None };
     let value = |condition: &Expr| match condition {
@@ -109,7 +110,8 @@ fn with_one_operand(conditions: &[Expr]) -> Option<(Expr, Vec<Expr>)> {
     Some((operand.as_ref().clone(), conditions.iter().map(value).collect::<Option<_>>()?))
 }
 
-/// Whether expressions may be written again to choose a scale. One that has a chosen scale within it holds copies already.
+/// Whether expressions may be duplicated to compute a numeric result's scale. An expression that computes such a scale contains duplicates
+/// already, and may not.
 fn can_choose_scale<'e>(repeated: impl IntoIterator<Item = &'e Expr>) -> bool {
     let is_scaled = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if call.name() == WITH_SCALE);
     let is_plain = |expr: &Expr| is_repeatable(expr) && !expr.exists(|part| Ok(is_scaled(part))).unwrap_or(true);
@@ -117,7 +119,8 @@ fn can_choose_scale<'e>(repeated: impl IntoIterator<Item = &'e Expr>) -> bool {
     sizes.sum::<Option<usize>>().is_some_and(|size| size <= SCALED_SIZE_MAX)
 }
 
-/// `coalesce`: a CASE for the optimizer where the copies are cheap, and otherwise a call that evaluates each operand at most once.
+/// Builds `coalesce`: as a CASE for the optimizer if duplicating the operands is cheap, otherwise as a call that evaluates each operand at
+/// most once.
 pub(super) fn coalesce_of(operands: Vec<Expr>) -> Expr {
     let is_cheap = |operand: &Expr| is_repeatable(operand) && expression_size(operand) <= DOUBLED_SIZE_MAX;
     let may_copy = operands.iter().rev().skip(1).all(is_cheap);
@@ -128,7 +131,7 @@ pub(super) fn coalesce_of(operands: Vec<Expr>) -> Expr {
     }
 }
 
-/// `data_type` is that of the results.
+/// Builds a CASE expression whose last result is the ELSE. `data_type` is the type of the results.
 fn case_of(operand: Option<Expr>, conditions: Vec<Expr>, mut results: Vec<Expr>, data_type: &DataType) -> Result<Expr> {
     let otherwise = results.pop().filter(|otherwise| !otherwise.as_literal().is_some_and(|literal| literal.is_null()));
     let branches = conditions.into_iter().map(Box::new).zip(results.into_iter().map(Box::new)).collect();

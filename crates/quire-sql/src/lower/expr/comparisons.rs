@@ -1,5 +1,5 @@
-//! Comparisons: both sides get one Arrow type, and then their keys. Beside a constant a column stays bare wherever that is right, so that
-//! scans can prune and search by it.
+//! Lowers comparisons: both sides are cast to one Arrow type, and then replaced by their keys. A column that is compared with a constant
+//! stays bare wherever that is correct, so that scans can prune and search by it.
 
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
@@ -14,10 +14,11 @@ use crate::lower::Lowering;
 use crate::lower::numeric::{Digits, without_scale};
 use crate::lower::value::{Value, is_constant, pinned, plain_field, widened};
 
-/// A number with at most these digits before the point is less than what stands for infinity in a part of a date.
+/// The most integer digits of a number that is certainly less than the stand-in for infinity in an `extract` result.
 const FINITE_DIGITS_MAX: u8 = 20;
 
-/// The operator as a comparison of keys. Geometric types have no keys.
+/// Returns DataFusion's comparison for a built-in operator that compares keys; `None` for other operators, and for geometric types, which
+/// have no keys.
 pub(super) fn comparison_of(operator: &builtins::Operator) -> Option<Operator> {
     let op = match operator.name {
         "=" => Operator::Eq,
@@ -35,7 +36,7 @@ pub(super) fn key_kind(op: Operator) -> KeyKind {
     if matches!(op, Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq) { KeyKind::Order } else { KeyKind::Equality }
 }
 
-/// Dates reach further than timestamps do. A computed constant, such as `current_date`, counts as near.
+/// Whether a date may lie beyond the range of timestamps. A computed constant, such as `current_date`, is assumed to be within it.
 fn may_exceed_timestamps(date: &Value) -> bool {
     !is_constant(&date.expr)
         || matches!(date.as_literal(), Some(ScalarValue::Date32(Some(day))) if DAY_MICROS.checked_mul((*day).into()).is_none())
@@ -52,7 +53,7 @@ impl Lowering<'_> {
         Ok(bounds.into_iter().flatten().fold(binary_expr(left, op, right), Expr::and))
     }
 
-    /// Two expressions of one Arrow type that are equal where the values are.
+    /// Returns two expressions of one Arrow type that are equal exactly when the two values are.
     pub(crate) fn comparable(&self, left: Value, right: Value) -> Result<[Expr; 2]> {
         self.operands(Operator::Eq, left, right)
     }
@@ -73,7 +74,8 @@ impl Lowering<'_> {
         Ok([if is_bare { left.expr } else { key(left)? }, key(right)?])
     }
 
-    /// The right side adapts where it can, so a constant should stand there.
+    /// Converts both operands of a comparison to one Arrow type. The right side is converted where possible, so a constant should be on the
+    /// right.
     pub(super) fn in_one_type(&self, op: Operator, left: Value, right: Value) -> Result<[Value; 2]> {
         use DataType::{Date32, Decimal128, LargeBinary, Timestamp};
         let (one, other) = (left.data_type().clone(), right.data_type().clone());
@@ -117,7 +119,7 @@ impl Lowering<'_> {
         })
     }
 
-    /// The value of a coarser type that can stand for `value` on the right side of the operator.
+    /// Converts the right operand of a comparison to the coarser type `to`, rounding so that the comparison's result stays the same.
     pub(super) fn bound(&self, op: Operator, value: Value, to: DataType) -> Value {
         let name = match op {
             Operator::LtEq | Operator::Gt => FLOOR_BOUND,
@@ -132,7 +134,8 @@ impl Lowering<'_> {
         self.time_context.zone() == "UTC"
     }
 
-    /// A scan cannot see through the cast of a column to `timestamptz`. No time zone is a day off UTC, which gives bounds for the bare column.
+    /// Returns extra range conditions for a column that is compared with a constant `timestamptz`, since a scan cannot see through the
+    /// column's cast. They rely on no time zone being a day off UTC.
     fn loose_bounds(&self, op: Operator, column: &Value, moment: &Value) -> Result<Vec<Expr>> {
         let is_cast = matches!(
             (column.data_type(), moment.data_type()),
@@ -159,7 +162,7 @@ impl Lowering<'_> {
         Ok(one_is_null.or(self.operator(equals, vec![left, right], Type::BOOL)?.expr.is_false()))
     }
 
-    /// The first pair that is not equal decides.
+    /// Lowers an ordering comparison of two rows. The first pair of fields that are not equal decides.
     pub(super) fn row_comparison(&mut self, pairs: &[(&'static builtins::Operator, [tree::Expr; 2])]) -> Result<Expr> {
         let mut lowered = vec![];
         for (operator, [left, right]) in pairs {

@@ -1,4 +1,4 @@
-//! Constants, and calls of constants whose values lowering needs to know.
+//! Lowers constants, and folds the calls of constants whose values lowering needs.
 
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
@@ -14,7 +14,7 @@ use crate::lower::numeric::narrowed;
 use crate::lower::value::{Value, plain_field, sql_type_of};
 
 impl Lowering<'_> {
-    /// A literal has no metadata: DataFusion would take two literals that differ in it for different values.
+    /// Lowers a constant to a literal without metadata: DataFusion would treat literals that differ in metadata as different values.
     pub(crate) fn constant(&self, constant: &Constant, ty: Type) -> Result<Value> {
         let field = self.field_of(ty)?;
         let read = |text: &str| match sql_type_of(&field) {
@@ -33,7 +33,7 @@ impl Lowering<'_> {
         if ty == Type::NUMERIC { Ok(narrowed(value)) } else { self.within_domains(value) }
     }
 
-    /// Computes an immutable call of literals. A call that fails stays, and fails if a row needs it.
+    /// Folds an immutable call of literals into a literal. A call that fails is left in place, and fails only if a row needs it.
     pub(in crate::lower) fn folded(&self, value: Value) -> Value {
         let Expr::ScalarFunction(call) = &value.expr else { return value };
         let Some(literals) = call.args.iter().map(Expr::as_literal).collect::<Option<Vec<_>>>() else { return value };

@@ -21,13 +21,14 @@ use crate::lower::Lowering;
 use crate::lower::numeric::without_scale;
 use crate::lower::value::{Value, is_constant, is_repeatable, pinned};
 
-/// A longer list goes through the optimizer as one array: each of its passes takes time for every item. Scans prune by this many.
+/// The most items of an IN list that stay separate expressions, by which scans prune. A longer list becomes one array, because each
+/// optimizer pass takes time for every item.
 const LISTED_MAX: usize = 1024;
-/// Fewer rows are compared one by one.
+/// The fewest rows of a row-valued IN list that become a set lookup. Fewer rows are compared one by one.
 const SET_ROWS_MIN: usize = 17;
 
 impl Lowering<'_> {
-    /// `x op ANY (array)` and `x op ALL (array)`.
+    /// Lowers `x op ANY (array)` or `x op ALL (array)`.
     pub(super) fn over_array(
         &mut self,
         operator: &'static builtins::Operator,
@@ -66,7 +67,7 @@ impl Lowering<'_> {
         Ok(operator_call(if quantifier == Quantifier::Any { "quire_any" } else { "quire_all" }, vec![name.expr, value.expr, array.expr]))
     }
 
-    /// The elements of a constant array; `None` if the array is NULL.
+    /// Returns the elements of a constant array; `None` if the array is NULL. Fails if the array is not constant.
     fn constant_items(&mut self, operator: &builtins::Operator, array: &tree::Expr) -> Result<Option<Vec<Value>>> {
         let (Some(ScalarValue::List(list)), Some(ty)) = (self.evaluate(array)?, array.ty.element(&self.catalog)) else {
             return Err(SqlError::unsupported(format!("{} with ANY or ALL of a computed array", operator.name)));
@@ -76,7 +77,8 @@ impl Lowering<'_> {
         list.is_valid(0).then(|| (0..items.len()).map(item).collect()).transpose()
     }
 
-    /// The constants of IN and NOT IN become one list. DataFusion's rules for lists are wrong for other items, and for a NULL in NOT IN.
+    /// Lowers ANY or ALL over explicit items. The constants of IN and NOT IN become one list; DataFusion's rules for lists are wrong for
+    /// other items, and for a NULL in NOT IN.
     fn over_items(
         &mut self,
         operator: &'static builtins::Operator,
@@ -102,8 +104,8 @@ impl Lowering<'_> {
         Ok(chained(subject.map(|subject| subject.in_list(listed, is_all)).into_iter().chain(terms).collect(), connective))
     }
 
-    /// The key of a value, and an array of keys that compare with it. The kernel itself knows integers of different widths, both zeros
-    /// of a float, and scales.
+    /// Converts a value and an array to keys that the ANY and ALL kernels can compare. The kernels themselves handle integers of different
+    /// widths, both zeros of a float, and scales.
     fn keys_with_array(&self, op: Operator, value: Value, array: Value) -> Result<[Value; 2]> {
         let element = element_field(&array.field).ok_or_else(|| SqlError::internal("ANY or ALL has no array"))?;
         let (one, other) = (value.data_type().clone(), element.data_type());
@@ -128,7 +130,7 @@ impl Lowering<'_> {
     }
 }
 
-/// Makes one lookup of `a = 1 AND b = 2 OR a = 3 AND b = 4 OR …`, which is what a list of rows is bound as, and of its negation.
+/// Rewrites `a = 1 AND b = 2 OR a = 3 AND b = 4 OR …`, the bound form of a row-valued IN list, or its negation as one set lookup.
 pub(super) fn as_row_set(terms: &[Expr], op: Operator) -> Result<Option<Expr>> {
     let Some((columns, rows)) = listed_rows(terms, op) else { return Ok(None) };
     // Scans prune by a list for each column. The longest list comes first.
@@ -161,7 +163,7 @@ fn listed_rows(terms: &[Expr], op: Operator) -> Option<(Vec<Expr>, Vec<Vec<Scala
     Some((columns.into_iter().cloned().collect(), rows))
 }
 
-/// The columns and literals of `a = 1 AND b = 2` within an OR, or of `a <> 1 OR b <> 2` within an AND.
+/// Returns the columns and literals of `a = 1 AND b = 2` within an OR, or of `a <> 1 OR b <> 2` within an AND.
 fn compared_columns(term: &Expr, within: Operator) -> Option<Vec<(&Expr, &ScalarValue)>> {
     let (connective, comparison) = if within == Operator::Or { (Operator::And, Operator::Eq) } else { (Operator::Or, Operator::NotEq) };
     let pairs = split_binary(term, connective).into_iter().map(|part| {

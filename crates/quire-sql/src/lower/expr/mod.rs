@@ -19,11 +19,12 @@ use crate::lower::numeric::without_scale;
 use crate::lower::value::{Value, pinned};
 use crate::lower::{Lowering, too_many_copies};
 
-/// A longer chain of AND or OR becomes a balanced tree: DataFusion takes time with the square of an expression's depth.
+/// The longest chain of AND or OR that is not turned into a balanced tree. DataFusion takes time quadratic in an expression's depth.
 const CHAIN_TERMS_MAX: usize = 16;
-/// A lowered expression may have so many nodes for each bound node, and [`SPARE_NODES`] more. Beyond that, some rewrite copies copies.
+/// The most nodes that a lowered expression may have for each bound node, plus [`SPARE_NODES`]. More nodes mean that some rewrite
+/// duplicates its own duplicates.
 const NODES_PER_BOUND_NODE: usize = 16;
-/// These nodes take about 30 MB.
+/// The nodes that any lowered expression may have beyond its proportional limit. They take about 30 MB.
 const SPARE_NODES: usize = 200_000;
 
 impl Lowering<'_> {
@@ -89,7 +90,7 @@ impl Lowering<'_> {
         Ok([self.expr(left)?, self.expr(right)?])
     }
 
-    /// Lowers an expression that the caller reads several times.
+    /// Lowers an expression that the caller uses several times, so that it is computed once if it is volatile or large.
     fn reusable(&mut self, expr: &tree::Expr) -> Result<Value> {
         let value = self.expr(expr)?;
         self.once(value)

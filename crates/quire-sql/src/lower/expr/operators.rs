@@ -11,7 +11,8 @@ use crate::lower::Lowering;
 use crate::lower::numeric::{Overflow, arithmetic_of};
 use crate::lower::value::{Value, is_constant, widened};
 
-/// An automaton for `%a_…_b` has two states to the power of the number of `_`. Up to this number they all fit its cache.
+/// The most `_` after a `%` in a pattern for Arrow's LIKE. The automaton for `%a_…_b` has 2ⁿ states for n of them; up to this number they
+/// all fit its cache.
 const WILDCARDS_MAX: usize = 12;
 
 impl Lowering<'_> {
@@ -67,8 +68,8 @@ impl Lowering<'_> {
         Ok(Expr::Like(Like::new(is_negated, Box::new(text?), Box::new(pattern?), None, false)))
     }
 
-    /// Whether a constant pattern has so many `_` behind a `%` that Arrow's regular expression would take long for each byte of a text. That
-    /// search cannot be cancelled. A pattern that cannot be computed here fails when a row needs it.
+    /// Whether a constant LIKE pattern has so many `_` after a `%` that Arrow's regular expression, which cannot be cancelled, would be
+    /// slow for each byte. A pattern that cannot be computed here fails when a row needs it.
     fn has_many_wildcards(&self, pattern: &Value) -> bool {
         let has_many = |value: &ScalarValue| {
             let rest = value.try_as_str().flatten().and_then(|text| text.split_once('%'));

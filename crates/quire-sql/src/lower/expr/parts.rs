@@ -21,7 +21,7 @@ use crate::lower::Lowering;
 use crate::lower::value::{Value, arguments_of, is_repeatable, pinned};
 
 impl Lowering<'_> {
-    /// `ARRAY[…]`. Elements that are arrays add a dimension.
+    /// Lowers `ARRAY[…]`. Elements that are arrays add a dimension.
     pub(crate) fn array(&self, elements: Vec<Value>, ty: Type) -> Result<Value> {
         let is_stacked = elements.iter().any(|element| matches!(element.data_type(), DataType::List(_)));
         let element_type = ty.element(&self.catalog).filter(|_| !is_stacked).unwrap_or(ty);
@@ -40,7 +40,7 @@ impl Lowering<'_> {
         Ok(Value::new(lit(ScalarValue::List(Arc::new(Arrays::new(list, None).into_stored()))), ty, list_field(&element)))
     }
 
-    /// A struct of these fields.
+    /// Lowers a row constructor to a struct of these fields.
     pub(crate) fn row(&self, mut fields: Vec<(String, Value)>, ty: Type) -> Result<Value> {
         // Records meet in arrays and recursions, where the scale of one must not round the numerics of another.
 
@@ -61,7 +61,7 @@ impl Lowering<'_> {
         Ok(pinned(RECORD, fields.into_iter().map(|(_, value)| value).collect(), ty, Arc::new(row)))
     }
 
-    /// The field of a row at a place.
+    /// Lowers the selection of a row's field at the index `place`.
     pub(crate) fn field(&self, row: Value, place: usize, ty: Type) -> Result<Value> {
         let field = match row.data_type() {
             _ if row.is_null() => return Value::null(ty, self.field_of(ty)?),
@@ -81,7 +81,7 @@ impl Lowering<'_> {
         self.part_at(whole, step, subscripts, ty)
     }
 
-    /// The subscripts of a step. Before the bounds of slices stands a text with `-` for each omitted bound.
+    /// Lowers the subscripts of one access step. The bounds of slices are preceded by a text that has `-` for each omitted bound.
     fn subscripts(&mut self, whole: &Value, step: &Step) -> Result<Vec<Value>> {
         let (mut values, given): (Vec<Value>, Vec<&tree::Expr>) = match step {
             Step::Field(..) => (vec![], vec![]),
@@ -123,7 +123,7 @@ impl Lowering<'_> {
         subscripts.into_iter().map(|subscript| self.convert(subscript, Type::TEXT)).collect()
     }
 
-    /// The whole value, with `new` in the place that the steps lead to.
+    /// Lowers an assignment to a field or subscript: returns `whole` with `new` at the position that the steps lead to.
     pub(super) fn with_part(&mut self, whole: Value, steps: &[Step], mut new: Value) -> Result<Value> {
         let [step, rest @ ..] = steps else { return Ok(new) };
         let (ty, mut whole) = (whole.ty, self.widest(whole)?);

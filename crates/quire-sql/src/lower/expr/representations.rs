@@ -1,4 +1,4 @@
-//! Brings values of one SQL type to one Arrow type.
+//! Converts values of one SQL type to a common Arrow type.
 
 use std::sync::Arc;
 
@@ -14,11 +14,11 @@ use crate::lower::Lowering;
 use crate::lower::numeric::Digits;
 use crate::lower::value::{Value, arguments_of, pinned, plain_field, sql_type_of, widened};
 
-/// Marks a record's field that is a NULL without a type. It takes the type of the field that it meets.
+/// Field metadata key that marks an untyped NULL in a record. Such a field takes the type of the field that it is merged with.
 pub(super) const UNTYPED_NULL: &str = "quire.untyped_null";
 
 impl Lowering<'_> {
-    /// The same value in a field that has room for it.
+    /// Converts a value to the Arrow representation `field`, which must be able to hold it.
     pub(crate) fn represent(&self, value: Value, field: &FieldRef) -> Result<Value> {
         let ty = value.ty;
         let keeps_blanks = match has_blanks(field) {
@@ -34,7 +34,7 @@ impl Lowering<'_> {
         Ok(Value::new(expr, ty, field.clone()))
     }
 
-    /// The value in the representation that holds every value of its type. A `record` stays as it is.
+    /// Converts a value to the representation that holds every value of its type. A `record` is unchanged.
     pub(crate) fn widest(&self, value: Value) -> Result<Value> {
         if self.innermost(value.ty).is(Type::RECORD) {
             return Ok(value);
@@ -43,7 +43,7 @@ impl Lowering<'_> {
         self.represent(value, &field)
     }
 
-    /// A `char(n)` with its trailing blanks. Other values stay as they are.
+    /// Pads a `char(n)` value with its trailing blanks. Other values are unchanged.
     pub(crate) fn padded(&self, value: Value) -> Result<Value> {
         match value.sql_type() {
             SqlType::Char(_) => self.represent(Value { ty: Type::BPCHAR, ..value }, &self.field_of(Type::BPCHAR)?),
@@ -51,7 +51,7 @@ impl Lowering<'_> {
         }
     }
 
-    /// A `bpchar`, or an array of them, without trailing blanks. Other values stay as they are.
+    /// Removes the trailing blanks of a `bpchar`, or of an array of them. Other values are unchanged.
     pub(in crate::lower) fn trimmed(&self, value: Value) -> Result<Value> {
         if !has_blanks(&value.field) {
             return Ok(value);
@@ -63,7 +63,7 @@ impl Lowering<'_> {
         }
     }
 
-    /// Casts values to a type, and gives all of them one field.
+    /// Casts values to a type, and gives them all the same Arrow representation.
     pub(crate) fn unify(&self, values: Vec<Value>, ty: Type) -> Result<Vec<Value>> {
         let values = values.into_iter().map(|value| if value.ty.is(ty) { Ok(Value { ty, ..value }) } else { self.convert(value, ty) });
         let values = values.collect::<Result<Vec<_>>>()?;
@@ -84,7 +84,7 @@ impl Lowering<'_> {
         }
     }
 
-    /// A field that holds the values of two fields. The binder does not look into records, so their fields may differ in type.
+    /// Returns a field that can hold the values of both fields. The binder does not look into records, so their fields may differ in type.
     pub(super) fn merged(&self, left: &Field, right: &Field) -> Result<FieldRef> {
         let type_of = |field: &Field| if has_blanks(field) { Type::BPCHAR } else { Type::of(sql_type_of(field)) };
         if let Some([_, typed]) = [[right, left], [left, right]].into_iter().find(|[field, _]| field.metadata().contains_key(UNTYPED_NULL))
@@ -122,7 +122,7 @@ impl Lowering<'_> {
         })
     }
 
-    /// The fields of a struct or of a stored composite value.
+    /// Returns the fields of a struct or of a stored composite value; `None` for other types.
     fn row_fields(&self, row: &Field) -> Result<Option<Fields>> {
         match (sql_type_of(row), row.data_type()) {
             (SqlType::Composite(_), DataType::Struct(fields)) => Ok(Some(fields.clone())),
@@ -135,7 +135,7 @@ impl Lowering<'_> {
     }
 }
 
-/// The field of arrays of an element.
+/// Returns the field of an array whose elements have the field `element`.
 pub(super) fn list_field(element: &Field) -> FieldRef {
     let mut metadata = element.metadata().clone();
     metadata.extend(sql_type_of(element).array().field("", true).metadata().clone());

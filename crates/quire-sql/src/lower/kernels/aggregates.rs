@@ -1,4 +1,4 @@
-//! Aggregates, for groups and windows alike. Each becomes calls of DataFusion's aggregates and an expression over their results.
+//! Lowers aggregates, for groups and windows alike. Each becomes calls of DataFusion's aggregates and an expression over their results.
 
 use std::sync::Arc;
 
@@ -28,13 +28,13 @@ pub(crate) const IN_ORDER: [&str; 5] = ["array_agg", "string_agg", "first_value"
 /// How an aggregate is computed.
 #[derive(Clone, Copy)]
 pub(super) enum Aggregation {
-    /// The registered aggregate of the same name, which carries out DISTINCT itself.
+    /// Computed by the registered aggregate of the same name, which applies DISTINCT itself.
     Registered,
     Count,
     Sum,
     IntervalSum,
     Extreme,
-    /// `all(array_agg(each(arguments)))`
+    /// Computed as `all(array_agg(each(arguments)))`, where the scalar functions `each` and `all` are optional.
     Gathered {
         each: Option<(&'static str, Type)>,
         all: Option<&'static str>,
@@ -44,10 +44,10 @@ pub(super) enum Aggregation {
     Hypothetical,
 }
 
-/// Adds a call with its result's field to the plan, and returns the call's column.
+/// A callback that adds an aggregate call with its result's field to the plan, and returns the call's column.
 type Emit<'e> = &'e mut dyn FnMut(AggregateFunction, FieldRef) -> Result<Expr>;
 
-/// One aggregate while it is lowered.
+/// An aggregate call that is being lowered, with its lowered FILTER and the callback that adds calls to the plan.
 struct Input<'a, 'e> {
     aggregate: &'a Aggregate,
     filter: Option<Expr>,
@@ -60,14 +60,15 @@ impl Input<'_, '_> {
         (self.emit)(AggregateFunction::new_udf(function, args, distinct, self.filter.clone().map(Box::new), order, nulls), field)
     }
 
-    /// The result has the field that the function declares, and no SQL type yet.
+    /// Adds an aggregate call to the plan. The result has the field that the function declares, and no SQL type yet.
     fn call(&mut self, function: Arc<AggregateUDF>, args: Vec<Value>, distinct: bool, order: Vec<Sort>) -> Result<Value> {
         let (args, fields) = coerced(function.as_ref(), args)?;
         let field = function.return_field(&fields).map_err(datafusion_error)?;
         Ok(Value::new(self.emit(function, args, distinct, order, field.clone())?, Type::ANY, field))
     }
 
-    /// DataFusion computes arguments before it applies FILTER, so an argument that can fail gets the filter as a guard.
+    /// Guards an aggregate's argument that can fail with the FILTER condition, because DataFusion computes arguments before it applies
+    /// FILTER.
     fn guarded(&self, value: Value) -> Result<Value> {
         let Some(filter) = &self.filter else { return Ok(value) };
         let refuses_infinity = |part: &Expr| Ok(matches!(part, Expr::ScalarFunction(call) if call.name() == "quire_timestamp_subtract"));
@@ -118,7 +119,8 @@ impl Lowering<'_> {
         input.aggregate.call.args.iter().map(|arg| self.aggregated_value(input, arg)).collect()
     }
 
-    /// The keys of ORDER BY; with DISTINCT, followed by the arguments. Accumulators miscount keys that are constant or repeated.
+    /// Lowers the keys of an aggregate's ORDER BY, followed by its arguments if it has DISTINCT. Constant and repeated keys are dropped,
+    /// because accumulators miscount them.
     fn aggregate_order(&mut self, input: &Input) -> Result<Vec<Sort>> {
         let Aggregate { call, order, distinct, .. } = input.aggregate;
         let adds_arguments = *distinct && !is_distinct_by_order(input.aggregate);
@@ -169,7 +171,7 @@ impl Lowering<'_> {
     fn sum_aggregate(&mut self, input: &mut Input) -> Result<Value> {
         let aggregate = input.aggregate;
         let value = input.guarded(self.addend(&aggregate.call.args[0])?)?;
-        // DataFusion's DISTINCT goes by the bytes.
+        // DataFusion's DISTINCT compares bytes.
         let needs_keys = aggregate.distinct && *value.data_type() == DataType::LargeBinary;
         self.sum_or_average(aggregate, value, &mut |function, arg, field| {
             let function = if needs_keys { kernels::of_distinct(function, SortOptions::default()) } else { function };
@@ -206,7 +208,7 @@ impl Lowering<'_> {
         self.convert(value.with_expr(found), *ty)
     }
 
-    /// `min` or `max` under the collation that the further arguments name.
+    /// Lowers `min` or `max` under the collation that the further arguments name.
     fn collated_extreme(&mut self, input: &mut Input) -> Result<Value> {
         let (Aggregate { call, ty, .. }, mut args) = (input.aggregate, self.aggregated_values(input)?);
         let value = self.once(args.remove(0))?;
@@ -222,7 +224,8 @@ impl Lowering<'_> {
         self.convert(value.with_expr(found), *ty)
     }
 
-    /// The array of a value over the aggregate's rows, in its order. With DISTINCT, rows with equal keys of that order count once.
+    /// Collects a value over the aggregate's rows into an array, in the aggregate's order. With DISTINCT, rows with equal sort keys count
+    /// once.
     fn gathered(&mut self, input: &mut Input, value: Value) -> Result<Value> {
         let (order, distinct) = (self.aggregate_order(input)?, input.aggregate.distinct);
         if distinct && order.iter().any(|key| key.expr != value.expr) {
@@ -241,7 +244,7 @@ impl Lowering<'_> {
         if let Some(function) = all { self.kernel(function, vec![array], input.aggregate.ty) } else { Ok(array) }
     }
 
-    /// The registered `string_agg` takes only texts and a constant delimiter.
+    /// Lowers `string_agg`. The registered aggregate takes only texts and a constant delimiter; other calls collect arrays and join them.
     fn string_agg(&mut self, input: &mut Input) -> Result<Value> {
         let Aggregate { call, ty, distinct, .. } = input.aggregate;
         let (value, delimiter) = (self.aggregated_value(input, &call.args[0])?, self.aggregated_value(input, &call.args[1])?);
@@ -258,7 +261,7 @@ impl Lowering<'_> {
         self.kernel("quire_joined", vec![values, delimiters], *ty)
     }
 
-    /// Percentiles and `mode` select among numbers, dates and times without sorting them.
+    /// Lowers a percentile or `mode`. Among numbers, dates and times, the result is selected without sorting.
     fn ordered_set(&mut self, input: &mut Input) -> Result<Value> {
         let Aggregate { call, ty, order, .. } = input.aggregate;
         let (value, mut args) = (self.aggregated_value(input, &order[order.len() - 1].key)?, self.exprs(&call.args)?);
@@ -274,7 +277,8 @@ impl Lowering<'_> {
         self.kernel(&format!("quire_{}", call.function.name()), args, *ty)
     }
 
-    /// The hypothetical row may read group keys, so it is compared with the gathered rows afterwards.
+    /// Lowers a hypothetical-set aggregate. The hypothetical row may read group keys, so it is compared with the collected rows after
+    /// aggregation.
     fn hypothetical(&mut self, input: &mut Input) -> Result<Value> {
         let Aggregate { call, ty, order, .. } = input.aggregate;
         let (mut columns, mut args) = (vec![], vec![]);

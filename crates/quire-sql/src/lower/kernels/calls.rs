@@ -19,7 +19,8 @@ use crate::lower::value::pinned;
 use crate::lower::{Lowering, Value};
 
 impl Lowering<'_> {
-    /// A function that returns a set yields a list, of whose elements [`Lowering::set_row`] makes the rows. `ty` is a row's type.
+    /// Lowers a function call. A set-returning function yields a list, whose elements [`Lowering::set_row`] turns into rows; `ty` is then a
+    /// row's type.
     pub(crate) fn call(&mut self, call: &Call, ty: Type) -> Result<Value> {
         let signature = match &call.function {
             Function::Foreign(name, _) => return self.foreign_call(name, &call.args, ty),
@@ -34,7 +35,7 @@ impl Lowering<'_> {
         self.builtin(Builtin::of(signature), args, &call.columns, ty)
     }
 
-    /// An operator that [`crate::lower::expr`] does not compute itself.
+    /// Lowers an operator that [`crate::lower::expr`] does not compute itself to a call of its kernel.
     pub(crate) fn operator_kernel(&mut self, operator: &Operator, args: Vec<Value>, ty: Type) -> Result<Value> {
         let record = Builtin::of(operator.function);
         match record.kernel {
@@ -43,7 +44,8 @@ impl Lowering<'_> {
         }
     }
 
-    /// A call of `pg_sleep` or its kind that holds no thread while it waits. DataFusion runs such a call only in a plain select list.
+    /// Lowers `pg_sleep` and its variants to an asynchronous call, which holds no thread while it waits; `None` for other expressions.
+    /// DataFusion runs such a call only in a plain select list.
     pub(crate) fn awaited_sleep(&mut self, expr: &tree::Expr) -> Result<Option<Value>> {
         let ExprKind::Call(call) = &expr.kind else { return Ok(None) };
         if !matches!(call.function, Function::Builtin(signature) if signature.properties.has(Property::Sleeps)) {
@@ -84,7 +86,7 @@ impl Lowering<'_> {
         if returns_set { self.unconverted(name, args, ty) } else { self.kernel(name, args, ty) }
     }
 
-    /// Trailing blanks of a `bpchar` do not count in a search.
+    /// Converts an argument of an array search to its comparable form. Trailing blanks of a `bpchar` do not count in a search.
     fn searched(&self, value: Value) -> Result<Value> {
         let text = if matches!(value.data_type(), DataType::List(_)) { Type::TEXT_ARRAY } else { Type::TEXT };
         if self.innermost(value.ty).is(Type::BPCHAR) { self.convert(value, text) } else { self.widest(value) }
@@ -92,7 +94,7 @@ impl Lowering<'_> {
 
     /// Lowers a kernel that is written in SQL.
     pub(super) fn template(&mut self, sql: &str, args: Vec<Value>, ty: Type) -> Result<Value> {
-        // With an empty catalog, no function of a user can replace one that the text calls.
+        // With an empty catalog, no user-defined function can replace one that the text calls.
         let catalog = if args.iter().all(|arg| arg.ty.is_builtin()) { Arc::default() } else { self.catalog.clone() };
         let mut arguments = Arguments(vec![]);
         for (place, arg) in args.into_iter().enumerate() {
@@ -110,7 +112,7 @@ impl Lowering<'_> {
     }
 }
 
-/// What `$1`, `$2` and so on stand for in a kernel that is written in SQL.
+/// The values that `$1`, `$2` and so on stand for in a kernel that is written in SQL.
 struct Arguments(Vec<(String, tree::Expr)>);
 
 impl Variables for Arguments {

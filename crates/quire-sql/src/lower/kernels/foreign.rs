@@ -20,11 +20,12 @@ use quire_values::{TimeContext, nested_text};
 
 use crate::lower::{Lowering, Value};
 
-/// DataFusion has no numerics of any length. A quotient has at least this scale.
+/// The type that replaces arbitrary-precision numerics in calls of DataFusion's functions, which lack them. A quotient has at least this
+/// scale.
 const DECIMAL: SqlType = SqlType::Numeric { precision: 38, scale: 16 };
 
-/// See [`quire_binder::Environment::foreign_function`]. Only a stored definition asks for a name that PostgreSQL has. Internal
-/// kernels trust their arguments, so no call reaches them this way.
+/// Resolves a call of a DataFusion function for [`quire_binder::Environment::foreign_function`]. Only a stored definition asks for a name
+/// that PostgreSQL has. Internal kernels trust their arguments, so they cannot be called this way.
 pub(crate) fn foreign_signature(state: &SessionState, name: &str, args: &[Expr]) -> Option<ForeignSignature> {
     if name.starts_with("quire_") || scalar_function(name).is_some() && builtins::functions_named(name).is_empty() {
         return None;
@@ -71,13 +72,13 @@ fn resolve(state: &SessionState, catalog: &Catalog, name: &str, args: &[Expr]) -
     Some((kind, result, volatility))
 }
 
-/// The name and arguments of a call whose result may have no SQL type.
+/// Returns the name and arguments of a DataFusion function call that is bound as `text`, whose real result may have no SQL type.
 fn call_of_text(expr: &Expr) -> Option<(&str, &[Expr])> {
     let ExprKind::Call(call) = &expr.kind else { return None };
     (expr.ty == Type::TEXT && matches!(call.function, Function::Foreign(..))).then(|| (call.function.name(), call.args.as_slice()))
 }
 
-/// The arguments of `make_map` as the two arrays that `map` takes.
+/// Converts the alternating keys and values of `make_map` to the two arrays that `map` takes.
 fn keys_and_values(args: &[Expr], catalog: &Catalog) -> Option<[Expr; 2]> {
     let array = |first: usize| {
         let (ty, items) = (args.get(first)?.ty, args.iter().skip(first).step_by(2).cloned().collect::<Vec<_>>());
@@ -87,7 +88,7 @@ fn keys_and_values(args: &[Expr], catalog: &Catalog) -> Option<[Expr; 2]> {
     Some([array(0)?, array(1)?])
 }
 
-/// The text of a value without a SQL type.
+/// Converts a value that has no SQL type, such as a map, to text.
 fn as_text(value: Value) -> Value {
     let (field, arguments) = (value.field.clone(), vec![value.data_type().clone()]);
     let print = move |args: &[ColumnarValue]| -> datafusion::common::Result<ColumnarValue> {
@@ -102,7 +103,7 @@ fn as_text(value: Value) -> Value {
     Value::plain(function.call(vec![value.expr]), Type::TEXT, DataType::Utf8View)
 }
 
-/// TRY_CAST follows Arrow's rules, which check only the types that Arrow has.
+/// Lowers TRY_CAST. It follows Arrow's rules, which check only the types that Arrow has.
 pub(super) fn try_cast(this: &mut Lowering<'_>, _: &str, args: Vec<Value>, ty: Type) -> Result<Value> {
     let mut args = this.foreign_arguments(args)?;
     let target = args[1].data_type().clone();
@@ -112,7 +113,7 @@ pub(super) fn try_cast(this: &mut Lowering<'_>, _: &str, args: Vec<Value>, ty: T
     this.produced_value(df::try_cast(args.remove(0).expr, target.clone()), &target, ty)
 }
 
-/// The type that replaces numerics of any length, or an array of them.
+/// Returns the fixed-precision type that replaces an arbitrary-precision numeric, or an array of them; `None` for other types.
 fn as_decimal(held: SqlType) -> Option<SqlType> {
     if let Some(element) = held.element() {
         as_decimal(element).map(SqlType::array)
@@ -140,7 +141,7 @@ impl Lowering<'_> {
         Ok(if sql_type(&value.field).is_some() { value } else { as_text(value) })
     }
 
-    /// A call's result, which keeps DataFusion's type if it has no SQL type.
+    /// Lowers a call of a DataFusion function. The result keeps DataFusion's type if it has no SQL type.
     fn foreign_value(&mut self, name: &str, args: &[Expr], ty: Type) -> Result<Value> {
         if name == "make_map"
             && let Some(arrays) = keys_and_values(args, &self.catalog)

@@ -1,4 +1,4 @@
-//! Functions and operators that have no kernel: their refusal, and their page of the manual.
+//! Functions and operators that have no kernel: their errors, and their page of the manual.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,7 @@ const INTERNAL: &str = "*(*cstring*) *send *hash* *cmp* *equalimage *_accum* *_c
     *_canonical *_subdiff *_validator in_range binary_upgrade_* gin_compare_* spg_* bit varbit *char(*,int4,bool) time*(*,int4) \
     interval(*,int4) numeric(*,int4)";
 
-/// The first subject with a matching pattern counts.
+/// The subjects under which the manual lists missing functions, with their name patterns. The first subject that matches wins.
 const SUBJECTS: [(&str, &str); 8] = [
     ("XML", "*xml* *(*xml*)"),
     ("Text search", "ts_* querytree *(tsvector)"),
@@ -44,12 +44,13 @@ fn is_missing(signature: &'static Signature) -> bool {
     matches!(Builtin::of(signature).kernel, Kernel::Missing)
 }
 
-/// Tools name the server's functions in queries of catalogs that are empty here.
+/// Whether a missing function fails only when a row needs its value. Tools call such `pg_` functions in queries of catalogs that are empty
+/// here.
 pub(super) fn is_refused_late(signature: &Signature) -> bool {
     signature.name.starts_with("pg_")
 }
 
-/// How a refusal names a function.
+/// Returns the description of a function and its argument types for a "not supported" error.
 pub(super) fn described(signature: &Signature, catalog: &Catalog) -> String {
     format!("the function {}({})", signature.name, type_names(&signature.arguments, catalog).join(", "))
 }
@@ -62,7 +63,7 @@ fn type_names(types: &[Type], catalog: &Catalog) -> Vec<String> {
     types.iter().map(|ty| ty.name(catalog)).collect()
 }
 
-/// Refuses a query that needs a missing kernel, without lowering the query.
+/// Fails if a query calls a function or operator that has no kernel, without lowering the query.
 pub(crate) fn refuse_missing(query: &Query, catalog: &Catalog) -> Result<()> {
     let of_call = |call: &Call| match call.function {
         Function::Builtin(signature) if is_missing(signature) && !is_refused_late(signature) => {
@@ -86,7 +87,7 @@ pub(crate) fn refuse_missing(query: &Query, catalog: &Catalog) -> Result<()> {
     refusal.map_or(Ok(()), Err)
 }
 
-/// The page `docs/reference/missing-functions.md`.
+/// Generates the page `docs/reference/missing-functions.md`.
 pub fn missing_functions() -> String {
     let catalog = Catalog::default();
     let mut subjects: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();

@@ -19,9 +19,9 @@ use crate::transaction::session_calls::transaction_number;
 /// How a row program computes a function over single values.
 #[derive(Clone, Copy)]
 pub(crate) enum RowForm {
-    /// A scalar form of quire-functions, which is made for the types of a call.
+    /// Computed by a scalar form of quire-functions, which is created for the argument types of a call.
     Scalar(MakeForm),
-    /// A function without arguments that reads the session.
+    /// A function without arguments whose value comes from the session.
     SessionValue(fn(&ScopeCell) -> Result<RowValue>),
     /// The start of the transaction, cast to the function's type.
     TransactionTime,
@@ -34,7 +34,7 @@ pub(crate) enum RowForm {
     JsonArray,
     JsonObject,
 
-    /// `generate_series`
+    /// The set-returning function `generate_series`.
     Series,
     /// A series that only a plan can compute, because it may be too long for a list.
     PlannedSeries,
@@ -43,11 +43,11 @@ pub(crate) enum RowForm {
     Count,
     Sum,
     Average,
-    /// `min` or `max`. A value replaces the best one so far if it compares to that one in this way.
+    /// The aggregate `min` or `max`. A value replaces the current result if it compares to that result with this ordering.
     Extreme(Ordering),
-    /// `bool_and` or `bool_or`, as the least or the greatest boolean.
+    /// The aggregate `bool_and` or `bool_or`, computed as the least or the greatest boolean.
     BooleanExtreme(Ordering),
-    /// `min` or `max` by a collation.
+    /// The aggregate `min` or `max` under a collation.
     CollatedExtreme(Ordering),
     ArrayAgg,
     StringAgg,
@@ -59,7 +59,7 @@ pub(crate) enum RowForm {
     DenseRank,
 }
 
-/// The forms that need the session or the program's compiler. Each row has the names of functions, separated by blanks.
+/// The row forms that need the session or the row program's compiler. Each entry has blank-separated function names.
 const ROW_FORMS: &[(&str, RowForm)] = &[
     ("now current_timestamp transaction_timestamp localtimestamp localtime current_date", TransactionTime),
     ("statement_timestamp", SessionValue(|cell| Ok(RowValue::Int(cell.moments.statement())))),
@@ -101,12 +101,12 @@ const ROW_FORMS: &[(&str, RowForm)] = &[
     ("dense_rank", DenseRank),
 ];
 
-/// The row form of the function with a name, if it has one.
+/// Returns how a row program computes the function `name` without its kernel, if it can.
 pub(super) fn row_form_named(name: &str) -> Option<RowForm> {
     listed_forms().find(|(listed, _)| *listed == name).map(|(_, form)| form).or_else(|| LockFunction::named(name).map(AdvisoryLock))
 }
 
-/// Each function in the table above or in those of quire-functions, with its form.
+/// Returns each function name that has a row form, from [`ROW_FORMS`] and from quire-functions, with that form.
 pub(super) fn listed_forms() -> impl Iterator<Item = (&'static str, RowForm)> {
     let rows = ROW_FORMS.iter().copied().chain(function_forms().map(|(names, make)| (names, Scalar(make))));
     rows.flat_map(|(names, form)| names.split(' ').map(move |name| (name, form)))

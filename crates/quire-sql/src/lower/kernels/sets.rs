@@ -19,13 +19,14 @@ use super::table::Kernel;
 use crate::lower::value::pinned;
 use crate::lower::{Lowering, Value};
 
-/// The field of a set of rows.
+/// Returns the list field that represents a set of rows with the field `row`.
 pub(super) fn list_field(row: &Field) -> FieldRef {
     Arc::new(Field::new("", DataType::new_list(row.data_type().clone(), true), true))
 }
 
 impl Lowering<'_> {
-    /// `generate_series` of constants is a relation that makes its rows batch by batch. It may be endless.
+    /// Returns a table provider for `generate_series` of constants, which generates its rows batch by batch and may be endless; `None` for
+    /// other calls.
     pub(crate) fn table_function(&mut self, call: &Call) -> Result<Option<Arc<dyn TableProvider>>> {
         if !matches!(call.function, Function::Builtin(signature) if signature.name == "generate_series") {
             return Ok(None);
@@ -34,7 +35,7 @@ impl Lowering<'_> {
         series_table(&constants, self.time_context.zone()).map(Some).map_err(datafusion_error)
     }
 
-    /// The row of a set, from an element of the list that [`Lowering::call`] has yielded.
+    /// Builds a row of a set-returning function from an element of the list that [`Lowering::call`] has yielded.
     pub(crate) fn set_row(&mut self, call: &Call, element: Expr, list: &Value) -> Result<Value> {
         match call.function {
             Function::Builtin(signature) if matches!(Builtin::of(signature).kernel, Kernel::JsonRecords) => {
@@ -46,13 +47,13 @@ impl Lowering<'_> {
         }
     }
 
-    /// A set of records, from one function for each column.
+    /// Lowers a function that returns a set of records, by calling one list-valued kernel for each column.
     pub(super) fn record_set(&mut self, functions: &[&str], args: Vec<Value>, columns: &[(String, Type)], ty: Type) -> Result<Value> {
         let args = args.into_iter().map(|arg| self.plainest(arg).and_then(|arg| self.once(arg))).collect::<Result<Vec<_>>>()?;
         self.zipped(functions.iter().map(|name| self.unconverted(name, args.clone(), ty)).collect::<Result<_>>()?, columns, ty)
     }
 
-    /// A set of records, from one list for each column.
+    /// Zips one list for each column into a list of records.
     pub(super) fn zipped(&self, lists: Vec<Value>, columns: &[(String, Type)], ty: Type) -> Result<Value> {
         let record = self.record_field(columns, ty)?;
         Ok(pinned("quire_zip", lists, ty, list_field(&record)))
@@ -63,7 +64,8 @@ impl Lowering<'_> {
         Ok(self.row(nulls.collect::<Result<_>>()?, ty)?.field)
     }
 
-    /// The list of a set holds the JSON objects, of which [`Lowering::set_row`] makes records.
+    /// Lowers `json_to_record`, `json_populate_recordset` and the like. A set is a list of JSON objects, which [`Lowering::set_row`] turns
+    /// into records.
     pub(super) fn json_records(
         &mut self,
         signature: &Signature,
@@ -84,7 +86,7 @@ impl Lowering<'_> {
         self.unconverted(&format!("quire_rows_of_{}_array_elements", document.sql_type().name()), vec![document], ty)
     }
 
-    /// `base` has the fields that the object lacks.
+    /// Builds a record from a JSON object. `base` supplies the fields that the object lacks.
     fn json_record(
         &mut self,
         signature: &Signature,

@@ -1,4 +1,5 @@
-//! Kernels that depend on their arguments' representations or constant values. Each gets the function's name, arguments and type.
+//! Lowers the calls whose kernels depend on their arguments' representations or constant values. Each function here gets the SQL function's
+//! name, arguments and result type.
 
 use std::sync::Arc;
 
@@ -21,13 +22,13 @@ use crate::lower::{Lowering, Value};
 use crate::postgres::fixed_rows;
 
 impl Lowering<'_> {
-    /// A value as one of its type without a modifier, in the representation that holds every such value.
+    /// Converts a value to its base type without a modifier, in the representation that holds every value of that type.
     pub(super) fn plainest(&self, value: Value) -> Result<Value> {
         let ty = value.ty.base(&self.catalog).plain();
         self.widest(self.convert(value, ty)?)
     }
 
-    /// An `extract` that can be infinite, as a Decimal128 in which ±10³⁰ stands for infinity.
+    /// Rewrites an `extract` call that can be infinite to yield a Decimal128 in which ±10³⁰ stands for infinity; `None` for other values.
     pub(crate) fn finite_part(&self, value: &Value) -> Result<Option<Value>> {
         let Expr::ScalarFunction(call) = &value.expr else { return Ok(None) };
         let is_part = call.name() == "extract" && value.field.metadata().contains_key(FIELD_UNIFORM_SCALE);
@@ -41,7 +42,7 @@ fn constant_text(value: &Value) -> Option<&str> {
     value.as_literal()?.try_as_str()?
 }
 
-/// The argument of `pg_typeof` is computed only for its side effects.
+/// Lowers `pg_typeof` to a constant. A volatile argument is still computed, for its side effects.
 pub(super) fn type_of(this: &mut Lowering<'_>, _: &str, args: Vec<Value>, ty: Type) -> Result<Value> {
     let oid = this.constant(&Constant::Integer(args[0].ty.oid.into()), ty)?;
     if !args[0].expr.is_volatile() {
@@ -50,7 +51,8 @@ pub(super) fn type_of(this: &mut Lowering<'_>, _: &str, args: Vec<Value>, ty: Ty
     Ok(oid.with_expr(when(args[0].expr.clone().is_null(), oid.expr.clone()).otherwise(oid.expr.clone()).map_err(datafusion_error)?))
 }
 
-/// The result stays a Decimal128 if it surely fits into one. A small precision keeps later arithmetic in 128 bits too.
+/// Lowers `abs`, `sign` and the rounding functions of numerics. The result stays a Decimal128 if it certainly fits; a small precision keeps
+/// later arithmetic in 128 bits too.
 pub(super) fn rounding(this: &mut Lowering<'_>, name: &str, mut args: Vec<Value>, ty: Type) -> Result<Value> {
     let number = if name == "abs" { args.remove(0) } else { without_scale(args.remove(0)) };
     let digits = match (number.data_type(), args.first().map(Value::as_literal)) {
@@ -70,7 +72,8 @@ pub(super) fn rounding(this: &mut Lowering<'_>, name: &str, mut args: Vec<Value>
     Ok(pinned(name, args, ty, Arc::new(Field::new("", DataType::Decimal128(precision as u8, scale as i8), true))))
 }
 
-/// The kernel chooses the result's representation. It counts in millionths, which are too few for a Julian day.
+/// Lowers `extract`, whose kernel chooses the result's representation. A timestamp's Julian day is computed in SQL, because the kernel's
+/// millionths are too coarse.
 pub(super) fn extract(this: &mut Lowering<'_>, name: &str, args: Vec<Value>, ty: Type) -> Result<Value> {
     const JULIAN: &str = "extract(julian FROM $2::date) + \
         CASE WHEN isfinite($2) THEN trunc(extract(epoch FROM $2::time) * 1000000) / 86400000000 ELSE 0 END";
@@ -82,7 +85,7 @@ pub(super) fn extract(this: &mut Lowering<'_>, name: &str, args: Vec<Value>, ty:
     }
 }
 
-/// The `regexp_` functions of `citext`. Flags that are given come last, and so can undo the `i`.
+/// Lowers the `regexp_` functions of `citext` by adding the flag `i`. The caller's flags come after it, and so can undo it.
 pub(super) fn ignoring_case(this: &mut Lowering<'_>, name: &str, args: Vec<Value>, ty: Type) -> Result<Value> {
     let rest = match (name, args.len()) {
         ("regexp_replace", 3) => "$3, 'i'",
@@ -93,7 +96,7 @@ pub(super) fn ignoring_case(this: &mut Lowering<'_>, name: &str, args: Vec<Value
     this.template(&format!("{name}($1::text, $2::text, {rest})"), args, ty)
 }
 
-/// `pg_collation_for` of a value that has the collation of its type. The binder has replaced all other calls.
+/// Lowers `pg_collation_for` of a value that has the collation of its type. The binder has replaced all other calls.
 pub(super) fn collation_for(this: &mut Lowering<'_>, _: &str, args: Vec<Value>, ty: Type) -> Result<Value> {
     match args[0].ty {
         Type::UNKNOWN => this.constant(&Constant::Null, ty),
@@ -105,7 +108,7 @@ pub(super) fn collation_for(this: &mut Lowering<'_>, _: &str, args: Vec<Value>, 
     }
 }
 
-/// `greatest` or `least` behind a list of collations. The values need one representation.
+/// Lowers `greatest` or `least` whose first argument is a list of collations. The values are converted to one representation.
 pub(super) fn collated_choice(this: &mut Lowering<'_>, name: &str, mut args: Vec<Value>, ty: Type) -> Result<Value> {
     let values = this.unify(args.split_off(1), ty)?;
     let field = values[0].field.clone();
@@ -113,18 +116,19 @@ pub(super) fn collated_choice(this: &mut Lowering<'_>, name: &str, mut args: Vec
     Ok(pinned(name, args, ty, field))
 }
 
-/// Old and new elements need one representation.
+/// Lowers a function that changes an array, such as `array_append`, converting old and new elements to one representation.
 pub(super) fn changed_array(this: &mut Lowering<'_>, name: &str, args: Vec<Value>, ty: Type) -> Result<Value> {
     this.kernel(name, args.into_iter().map(|arg| this.plainest(arg)).collect::<Result<_>>()?, ty)
 }
 
-/// The multirange of an array of ranges.
+/// Lowers the constructor of a multirange from an array of ranges.
 pub(super) fn multirange(this: &mut Lowering<'_>, name: &str, mut args: Vec<Value>, ty: Type) -> Result<Value> {
     let (function, ranges) = (range_constructor(MULTIRANGE_CONSTRUCTORS[2]).ok_or_else(|| unregistered(name))?, args.remove(0));
     this.value(Typed::udf(Arc::new(function), vec![ranges.field], this.field_of(ty)?).call(vec![ranges.expr]), ty)
 }
 
-/// The kernel takes an element of a user's range type as the range that holds only this element.
+/// Lowers the test whether a range contains an element. An element of a user-defined range type is passed as the range that contains only
+/// that element.
 pub(super) fn range_has_element(this: &mut Lowering<'_>, name: &str, mut args: Vec<Value>, ty: Type) -> Result<Value> {
     let mut element = args.remove(usize::from(!name.starts_with("elem")));
     if let Some(over @ RangeOver::User { .. }) = args[0].sql_type().range_over() {

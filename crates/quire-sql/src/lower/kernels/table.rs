@@ -14,28 +14,28 @@ use super::special;
 use crate::lower::{Lowering, Value};
 use Kernel::*;
 
-/// How a signature is computed. A name is that of a function in the session's registry.
+/// How a function signature is computed. The names in the variants are those of functions in the session's registry.
 #[derive(Clone, Copy)]
 pub(super) enum Kernel {
     Missing,
-    /// The function of the signature's own name.
+    /// Computed by the registered function that has the signature's name.
     Same,
-    /// The function of the signature's own name that each session registers, because it needs the session or its catalog.
+    /// Computed by a function of the signature's name that each session registers, because it needs the session or its catalog.
     Session,
     Named(&'static str),
-    /// A function of the two arguments in the other order.
+    /// Computed by the named function, with the two arguments swapped.
     Swapped(&'static str),
-    /// A function of the arguments, each cast to `text`.
+    /// Computed by the named function, with each argument cast to `text`.
     OfTexts(&'static str),
-    /// A function that compares the elements of arrays.
+    /// Computed by the named function, which compares array elements and so needs them in one representation.
     Searching(&'static str),
-    /// An expression over `$1`, `$2` and so on.
+    /// Computed by an SQL expression over the arguments `$1`, `$2` and so on.
     Sql(&'static str),
-    /// Lowers the call from the function's name, its arguments and its type.
+    /// Lowered by a Rust function, from the SQL function's name, its arguments and its result type.
     Rust(fn(&mut Lowering<'_>, &str, Vec<Value>, Type) -> Result<Value>),
-    /// A set of records, by one function for each column.
+    /// A set of records, computed by one named function for each column.
     Columns(&'static [&'static str]),
-    /// A record, or a set of records, from JSON objects.
+    /// A record, or a set of records, built from JSON objects.
     JsonRecords,
     Cast,
     Operation(&'static Operator),
@@ -43,8 +43,8 @@ pub(super) enum Kernel {
     Window,
 }
 
-/// Each row has entries, separated by blanks, and their kernel. The entry `name(type,type)` is one overload, and `name` is all overloads
-/// that have no entry of their own. The order of the rows means nothing.
+/// The kernels of built-in functions. Each row has blank-separated entries and their kernel. The entry `name(type,type)` is one overload,
+/// and `name` is all overloads that have no entry of their own. The order of the rows does not matter.
 #[rustfmt::skip]
 const KERNELS: &[(&str, Kernel)] = &[
     // Another entry or a default kernel would apply to these, but cannot compute them.
@@ -328,7 +328,7 @@ fn entries() -> impl Iterator<Item = (&'static str, Kernel)> {
     KERNELS.iter().flat_map(|(entries, kernel)| entries.split(' ').map(move |entry| (entry, *kernel)))
 }
 
-/// The kernel that the table gives a signature, or else its default kernel.
+/// Returns the kernel that [`KERNELS`] lists for a signature, or else its default kernel.
 pub(super) fn find_kernel(signature: &'static Signature) -> Kernel {
     static BY_ENTRY: LazyLock<HashMap<&str, Kernel>> = LazyLock::new(|| entries().collect());
     let name = signature.name;
@@ -346,7 +346,8 @@ pub(super) fn find_kernel(signature: &'static Signature) -> Kernel {
     }
 }
 
-/// Comparisons, LIKE and the arithmetic of numbers stay DataFusion's operators where they can, so that scans can prune by them.
+/// Whether an operator is a comparison, LIKE or arithmetic of numbers. These stay DataFusion's operators where possible, so that scans can
+/// prune by them.
 fn is_native(operator: &Operator) -> bool {
     match operator.name {
         "+" | "-" | "*" | "/" | "%" => operator.operands.iter().all(|ty| ty.is_number()),
@@ -358,7 +359,7 @@ fn type_name(ty: Type) -> &'static str {
     builtins::type_info(ty.oid).map_or("", |info| info.name)
 }
 
-/// `name(type,type)`, with the names of `pg_type`.
+/// Formats a signature as `name(type,type)`, with the type names of `pg_type`.
 pub(super) fn spelled(signature: &Signature) -> String {
     format!("{}({})", signature.name, signature.arguments.iter().map(|ty| type_name(*ty)).collect::<Vec<_>>().join(","))
 }

@@ -9,7 +9,7 @@ use quire_types::TextObjectKind;
 
 use crate::lower::{Lowering, Result, Value};
 
-/// `get_current_ts_config`. A plan serves only as long as the setting and the catalog stay the same.
+/// Lowers `get_current_ts_config` to a constant. A plan is reused only while the setting and the catalog stay the same.
 pub(super) fn current_config(this: &mut Lowering<'_>, _: &str, _: Vec<Value>, ty: Type) -> Result<Value> {
     let planning = this.cell.settings().lock().in_force().planning.clone();
     let names = TextNames { catalog: &this.catalog, path: &planning.search_path };
@@ -17,7 +17,7 @@ pub(super) fn current_config(this: &mut Lowering<'_>, _: &str, _: Vec<Value>, ty
     this.constant(&Constant::Integer(oid.into()), ty)
 }
 
-/// A function whose first argument is a configuration, which a call may give as a text or leave out.
+/// Lowers a text search function whose first argument is a configuration, which a call may give as a text or omit.
 pub(super) fn configured(this: &mut Lowering<'_>, name: &str, mut args: Vec<Value>, ty: Type) -> Result<Value> {
     let has_config = match name {
         "ts_headline" => args[1].ty != Type::TSQUERY,

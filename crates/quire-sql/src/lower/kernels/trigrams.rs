@@ -5,8 +5,8 @@ use quire_binder::Type;
 
 use crate::lower::{Lowering, Result, Value};
 
-/// The function of `%`, `<%`, `<<%` or a mirrored form. A plan serves only as long as the settings stay the same, and the constant travels
-/// with it to indexes and to other nodes.
+/// Lowers the pg_trgm operators `%`, `<%`, `<<%` and their commutators, with the threshold as a constant argument. A plan is reused only
+/// while the settings stay the same, and the constant travels with it to indexes and to other nodes.
 pub(super) fn similar(this: &mut Lowering<'_>, name: &str, mut args: Vec<Value>, ty: Type) -> Result<Value> {
     let (operator, kernel) = match name.split('_').next() {
         Some("strict") => ("<<%", "quire_strict_word_similar"),

@@ -1,4 +1,4 @@
-//! Window functions that are no aggregates.
+//! Lowers window functions that are not aggregates.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use quire_functions::functions::with_any_count;
 use super::registry::{coerced, unregistered};
 use crate::lower::{Lowering, Value};
 
-/// Adds a call with its arguments and its result's field to a window, and returns the call's column.
+/// A callback that adds a function call with its arguments and its result's field to a window, and returns the call's column.
 type Emit<'e> = &'e mut dyn FnMut(WindowFunctionDefinition, Vec<Expr>, FieldRef) -> Result<Expr>;
 
 impl Lowering<'_> {

@@ -1,4 +1,4 @@
-//! The values of column ids, and the names of fields.
+//! Maps the binder's column ids to lowered values, and generates unique field names.
 
 use datafusion::common::Column;
 use datafusion::common::tree_node::Transformed;
@@ -11,12 +11,12 @@ use crate::SqlError;
 use crate::lower::{Lowering, Result, Value};
 
 impl Lowering<'_> {
-    /// Gives a column its value, for the current query and its subqueries.
+    /// Sets the lowered value of a column id, for the current query and its subqueries.
     pub(crate) fn define(&mut self, id: Id, value: Value) {
         self.context.values.insert(id, (self.context.depth, value));
     }
 
-    /// A column's value. Within a subquery, that of an outer column reads outer references.
+    /// Returns the lowered value of a column id. Within a subquery, an outer column's value is made of outer references.
     pub(crate) fn column(&self, id: Id) -> Result<Value> {
         let (depth, value) = self.context.values.get(&id).ok_or_else(|| SqlError::internal(format!("column {} is not defined", id.0)))?;
         match *depth < self.context.depth {
@@ -25,32 +25,32 @@ impl Lowering<'_> {
         }
     }
 
-    /// A bound expression that stands for a lowered value.
+    /// Returns a bound expression that stands for an already lowered value, under a temporary column id.
     pub(crate) fn temporary(&mut self, value: Value) -> tree::Expr {
         let (id, ty) = (self.temporary_id(), value.ty);
         self.define(id, value);
         tree::Expr::column(id, ty)
     }
 
-    /// These ids lie far above the binder's.
+    /// Allocates a temporary column id, far above the ids that the binder assigns.
     pub(super) fn temporary_id(&mut self) -> Id {
         self.context.last_number += 1;
         Id(u32::MAX / 2 + self.context.last_number)
     }
 
-    /// A name that nothing else in the plan has.
+    /// Returns a name, `label#n`, that is unique in the plan.
     pub(super) fn unique_name(&mut self, label: &str) -> String {
         self.context.last_number += 1;
         format!("{label}#{}", self.context.last_number)
     }
 
-    /// Reads the field that holds a value.
+    /// Returns a value that reads the plan column `column`, with the type and field of `held`. Records the field for outer references.
     pub(super) fn reference(&mut self, column: Column, held: &Value) -> Value {
         self.context.fields.insert(column.clone(), held.field.clone());
         held.with_expr(Expr::Column(column))
     }
 
-    /// An expression as a subquery has to write it.
+    /// Rewrites the columns that `is_outer` accepts as outer references, for use within a subquery.
     pub(super) fn with_outer_references(&self, expr: Expr, is_outer: &dyn Fn(&Column) -> bool) -> Result<Expr> {
         let changed = expr.transform_up(|expr| match expr {
             Expr::Column(column) if is_outer(&column) => match self.context.fields.get(&column) {

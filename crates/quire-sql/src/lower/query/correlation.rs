@@ -13,7 +13,7 @@ use quire_walk::{PlanWalk, Walk};
 
 use super::lock_rows::locks_rows;
 
-/// The function that runs a volatile subquery for each row. No walk sees the subquery's plan.
+/// Name of the function that runs a volatile subquery for each row. Walks of the plan do not see the subquery's plan.
 pub(crate) const VARYING_CALL: &str = "quire_apply_varying";
 
 pub(crate) fn subquery_of(expr: &Expr) -> Option<&Subquery> {
@@ -25,18 +25,18 @@ pub(crate) fn subquery_of(expr: &Expr) -> Option<&Subquery> {
     }
 }
 
-/// Whether a subquery of the expression passes the test.
+/// Whether the expression contains a subquery that passes `test`.
 pub(crate) fn expr_has_subquery(expr: &Expr, test: &dyn Fn(&Subquery) -> bool) -> bool {
     expr.exists(|expr| Ok(subquery_of(expr).is_some_and(test))).unwrap_or(false)
 }
 
-/// A plan as a subquery that lists all outer columns which it reads, at any depth.
+/// Wraps a plan as a subquery that lists all outer columns which it reads, at any depth.
 pub(crate) fn as_subquery(plan: LogicalPlan) -> Result<Subquery> {
     let outer_ref_columns = outer_references(&plan)?.into_iter().map(|(field, column)| Expr::OuterReferenceColumn(field, column)).collect();
     Ok(Subquery { subquery: Arc::new(plan), outer_ref_columns, spans: Spans::new() })
 }
 
-/// The columns of outer queries that a plan reads.
+/// Returns the columns of outer queries that a plan reads.
 #[recursive::recursive]
 pub(crate) fn outer_references(plan: &LogicalPlan) -> Result<Vec<(FieldRef, Column)>> {
     let mut found: Vec<(FieldRef, Column)> = vec![];
@@ -64,14 +64,14 @@ pub(crate) fn outer_references(plan: &LogicalPlan) -> Result<Vec<(FieldRef, Colu
     Ok(found)
 }
 
-/// The outer columns that a subquery reads beyond the query directly around it.
+/// Returns the outer columns that a subquery reads from beyond its directly enclosing query, whose inputs are `around`.
 pub(crate) fn further_out(subquery: &Subquery, around: &[DFSchemaRef]) -> Result<Vec<(FieldRef, Column)>> {
     let mut references = outer_references(&subquery.subquery)?;
     references.retain(|(_, column)| !around.iter().any(|schema| schema.has_column(column)));
     Ok(references)
 }
 
-/// Whether a plan would give other rows if it ran again on the same tables, or locks rows.
+/// Whether a plan could return different rows if it ran again on the same tables, or locks rows.
 pub(crate) fn plan_varies(plan: &LogicalPlan) -> Result<bool> {
     let is_call = |expr: &Expr| is_varying_call(expr) || matches!(expr, Expr::ScalarFunction(call) if call.name() == VARYING_CALL);
     contains_node(plan, |node| Ok(locks_rows(node) || has_expression(node, is_call)?))

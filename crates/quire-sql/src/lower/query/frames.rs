@@ -1,8 +1,8 @@
-//! The order and the frame of a window.
+//! Lowers the order and the frame of a window.
 //!
-//! DataFusion finds a RANGE by Arrow's arithmetic in the key's type. A bound that overflows takes in all rows on its side, and so does one
-//! in an hour that the time zone skips or repeats. DataFusion also moves a date by whole days only, and gets a frame wrong that ends before
-//! it begins. So the key gets a type with room for the bounds, or else each row computes its bounds for [`Framed`].
+//! DataFusion finds a RANGE by Arrow's arithmetic in the key's type. A bound that overflows includes all rows on its side, and so does one
+//! in an hour that the time zone skips or repeats. DataFusion also moves a date by whole days only, and mishandles a frame that ends before
+//! it begins. So the key is cast to a type with room for the bounds, or else each row computes its bounds for [`Framed`].
 
 use std::sync::Arc;
 
@@ -24,21 +24,23 @@ use crate::SqlError;
 use crate::lower::numeric::{narrowed, without_scale};
 use crate::lower::{Lowering, Result, Value};
 
-/// An infinite moment counts as one 200,000 years away, which leaves 60,000 years for a distance.
+/// The days from 1970 (200,000 years) to which infinite dates and timestamps are clamped in a RANGE frame. That leaves 60,000 years for an
+/// offset.
 const FAR_DAYS: i32 = 200_000 * 365;
 
-/// The functions that are no aggregates and read their frame.
+/// The window functions that depend on their frame and are not aggregates.
 const READ_FRAMES: [&str; 3] = ["first_value", "last_value", "nth_value"];
 
 const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
 
-/// The distances of a frame's start and end.
+/// The offsets of a window frame's start and end; `None` for a bound without an offset.
 type Distances = [Option<ScalarValue>; 2];
 
 pub(super) struct Framing {
     pub(super) order: Vec<SortExpr>,
     frame: WindowFrame,
-    /// For [`Framed`]: the row's key with the first and the last key of its frame, and which ends are unbounded.
+    /// The arguments for [`Framed`] if each row computes its own frame: the row's key, the first and last key of its frame, and which ends
+    /// are unbounded.
     computed: Option<(Vec<Expr>, [bool; 2])>,
 }
 
@@ -57,7 +59,7 @@ impl Framing {
 }
 
 impl Lowering<'_> {
-    /// `values` are those of the window's ORDER BY.
+    /// Lowers the order and frame of a window. `values` are the lowered keys of its ORDER BY.
     pub(super) fn framing(&mut self, window: &Window, mut values: Vec<Value>, input: &DFSchema) -> Result<Framing> {
         let default = Frame { units: FrameUnits::Range, start: FrameBound::Preceding(None), end: FrameBound::CurrentRow };
         let frame = window.frame.as_ref().unwrap_or(&default);
@@ -124,7 +126,8 @@ impl Lowering<'_> {
         self.computed_range(bounds, key, sort)
     }
 
-    /// The key by which DataFusion finds the frames rightly, and the type of its distances.
+    /// Returns a sort key with which DataFusion computes a RANGE frame correctly, and the type of its offsets; `None` if there is no such
+    /// key.
     fn native_range_key(&mut self, key: &Value, distances: &Distances) -> Result<Option<(Expr, DataType)>> {
         let distances = || distances.iter().flatten();
         let widened = |ty: DataType| Some((if ty == *key.data_type() { key.expr.clone() } else { cast(key.expr.clone(), ty.clone()) }, ty));
@@ -188,18 +191,18 @@ fn distance_of(bound: &FrameBound) -> Option<&tree::Expr> {
     if let FrameBound::Preceding(distance) | FrameBound::Following(distance) = bound { distance.as_ref() } else { None }
 }
 
-/// An interval's length, as intervals are compared.
+/// Returns an interval's length in microseconds, as intervals are compared: a month is 30 days.
 fn micros(interval: IntervalMonthDayNano) -> i128 {
     (i128::from(interval.months) * 30 + i128::from(interval.days)) * i128::from(DAY_MICROS) + i128::from(interval.nanoseconds / 1000)
 }
 
-/// Months, days and nanoseconds; zeros for a number.
+/// Returns the months, days and nanoseconds of a frame offset; zeros if it is not an interval.
 fn interval_parts(distance: &ScalarValue) -> [i64; 3] {
     let ScalarValue::IntervalMonthDayNano(Some(interval)) = distance else { return [0; 3] };
     [interval.months.into(), interval.days.into(), interval.nanoseconds]
 }
 
-/// The Decimal128 that holds the values of all these types, if there is one.
+/// Returns the Decimal128 type that holds the values of all these types, if there is one.
 fn common_decimal(mut types: impl Iterator<Item = DataType>) -> Option<DataType> {
     let (whole, scale) = types.try_fold((0i8, 0i8), |(whole, scale), ty| match ty {
         DataType::Decimal128(precision, own) => Some((whole.max((precision as i8).saturating_sub(own)), scale.max(own))),
@@ -208,7 +211,7 @@ fn common_decimal(mut types: impl Iterator<Item = DataType>) -> Option<DataType>
     (whole <= DECIMAL128_MAX_PRECISION as i8 - scale).then_some(DataType::Decimal128(DECIMAL128_MAX_PRECISION, scale))
 }
 
-/// A moment within [`FAR_DAYS`] of 1970.
+/// Clamps a date or timestamp key to within [`FAR_DAYS`] of 1970.
 fn finite(key: &Value, after_days: &dyn Fn(i32) -> ScalarValue) -> Expr {
     let (key, first, last) = (|| key.expr.clone(), lit(after_days(-FAR_DAYS)), lit(after_days(FAR_DAYS)));
     let branches = vec![(Box::new(key().lt(first.clone())), Box::new(first)), (Box::new(key().gt(last.clone())), Box::new(last))];
@@ -228,7 +231,7 @@ fn bounded(frame: &Frame, units: WindowFrameUnits, distances: &Distances, ty: &D
     Ok(WindowFrame::new_bounds(units, bound(&frame.start, &distances[0])?, bound(&frame.end, &distances[1])?))
 }
 
-/// Whether a frame begins before it ends, by each part of its distances.
+/// Whether a window frame does not end before it begins, judged by each part of its offsets.
 fn is_in_order(frame: &WindowFrame) -> bool {
     use WindowFrameBound::{Following, Preceding};
     let ((Preceding(far), Preceding(near)) | (Following(near), Following(far))) = (&frame.start_bound, &frame.end_bound) else {
@@ -237,14 +240,16 @@ fn is_in_order(frame: &WindowFrame) -> bool {
     far.is_null() || near <= far && interval_parts(near).into_iter().zip(interval_parts(far)).all(|(near, far)| near <= far)
 }
 
-/// ROWS or GROUPS. DataFusion refuses a frame that ends before it begins, but not one that lies before all rows.
+/// Builds a ROWS or GROUPS frame. DataFusion rejects a frame that ends before it begins, so such a frame is replaced by one that lies
+/// before all rows.
 fn counted(frame: &Frame, units: WindowFrameUnits, distances: Distances) -> Result<WindowFrame> {
     let frame = bounded(frame, units, &distances, &DataType::UInt64)?;
     let before_all = WindowFrameBound::Preceding(ScalarValue::UInt64(Some(i64::MAX as u64)));
     Ok(if is_in_order(&frame) { frame } else { WindowFrame::new_bounds(units, before_all.clone(), before_all) })
 }
 
-/// A RANGE without distances. It equals GROUPS, which DataFusion has for all types, and over a unique key also ROWS.
+/// Builds a RANGE frame without offsets. It is equivalent to GROUPS, which DataFusion supports for all types, and over a unique key also to
+/// ROWS.
 fn of_peers(frame: &Frame, first_key: &Expr, input: &DFSchema) -> Result<WindowFrame> {
     let is_unique = first_key.try_as_col().and_then(|column| input.maybe_index_of_column(column)).is_some_and(|at| {
         let mut known = input.functional_dependencies().iter();

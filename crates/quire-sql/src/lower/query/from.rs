@@ -16,13 +16,13 @@ use super::{Handles, Rows};
 use crate::SqlError;
 use crate::lower::{Lowering, Result, Value};
 
-/// Items of FROM, joined.
+/// The plan of joined FROM items, with the relations that it contains.
 struct Joined<'t> {
     plan: LogicalPlan,
     relations: Vec<&'t Relation>,
 }
 
-/// All columns of a relation, with labels for their fields.
+/// Returns the ids of all columns of a relation, hidden ones included, with labels for their fields.
 fn columns_of(relation: &Relation) -> impl Iterator<Item = (Id, &str)> {
     let hidden = HiddenColumn::ALL.into_iter().map(|column| (column.id(relation.id), column.name().unwrap_or(&relation.name)));
     relation.columns.iter().map(|column| (column.id, column.name.as_str())).chain(hidden)
@@ -57,7 +57,7 @@ impl Lowering<'_> {
         Ok(others.iter().try_fold(first, |left, item| self.joined(left, item, JoinKind::Inner, None, false))?.plan)
     }
 
-    /// `is_nullable`: an outer join may put NULLs in the place of the item's row.
+    /// Lowers one FROM item. `is_nullable` says that an outer join may replace the item's row with NULLs.
     #[recursive::recursive]
     fn item<'t>(&mut self, item: &'t FromItem, is_nullable: bool) -> Result<Joined<'t>> {
         match item {
@@ -121,7 +121,7 @@ impl Lowering<'_> {
         Ok(conjunction(above).into_iter().fold(nodes::join(left, right, kind, conjunction(within))?, nodes::filter))
     }
 
-    /// An item that reads the left side of its join, as a correlated subquery.
+    /// Lowers a LATERAL item, which reads the left side of its join, as a correlated subquery.
     fn lateral<'t>(&mut self, item: &'t FromItem) -> Result<Joined<'t>> {
         self.context.depth += 1;
         let Joined { plan, relations } = match item {
@@ -151,7 +151,7 @@ impl Lowering<'_> {
         self.imported(Rows { plan: closed(plan)?, values }, ids, &relation.name)
     }
 
-    /// A relation's rows. Its columns are defined, but may still be expressions.
+    /// Lowers the plan that produces a relation's rows, and defines its columns. Their values may still be expressions.
     fn source(&mut self, relation: &Relation) -> Result<LogicalPlan> {
         let missing = || SqlError::internal(format!("relation \"{}\" has no query", relation.name));
         let rows = match &relation.source {
@@ -186,7 +186,7 @@ impl Lowering<'_> {
         Ok(())
     }
 
-    /// Adds fields for those of a relation's columns that are expressions, so that an outer join makes them NULL.
+    /// Projects the columns of a relation that are expressions into fields, so that an outer join makes them NULL.
     fn with_fields_for(&mut self, plan: LogicalPlan, relation: &Relation) -> Result<LogicalPlan> {
         let mut list = List::keeping(plan);
         for (id, label) in columns_of(relation) {
@@ -199,7 +199,8 @@ impl Lowering<'_> {
         self.project(list)
     }
 
-    /// The columns of relations that the statement reads, materialized. There is at least one field.
+    /// Projects the columns of `relations` that the statement reads into fields, and returns their ids with the rows. There is at least one
+    /// field.
     fn exported(&mut self, plan: LogicalPlan, relations: &[&Relation]) -> Result<(Vec<Id>, Rows)> {
         let read = relations.iter().flat_map(|relation| columns_of(relation)).filter(|(id, _)| self.context.read.contains(id));
         let (ids, labels): (Vec<Id>, Vec<&str>) = read.unzip();
@@ -210,7 +211,7 @@ impl Lowering<'_> {
         Ok((ids, self.materialized(Rows { plan, values }, &labels)?))
     }
 
-    /// Defines exported columns anew, under one qualifier.
+    /// Gives exported rows one qualifier, and redefines their column ids to read the qualified fields.
     fn imported(&mut self, rows: Rows, ids: Vec<Id>, label: &str) -> Result<LogicalPlan> {
         let rows = self.qualified(rows, label)?;
         ids.into_iter().zip(rows.values).for_each(|(id, value)| self.define(id, value));

@@ -21,19 +21,19 @@ use super::nodes::{self, List, from_scaled_parts, named, scaled_parts};
 use crate::SqlError;
 use crate::lower::{Lowering, Result, Value};
 
-/// DataFusion tells grouping sets apart by a 64-bit number with a bit for each key.
+/// The most keys of grouping sets. DataFusion identifies a set by a 64-bit number with a bit for each key.
 const SET_KEYS_MAX: usize = 64;
 
-/// The aggregates or window functions of one node, each once.
+/// The distinct aggregate or window function calls of one plan node.
 pub(super) struct Calls {
-    /// Makes their names unique.
+    /// The suffix that makes the calls' column names unique in the plan.
     suffix: String,
     pub(super) exprs: Vec<Expr>,
     columns: HashMap<Expr, (Column, FieldRef)>,
 }
 
 impl Calls {
-    /// Adds a call, and gives its column.
+    /// Adds an aggregate or window call unless the node has it already, and returns its column.
     pub(super) fn add(&mut self, call: Expr, field: FieldRef) -> Expr {
         let (column, _) = self.columns.entry(call).or_insert_with_key(|call| {
             let label = match call {
@@ -49,9 +49,10 @@ impl Calls {
     }
 }
 
-/// An aggregate node in the making.
+/// An aggregate plan node under construction: its group keys and calls.
 struct Groups {
-    /// Columns and aliases. With grouping sets there is one for each key, also for keys that are lowered alike.
+    /// The group keys, as columns and aliases. With grouping sets each key has its own entry, even if two keys lower to the same
+    /// expression.
     keys: Vec<Expr>,
     columns: HashMap<Expr, Column>,
     calls: Calls,
@@ -63,7 +64,7 @@ impl Lowering<'_> {
         Calls { suffix: self.unique_name(""), exprs: vec![], columns: HashMap::new() }
     }
 
-    /// The input that the calls need, and the calls under their names.
+    /// Returns a node's input, extended with the hoisted values that the calls need, and the aliased calls.
     pub(super) fn finish_calls(&mut self, input: LogicalPlan, mut calls: Calls) -> Result<(LogicalPlan, Vec<Expr>)> {
         self.context.fields.extend(calls.columns.into_values());
         Ok((self.with_hoisted(input, &mut calls.exprs)?, calls.exprs))
@@ -86,7 +87,7 @@ impl Lowering<'_> {
         if groups.has_sets { self.grouping_sets(plan, groups, grouping) } else { self.aggregate_node(plan, groups.keys, groups.calls) }
     }
 
-    /// The values of keys, over a plan that computes those which only a projection can compute.
+    /// Lowers group or window keys. Keys that only a projection can compute are added to the plan as columns.
     pub(super) fn key_values(&mut self, plan: LogicalPlan, keys: &[&tree::Expr]) -> Result<Rows> {
         if !keys.iter().any(|key| needs_projection(key)) {
             return Ok(Rows { plan, values: self.without_hoisting(|this| keys.iter().map(|key| this.expr(key)).collect::<Result<_>>())? });
@@ -99,7 +100,7 @@ impl Lowering<'_> {
         Ok(Rows { plan: self.project(list)?, values })
     }
 
-    /// Lowers a call of an aggregate. `order` is that of the rows, for a call without ORDER BY.
+    /// Lowers an aggregate call and adds it to `calls`. `order` is the order of the input rows, for a call without ORDER BY.
     pub(super) fn aggregate_among(&mut self, calls: &mut Calls, call: &tree::Aggregate, order: &[SortExpr]) -> Result<Value> {
         self.context.features.aggregates = true;
         let call = self.with_plain_operands(call)?;
@@ -119,7 +120,7 @@ impl Lowering<'_> {
         Aggregate::try_new(Arc::new(input), keys, calls).map(LogicalPlan::Aggregate).map_err(datafusion_error)
     }
 
-    /// Materialized rows without duplicates.
+    /// Removes duplicates from rows whose values are all fields of the plan.
     pub(super) fn distinct_rows(&mut self, rows: Rows) -> Result<Rows> {
         let mut groups = Groups { keys: vec![], columns: HashMap::new(), calls: self.new_calls(), has_sets: false };
         let values = rows.values.into_iter().map(|value| self.group_by(&mut groups, value)).collect::<Result<_>>()?;
@@ -130,7 +131,7 @@ impl Lowering<'_> {
         Ok(Rows { plan, values })
     }
 
-    /// Adds a key, and gives the value that a group shows for it.
+    /// Adds a group key, and returns the value that each group outputs for it.
     fn group_by(&mut self, groups: &mut Groups, value: Value) -> Result<Value> {
         if let Some([number, scale]) = scaled_parts(&value) {
             return Ok(from_scaled_parts(self.group_by_bytes(groups, number), one_of(&mut groups.calls, scale)));
@@ -162,7 +163,8 @@ impl Lowering<'_> {
         self.reference(column, &value)
     }
 
-    /// The keys of sets are columns. Above the node, DataFusion's number of the set gets a unique name.
+    /// Builds the aggregate node for grouping sets, whose keys must be columns. A projection above it replaces DataFusion's grouping id
+    /// with uniquely named columns.
     fn grouping_sets(&mut self, mut plan: LogicalPlan, groups: Groups, grouping: &Grouping) -> Result<LogicalPlan> {
         if groups.keys.len() > SET_KEYS_MAX {
             return Err(SqlError::unsupported(format!("GROUPING SETS over more than {SET_KEYS_MAX} columns")));
@@ -194,7 +196,7 @@ impl Lowering<'_> {
         self.project(list)
     }
 
-    /// `grouping(…)`: a bit for each key, which is 1 if the row's set lacks the key.
+    /// Lowers `grouping(…)`: a bit for each key, which is 1 if the row's grouping set lacks the key.
     pub(crate) fn grouping(&self, keys: &[Id]) -> Result<Value> {
         let bits = keys.iter().filter_map(|key| self.context.grouping_bits.get(key)).map(|bit| Ok(self.column(*bit)?.expr));
         let number = bits.collect::<Result<Vec<Expr>>>()?.into_iter().reduce(|number, bit| number * lit(2i32) + bit);
@@ -202,7 +204,7 @@ impl Lowering<'_> {
     }
 }
 
-/// One of a group's equal values.
+/// Adds an aggregate that picks one of a group's equal values, and returns its result.
 fn one_of(calls: &mut Calls, value: Value) -> Value {
     let function = if value.data_type().is_nested() { first_value() } else { min_udaf() };
     value.with_expr(calls.add(function.call(vec![value.expr.clone()]), value.field.clone()))

@@ -18,33 +18,36 @@ use super::nodes::List;
 use crate::SqlError;
 use crate::lower::{Lowering, Result, Value, too_many_copies};
 
-/// [`Lowering::once`] hoists so many values for one node. Each repeats the conditions before it, and may need a projection of its own.
+/// The most values that [`Lowering::once`] hoists for one plan node. Each repeats the conditions before it, and may need its own
+/// projection.
 const HOISTED_MAX: usize = 64;
-/// A value of this size is copied for any number of uses.
+/// The largest expression, in nodes, that is duplicated for any number of uses.
 const SMALL_SIZE_MAX: usize = 32;
-/// A larger value than this is hoisted if it is used twice, so that nested copies do not multiply.
+/// The largest expression, in nodes, that is duplicated instead of hoisted when it is used twice. The limit keeps nested copies from
+/// multiplying.
 const COPIED_SIZE_MAX: usize = 500;
-/// The size of all copies of one value, beyond which the value is hoisted.
+/// The total size in nodes of all copies of one value, beyond which the value is hoisted.
 const COPIES_SIZE_MAX: usize = 20_000;
-/// The size of all copies of one value that cannot be hoisted, beyond which the statement is refused.
+/// The total size in nodes of all copies of a value that cannot be hoisted, beyond which the statement fails.
 const UNHOISTED_SIZE_MAX: usize = 200_000;
-/// The levels of copied operands that a key or an aggregate's argument may have where nothing can be hoisted.
+/// The deepest nesting of duplicated operands in a key or an aggregate's argument, where nothing can be hoisted.
 const NESTED_COPIES_MAX: usize = 3;
 
 pub(super) struct Hoisted {
     column: Column,
     value: Value,
-    /// The conditions that skip every use, in the order of their evaluation; `None` until a use is found.
+    /// The conditions under which no use of the hoisted value is evaluated, in evaluation order; `None` until a use is found.
     skipped_if: Option<Vec<Expr>>,
 }
 
 impl Lowering<'_> {
-    /// A value that may be used several times. If it is volatile or large it is computed once, where the place allows that.
+    /// Prepares a value for being used several times: a volatile or large value is hoisted and computed once, where the context allows
+    /// that.
     pub(crate) fn once(&mut self, value: Value) -> Result<Value> {
         self.shared(value, 2)
     }
 
-    /// [`Lowering::once`] for a value that the caller may write so many times.
+    /// Like [`Lowering::once`], for a value that the caller may use up to `uses` times.
     pub(crate) fn shared(&mut self, value: Value, uses: usize) -> Result<Value> {
         let has_room = self.context.hoisted.as_ref().is_some_and(|hoisted| hoisted.len() < HOISTED_MAX);
         let is_volatile = || varies(&value.expr) || expr_has_subquery(&value.expr, &|query| plan_varies(&query.subquery).unwrap_or(true));
@@ -64,7 +67,8 @@ impl Lowering<'_> {
         Ok(reference)
     }
 
-    /// A call whose operands are free of volatile calls and subqueries. A sort key that repeats an argument shares the argument's values.
+    /// Returns an aggregate call whose volatile operands and subqueries are hoisted. A sort key that repeats an argument shares the
+    /// argument's values.
     pub(super) fn with_plain_operands(&mut self, call: &tree::Aggregate) -> Result<tree::Aggregate> {
         let mut plain = call.clone();
         let arguments = if has_direct_arguments(call) { 0 } else { call.call.args.len() };
@@ -89,7 +93,7 @@ impl Lowering<'_> {
         Ok(())
     }
 
-    /// Lowers expressions for a place below which nothing can be computed.
+    /// Runs `lower` with hoisting disabled, for expressions below which no projection can be added.
     pub(super) fn without_hoisting<T>(&mut self, lower: impl FnOnce(&mut Self) -> T) -> T {
         let hoisted = self.context.hoisted.take();
         let lowered = lower(self);
@@ -101,7 +105,7 @@ impl Lowering<'_> {
         self.context.hoisted.as_ref().is_some_and(|hoisted| !hoisted.is_empty())
     }
 
-    /// A node's input with the values that were hoisted out of the node's expressions.
+    /// Extends a node's input with projections that compute the values hoisted out of the node's expressions.
     pub(super) fn with_hoisted(&mut self, input: LogicalPlan, exprs: &mut [Expr]) -> Result<LogicalPlan> {
         if !self.has_hoisted() {
             return Ok(input);
@@ -113,12 +117,12 @@ impl Lowering<'_> {
     }
 }
 
-/// Whether only a projection computes the expression rightly, or without copies of copies.
+/// Whether an expression must be computed in a projection: it is volatile, has a subquery, or would be duplicated at too many levels.
 pub(super) fn needs_projection(expr: &tree::Expr) -> bool {
     expr.is_volatile() || expr.has_subquery() || nests_copies(expr, NESTED_COPIES_MAX + 1)
 }
 
-/// Whether an expression has so many levels of operands that lowering may write several times.
+/// Whether an expression has `levels` nested levels of operands that lowering may duplicate.
 fn nests_copies(expr: &tree::Expr, levels: usize) -> bool {
     let Some(below) = levels.checked_sub(1) else { return true };
     expr.any(&mut |part| match &part.kind {
@@ -137,7 +141,7 @@ fn has_direct_arguments(call: &tree::Aggregate) -> bool {
     matches!(call.call.function, tree::Function::Builtin(signature) if matches!(signature.kind, OrderedSet | Hypothetical))
 }
 
-/// Adds the values that are used, each after those that it reads.
+/// Adds projections for the hoisted values that are used, each after the values that it reads.
 fn computed(mut plan: LogicalPlan, hoisted: Vec<Hoisted>) -> Result<LogicalPlan> {
     let mut waiting = vec![];
     for Hoisted { column, mut value, skipped_if } in hoisted {
@@ -161,7 +165,7 @@ fn computed(mut plan: LogicalPlan, hoisted: Vec<Hoisted>) -> Result<LogicalPlan>
     Ok(plan)
 }
 
-/// The column that an expression is, or the outer columns of the subquery that it is.
+/// Returns the column if the expression is a column, or the outer columns that it reads if it is a subquery.
 fn own_columns(expr: &Expr) -> impl Iterator<Item = &Column> {
     let outer = subquery_of(expr).into_iter().flat_map(|subquery| &subquery.outer_ref_columns);
     outer.filter_map(|outer| if let Expr::OuterReferenceColumn(_, column) = outer { Some(column) } else { None }).chain(expr.try_as_col())
@@ -171,10 +175,10 @@ fn reads(expr: &Expr, test: &dyn Fn(&Column) -> bool) -> bool {
     expr.exists(|part| Ok(own_columns(part).any(test))).unwrap_or(true)
 }
 
-/// Finds the conditions under which hoisted values are used.
+/// A walk over expressions that finds the conditions under which hoisted values are used.
 struct Uses {
     hoisted: Vec<Hoisted>,
-    /// The conditions that skip the current place.
+    /// The conditions under which the subexpression being visited is not evaluated.
     skipped_if: Vec<Expr>,
     label: String,
 }
@@ -253,7 +257,7 @@ impl Uses {
         case.else_expr.iter_mut().try_for_each(|otherwise| self.find(otherwise))
     }
 
-    /// A copy of a condition that has the same value as the original. A volatile condition is hoisted for that.
+    /// Returns a copy of a condition that always has the same value as the original. A volatile condition is hoisted for that purpose.
     fn settled(&mut self, condition: &mut Expr) -> datafusion::common::Result<Expr> {
         self.find(condition)?;
         if varies(condition) && self.hoisted.len() < 2 * HOISTED_MAX {
@@ -264,7 +268,7 @@ impl Uses {
         Ok(condition.clone())
     }
 
-    /// A condition that cannot be evaluated twice guards nothing.
+    /// Records that the following subexpressions are skipped if `condition` holds. A condition that cannot be evaluated twice is ignored.
     fn skip_if(&mut self, condition: Expr) {
         if !varies(&condition) && !expr_has_subquery(&condition, &|_| true) {
             self.skipped_if.push(condition);

@@ -1,6 +1,6 @@
-//! LIMIT, OFFSET and WITH TIES, and the locking of the rows that they count.
+//! Lowers LIMIT, OFFSET and WITH TIES, and the locking of the rows that they count.
 //!
-//! DataFusion's limit takes only constants. Other counts are computed once, as a row of their own, and compared with the rows' numbers.
+//! DataFusion's limit takes only constants. Other counts are computed once, as a separate row, and compared with the rows' numbers.
 
 use std::sync::Arc;
 
@@ -22,7 +22,8 @@ use super::nodes::{self, List};
 use crate::SqlError;
 use crate::lower::{Lowering, Result, Value};
 
-/// No query gives so many rows. DataFusion adds counts up, and takes a sum beyond a `bigint` for negative.
+/// The cap on LIMIT and OFFSET, which no query's row count reaches. DataFusion adds the two, and treats a sum beyond a `bigint` as
+/// negative.
 const COUNT_MAX: i64 = 1 << 53;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -60,19 +61,19 @@ impl Clause {
     }
 }
 
-/// Counts that are neither NULL nor negative.
+/// The lowered OFFSET and LIMIT of a query, which are neither NULL nor negative.
 pub(super) struct Counts {
     offset: Option<Expr>,
     limit: Option<Expr>,
 }
 
 impl Counts {
-    /// Whether the optimizer cannot compute the counts. It can compute outer references: their subquery is planned for each outer row.
+    /// Whether OFFSET or LIMIT is only known at run time. Outer references do not count: their subquery is planned for each outer row.
     fn are_late(&self) -> bool {
         self.offset.iter().chain(&self.limit).any(|count| count.is_volatile() || expr_has_subquery(count, &|_| true))
     }
 
-    /// The counts whose sum is the number of rows to read, if only the running query knows that number.
+    /// Returns LIMIT and OFFSET, whose sum is the number of rows to read, if they are only known at run time; otherwise nothing.
     pub(super) fn at_run_time(&self) -> Vec<Expr> {
         if self.limit.is_some() && self.are_late() { self.limit.iter().chain(&self.offset).cloned().collect() } else { vec![] }
     }
@@ -82,12 +83,13 @@ fn bigint(expr: Expr) -> Value {
     Value::plain(expr, Type::INT8, DataType::Int64)
 }
 
-/// Whether a query has an OFFSET without LIMIT. `OFFSET 0` is written to keep conditions out, and DataFusion would remove it.
+/// Whether a query has an OFFSET without LIMIT. `OFFSET 0` is written to stop predicate pushdown, and DataFusion would remove it.
 pub(super) fn is_fence(query: &tree::Query) -> bool {
     query.offset.is_some() && query.limit.is_none()
 }
 
-/// Keeps conditions that may fail away from the rows that a plan leaves out. A correlated plan stays open, so that it can become a join.
+/// Wraps a plan in a barrier that keeps predicates which may fail from seeing the rows that the plan filters out. A correlated plan is left
+/// unwrapped, so that it can become a join.
 pub(super) fn fenced(plan: LogicalPlan) -> Result<LogicalPlan> {
     let is_correlated = !outer_references(&plan).map_err(datafusion_error)?.is_empty();
     Ok(if is_correlated { plan } else { nodes::ending_in_projection(guarded(plan)) })
@@ -108,7 +110,7 @@ impl Lowering<'_> {
         })
     }
 
-    /// The rows that the counts ask for. The plan's rows have the order.
+    /// Applies OFFSET, LIMIT and WITH TIES to a plan whose rows are sorted by `order`.
     pub(super) fn limited(&mut self, plan: LogicalPlan, order: &[SortExpr], counts: Counts, with_ties: bool) -> Result<LogicalPlan> {
         if with_ties || counts.are_late() {
             return self.limited_by_numbers(plan, order, counts, with_ties);
@@ -142,7 +144,8 @@ impl Lowering<'_> {
         Ok(nodes::sort(fenced(nodes::filter(plan, is_wanted))?, &[number.expr.sort(true, false)]))
     }
 
-    /// Locks the rows whose handles the plan has. The guards keep the sort in its place, and run-time filters out.
+    /// Adds the node that locks the rows whose handles the plan carries. Barriers around it keep the sort in place and run-time filters
+    /// out.
     pub(super) fn locked(&mut self, plan: LogicalPlan, counts: Vec<Expr>) -> Result<LogicalPlan> {
         let mut list = List::keeping(plan);
         let counts = counts.into_iter().map(|count| self.append(&mut list, bigint(count), "count").expr.qualified_name().1).collect();

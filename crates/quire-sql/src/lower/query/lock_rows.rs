@@ -11,30 +11,30 @@ use quire_binder::tree::LockWait;
 
 use crate::transaction::locks::row_handles::RowLocker;
 
-/// Whether a node locks rows.
+/// Whether a plan node is a [`LockRows`].
 pub(crate) fn locks_rows(plan: &LogicalPlan) -> bool {
     LockRows::of(plan).is_some()
 }
 
-/// One locked relation of a query.
+/// A relation whose rows a query locks.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct LockTarget {
-    /// The name of the column with its row handles.
+    /// The name of the column that holds the relation's row handles.
     pub(crate) column: String,
     pub(crate) locker: RowLocker,
 }
 
-/// Locks the rows of its input in their order, and gives those that it has locked.
+/// A plan node that locks the rows of its input in order, and outputs the rows that it has locked.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct LockRows {
     pub(crate) input: LogicalPlan,
-    /// Those with SKIP LOCKED come first, so that no row is waited for and then skipped.
+    /// The relations to lock. Those with SKIP LOCKED come first, so that no row is waited for and then skipped.
     pub(crate) targets: Vec<LockTarget>,
-    /// Where LIMIT and OFFSET are computed at run time: the names of the columns that have them in every row.
+    /// The names of the columns that hold LIMIT and OFFSET in every row, if these are computed at run time.
     pub(crate) counts: Vec<String>,
-    /// Where they are constants: their sum.
+    /// The sum of LIMIT and OFFSET, if they are constants: the number of rows to lock.
     pub(crate) enough: Option<usize>,
-    /// Where `input` gives only the first so many rows: that number, and the optimized plan of all rows.
+    /// If the input was cut to its first rows: the number of these rows, and the optimized plan that returns all rows.
     pub(crate) uncut: Option<(usize, LogicalPlan)>,
 }
 
@@ -53,12 +53,12 @@ impl LockRows {
         LogicalPlan::Extension(Extension { node: Arc::new(self) })
     }
 
-    /// Whether it may give fewer rows than it reads.
+    /// Whether any relation has SKIP LOCKED, so that the node may output fewer rows than it reads.
     pub(crate) fn skips(&self) -> bool {
         self.targets.iter().any(|target| target.locker.lock.wait == LockWait::SkipLocked)
     }
 
-    /// The place of a column of handles or counts.
+    /// Returns the index in the input of the row handle or count column with this name.
     pub(crate) fn place_of(&self, column: &str) -> Option<usize> {
         self.input.schema().index_of_column_by_name(None, column)
     }
@@ -87,7 +87,8 @@ impl UserDefinedLogicalNodeCore for LockRows {
         vec![]
     }
 
-    /// As in PostgreSQL, a condition on a locking subquery chooses the rows to lock, unless the subquery has a limit.
+    /// Allows all predicates to be pushed down. As in PostgreSQL, a condition on a locking subquery selects the rows to lock, unless the
+    /// subquery has a limit.
     fn prevent_predicate_push_down_columns(&self) -> HashSet<String> {
         HashSet::new()
     }

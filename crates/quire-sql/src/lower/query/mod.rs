@@ -35,15 +35,15 @@ use crate::transaction::locks::row_handles::RowLocker;
 /// A stored relation, ready to be scanned.
 #[derive(Clone)]
 pub(crate) struct OpenRelation {
-    /// Several for a table with partitions or children.
+    /// The table providers to scan: several for a table with partitions or children.
     pub(crate) providers: Vec<Arc<dyn TableProvider>>,
     pub(crate) locker: Option<RowLocker>,
 }
 
-/// What a plan contains. Passes that would find nothing are skipped.
+/// The constructs that a lowered plan contains. Optimizer passes that would find nothing are skipped.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Features {
-    /// Subqueries in expressions, or LATERAL.
+    /// Whether the plan has subqueries in expressions, or LATERAL.
     pub(crate) subqueries: bool,
     pub(crate) sorts: bool,
     pub(crate) aggregates: bool,
@@ -56,58 +56,59 @@ pub(crate) struct Lowered {
     pub(crate) features: Features,
 }
 
-/// A plan, and values over its fields. No value is volatile or has a subquery, so each may be used any number of times.
+/// A plan, with lowered values over its fields. No value is volatile or has a subquery, so each may be used any number of times.
 #[derive(Clone)]
 struct Rows {
     plan: LogicalPlan,
     values: Vec<Value>,
 }
 
-/// What becomes of the handles of the rows that a query's FROM locks.
+/// How a query treats the handles of the rows that its FROM clause locks.
 #[derive(Clone, Copy, PartialEq)]
 enum Handles {
-    /// The query locks the rows.
+    /// The query locks the rows itself, and drops their handles.
     Used,
-    /// The query around this one locks the rows, unless this one has a limit or a locking clause.
+    /// The enclosing query locks the rows, unless this query has a limit or a locking clause.
     Inherited,
-    /// The query locks the rows, and a cursor needs the handles too.
+    /// The query locks the rows, and also returns their handles for a cursor.
     Returned,
 }
 
 /// The state of a query's lowering.
 #[derive(Default)]
 pub(super) struct Context {
-    /// Each column's value, with the depth at which it is defined.
+    /// The lowered value of each column id, with the subquery depth at which it is defined.
     values: HashMap<Id, (usize, Value)>,
-    /// The fields that those values read. An outer reference carries its field.
+    /// The Arrow field of each plan column that a lowered value reads. An outer reference must carry its field.
     fields: HashMap<Column, FieldRef>,
-    /// The number of subqueries and lateral items around the current place.
+    /// The number of subqueries and lateral items that enclose the expression being lowered.
     depth: usize,
     last_number: u32,
-    /// The statement has no WITH, FROM or WHERE.
+    /// Whether the statement is a SELECT without WITH, FROM or WHERE.
     is_bare_select: bool,
     /// The columns and WITH queries that the statement reads.
     read: HashSet<Id>,
     relations: HashMap<Id, OpenRelation>,
     with_queries: HashMap<Id, Rows>,
-    /// The WITH queries that have been read, and the size of the copies of their plans that further references got.
+    /// The WITH queries that have been referenced. `copied_size` is the total size of the plan copies for further references.
     referenced: HashSet<Id>,
     copied_size: usize,
-    /// Uncorrelated scalar subqueries, with their values.
+    /// The uncorrelated scalar subqueries seen so far, with their lowered values, so that equal ones share a plan.
     constant_subqueries: Vec<(tree::Expr, Value)>,
-    /// For a key of grouping sets: the column that is 1 in the sets without the key.
+    /// For each key of grouping sets: the column that is 1 in the sets without the key.
     grouping_bits: HashMap<Id, Id>,
-    /// For a compared subquery, by its first column: the one truth value that its condition tells from the other two.
+    /// For each ANY or ALL subquery in a predicate, by its first column: the one truth value that the predicate distinguishes from the
+    /// other two.
     tested: HashMap<Id, bool>,
-    /// Values for the next node's input to compute; `None` where the place allows none.
+    /// The hoisted values that the next node's input must compute; `None` where hoisting is not possible.
     hoisted: Option<Vec<hoisting::Hoisted>>,
-    /// The row handles that projections pass on.
+    /// The columns of row handles that projections must pass on, for locking.
     handles: Vec<lock_rows::LockTarget>,
     features: Features,
 }
 
 impl Lowering<'_> {
-    /// Lowers a whole statement. `read` is that of its [`survey::Survey`]. A cursor's plan has its row handles as last columns.
+    /// Lowers a whole query statement. `read` comes from its [`survey::Survey`]. A cursor's plan has its row handles as last columns.
     pub(crate) fn statement(
         mut self,
         query: &tree::Query,

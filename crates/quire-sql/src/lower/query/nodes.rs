@@ -18,15 +18,15 @@ use super::Rows;
 use crate::lower::numeric::{has_own_scale, split, with_scale};
 use crate::lower::{Lowering, Result, Value};
 
-/// A projection in the making.
+/// A projection under construction.
 pub(super) struct List {
     input: LogicalPlan,
-    /// Columns and aliases.
+    /// The projection's expressions: columns and aliases.
     items: Vec<Expr>,
     fields: Vec<FieldRef>,
-    /// The input's columns that are items as they are.
+    /// The input columns that the projection passes on unchanged.
     passed: HashSet<Column>,
-    /// Their names. Two fields of one name could not get one qualifier.
+    /// The names of the columns that are passed on. Two fields of one name could not share a qualifier.
     names: HashSet<String>,
 }
 
@@ -35,7 +35,7 @@ impl List {
         List { input, items: vec![], fields: vec![], passed: HashSet::new(), names: HashSet::new() }
     }
 
-    /// A list that begins with all columns of its input.
+    /// Starts a projection that passes on all columns of its input.
     pub(super) fn keeping(input: LogicalPlan) -> List {
         let (schema, mut list) = (input.schema().clone(), List::new(input));
         schema.columns().into_iter().zip(schema.fields()).for_each(|(column, field)| list.pass(column, field));
@@ -49,7 +49,7 @@ impl List {
         self.fields.push(field.clone());
     }
 
-    /// Adds a field with this name.
+    /// Adds a value to the projection as a field with this name.
     pub(super) fn push(&mut self, value: Value, name: &str) {
         self.items.push(value.expr.alias(name));
         self.fields.push(value.field);
@@ -76,7 +76,8 @@ impl List {
 }
 
 impl Lowering<'_> {
-    /// Makes a value available above a list. A column is passed on once, and a numeric with a scale for each row stays two fields.
+    /// Adds a value to a projection, and returns the value that reads it above. A column is passed on only once, and a numeric with a
+    /// per-row scale stays two fields.
     pub(super) fn provide(&mut self, list: &mut List, value: Value, label: &str) -> Value {
         if let Some([number, scale]) = scaled_parts(&value) {
             return from_scaled_parts(self.provide(list, number, label), self.provide(list, scale, "scale"));
@@ -84,7 +85,7 @@ impl Lowering<'_> {
         if value.expr.try_as_col().is_some_and(|column| list.passed.contains(column)) { value } else { self.append(list, value, label) }
     }
 
-    /// Adds exactly one field for a value.
+    /// Adds exactly one field for a value to a projection, and returns the value that reads it above.
     pub(super) fn append(&mut self, list: &mut List, value: Value, label: &str) -> Value {
         if let Some(column) = value.expr.try_as_col().filter(|column| !list.names.contains(&column.name)) {
             list.pass(column.clone(), &value.field);
@@ -93,7 +94,7 @@ impl Lowering<'_> {
         self.append_renamed(list, value, label)
     }
 
-    /// Adds a field with a new name.
+    /// Adds a value to a projection under a new unique name, and returns the value that reads it above.
     pub(super) fn append_renamed(&mut self, list: &mut List, value: Value, label: &str) -> Value {
         let name = self.unique_name(label);
         let reference = self.reference(Column::new_unqualified(&name), &value);
@@ -101,7 +102,7 @@ impl Lowering<'_> {
         reference
     }
 
-    /// Finishes a list: it passes row handles on, and its hoisted values are computed below it.
+    /// Finishes a projection: passes row handles on, and computes its hoisted values below it.
     pub(super) fn projection(&mut self, mut list: List) -> Result<Projection> {
         let input = list.input.schema().clone();
         for target in &self.context.handles {
@@ -117,14 +118,14 @@ impl Lowering<'_> {
         self.projection(list).map(unless_identity)
     }
 
-    /// The rows with just the fields that their values need, under different names.
+    /// Projects rows to just the fields that hold their values, each with a distinct name.
     pub(super) fn materialized(&mut self, rows: Rows, labels: &[&str]) -> Result<Rows> {
         let mut list = List::new(rows.plan);
         let values = rows.values.into_iter().zip(labels).map(|(value, label)| self.provide(&mut list, value, label)).collect();
         Ok(Rows { plan: self.project(list)?, values })
     }
 
-    /// Materialized rows under a new qualifier.
+    /// Gives the fields of materialized rows a new unique qualifier.
     pub(super) fn qualified(&mut self, rows: Rows, label: &str) -> Result<Rows> {
         let qualifier = TableReference::bare(self.unique_name(label));
         let values = rows.values.into_iter().map(|value| self.requalified(value, &qualifier)).collect();
@@ -140,7 +141,7 @@ impl Lowering<'_> {
     }
 }
 
-/// The decimal and the scale of a numeric whose scale differs by row.
+/// Splits a numeric whose scale differs by row into its decimal and its scale; `None` for other values.
 pub(super) fn scaled_parts(value: &Value) -> Option<[Value; 2]> {
     let (decimal, scale) = split(has_own_scale(value).then(|| value.clone())?);
     Some([decimal, Value::plain(scale?, Type::INT4, DataType::Int32)])
@@ -162,7 +163,7 @@ pub(super) fn unless_identity(projection: Projection) -> LogicalPlan {
     }
 }
 
-/// The plan with a projection on top. DataFusion looks there for what a subquery selects.
+/// Ensures that a plan ends in a projection, where DataFusion looks for a subquery's select list.
 pub(super) fn ending_in_projection(plan: LogicalPlan) -> LogicalPlan {
     let schema = plan.schema().clone();
     if matches!(plan, LogicalPlan::Projection(_)) {

@@ -21,7 +21,7 @@ fn distinct_of(query: &Query) -> Option<&Distinct> {
     if let Body::Select(select) = &query.body { select.distinct.as_ref() } else { None }
 }
 
-/// Whether ORDER BY or DISTINCT compares the target at this place.
+/// Whether ORDER BY or DISTINCT compares the select list's target at the index `at`.
 fn is_compared(query: &Query, at: usize) -> bool {
     let is_distinct =
         distinct_of(query).is_some_and(|distinct| if let Distinct::On(places) = distinct { places.contains(&at) } else { true });
@@ -51,7 +51,7 @@ impl Lowering<'_> {
         Ok((rows.plan, rows.values.into_iter().map(|value| self.temporary(value)).collect()))
     }
 
-    /// The rows from which a SELECT computes its targets.
+    /// Lowers the clauses that a SELECT computes its targets from: FROM, WHERE, GROUP BY, HAVING and windows.
     fn select_input(&mut self, select: &Select) -> Result<LogicalPlan> {
         let plan = self.sources(&select.from)?;
         let mut plan = self.filtered(plan, select.filter.as_ref())?;
@@ -69,8 +69,8 @@ impl Lowering<'_> {
         Ok(nodes::filter(input, condition))
     }
 
-    /// As in PostgreSQL, volatile and set-returning targets that nothing compares are computed after the sort. A target with a subquery is
-    /// not, because its join would lose the order.
+    /// Lowers a query's targets, DISTINCT, ORDER BY, locks and limits. As in PostgreSQL, volatile and set-returning targets that nothing
+    /// compares are computed after the sort. A target with a subquery is not, because its join would lose the order.
     fn result_rows(&mut self, query: &Query, mut plan: LogicalPlan, mut targets: Cow<'_, [Expr]>, handles: Handles) -> Result<Rows> {
         let (is_sorted, is_limited) = (!query.order.is_empty(), query.limit.is_some() || query.offset.is_some());
         let locks = !self.context.handles.is_empty() && (handles != Handles::Inherited || is_limited || !query.locks.is_empty());
@@ -90,7 +90,7 @@ impl Lowering<'_> {
         self.selected(plan, &targets[..query.columns.len()], &query.columns)
     }
 
-    /// The values of targets. They are computed here only if they must not be used twice.
+    /// Lowers the select list's targets. They are projected here only if they must not be evaluated twice.
     pub(super) fn selected(&mut self, plan: LogicalPlan, targets: &[Expr], columns: &[Column]) -> Result<Rows> {
         let mut rows = Rows { plan, values: vec![] };
         for target in targets {
@@ -100,7 +100,7 @@ impl Lowering<'_> {
         if self.has_hoisted() || targets.iter().any(needs_projection) { self.materialized(rows, &labels(columns)) } else { Ok(rows) }
     }
 
-    /// Computes the targets at these places and replaces them by their fields. Applies a plain DISTINCT.
+    /// Projects the targets at the indexes `places` and replaces them with their fields. Also applies a plain DISTINCT.
     fn early_targets(&mut self, query: &Query, plan: LogicalPlan, targets: &mut [Expr], places: &[usize]) -> Result<LogicalPlan> {
         let mut list = if places.len() < targets.len() { List::keeping(plan) } else { List::new(plan) };
         let mut values = vec![];
@@ -116,7 +116,7 @@ impl Lowering<'_> {
         Ok(rows.plan)
     }
 
-    /// Sorts, locks and limits rows.
+    /// Adds the nodes for a query's DISTINCT ON, ORDER BY, row locks and limits.
     fn arranged(&mut self, query: &Query, plan: LogicalPlan, targets: &mut [Expr], locks: bool) -> Result<LogicalPlan> {
         let on = if let Some(Distinct::On(places)) = distinct_of(query) { Some(places) } else { None };
         let (mut plan, order) = match on {
@@ -139,7 +139,7 @@ impl Lowering<'_> {
         if locks && query.with_ties { self.locked(plan, vec![]) } else { Ok(plan) }
     }
 
-    /// `compares_peers`: equal values must have equal keys, also where their order would not matter.
+    /// Lowers the sort keys of ORDER BY. With `compares_peers`, equal values get equal keys even where their order would not matter.
     fn order_by(&mut self, order: &[SortKey<usize>], targets: &[Expr], compares_peers: bool) -> Result<Vec<SortExpr>> {
         let mut keys = vec![];
         for (at, sort) in order.iter().enumerate() {
@@ -154,7 +154,7 @@ impl Lowering<'_> {
         Ok(self.key(value, kind)?.unwrap_or_else(|| value.expr.clone()).sort(!sort.descending, sort.nulls_first))
     }
 
-    /// The first row of each group, and the order that those rows have.
+    /// Lowers DISTINCT ON. Returns the plan of each group's first row, and the order of those rows.
     fn distinct_on(
         &mut self,
         plan: LogicalPlan,

@@ -24,7 +24,8 @@ fn is_set_call(expr: &Expr) -> bool {
 }
 
 impl Lowering<'_> {
-    /// Makes rows of the set-returning calls in expressions, and replaces the calls by their columns. Calls of one depth run in lockstep.
+    /// Expands the set-returning calls in expressions into rows, and replaces the calls with their columns. Calls at the same depth run in
+    /// lockstep.
     pub(super) fn expand_sets(&mut self, mut plan: LogicalPlan, exprs: &mut [Expr]) -> Result<LogicalPlan> {
         loop {
             let (mut ids, mut calls) = (vec![], vec![]);
@@ -51,7 +52,7 @@ impl Lowering<'_> {
         }
     }
 
-    /// The input's rows, each beside the rows that the functions give for it.
+    /// Lowers functions in FROM: joins each input row with the rows that the functions return for it.
     pub(super) fn function_rows(
         &mut self,
         input: LogicalPlan,
@@ -74,7 +75,8 @@ impl Lowering<'_> {
         Ok(Rows { plan: rows.plan, values })
     }
 
-    /// A value for each call, and the rows' numbers if asked for. A call that has run out of rows gives NULL.
+    /// Expands calls into rows in lockstep. Returns a value for each call, followed by the row number if `is_numbered`. A call that has run
+    /// out of rows yields NULL.
     fn side_by_side(&mut self, input: LogicalPlan, calls: &[&Expr], is_numbered: bool) -> Result<Rows> {
         if let (LogicalPlan::EmptyRelation(row), [only]) = (&input, calls)
             && row.produce_one_row
@@ -121,7 +123,8 @@ impl Lowering<'_> {
         Ok(Rows { plan: unnest.map(LogicalPlan::Unnest).and_then(with_true_dependencies).map_err(datafusion_error)?, values })
     }
 
-    /// The rows of a function that makes them one batch at a time, and only as many as are read.
+    /// Lowers a set-returning call to a scan that generates rows batch by batch, only as far as they are read; `None` if the function
+    /// cannot.
     fn streamed(&mut self, expr: &Expr, is_numbered: bool) -> Result<Option<Rows>> {
         let ExprKind::Call(call) = &expr.kind else { return Ok(None) };
         let Some(provider) = self.table_function(call)? else { return Ok(None) };
@@ -135,7 +138,7 @@ impl Lowering<'_> {
         Ok(Some(rows))
     }
 
-    /// What a list's field holds once it is unnested.
+    /// Returns the value that a list column holds once it is unnested: one element.
     fn item_of(&mut self, list: &Value) -> Result<Value> {
         let (DataType::List(item), df::Expr::Column(column)) = (list.data_type(), &list.expr) else {
             return Err(SqlError::internal(format!("the set {} is no list", list.expr)));
@@ -145,7 +148,7 @@ impl Lowering<'_> {
     }
 }
 
-/// The list of the numbers from 1 to the length of the longest list.
+/// Builds the expression for WITH ORDINALITY: the list of the numbers from 1 to the length of the longest list, or to `length_min`.
 fn ordinals(lists: &[Value], length_min: usize) -> Value {
     let item = Arc::new(Field::new_list_field(DataType::Int64, true));
     let result = DataType::List(item.clone());

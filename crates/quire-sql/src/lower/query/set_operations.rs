@@ -17,7 +17,7 @@ use super::{Handles, Rows};
 use crate::lower::numeric::Scaled;
 use crate::lower::{Lowering, Result, Value};
 
-/// More constant rows than these become a batch: each rule of the optimizer would visit every value.
+/// The most constant rows of VALUES that stay expressions. More rows become a batch, because each optimizer rule would visit every value.
 const LISTED_ROWS_MAX: usize = 64;
 
 impl Lowering<'_> {
@@ -51,7 +51,7 @@ impl Lowering<'_> {
         Ok(branches)
     }
 
-    /// UNION ALL of two or more branches whose values have the same representations.
+    /// Builds the UNION ALL of two or more branches whose values have the same representations.
     pub(super) fn concatenated(&mut self, branches: Vec<Rows>, labels: &[&str]) -> Result<Rows> {
         let (mut lists, rows): (Vec<List>, Vec<Vec<Value>>) = branches.into_iter().map(|rows| (List::new(rows.plan), rows.values)).unzip();
         let column = |at: usize| rows.iter().map(|row| row[at].clone()).collect();
@@ -74,7 +74,7 @@ impl Lowering<'_> {
         column
     }
 
-    /// INTERSECT or EXCEPT as a join. With ALL, equal rows are numbered on both sides, and the join compares the numbers too.
+    /// Lowers INTERSECT or EXCEPT as a join. With ALL, equal rows are numbered on both sides, and the join compares the numbers too.
     fn matched(&mut self, left: Rows, right: Rows, operation: &SetOperation) -> Result<Rows> {
         let (mut plans, mut keys) = ([left.plan, right.plan], [vec![], vec![]]);
         for (one, other) in left.values.iter().zip(right.values) {
@@ -93,7 +93,7 @@ impl Lowering<'_> {
         Ok(Rows { plan: LogicalPlan::Join(join.map_err(datafusion_error)?), values: left.values })
     }
 
-    /// VALUES of two or more rows.
+    /// Lowers a VALUES list of two or more rows.
     pub(super) fn values_list(&mut self, rows: &[Vec<Expr>], columns: &[Column]) -> Result<Rows> {
         // DataFusion computes its VALUES while it plans, when no subquery can run.
         if columns.is_empty() || rows.iter().flatten().any(Expr::has_subquery) {

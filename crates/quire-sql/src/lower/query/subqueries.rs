@@ -19,10 +19,10 @@ use super::select::labels;
 use super::{Handles, Rows};
 use crate::lower::{Lowering, Result, Value};
 
-/// Begins the qualifier of an uncorrelated subquery whose rows are compared with a value.
+/// The qualifier prefix of an uncorrelated subquery whose rows are compared with a value, as in IN or ANY.
 pub(crate) const COMPARED_ROWS: &str = "quire:rows";
 
-/// Each scalar subquery is compared with so many earlier ones.
+/// The most scalar subqueries that are remembered, so that an equal later subquery can share the plan.
 const REMEMBERED_MAX: usize = 16;
 
 fn wrapped(plan: LogicalPlan) -> Result<Subquery> {
@@ -30,7 +30,8 @@ fn wrapped(plan: LogicalPlan) -> Result<Subquery> {
 }
 
 impl Lowering<'_> {
-    /// Equal scalar subqueries that depend on nothing get one plan, which DataFusion then runs once.
+    /// Lowers a subquery in an expression. Equal uncorrelated, non-volatile scalar subqueries share one plan, which DataFusion then runs
+    /// once.
     pub(crate) fn subquery(&mut self, query: &Query, kind: &SubqueryKind, ty: Type) -> Result<Value> {
         let value = self.new_subquery(query, kind, ty)?;
         let df::Expr::ScalarSubquery(own) = &value.expr else { return Ok(value) };
@@ -67,7 +68,7 @@ impl Lowering<'_> {
         })
     }
 
-    /// Lowers a condition that chooses rows, and so does not tell false from NULL.
+    /// Lowers a condition that filters rows, and so need not distinguish false from NULL.
     pub(super) fn predicate(&mut self, condition: &Expr) -> Result<df::Expr> {
         let mut open = vec![(condition, true)];
         while let Some((part, truth)) = open.pop() {
@@ -99,7 +100,7 @@ impl Lowering<'_> {
         Ok(Rows { plan: self.project(list)?, values })
     }
 
-    /// `ARRAY(SELECT …)`. A sort on top becomes the aggregate's order, since DataFusion decorrelates nothing below a sort.
+    /// Lowers `ARRAY(SELECT …)`. A sort on top becomes the aggregate's order, since DataFusion decorrelates nothing below a sort.
     fn array_of_rows(&mut self, plan: LogicalPlan, value: Value, ty: Type) -> Result<Value> {
         let (plan, order) = match plan {
             LogicalPlan::Sort(sort) => (Arc::unwrap_or_clone(sort.input), sort.expr),
@@ -118,7 +119,7 @@ impl Lowering<'_> {
         self.convert(self.kernel("quire_array", vec![array_or_null], gathered)?, ty)
     }
 
-    /// A comparison whose volatile left operands are computed once, not for each row of the subquery.
+    /// Rewrites a comparison with a subquery's rows so that its volatile left operands are computed once, not for each of these rows.
     fn with_settled_operands(&mut self, comparison: &Expr, query: &Query) -> Result<Expr> {
         let (mut comparison, mut operands) = (comparison.clone(), vec![]);
         let own: HashSet<Id> = query.columns.iter().map(|column| column.id).collect();
@@ -174,7 +175,8 @@ impl Lowering<'_> {
         }
     }
 
-    /// The subquery of an IN. DataFusion's mark join would take an unqualified column that the subquery passes on for two columns.
+    /// Builds the subquery of an IN, which selects `among`. An unqualified column is renamed, because DataFusion's mark join would take it
+    /// for two columns.
     fn values_for_in(&mut self, plan: LogicalPlan, among: df::Expr, is_correlated: bool) -> Result<Subquery> {
         let is_only_field = |column: &datafusion::common::Column| {
             let is_computed_last = matches!(&plan, LogicalPlan::Projection(list) if list.expr[0].try_as_col().is_none());
@@ -188,7 +190,8 @@ impl Lowering<'_> {
         wrapped(if is_correlated { rows.plan } else { self.qualified(rows, COMPARED_ROWS)?.plan })
     }
 
-    /// ANY or ALL as a value. A row that decides counts 2, and one whose comparison is NULL counts 1.
+    /// Lowers ANY or ALL of a subquery in three-valued logic, as a maximum: a row that decides counts 2, and one whose comparison is NULL
+    /// counts 1.
     fn three_valued(&mut self, plan: LogicalPlan, holds: df::Expr, is_any: bool) -> Result<Value> {
         let case = |operand: df::Expr, branches: [(df::Expr, df::Expr); 2], otherwise: df::Expr| {
             let branches = branches.into_iter().map(|(when, then)| (Box::new(when), Box::new(then))).collect();
@@ -204,7 +207,7 @@ impl Lowering<'_> {
     }
 }
 
-/// If a comparison is that of IN or NOT IN: the value that is looked for, and the value of the subquery's row.
+/// If a comparison is that of IN or NOT IN, returns the searched value and the expression over the subquery's row.
 fn in_operands(comparison: &df::Expr, is_any: bool, rows: &LogicalPlan) -> Option<[df::Expr; 2]> {
     let df::Expr::BinaryExpr(BinaryExpr { left, op, right }) = comparison else { return None };
     let reads = |expr: &df::Expr, of_rows: bool| expr.column_refs().into_iter().any(|column| rows.schema().has_column(column) == of_rows);

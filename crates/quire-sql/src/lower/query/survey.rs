@@ -7,14 +7,14 @@ use quire_binder::tree::{Body, ExprKind, HiddenColumn, Id, Query, Source, Subque
 
 #[derive(Default)]
 pub(crate) struct Survey {
-    /// Columns and WITH queries.
+    /// The ids of the columns and WITH queries that the query reads.
     pub(crate) read: HashSet<Id>,
-    /// Tables (without their expressions), sequences, catalogs and ephemeral rows, by relation.
+    /// The tables (without their expressions), sequences, catalogs and ephemeral rows that the query reads, by relation id.
     pub(crate) stored: Vec<(Id, Source)>,
 }
 
 impl Survey {
-    /// Also removes what the queries of EXISTS compute in vain.
+    /// Finds the relations and columns that a query reads. Also removes the needless targets of EXISTS subqueries.
     pub(crate) fn of(query: &mut Query) -> Survey {
         let (mut survey, mut rows) = (Survey::default(), Vec::<(Id, Vec<Id>)>::new());
         query.walk_mut(&mut |node| {

@@ -25,23 +25,23 @@ use crate::SqlError;
 use crate::lower::{Lowering, Result, Value};
 use crate::transaction::locks::row_handles::{HANDLE_COLUMN, MakeHandles, RowLocker, locking_key};
 
-/// Among several tables, the bits of a row id from here on are the table's place in `Catalog::with_rows`.
+/// The bit position at which a row id holds its table's index in `Catalog::with_rows`, when a relation has several tables.
 pub(crate) const PLACE_BITS: u32 = 44;
 
-/// A sample gives each row one of so many numbers, and takes the lowest.
+/// The range of the number that TABLESAMPLE gives each row. The rows with the lowest numbers are in the sample.
 const SAMPLE_NUMBERS: i64 = 1 << 32;
 
-/// What a query needs of each table of a relation.
+/// The columns, hidden columns and row locks that a query needs from each table of a relation.
 struct Wanted<'t> {
     relation: &'t Relation,
     def: &'t TableDef,
-    /// Places among the columns of `def`.
+    /// The indexes of the needed columns in the table definition `def`.
     columns: Vec<usize>,
     hidden: Vec<HiddenColumn>,
     locker: Option<RowLocker>,
 }
 
-/// Whether lowering, a pass or DataFusion could give another field this name.
+/// Whether a column name could clash with a name that lowering, an optimizer pass or DataFusion generates.
 fn may_be_invented(name: &str) -> bool {
     name.contains('#') || name.starts_with("quire:") || name.starts_with("__")
 }
@@ -56,7 +56,7 @@ impl Lowering<'_> {
         (0..relation.columns.len()).filter(|at| self.context.read.contains(&relation.columns[*at].id)).collect()
     }
 
-    /// Scans the columns at these places, which may repeat, and gives their values in the same order.
+    /// Scans the columns at these indexes, which may repeat, and returns their values in the same order.
     pub(super) fn scanned(&mut self, name: TableReference, provider: Arc<dyn TableProvider>, columns: &[(usize, Type)]) -> Result<Rows> {
         let (schema, mut places) = (provider.schema(), columns.iter().map(|(at, _)| *at).collect::<Vec<_>>());
         places.sort_unstable();
@@ -76,7 +76,7 @@ impl Lowering<'_> {
         Ok(Rows { plan: LogicalPlan::Projection(list.build()?), values })
     }
 
-    /// A catalog, a sequence or ephemeral rows. Only the qualifier of a catalog has a schema.
+    /// Lowers the scan of a system catalog, a sequence or ephemeral rows. Only a catalog's qualifier has a schema.
     pub(super) fn provided_rows(&mut self, relation: &Relation) -> Result<LogicalPlan> {
         let name = match &relation.source {
             Source::System(schema, _) => TableReference::partial(*schema, self.unique_name(&relation.name)),
@@ -121,7 +121,7 @@ impl Lowering<'_> {
         self.filtered(plan, sample.as_ref())
     }
 
-    /// One table's wanted columns, then its hidden columns, then its row handles.
+    /// Scans one table of a relation. The values are the needed columns, then the hidden columns, then the row handles.
     fn rows_of_one(&mut self, provider: Arc<dyn TableProvider>, place: usize, wanted: &Wanted<'_>) -> Result<Rows> {
         let table = provider.downcast_ref::<QuireTable>().ok_or_else(|| SqlError::internal("a table has another provider"))?;
         let (def, mut columns) = (table.def.clone(), vec![]);
@@ -149,7 +149,7 @@ impl Lowering<'_> {
         Ok(Rows { plan, values })
     }
 
-    /// Chance decides which rows are in a sample; with REPEATABLE, a hash of their values does.
+    /// Builds the condition of TABLESAMPLE. Rows are chosen at random, or with REPEATABLE by a hash of their values.
     fn sample_condition(&mut self, sample: &Sample, relation: &Relation) -> Result<Expr> {
         let number = match &sample.seed {
             Some(seed) => {
@@ -176,7 +176,8 @@ impl Lowering<'_> {
     }
 }
 
-/// Rows do not know their transactions. Each version of a row has a place of its own, from which `xmin` is computed.
+/// Builds the expression for a system column from the row id. Rows do not record their transactions: `xmin` is computed from the row
+/// version's unique `ctid`.
 fn hidden_value(column: HiddenColumn, table: &TableDef, place: usize, id: impl Fn() -> df::Expr) -> df::Expr {
     let ctid = || row_places::udf().call(vec![id()]);
     match column {

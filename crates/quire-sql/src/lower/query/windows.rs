@@ -29,7 +29,7 @@ struct Over<'t> {
     window: &'t Window,
     partition: Vec<Expr>,
     framing: Framing,
-    /// The order that the rows need.
+    /// The sort order that the window needs from its input.
     sorted_by: Vec<(SortExpr, bool)>,
 }
 
@@ -67,7 +67,7 @@ impl Lowering<'_> {
 
     fn over<'t>(&mut self, window: &'t Window, value_of: &dyn Fn(&tree::Expr) -> Value, input: &LogicalPlan) -> Result<Over<'t>> {
         let mut partition = vec![];
-        // A key that is the same in all rows divides nothing, and DataFusion fails at some.
+        // A constant key partitions nothing, and DataFusion fails on some.
         for value in window.partition.iter().map(value_of).filter(|value| value.expr.any_column_refs()) {
             let key = self.key(&value, KeyKind::Equality)?.unwrap_or(value.expr);
             partition.extend((!partition.contains(&key)).then_some(key));
@@ -103,7 +103,7 @@ impl Lowering<'_> {
         Ok(())
     }
 
-    /// A call of `row_number` or `rank` for a window node, and its result as a `bigint`.
+    /// Builds a call of `row_number` or `rank` for a window node. Returns the call, and its result as a `bigint`.
     pub(super) fn numbering(&mut self, function: Arc<WindowUDF>, partition: Vec<Expr>, order: Vec<SortExpr>) -> (Expr, Value) {
         let name = self.unique_name(function.name());
         let mut call = WindowFunction::new(function, vec![]);
@@ -114,7 +114,8 @@ impl Lowering<'_> {
     }
 }
 
-/// A FILTER becomes part of the argument where that gives the same result, since a window that spills cannot read DataFusion's FILTER.
+/// Converts an aggregate call to a window call. A FILTER moves into the argument where that is equivalent, since a window that spills
+/// cannot read DataFusion's FILTER.
 fn as_window_call(AggregateFunction { func, mut params }: AggregateFunction) -> WindowFunction {
     if let [argument] = params.args.as_mut_slice()
         && SKIP_NULLS.contains(&func.name())

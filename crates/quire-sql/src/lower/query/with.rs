@@ -20,8 +20,8 @@ use crate::SqlError;
 use crate::lower::value::pinned;
 use crate::lower::{Lowering, Result, Value, too_many_copies};
 
-/// The size of all copies that second and later references get. A chain of queries that each read the one before twice doubles at each
-/// link, and a plan of this size takes the optimizer several seconds.
+/// The limit on the total size of the plan copies for repeated references to WITH queries. A chain of queries that each read the previous
+/// one twice doubles at each link, and a plan of this size takes the optimizer several seconds.
 const COPIED_SIZE_MAX: usize = 200_000;
 
 impl Lowering<'_> {
@@ -45,7 +45,7 @@ impl Lowering<'_> {
         Ok(())
     }
 
-    /// The rows for one reference to a WITH query.
+    /// Returns a copy of a WITH query's plan for one reference. Fails if the copies grow too large.
     pub(super) fn with_query_rows(&mut self, id: Id) -> Result<Option<Rows>> {
         let Some(rows) = self.context.with_queries.get(&id) else { return Ok(None) };
         if !self.context.referenced.insert(id) {
@@ -76,7 +76,7 @@ impl Lowering<'_> {
         Ok(Rows { plan: LogicalPlan::RecursiveQuery(recursion), values })
     }
 
-    /// A term's rows, in representations that hold whatever a step may compute.
+    /// Lowers one term of a recursive query, in representations that hold any value that an iteration may compute.
     fn term(&mut self, term: &Query, whole: &Query) -> Result<Rows> {
         let mut rows = self.query(term, Handles::Used)?;
         for (value, column) in rows.values.iter_mut().zip(&whole.columns) {
@@ -87,7 +87,8 @@ impl Lowering<'_> {
     }
 }
 
-/// DataFusion wants the fields of both terms equal, metadata and nullability included.
+/// Projects one term of a recursive query to the common fields. DataFusion needs the fields of both terms equal, including metadata and
+/// nullability.
 fn term_plan(rows: Rows, names: &[String], columns: &[Value]) -> Result<LogicalPlan> {
     let mut list = List::new(rows.plan);
     for ((value, name), column) in rows.values.into_iter().zip(names).zip(columns) {
