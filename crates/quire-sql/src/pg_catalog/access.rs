@@ -1,4 +1,4 @@
-//! Roles, owners and rights as the catalogs show them, and the functions that ask for them.
+//! Roles, owners and privileges in the system catalogs, and the functions that query them.
 
 use std::sync::Arc;
 
@@ -26,15 +26,16 @@ use crate::postgres::oids::database_oid;
 use crate::postgres::oids::{database_of_oid, schema_name};
 use crate::transaction::scope::ScopeCell;
 
-/// The role whose only member is the owner of the database, with its oid. To the log it is that owner itself: nobody else can be a member.
+/// The oid and name of `pg_database_owner`, whose only member is the database's owner. The log treats the role as that owner, and no other
+/// role can be a member.
 const DATABASE_OWNER: (RoleId, &str) = (RoleId(6171), "pg_database_owner");
 
-/// The role that an `aclitem` names.
+/// Resolves a role name in an `aclitem` to its id.
 pub(super) fn role_of_name(access: &Access, name: &str) -> Option<RoleId> {
     if name == DATABASE_OWNER.1 { Some(DATABASE_OWNER.0) } else { access.role_named(name).map(|role| role.id) }
 }
 
-/// A grant as `aclitem` has it: `role=rights/grantor`, with a star behind what may be given to others.
+/// Formats a grant as an `aclitem`: `role=privileges/grantor`, with a star after each grantable privilege.
 fn item(access: &Access, grant: &Grant) -> String {
     let name = |role: RoleId| if role == PUBLIC { String::new() } else { quoted(&role_name(access, role.0.into())) };
     let mut rights = String::new();
@@ -51,7 +52,7 @@ fn items(access: &Access, grants: &[Grant]) -> ScalarValue {
     texts(grants.iter().map(|grant| item(access, grant)))
 }
 
-/// The rights on something, for a column that is NULL while nobody has said anything of them.
+/// Returns an object's ACL as a catalog column value, or `None` if the object has only its default privileges.
 pub(super) fn rights_on(catalog: &Catalog, target: RightsTarget) -> Option<ScalarValue> {
     let is_said = catalog.access.grants.contains_key(&target) || matches!(target, RightsTarget::Schema(id) if id.is_initial());
     let (owner, shown) = (catalog.owner_of(target), shown_owner(catalog, target));
@@ -61,7 +62,8 @@ pub(super) fn rights_on(catalog: &Catalog, target: RightsTarget) -> Option<Scala
     is_said.then(|| items(&catalog.access, &grants))
 }
 
-/// The schema `public` belongs to whoever owns the database, unless somebody has given it to another.
+/// Returns the owner that the catalogs show for an object: `pg_database_owner` for the schema `public` while the database's owner owns it,
+/// and otherwise the actual owner.
 fn shown_owner(catalog: &Catalog, target: RightsTarget) -> RoleId {
     let owner = catalog.owner_of(target);
     let is_public = |id: &SchemaId| catalog.schemas.get(id).is_some_and(|schema| schema.name == "public");
@@ -69,7 +71,7 @@ fn shown_owner(catalog: &Catalog, target: RightsTarget) -> RoleId {
     if is_first && owner == catalog.owner_of(RightsTarget::Database(catalog.database)) { DATABASE_OWNER.0 } else { owner }
 }
 
-/// An owner's oid.
+/// Returns the oid of an object's owner, as a catalog column value.
 pub(super) fn owner(catalog: &Catalog, target: RightsTarget) -> ScalarValue {
     oid(shown_owner(catalog, target).0)
 }
@@ -86,7 +88,7 @@ fn config(settings: &[(String, String)]) -> Option<ScalarValue> {
     (!settings.is_empty()).then(|| texts(stored_settings::shown(settings)))
 }
 
-/// `pg_roles`, and `pg_authid`, which has the verifiers of passwords.
+/// Returns the rows of `pg_roles`, or with `shows_passwords` those of `pg_authid`, which include password verifiers.
 pub(super) fn roles(catalog: &Catalog, shows_passwords: bool) -> Vec<Row> {
     let row = |role: &RoleDef| {
         let mut row = Row::from([
@@ -115,7 +117,7 @@ pub(super) fn roles(catalog: &Catalog, shows_passwords: bool) -> Vec<Row> {
     catalog.access.roles.values().map(|role| row(role)).chain([row(&database_owner)]).collect()
 }
 
-/// `pg_user`, and `pg_shadow`, which has the verifiers of passwords.
+/// Returns the rows of `pg_user`, or with `shows_passwords` those of `pg_shadow`, which include password verifiers.
 pub(super) fn users(catalog: &Catalog, shows_passwords: bool) -> Vec<Row> {
     let row = |role: &RoleDef| {
         let password = if shows_passwords { role.password.as_ref().map(|password| password.0.clone()) } else { Some("********".into()) };
@@ -135,7 +137,7 @@ pub(super) fn users(catalog: &Catalog, shows_passwords: bool) -> Vec<Row> {
     catalog.access.roles.values().filter(|role| role.logs_in).map(|role| row(role)).collect()
 }
 
-/// `pg_group`.
+/// Returns the rows of `pg_group`.
 pub(super) fn groups(catalog: &Catalog) -> Vec<Row> {
     let members = |group: RoleId| catalog.access.members.keys().filter(move |(of, _)| *of == group).map(|(_, member)| i64::from(member.0));
     let groups = catalog.access.roles.values().filter(|role| !role.logs_in);
@@ -144,7 +146,7 @@ pub(super) fn groups(catalog: &Catalog) -> Vec<Row> {
     groups.map(|role| row(role)).collect()
 }
 
-/// `pg_auth_members`.
+/// Returns the rows of `pg_auth_members`.
 pub(super) fn members(catalog: &Catalog) -> Vec<Row> {
     let members = catalog.access.members.iter().map(|((group, member), membership)| {
         Row::from([
@@ -157,7 +159,7 @@ pub(super) fn members(catalog: &Catalog) -> Vec<Row> {
     members.collect()
 }
 
-/// `pg_db_role_setting`: what the sessions of a role, or in a database, begin with.
+/// Returns the rows of `pg_db_role_setting`: the initial settings for the sessions of each role and database.
 pub(super) fn role_settings(catalog: &Catalog) -> Vec<Row> {
     let row = |database, role, settings: &[(String, String)]| {
         Some(Row::from([("setdatabase", database), ("setrole", role), ("setconfig", config(settings)?)]))
@@ -170,7 +172,7 @@ pub(super) fn role_settings(catalog: &Catalog) -> Vec<Row> {
     roles.chain(databases).collect()
 }
 
-/// `pg_default_acl`.
+/// Returns the rows of `pg_default_acl`.
 pub(super) fn defaults(catalog: &Catalog) -> Vec<Row> {
     let rows = catalog.own_defaults().enumerate().map(|(position, (of, grants))| {
         let kind = match of.kind {
@@ -181,7 +183,7 @@ pub(super) fn defaults(catalog: &Catalog) -> Vec<Row> {
             ObjectKind::Table | ObjectKind::Database | ObjectKind::Column => "r",
         };
         Row::from([
-            // They have no ids: a number that stays while the definitions do.
+            // Default privileges have no ids. The position is stable while the definitions are.
             ("oid", oid(1 + position as i64)),
             ("defaclrole", oid(of.owner.0)),
             ("defaclnamespace", oid(of.schema.map_or(0, |schema| schema.0))),
@@ -192,7 +194,7 @@ pub(super) fn defaults(catalog: &Catalog) -> Vec<Row> {
     rows.collect()
 }
 
-/// What of the catalog a role may know of by `information_schema`: what it has a right on.
+/// Returns a copy of the catalog with only the relations that a role has a privilege on, for `information_schema`.
 pub(super) fn visible_to(role: RoleId, catalog: &Catalog) -> Catalog {
     let mut visible = catalog.clone();
     let sees = |id: TableId, kind: ObjectKind| {
@@ -209,7 +211,7 @@ pub(super) fn visible_to(role: RoleId, catalog: &Catalog) -> Catalog {
 
 // --- information_schema -------------------------------------------------------------------------
 
-/// `table_privileges` and `column_privileges`.
+/// Returns the rows of `information_schema.table_privileges`, or with `of_columns` those of `column_privileges`.
 pub(super) fn privileges(catalog: &Catalog, of_columns: bool) -> Vec<Row> {
     let access = &catalog.access;
     let name = |role: RoleId| if role == PUBLIC { "PUBLIC".to_string() } else { access.name_of(role) };
@@ -227,7 +229,7 @@ pub(super) fn privileges(catalog: &Catalog, of_columns: bool) -> Vec<Row> {
         let mut add = |grant: &Grant, column: Option<&str>| {
             let rights = if column.is_some() { grant.rights & ObjectKind::Column.rights() } else { grant.rights };
             for (right, _, privilege) in rights.each() {
-                // An owner may give what is his.
+                // An owner may always grant privileges.
                 let is_grantable = grant.grantable.contains(right) || grant.to == catalog.owner_of(RightsTarget::Relation(id));
                 let yes = |yes| text(if yes { "YES" } else { "NO" });
                 let mut row = Row::from([
@@ -258,7 +260,7 @@ pub(super) fn privileges(catalog: &Catalog, of_columns: bool) -> Vec<Row> {
     rows
 }
 
-/// `enabled_roles` and `applicable_roles`: what the session's role is a member of.
+/// Returns the rows of `enabled_roles` and `applicable_roles` in `information_schema`: the roles whose privileges `role` has.
 pub(super) fn enabled_roles(catalog: &Catalog, role: RoleId) -> Vec<Row> {
     let access = &catalog.access;
     let enabled = access.roles.values().filter(|of| access.has_rights_of(role, of.id));
@@ -323,7 +325,7 @@ fn role_name(access: &Access, id: i64) -> String {
     role.map_or_else(|| format!("unknown (OID={id})"), |role| role.name.clone())
 }
 
-/// `acldefault(kind, owner)`: who may do what with something of which no GRANT says it.
+/// Implements `acldefault(kind, owner)`: the privileges on an object before any GRANT or REVOKE.
 fn default_rights(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
     let kinds = text_of(argument(args, 0)?)?;
     let owners = cast(argument(args, 1)?, &DataType::Int64).map_err(wrong_argument)?;
@@ -374,7 +376,8 @@ fn role_of(access: &Access, name: &Name) -> Result<RoleId, SqlError> {
     }
 }
 
-/// `SELECT, INSERT WITH GRANT OPTION`: each with whether it is to be grantable. 22023 for one that there is not on this kind.
+/// Parses a privilege list such as `SELECT, INSERT WITH GRANT OPTION` into privileges with their grant options. Fails with 22023 for a
+/// privilege that this kind of object lacks.
 fn asked(text: &str, kind: ObjectKind) -> Result<Vec<(Rights, bool)>, SqlError> {
     let one = |text: &str| {
         let upper = text.trim().to_uppercase();
@@ -387,7 +390,7 @@ fn asked(text: &str, kind: ObjectKind) -> Result<Vec<(Rights, bool)>, SqlError> 
     text.split(',').map(one).collect()
 }
 
-/// Whether a role has one of the rights on something. NULL for what is not there.
+/// Whether a role has any of the wanted privileges on an object. Returns `None` if the object does not exist.
 fn holds(catalog: &Catalog, role: RoleId, target: RightsTarget, wanted: &[(Rights, bool)]) -> Option<bool> {
     if !catalog.has_target(target) {
         return None;
@@ -399,7 +402,8 @@ fn holds(catalog: &Catalog, role: RoleId, target: RightsTarget, wanted: &[(Right
     Some(wanted.iter().any(|wanted| !has(wanted).is_empty()))
 }
 
-/// The roles that are asked about, and the arguments behind them.
+/// Splits the optional role argument off a privilege function's arguments. Returns the role for each row, by default the current role, and
+/// the remaining arguments.
 fn asked_roles<'a>(
     cell: &ScopeCell,
     args: &'a [ArrayRef],
@@ -436,11 +440,11 @@ fn on(
         };
         let wanted = asked(wanted, kind)?;
         let target = find(&seen, name)?;
-        // The system's schemas are not in the catalog, and everybody may use them.
+        // The system schemas are not in the catalog, and every role may use them.
         let is_system = [PG_CATALOG, INFORMATION_SCHEMA].map(RightsTarget::Schema).iter().any(|schema| target.as_ref() == Some(schema));
         out.push(match is_system {
             true => Some(wanted.iter().any(|(right, grantable)| *right == Rights::USAGE && !grantable)),
-            // So are its functions, and everybody may call them.
+            // Nor are the built-in functions, and every role may call them.
             false if kind == ObjectKind::Function && target.is_none() => Some(wanted.iter().any(|(_, grantable)| !grantable)),
             false => target.and_then(|target| holds(seen.catalog, role, target, &wanted)),
         });
@@ -473,7 +477,7 @@ fn on_relations(cell: &ScopeCell, args: &[ArrayRef], rows: usize, kind: ObjectKi
     Ok(Arc::new(BooleanArray::from(out)))
 }
 
-/// The system's own relations are for everybody to read, but for passwords.
+/// Whether a role has any of the wanted privileges on a system relation. Every role may read system relations, except those with passwords.
 fn on_system_relation(catalog: &Catalog, id: i64, role: RoleId, wanted: &[(Rights, bool)]) -> Option<bool> {
     let relation = crate::pg_catalog::row_cache::system_relation(id)?;
     let is_open = secrets_refusal(relation.name).is_none();
@@ -527,7 +531,7 @@ fn column_of(catalog: &Catalog, id: TableId, name: &Name) -> Option<ColumnId> {
     }
 }
 
-/// `pg_has_role([user,] role, privilege)`
+/// Implements `pg_has_role([user,] role, privilege)`.
 fn has_role(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SqlError> {
     let (roles, args) = asked_roles(cell, args, 2, rows)?;
     let (catalog, wanted) = (cell.catalog(), text_of(argument(args, 1)?)?);

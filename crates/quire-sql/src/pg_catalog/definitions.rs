@@ -1,4 +1,4 @@
-//! Stored definitions as users see them. A text that no longer binds is shown as it is stored, so that its owner can make it again.
+//! Formats stored definitions for users. A text that no longer binds is shown as it is stored, so that its owner can recreate the object.
 //!
 //! A column of type `pg_node_tree` holds a [`Node`], which only says where the definition is. `pg_get_expr` binds and prints it.
 
@@ -21,7 +21,7 @@ use crate::transaction::scope::ScopeCell;
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Node {
     ColumnDefault,
-    /// A CHECK, or an index's predicate.
+    /// The condition of a CHECK constraint, or the predicate of a partial index.
     Condition,
     IndexKeys,
     PartitionKeys,
@@ -38,13 +38,14 @@ impl Node {
         [ColumnDefault, Condition, IndexKeys, PartitionKeys, PolicyUsing, PolicyCheck, DomainDefault, DomainCheck, ArgumentDefaults]
     };
 
-    /// Refers to the expression at a place in a table, a domain or a function.
+    /// Builds the `pg_node_tree` value that refers to the expression at position `place` in the table, domain or function `owner`.
     pub(super) fn of(self, owner: u32, place: usize) -> ScalarValue {
         text(format!("{{{self:?} {owner} {place}}}"))
     }
 }
 
-/// `pg_get_expr`. A partition's bound is its own text.
+/// Implements `pg_get_expr`: formats the expression that a `pg_node_tree` value refers to. A partition bound is stored as text, and is
+/// returned unchanged.
 pub(super) fn expression(seen: &Seen<'_>, node: &str, pretty: bool) -> Option<String> {
     let Some(reference) = node.strip_prefix('{') else { return Some(node.into()) };
     let mut words = reference.strip_suffix('}')?.split(' ');
@@ -82,7 +83,7 @@ pub(super) fn shown(cell: &ScopeCell, site: Site<'_>, sql: &str, pretty: bool) -
     site.read(&env, sql).and_then(|bound| bound.shown(&env, pretty)).unwrap_or_else(|_| sql.into())
 }
 
-/// A CHECK, or an index's predicate.
+/// Formats the stored condition of a CHECK constraint or a partial index.
 pub(super) fn condition(cell: &ScopeCell, table: &TableDef, sql: &str, pretty: bool) -> String {
     shown(cell, Site::Table(table, Clause::Check), sql, pretty)
 }
@@ -96,7 +97,7 @@ pub(super) fn policy(cell: &ScopeCell, table: &TableDef, condition: &PolicyExpr,
     shown(cell, Site::Policy(table, &condition.reads), &condition.sql, pretty)
 }
 
-/// A column's DEFAULT, or the expression that generates it.
+/// Formats a column's DEFAULT or generation expression, if it has one.
 pub(super) fn default(cell: &ScopeCell, table: &TableDef, column: &ColumnDef, pretty: bool) -> Option<String> {
     let (name, ty) = (&column.name, Type::of_column(column, &cell.catalog()));
     Some(match &column.generated {
@@ -105,12 +106,12 @@ pub(super) fn default(cell: &ScopeCell, table: &TableDef, column: &ColumnDef, pr
     })
 }
 
-/// A view's query; `None` if it no longer binds.
+/// Binds a view's query. Returns `None` if it no longer binds.
 pub(super) fn view_query(cell: &ScopeCell, view: &ViewDef) -> Option<Query> {
     stored::view(&SessionEnvironment::new(cell), view).ok().map(|(query, _)| query)
 }
 
-/// `pg_get_viewdef`
+/// Formats a view's query, for `pg_get_viewdef`.
 pub(super) fn view(seen: &Seen<'_>, view: &ViewDef, pretty: bool, wrap: Option<i64>) -> String {
     let names: Vec<String> = match view.rows_in().and_then(|rows| seen.catalog.tables.get(&rows)) {
         Some(rows) => rows.columns.iter().map(|column| column.name.clone()).collect(),
@@ -122,7 +123,7 @@ pub(super) fn view(seen: &Seen<'_>, view: &ViewDef, pretty: bool, wrap: Option<i
     view_query(seen.cell, view).as_ref().and_then(print).unwrap_or_else(|| format!(" {};", view.sql))
 }
 
-/// The columns of a view. The catalog stores neither their domains nor their digits of a second, which the query tells.
+/// Returns a view's columns. Their domains and fractional-second precision are not stored in the catalog, and are derived from the query.
 pub(super) fn view_columns(seen: &Seen<'_>, view: &ViewDef) -> Vec<ColumnDef> {
     let mut columns = quire_binder::tree::as_table(view).columns;
     columns

@@ -7,7 +7,7 @@ use crate::base::builtin::MODDATETIME;
 use crate::postgres::builtin_functions::MODDATETIME_OID;
 use crate::postgres::fixed_rows;
 
-/// The functions that `pg_type` names for the types of extensions. Some drivers choose their codecs by these names.
+/// The I/O functions that `pg_type` names for the types of extensions. Some drivers choose their codecs by these names.
 const OF_EXTENSIONS: [&str; 20] = [
     "citextin",
     "citextout",
@@ -30,10 +30,10 @@ const OF_EXTENSIONS: [&str; 20] = [
     "ltxtq_recv",
     "ltxtq_send",
 ];
-/// The oid of the first of those functions.
+/// The oid of the first I/O function of the extensions' types. The others follow consecutively.
 const FIRST_OF_EXTENSIONS: i64 = 13_984;
 
-/// All functions, by oid.
+/// The oid and name of each built-in function, sorted by oid.
 static NAMES: LazyLock<Vec<(i64, &str)>> = LazyLock::new(|| {
     fixed_rows::by_oid("pg_proc", "proname")
         .chain((FIRST_OF_EXTENSIONS..).zip(OF_EXTENSIONS))
@@ -41,12 +41,12 @@ static NAMES: LazyLock<Vec<(i64, &str)>> = LazyLock::new(|| {
         .collect()
 });
 
-/// The least oid among the functions of a name.
+/// Returns the lowest oid among the built-in functions with this name.
 pub(super) fn function_oid(name: &str) -> Option<i64> {
     functions_named(name).first().copied()
 }
 
-/// The oids of all functions of a name, the least first.
+/// Returns the oids of all built-in functions with this name, in ascending order.
 pub(super) fn functions_named(name: &str) -> &'static [i64] {
     static OIDS: LazyLock<HashMap<&'static str, Vec<i64>>> = LazyLock::new(|| {
         let mut oids: HashMap<&str, Vec<i64>> = HashMap::new();
@@ -60,7 +60,7 @@ pub(super) fn function_by_oid(oid: i64) -> Option<&'static str> {
     NAMES.binary_search_by_key(&oid, |(oid, _)| *oid).ok().map(|at| NAMES[at].1)
 }
 
-/// The oid of a language.
+/// Returns the oid of the function language with this name.
 pub(super) fn language_oid(name: &str) -> Option<i64> {
     fixed_rows::by_oid("pg_language", "lanname").find(|(_, known)| *known == name).map(|(oid, _)| oid)
 }

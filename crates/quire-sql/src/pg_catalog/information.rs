@@ -20,10 +20,10 @@ use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::{access, information_usage};
 use crate::postgres::oids::schema_name;
 
-/// Bytes that a text without a length may have, by the standard's count.
+/// The `character_octet_length` that `information_schema` reports for a text type without a length limit.
 const OCTETS_MAX: i64 = 1 << 30;
 
-/// Rows of one of its relations. Those of what does not exist here have none.
+/// Returns the rows of the `information_schema` relation `name`. Relations for features that Quire lacks are empty.
 pub(super) fn rows(seen: &Seen<'_>, name: &str, role: RoleId) -> Vec<Row> {
     let catalog = seen.catalog;
     match name {
@@ -133,7 +133,7 @@ fn columns(seen: &Seen<'_>) -> Vec<Row> {
     rows
 }
 
-/// The columns that describe a type, wherever it stands.
+/// Returns the `information_schema` columns that describe a data type.
 pub(super) fn of_type(catalog: &Catalog, ty: SqlType) -> Row {
     let mut row = column(catalog, Row::default(), 1, "", ty, true);
     types::of_column(catalog, ty).into_iter().for_each(|of| row.extend(of));
@@ -168,7 +168,7 @@ fn column(catalog: &Catalog, mut row: Row, number: usize, name: &str, ty: SqlTyp
             row.insert("numeric_precision_radix", int(10));
             if let Some(digits) = digits {
                 row.insert("numeric_precision", int(digits.precision));
-                // PostgreSQL shows the bits of one below 0, too.
+                // PostgreSQL also shows the raw bits of a negative scale.
                 row.insert("numeric_scale", int(digits.scale & 0x7FF));
             }
         }
@@ -231,7 +231,7 @@ fn views(seen: &Seen<'_>) -> Vec<Row> {
     rows.collect()
 }
 
-/// The constraint by its name, and no table.
+/// Returns the `information_schema` columns with a constraint's catalog, schema and name.
 fn constraint_name(catalog: &Catalog, table: &TableDef, name: &str) -> Row {
     Row::from([
         ("constraint_catalog", text(catalog.own_name())),
@@ -280,13 +280,13 @@ fn constraints(catalog: &Catalog) -> Vec<Row> {
     rows
 }
 
-/// To the standard NOT NULL is a CHECK: the name that PostgreSQL makes up for each, and its column.
+/// Lists a table's NOT NULL columns, each with the name that PostgreSQL generates for it, since the standard treats NOT NULL as a CHECK.
 fn not_null_checks(table: &TableDef) -> impl Iterator<Item = (String, &ColumnDef)> {
     let columns = (1..).zip(&table.columns).filter(|(_, column)| !column.nullable);
     columns.map(|(number, column): (usize, _)| (format!("{}_{}_{number}_not_null", table.schema.0, table.id.0), column))
 }
 
-/// UNIQUE with NULLS NOT DISTINCT.
+/// Whether an index backs a UNIQUE constraint with NULLS NOT DISTINCT.
 fn is_unique_constraint(kind: &ConstraintKind) -> bool {
     kind.is_unique() && kind.index_form().is_some_and(|form| form.constraint)
 }
@@ -317,7 +317,7 @@ fn key_columns(catalog: &Catalog) -> Vec<Row> {
     rows
 }
 
-/// Where the column that a foreign key's column refers to stands in the key that it belongs to.
+/// Returns the 1-based position, within the referenced key, of the column that a foreign key's column refers to.
 fn position_in_key(catalog: &Catalog, kind: &ConstraintKind, column: usize) -> Option<usize> {
     let ConstraintKind::ForeignKey { references, referenced, .. } = kind else { return None };
     let (_, _, key) = referenced_key(catalog.tables.get(references)?, referenced)?;
@@ -361,7 +361,7 @@ fn rule(action: ReferentialAction) -> &'static str {
     }
 }
 
-/// Columns that constraints speak of: of a foreign key those that it refers to.
+/// Returns the rows of `information_schema.constraint_column_usage`. For a foreign key these are the referenced columns.
 fn used_columns(seen: &Seen<'_>) -> Vec<Row> {
     let catalog = seen.catalog;
     let mut rows = vec![];
@@ -424,7 +424,7 @@ fn checks(seen: &Seen<'_>) -> Vec<Row> {
     rows
 }
 
-/// A row of `columns` with all that the column's type says.
+/// Builds a row of `information_schema.columns`, with all details of the column's type.
 fn typed_column(catalog: &Catalog, relation: Row, number: usize, def: &ColumnDef) -> Row {
     let (mut row, ty) = (column(catalog, relation, number, &def.name, def.ty, def.nullable), Type::of_column(def, catalog));
     types::of_column(catalog, def.ty).into_iter().chain(domains::of_column(catalog, def)).for_each(|more| row.extend(more));

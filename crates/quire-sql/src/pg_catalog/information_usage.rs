@@ -1,4 +1,4 @@
-//! The views of `information_schema` that tell what things are made of: items of arrays, parts of composite types, tables of views and
+//! The views of `information_schema` that list the parts of objects: array elements, attributes of composite types, tables of views and
 //! columns of triggers.
 
 use quire_types::{Catalog, SchemaId, SqlType, TypeKind};
@@ -8,12 +8,12 @@ use crate::pg_catalog::information::{of_type, relation};
 use crate::pg_catalog::rows::{Row, count, text};
 use crate::postgres::oids::schema_name;
 
-/// A thing's database, schema and name, in columns that are so called.
+/// Builds a row with an object's database, schema and name, under the three given column names.
 fn named(catalog: &Catalog, schema: SchemaId, name: &str, columns: [&'static str; 3]) -> Row {
     Row::from([(columns[0], text(catalog.own_name())), (columns[1], text(schema_name(catalog, schema))), (columns[2], text(name))])
 }
 
-/// `element_types`: the items of the columns that are arrays. Their types have no lengths here.
+/// Returns the rows of `information_schema.element_types`: the element types of array columns, without their lengths.
 pub(super) fn element_types(catalog: &Catalog) -> Vec<Row> {
     let tables = plain_tables(catalog).map(|table| (table.schema, &table.name, table.columns.iter().map(|column| column.ty).collect()));
     let views =
@@ -32,7 +32,7 @@ pub(super) fn element_types(catalog: &Catalog) -> Vec<Row> {
     rows
 }
 
-/// `attributes`: the parts of composite types.
+/// Returns the rows of `information_schema.attributes`: the attributes of composite types.
 pub(super) fn attributes(catalog: &Catalog) -> Vec<Row> {
     const OF_PART: [(&str, &str); 3] =
         [("udt_catalog", "attribute_udt_catalog"), ("udt_schema", "attribute_udt_schema"), ("udt_name", "attribute_udt_name")];
@@ -51,7 +51,7 @@ pub(super) fn attributes(catalog: &Catalog) -> Vec<Row> {
     rows
 }
 
-/// `user_defined_types`, which to the standard are the composite ones.
+/// Returns the rows of `information_schema.user_defined_types`, which lists only composite types.
 pub(super) fn composite_types(catalog: &Catalog) -> Vec<Row> {
     let rows = catalog.types.0.values().filter(|ty| matches!(ty.kind, TypeKind::Composite(_))).map(|ty| {
         let mut row =
@@ -63,7 +63,7 @@ pub(super) fn composite_types(catalog: &Catalog) -> Vec<Row> {
     rows.collect()
 }
 
-/// `view_table_usage`.
+/// Returns the rows of `information_schema.view_table_usage`.
 pub(super) fn tables_of_views(catalog: &Catalog) -> Vec<Row> {
     let mut rows = vec![];
     for view in plain_views(catalog) {
@@ -81,7 +81,7 @@ pub(super) fn tables_of_views(catalog: &Catalog) -> Vec<Row> {
     rows
 }
 
-/// `triggered_update_columns`: those of UPDATE OF.
+/// Returns the rows of `information_schema.triggered_update_columns`: the columns in triggers' UPDATE OF clauses.
 pub(super) fn columns_of_triggers(catalog: &Catalog) -> Vec<Row> {
     let mut rows = vec![];
     for trigger in catalog.triggers.values() {

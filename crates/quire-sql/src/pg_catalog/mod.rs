@@ -1,9 +1,9 @@
-//! Postgres' system catalogs over our definitions.
+//! PostgreSQL's system catalogs, built from Quire's definitions.
 //!
-//! `relations` knows every relation and its columns; `fixed` has the rows that are the same everywhere (types, functions, operators);
-//! the other files make rows from what the session sees, by subject, so that oids, keys and defaults are the real ones. They are made for the
-//! first query that names them, and kept for others that see the same definitions ([`row_cache`]). What is not mentioned in [`SystemSchema::rows`]
-//! has no rows.
+//! `relations` knows every relation and its columns, and `fixed_rows` has the rows that are the same everywhere (types, functions,
+//! operators). The files here build rows from what the session sees, by subject, so that oids, keys and defaults are the real ones. Rows
+//! are built for the first query that names their relation, and cached for others that see the same definitions ([`row_cache`]). A relation
+//! that [`SystemSchema::rows`] does not mention has no such rows.
 
 mod access;
 pub(crate) mod definitions;
@@ -54,7 +54,7 @@ use crate::postgres::fixed_rows;
 use crate::postgres::relations::{self, Relation};
 use crate::transaction::scope::ScopeCell;
 
-/// Gives a session its `pg_catalog`, its `information_schema` and the functions that ask the session.
+/// Registers a session's `pg_catalog`, its `information_schema` and the functions that read the session's state.
 pub(crate) fn register(database: &Arc<Database>, cell: &Arc<ScopeCell>, context: &SessionContext, client: &StorageClient) -> Result<()> {
     for schema in ["pg_catalog", "information_schema"] {
         database.register_schema(schema, Arc::new(SystemSchema { schema, cell: cell.clone(), client: client.clone() }))?;
@@ -78,7 +78,7 @@ pub(crate) fn register(database: &Arc<Database>, cell: &Arc<ScopeCell>, context:
 struct SystemSchema {
     schema: &'static str,
     cell: Arc<ScopeCell>,
-    /// For what only storage knows.
+    /// The storage client, for the views whose rows come from storage nodes.
     client: StorageClient,
 }
 
@@ -133,7 +133,7 @@ impl SystemSchema {
             let settings = self.cell.settings().lock().in_force().clone();
             let display = (path.to_vec(), settings.planning.time_zone.to_string(), settings.planning.style);
             let of_users = match name {
-                // These say more than definitions do.
+                // These depend on more than definitions, so they are not cached.
                 "pg_settings" | "pg_sequences" | "pg_prepared_statements" | "pg_cursors" | "enabled_roles" | "applicable_roles" => make()?,
                 _ if name.starts_with("pg_stat") || name == "pg_timezone_names" => make()?,
                 _ if is_own_view => make()?,
@@ -236,7 +236,7 @@ impl SystemSchema {
     }
 }
 
-/// Rows about the system relations themselves, made once.
+/// Returns the cached rows of `pg_class` or `pg_attribute` that describe the system relations themselves, or `None` for any other relation.
 fn system_batch(relation: &'static Relation) -> Result<Option<RecordBatch>> {
     static MADE: LazyLock<Mutex<HashMap<&'static str, RecordBatch>>> = LazyLock::new(Mutex::default);
     let rows: fn() -> Vec<Row> = match (relation.schema, relation.name) {

@@ -1,6 +1,7 @@
-//! What was made of a version of the catalog, kept for the queries that come after: a version stays what it is, and tools ask for it again and again.
+//! Caches the system catalog rows and oid lookups for each version of the catalog. A version never changes, and tools query it again and
+//! again.
 //!
-//! Statements that define something make another version, and so does a transaction with definitions of its own.
+//! Each DDL statement creates another version, and so does a transaction with definitions of its own.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::{Arc, OnceLock, Weak};
@@ -15,9 +16,10 @@ use crate::names::materialized_views::plain_views;
 use crate::postgres::oids::{composite_class_oid, constraint_oid, index_oid};
 use crate::postgres::relations::{self, Relation};
 
-/// Versions of which something is kept: the one that is committed, the one before, and those of two transactions that define something.
+/// The number of catalog versions that are cached: the committed one, its predecessor, and those of two transactions that run DDL.
 const VERSIONS_MAX: usize = 4;
-/// Of a version's rows. Those of some thousands of tables fit; what does not is made anew for each query.
+/// The size limit for the cached rows of one catalog version. The rows for some thousands of tables fit; rows beyond the limit are rebuilt
+/// for each query.
 const KEPT_BYTES_MAX: usize = 64 << 20;
 
 pub(crate) struct Known {
@@ -29,14 +31,14 @@ pub(crate) struct Known {
 /// The settings by which definitions are printed: search path, time zone and style.
 type Display = (Vec<String>, String, Style);
 
-/// Rows of system relations, with the settings that they were made for.
+/// The cached rows of system relations by relation oid, each with the display settings that they were built for.
 #[derive(Default)]
 struct Rows {
     kept: HashMap<i64, (Display, RecordBatch)>,
     bytes: usize,
 }
 
-/// Where things are, by their oids and names.
+/// An index of a catalog version's relations and constraints, by oid and by name.
 #[derive(Default)]
 struct Places {
     relations: HashMap<i64, Place>,
@@ -46,13 +48,13 @@ struct Places {
     referenced: HashSet<TableId>,
 }
 
-/// What has an entry in `pg_class`.
+/// The user-defined object behind a row of `pg_class`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Place {
     Table(TableId),
     View(TableId),
     Sequence(TableId),
-    /// The index's table, and its ordinal among the constraints.
+    /// An index, identified by its table and its ordinal among that table's constraints.
     Index(TableId, usize),
     /// A composite type.
     Composite(TypeId),
@@ -74,7 +76,7 @@ impl Known {
         known
     }
 
-    /// The rows of a system relation, made if they were not before.
+    /// Returns the cached rows of a system relation, or builds them with `make` and caches them.
     pub(super) fn rows(&self, relation: &Relation, display: Display, make: impl FnOnce() -> Result<RecordBatch>) -> Result<RecordBatch> {
         if let Some((_, rows)) = self.rows.lock().kept.get(&relation.oid).filter(|(of, _)| *of == display) {
             return Ok(rows.clone());
@@ -96,17 +98,17 @@ impl Known {
         self.places.get_or_init(|| Places::of(catalog))
     }
 
-    /// What of the users' has that oid in `pg_class`.
+    /// Looks up a user-defined relation by its oid in `pg_class`.
     pub(super) fn relation(&self, catalog: &Catalog, oid: i64) -> Option<Place> {
         self.places(catalog).relations.get(&oid).copied()
     }
 
-    /// What of the users' has that name in `pg_class`.
+    /// Looks up the oid of a user-defined relation by schema and name.
     pub(super) fn relation_named(&self, catalog: &Catalog, schema: SchemaId, name: &str) -> Option<i64> {
         self.places(catalog).names.get(&schema)?.get(name).copied()
     }
 
-    /// A constraint's table, and its ordinal there.
+    /// Looks up a constraint by oid, and returns its table and its ordinal in that table.
     pub(super) fn constraint<'a>(&self, catalog: &'a Catalog, oid: i64) -> Option<(&'a Arc<TableDef>, usize)> {
         let (table, ordinal) = self.places(catalog).constraints.get(&oid)?;
         Some((catalog.tables.get(table)?, *ordinal))
@@ -154,7 +156,7 @@ impl Places {
 }
 
 impl Place {
-    /// Its schema and name.
+    /// Returns the schema and name of the relation.
     pub(super) fn named(self, catalog: &Catalog) -> Option<(SchemaId, &str)> {
         match self {
             Place::Table(id) => catalog.tables.get(&id).map(|table| (table.schema, table.name.as_str())),

@@ -1,4 +1,4 @@
-//! Rows of a catalog, made from definitions.
+//! Builds the rows of system catalogs, and converts them to Arrow batches.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use quire_values::TimeContext;
 use crate::pg_catalog::function_oids::function_oid;
 use crate::postgres::relations::{Column, Relation};
 
-/// A row: the columns that matter. Of the others, those that may be NULL are, and the rest have their type's zero.
+/// A row of a system catalog, as named values. Unset columns are NULL if they are nullable, and otherwise have their type's zero value.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Row(Vec<(&'static str, ScalarValue)>);
 
@@ -37,18 +37,18 @@ impl Row {
         if let Some(ScalarValue::Int64(number)) = self.get(name, &mut 0) { *number } else { None }
     }
 
-    /// With the columns of another.
+    /// Sets all columns of `other` in this row.
     pub(crate) fn extend(&mut self, other: Row) {
         other.0.into_iter().for_each(|(name, value)| self.insert(name, value));
     }
 
-    /// With these of its columns alone.
+    /// Returns the row with only the named columns.
     pub(crate) fn only(mut self, names: &[&str]) -> Row {
         self.0.retain(|(column, _)| names.contains(column));
         self
     }
 
-    /// With other names for some of its columns.
+    /// Renames columns of the row, given pairs of old and new names.
     pub(crate) fn renamed(mut self, names: &[(&'static str, &'static str)]) -> Row {
         for (column, _) in &mut self.0 {
             if let Some((_, name)) = names.iter().find(|(old, _)| old == column) {
@@ -58,7 +58,8 @@ impl Row {
         self
     }
 
-    /// The value of a column. Rows of a kind have their columns in one order: `place` is where it was in the row before.
+    /// Returns a column's value. `place` caches the column's position from the previous row, since rows of one kind have the same column
+    /// order.
     fn get(&self, name: &str, place: &mut usize) -> Option<&ScalarValue> {
         if self.0.get(*place).is_none_or(|(column, _)| *column != name) {
             *place = self.0.iter().position(|(column, _)| *column == name)?;
@@ -91,25 +92,25 @@ pub(crate) fn truth(value: bool) -> ScalarValue {
     ScalarValue::Boolean(Some(value))
 }
 
-/// An `int2[]` or `int2vector`.
+/// Builds an `int2[]` or `int2vector` value.
 pub(crate) fn numbers(items: impl IntoIterator<Item = i16>) -> ScalarValue {
     let items: Vec<ScalarValue> = items.into_iter().map(|n| ScalarValue::Int16(Some(n))).collect();
     ScalarValue::List(ScalarValue::new_list_nullable(&items, &DataType::Int16))
 }
 
-/// A `text[]`.
+/// Builds a `text[]` value.
 pub(crate) fn texts(items: impl IntoIterator<Item = String>) -> ScalarValue {
     let items: Vec<ScalarValue> = items.into_iter().map(text).collect();
     ScalarValue::List(ScalarValue::new_list_nullable(&items, &DataType::Utf8))
 }
 
-/// An `oidvector` or `oid[]`.
+/// Builds an `oidvector` or `oid[]` value.
 pub(crate) fn oids(items: impl IntoIterator<Item = i64>) -> ScalarValue {
     let items: Vec<ScalarValue> = items.into_iter().map(oid).collect();
     ScalarValue::List(ScalarValue::new_list_nullable(&items, &DataType::Int64))
 }
 
-/// Rows as a batch of the relation's columns.
+/// Converts catalog rows to a batch with the relation's columns.
 pub(crate) fn batch(relation: &Relation, schema: &SchemaRef, rows: &[Row]) -> Result<RecordBatch> {
     let columns = relation.columns.iter().zip(schema.fields());
     let columns = columns.map(|(column, field)| array_of(column, field.data_type(), rows)).collect::<Result<Vec<_>>>()?;
@@ -139,7 +140,8 @@ fn array_of(column: &Column, data_type: &DataType, rows: &[Row]) -> Result<Array
     ScalarValue::iter_to_array(values.collect::<Result<Vec<_>>>()?)
 }
 
-/// Texts, truths and whole numbers, which almost all columns are, without a value on its own for each row; `None` for other columns.
+/// Builds a text, boolean or integer column directly, without a `ScalarValue` for each row; almost all columns have these types. Returns
+/// `None` for other columns.
 fn plain_array(column: &Column, data_type: &DataType, rows: &[Row]) -> Option<ArrayRef> {
     let mut place = 0;
     let number = |row: &Row, place: &mut usize| match row.get(column.name, place) {

@@ -19,7 +19,7 @@ use crate::pg_catalog::{access, definitions};
 use crate::postgres::oids::{database_oid, schema_name};
 use crate::transaction::scope::ScopeCell;
 
-/// `pg_database`.
+/// Returns the rows of `pg_database`.
 pub(super) fn databases(catalog: &Catalog) -> Vec<Row> {
     let row = |database: &Arc<DatabaseDef>| {
         let on = RightsTarget::Database(database.id);
@@ -45,7 +45,7 @@ pub(super) fn databases(catalog: &Catalog) -> Vec<Row> {
     catalog.databases.values().map(row).collect()
 }
 
-/// `pg_settings`: the session's parameters.
+/// Returns the rows of `pg_settings`: the session's run-time parameters.
 pub(super) fn settings(cell: &ScopeCell) -> Vec<Row> {
     let settings = cell.settings().lock();
     let row = |parameter: &Parameter| {
@@ -93,7 +93,7 @@ pub(super) fn may_watch(cell: &ScopeCell, catalog: &Catalog, user: Option<RoleId
     user.map_or_else(|| sees_all(cell, catalog), |user| sees_statements_of(cell, catalog, user))
 }
 
-/// `pg_stat_progress_copy` or `pg_stat_progress_create_index`: such work of this node's sessions.
+/// Returns the rows of `pg_stat_progress_copy` if `of_copies`, otherwise of `pg_stat_progress_create_index`, for this node's sessions.
 pub(super) fn progress(cell: &ScopeCell, of_copies: bool) -> Vec<Row> {
     let catalog = cell.catalog();
     let row = |session: Arc<OpenSession>| {
@@ -125,7 +125,7 @@ pub(super) fn progress(cell: &ScopeCell, of_copies: bool) -> Vec<Row> {
     cell.open_sessions().all().into_iter().filter_map(row).collect()
 }
 
-/// `pg_stat_activity`: the sessions of all nodes.
+/// Returns the rows of `pg_stat_activity` for the sessions of all nodes.
 pub(super) fn activity(cell: &ScopeCell, sessions: Vec<SessionSnapshot>) -> Vec<Row> {
     let catalog = cell.catalog();
     let access = &catalog.access;
@@ -168,7 +168,7 @@ pub(super) fn activity(cell: &ScopeCell, sessions: Vec<SessionSnapshot>) -> Vec<
     sessions.into_iter().map(row).collect()
 }
 
-/// `pg_prepared_statements`.
+/// Returns the rows of `pg_prepared_statements`.
 pub(super) fn prepared_statements(cell: &ScopeCell) -> Vec<Row> {
     let listed = cell.listed.statements.lock();
     let rows = listed.iter().map(|(name, statement)| {
@@ -185,7 +185,7 @@ pub(super) fn prepared_statements(cell: &ScopeCell) -> Vec<Row> {
     rows.collect()
 }
 
-/// `pg_cursors`: those that DECLARE has made.
+/// Returns the rows of `pg_cursors`: the cursors that DECLARE has opened.
 pub(super) fn cursors(cell: &ScopeCell) -> Vec<Row> {
     let listed = cell.listed.cursors.lock();
     let rows = listed.iter().map(|(name, cursor)| {
@@ -206,7 +206,7 @@ pub(super) fn moment(at: Option<i64>) -> ScalarValue {
     ScalarValue::TimestampMicrosecond(at, Some("UTC".into()))
 }
 
-/// `pg_tables`.
+/// Returns the rows of `pg_tables`.
 pub(super) fn tables(seen: &Seen<'_>) -> Vec<Row> {
     let row = |t: &TableDef| {
         Row::from([
@@ -222,7 +222,7 @@ pub(super) fn tables(seen: &Seen<'_>) -> Vec<Row> {
     plain_tables(seen.catalog).map(|t| row(t)).collect()
 }
 
-/// `pg_indexes`.
+/// Returns the rows of `pg_indexes`.
 pub(super) fn indexes(seen: &Seen<'_>) -> Vec<Row> {
     let mut rows = vec![];
     for table in seen.catalog.tables.values() {
@@ -238,7 +238,7 @@ pub(super) fn indexes(seen: &Seen<'_>) -> Vec<Row> {
     rows
 }
 
-/// `pg_views`.
+/// Returns the rows of `pg_views`.
 pub(super) fn views(seen: &Seen<'_>) -> Vec<Row> {
     let row = |v: &ViewDef| {
         Row::from([
@@ -251,7 +251,7 @@ pub(super) fn views(seen: &Seen<'_>) -> Vec<Row> {
     plain_views(seen.catalog).map(|v| row(v)).collect()
 }
 
-/// `pg_matviews`.
+/// Returns the rows of `pg_matviews`.
 pub(super) fn materialized_views(seen: &Seen<'_>) -> Vec<Row> {
     let row = |(table, query): (&TableDef, &ViewDef)| {
         Row::from([

@@ -35,34 +35,35 @@ static RUNS: LazyLock<metrics::Counter> = LazyLock::new(|| metrics::counter!("qu
 /// A bound query with parameters, for the definitions and settings of one statement context.
 pub(crate) struct PreparedQuery {
     query: Query,
-    /// `None` if no program can run the query.
+    /// The analysis of the query; `None` if no row program can run it.
     survey: Option<Survey>,
     keyed_row: Option<KeyedRow>,
     state: Mutex<State>,
 }
 
-/// The result of a run.
+/// The rows from one run of a prepared query.
 pub(crate) enum QueryRows {
-    /// All rows. Those of a locking clause are locked.
+    /// All rows of the result, from a row program. Any rows that a locking clause names are locked.
     Values(ValueRows),
-    /// DataFusion's rows, which are computed where the stream is polled.
+    /// DataFusion's rows, which are computed on the task that polls the stream.
     Stream(SendableRecordBatchStream),
 }
 
 #[derive(Default)]
 struct State {
     program: Option<Arc<Program>>,
-    /// The limit that the program was planned for, unless it has at most one row anyway.
+    /// The row limit that the program was planned for. It is ignored if the query returns at most one row anyway.
     rows_max: Option<usize>,
     is_single: bool,
     is_brief: bool,
-    /// Each run is planned with the values of its parameters, which may prove the predicate of a partial index.
+    /// Whether each run is planned with its parameters' values, which may prove the predicate of a partial index.
     wants_values: bool,
     /// The binary logarithms of the tables' sizes at planning time.
     sizes: Vec<u32>,
-    /// Since the sizes were last compared.
+    /// The work done since the tables' sizes were last checked.
     work: u64,
-    /// Runs that go to DataFusion before the query is planned again, and that number after the next failure.
+    /// The number of runs that go to DataFusion before the query is planned as a row program again. `next_pause` is that number after the
+    /// next failure.
     pause: u32,
     next_pause: u32,
 }
@@ -81,7 +82,7 @@ impl PreparedQuery {
         &self.query.columns
     }
 
-    /// Whether the next run tries a program.
+    /// Whether the next run of the query tries a row program.
     pub(crate) fn is_program(&self) -> bool {
         self.state.lock().program.is_some()
     }
@@ -92,7 +93,7 @@ impl PreparedQuery {
         self.state.lock().is_brief
     }
 
-    /// Whether the query may call a volatile function or one of a user.
+    /// Whether the query may call a volatile or user-defined function.
     pub(crate) fn may_have_effects(&self) -> bool {
         self.survey.as_ref().is_none_or(|survey| survey.has_effects)
     }
@@ -102,7 +103,7 @@ impl PreparedQuery {
         self.keyed_row.as_ref()
     }
 
-    /// Runs the query in the context's scope, with the permits of the statement under way.
+    /// Runs the query in the context's scope, with the current statement's permits.
     pub(crate) async fn run(
         &self,
         context: &mut StatementContext,
@@ -125,7 +126,7 @@ impl PreparedQuery {
         self.start_planned(context, transaction, inputs).await.map(QueryRows::Stream)
     }
 
-    /// Like [`PreparedQuery::run`], with all rows as values.
+    /// Runs the query and collects its rows as values.
     pub(crate) async fn values(
         &self,
         context: &mut StatementContext,
@@ -141,7 +142,7 @@ impl PreparedQuery {
         }
     }
 
-    /// The rows of a program; `None` if there is none or it has given up. Nothing has happened then.
+    /// Runs the query as a row program. Returns `None`, without any side effect, if there is no program or it gives up.
     pub(crate) async fn try_values(
         &self,
         context: &mut StatementContext,
@@ -194,7 +195,7 @@ impl PreparedQuery {
         })
     }
 
-    /// Runs the query of a change for EXPLAIN ANALYZE.
+    /// Runs the query of a DML statement as a row program for EXPLAIN ANALYZE, and records its plan.
     fn analyze<'a>(
         &'a self,
         context: &'a mut StatementContext,
@@ -222,7 +223,7 @@ impl PreparedQuery {
 }
 
 impl State {
-    /// Plans and compiles the query, and gives the row that it names.
+    /// Plans and compiles the query as a row program. Returns its `KeyedRow` if it reads a single row by key.
     fn plan(&mut self, context: &StatementContext, query: Query, survey: &Survey) -> Option<KeyedRow> {
         *self = State { rows_max: self.rows_max, next_pause: self.next_pause, pause: PAUSE_RUNS_MAX, ..State::default() };
         let (plan, wants_values) = planning::plan(context, query, survey);
@@ -252,7 +253,7 @@ impl State {
 
     fn note_failure(&mut self) {
         metrics::counter!("quire_sql_row_programs_abandoned_total").increment(1);
-        // If a program for the very values has failed, values do not help.
+        // If a program planned for the actual values has failed, the values do not help.
         self.wants_values &= self.program.take().is_some();
         (self.is_brief, self.pause, self.next_pause) = (false, self.next_pause, (2 * self.next_pause + 1).min(PAUSE_RUNS_MAX));
     }

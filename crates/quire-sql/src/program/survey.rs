@@ -10,11 +10,12 @@ use quire_types::function_properties::Property;
 
 use super::conditions::is_effect;
 
-/// A statement with more nodes is mostly constants, which Arrow handles better.
+/// The maximum number of tree nodes in the query of a row program. A larger query is mostly constants, which Arrow handles better.
 const NODES_MAX: usize = 20_000;
-/// Bounds the depth of the planner's recursion, of a plan, and of subqueries that wait for each other.
+/// The maximum number of queries within a row program. It bounds the depth of the planner's recursion, of a plan, and of subqueries that
+/// wait for each other.
 const QUERIES_MAX: usize = 40;
-/// The planner keeps a set of relations in the bits of a `u64`.
+/// The maximum number of relations in a row program. The planner keeps a set of relations in the bits of a `u64`.
 const RELATIONS_MAX: usize = 40;
 
 #[derive(Default)]
@@ -35,7 +36,7 @@ pub(super) struct Survey {
 }
 
 impl Survey {
-    /// `None` if only DataFusion can run the query.
+    /// Analyzes a query for the planner of row programs. Returns `None` if only DataFusion can run it.
     pub(super) fn of(query: &Query) -> Option<Survey> {
         let (mut survey, mut is_supported) = (Survey::default(), true);
         query.walk(&mut |node| {

@@ -6,7 +6,7 @@ use quire_binder::tree::{Expr, Id};
 use super::conditions::each_column;
 use super::plan::{Operator, Plan, QueryPlan, SubPlan};
 
-/// Also drops the subplans of alternatives that the planner has rejected.
+/// Removes the unread columns from a plan, and drops the subplans of alternatives that the planner rejected.
 pub(super) fn remove(query: &mut QueryPlan) {
     let needed = query.outputs.iter().copied().collect();
     let mut pass = Pass { needed, unused: std::mem::take(&mut query.subplans), used: HashMap::default() };
@@ -19,7 +19,7 @@ pub(super) fn remove(query: &mut QueryPlan) {
     query.subplans = pass.used;
 }
 
-/// Visits operators against the order in which they run.
+/// The pass that finds a plan's needed columns, by visiting its operators in reverse execution order.
 struct Pass {
     needed: HashSet<Id>,
     unused: HashMap<Id, SubPlan>,
@@ -73,7 +73,7 @@ impl Pass {
     }
 }
 
-/// Adds the columns that a plan sets.
+/// Appends the ids of the columns that a plan sets to `ids`.
 #[recursive::recursive]
 fn add_outputs(plan: &Plan, ids: &mut Vec<Id>) {
     match &plan.operator {

@@ -1,4 +1,4 @@
-//! `pg_advisory_lock` and its kin, by which the sessions of all compute nodes wait for each other.
+//! `pg_advisory_lock` and the related functions, which lock across the sessions of all compute nodes.
 
 use std::sync::Arc;
 
@@ -88,7 +88,7 @@ fn unlock_all(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayR
     Ok(nothing((0..rows).map(|_| true)))
 }
 
-/// The lock that each row names; `None` where an argument is NULL.
+/// Returns the advisory lock that each row's arguments identify, or `None` where an argument is NULL.
 fn named_locks(cell: &ScopeCell, args: &[ArrayRef], mode: Mode) -> Result<Vec<Option<AdvisoryLock>>, SqlError> {
     let named = |key: i64| AdvisoryLock { key, is_pair: args.len() == 2, is_shared: mode == Mode::Shared, database: cell.database() };
     match args {
@@ -101,7 +101,7 @@ fn named_locks(cell: &ScopeCell, args: &[ArrayRef], mode: Mode) -> Result<Vec<Op
     }
 }
 
-/// An argument as integers. A text may be a literal that has no type yet.
+/// Reads an argument as integers. Text is accepted, since it may be an untyped literal.
 fn integers(given: &ArrayRef) -> Result<Vec<Option<i64>>, SqlError> {
     let ty = given.data_type();
     if !(ty.is_signed_integer() || ty.is_null() || ty.is_string()) {

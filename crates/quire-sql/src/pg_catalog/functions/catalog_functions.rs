@@ -1,6 +1,6 @@
-//! Functions that look at the catalogs.
+//! SQL functions that read the system catalogs.
 //!
-//! What does not exist here (rules) has a definition of NULL, as in Postgres for an oid that names nothing.
+//! The definition of an object kind that Quire lacks, such as a rule, is NULL, as in PostgreSQL for an unknown oid.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -96,7 +96,7 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
             Ok(Arc::new(Int64Array::from(vec![schema; n])))
         }),
         ("pg_is_other_temp_schema", DataType::Boolean, |_, args, _| {
-            // Those of other sessions are not to be seen here.
+            // The temporary schemas of other sessions are not visible.
             let schemas = argument(args, 0)?;
             let nulls = schemas.logical_nulls();
             let known = |row| nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
@@ -114,7 +114,7 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
     register_all(context, cell, functions);
 }
 
-/// Definitions of things that do not exist here.
+/// The functions that always return NULL, because they describe objects that Quire does not have.
 const NOTHING: [&str; 5] = [
     "pg_get_ruledef",
     "pg_get_statisticsobjdef",
@@ -123,7 +123,7 @@ const NOTHING: [&str; 5] = [
     "pg_relation_filepath",
 ];
 
-/// All is visible in `pg_catalog`, and what is built in is for everybody.
+/// The functions that always return true: their objects are built in, so they are visible in `pg_catalog` and open to every role.
 const ALWAYS: [&str; 15] = [
     "pg_operator_is_visible",
     "pg_opclass_is_visible",
@@ -142,14 +142,14 @@ const ALWAYS: [&str; 15] = [
     "pg_index_column_has_property",
 ];
 
-/// What is asked beside an oid: a number (of a column, a modifier), and whether the pretty form is wanted.
+/// The optional arguments of a `pg_get_…` function after the oid: a number, such as a column or a wrap width, and the pretty flag.
 #[derive(Clone, Copy, Default)]
 struct Asked {
     number: Option<i64>,
     pretty: bool,
 }
 
-/// A function from an oid to text. A name may stand for the oid of a relation.
+/// Evaluates a function from an oid to text for each row. A relation's name is accepted in place of its oid.
 fn described(cell: &ScopeCell, args: &[ArrayRef], of: fn(&Seen<'_>, i64, Asked) -> Option<String>) -> Result<ArrayRef, SqlError> {
     let scope = cell.get();
     let path = cell.settings().lock().search_path();
@@ -194,7 +194,7 @@ fn format_type(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef
     Ok(Arc::new(shown.finish()))
 }
 
-/// `pg_get_expr`
+/// Implements `pg_get_expr`.
 fn expression(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
     let (scope, path) = (cell.get(), cell.settings().lock().search_path());
     let (seen, is_pretty) = (Seen::of(cell, &scope, &path), flags(args, 2)?);
@@ -208,7 +208,7 @@ fn encoding(_: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlE
     Ok(Arc::new(names.as_string::<i32>().iter().map(|n| n.map(|n| if is_utf8(n) { 6 } else { -1 })).collect::<Int32Array>()))
 }
 
-/// What is built in always is.
+/// Implements `pg_function_is_visible`. Built-in functions are always visible.
 fn function_is_visible(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
     let (scope, path) = (cell.get(), cell.settings().lock().search_path());
     let seen = Seen::of(cell, &scope, &path);
@@ -243,7 +243,7 @@ fn column_is_updatable(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<
     let takes = |(row, oid): (usize, Option<i64>)| {
         let (id, number) = (oid?, numbers.is_valid(row).then(|| numbers.value(row))?);
         let Ok(id) = u32::try_from(id).map(TableId) else { return Some(false) };
-        // System columns take nothing.
+        // System columns are not updatable.
         let Some(column) = usize::try_from(number - 1).ok() else { return Some(false) };
         let triggers = with_triggers(row);
         Some(match scope.catalog.views.get(&id) {

@@ -1,4 +1,4 @@
-//! What a session can ask about its connection and its node: addresses, encryption, when the node started.
+//! SQL functions about a session's connection and its node: addresses, encryption and the node's start time.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -45,7 +45,7 @@ fn started(cell: &ScopeCell, _: &[ArrayRef], rows: usize) -> Result<ArrayRef, Sq
     moment(Some(cell.open_sessions().since)).to_array_of_size(rows).map_err(|error| SqlError::internal(error.to_string()))
 }
 
-/// `pg_stat_ssl`: the sessions of all nodes.
+/// Returns the rows of `pg_stat_ssl` for the sessions of all nodes.
 pub(crate) fn encryption(cell: &ScopeCell, sessions: Vec<SessionSnapshot>) -> Vec<Row> {
     let catalog = cell.catalog();
     let row = |session: SessionSnapshot| {

@@ -1,4 +1,5 @@
-//! `aclexplode` and `pg_options_to_table`: arrays of the catalogs as rows. Each column is a function that gives a list.
+//! `aclexplode` and `pg_options_to_table`, which expand catalog arrays into rows. Each result column is computed by a function that returns
+//! a list.
 
 use std::sync::Arc;
 
@@ -43,7 +44,7 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
     );
 }
 
-/// For each array of texts, what comes of its items, one after the other.
+/// Applies `of` to each item of each text array in the first argument, and returns one list of the concatenated results for each array.
 fn lists<B: ArrayBuilder + Extend<Option<T>>, T>(
     args: &[ArrayRef],
     items: B,
@@ -60,7 +61,7 @@ fn lists<B: ArrayBuilder + Extend<Option<T>>, T>(
     Ok(Arc::new(lists.finish()))
 }
 
-/// One right of an `aclitem`, with the oids of its roles.
+/// One privilege of an `aclitem`, with the oids of its grantee and grantor.
 struct Right {
     to: i64,
     by: i64,
@@ -68,7 +69,7 @@ struct Right {
     is_grantable: bool,
 }
 
-/// Those of `role=rights/grantor`, where a star follows what may be given to others.
+/// Parses an `aclitem` of the form `role=privileges/grantor`, in which a star follows each grantable privilege.
 fn rights(cell: &ScopeCell, item: &str) -> Result<Vec<Right>, SqlError> {
     let malformed = || SqlError::new(sqlstate::INVALID_TEXT_REPRESENTATION, format!("malformed ACL item: \"{item}\""));
     let (to, rest) = before(item, '=').ok_or_else(malformed)?;
@@ -88,7 +89,7 @@ fn rights(cell: &ScopeCell, item: &str) -> Result<Vec<Right>, SqlError> {
     Ok(Rights::ALL.into_iter().filter_map(right).collect())
 }
 
-/// The text before and after the first such character outside of quotes.
+/// Splits a text at the first `separator` that is outside of double quotes.
 fn before(text: &str, separator: char) -> Option<(&str, &str)> {
     let mut is_quoted = false;
     text.split_once(|c| {

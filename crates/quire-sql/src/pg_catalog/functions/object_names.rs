@@ -1,4 +1,4 @@
-//! The names that values of `regclass` and its kind have for a session, and the functions that look for them.
+//! Converts between oids and names for `regclass` and the other `reg*` types, and provides the `to_reg*` functions.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -40,7 +40,7 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
     register_all(context, cell, functions);
 }
 
-/// `to_regclass` and its kind: the oid, or NULL where nothing has the name.
+/// Implements `to_regclass` and the related functions: returns the oid for each name, or NULL if no object has that name.
 fn found(of: Reg, cell: &ScopeCell, args: &[ArrayRef]) -> Result<ArrayRef, SqlError> {
     let (scope, path) = (cell.get(), cell.settings().lock().search_path());
     let seen = Seen::of(cell, &scope, &path);
@@ -55,7 +55,7 @@ fn found(of: Reg, cell: &ScopeCell, args: &[ArrayRef]) -> Result<ArrayRef, SqlEr
 struct SessionNames(Weak<ScopeCell>);
 
 impl SessionNames {
-    /// `None` once the session has ended.
+    /// Calls `ask` with the session's view of the catalog. Returns `None` if the session has ended.
     fn with_seen<T>(&self, ask: impl FnOnce(&Seen<'_>) -> T) -> Option<T> {
         let cell = self.0.upgrade()?;
         let (scope, path) = (cell.get(), cell.settings().lock().search_path());

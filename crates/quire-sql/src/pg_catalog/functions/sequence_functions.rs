@@ -1,4 +1,4 @@
-//! Functions of sequences: `nextval` and its kind.
+//! The sequence functions: `nextval`, `currval`, `setval` and others.
 
 use std::sync::Arc;
 
@@ -76,13 +76,14 @@ fn sequences(cell: &ScopeCell, args: &[ArrayRef]) -> Result<Vec<Option<TableId>>
     Ok(ids)
 }
 
-/// 25006 in a transaction that only reads, unless they are temporary.
+/// Checks that the sequences may be advanced, and returns their ids. Fails with 25006 in a read-only transaction, unless they are
+/// temporary.
 fn to_move(cell: &ScopeCell, ids: Vec<Option<TableId>>, function: &str) -> Result<Vec<Option<TableId>>, SqlError> {
     ids.chunk_by(PartialEq::eq).filter_map(|same| same[0]).try_for_each(|id| cell.check_movable(id, function))?;
     Ok(ids)
 }
 
-/// 42501 when the session's role has none of these rights on one of them.
+/// Checks that the session's role has one of the privileges `any_of` on each sequence, and returns the ids. Fails with 42501 otherwise.
 fn allowed(cell: &ScopeCell, ids: Vec<Option<TableId>>, any_of: Rights) -> Result<Vec<Option<TableId>>, SqlError> {
     let mut last = None;
     for id in ids.iter().flatten() {
@@ -99,7 +100,7 @@ fn each(ids: Vec<Option<TableId>>, of: impl Fn(TableId, usize) -> Result<i64, Sq
     Ok(Arc::new(Int64Array::from(values.collect::<Result<Vec<_>, _>>()?)))
 }
 
-/// `pg_get_serial_sequence(table, column)`: the sequence that the column owns.
+/// Implements `pg_get_serial_sequence(table, column)`: the name of the sequence that the column owns.
 fn serial_sequence(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
     let (tables, columns) = (text_of(argument(args, 0)?)?, text_of(argument(args, 1)?)?);
     let (catalog, path) = (cell.get().catalog, cell.settings().lock().search_path());

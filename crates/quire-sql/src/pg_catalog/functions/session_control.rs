@@ -26,13 +26,13 @@ use crate::SqlError;
 use crate::pg_catalog::functions::udf::{argument, nothing, register_function, wrong_argument};
 use crate::transaction::scope::ScopeCell;
 
-/// How often one who waits on a thread of its own looks whether its statement is still wanted, and for what it waits.
+/// The interval at which a blocking wait checks for cancellation and polls the condition that it waits for.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
-/// A session that ends itself is gone before this is over.
+/// How long a session that terminates itself waits for the termination, which arrives well before that.
 const OWN_END: Duration = Duration::from_secs(10);
 const DAY_SECONDS: f64 = 86_400.0;
 
-/// A `pg_sleep` that holds no thread while it waits.
+/// The name of the variant of `pg_sleep` that holds no thread while it waits.
 const AWAITED_SLEEP: &str = "quire_sleep";
 
 pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
@@ -72,13 +72,14 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
     });
 }
 
-/// The session with this pid, on this node or another.
+/// Finds the session with this pid, on this node or another.
 fn find(cell: &ScopeCell, pid: i32) -> Option<SessionSnapshot> {
     let question = ClusterRequest::Sessions(Some(pid));
     cell.open_sessions().answer(&question).sessions.pop().or_else(|| task::wait(cell.ask_all(question)).sessions.pop())
 }
 
-/// A proxy has to know too, or it might open the session anew on another node.
+/// Sends a cancel or terminate request for a session. A relayed session's proxy must get it too, or it might reopen the session on another
+/// node.
 fn signal(cell: &ScopeCell, session: &SessionSnapshot, signal: ClusterRequest) {
     match cell.open_sessions().find(session.pid).filter(|_| session.proxy.is_none()) {
         Some(_) => cell.open_sessions().answer(&signal),
@@ -86,7 +87,8 @@ fn signal(cell: &ScopeCell, session: &SessionSnapshot, signal: ClusterRequest) {
     };
 }
 
-/// 42501 for a session of a role that the session's own is no member of.
+/// Checks that the current role may cancel or terminate a session. Fails with 42501 unless it has the privileges of that session's role or
+/// of `pg_signal_backend`; only a superuser may signal a superuser.
 fn may_signal(cell: &ScopeCell, session: &SessionSnapshot, what: &str) -> Result<(), SqlError> {
     let (role, catalog) = (cell.identity()?.current, cell.catalog());
     let access = &catalog.access;
@@ -115,7 +117,7 @@ fn not_there(cell: &ScopeCell, pid: i32) -> bool {
     false
 }
 
-/// Whether the session ends in so many milliseconds; if not, the client is told.
+/// Waits up to `timeout` milliseconds for a session to end, and returns whether it did. Warns the client if not.
 fn is_gone_within(cell: &ScopeCell, pid: i32, timeout: u64) -> Result<bool, SqlError> {
     let began = clock::now();
     while find(cell, pid).is_some() {
@@ -129,7 +131,7 @@ fn is_gone_within(cell: &ScopeCell, pid: i32, timeout: u64) -> Result<bool, SqlE
     Ok(true)
 }
 
-/// What comes of each process id, and of the number behind it, which is 0 where there is none. NULL for NULL.
+/// Calls `of` for each row's pid and optional second argument, which defaults to 0. A NULL argument yields NULL.
 fn each_session(args: &[ArrayRef], of: impl Fn(i32, i64) -> Result<bool, SqlError>) -> Result<ArrayRef, SqlError> {
     let pids = cast(argument(args, 0)?, &DataType::Int32).map_err(wrong_argument)?;
     let numbers = args.get(1).map(|numbers| cast(numbers, &DataType::Int64)).transpose().map_err(wrong_argument)?;
@@ -144,13 +146,13 @@ fn each_session(args: &[ArrayRef], of: impl Fn(i32, i64) -> Result<bool, SqlErro
     Ok(Arc::new(BooleanArray::from(out)))
 }
 
-/// How long to wait for each value: seconds, an interval, or until a moment. `None` for NULL.
+/// Converts each value, which is a number of seconds, an interval or a timestamp, to the time to sleep. NULL becomes `None`.
 fn pauses(values: &ArrayRef) -> Result<Vec<Option<Duration>>, SqlError> {
     let seconds: Vec<Option<f64>> = match values.data_type() {
         DataType::Interval(_) => {
             let intervals = cast(values, &DataType::Interval(IntervalUnit::MonthDayNano)).map_err(wrong_argument)?;
             let intervals = intervals.as_primitive::<IntervalMonthDayNanoType>().iter();
-            // A month of 30 days: nobody waits for one.
+            // A month counts as 30 days, which is precise enough for a sleep.
             let days = |months: i32, days: i32| f64::from(months) * 30.0 + f64::from(days);
             intervals.map(|i| i.map(|i| days(i.months, i.days) * DAY_SECONDS + i.nanoseconds as f64 / 1e9)).collect()
         }
@@ -164,12 +166,12 @@ fn pauses(values: &ArrayRef) -> Result<Vec<Option<Duration>>, SqlError> {
             seconds.as_primitive::<Float64Type>().iter().collect()
         }
     };
-    // Less than nothing, and what is no number, is over at once.
+    // A negative time or NaN ends at once.
     let long = |seconds: f64| if seconds > 0.0 { Duration::MAX } else { Duration::ZERO };
     Ok(seconds.into_iter().map(|seconds| seconds.map(|s| Duration::try_from_secs_f64(s).unwrap_or(long(s)))).collect())
 }
 
-/// Waits where nothing can be awaited, until that is over or the statement is stopped.
+/// Blocks the thread for `pause`, or until the statement is cancelled.
 fn wait_here(pause: Duration) -> Result<(), SqlError> {
     if pause.is_zero() {
         return wanted();
@@ -183,14 +185,14 @@ fn wait_here(pause: Duration) -> Result<(), SqlError> {
     })
 }
 
-/// `pg_sleep` where the planner can await it.
+/// The asynchronous implementation of `pg_sleep`, for the places in a plan that can await it.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Sleep {
     signature: Signature,
     session: SessionOf,
 }
 
-/// Functions of one session are equal.
+/// A session's scope that is compared and hashed by address, so that the functions of one session are equal.
 #[derive(Debug)]
 struct SessionOf(Arc<ScopeCell>);
 
@@ -244,7 +246,7 @@ impl AsyncScalarUDFImpl for Sleep {
     }
 }
 
-/// The next statement of a function or a DO sees what was committed while it slept.
+/// Makes the next statement of a function or DO block see what was committed during a sleep.
 async fn after_sleep(cell: &ScopeCell) -> Result<(), SqlError> {
     let scope = cell.get();
     if scope.is_within_statement && !scope.is_repeatable { scope.locks.note_snapshot().await } else { Ok(()) }

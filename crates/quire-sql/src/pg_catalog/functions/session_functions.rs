@@ -1,4 +1,4 @@
-//! Functions that answer from the session: its settings, its user, its search path.
+//! SQL functions that read the session's state: its settings, its user and its search path.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,11 +15,11 @@ use crate::pg_catalog::functions::udf::{Body, argument, describe, flags, nothing
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::session_calls::{change_setting, setting, transaction_number};
 
-/// A payload that PostgreSQL takes is shorter, and so is a channel's name.
+/// The exclusive upper limit on the length of a NOTIFY payload, as in PostgreSQL. `CHANNEL_BYTES` is the limit for a channel's name.
 const PAYLOAD_BYTES: usize = 8000;
 const CHANNEL_BYTES: usize = 64;
 
-/// A notification from the session. 22023 for one that is none.
+/// Creates a notification from this session. Fails with 22023 if the channel name is empty or too long, or the payload is too long.
 pub(crate) fn notification(cell: &ScopeCell, channel: String, payload: String) -> Result<Notification, SqlError> {
     let wrong = match (channel.len(), payload.len()) {
         (0, _) => "channel name cannot be empty",
@@ -59,7 +59,7 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         ("current_schemas", texts.clone(), current_schemas),
         ("pg_notify", DataType::Utf8View, notify),
         ("pg_listening_channels", texts, listening_channels),
-        // The log holds them up before there are too many.
+        // The log throttles notifications before too many queue up.
         ("pg_notification_queue_usage", DataType::Float64, |_, _, n| Ok(Arc::new(Float64Array::from(vec![0.0; n])))),
         ("pg_backend_pid", DataType::Int32, |cell, _, n| Ok(Arc::new(Int32Array::from(vec![cell.backend_pid(); n])))),
         ("pg_trigger_depth", DataType::Int32, |cell, _, n| {
@@ -111,7 +111,7 @@ fn current_schemas(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<A
     Ok(Arc::new(builder.finish()))
 }
 
-/// As Postgres rounds it: the next unit from 10240 of the one before.
+/// Formats a size for `pg_size_pretty`. As in PostgreSQL, the next unit is used from 10240 of the previous one.
 fn size_pretty(bytes: i64) -> String {
     const UNITS: [&str; 6] = ["bytes", "kB", "MB", "GB", "TB", "PB"];
     let mut size = bytes as f64;

@@ -1,4 +1,4 @@
-//! How large things are: a table's bytes in the log and in segments.
+//! The size functions, which count a table's bytes in the log and in segments.
 
 use datafusion::common::DataFusionError;
 use quire_client::View;
@@ -17,7 +17,7 @@ pub(crate) fn table_bytes(view: &View, table: &TableDef) -> u64 {
     view.tables.get(&table.id).map_or(0, |rows| rows.delta_bytes() + rows.segments.bytes())
 }
 
-/// `pg_total_relation_size`. `None` for what is no relation.
+/// Implements `pg_total_relation_size`. Returns `None` if the oid is not a relation.
 pub(super) fn total_bytes(seen: &Seen<'_>, oid: i64) -> Result<Option<i64>, SqlError> {
     match seen.known.relation(seen.catalog, oid) {
         Some(Place::Table(id)) => Ok(seen.catalog.tables.get(&id).map(|table| table_bytes(seen.view, table).cast_signed())),
@@ -31,7 +31,7 @@ pub(super) fn total_bytes(seen: &Seen<'_>, oid: i64) -> Result<Option<i64>, SqlE
     }
 }
 
-/// `pg_indexes_size`: all runs in a table's segments, also those of dropped indexes.
+/// Implements `pg_indexes_size`: the bytes of all index runs in a table's segments, including those of dropped indexes.
 pub(super) fn indexes_bytes(seen: &Seen<'_>, oid: i64) -> Result<Option<i64>, SqlError> {
     match seen.known.relation(seen.catalog, oid) {
         Some(Place::Table(id)) => seen.catalog.tables.get(&id).map(|table| run_bytes(seen, table, &|_| true)).transpose(),
@@ -40,7 +40,7 @@ pub(super) fn indexes_bytes(seen: &Seen<'_>, oid: i64) -> Result<Option<i64>, Sq
     }
 }
 
-/// `pg_table_size` and `pg_relation_size`.
+/// Implements `pg_table_size` and `pg_relation_size`.
 pub(super) fn relation_bytes(seen: &Seen<'_>, oid: i64) -> Result<Option<i64>, SqlError> {
     Ok(total_bytes(seen, oid)?.zip(indexes_bytes(seen, oid)?).map(|(total, indexes)| total - indexes))
 }
@@ -53,7 +53,8 @@ fn run_bytes(seen: &Seen<'_>, table: &TableDef, counts: &dyn Fn(RunId) -> bool) 
     Ok(bytes)
 }
 
-/// `quire_unindexed_rows`: the rows of the segments that wait for a run. Asking has the runs made. `None` for what is no table.
+/// Implements `quire_unindexed_rows`: counts the rows of the segments that lack an index run, and requests that those runs be built.
+/// Returns `None` if the oid is not a table.
 pub(super) fn unindexed_rows(seen: &Seen<'_>, oid: i64) -> Result<Option<i64>, SqlError> {
     let Some(Place::Table(id)) = seen.known.relation(seen.catalog, oid) else { return Ok(None) };
     let Some(table) = seen.catalog.tables.get(&id) else { return Ok(None) };
@@ -72,14 +73,14 @@ fn forms_of(seen: &Seen<'_>, table: &TableDef) -> Result<Forms, SqlError> {
     run_forms(&state.read(), seen.cell, seen.cell.source(), table)
 }
 
-/// Visits a table's segments, unless it is too small to have a run.
+/// Visits the footer of each of a table's segments, unless the table is too small to have index runs.
 fn each_footer(seen: &Seen<'_>, table: &TableDef, visit: &mut dyn FnMut(&SegmentMeta, &Footer)) -> Result<(), SqlError> {
     if seen.view.tables.get(&table.id).is_none_or(|rows| rows.segments.rows() < RUN_ROWS_MIN) {
         return Ok(());
     }
     let source = seen.cell.source();
     let failed = |error: quire_scan::ScanError| datafusion_error(DataFusionError::External(Box::new(error)));
-    // This needs no right: it reads no row.
+    // This needs no privilege, since it reads no row.
     let rows = quire_kit::threads::wait(source.rows(seen.view, Permit::for_constraint(table))).map_err(failed)?;
     for segment in rows.segments.iter() {
         visit(segment, &*source.footer(segment).map_err(failed)?);
@@ -87,7 +88,7 @@ fn each_footer(seen: &Seen<'_>, table: &TableDef, visit: &mut dyn FnMut(&Segment
     Ok(())
 }
 
-/// `pg_database_size`.
+/// Implements `pg_database_size`.
 pub(super) fn database_bytes(catalog: &Catalog, view: &View) -> i64 {
     catalog.tables.values().map(|table| i64::try_from(table_bytes(view, table)).unwrap_or(i64::MAX)).fold(0, i64::saturating_add)
 }

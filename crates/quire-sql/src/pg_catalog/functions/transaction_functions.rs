@@ -36,7 +36,7 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>, client: 
     context.register_udf(AsyncScalarUDF::new(Arc::new(status)).into_scalar_udf());
 }
 
-/// `quire_current_of(cursor, table, row ids)`: which of the rows is the one on which the cursor stands.
+/// Implements `quire_current_of(cursor, table, row ids)`: whether each row is the one that the cursor is positioned on.
 fn current_of(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SqlError> {
     let [names, tables, ids] = args else { return Err(SqlError::unsupported("WHERE CURRENT OF in this place")) };
     if rows == 0 {
@@ -49,7 +49,7 @@ fn current_of(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayR
     Ok(truths(ids.as_primitive::<Int64Type>().values().iter().map(|id| Some(*id as u64) == current).collect()))
 }
 
-/// The row of a table on which a cursor stands.
+/// Returns the id of the row of `table` that a cursor is positioned on, or `None` if the cursor is on another partition.
 fn row_under(cell: &ScopeCell, cursor: &str, table: TableId) -> Result<Option<u64>, SqlError> {
     let listed = cell.listed.cursors.lock();
     let found =
@@ -74,7 +74,7 @@ fn row_under(cell: &ScopeCell, cursor: &str, table: TableId) -> Result<Option<u6
         [] => return wrong("does not have a FOR UPDATE/SHARE reference"),
         _ => return wrong("has multiple FOR UPDATE/SHARE references"),
     };
-    // Its new version is another row, and rows that the transaction has just written have no lasting ids.
+    // An updated row has a new id, and rows that the transaction has just written have no stable ids.
     if id >= OWN_BATCH_ROWS || scope.own.get(&table).is_some_and(|own| own.deleted.contains(RowId(id))) {
         let what = format!("WHERE CURRENT OF a row of \"{called}\" that the transaction itself has written or changed");
         return Err(SqlError::unsupported(what).with_hint("Name the row by its key."));
@@ -82,12 +82,12 @@ fn row_under(cell: &ScopeCell, cursor: &str, table: TableId) -> Result<Option<u6
     Ok(Some(id))
 }
 
-/// An id as text: 32 hexadecimal digits.
+/// Formats a transaction id as 32 hexadecimal digits.
 fn shown(id: TxnId) -> String {
     format!("{:032x}", id.0)
 }
 
-/// What became of a transaction, as the log has it.
+/// The function `quire_txn_status`, which looks up a transaction's outcome in the log.
 struct TransactionStatus {
     client: StorageClient,
     cell: Arc<ScopeCell>,

@@ -1,4 +1,4 @@
-//! Functions that ask the session, as DataFusion's UDFs, and how they read their arguments.
+//! Wraps functions that read the session's state as DataFusion UDFs, and helps them read their arguments.
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,10 +19,10 @@ use crate::SqlError;
 use crate::pg_catalog::visible_catalog::Seen;
 use crate::transaction::scope::ScopeCell;
 
-/// From the session, the arguments as arrays, and how many rows they have.
+/// The implementation of a session function. It takes the session's scope, the argument arrays and the number of rows.
 pub(crate) type Body = fn(&ScopeCell, &[ArrayRef], usize) -> Result<ArrayRef, SqlError>;
 
-/// A function that asks the session: name, what it gives, and how.
+/// A DataFusion UDF whose implementation has access to the session's scope.
 struct OfSession {
     name: &'static str,
     returns: DataType,
@@ -37,12 +37,12 @@ pub(crate) fn register_all(context: &SessionContext, cell: &Arc<ScopeCell>, func
     }
 }
 
-/// Adds one of them. What it gives may differ from call to call.
+/// Registers a function that reads the session's state, as a volatile UDF.
 pub(crate) fn register_function(context: &SessionContext, cell: &Arc<ScopeCell>, name: &'static str, returns: DataType, body: Body) {
     context.register_udf(of_session(name, returns, cell, body));
 }
 
-/// One function more, which is at home elsewhere.
+/// Creates a volatile UDF that reads the session's state, without registering it.
 pub(crate) fn of_session(name: &'static str, returns: DataType, cell: &Arc<ScopeCell>, body: Body) -> ScalarUDF {
     let signature = Signature::one_of(
         vec![datafusion::logical_expr::TypeSignature::Nullary, datafusion::logical_expr::TypeSignature::VariadicAny],
@@ -71,13 +71,13 @@ pub(crate) fn argument(args: &[ArrayRef], position: usize) -> Result<&ArrayRef, 
     args.get(position).ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_FUNCTION, "an argument is missing"))
 }
 
-/// A function of a number.
+/// Maps each integer of the first argument to an optional text.
 pub(crate) fn describe(args: &[ArrayRef], of: impl Fn(i64) -> Option<String>) -> Result<ArrayRef, SqlError> {
     let numbers = cast(argument(args, 0)?, &DataType::Int64).map_err(wrong_argument)?;
     Ok(Arc::new(numbers.as_primitive::<Int64Type>().iter().map(|n| of(n?)).collect::<StringArray>()))
 }
 
-/// An argument in the type that it is to have: a constant in quotes comes as a text.
+/// Casts an argument to `ty`, since a quoted constant arrives as text.
 pub(crate) fn read_as(given: &ArrayRef, ty: SqlType) -> Result<ArrayRef, SqlError> {
     cast_with_options(given, &ty.arrow(), &CastOptions { safe: false, ..CastOptions::default() }).map_err(|error| {
         SqlError::new(sqlstate::INVALID_TEXT_REPRESENTATION, format!("invalid input syntax for type {}", ty.name()))
@@ -85,19 +85,19 @@ pub(crate) fn read_as(given: &ArrayRef, ty: SqlType) -> Result<ArrayRef, SqlErro
     })
 }
 
-/// Whether an argument is there and true, by the row.
+/// Returns a closure that tells for each row whether the optional boolean argument at `position` is present and true.
 pub(crate) fn flags(args: &[ArrayRef], position: usize) -> Result<impl Fn(usize) -> bool, SqlError> {
     let given = args.get(position).filter(|given| !given.data_type().is_numeric());
     let flags = given.map(|given| read_as(given, SqlType::Bool)).transpose()?;
     Ok(move |row| flags.as_ref().is_some_and(|flags| flags.is_valid(row) && flags.as_boolean().value(row)))
 }
 
-/// `void` for each row, NULL where that is so.
+/// Builds an array of `void` values, with NULL where `rows` yields false.
 pub(crate) fn nothing(rows: impl Iterator<Item = bool>) -> ArrayRef {
     Arc::new(rows.map(|is_there| is_there.then_some("")).collect::<StringViewArray>())
 }
 
-/// Numbers, or names of relations.
+/// Reads an argument as oids, resolving relation names.
 pub(crate) fn oids(seen: &Seen<'_>, array: &ArrayRef) -> Result<Int64Array, SqlError> {
     if !matches!(array.data_type(), DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View) {
         let numbers = cast(array, &DataType::Int64).map_err(wrong_argument)?;
@@ -116,7 +116,7 @@ pub(crate) fn oids(seen: &Seen<'_>, array: &ArrayRef) -> Result<Int64Array, SqlE
     names.as_string::<i32>().iter().map(oid).collect()
 }
 
-/// 1, 2, … for the elements of an array.
+/// Returns, for each array, the list 1, 2, … up to its length.
 pub(super) fn ordinals(array: &ArrayRef) -> Result<ArrayRef, SqlError> {
     let list = quire_values::Arrays::of(array.as_list()).lists;
     let lengths: Vec<usize> = (0..list.len()).map(|row| if list.is_null(row) { 0 } else { list.value_length(row) as usize }).collect();

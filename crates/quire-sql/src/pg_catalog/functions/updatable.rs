@@ -1,4 +1,4 @@
-//! Which relations and columns take changes, as PostgreSQL counts them.
+//! Decides which relations and columns are updatable, by PostgreSQL's rules.
 
 use std::sync::Arc;
 
@@ -10,14 +10,14 @@ use crate::names::materialized_views::query_of;
 use crate::pg_catalog::definitions;
 use crate::transaction::scope::ScopeCell;
 
-/// Bits by PostgreSQL's numbers of commands.
+/// The bit for UPDATE in the result of `pg_relation_is_updatable`. The bits follow PostgreSQL's command numbers.
 const UPDATE: i32 = 1 << 2;
 pub(crate) const INSERT: i32 = 1 << 3;
 const DELETE: i32 = 1 << 4;
-/// What makes a column updatable.
+/// The commands that a relation must support to count as updatable.
 pub(crate) const CHANGES: i32 = UPDATE | DELETE;
 
-/// `pg_relation_is_updatable`: the commands that a relation takes.
+/// Implements `pg_relation_is_updatable`: returns the bit mask of the DML commands that a relation supports.
 pub(super) fn relation_events(id: TableId, triggers: bool, cell: &ScopeCell) -> i32 {
     let catalog = &cell.catalog();
     match catalog.views.get(&id) {
@@ -27,7 +27,7 @@ pub(super) fn relation_events(id: TableId, triggers: bool, cell: &ScopeCell) -> 
     }
 }
 
-/// Likewise of a view; `triggers` says whether those count.
+/// Returns the bit mask of the DML commands that a view supports. `triggers` says whether INSTEAD OF triggers count.
 pub(crate) fn view_events(view: &Arc<ViewDef>, triggers: bool, cell: &ScopeCell) -> i32 {
     let catalog = &cell.catalog();
     let of_trigger = [(PolicyCommand::Insert, INSERT), (PolicyCommand::Update, UPDATE), (PolicyCommand::Delete, DELETE)];
@@ -37,7 +37,7 @@ pub(crate) fn view_events(view: &Arc<ViewDef>, triggers: bool, cell: &ScopeCell)
     of_trigger | own & relation_events(base, triggers, cell)
 }
 
-/// `pg_column_is_updatable`: whether a view's column, by position, takes new values.
+/// Implements `pg_column_is_updatable`: whether the view's column at position `column` can be updated.
 pub(crate) fn is_updatable_column(view: &Arc<ViewDef>, column: usize, triggers: bool, cell: &ScopeCell) -> bool {
     let catalog = &cell.catalog();
     let by_trigger = |command| triggers && has_instead(view.id, command, catalog);
@@ -52,7 +52,7 @@ pub(crate) fn is_updatable_column(view: &Arc<ViewDef>, column: usize, triggers: 
     }
 }
 
-/// The relation below an automatically updatable view, and the place there of each of the view's columns.
+/// Returns the base relation of an automatically updatable view, and the position of each view column in that relation.
 fn base_of(view: &ViewDef, cell: &ScopeCell) -> Option<(TableId, Vec<Option<usize>>)> {
     let query = definitions::view_query(cell, view)?;
     let (relation, places) = base_relation(&query).ok()?;

@@ -1,4 +1,4 @@
-//! `quire_history` and `quire_databases`: what can be undone, and the branches that there are.
+//! The views `quire_history` and `quire_databases`: the changes that can be undone, and the databases with their branches.
 
 use std::collections::HashMap;
 
@@ -11,7 +11,7 @@ use crate::pg_catalog::rows::{Row, count, figure, oid, text, truth};
 use crate::pg_catalog::server::{moment, sees_all};
 use crate::transaction::scope::ScopeCell;
 
-/// What commits up to the statement's snapshot did to the tables that the role owns.
+/// Returns the rows of `quire_history`: what the commits up to the statement's snapshot did to the tables that the role owns.
 pub(crate) async fn history(client: &StorageClient, cell: &ScopeCell) -> Result<Vec<Row>, SqlError> {
     let (role, catalog) = (cell.identity()?.current, cell.catalog());
     let history = client.history(catalog.database, cell.get().view.lsn, None).await.map_err(client_error)?;
@@ -48,7 +48,7 @@ pub(crate) async fn history(client: &StorageClient, cell: &ScopeCell) -> Result<
     Ok(rows)
 }
 
-/// The databases to which the role may connect, with the bytes that they share with others.
+/// Returns the rows of `quire_databases`: the databases that the role may connect to, with the bytes that they share with others.
 pub(crate) async fn databases(client: &StorageClient, cell: &ScopeCell) -> Result<Vec<Row>, SqlError> {
     let (role, view) = (cell.identity()?.current, client.snapshot().await.map_err(client_error)?);
     let all = &view.catalog;

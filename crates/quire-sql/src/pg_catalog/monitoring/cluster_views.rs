@@ -21,7 +21,7 @@ use crate::pg_catalog::server::{self, may_watch, moment, role, sees_all, sees_st
 use crate::postgres::oids::schema_name;
 use crate::transaction::scope::ScopeCell;
 
-/// The rows of a view; `None` for a name that is none of these views.
+/// Returns the rows of the cluster-wide view `name`, or `None` if there is no such view.
 pub(crate) async fn rows(name: &str, client: &StorageClient, cell: &ScopeCell) -> Option<Result<Vec<Row>, SqlError>> {
     let catalog = cell.catalog();
     let hiding = || databases_with_hidden_rows(cell, &client.known_view().map_or_else(|| catalog.clone(), |view| view.catalog.clone()));
@@ -55,7 +55,7 @@ pub(crate) async fn rows(name: &str, client: &StorageClient, cell: &ScopeCell) -
     }))
 }
 
-/// The totals of all nodes, without the pages that were read in the databases with hidden rows.
+/// Returns the statement statistics of all nodes, with the page counts zeroed for the databases in `hiding`.
 async fn totals(cell: &ScopeCell, hiding: BTreeSet<DatabaseId>) -> Vec<Total> {
     let mut totals = merged(cell.ask_all(ClusterRequest::Totals).await.totals);
     for total in totals.iter_mut().filter(|total| hiding.contains(&total.database)) {
@@ -76,7 +76,7 @@ fn session(cell: &ScopeCell, catalog: &Catalog, seen: SessionSnapshot) -> Row {
     row
 }
 
-/// The columns that say whose statement it is; `None` if the session's role may not see it.
+/// Returns the columns that name a statement's role and database, or `None` if the session's role may not see the statement.
 fn whose(cell: &ScopeCell, catalog: &Catalog, role: RoleId, database: DatabaseId) -> Option<Row> {
     let database = ScalarValue::Utf8(catalog.databases.get(&database).map(|database| database.name.clone()));
     sees_statements_of(cell, catalog, role).then(|| Row::from([("usename", text(catalog.access.name_of(role))), ("datname", database)]))
@@ -123,7 +123,7 @@ fn profile(cell: &ScopeCell, catalog: &Catalog, profile: Profile) -> Option<Row>
     Some(row)
 }
 
-/// The columns of a node's load, and of a group's.
+/// Returns the columns that describe the load of a node or a group.
 fn load(load: &PeerLoad, shows_reads: bool) -> Row {
     let of_reads = |count: u64| figure(if shows_reads { count } else { 0 });
     Row::from([
@@ -181,7 +181,7 @@ async fn storage_nodes(client: &StorageClient, shows_address: bool) -> Result<Ve
     Ok(leader.members.iter().map(row).collect())
 }
 
-/// The committed tables on which the session's role has any right.
+/// Returns the rows of `quire_tables`: the committed tables on which the session's role has any privilege.
 fn tables(cell: &ScopeCell, catalog: &Catalog) -> Vec<Row> {
     let (visible, view) = (access::visible_to(role(cell), catalog), cell.get().view);
     let row = |table: &Arc<TableDef>| {

@@ -1,7 +1,7 @@
-//! From which roles the counts of scans are kept.
+//! Decides from which roles the counts of scans are hidden.
 //!
-//! A statement's comparisons with constants choose the rows and pages that its scans read, before a policy or a barrier view hides
-//! rows. So a role that could read these counts before and after its own statement would learn the values of hidden rows.
+//! A statement's comparisons with constants choose the rows and pages that its scans read, before a policy or a barrier view hides rows. So
+//! a role that could read these counts before and after its own statement would learn the values of hidden rows.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! `quire_holds`: for whom storage keeps earlier points of the database, and what that costs.
+//! The view `quire_holds`: the holders for which storage retains earlier states of the database, and the bytes that this costs.
 
 use quire_client::{Hold, StorageClient};
 
@@ -8,7 +8,7 @@ use crate::pg_catalog::rows::{Row, int, text};
 use crate::pg_catalog::server::moment;
 use crate::transaction::scope::ScopeCell;
 
-/// Its rows, as the leader of the log says them now, for who may see what others do.
+/// Returns the rows of `quire_holds`, fetched from the leader of the log. The view is empty for roles without `pg_read_all_stats`.
 pub(crate) async fn rows(client: &StorageClient, cell: &ScopeCell) -> Result<Vec<Row>, SqlError> {
     let role = cell.identity()?.current;
     let catalog = cell.catalog();

@@ -1,4 +1,4 @@
-//! `quire_iceberg`: what is published of the tables that the role may read. The REST catalog lists the same.
+//! The view `quire_iceberg`: the Iceberg publication state of the tables that the role may read. The REST catalog lists the same tables.
 
 use std::collections::HashMap;
 

@@ -51,7 +51,7 @@ pub(crate) async fn rows(client: &StorageClient, cell: &ScopeCell) -> Result<Vec
     Ok(rows)
 }
 
-/// What the rows of `pg_locks` are made with.
+/// The catalogs and transaction ids needed to build the rows of `pg_locks`.
 struct Shown<'a> {
     /// The session's own definitions, and the committed ones of all databases.
     catalogs: [&'a Catalog; 2],
@@ -108,7 +108,8 @@ impl Shown<'_> {
         ])
     }
 
-    /// The row with a relation and its database. The database is NULL for a relation that another transaction has not committed yet.
+    /// Adds a relation and its database to a row of `pg_locks`. The database is NULL for a relation that another transaction has not
+    /// committed yet.
     fn in_relation(&self, mut row: Row, id: TableId) -> Row {
         let database = self.catalogs.iter().find_map(|catalog| {
             let schema = catalog.tables.get(&id).map(|table| table.schema).or_else(|| catalog.views.get(&id).map(|view| view.schema))?;
@@ -133,14 +134,15 @@ fn blockers(locks: &[ListedLock]) -> BTreeMap<i32, Vec<i32>> {
     locks.iter().enumerate().filter(|(_, listed)| !listed.is_granted).map(|(place, wait)| (wait.pid, of_wait(place, wait))).collect()
 }
 
-/// What a function asks about a pid.
+/// The blocking-related question that a SQL function answers about a session's pid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Question {
-    /// Which sessions keep it from getting a lock?
+    /// `pg_blocking_pids`: which sessions keep a session from getting a lock.
     Blockers,
-    /// Which sessions keep it from getting a safe snapshot? None: every snapshot is safe for a transaction that only reads.
+    /// `pg_safe_snapshot_blocking_pids`: which sessions keep a session from getting a safe snapshot. None ever do, since every snapshot is
+    /// safe for a read-only transaction.
     SnapshotBlockers,
-    /// Does one of these sessions block it?
+    /// `pg_isolation_test_session_is_blocked`: whether any of the given sessions blocks a session.
     IsBlockedBy,
 }
 
@@ -151,7 +153,7 @@ struct Blocking {
     client: StorageClient,
 }
 
-/// A node has one client.
+/// Ignores the storage client, since a node has only one.
 impl PartialEq for Blocking {
     fn eq(&self, other: &Blocking) -> bool {
         self.question == other.question

@@ -1,4 +1,4 @@
-//! `pg_stat_statements`: what the statements of all nodes have cost, and `pg_stat_statements_reset`, which begins anew.
+//! `pg_stat_statements`, the statement statistics of all nodes, and `pg_stat_statements_reset`, which clears them.
 
 use std::sync::Arc;
 
@@ -45,7 +45,7 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
     });
 }
 
-/// Others' texts are for those who may read all statistics.
+/// Returns the rows of `pg_stat_statements`. The query texts of other roles are shown only to roles that may see their statements.
 pub(crate) fn rows(cell: &ScopeCell, totals: Vec<Total>) -> Vec<Row> {
     let catalog = cell.catalog();
     let time = |value: f64| ScalarValue::Float64(Some(value));
@@ -67,7 +67,7 @@ pub(crate) fn rows(cell: &ScopeCell, totals: Vec<Total>) -> Vec<Row> {
             ("shared_blks_hit", figure(total.pages_memory)),
             ("shared_blks_read", figure(total.pages_read)),
         ]);
-        // What is not told apart, or not there, is 0, as PostgreSQL has it when it does not track it.
+        // Untracked columns are 0, as in PostgreSQL when it does not track them.
         for name in NOT_TRACKED {
             row.insert(name, int(0));
         }

@@ -18,7 +18,7 @@ use crate::postgres::oids::{database_oid, index_oid, schema_name};
 use crate::transaction::scope::ScopeCell;
 
 pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
-    // Rows of the catalogs are made anew from the snapshot: to who asks whether one has changed since an earlier one, it has.
+    // Catalog rows are rebuilt from each snapshot, so a client that checks `xmin` must see them as changed.
     register_function(context, cell, "quire_catalog_xmin", DataType::Int64, |cell, _, rows| {
         Ok(Arc::new(Int64Array::from_value(i64::from(cell.get().view.lsn.0 as u32), rows)))
     });
@@ -31,7 +31,7 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         let oids = crate::pg_catalog::functions::udf::oids(&seen, &args[0])?;
         Ok(Arc::new(oids.iter().map(|oid| oid.map(|_| scans.get(&oid).copied().flatten().unwrap_or(0))).collect::<Int64Array>()))
     });
-    // Figures are counted at once, and each statement reads them anew: there is nothing to forget or to wait for.
+    // Statistics are updated at once and read anew by each statement, so there is nothing to clear or flush.
     for name in ["pg_stat_clear_snapshot", "pg_stat_force_next_flush"] {
         register_function(context, cell, name, DataType::Utf8View, |_, _, rows| Ok(nothing(std::iter::repeat_n(true, rows))));
     }
@@ -49,7 +49,7 @@ fn named(catalog: &Catalog, table: &TableDef) -> Row {
     Row::from([("relid", oid(table.id.0)), ("schemaname", text(schema_name(catalog, table.schema))), ("relname", text(&table.name))])
 }
 
-/// The usage of tables, as far as the current role may know it.
+/// Returns a lookup of each table's usage statistics, without the read counts if rows may be hidden from the current role.
 fn visible_usage(cell: &ScopeCell) -> impl Fn(TableId) -> TableUsage {
     let hides_reads = has_hidden_rows(cell);
     move |table| {
@@ -58,12 +58,12 @@ fn visible_usage(cell: &ScopeCell) -> impl Fn(TableId) -> TableUsage {
     }
 }
 
-/// Rows that indexes found.
+/// Returns the number of rows that index scans of a table have fetched.
 fn fetched(usage: &TableUsage) -> u64 {
     usage.by_index.iter().map(|(_, scans)| scans.rows).sum()
 }
 
-/// The columns of both `pg_stat_…_tables` and `pg_statio_…_tables`. Indexes have no pages, and nothing is ever vacuumed or analyzed.
+/// Returns the rows of `pg_stat_…_tables` and `pg_statio_…_tables`. Indexes have no pages, and nothing is ever vacuumed or analyzed.
 pub(crate) fn tables(seen: &Seen<'_>, cell: &ScopeCell) -> Vec<Row> {
     let usage_of = visible_usage(cell);
     let row = |table: &Arc<TableDef>| {
@@ -100,7 +100,7 @@ pub(crate) fn tables(seen: &Seen<'_>, cell: &ScopeCell) -> Vec<Row> {
     seen.catalog.tables.values().map(row).collect()
 }
 
-/// Likewise of `pg_stat_…_indexes` and `pg_statio_…_indexes`.
+/// Returns the rows of `pg_stat_…_indexes` and `pg_statio_…_indexes`.
 pub(crate) fn indexes(catalog: &Catalog, cell: &ScopeCell) -> Vec<Row> {
     let (usage_of, mut rows) = (visible_usage(cell), vec![]);
     for table in catalog.tables.values() {
@@ -122,7 +122,7 @@ pub(crate) fn indexes(catalog: &Catalog, cell: &ScopeCell) -> Vec<Row> {
     rows
 }
 
-/// `pg_stat_database`: sessions of each database, and of the session's own the sums over its tables.
+/// Returns the rows of `pg_stat_database`: each database's session count, and for the current database the sums over its tables.
 pub(crate) fn databases(catalog: &Catalog, cell: &ScopeCell) -> Vec<Row> {
     let sessions = cell.open_sessions().all();
     let usages: Vec<TableUsage> = catalog.tables.keys().copied().map(visible_usage(cell)).collect();

@@ -32,13 +32,13 @@ use crate::postgres::oids::{composite_class_oid, default_oid, index_oid, row_typ
 use crate::postgres::operator_classes::method_oid;
 use crate::postgres::relations::{self, Relation};
 
-/// Access methods, by their oids in `pg_am`.
+/// The oid of the access method `heap` in `pg_am`.
 const HEAP: i64 = 2;
-/// The collation `default`.
+/// The oid of the collation `default`.
 pub(super) const DEFAULT_COLLATION: i64 = 100;
-/// The collation `C`.
+/// The oid of the collation `C`.
 const C_COLLATION: i64 = 950;
-/// Bytes in which sizes are counted in `relpages`.
+/// The size of the blocks that `pg_class.relpages` counts.
 const BLOCK_BYTES: u64 = 8192;
 
 fn class(id: i64, name: &str, schema: SchemaId, kind: &str, columns: usize) -> Row {
@@ -57,7 +57,7 @@ fn class(id: i64, name: &str, schema: SchemaId, kind: &str, columns: usize) -> R
     ])
 }
 
-/// `pg_class` of what users made.
+/// Returns the `pg_class` rows of user-defined relations.
 pub(crate) fn classes(seen: &Seen<'_>) -> Vec<Row> {
     let catalog = seen.catalog;
     let materialized: Vec<(TableId, bool)> =
@@ -97,7 +97,7 @@ pub(crate) fn classes(seen: &Seen<'_>) -> Vec<Row> {
     rows
 }
 
-/// With whose it is, and who may do what with it.
+/// Adds a relation's owner and ACL to its `pg_class` row.
 fn owned(mut row: Row, id: TableId, catalog: &Catalog) -> Row {
     let target = RightsTarget::Relation(id);
     row.insert("relowner", access::owner(catalog, target));
@@ -131,7 +131,7 @@ fn table_class(seen: &Seen<'_>, table: &TableDef) -> Row {
     row
 }
 
-/// Those rows with how large the tables are now.
+/// Returns `pg_class` rows with `reltuples` and `relpages` set to the tables' current sizes.
 pub(crate) fn with_sizes(rows: &RecordBatch, seen: &Seen<'_>) -> Result<RecordBatch> {
     let schema = rows.schema();
     let number = |name: &str| Ok::<_, DataFusionError>(schema.index_of(name)?);
@@ -144,7 +144,7 @@ pub(crate) fn with_sizes(rows: &RecordBatch, seen: &Seen<'_>) -> Result<RecordBa
         None => other,
     });
     columns[of_rows] = Arc::new(counts.collect::<Float32Array>());
-    // Who reads a table in parts takes this for the number of blocks that `ctid` tells of.
+    // A client that reads a table in parts takes this for the number of blocks that `ctid` addresses.
     let pages = tables.iter().map(|table| {
         let Some(table) = table else { return 0 };
         let blocks = seen.view.tables.get(&table.id).map_or(0, |rows| rows.next_row_id.0.div_ceil(BLOCK_ROWS));
@@ -167,7 +167,7 @@ fn view_class(view: &ViewDef) -> Row {
     row
 }
 
-/// `pg_class` of the system relations.
+/// Returns the `pg_class` rows of the system relations.
 pub(crate) fn system_classes() -> Vec<Row> {
     let of = |relation: &Relation| {
         let mut row = class(relation.oid, relation.name, schema_of(relation), relation.kind, relation.columns.len());
@@ -224,7 +224,7 @@ fn typed_attribute(relation: i64, number: usize, name: &str, ty: SqlType, not_nu
     row
 }
 
-/// `pg_attribute` of what users made.
+/// Returns the `pg_attribute` rows of user-defined relations.
 pub(crate) fn attributes(seen: &Seen<'_>) -> Vec<Row> {
     let catalog = seen.catalog;
     let mut rows = vec![];
@@ -275,7 +275,7 @@ pub(crate) fn attributes(seen: &Seen<'_>) -> Vec<Row> {
     rows
 }
 
-/// `pg_attribute` of the system relations.
+/// Returns the `pg_attribute` rows of the system relations.
 pub(crate) fn system_attributes() -> Vec<Row> {
     let mut rows = vec![];
     for relation in relations::all() {
@@ -288,7 +288,7 @@ pub(crate) fn system_attributes() -> Vec<Row> {
     rows
 }
 
-/// What `pg_attribute` says of a type that is built in.
+/// Returns the `pg_attribute` columns that describe a built-in type.
 fn of_system_type(name: &str) -> Row {
     let Some(info) = builtin_types::by_name(name) else { return Row::from([]) };
     Row::from([
@@ -302,7 +302,7 @@ fn of_system_type(name: &str) -> Row {
     ])
 }
 
-/// Those that every table has, with numbers below 0.
+/// Returns the `pg_attribute` rows of a table's system columns, which have negative numbers.
 fn system_columns(table: i64) -> impl Iterator<Item = Row> {
     let columns = [("ctid", "tid"), ("xmin", "xid"), ("cmin", "cid"), ("xmax", "xid"), ("cmax", "cid"), ("tableoid", "oid")];
     (1..).zip(columns).map(move |(number, (name, ty)): (i32, _)| {
@@ -313,7 +313,7 @@ fn system_columns(table: i64) -> impl Iterator<Item = Row> {
     })
 }
 
-/// `pg_attrdef`.
+/// Returns the rows of `pg_attrdef`.
 pub(crate) fn defaults(seen: &Seen<'_>) -> Vec<Row> {
     let mut rows = vec![];
     for table in seen.catalog.tables.values() {
@@ -333,7 +333,7 @@ pub(crate) fn defaults(seen: &Seen<'_>) -> Vec<Row> {
     rows
 }
 
-/// `pg_type`: the type of each relation's rows, and that of its arrays.
+/// Returns the `pg_type` rows for each relation's row type and its array type.
 pub(crate) fn row_types(catalog: &Catalog) -> Vec<Row> {
     let tables = catalog.tables.values().map(|t| (t.id, t.schema, &t.name));
     let views = plain_views(catalog).map(|v| (v.id, v.schema, &v.name));
@@ -364,7 +364,7 @@ pub(crate) fn row_types(catalog: &Catalog) -> Vec<Row> {
     tables.chain(views).flat_map(rows).collect()
 }
 
-/// `pg_class` of composite types.
+/// Returns the `pg_class` rows of composite types.
 fn composites(catalog: &Catalog) -> Vec<Row> {
     let of_type = |ty: &Arc<TypeDef>| {
         let TypeKind::Composite(attributes) = &ty.kind else { return None };
@@ -377,7 +377,7 @@ fn composites(catalog: &Catalog) -> Vec<Row> {
     catalog.types.0.values().filter_map(of_type).collect()
 }
 
-/// `pg_attribute` of composite types. What was dropped stays in its place.
+/// Returns the `pg_attribute` rows of composite types. Dropped attributes keep their positions.
 fn parts_of_composites(catalog: &Catalog) -> Vec<Row> {
     let of_type = |ty: &Arc<TypeDef>| {
         let class = composite_class_oid(ty.id);
@@ -399,7 +399,7 @@ fn parts_of_composites(catalog: &Catalog) -> Vec<Row> {
     catalog.types.0.values().flat_map(of_type).collect()
 }
 
-/// `pg_namespace`.
+/// Returns the rows of `pg_namespace`.
 pub(crate) fn namespaces(catalog: &Catalog) -> Vec<Row> {
     let user = catalog.schemas.values().map(|s| (s.id, s.name.as_str()));
     let row = |(id, name): (SchemaId, &str)| {
@@ -411,7 +411,7 @@ pub(crate) fn namespaces(catalog: &Catalog) -> Vec<Row> {
     SYSTEM_SCHEMAS.into_iter().chain(user).map(row).collect()
 }
 
-/// A row of `pg_attribute` with the column's domain and modifier.
+/// Builds a column's `pg_attribute` row, including its domain and type modifier.
 fn column_attribute(catalog: &Catalog, relation: i64, number: usize, column: &ColumnDef) -> Row {
     let (mut row, ty) = (typed_attribute(relation, number, &column.name, column.ty, !column.nullable), Type::of_column(column, catalog));
     column.collation.iter().for_each(|collation| row.insert("attcollation", oid(collation.oid)));

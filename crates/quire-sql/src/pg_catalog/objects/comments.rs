@@ -21,7 +21,7 @@ use crate::postgres::oids::{composite_class_oid, constraint_oid, database_oid, d
 use crate::postgres::{fixed_rows, relations};
 use crate::transaction::scope::ScopeCell;
 
-/// What comments are on: the catalogs' oids.
+/// The oid of `pg_class`. With the constants below, it identifies the catalog of a commented object.
 const PG_CLASS: i64 = 1259;
 const PG_TYPE: i64 = 1247;
 const PG_DATABASE: i64 = 1262;
@@ -32,7 +32,7 @@ const PG_PROC: i64 = 1255;
 const PG_TRIGGER: i64 = 2620;
 const PG_NAMESPACE: i64 = 2615;
 
-/// Where a comment belongs: catalog, object, column or 0.
+/// The address of a commented object: the oid of its catalog, its own oid, and a column number or 0.
 type Place = (i64, i64, i64);
 
 fn place(catalog: &Catalog, target: &CommentTarget) -> Option<Place> {
@@ -70,7 +70,7 @@ fn place(catalog: &Catalog, target: &CommentTarget) -> Option<Place> {
     })
 }
 
-/// Whether all databases share what is in a catalog.
+/// Whether the objects of the system catalog `class` are shared by all databases.
 fn is_shared(class: i64) -> bool {
     matches!(class, PG_DATABASE | PG_AUTHID)
 }
@@ -82,7 +82,7 @@ fn placed(catalog: &Catalog) -> impl Iterator<Item = (Place, &str)> {
     catalog.comments.iter().filter_map(move |(target, text)| Some((place(catalog, target)?, &**text))).chain(of_text)
 }
 
-/// `pg_description`, beside its fixed rows.
+/// Returns the `pg_description` rows for users' comments and installed extensions.
 pub(crate) fn descriptions(catalog: &Catalog) -> Vec<Row> {
     let said = placed(catalog).filter(|((class, ..), comment)| !is_shared(*class) && !comment.is_empty());
     let rows = said.map(|((class, object, column), comment)| {
@@ -96,7 +96,7 @@ pub(crate) fn descriptions(catalog: &Catalog) -> Vec<Row> {
     rows.chain(extensions::descriptions(catalog)).collect()
 }
 
-/// Its fixed rows, but for the one on the schema `public` once something else was said about that.
+/// Filters the fixed rows of `pg_description`: drops the comment on the schema `public` if a user has replaced it.
 pub(crate) fn fixed_descriptions(catalog: &Catalog, rows: RecordBatch) -> Result<RecordBatch, ArrowError> {
     let number = |name: &str| rows.column_by_name(name).and_then(|c| c.as_primitive_opt::<Int64Type>());
     let said = catalog.comments.contains_key(&CommentTarget::Schema(DEFAULT_SCHEMA.0));
@@ -106,7 +106,7 @@ pub(crate) fn fixed_descriptions(catalog: &Catalog, rows: RecordBatch) -> Result
     filter_record_batch(&rows, &kept)
 }
 
-/// `pg_shdescription`: on databases and roles.
+/// Returns the rows of `pg_shdescription`: the comments on databases and roles.
 pub(crate) fn shared(catalog: &Catalog) -> Vec<Row> {
     let rows = placed(catalog).filter(|((class, ..), _)| is_shared(*class)).map(|((class, object, _), comment)| {
         Row::from([("objoid", oid(object)), ("classoid", oid(class)), ("description", text(comment.to_string()))])
@@ -114,7 +114,7 @@ pub(crate) fn shared(catalog: &Catalog) -> Vec<Row> {
     rows.collect()
 }
 
-/// Texts by object and column, each with its catalog.
+/// Comment texts by object oid and column number, each with the oid of the object's catalog.
 type Texts = HashMap<(i64, i64), Vec<(i64, Arc<str>)>>;
 
 fn find(texts: &Texts, class: Option<i64>, object: i64, column: i64) -> Option<Arc<str>> {
@@ -143,7 +143,7 @@ fn fixed_texts() -> &'static Texts {
     &TEXTS
 }
 
-/// Comments of users, but for those on databases and roles.
+/// Returns users' comments, except those on databases and roles.
 fn own_texts(catalog: &Catalog) -> Texts {
     let mut texts = Texts::new();
     for ((class, object, column), comment) in placed(catalog).filter(|((class, ..), _)| !is_shared(*class)) {
@@ -152,14 +152,14 @@ fn own_texts(catalog: &Catalog) -> Texts {
     texts
 }
 
-/// The catalog of that name in each row of an argument; 0 for one that there is not.
+/// Resolves the system catalog name in each row of an argument to its oid, or to 0 if there is no such catalog.
 fn classes(args: &[ArrayRef], position: usize, rows: usize) -> Result<Vec<Option<i64>>, SqlError> {
     let Some(names) = args.get(position).map(text_of).transpose()? else { return Ok(vec![None; rows]) };
     let class = |name: Option<&str>| name.map(|name| relations::find("pg_catalog", name).map_or(0, |r| r.oid));
     Ok(names.as_string::<i32>().iter().map(class).collect())
 }
 
-/// `obj_description(oid, catalog)`, and `obj_description(oid)`.
+/// Implements `obj_description(oid, catalog)` and `obj_description(oid)`.
 pub(crate) fn of_object(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SqlError> {
     let scope = cell.get();
     let path = cell.settings().lock().search_path();
@@ -173,7 +173,7 @@ pub(crate) fn of_object(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Res
     Ok(Arc::new(texts.collect::<StringArray>()))
 }
 
-/// `shobj_description(oid, catalog)`.
+/// Implements `shobj_description(oid, catalog)`.
 pub(crate) fn of_shared_object(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SqlError> {
     let scope = cell.get();
     let objects = cast(argument(args, 0)?, &DataType::Int64).map_err(wrong_argument)?;
@@ -187,7 +187,7 @@ pub(crate) fn of_shared_object(cell: &ScopeCell, args: &[ArrayRef], rows: usize)
     Ok(Arc::new(texts.collect::<StringArray>()))
 }
 
-/// `col_description(relation, number)`.
+/// Implements `col_description(relation, number)`.
 pub(crate) fn of_column(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
     let scope = cell.get();
     let path = cell.settings().lock().search_path();

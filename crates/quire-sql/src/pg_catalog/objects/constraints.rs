@@ -1,4 +1,4 @@
-//! Keys and constraints: `pg_constraint`, and how they are written.
+//! `pg_constraint`, and the SQL text of constraints.
 
 use quire_error::quoted;
 use quire_types::{ColumnId, ConstraintDef, ConstraintKind, Deferrable, IndexKey, KeyPart, ReferentialAction, TableDef};
@@ -19,7 +19,7 @@ fn key(table: &TableDef, columns: &[ColumnId]) -> Vec<i16> {
     columns.iter().map(|id| attribute_number(table, *id)).collect()
 }
 
-/// `pg_constraint`.
+/// Returns the `pg_constraint` rows of tables.
 pub(crate) fn constraints(seen: &Seen<'_>) -> Vec<Row> {
     let catalog = seen.catalog;
     let mut rows = vec![];
@@ -101,12 +101,12 @@ pub(crate) fn constraints(seen: &Seen<'_>) -> Vec<Row> {
     rows
 }
 
-/// The operators by which a foreign key compares: the referenced columns with its own, and either with themselves.
+/// Returns a foreign key's equality operator columns for `pg_constraint`: referenced with referencing columns, and each side with itself.
 fn equalities(own: (&TableDef, &[ColumnId]), referenced: (&TableDef, &[ColumnId])) -> Row {
     let types =
         |(table, columns): (&TableDef, &[ColumnId])| columns.iter().filter_map(|id| Some(table.column(*id)?.ty)).collect::<Vec<_>>();
     let pairs: Vec<_> = types(referenced).into_iter().zip(types(own)).collect();
-    // Where there is none between the two types, its own values are cast to the referenced one.
+    // Without an operator between the two types, the referencing values are cast to the referenced type.
     let pairs = pairs.iter().map(|&(key, own)| (key, if operator_between("=", key, own).is_some() { own } else { key }));
     Row::from([
         ("conpfeqop", oids(pairs.clone().map(|(key, own)| operator_between("=", key, own).unwrap_or_default()))),
@@ -115,7 +115,7 @@ fn equalities(own: (&TableDef, &[ColumnId]), referenced: (&TableDef, &[ColumnId]
     ])
 }
 
-/// The index of the key that a foreign key refers to; its columns may stand in another order there.
+/// Returns the oid of the index on the key that a foreign key refers to. The index may have the columns in another order.
 pub(super) fn referenced_index(parent: &TableDef, referenced: &[ColumnId]) -> Option<i64> {
     let same = |columns: &[ColumnId]| columns.len() == referenced.len() && columns.iter().all(|c| referenced.contains(c));
     parent.certain_keys().find(|(_, _, columns)| same(columns)).map(|(ordinal, ..)| index_oid(parent, ordinal as usize))
@@ -136,7 +136,7 @@ pub(super) fn column_list(table: &TableDef, columns: &[ColumnId]) -> String {
     names.join(", ")
 }
 
-/// `pg_get_constraintdef`.
+/// Implements `pg_get_constraintdef`.
 pub(crate) fn constraint_definition(seen: &Seen<'_>, oid: i64, pretty: bool) -> Option<String> {
     let Some((table, ordinal)) = seen.known.constraint(seen.catalog, oid) else {
         return domains::check_definition(seen, oid, pretty);
@@ -170,7 +170,8 @@ fn attributes(constraint: &ConstraintDef) -> (&'static str, &'static str) {
     (deferrable, if constraint.not_valid { " NOT VALID" } else { "" })
 }
 
-/// A foreign key to the table `parent`, which is written as `name`; empty for any other constraint.
+/// Formats the definition of a foreign key to the table `parent`, which is written as `name`. Returns an empty string for any other
+/// constraint.
 pub(crate) fn foreign_key_definition(table: &TableDef, key: &ConstraintDef, parent: &TableDef, name: &str) -> String {
     let ConstraintKind::ForeignKey { columns, referenced, on_delete, on_update, full, .. } = &key.kind else { return String::new() };
     let (columns, keys, (deferrable, not_valid)) = (column_list(table, columns), column_list(parent, referenced), attributes(key));

@@ -1,4 +1,4 @@
-//! What depends on what: `pg_depend`, by which tools put definitions in order, and `pg_rewrite`, which has the views' queries.
+//! `pg_depend`, which tools use to order definitions, and `pg_rewrite`, which has a rule for each view.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +25,7 @@ use crate::pg_catalog::visible_catalog::Seen;
 use crate::postgres::oids::{composite_class_oid, constraint_oid, default_oid, extension_oid, index_oid, rule_oid};
 use crate::postgres::operator_classes::method_oid;
 
-/// The catalogs that things are in, by their oids.
+/// The oid of `pg_class`. With the constants below, it identifies an object's catalog in `pg_depend`.
 const CLASSES: i64 = 1259;
 const DEFAULTS: i64 = 2604;
 const RULES: i64 = 2618;
@@ -38,7 +38,7 @@ const OPERATOR_CLASSES: i64 = 2616;
 const OPERATOR_FAMILIES: i64 = 2753;
 const ACCESS_METHODS: i64 = 2601;
 
-/// Something and what it depends on: its catalog, its oid, and the number of its column, or 0.
+/// The address of an object in `pg_depend`: the oid of its catalog, its own oid, and a column number or 0.
 type Thing = (i64, i64, usize);
 
 fn row(thing: Thing, on: Thing, kind: &str) -> Row {
@@ -53,11 +53,12 @@ fn row(thing: Thing, on: Thing, kind: &str) -> Row {
     ])
 }
 
-/// What a definition's text depends on: the users' functions, types and relations that it names, and the sequences that it takes values from.
+/// Returns the objects that a stored SQL text depends on: the user-defined functions, types and relations that it names, and the sequences
+/// that it takes values from.
 fn named_in(sql: &str, catalog: &Catalog) -> Vec<Thing> {
     let is_there = |id: TableId| catalog.tables.contains_key(&id) || catalog.views.contains_key(&id) || catalog.sequences.contains_key(&id);
     let mut things: Vec<Thing> = relations_named(sql).into_iter().filter(|id| is_there(*id)).map(|id| (CLASSES, id.0.into(), 0)).collect();
-    // Lasting names are in quotes, and have a colon.
+    // Stored names of functions and types are quoted, and contain a colon.
     for name in sql.split('"').skip(1).step_by(2).filter(|name| name.contains(':')) {
         let digits = name.split(':').nth(1).map(|rest| rest.split(|c: char| !c.is_ascii_digit()).next().unwrap_or_default());
         let Some(id) = digits.and_then(|digits| digits.parse::<u32>().ok()) else { continue };
@@ -84,14 +85,14 @@ fn user_collation(collation: Option<&Collation>) -> Option<Thing> {
     collation.filter(|own| own.builtin_name().is_none()).map(|own| text_object(TextObjectKind::Collation, own.oid))
 }
 
-/// The user's type of a column, or of what a domain is over.
+/// Returns the `pg_depend` address of a column's type or a domain's base type, if that type is user-defined.
 fn user_type(ty: SqlType, domain: Option<TypeId>) -> Option<Thing> {
     domain.or_else(|| ty.of_user()).map(|id| (TYPES, id.0.into(), 0))
 }
 
-/// `pg_depend`: relations on their schemas, sequences on the columns that own them, rows' types on tables, tables on those above them,
-/// columns and domains on their types, indexes and constraints on tables and keys, views on what they read, types and operator classes on their extensions, and
-/// every definition on what its text names.
+/// Returns the rows of `pg_depend`. Relations depend on their schemas, sequences on the columns that own them, row types on tables, tables
+/// on their parents, columns and domains on their types, indexes and constraints on tables and keys, views on what they read, types and
+/// operator classes on their extensions, and every definition on what its text names.
 pub(crate) fn rows(seen: &Seen<'_>) -> Vec<Row> {
     let catalog = seen.catalog;
     let mut rows = vec![];
@@ -207,7 +208,7 @@ pub(crate) fn rows(seen: &Seen<'_>) -> Vec<Row> {
     rows
 }
 
-/// The primary keys that a view groups by: it may show other columns of their tables, which it can only when they are there.
+/// Returns the primary keys that a view groups by. The view depends on them because it may select other columns of their tables.
 fn keys_grouped_by(view: &ViewDef, seen: &Seen<'_>) -> Vec<Thing> {
     let Some(query) = view.sql.contains("GROUP BY").then(|| definitions::view_query(seen.cell, view)).flatten() else { return vec![] };
     let (mut determined, mut keys) = (vec![], vec![]);
@@ -230,14 +231,14 @@ fn keys_grouped_by(view: &ViewDef, seen: &Seen<'_>) -> Vec<Thing> {
     keys
 }
 
-/// An index comes after its table or, where it is that of a constraint, goes with this; a foreign key comes after the key that it refers to. Who
-/// restores a dump by several connections knows by that what has to wait for what.
+/// Returns the `pg_depend` rows of a table's constraints and indexes. An index depends on its table or its constraint, and a foreign key on
+/// the key that it refers to. A parallel restore orders its work by these rows.
 fn of_constraints(table: &TableDef, seen: &Seen<'_>) -> Vec<Row> {
     let catalog = seen.catalog;
     let mut rows = vec![];
     let columns = |of: &TableDef, ids: &[ColumnId]| -> Vec<Thing> {
         let numbers: Vec<usize> = ids.iter().map(|id| attribute_number(of, *id) as usize).collect();
-        // One of expressions alone depends on the table as a whole.
+        // An index on expressions alone depends on the table as a whole.
         let numbers = if numbers.is_empty() { vec![0] } else { numbers };
         numbers.into_iter().map(|number| (CLASSES, of.id.0.into(), number)).collect()
     };
@@ -266,7 +267,7 @@ fn of_constraints(table: &TableDef, seen: &Seen<'_>) -> Vec<Row> {
     rows
 }
 
-/// `pg_rewrite`: of each view the rule that gives its rows.
+/// Returns the rows of `pg_rewrite`: the `_RETURN` rule of each view.
 pub(crate) fn rules(catalog: &Catalog) -> Vec<Row> {
     let rule = |view: u32| {
         Row::from([

@@ -31,7 +31,7 @@ fn category(ty: SqlType) -> &'static str {
     }
 }
 
-/// Columns of `pg_type`.
+/// Returns the `pg_type` columns that are specific to a domain.
 pub(super) fn type_row(seen: &Seen<'_>, ty: &TypeDef, domain: &DomainDef) -> Row {
     let base = quire_values::oid_of(domain.ty);
     let info = builtin_types::by_oid(base.into());
@@ -58,7 +58,7 @@ pub(super) fn type_row(seen: &Seen<'_>, ty: &TypeDef, domain: &DomainDef) -> Row
     row
 }
 
-/// Rows of `pg_constraint`.
+/// Returns the `pg_constraint` rows of domains' CHECK constraints.
 pub(crate) fn checks(catalog: &Catalog) -> Vec<Row> {
     let of = |ty: &Arc<TypeDef>, ordinal: usize, (name, _): &(String, String)| {
         Row::from([
@@ -82,7 +82,7 @@ pub(crate) fn checks(catalog: &Catalog) -> Vec<Row> {
     rows
 }
 
-/// `pg_get_constraintdef` of one of them.
+/// Implements `pg_get_constraintdef` for the CHECK constraint of a domain.
 pub(super) fn check_definition(seen: &Seen<'_>, id: i64, pretty: bool) -> Option<String> {
     all(seen.catalog).find_map(|(ty, domain)| {
         let (_, (_, sql)) = domain.checks.iter().enumerate().find(|(ordinal, _)| domain_check_oid(ty.id, *ordinal) == id)?;
@@ -90,7 +90,7 @@ pub(super) fn check_definition(seen: &Seen<'_>, id: i64, pretty: bool) -> Option
     })
 }
 
-/// Whether a column's default is its domain's, and is shown there.
+/// Whether a column's default is inherited from its domain, and so is shown only for the domain.
 pub(crate) fn gives_default(catalog: &Catalog, column: &ColumnDef) -> bool {
     Type::element_domain(column, catalog).is_none()
         && column.domain.is_some_and(|id| column.default.is_some() && column.default == domain_default(&catalog.types, id))
@@ -106,14 +106,14 @@ fn named(catalog: &Catalog, ty: &TypeDef) -> Row {
     ])
 }
 
-/// What is said of the type of a domain's values, where that is another domain.
+/// Returns the `information_schema` type columns of a domain whose base type is another domain.
 fn over(catalog: &Catalog, domain: &DomainDef) -> Option<Row> {
     let ty = catalog.types.get(domain.over?)?;
     let schema = text(schema_name(catalog, ty.schema));
     Some(Row::from([("data_type", text("USER-DEFINED")), ("udt_schema", schema), ("udt_name", text(&ty.name))]))
 }
 
-/// What `columns` says of a column's domain.
+/// Returns the `information_schema.columns` values that describe a column's domain, if it has one.
 pub(crate) fn of_column(catalog: &Catalog, column: &ColumnDef) -> Option<Row> {
     let ty = catalog.types.get(column.domain?)?;
     if Type::element_domain(column, catalog).is_some() {
@@ -124,7 +124,7 @@ pub(crate) fn of_column(catalog: &Catalog, column: &ColumnDef) -> Option<Row> {
     Some(row)
 }
 
-/// `domains`, with what `of_type` says of the type of their values.
+/// Returns the rows of `information_schema.domains`. `of_type` supplies the columns that describe the base type.
 pub(crate) fn domains(seen: &Seen<'_>, of_type: impl Fn(SqlType) -> Row) -> Vec<Row> {
     let catalog = seen.catalog;
     let rows = all(catalog).map(|(ty, domain)| {
@@ -139,7 +139,7 @@ pub(crate) fn domains(seen: &Seen<'_>, of_type: impl Fn(SqlType) -> Row) -> Vec<
     rows.collect()
 }
 
-/// `domain_constraints`.
+/// Returns the rows of `information_schema.domain_constraints`.
 pub(crate) fn constraints(catalog: &Catalog) -> Vec<Row> {
     let mut rows = vec![];
     for (ty, domain) in all(catalog) {
@@ -158,7 +158,7 @@ pub(crate) fn constraints(catalog: &Catalog) -> Vec<Row> {
     rows
 }
 
-/// `column_domain_usage`.
+/// Returns the rows of `information_schema.column_domain_usage`.
 pub(crate) fn columns(catalog: &Catalog) -> Vec<Row> {
     let mut rows = vec![];
     for table in catalog.tables.values() {

@@ -8,13 +8,13 @@ use crate::pg_catalog::rows::{Row, count, oid, text, truth};
 use crate::postgres::oids::extension_oid;
 use crate::postgres::operator_classes::{OperatorClass, method_name, method_oid, of_extension};
 
-/// The catalog's own oid.
+/// The oid of the catalog `pg_extension`.
 const PG_EXTENSION: i64 = 3079;
 
-/// Dumps leave out what is below the first oid of users' objects.
+/// The oid of the extension `plpgsql`. It is below the first oid of users' objects, so dumps leave it out.
 const PLPGSQL_OID: i64 = 13_970;
 
-/// The extensions that are there, with their oids and schemas.
+/// Lists the installed extensions with their oids and schemas.
 fn installed(catalog: &Catalog) -> impl Iterator<Item = (&'static Extension, i64, u32)> {
     EXTENSIONS.iter().enumerate().filter_map(|(at, extension)| match catalog.extension(extension.name) {
         Some(schema) => Some((extension, extension_oid(at), schema.0)),
@@ -22,7 +22,7 @@ fn installed(catalog: &Catalog) -> impl Iterator<Item = (&'static Extension, i64
     })
 }
 
-/// `pg_extension`.
+/// Returns the rows of `pg_extension`.
 pub(crate) fn rows(catalog: &Catalog) -> Vec<Row> {
     let row = |(extension, id, schema): (&Extension, i64, u32)| {
         Row::from([
@@ -37,7 +37,7 @@ pub(crate) fn rows(catalog: &Catalog) -> Vec<Row> {
     installed(catalog).map(row).collect()
 }
 
-/// `pg_am` beside what every database has.
+/// Returns the `pg_am` rows that installed extensions add.
 pub(crate) fn access_methods(catalog: &Catalog) -> Vec<Row> {
     let bloom = IndexMethod::Bloom;
     let row = || {
@@ -46,7 +46,7 @@ pub(crate) fn access_methods(catalog: &Catalog) -> Vec<Row> {
     catalog.extension(BLOOM).map(|_| row()).into_iter().collect()
 }
 
-/// `pg_opclass` likewise.
+/// Returns the `pg_opclass` rows that installed extensions add.
 pub(crate) fn operator_classes(catalog: &Catalog) -> Vec<Row> {
     let row = |class: OperatorClass, schema: SchemaId| {
         Row::from([
@@ -64,7 +64,7 @@ pub(crate) fn operator_classes(catalog: &Catalog) -> Vec<Row> {
     brought(catalog).map(|(class, schema)| row(class, schema)).collect()
 }
 
-/// `pg_opfamily`: each class has one of its own, by its name.
+/// Returns the `pg_opfamily` rows that installed extensions add: one family for each operator class, with the same name.
 pub(crate) fn operator_families(catalog: &Catalog) -> Vec<Row> {
     let row = |class: OperatorClass, schema: SchemaId| {
         Row::from([
@@ -78,20 +78,20 @@ pub(crate) fn operator_families(catalog: &Catalog) -> Vec<Row> {
     brought(catalog).map(|(class, schema)| row(class, schema)).collect()
 }
 
-/// The classes of the extensions that are there, with their schemas.
+/// Lists the operator classes of the installed extensions, with their schemas.
 pub(super) fn brought(catalog: &Catalog) -> impl Iterator<Item = (OperatorClass, SchemaId)> {
     let there = EXTENSIONS.iter().filter_map(|extension| Some((extension.name, catalog.extension(extension.name)?)));
     there.flat_map(|(name, schema)| of_extension(name).into_iter().map(move |class| (class, schema)))
 }
 
-/// What is said about them, for `pg_description`.
+/// Returns the `pg_description` rows of the installed extensions.
 pub(crate) fn descriptions(catalog: &Catalog) -> impl Iterator<Item = Row> {
     installed(catalog).map(|(extension, id, _)| {
         Row::from([("objoid", oid(id)), ("classoid", oid(PG_EXTENSION)), ("objsubid", count(0)), ("description", text(extension.comment))])
     })
 }
 
-/// `pg_available_extensions`.
+/// Returns the rows of `pg_available_extensions`.
 pub(crate) fn available(catalog: &Catalog) -> Vec<Row> {
     let row = |extension: &Extension| {
         let version = installed(catalog).any(|(other, ..)| other.name == extension.name).then(|| extension.version.to_string());
@@ -105,7 +105,7 @@ pub(crate) fn available(catalog: &Catalog) -> Vec<Row> {
     EXTENSIONS.iter().map(row).collect()
 }
 
-/// `pg_available_extension_versions`: one of each.
+/// Returns the rows of `pg_available_extension_versions`: one version of each extension.
 pub(crate) fn versions(catalog: &Catalog) -> Vec<Row> {
     let row = |extension: &Extension| {
         Row::from([

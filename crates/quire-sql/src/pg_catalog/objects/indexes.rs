@@ -1,5 +1,4 @@
-//! Indexes: `pg_index`, and how they are written. There are those that PRIMARY KEY and UNIQUE make, and those of CREATE INDEX, which are no
-//! constraints.
+//! `pg_index`, and the SQL text of indexes. Indexes come from PRIMARY KEY and UNIQUE constraints, and from CREATE INDEX.
 
 use quire_binder::Clause;
 use quire_binder::deparse::looks_like_call;
@@ -20,10 +19,10 @@ use crate::postgres::oids::index_oid;
 use crate::postgres::operator_classes::{class_named, default_class, method_name, method_oid};
 use crate::transaction::scope::ScopeCell;
 
-/// The collation `default`.
+/// The oid of the collation `default`.
 const DEFAULT_COLLATION: i64 = 100;
 
-/// The keys of what has an index.
+/// Returns the key columns and expressions of an index or an index-backed constraint.
 fn keys(kind: &ConstraintKind) -> Vec<IndexKey> {
     match kind.index_form() {
         Some(form) => form.keys.clone(),
@@ -64,7 +63,7 @@ pub(crate) fn class_oid(table: &TableDef, method: i64, key: &IndexKey) -> i64 {
     named.or_else(|| default_class(method, ty)).map_or(0, |class| class.oid)
 }
 
-/// `pg_index`.
+/// Returns the rows of `pg_index`.
 pub(crate) fn indexes(catalog: &Catalog) -> Vec<Row> {
     let mut rows = vec![];
     for table in catalog.tables.values() {
@@ -108,7 +107,7 @@ pub(crate) fn indexes(catalog: &Catalog) -> Vec<Row> {
     rows
 }
 
-/// A key as CREATE INDEX has it, without what is said of its order.
+/// Formats an index key as in CREATE INDEX, without its collation, operator class and order.
 fn shown_key(cell: &ScopeCell, table: &TableDef, key: &IndexKey, pretty: bool) -> String {
     let KeyPart::Expression { sql, .. } = &key.part else {
         let KeyPart::Column(id) = &key.part else { return String::new() };
@@ -122,12 +121,12 @@ fn shown_key(cell: &ScopeCell, table: &TableDef, key: &IndexKey, pretty: bool) -
     if is_call { shown } else { format!("({shown})") }
 }
 
-/// The keys of an index, each as it is written.
+/// Formats each key of an index, without its collation, operator class and order.
 pub(crate) fn shown_keys(cell: &ScopeCell, table: &TableDef, form: &IndexForm, pretty: bool) -> Vec<String> {
     form.keys.iter().map(|key| shown_key(cell, table, key, pretty)).collect()
 }
 
-/// With its collation, operator class and order.
+/// Formats an index key with its collation, operator class and order.
 fn whole_key(seen: &Seen<'_>, table: &TableDef, key: &IndexKey, pretty: bool) -> String {
     let mut shown = shown_key(seen.cell, table, key, pretty);
     let is_derived = || collation_of(seen.cell, table, &key.part).is_ok_and(|derived| derived == key.collation);
@@ -150,7 +149,7 @@ fn whole_key(seen: &Seen<'_>, table: &TableDef, key: &IndexKey, pretty: bool) ->
         }
 }
 
-/// `pg_get_indexdef`: the whole statement, or one column from 1.
+/// Implements `pg_get_indexdef`: the whole CREATE INDEX statement if `column` is 0, otherwise that 1-based column.
 pub(crate) fn index_definition(seen: &Seen<'_>, oid: i64, column: i64, pretty: bool) -> Option<String> {
     let Some(Place::Index(table, ordinal)) = seen.known.relation(seen.catalog, oid) else { return None };
     let table = seen.catalog.tables.get(&table)?;
@@ -168,7 +167,7 @@ pub(crate) fn index_definition(seen: &Seen<'_>, oid: i64, column: i64, pretty: b
     })
 }
 
-/// The statement that makes an index. The pretty form leaves out the schema where it can be.
+/// Formats an index's CREATE INDEX statement. The pretty form omits the table's schema where possible.
 pub(crate) fn definition_of_index(seen: &Seen<'_>, table: &TableDef, ordinal: usize, pretty: bool) -> String {
     let index = &table.constraints[ordinal];
     let on = match pretty {
@@ -183,7 +182,7 @@ pub(crate) fn definition_of_index(seen: &Seen<'_>, table: &TableDef, ordinal: us
     format!("CREATE {unique}INDEX {} ON {only}{on} USING {method} ({}){rest}", quoted(&index.name), keys.join(", "))
 }
 
-/// ` INCLUDE (a, b)`
+/// Formats an index's INCLUDE clause, such as ` INCLUDE (a, b)`, if it has one.
 pub(super) fn included(table: &TableDef, form: &IndexForm) -> String {
     if form.included.is_empty() { String::new() } else { format!(" INCLUDE ({})", column_list(table, &form.included)) }
 }
@@ -197,14 +196,14 @@ fn rest_of(seen: &Seen<'_>, table: &TableDef, form: &IndexForm, pretty: bool) ->
     format!("{included}{nulls}{options}{predicate}")
 }
 
-/// ` WITH (fillfactor='70')`
+/// Formats an index's WITH clause, such as ` WITH (fillfactor='70')`, if it has one.
 fn options(form: &IndexForm) -> String {
     let value = |value: &str| if quoted(value) == value { value.to_string() } else { format!("'{}'", value.replace('\'', "''")) };
     let options: Vec<String> = form.options.iter().map(|(name, given)| format!("{}={}", quoted(name), value(given))).collect();
     if options.is_empty() { String::new() } else { format!(" WITH ({})", options.join(", ")) }
 }
 
-/// EXCLUDE, as `pg_get_constraintdef` has it.
+/// Formats an EXCLUDE constraint for `pg_get_constraintdef`.
 pub(super) fn exclusion(seen: &Seen<'_>, table: &TableDef, form: &IndexForm, pretty: bool) -> String {
     let keys =
         form.keys.iter().zip(&form.excluded).map(|(key, operator)| format!("{} WITH {operator}", whole_key(seen, table, key, pretty)));

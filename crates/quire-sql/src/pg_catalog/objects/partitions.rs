@@ -1,4 +1,4 @@
-//! Partitions and inheritance: `pg_inherits`, `pg_partitioned_table`, how keys and bounds are written, and who is below whom.
+//! Partitions and inheritance: `pg_inherits`, `pg_partitioned_table`, the SQL text of keys and bounds, and the partition tree functions.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ use crate::pg_catalog::visible_catalog::Seen;
 use crate::postgres::oids::index_oid;
 use crate::transaction::scope::ScopeCell;
 
-/// `pg_inherits`: of tables, and of their partitions' indexes.
+/// Returns the rows of `pg_inherits`, for tables and for the indexes of partitions.
 pub(crate) fn inherits(catalog: &Catalog) -> Vec<Row> {
     let row = |child: i64, parent: i64, number: usize| {
         Row::from([("inhrelid", oid(child)), ("inhparent", oid(parent)), ("inhseqno", count(number))])
@@ -42,7 +42,7 @@ pub(crate) fn inherits(catalog: &Catalog) -> Vec<Row> {
     rows
 }
 
-/// `pg_partitioned_table`
+/// Returns the rows of `pg_partitioned_table`.
 pub(crate) fn partitioned(catalog: &Catalog) -> Vec<Row> {
     let row = |table: &Arc<TableDef>| {
         let key = table.inheritance.key.as_ref()?;
@@ -86,7 +86,7 @@ fn key_texts(cell: &ScopeCell, table: &TableDef, key: &PartitionKey) -> Vec<Stri
     indexes::shown_keys(cell, table, &IndexForm { keys: key.parts.clone(), ..IndexForm::over(&[]) }, false)
 }
 
-/// `pg_get_partkeydef`
+/// Implements `pg_get_partkeydef`.
 pub(crate) fn key_definition(seen: &Seen<'_>, oid: i64) -> Option<String> {
     let table = table_of(seen.catalog, oid)?;
     let key = table.inheritance.key.as_ref()?;
@@ -113,7 +113,7 @@ fn other_collation(seen: &Seen<'_>, table: &TableDef, strategy: PartitionStrateg
     Some(own.oid).filter(|oid| *oid != derived.map_or(Collation::DEFAULT_OID, |derived| derived.oid))
 }
 
-/// A value as `pg_get_expr` writes it in a bound: numbers stand as they are, where they are read back as what they were.
+/// Formats a value in a partition bound as `pg_get_expr` does. A number is unquoted if it would be parsed back as the same type.
 fn constant(ty: SqlType, datum: &Datum, time_context: &TimeContext<'_>) -> String {
     let Ok(array) = array_of(ty, Some(datum)) else { return "NULL".to_string() };
     let shown = quire_values::shown_text(&array, 0, ty, time_context);
@@ -130,7 +130,7 @@ fn key_types(table: &TableDef) -> impl Iterator<Item = SqlType> {
     table.inheritance.key.iter().flat_map(|key| &key.parts).map(|part| part_type(table, &part.part))
 }
 
-/// The lower or upper bound of a range partition of `parent`, without its parentheses.
+/// Formats the lower or upper bound of a range partition of `parent`, without its parentheses.
 pub(crate) fn range_ends(parent: &TableDef, ends: &[RangeEnd], time_context: &TimeContext<'_>) -> String {
     let shown = ends.iter().zip(key_types(parent)).map(|(end, ty)| match end {
         RangeEnd::Min => "MINVALUE".to_string(),
@@ -140,7 +140,7 @@ pub(crate) fn range_ends(parent: &TableDef, ends: &[RangeEnd], time_context: &Ti
     shown.collect::<Vec<_>>().join(", ")
 }
 
-/// `relpartbound`, as `pg_get_expr` shows it.
+/// Formats a partition's bound as `pg_get_expr` shows `relpartbound`.
 pub(super) fn bound_definition(seen: &Seen<'_>, table: &TableDef) -> Option<String> {
     let bound = table.inheritance.bound.as_ref()?;
     let (parent, time_context) = (seen.catalog.parents(table).next()?, &session_time_context(seen.cell));
@@ -157,7 +157,7 @@ pub(super) fn bound_definition(seen: &Seen<'_>, table: &TableDef) -> Option<Stri
     })
 }
 
-/// `pg_get_partition_constraintdef`: what the rows of a partition have in common.
+/// Implements `pg_get_partition_constraintdef`: the condition that all rows of a partition meet.
 pub(crate) fn constraint_definition(seen: &Seen<'_>, oid: i64) -> Option<String> {
     let table = table_of(seen.catalog, oid)?;
     let mut conditions = vec![];
@@ -173,7 +173,7 @@ pub(crate) fn constraint_definition(seen: &Seen<'_>, oid: i64) -> Option<String>
     }
 }
 
-/// The conditions of one bound; `None` of one that says what others leave.
+/// Formats the conditions implied by a partition's bound. Returns `None` for the default partition.
 fn conditions_of(cell: &ScopeCell, parent: &TableDef, child: &TableDef) -> Option<Vec<String>> {
     let key = parent.inheritance.key.as_ref()?;
     let names = key_texts(cell, parent, key);
@@ -209,7 +209,7 @@ fn conditions_of(cell: &ScopeCell, parent: &TableDef, child: &TableDef) -> Optio
     })
 }
 
-/// `(a > 1) OR ((a = 1) AND (b >= 5))`
+/// Formats the condition for one end of a range partition, such as `(a > 1) OR ((a = 1) AND (b >= 5))`.
 fn beyond(ends: &[RangeEnd], names: &[String], typed: &dyn Fn(usize, &Datum) -> String, (strictly, last): (&str, &str)) -> Option<String> {
     let mut cases: Vec<String> = vec![];
     let mut equal: Vec<String> = vec![];
@@ -217,7 +217,7 @@ fn beyond(ends: &[RangeEnd], names: &[String], typed: &dyn Fn(usize, &Datum) -> 
         let RangeEnd::Value(datum) = end else { break };
         let value = typed(part, datum);
         let is_last = !matches!(ends.get(part + 1), Some(RangeEnd::Value(_)));
-        // An end that is open behind takes all that is equal so far, or nothing of it.
+        // A following MINVALUE or MAXVALUE includes either all rows that are equal so far, or none.
         let takes_equal = match ends.get(part + 1) {
             Some(RangeEnd::Min) => strictly == ">",
             Some(RangeEnd::Max) => strictly == "<",
@@ -243,7 +243,7 @@ fn table_of(catalog: &Catalog, oid: i64) -> Option<&Arc<TableDef>> {
     catalog.tables.get(&TableId(u32::try_from(oid).ok()?))
 }
 
-/// The tree of a partitioned table, or of one that is a partition: each with its parent and how deep it is.
+/// Lists a partitioned table or partition and its descendants, each with its parent and its depth.
 fn tree(catalog: &Catalog, oid: i64) -> Vec<(Arc<TableDef>, Option<TableId>, i32)> {
     let Some(root) = table_of(catalog, oid).filter(|table| table.is_partitioned() || table.is_partition()) else { return vec![] };
     let mut found = vec![(root.clone(), root.inheritance.parents.first().copied(), 0)];
@@ -266,7 +266,7 @@ fn asked(cell: &ScopeCell, args: &[ArrayRef]) -> Result<(Arc<Catalog>, Vec<Optio
     Ok((scope.catalog.clone(), found.iter().collect()))
 }
 
-/// `pg_partition_ancestors`, as an array: the table, and all above it.
+/// Implements `pg_partition_ancestors` as an array: the table and all its ancestors.
 pub(crate) fn ancestors(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
     let (catalog, tables) = asked(cell, args)?;
     let mut lists = ListBuilder::new(Int64Builder::new());
@@ -281,7 +281,7 @@ pub(crate) fn ancestors(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result
     Ok(Arc::new(lists.finish()))
 }
 
-/// `pg_partition_root`
+/// Implements `pg_partition_root`.
 pub(crate) fn root(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SqlError> {
     let above = ancestors(cell, args, rows)?;
     let above = above.as_list::<i32>();
@@ -293,7 +293,7 @@ pub(crate) fn root(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<A
     Ok(Arc::new(last.collect::<Int64Array>()))
 }
 
-/// The columns of `pg_partition_tree`, each as an array.
+/// Computes the `relid` column of `pg_partition_tree`, as an array.
 pub(crate) fn tree_tables(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
     let (catalog, tables) = asked(cell, args)?;
     let mut lists = ListBuilder::new(Int64Builder::new());

@@ -16,7 +16,7 @@ use crate::pg_catalog::visible_catalog::Seen;
 use crate::postgres::oids::schema_name;
 use crate::transaction::scope::ScopeCell;
 
-/// A condition as PostgreSQL writes it back, with what things are called now.
+/// Formats a policy's condition as PostgreSQL does, with the current names of objects.
 fn shown(cell: &ScopeCell, table: &TableDef, expr: Option<&PolicyExpr>) -> ScalarValue {
     ScalarValue::Utf8(expr.map(|expr| definitions::policy(cell, table, expr, false)))
 }
@@ -26,7 +26,7 @@ fn of_all(catalog: &Catalog, row: impl Fn(&TableDef, &PolicyDef) -> Row) -> Vec<
     tables.flat_map(|table| table.row_security.policies.iter().map(|policy| row(table, policy)).collect::<Vec<_>>()).collect()
 }
 
-/// `pg_policy`.
+/// Returns the rows of `pg_policy`.
 pub(crate) fn policies(catalog: &Catalog) -> Vec<Row> {
     of_all(catalog, |table, policy| {
         let place = table.row_security.policies.iter().take_while(|other| other.id != policy.id).count();
@@ -45,7 +45,7 @@ pub(crate) fn policies(catalog: &Catalog) -> Vec<Row> {
     })
 }
 
-/// `pg_policies`.
+/// Returns the rows of `pg_policies`.
 pub(crate) fn listed(seen: &Seen<'_>) -> Vec<Row> {
     let name = |role: &RoleId| if *role == PUBLIC { "public".to_string() } else { seen.catalog.access.name_of(*role) };
     of_all(seen.catalog, |table, policy| {
@@ -69,7 +69,7 @@ pub(crate) fn listed(seen: &Seen<'_>) -> Vec<Row> {
     })
 }
 
-/// `row_security_active`: of a table by its oid or name.
+/// Implements `row_security_active`, for a table given by oid or name.
 pub(crate) fn is_active(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
     let (scope, path) = (cell.get(), cell.settings().lock().search_path());
     let ids = udf::oids(&Seen::of(cell, &scope, &path), argument(args, 0)?)?;
@@ -83,7 +83,7 @@ pub(crate) fn is_active(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result
     Ok(Arc::new(ids.iter().map(|id| id.map(|id| is_active(id).unwrap_or(false))).collect::<BooleanArray>()))
 }
 
-/// `polcmd`
+/// Returns the letter for a policy's command in `pg_policy.polcmd`.
 fn letter(command: PolicyCommand) -> char {
     match command {
         PolicyCommand::All => '*',

@@ -1,4 +1,4 @@
-//! Signatures of functions, as `pg_proc` has them.
+//! The signatures of built-in functions, read from the fixed rows of `pg_proc`.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -82,7 +82,7 @@ fn shown(catalog: &Catalog, arguments: &[&Argument], with_modes: bool) -> String
     arguments.collect::<Vec<_>>().join(", ")
 }
 
-/// `pg_get_function_result`.
+/// Implements `pg_get_function_result` for built-in functions.
 pub(crate) fn result(catalog: &Catalog, oid: i64) -> Option<String> {
     let function = FUNCTIONS.get(&oid).filter(|f| !f.is_procedure)?;
     let columns: Vec<&Argument> = function.arguments.iter().filter(|a| a.mode == "t").collect();
@@ -93,20 +93,21 @@ pub(crate) fn result(catalog: &Catalog, oid: i64) -> Option<String> {
     Some(format!("{set}{}", format_type(catalog, &[], function.returns, None)))
 }
 
-/// `pg_get_function_arguments`. Defaults are not shown: they are kept in a form that only PostgreSQL reads.
+/// Implements `pg_get_function_arguments` for built-in functions. Defaults are not shown: they are stored in a form that only PostgreSQL
+/// reads.
 pub(crate) fn arguments(catalog: &Catalog, oid: i64) -> Option<String> {
     let function = FUNCTIONS.get(&oid)?;
     Some(shown(catalog, &function.arguments.iter().filter(|a| a.mode != "t").collect::<Vec<_>>(), true))
 }
 
-/// `pg_get_function_identity_arguments`.
+/// Implements `pg_get_function_identity_arguments` for built-in functions.
 pub(crate) fn identity(catalog: &Catalog, oid: i64) -> Option<String> {
     let function = FUNCTIONS.get(&oid)?;
     let inputs = function.arguments.iter().filter(|a| a.mode != "t");
     Some(shown(catalog, &inputs.collect::<Vec<_>>(), true))
 }
 
-/// The types of what a call gives it.
+/// Returns the type oids of a built-in function's input arguments.
 pub(crate) fn argument_types(oid: i64) -> Option<Vec<i64>> {
     let given = FUNCTIONS.get(&oid)?.arguments.iter().filter(|argument| !matches!(argument.mode.as_str(), "o" | "t"));
     Some(given.map(|argument| argument.ty).collect())

@@ -1,11 +1,11 @@
-//! Ranges that users define: what `pg_type` says of them and their multiranges, and `pg_range`.
+//! User-defined range types: the `pg_type` columns of ranges and multiranges, and `pg_range`.
 
 use quire_types::{Catalog, IndexMethod, RangeDef, SqlType, TypeDef, TypeKind};
 
 use crate::pg_catalog::rows::{Row, int, oid, text};
 use crate::postgres::{builtin_types, operator_classes};
 
-/// Columns of `pg_type`: `kind` is `range` or `multirange`.
+/// Returns the `pg_type` columns that are specific to a range type. `kind` is `range` or `multirange`.
 pub(super) fn type_row(kind: &str, element: SqlType) -> Row {
     let function = |what: &str| text(format!("{kind}_{what}"));
     let is_wide = builtin_types::by_oid(quire_values::oid_of(element).into()).is_some_and(|info| info.align == "d");
@@ -23,7 +23,7 @@ pub(super) fn type_row(kind: &str, element: SqlType) -> Row {
     ])
 }
 
-/// `pg_range`.
+/// Returns the `pg_range` rows of user-defined range types.
 pub(crate) fn rows(catalog: &Catalog) -> Vec<Row> {
     let row = |ty: &TypeDef, range: &RangeDef| {
         let element = quire_values::oid_of(range.element);

@@ -1,4 +1,4 @@
-//! Functions that users define, as the catalogs have them: `pg_proc`, `pg_aggregate`, and what `pg_get_functiondef` and its kind say of them.
+//! User-defined functions in the system catalogs: `pg_proc`, `pg_aggregate`, and `pg_get_functiondef` with its related functions.
 
 use datafusion::common::ScalarValue;
 use quire_binder::Type;
@@ -19,10 +19,10 @@ use crate::pg_catalog::{access, function_oids};
 use crate::postgres::builtin_types;
 use crate::postgres::oids::schema_name;
 
-/// `pg_language`'s oids.
+/// The oid of the language `internal` in `pg_language`.
 const INTERNAL: i64 = 12;
 const SQL: i64 = 14;
-/// What a function costs that does not say it, and how many rows one gives.
+/// The default COST of a user-defined function. `ROWS` is the default row estimate of a set-returning function.
 const COST: f32 = 100.0;
 const ROWS: f32 = 1000.0;
 
@@ -52,7 +52,7 @@ fn letter(mode: ArgumentMode) -> &'static str {
     }
 }
 
-/// `pg_proc`, beside its fixed rows.
+/// Returns the `pg_proc` rows of user-defined functions.
 pub(crate) fn rows(catalog: &Catalog) -> Vec<Row> {
     catalog.functions.0.values().map(|function| row(catalog, function)).collect()
 }
@@ -117,7 +117,7 @@ fn row(catalog: &Catalog, function: &FunctionDef) -> Row {
     row
 }
 
-/// `pg_aggregate`, likewise.
+/// Returns the `pg_aggregate` rows of user-defined aggregates.
 pub(crate) fn aggregates(seen: &Seen<'_>) -> Vec<Row> {
     let functions = &seen.catalog.functions;
 
@@ -160,12 +160,12 @@ fn shown(seen: &Seen<'_>, arguments: &[&ArgumentDef], with_modes: bool, with_def
     arguments.iter().map(argument).collect::<Vec<_>>().join(", ")
 }
 
-/// A default as PostgreSQL writes it back: a constant in quotes with its type.
+/// Formats an argument's default as PostgreSQL does: a quoted constant is followed by its type.
 fn shown_default(seen: &Seen<'_>, argument: &ArgumentDef, sql: &str) -> String {
     definitions::shown(seen.cell, Site::Default("", Type::of_function(argument.ty)), sql, false)
 }
 
-/// `pg_get_function_result`.
+/// Implements `pg_get_function_result` for user-defined functions.
 pub(crate) fn result(seen: &Seen<'_>, oid: i64) -> Option<String> {
     let function = found(seen, oid).filter(|function| !function.is_procedure())?;
     let columns: Vec<&ArgumentDef> = function.arguments.iter().filter(|argument| argument.mode == ArgumentMode::Table).collect();
@@ -176,26 +176,26 @@ pub(crate) fn result(seen: &Seen<'_>, oid: i64) -> Option<String> {
     Some(format!("{set}{}", shown_type(seen.catalog, seen.path, function.returns)))
 }
 
-/// `pg_get_function_arguments`.
+/// Implements `pg_get_function_arguments` for user-defined functions.
 pub(crate) fn arguments(seen: &Seen<'_>, oid: i64) -> Option<String> {
     let arguments: Vec<_> = found(seen, oid)?.arguments.iter().filter(|argument| argument.mode != ArgumentMode::Table).collect();
     Some(shown(seen, &arguments, true, true))
 }
 
-/// `pg_get_function_identity_arguments`.
+/// Implements `pg_get_function_identity_arguments` for user-defined functions.
 pub(crate) fn identity(seen: &Seen<'_>, oid: i64) -> Option<String> {
     let function = found(seen, oid)?;
     let is_shown = |argument: &&ArgumentDef| argument.mode != ArgumentMode::Table;
     Some(shown(seen, &function.arguments.iter().filter(is_shown).collect::<Vec<_>>(), true, false))
 }
 
-/// `pg_get_function_arg_default`.
+/// Implements `pg_get_function_arg_default`.
 pub(crate) fn argument_default(seen: &Seen<'_>, oid: i64, number: i64) -> Option<String> {
     let argument = found(seen, oid)?.arguments.get(usize::try_from(number.checked_sub(1)?).ok()?)?;
     argument.default.as_ref().map(|sql| shown_default(seen, argument, sql))
 }
 
-/// `pg_get_function_sqlbody`.
+/// Implements `pg_get_function_sqlbody`.
 pub(crate) fn body(seen: &Seen<'_>, oid: i64) -> Option<String> {
     let (function, env) = (found(seen, oid)?, SessionEnvironment::new(seen.cell));
     let FunctionBody::Parsed { sql, .. } = &function.body else { return None };
@@ -203,7 +203,7 @@ pub(crate) fn body(seen: &Seen<'_>, oid: i64) -> Option<String> {
     Some(shown.unwrap_or_else(|_| format!("BEGIN ATOMIC\n {sql};\nEND")))
 }
 
-/// `pg_get_functiondef`.
+/// Implements `pg_get_functiondef`.
 pub(crate) fn definition(seen: &Seen<'_>, oid: i64) -> Option<String> {
     let function = found(seen, oid)?;
     if matches!(function.kind, FunctionKind::Aggregate(_)) {
@@ -252,7 +252,8 @@ pub(crate) fn definition(seen: &Seen<'_>, oid: i64) -> Option<String> {
     Some(out)
 }
 
-/// Whether a function is found by its name and types alone; `None` when a user defined none with that oid.
+/// Whether the search path finds a user-defined function by its unqualified name and argument types. Returns `None` if no such function has
+/// this oid.
 pub(crate) fn is_visible(seen: &Seen<'_>, oid: i64) -> Option<bool> {
     let function = found(seen, oid)?;
     let first = seen
@@ -263,7 +264,7 @@ pub(crate) fn is_visible(seen: &Seen<'_>, oid: i64) -> Option<bool> {
     Some(first.is_some_and(|first| first.id == function.id))
 }
 
-/// `information_schema.routines`.
+/// Returns the rows of `information_schema.routines`.
 pub(crate) fn listed(seen: &Seen<'_>) -> Vec<Row> {
     let database = seen.catalog.own_name();
     let row = |function: &std::sync::Arc<FunctionDef>| {
@@ -321,7 +322,7 @@ fn type_columns(seen: &Seen<'_>, ty: FunctionType, database: &str) -> Row {
     ])
 }
 
-/// `information_schema.parameters`.
+/// Returns the rows of `information_schema.parameters`.
 pub(crate) fn parameters(seen: &Seen<'_>) -> Vec<Row> {
     let database = seen.catalog.own_name();
     let of = |function: &std::sync::Arc<FunctionDef>| {

@@ -1,4 +1,4 @@
-//! Sequences in the system catalogs, and as relations.
+//! Sequences in the system catalogs and in `information_schema`.
 
 use datafusion::common::ScalarValue;
 use quire_types::{Catalog, Generated, RightsTarget, SequenceDef};
@@ -8,7 +8,7 @@ use crate::pg_catalog::rows::{Row, int, oid, text, truth};
 use crate::postgres::oids::schema_name;
 use crate::transaction::scope::ScopeCell;
 
-/// `pg_sequence`.
+/// Returns the rows of `pg_sequence`.
 pub(crate) fn pg_sequence(catalog: &Catalog) -> Vec<Row> {
     let row = |s: &SequenceDef| {
         Row::from([
@@ -25,7 +25,7 @@ pub(crate) fn pg_sequence(catalog: &Catalog) -> Vec<Row> {
     catalog.sequences.values().map(|s| row(s)).collect()
 }
 
-/// `pg_sequences`.
+/// Returns the rows of `pg_sequences`.
 pub(crate) fn pg_sequences(cell: &ScopeCell, catalog: &Catalog) -> Vec<Row> {
     let row = |s: &SequenceDef| {
         let position = cell.sequence_position(s);
@@ -46,7 +46,7 @@ pub(crate) fn pg_sequences(cell: &ScopeCell, catalog: &Catalog) -> Vec<Row> {
     catalog.sequences.values().map(|s| row(s)).collect()
 }
 
-/// `information_schema.sequences`. As in Postgres, those of identity columns are not shown.
+/// Returns the rows of `information_schema.sequences`. As in PostgreSQL, the sequences of identity columns are omitted.
 pub(crate) fn information_sequences(catalog: &Catalog) -> Vec<Row> {
     let row = |s: &SequenceDef| {
         Row::from([
@@ -67,7 +67,7 @@ pub(crate) fn information_sequences(catalog: &Catalog) -> Vec<Row> {
     catalog.sequences.values().filter(|s| !is_internal(catalog, s)).map(|s| row(s)).collect()
 }
 
-/// What `information_schema.columns` says of an identity column's sequence.
+/// Returns the `information_schema.columns` values that describe an identity column's sequence.
 pub(crate) fn identity(s: &SequenceDef) -> Row {
     Row::from([
         ("identity_start", text(s.start.to_string())),
@@ -78,7 +78,7 @@ pub(crate) fn identity(s: &SequenceDef) -> Row {
     ])
 }
 
-/// The sequence of an identity column.
+/// Whether a sequence belongs to an identity column.
 fn is_internal(catalog: &Catalog, sequence: &SequenceDef) -> bool {
     let column = sequence.owner.and_then(|(table, column)| catalog.tables.get(&table)?.column(column));
     column.is_some_and(|c| matches!(c.generated, Some(Generated::Identity { sequence: id, .. }) if id == sequence.id))

@@ -20,7 +20,7 @@ pub(super) const TEMPLATES: i64 = 3764;
 /// The number of the encoding UTF8.
 const UTF8: i64 = 6;
 
-/// The oid of the catalog that lists a kind.
+/// Returns the oid of the system catalog that lists collations, or text search objects of the given kind.
 pub(super) fn class_of(kind: TextObjectKind) -> i64 {
     match kind {
         TextObjectKind::Collation => 3456,
@@ -36,7 +36,7 @@ fn identity(object: &TextObject) -> Identity<'_> {
     (object.oid, &object.name, object.schema.0, object.owner.0)
 }
 
-/// `pg_collation`
+/// Returns the `pg_collation` rows of the built-in linguistic collations and the user-defined collations.
 pub(crate) fn collations(catalog: &Catalog) -> Vec<Row> {
     let builtin = Collation::builtins().iter().filter(|(_, rules)| rules.is_linguistic());
     let builtin =
@@ -69,7 +69,7 @@ pub(crate) fn collation_columns(catalog: &Catalog, collation: u32) -> Row {
     Row::from([("collation_catalog", text(catalog.own_name())), ("collation_schema", text(schema)), ("collation_name", text(name))])
 }
 
-/// `information_schema.collations`
+/// Returns the rows of `information_schema.collations`.
 pub(crate) fn standard_collations(catalog: &Catalog) -> Vec<Row> {
     let of_users = catalog.own_text_objects().filter(|object| object.kind() == TextObjectKind::Collation).map(|object| object.oid);
     let row = |collation| {
@@ -80,7 +80,7 @@ pub(crate) fn standard_collations(catalog: &Catalog) -> Vec<Row> {
     Collation::builtins().iter().map(|(_, rules)| rules.oid).chain(of_users).map(row).collect()
 }
 
-/// `pg_ts_config`
+/// Returns the `pg_ts_config` rows of user-defined text search configurations.
 pub(crate) fn configurations(catalog: &Catalog) -> Vec<Row> {
     let row = |(id, name, schema, owner): Identity<'_>| {
         Row::from([
@@ -94,7 +94,7 @@ pub(crate) fn configurations(catalog: &Catalog) -> Vec<Row> {
     catalog.own_text_objects().filter(|object| object.kind() == TextObjectKind::Configuration).map(|object| row(identity(object))).collect()
 }
 
-/// `pg_ts_config_map`
+/// Returns the rows of `pg_ts_config_map`.
 pub(crate) fn mappings(catalog: &Catalog) -> Vec<Row> {
     let mut rows = vec![];
     for id in builtin_configurations().map(|(id, _)| id).chain(catalog.own_text_objects().map(|object| object.oid)) {
@@ -112,7 +112,7 @@ pub(crate) fn mappings(catalog: &Catalog) -> Vec<Row> {
     rows
 }
 
-/// `pg_ts_dict`
+/// Returns the `pg_ts_dict` rows of user-defined dictionaries and of the extension `unaccent`.
 pub(crate) fn dictionaries(catalog: &Catalog) -> Vec<Row> {
     let row = |(id, name, schema, owner): Identity<'_>| {
         let DictionaryDef { template, options } = catalog.dictionary(id)?;
@@ -130,7 +130,7 @@ pub(crate) fn dictionaries(catalog: &Catalog) -> Vec<Row> {
     unaccent.into_iter().chain(catalog.own_text_objects().map(|object| identity(object))).filter_map(row).collect()
 }
 
-/// `pg_ts_template`
+/// Returns the `pg_ts_template` row for `unaccent`, if that template is installed or in use.
 pub(crate) fn templates(catalog: &Catalog) -> Vec<Row> {
     let schema = catalog.extension("unaccent").unwrap_or(PG_CATALOG);
     let is_used =
@@ -139,7 +139,7 @@ pub(crate) fn templates(catalog: &Catalog) -> Vec<Row> {
     if schema != PG_CATALOG || is_used { vec![row] } else { vec![] }
 }
 
-/// `pg_collation_is_visible` and its kind.
+/// Implements `pg_collation_is_visible`, `pg_ts_config_is_visible` and `pg_ts_dict_is_visible`.
 pub(crate) fn is_visible(kind: TextObjectKind, cell: &ScopeCell, args: &[ArrayRef]) -> Result<ArrayRef, SqlError> {
     let (catalog, path, oids) = (cell.catalog(), cell.settings().lock().search_path(), read_as(argument(args, 0)?, SqlType::Oid)?);
     let names = TextNames { catalog: &catalog, path: &path };

@@ -14,7 +14,7 @@ use crate::pg_catalog::visible_catalog::Seen;
 use crate::postgres::builtin_functions::trigger_function_name;
 use crate::postgres::oids::schema_name;
 
-/// `pg_trigger.tgtype`
+/// Returns the bit mask for a trigger's `pg_trigger.tgtype`.
 fn bits(trigger: &TriggerDef) -> i64 {
     let events = trigger.events;
     let parts = [
@@ -33,7 +33,7 @@ fn column_number(catalog: &Catalog, trigger: &TriggerDef, id: ColumnId) -> Optio
     catalog.tables.get(&trigger.table)?.columns.iter().position(|column| column.id == id).map(|at| at + 1)
 }
 
-/// `pg_trigger`.
+/// Returns the rows of `pg_trigger`.
 pub(crate) fn rows(catalog: &Catalog) -> Vec<Row> {
     let row = |trigger: &Arc<TriggerDef>| {
         let enabled = match trigger.enabled {
@@ -85,7 +85,7 @@ fn events(trigger: &TriggerDef) -> Vec<&'static str> {
     all.into_iter().filter(|(fires, _)| *fires).map(|(_, name)| name).collect()
 }
 
-/// `EXECUTE FUNCTION f('a')`
+/// Formats a trigger's action, such as `EXECUTE FUNCTION f('a')`.
 fn action(seen: &Seen<'_>, trigger: &TriggerDef) -> String {
     let name = match seen.catalog.functions.get(trigger.function) {
         Some(function) => shown_name(seen.catalog, seen.path, function),
@@ -99,7 +99,7 @@ fn action(seen: &Seen<'_>, trigger: &TriggerDef) -> String {
     format!("EXECUTE FUNCTION {name}({})", arguments.collect::<Vec<_>>().join(", "))
 }
 
-/// `pg_get_triggerdef`.
+/// Implements `pg_get_triggerdef`.
 pub(crate) fn definition(seen: &Seen<'_>, oid: i64, pretty: bool) -> Option<String> {
     let trigger = seen.catalog.triggers.values().find(|trigger| i64::from(trigger.id) == oid)?;
     let table = seen.catalog.tables.get(&trigger.table).map(|table| (table.schema, &table.name));
@@ -135,7 +135,7 @@ pub(crate) fn definition(seen: &Seen<'_>, oid: i64, pretty: bool) -> Option<Stri
     Some(out + &action(seen, trigger))
 }
 
-/// `information_schema.triggers`: a row for each event.
+/// Returns the rows of `information_schema.triggers`: one for each event of each trigger.
 pub(crate) fn listed(seen: &Seen<'_>) -> Vec<Row> {
     let database = seen.catalog.own_name();
     let of = |trigger: &Arc<TriggerDef>| {
@@ -169,7 +169,7 @@ pub(crate) fn listed(seen: &Seen<'_>) -> Vec<Row> {
     seen.catalog.triggers.values().flat_map(of).collect()
 }
 
-/// WHEN. On a view it reads no row.
+/// Formats a trigger's WHEN condition, if it has one. On a view the condition reads no row.
 fn condition(seen: &Seen<'_>, trigger: &TriggerDef, pretty: bool) -> Option<String> {
     let site = seen.catalog.tables.get(&trigger.table).map_or(Site::Default("", Type::BOOL), |table| Site::Trigger(table));
     Some(definitions::shown(seen.cell, site, trigger.condition.as_ref()?, pretty))

@@ -20,14 +20,14 @@ use crate::pg_catalog::visible_catalog::Seen;
 use crate::postgres::oids::{composite_class_oid, label_oid, schema_name};
 use crate::transaction::scope::ScopeCell;
 
-/// `pg_type`: each type, and that of its arrays.
+/// Returns the `pg_type` rows of user-defined and extension types, and of their array types.
 pub(crate) fn rows(seen: &Seen<'_>) -> Vec<Row> {
     let catalog = seen.catalog;
     let of_users = catalog.types.0.values().flat_map(|ty| [row(seen, ty), array_row(catalog, ty)]);
     of_users.chain(extension_types::all(catalog).flat_map(|(ty, schema)| of_extension(seen, ty, schema))).collect()
 }
 
-/// The type of an extension, and that of its arrays.
+/// Returns the `pg_type` rows of an extension's type and its array type.
 fn of_extension(seen: &Seen<'_>, ty: SqlType, schema: SchemaId) -> [Row; 2] {
     let name = ty.name();
     let is_text = ty == SqlType::Citext;
@@ -103,7 +103,7 @@ fn array_row(catalog: &Catalog, ty: &TypeDef) -> Row {
     row
 }
 
-/// What `pg_type` says of the type of rows, which `pg_class` has under this oid.
+/// Returns the `pg_type` columns of a composite type whose `pg_class` entry has the oid `class`.
 pub(super) fn of_rows(class: i64) -> Row {
     Row::from([
         ("typlen", int(-1)),
@@ -119,7 +119,7 @@ pub(super) fn of_rows(class: i64) -> Row {
     ])
 }
 
-/// What it says of arrays of a type.
+/// Returns the `pg_type` columns of the array type over `items`.
 pub(super) fn of_arrays(items: TypeId) -> Row {
     Row::from([
         ("typlen", int(-1)),
@@ -136,7 +136,7 @@ pub(super) fn of_arrays(items: TypeId) -> Row {
     ])
 }
 
-/// `pg_enum`.
+/// Returns the rows of `pg_enum`.
 pub(crate) fn labels(catalog: &Catalog) -> Vec<Row> {
     let of_type = |ty: &Arc<TypeDef>| {
         let labels = ty.labels().iter().enumerate().map(|(place, label)| {
@@ -152,13 +152,13 @@ pub(crate) fn labels(catalog: &Catalog) -> Vec<Row> {
     catalog.types.0.values().flat_map(of_type).collect()
 }
 
-/// The type that an oid is of, or of whose arrays it is.
+/// Finds the user-defined type that an oid denotes, and whether the oid is that of its array type.
 fn by_oid(catalog: &Catalog, oid: i64) -> Option<(&Arc<TypeDef>, bool)> {
     let id = u32::try_from(oid).ok()?;
     Some((catalog.types.get(TypeId(id & !1))?, id % 2 == 1))
 }
 
-/// `pg_type_is_visible`: what is built in always is.
+/// Implements `pg_type_is_visible`. Built-in types are always visible.
 pub(crate) fn is_visible(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
     let (catalog, path) = (cell.catalog(), cell.settings().lock().search_path());
     let oids = cast(argument(args, 0)?, &DataType::Int64).map_err(wrong_argument)?;
@@ -169,7 +169,7 @@ pub(crate) fn is_visible(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Resul
     Ok(Arc::new(oids.as_primitive::<Int64Type>().iter().map(|oid| oid.map(is_visible)).collect::<BooleanArray>()))
 }
 
-/// What `information_schema.columns` says of a column's type.
+/// Returns the `information_schema.columns` values that describe a user-defined or extension type.
 pub(crate) fn of_column(catalog: &Catalog, ty: SqlType) -> Option<Row> {
     let is_array = ty.element().is_some();
     if let Some((known, place)) = extension_types::of_type(catalog, ty) {
