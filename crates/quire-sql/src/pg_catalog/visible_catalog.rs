@@ -36,7 +36,7 @@ impl<'a> Seen<'a> {
         }
     }
 
-    /// The oid of a table, view, sequence or index by name.
+    /// Resolves the name of a table, view, sequence or index to its oid.
     pub(crate) fn class_oid(&self, name: &ObjectName) -> Result<Option<i64>, SqlError> {
         let (schema, name) = split(name)?;
         Ok(match schema.as_deref() {
@@ -47,14 +47,14 @@ impl<'a> Seen<'a> {
         })
     }
 
-    /// What that name alone stands for.
+    /// Resolves an unqualified relation name through the search path.
     fn visible(&self, name: &str) -> Option<i64> {
         let schemas = [TEMP_SCHEMA].into_iter().chain(self.path.iter().filter_map(|schema| self.schema_named(schema)));
         let mut found = schemas.filter_map(|schema| self.known.relation_named(self.catalog, schema, name));
         system_class_oid(name).or_else(|| found.next())
     }
 
-    /// Whether a relation is found by its name alone; `None` when there is none with that oid.
+    /// Whether the search path finds a relation by its unqualified name. Returns `None` if no relation has this oid.
     pub(super) fn is_visible(&self, oid: i64) -> Option<bool> {
         if let Some(relation) = system_relation(oid) {
             return Some(relation.schema == "pg_catalog" || self.path.iter().any(|schema| schema == relation.schema));
@@ -77,7 +77,7 @@ impl<'a> Seen<'a> {
 }
 
 impl Seen<'_> {
-    /// The names of collations and of the objects of text search.
+    /// Returns the resolver for the names of collations and text search objects.
     pub(super) fn text_names(&self) -> TextNames<'_> {
         TextNames { catalog: self.catalog, path: self.path }
     }
