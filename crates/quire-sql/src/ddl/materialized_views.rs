@@ -116,7 +116,7 @@ async fn refill(cx: &mut WriteContext, table: &Arc<TableDef>, has_data: bool, tr
     cx.cell.permits.add_owned(table.id);
     let view = query_of(transaction.catalog(), table.id).cloned().ok_or_else(|| SqlError::internal("a materialized view has no query"))?;
     let bound = cx.bind_with(&cx.parameters, &mut |binder| Ok(Statement::Query(Box::new(binder.view_query(&view)?))))?;
-    cx.admit_also(&bound.findings, transaction).await?;
+    cx.admit_nested(&bound.findings, transaction).await?;
     let permit = cx.cell.permits.table(table, Purpose::Write, transaction.catalog())?;
     transaction.truncate(REFRESH, permit)?;
     if has_data {

@@ -143,7 +143,7 @@ pub(crate) async fn table_of_query(
     if changes_rows(&bound.statement) {
         return Err(SqlError::unsupported(format!("{what} with a WITH query that changes rows")));
     }
-    cx.admit_also(&bound.findings, transaction).await?;
+    cx.admit_nested(&bound.findings, transaction).await?;
     let query = bound.into_query()?;
     if names.len() > query.columns.len() {
         return Err(SqlError::syntax("too many column names were specified"));

@@ -129,8 +129,8 @@ impl StatementContext {
 
     /// Checks the privileges and takes the table locks of a query nested in a statement that already has permits. Returns whether the query
     /// locks rows.
-    pub(crate) async fn admit_also(&self, findings: &Findings, transaction: &mut Transaction) -> Result<bool, SqlError> {
-        self.authorize_also(findings, transaction)?;
+    pub(crate) async fn admit_nested(&self, findings: &Findings, transaction: &mut Transaction) -> Result<bool, SqlError> {
+        self.authorize_nested(findings, transaction)?;
         self.lock_for(findings, transaction).await
     }
 

@@ -20,7 +20,7 @@ use quire_types::{Catalog, DatabaseDef};
 
 use crate::SqlError;
 use crate::planner::function_service::NestedSessions;
-use crate::planner::plan_cache::Plans;
+use crate::planner::plan_cache::PlanCache;
 use crate::transaction::databases::DatabaseViews;
 use crate::transaction::joint::JointTransactions;
 use crate::transaction::references::References;
@@ -33,7 +33,7 @@ pub struct Engine {
     pub(crate) sequences: Arc<Sequences>,
     /// Tracks the autocommit statements that change rows by key, and which of them host a joint transaction.
     pub(crate) hosts: Arc<JointTransactions>,
-    pub(crate) plans: Arc<Plans>,
+    pub(crate) plans: Arc<PlanCache>,
     pub(crate) references: References,
     pub(crate) open_sessions: Arc<OpenSessions>,
     pub(crate) peers: Arc<Peers>,

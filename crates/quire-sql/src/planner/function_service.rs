@@ -47,7 +47,7 @@ pub(crate) struct FiredTrigger {
 }
 
 /// The result of a row trigger: a mask of the rows to keep, and their values after the trigger.
-pub(crate) type Triggered = Option<(BooleanArray, RecordBatch)>;
+pub(crate) type TriggerResult = Option<(BooleanArray, RecordBatch)>;
 
 /// Opens a session within a statement. A function's body is SQL, so a statement has to call back into the folder `session`, which
 /// implements this trait.
@@ -85,7 +85,7 @@ pub(crate) trait RunFunctions: Send + Sync {
         fired: FiredTrigger,
         acting: Option<RoleId>,
         transaction: Transaction,
-    ) -> BoxFuture<'_, Result<(Triggered, Transaction), SqlError>>;
+    ) -> BoxFuture<'_, Result<(TriggerResult, Transaction), SqlError>>;
 
     /// Checks the body of a new function in a procedural language by parsing it.
     fn check_function(&mut self, function: &FunctionDef, scope: Scope) -> Result<(), SqlError>;
@@ -223,7 +223,7 @@ impl StatementContext {
     }
 
     /// Runs the function of a trigger in a transaction.
-    pub(crate) async fn call_trigger(&mut self, fired: FiredTrigger, transaction: &mut Transaction) -> Result<Triggered, SqlError> {
+    pub(crate) async fn call_trigger(&mut self, fired: FiredTrigger, transaction: &mut Transaction) -> Result<TriggerResult, SqlError> {
         let (mut callee, acting, own) = (self.callee()?, *self.cell.acting.lock(), transaction.lend());
         let ran = callee.run_trigger(fired, acting, own).await;
         self.end_call(callee);

@@ -60,7 +60,7 @@ const GROWTH_MAX: u64 = 2;
 const FEW_ROWS: u64 = 1000;
 
 /// A node's plan cache.
-pub(crate) struct Plans {
+pub(crate) struct PlanCache {
     /// The cache entries, keyed by a hash of the statement's shape, or of its shape and literals if the shape has no generic plan.
     entries: Cache<u64, Entry>,
     hasher: RandomState,
@@ -247,11 +247,11 @@ impl CachedPlan {
     }
 }
 
-impl Plans {
-    pub(crate) fn new() -> Plans {
+impl PlanCache {
+    pub(crate) fn new() -> PlanCache {
         let entries = CacheBuilder::new(PLANS_BYTES).with_weighter(|_: &u64, entry: &Entry| entry.bytes());
         let entries = entries.with_eviction_config(LruConfig::default()).build();
-        Plans { entries, hasher: RandomState::new() }
+        PlanCache { entries, hasher: RandomState::new() }
     }
 
     /// Evicts all cached plans.
@@ -337,7 +337,7 @@ impl StatementContext {
     }
 }
 
-impl Plans {
+impl PlanCache {
     async fn planned(
         &self,
         settings: Option<Arc<EffectiveSettings>>,

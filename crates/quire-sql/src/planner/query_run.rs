@@ -45,7 +45,7 @@ const STEADY_LOOKS: usize = 50;
 const LOOKS_MAX: usize = 200;
 
 /// An extension of the session's configuration that gives its queries the node's admission queue and the session's scope.
-pub(crate) struct Applicant {
+pub(crate) struct AdmissionContext {
     pub(crate) admission: Arc<Admission>,
     pub(crate) cell: Weak<ScopeCell>,
 }
@@ -75,7 +75,7 @@ pub(super) fn run(
     physical: Arc<dyn ExecutionPlan>,
 ) -> Result<SendableRecordBatchStream> {
     let task = task_context(&*context.state_ref().read());
-    let Some(applicant) = task.session_config().get_extension::<Applicant>() else { return union_order::execute(physical, task) };
+    let Some(applicant) = task.session_config().get_extension::<AdmissionContext>() else { return union_order::execute(physical, task) };
     let (admission, cell) = (applicant.admission.clone(), applicant.cell.clone());
     let run = Run { context: context.clone(), plan: plan.clone(), is_optimized, admission, cell };
     let started = match is_large(local_plan(&physical)).then(|| run.admission.try_admit(run.session())) {

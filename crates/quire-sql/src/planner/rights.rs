@@ -120,18 +120,18 @@ impl StatementContext {
     pub(crate) async fn allow(&self, privileges: &[Privilege], transaction: &mut Transaction) -> Result<(), SqlError> {
         self.fetch_rights(transaction).await?;
         self.check_statement(transaction.catalog(), &|checker| checker.check_all(privileges))
-            .map(|found| self.give_permits(&found, transaction))
+            .map(|found| self.grant_permits(&found, transaction))
     }
 
     /// Checks the privileges of a statement that was bound after [`Self::fetch_rights`], and grants its permits. Fails with 42501 if one is
     /// missing.
     pub(crate) fn authorize_bound(&self, findings: &Findings, transaction: &mut Transaction) -> Result<(), SqlError> {
-        self.check_bound(findings, transaction.catalog()).map(|found| self.give_permits(&found, transaction))
+        self.check_bound(findings, transaction.catalog()).map(|found| self.grant_permits(&found, transaction))
     }
 
     /// Checks the privileges of a nested query, and adds them to the permits of the enclosing statement. Fails with 42501 if one is
     /// missing.
-    pub(crate) fn authorize_also(&self, findings: &Findings, transaction: &mut Transaction) -> Result<(), SqlError> {
+    pub(crate) fn authorize_nested(&self, findings: &Findings, transaction: &mut Transaction) -> Result<(), SqlError> {
         let Authorization { role, needs, checked } = self.check_bound(findings, transaction.catalog())?;
         transaction.set_role_and_needs(role, needs);
         self.cell.permits.add(&checked);
@@ -139,7 +139,7 @@ impl StatementContext {
     }
 
     /// Grants a statement its permits, and records in the transaction the role and the privileges that the commit needs.
-    pub(crate) fn give_permits(&self, authorization: &Authorization, transaction: &mut Transaction) {
+    pub(crate) fn grant_permits(&self, authorization: &Authorization, transaction: &mut Transaction) {
         transaction.set_role_and_needs(authorization.role, authorization.needs.iter().copied());
         self.cell.permits.replace(&authorization.checked);
     }

@@ -29,7 +29,7 @@ use crate::planner::engine::Engine;
 use crate::planner::function_service::RunFunctions;
 use crate::planner::parameters::Parameters;
 use crate::planner::query;
-use crate::planner::statement_stats::Running;
+use crate::planner::statement_stats::StatementStats;
 use crate::transaction::cursor_rows::Cursors;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
@@ -46,7 +46,7 @@ pub(crate) struct StatementContext {
     /// The notices to send to the client before the statement's CommandComplete.
     pub(crate) notices: Vec<Notice>,
     /// The execution statistics of the current statement.
-    pub(crate) work: Running,
+    pub(crate) work: StatementStats,
     pub(crate) options: SessionOptions,
     /// The parameters of the current statement.
     pub(crate) parameters: Arc<Parameters>,
@@ -76,7 +76,7 @@ impl StatementContext {
             contexts: RecentContexts::default(),
             applied: None,
             notices: vec![],
-            work: Running::default(),
+            work: StatementStats::default(),
             options,
             parameters: Arc::default(),
             is_in_block: false,
@@ -133,7 +133,7 @@ impl StatementContext {
     }
 
     /// Fails with 25001 inside a transaction block, for commands that PostgreSQL rejects there because it could not release its locks.
-    pub(crate) fn check_unblocked(&self, what: &str) -> Result<(), SqlError> {
+    pub(crate) fn check_not_in_block(&self, what: &str) -> Result<(), SqlError> {
         match self.is_in_block {
             false => Ok(()),
             true => Err(SqlError::new(sqlstate::ACTIVE_SQL_TRANSACTION, format!("{what} cannot run inside a transaction block"))),

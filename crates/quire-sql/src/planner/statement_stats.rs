@@ -10,7 +10,7 @@ use crate::planner::plan_node::PlanNode;
 
 /// The execution statistics of a running statement. The plan's metrics are read for the log when the rows have been sent.
 #[derive(Default)]
-pub(crate) struct Running {
+pub(crate) struct StatementStats {
     pub(crate) retries: u64,
     /// Whether the statement was parsed and has run, to its end or to an error.
     pub(crate) has_run: bool,
@@ -21,7 +21,7 @@ pub(crate) struct Running {
     pub(crate) analyzed: Option<Vec<PlanNode>>,
 }
 
-impl Running {
+impl StatementStats {
     /// Returns the statement's statistics so far, including the metrics of its plan's scans.
     pub(crate) fn figures(&self) -> Work {
         let mut work = Work { retries: self.retries, ..self.scanned };

@@ -12,7 +12,7 @@ use quire_table::cursor::Direction;
 use super::code::Program;
 use super::compiler::{self, Probes};
 use super::conditions::each_column;
-use super::machine::{Figures, Inputs, Machine};
+use super::machine::{Inputs, Machine, RunStatistics};
 use super::plan::{Operator, Plan, QueryPlan, Scan};
 use super::planning;
 use super::survey::Survey;
@@ -24,7 +24,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
 /// A row program compiled for EXPLAIN, with counters for the rows of its operators.
-pub(crate) struct Explained {
+pub(crate) struct ExplainedProgram {
     /// The program's plan. It is boxed because the probes identify its operators by address.
     plan: Box<QueryPlan>,
     program: Program,
@@ -34,10 +34,10 @@ pub(crate) struct Explained {
     result: Vec<Column>,
 }
 
-impl Explained {
+impl ExplainedProgram {
     /// Compiles a query for EXPLAIN. Returns `None` unless it would run as a row program that uses an index. Without an index DataFusion's
     /// plan is more informative, since it applies once the tables have grown.
-    pub(crate) fn of(context: &StatementContext, query: &Query) -> Option<Explained> {
+    pub(crate) fn of(context: &StatementContext, query: &Query) -> Option<ExplainedProgram> {
         let survey = Survey::of(query).filter(|_| planning::is_enabled(context))?;
         let (plan, mut probes) = (Box::new(planning::plan(context, query.clone(), &survey).0?), Probes::default());
         let program = compiler::compile(&plan, &context.cell, Some(&mut probes))?;
@@ -51,12 +51,12 @@ impl Explained {
             true
         });
         let has_index = program.scans.iter().any(|scan| scan.source.path.is_some());
-        has_index.then(|| Explained { plan, program, probes, columns, result: query.columns.clone() })
+        has_index.then(|| ExplainedProgram { plan, program, probes, columns, result: query.columns.clone() })
     }
 
     /// Returns the program's EXPLAIN tree without execution statistics.
     pub(crate) fn nodes(&self, context: &StatementContext) -> Result<PlanNode, SqlError> {
-        self.shown(context, &Figures::default())
+        self.shown(context, &RunStatistics::default())
     }
 
     /// Runs the program, and returns its rows and its EXPLAIN ANALYZE tree. Returns `None` if the run gives up.
@@ -73,7 +73,7 @@ impl Explained {
         rows.map(|rows| Ok((rows, self.shown(context, &figures)?))).transpose()
     }
 
-    fn shown(&self, context: &StatementContext, figures: &Figures) -> Result<PlanNode, SqlError> {
+    fn shown(&self, context: &StatementContext, figures: &RunStatistics) -> Result<PlanNode, SqlError> {
         let (environment, columns) = (SessionEnvironment::new(&context.cell), self.columns.clone());
         let mut writer = Writer { of: self, figures, environment, columns, computed: HashMap::default(), subplans: 0 };
         let mut root = writer.node(&self.plan.root)?;
@@ -93,8 +93,8 @@ fn named(id: Id, name: &str, ty: Type) -> Column {
 }
 
 struct Writer<'a> {
-    of: &'a Explained,
-    figures: &'a Figures,
+    of: &'a ExplainedProgram,
+    figures: &'a RunStatistics,
     environment: SessionEnvironment<'a>,
     columns: HashMap<Id, Column>,
     /// The expressions of the unnamed computed columns, by column id.

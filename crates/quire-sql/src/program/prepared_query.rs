@@ -203,7 +203,7 @@ impl PreparedQuery {
         inputs: Inputs<'a>,
     ) -> BoxFuture<'a, Result<Option<ValueRows>, SqlError>> {
         Box::pin(async move {
-            let Some(program) = explain::Explained::of(context, &self.with_values(context, inputs)?) else { return Ok(None) };
+            let Some(program) = explain::ExplainedProgram::of(context, &self.with_values(context, inputs)?) else { return Ok(None) };
             let Some((rows, node)) = program.run(context, transaction, inputs).await? else { return Ok(None) };
             context.work.analyzed = Some(vec![node]);
             Ok(Some(rows))

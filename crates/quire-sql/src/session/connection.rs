@@ -34,7 +34,7 @@ use crate::dml::write_context::WriteContext;
 use crate::names::user_types;
 use crate::planner::engine::Engine;
 use crate::planner::statement_context::StatementContext;
-use crate::planner::statement_stats::Running;
+use crate::planner::statement_stats::StatementStats;
 use crate::session::engine::contexts::session_context;
 use crate::session::functions::sql_bodies::SqlBodies;
 use crate::session::moving::{RelayState, lost_transaction};
@@ -288,7 +288,7 @@ impl Session {
 
     /// Runs a client's statement under its timeout, and shows the statement in the list of open sessions.
     async fn run_request(&mut self, Request { statement, values, source, expected }: Request) -> Result<Response, SqlError> {
-        (self.statement.work, self.source, self.is_lightweight) = (Running::default(), source, statement.is_lightweight);
+        (self.statement.work, self.source, self.is_lightweight) = (StatementStats::default(), source, statement.is_lightweight);
         self.parse_snapshot.take_if(|_| !statement.is_of_rows);
         self.begin_statement();
         self.listed.runs(&self.source, self.statement.cell.moments.statement(), !matches!(self.block, Block::None));

@@ -80,7 +80,7 @@ impl Session {
             _ => ScrollBuffer::None,
         };
         if locks_rows {
-            rows = self.statement.all_locked(rows).await?;
+            rows = self.statement.collect_locked_rows(rows).await?;
         }
         let rows = Arc::new(Mutex::new(ScrolledRows::new(rows.stream, behind).with_position(place.clone())));
         let is_held = declare.hold == Some(true);

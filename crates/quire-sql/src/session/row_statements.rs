@@ -70,7 +70,7 @@ impl Session {
         rows_max: Option<usize>,
         transaction: &mut Transaction,
     ) -> Result<Response, SqlError> {
-        self.statement.give_permits(&executable.authorization, transaction);
+        self.statement.grant_permits(&executable.authorization, transaction);
         let locks_rows = self.statement.begin_locking(&executable.findings, transaction).await?;
         if !executable.table_locks.is_empty() {
             self.statement.cell.get().lock_tables(&executable.table_locks, IfLocked::Wait, Stage::Beginning).await?;
@@ -93,7 +93,7 @@ impl Session {
         };
         // A statement that locks rows, or has side effects while it produces them, responds only when it has all rows.
         if locks_rows || executable.has_effects {
-            rows = Box::pin(cx.all_locked(rows)).await?;
+            rows = Box::pin(cx.collect_locked_rows(rows)).await?;
         }
         Ok(Response::Rows(rows))
     }

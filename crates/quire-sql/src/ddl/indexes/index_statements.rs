@@ -50,7 +50,7 @@ pub(crate) async fn create_index(
 ) -> Result<Response, SqlError> {
     let done = Response::Complete("CREATE INDEX".into());
     if create.concurrently {
-        cx.check_unblocked("CREATE INDEX CONCURRENTLY")?;
+        cx.check_not_in_block("CREATE INDEX CONCURRENTLY")?;
     }
     transaction.check_writable("CREATE INDEX")?;
     let path = cx.search_path();
@@ -111,7 +111,7 @@ pub(crate) async fn create_index(
 pub(crate) fn drop_indexes(cx: &mut StatementContext, drop: &DropIndexes, transaction: &mut Transaction) -> Result<Response, SqlError> {
     let DropIndexes { names, is_concurrent, if_exists, cascade } = drop;
     if *is_concurrent {
-        cx.check_unblocked("DROP INDEX CONCURRENTLY")?;
+        cx.check_not_in_block("DROP INDEX CONCURRENTLY")?;
         if names.len() > 1 {
             return Err(SqlError::new(
                 sqlstate::FEATURE_NOT_SUPPORTED,

@@ -132,7 +132,7 @@ pub(crate) async fn change_inheritance(
         InheritanceChange::Attach { partition, bound } => Box::pin(attach_partition(cx, table, partition, bound, transaction)).await?,
         InheritanceChange::Detach { partition, concurrently } => {
             if *concurrently {
-                cx.check_unblocked("ALTER TABLE ... DETACH CONCURRENTLY")?;
+                cx.check_not_in_block("ALTER TABLE ... DETACH CONCURRENTLY")?;
             }
             let partition = cx.resolver(transaction, &path).table(partition)?;
             Box::pin(detach_partition(cx, table, &partition, transaction)).await?;

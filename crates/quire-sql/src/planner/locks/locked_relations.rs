@@ -37,7 +37,7 @@ impl StatementContext {
 
     /// Buffers the result of a locking query until all rows are locked: the statement may have to restart, and its transaction may end with
     /// it.
-    pub(crate) async fn all_locked(&self, mut rows: Rows) -> Result<Rows, SqlError> {
+    pub(crate) async fn collect_locked_rows(&self, mut rows: Rows) -> Result<Rows, SqlError> {
         if rows.run.is_at_hand {
             return Ok(rows);
         }

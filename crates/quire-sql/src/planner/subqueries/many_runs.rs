@@ -22,7 +22,7 @@ use crate::lower::query::correlation::{outer_references, subquery_of};
 use crate::planner::passes::pipeline;
 use crate::planner::plan_cache::plan_tables::table_of;
 use crate::planner::subqueries::per_row_subqueries::{is_call, of_resolved};
-use crate::planner::subqueries::runs_at_once::{AtOnce, RUN, outer_name};
+use crate::planner::subqueries::runs_at_once::{BatchedRuns, RUN, outer_name};
 
 /// The minimum number of subquery runs to batch. Fewer can be planned one by one in the time that the batched plan takes.
 const RUNS_MIN: usize = 5;
@@ -80,7 +80,7 @@ async fn at_once(session: &SessionState, subquery: &LogicalPlan, outer: Vec<Arra
     let columns: Vec<Column> = read.into_iter().map(|(_, column)| column).collect();
     let unqualified: Vec<Expr> =
         runs.schema().columns().into_iter().map(|column| Expr::Column(column.clone()).alias(column.name)).collect();
-    let runs = AtOnce::new(runs.project(unqualified)?.build()?, &columns);
+    let runs = BatchedRuns::new(runs.project(unqualified)?.build()?, &columns);
     let Some(plan) = (if any_row { runs.any_row(subquery)? } else { runs.rows(subquery)? }) else { return Ok(None) };
 
     let (operators, _) = Box::pin(of_resolved(session, &pipeline::before_run(plan, &Weak::new())?)).await?;

@@ -33,7 +33,7 @@ pub(super) fn outer_name(at: usize) -> String {
 }
 
 /// Builds the plan that computes all runs of a correlated subquery at once.
-pub(crate) struct AtOnce<'a> {
+pub(crate) struct BatchedRuns<'a> {
     /// The table of outer values, with one numbered row for each subquery run.
     runs: LogicalPlan,
     outer: &'a [Column],
@@ -42,9 +42,9 @@ pub(crate) struct AtOnce<'a> {
     folds: bool,
 }
 
-impl<'a> AtOnce<'a> {
-    pub(crate) fn new(runs: LogicalPlan, outer: &'a [Column]) -> AtOnce<'a> {
-        AtOnce { runs, outer, added: ADDED_FIRST, folds: false }
+impl<'a> BatchedRuns<'a> {
+    pub(crate) fn new(runs: LogicalPlan, outer: &'a [Column]) -> BatchedRuns<'a> {
+        BatchedRuns { runs, outer, added: ADDED_FIRST, folds: false }
     }
 
     /// Builds a plan for the rows of all runs, sorted by the run number in the last column. Returns `None` if the subquery has a node that

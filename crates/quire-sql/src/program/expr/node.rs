@@ -14,7 +14,7 @@ use crate::base::row_value::RowValue;
 use crate::lower::user_functions::UserCall;
 use crate::program::expr::Frame;
 use crate::program::expr::kernel::Kernel;
-use crate::program::expr::runtime::{advisory_lock, call_apart, next_value};
+use crate::program::expr::runtime::{advisory_lock, call_blocking, next_value};
 use crate::transaction::locks::advisory_calls::LockFunction;
 use crate::transaction::scope::ScopeCell;
 
@@ -219,7 +219,7 @@ impl Operation {
             Operation::Form(form, kernel) => form.apply(values).map_or_else(|| kernel.apply(values, cell), Ok),
             Operation::Kernel(kernel) => kernel.apply(values, cell),
             Operation::Direct(run) => run(values, cell),
-            Operation::Call(call) => call_apart(call, values, cell),
+            Operation::Call(call) => call_blocking(call, values, cell),
             Operation::NextValue => blocking(next_value(values[0], cell)),
             Operation::AdvisoryLock(function) => blocking(advisory_lock(*function, values[0], values.get(1).copied(), cell)),
         }

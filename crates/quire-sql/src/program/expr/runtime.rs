@@ -173,7 +173,7 @@ pub(super) fn advisory_lock<'a>(
 }
 
 /// Calls a user-defined function synchronously, as DataFusion's plans do: the thread blocks while a session runs the function.
-pub(super) fn call_apart(call: &UserCall, values: &[&RowValue], cell: &ScopeCell) -> Result<RowValue> {
+pub(super) fn call_blocking(call: &UserCall, values: &[&RowValue], cell: &ScopeCell) -> Result<RowValue> {
     let arguments = values.iter().zip(call.function.given()).map(|(value, declared)| value.to_array(value_type(declared.ty)));
     let arguments = arguments.collect::<Result<_>>()?;
     let result = cell.calls.run(FunctionCall { function: call.function.clone(), arguments, gives: call.gives.clone(), rows: 1 })?;

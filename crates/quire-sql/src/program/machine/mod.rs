@@ -50,7 +50,7 @@ pub(crate) struct Inputs<'a> {
 
 /// The statistics of one run of a row program, for EXPLAIN ANALYZE.
 #[derive(Default)]
-pub(super) struct Figures {
+pub(super) struct RunStatistics {
     /// For each counter: how often it was reached, and the total time since the preceding counter.
     pub(super) counters: Vec<(u64, Duration)>,
     pub(super) scans: Vec<CursorCounts>,
@@ -72,7 +72,7 @@ pub(super) struct Machine<'a> {
     has_given_up: bool,
     held_bytes: usize,
     reserved: Vec<Charge>,
-    pub(super) figures: Figures,
+    pub(super) figures: RunStatistics,
     last_count: Option<clock::Instant>,
 }
 
@@ -117,7 +117,7 @@ impl<'a> Machine<'a> {
             has_given_up: false,
             held_bytes: 0,
             reserved: vec![],
-            figures: Figures { counters: vec![Default::default(); program.counters], scans: vec![] },
+            figures: RunStatistics { counters: vec![Default::default(); program.counters], scans: vec![] },
             last_count: None,
         }
     }

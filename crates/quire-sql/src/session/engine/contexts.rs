@@ -13,7 +13,7 @@ use quire_table::execution::errors::datafusion_error;
 use crate::SqlError;
 use crate::planner::catalog_provider::{Database, Databases};
 use crate::planner::engine::Engine;
-use crate::planner::query_run::Applicant;
+use crate::planner::query_run::AdmissionContext;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::scope::ScopeCell;
 
@@ -50,7 +50,7 @@ fn open_planner(engine: &Engine, cell: &Arc<ScopeCell>) -> datafusion::common::R
         .with_session_id(format!("{:016x}", quire_kit::random::u64()))
         .with_runtime_env(engine.runtime.clone())
         .with_catalog_list(Arc::new(Databases(database.clone())));
-    let applicant = Applicant { admission: engine.admission.clone(), cell: Arc::downgrade(cell) };
+    let applicant = AdmissionContext { admission: engine.admission.clone(), cell: Arc::downgrade(cell) };
     state.config().get_or_insert_default().set_extension(Arc::new(applicant));
     state
         .config()

@@ -45,7 +45,7 @@ use crate::base::builtin::DATABASE;
 use crate::planner::distributed::task_host::{TaskHost, around_cut};
 use crate::planner::engine::Engine;
 use crate::planner::passes::pipeline;
-use crate::planner::plan_cache::Plans;
+use crate::planner::plan_cache::PlanCache;
 use crate::session::connection::Session;
 use crate::session::engine::memory_pool::Budget;
 use crate::session::functions::calls::FunctionSessions;
@@ -88,7 +88,7 @@ pub fn start_engine(options: EngineOptions) -> BoxFuture<'static, Result<Arc<Eng
         let template = template(&options, &runtime, &functions);
         let sequences = Arc::new(Sequences::new(client.clone()));
         let target_partitions = options.target_partitions.max(1);
-        let plans = Arc::new(Plans::new());
+        let plans = Arc::new(PlanCache::new());
         let peers = Arc::new(Peers::new(client.clone(), options.trust.clone(), options.node.clone()));
         let tasks = Node::new(TaskHost::new(source.clone(), client.clone(), &template), peers.clone(), runtime.clone(), &functions);
         let open_sessions = Arc::new(OpenSessions::among(Some(peers.clone())));

@@ -18,7 +18,7 @@ use crate::dml::modifying_ctes::{OutlinePart, changes_rows, heading, outline, ru
 use crate::dml::response::Response;
 use crate::planner::plan_cache::Runnable;
 use crate::planner::query;
-use crate::program::explain::Explained;
+use crate::program::explain::ExplainedProgram;
 use crate::program::prepared_query::Inputs;
 use crate::session::connection::Session;
 use crate::session::explain::expressions::with_local_timestamps;
@@ -168,7 +168,7 @@ impl Session {
         transaction: &mut Transaction,
     ) -> Result<Vec<Part>, SqlError> {
         let began = clock::now();
-        if let Some(program) = Explained::of(&self.statement, &query).filter(|_| !asked.operators) {
+        if let Some(program) = ExplainedProgram::of(&self.statement, &query).filter(|_| !asked.operators) {
             let planning = began.elapsed();
             let node = match asked.analyze {
                 true => program.run(&mut self.statement, transaction, Inputs::default()).await?.map(|(_, node)| node),

@@ -25,7 +25,7 @@ use crate::lower::user_functions::UserCall;
 use crate::names::functions::value_type;
 use crate::names::user_function::{FunctionCall, ReadOnlyRunner};
 use crate::planner::engine::Engine;
-use crate::planner::function_service::{FiredTrigger, NestedSessions, RunFunctions, Triggered};
+use crate::planner::function_service::{FiredTrigger, NestedSessions, RunFunctions, TriggerResult};
 use crate::planner::parameters::Parameters;
 use crate::planner::statement_context::StatementContext;
 use crate::session::connection::Session;
@@ -336,7 +336,7 @@ impl RunFunctions for Session {
         fired: FiredTrigger,
         acting: Option<RoleId>,
         transaction: Transaction,
-    ) -> BoxFuture<'_, Result<(Triggered, Transaction), SqlError>> {
+    ) -> BoxFuture<'_, Result<(TriggerResult, Transaction), SqlError>> {
         async move {
             let was_within = self.enter_call(acting, transaction, false);
             let _within = TriggerDepthGuard::of(&self.statement.cell);

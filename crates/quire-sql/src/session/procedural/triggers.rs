@@ -12,7 +12,7 @@ use quire_values::TimeContext;
 
 use crate::SqlError;
 use crate::base::row_value::RowValue;
-use crate::planner::function_service::{FiredTrigger, Triggered};
+use crate::planner::function_service::{FiredTrigger, TriggerResult};
 use crate::session::connection::Session;
 use crate::session::procedural::host::SessionHost;
 use crate::transaction::row_events::Operation;
@@ -22,7 +22,7 @@ const ROWS_AT_ONCE: usize = 256;
 
 impl Session {
     /// Runs a trigger's function, for each row or for the statement.
-    pub(crate) async fn run_fired(&mut self, fired: &FiredTrigger) -> Result<Triggered, SqlError> {
+    pub(crate) async fn run_fired(&mut self, fired: &FiredTrigger) -> Result<TriggerResult, SqlError> {
         let function = self.read_function(&fired.function, Some(fired.table.id))?;
         let ty = self.row_type(TypeId::of_rows(fired.table.id)).ok_or_else(|| SqlError::internal("a table's rows have no type"))?;
         let mut call = trigger_call(fired, &function, ty)?;
