@@ -20,7 +20,7 @@ use crate::base::result::{OutputColumn, output_columns};
 use crate::dml::response::Response;
 use crate::names::functions::{instantiated, result_field};
 use crate::names::user_function::FunctionCall;
-use crate::planner::binding::{Bound, select_values};
+use crate::planner::binding::{BoundStatement, select_values};
 use crate::planner::parameters::Parameters;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
@@ -72,7 +72,7 @@ impl Procedure {
     }
 }
 
-pub(crate) fn bind_call(cx: &StatementContext, call: &ast::Expr, parameters: &Parameters) -> Result<(Procedure, Bound), SqlError> {
+pub(crate) fn bind_call(cx: &StatementContext, call: &ast::Expr, parameters: &Parameters) -> Result<(Procedure, BoundStatement), SqlError> {
     let mut found = None;
     let arguments = cx.bind_with(parameters, &mut |binder| {
         let (procedure, arguments) = Procedure::bind(binder, call, &cx.cell.catalog())?;

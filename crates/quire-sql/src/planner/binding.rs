@@ -8,17 +8,17 @@ use quire_types::{Rights, RightsTarget};
 use sqlparser::ast;
 
 use crate::SqlError;
-use crate::planner::parameters::{Parameters, Sender};
+use crate::planner::parameters::{Parameters, StatementOrigin};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
 /// A statement that is ready to run: definitions are expanded, and constants have replaced the parameters.
-pub(crate) struct Bound {
+pub(crate) struct BoundStatement {
     pub(crate) statement: Statement,
     pub(crate) findings: Findings,
 }
 
-impl Bound {
+impl BoundStatement {
     pub(crate) fn into_query(self) -> Result<Query, SqlError> {
         match self.statement {
             Statement::Query(query) => Ok(*query),
@@ -58,7 +58,7 @@ impl Parameters {
     /// Binds a statement with these parameters in scope.
     pub(crate) fn bind_statement(&self, binder: &mut Binder<'_>, statement: &ast::Statement) -> Result<Statement, SqlError> {
         match &self.sender {
-            Sender::Function(function) => binder.body_statement(function, statement),
+            StatementOrigin::Function(function) => binder.body_statement(function, statement),
             _ => binder.statement(statement).map(|mut bound| {
                 self.spread_rows(&mut bound);
                 bound
@@ -69,18 +69,18 @@ impl Parameters {
 
 impl StatementContext {
     /// Binds a query or a DML statement with the current statement's parameters.
-    pub(crate) fn bind(&self, statement: &ast::Statement) -> Result<Bound, SqlError> {
+    pub(crate) fn bind(&self, statement: &ast::Statement) -> Result<BoundStatement, SqlError> {
         self.bind_with(&self.parameters, &mut |binder| self.parameters.bind_statement(binder, statement))
     }
 
     /// Binds a query that is part of the current statement.
-    pub(crate) fn bind_query(&self, query: &ast::Query) -> Result<Bound, SqlError> {
+    pub(crate) fn bind_query(&self, query: &ast::Query) -> Result<BoundStatement, SqlError> {
         self.bind(&ast::Statement::Query(Box::new(query.clone())))
     }
 
-    pub(crate) fn bind_with(&self, parameters: &Parameters, bind: Bind<'_>) -> Result<Bound, SqlError> {
+    pub(crate) fn bind_with(&self, parameters: &Parameters, bind: Bind<'_>) -> Result<BoundStatement, SqlError> {
         let (statement, findings) = self.try_binding(parameters, bind);
-        Ok(Bound { statement: statement?, findings })
+        Ok(BoundStatement { statement: statement?, findings })
     }
 
     /// Runs the binder. Returns its findings even after an error, to show which objects it had resolved by then.
@@ -97,13 +97,13 @@ impl StatementContext {
         &self,
         statement: &ast::Statement,
         transaction: &mut Transaction,
-    ) -> Result<(Bound, bool), SqlError> {
+    ) -> Result<(BoundStatement, bool), SqlError> {
         self.fetch_rights(transaction).await?;
         let (statement, findings) = self.try_binding(&self.parameters, &mut |binder| self.parameters.bind_statement(binder, statement));
         if statement.is_err() {
             Box::pin(self.wait_for_definitions(&findings)).await?;
         }
-        let bound = Bound { statement: statement?, findings };
+        let bound = BoundStatement { statement: statement?, findings };
         let locks_rows = self.admit(&bound, transaction).await?;
         Ok((bound, locks_rows))
     }
@@ -122,7 +122,7 @@ impl StatementContext {
     }
 
     /// Checks a statement's privileges, grants its permits and takes its table locks. Returns whether the statement locks rows.
-    pub(crate) async fn admit(&self, bound: &Bound, transaction: &mut Transaction) -> Result<bool, SqlError> {
+    pub(crate) async fn admit(&self, bound: &BoundStatement, transaction: &mut Transaction) -> Result<bool, SqlError> {
         self.authorize_bound(&bound.findings, transaction)?;
         self.lock_for(&bound.findings, transaction).await
     }

@@ -25,7 +25,7 @@ use crate::base::row_value::RowValue;
 use crate::base::wire_values::as_stored;
 use crate::lower::user_functions::{UserCall, UserFunction};
 use crate::names::user_function::{CallQueue, FunctionCall};
-use crate::planner::binding::Bound;
+use crate::planner::binding::BoundStatement;
 use crate::planner::query::{self, Query};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::row_events::Operation;
@@ -139,7 +139,11 @@ impl StatementContext {
     }
 
     /// Checks privileges for a `SELECT values` and evaluates it. Used for the arguments of CALL and EXECUTE.
-    pub(crate) async fn evaluate_arguments(&mut self, bound: Bound, transaction: &mut Transaction) -> Result<Vec<ArrayRef>, SqlError> {
+    pub(crate) async fn evaluate_arguments(
+        &mut self,
+        bound: BoundStatement,
+        transaction: &mut Transaction,
+    ) -> Result<Vec<ArrayRef>, SqlError> {
         self.admit(&bound, transaction).await?;
         let query = bound.into_query()?;
         let types: Vec<SqlType> =

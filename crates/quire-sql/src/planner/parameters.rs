@@ -25,7 +25,7 @@ pub(crate) struct Parameters {
     pub(crate) types: Vec<Type>,
     /// The values of the parameters; empty if the statement is only described. A row value may be a struct.
     pub(crate) values: Vec<ParamValue>,
-    pub(crate) sender: Sender,
+    pub(crate) sender: StatementOrigin,
     /// The parameters that stand for nonexistent fields of PL/pgSQL records, each with the error to raise if a statement reads it.
     pub(crate) missing: Vec<(usize, SqlError)>,
     /// The PL/pgSQL row variables whose fields are passed as separate parameters.
@@ -36,7 +36,7 @@ pub(crate) struct Parameters {
 
 /// Where a statement comes from.
 #[derive(Clone, Default)]
-pub(crate) enum Sender {
+pub(crate) enum StatementOrigin {
     /// The statement comes from a client or from PL/pgSQL's EXECUTE. Its parameters are numbered, not named.
     #[default]
     Client,
@@ -49,13 +49,13 @@ pub(crate) enum Sender {
 }
 
 impl Parameters {
-    pub(crate) fn new(types: Vec<Type>, values: Vec<ParamValue>, sender: Sender) -> Parameters {
+    pub(crate) fn new(types: Vec<Type>, values: Vec<ParamValue>, sender: StatementOrigin) -> Parameters {
         Parameters { types, values, sender, ..Parameters::default() }
     }
 
     pub(crate) fn environment<'a>(&self, cell: &'a ScopeCell) -> SessionEnvironment<'a> {
         match &self.sender {
-            Sender::Prepared(literals) => SessionEnvironment::new(cell).with_literals(literals.clone()),
+            StatementOrigin::Prepared(literals) => SessionEnvironment::new(cell).with_literals(literals.clone()),
             _ => SessionEnvironment::new(cell),
         }
     }
@@ -63,7 +63,7 @@ impl Parameters {
     /// Creates a binder that knows these parameters.
     pub(crate) fn binder<'a>(&'a self, env: &'a dyn Environment, options: Options<'a>) -> Binder<'a> {
         let has_records = self.types.iter().any(|ty| is_anonymous(*ty));
-        let has_names = matches!(self.sender, Sender::Function(_) | Sender::Procedural(..));
+        let has_names = matches!(self.sender, StatementOrigin::Function(_) | StatementOrigin::Procedural(..));
         let variables = (has_names || has_records).then_some(self as &dyn Variables);
         Binder::new(env, Options { variables, ..options }, self.types.clone())
     }
@@ -83,12 +83,12 @@ impl Parameters {
     /// Finds the parameter that a dotted name begins with. Returns its index, and how many parts of the name matched.
     fn place_of(&self, name: &[String]) -> Option<(usize, usize)> {
         match (&self.sender, name) {
-            (Sender::Procedural(names, _), _) => {
+            (StatementOrigin::Procedural(names, _), _) => {
                 let prefixes = names.iter().enumerate().filter(|(_, known)| name.starts_with(known));
                 prefixes.map(|(place, known)| (place, known.len())).max_by_key(|(_, parts)| *parts)
             }
             (_, [number]) if let Some(digits) = number.strip_prefix('$') => Some((digits.parse::<usize>().ok()?.checked_sub(1)?, 1)),
-            (Sender::Function(function), _) => FunctionArguments(function).place_of(name),
+            (StatementOrigin::Function(function), _) => FunctionArguments(function).place_of(name),
             _ => None,
         }
     }
@@ -99,7 +99,7 @@ impl Variables for Parameters {
         let Some((place, parts)) = self.place_of(name).filter(|(place, _)| self.types.get(*place).is_some_and(|ty| *ty != Type::UNKNOWN))
         else {
             return match (&self.sender, name) {
-                (Sender::Procedural(..), [number]) if number.starts_with('$') => {
+                (StatementOrigin::Procedural(..), [number]) if number.starts_with('$') => {
                     Err(at.error(sqlstate::UNDEFINED_PARAMETER, format!("there is no parameter {number}")))
                 }
                 _ => Ok(None),
@@ -116,7 +116,7 @@ impl Variables for Parameters {
     }
 
     fn conflict(&self) -> VariableConflict {
-        if let Sender::Procedural(_, conflict) = self.sender { conflict } else { VariableConflict::UseColumn }
+        if let StatementOrigin::Procedural(_, conflict) = self.sender { conflict } else { VariableConflict::UseColumn }
     }
 }
 

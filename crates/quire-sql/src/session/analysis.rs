@@ -14,8 +14,8 @@ use crate::base::wire_type::WireType;
 use crate::ddl::locks::lock_waits::is_of_rows;
 use crate::dml::call_statement::{Procedure, call_in};
 use crate::lower::environment::{LiteralContext, SessionEnvironment};
-use crate::planner::binding::{Bind, Bound};
-use crate::planner::parameters::{Parameters, Sender};
+use crate::planner::binding::{Bind, BoundStatement};
+use crate::planner::parameters::{Parameters, StatementOrigin};
 use crate::session::connection::Session;
 use crate::session::executable::Executable;
 use crate::session::explain::statement;
@@ -44,7 +44,7 @@ impl Session {
         static PREPARED: LazyLock<metrics::Counter> = LazyLock::new(|| metrics::counter!("quire_sql_descriptions_reused_total"));
         let (now, catalog) = (self.now(), self.statement.cell.catalog());
         let literals = || LiteralContext { planning: self.statement.in_force().planning.clone(), now };
-        let sender = if name.is_empty() { Sender::Client } else { Sender::Prepared(literals()) };
+        let sender = if name.is_empty() { StatementOrigin::Client } else { StatementOrigin::Prepared(literals()) };
         let exists = |ty: Type| {
             ty.is_builtin() || ty.definition(&catalog).is_some() || ty.element(&catalog).is_some() || ty.attributes(&catalog).is_some()
         };
@@ -84,7 +84,7 @@ impl Session {
             (_, None) => None,
         };
         let types = match &bound {
-            Some(Bound { findings, .. }) => self.statement.allows_bound(findings).map(|()| findings.parameters.clone())?,
+            Some(BoundStatement { findings, .. }) => self.statement.allows_bound(findings).map(|()| findings.parameters.clone())?,
             None => with_text_for_unknown(&given.types),
         };
         let parameters = types.iter().map(|ty| WireType::new(*ty, &env.catalog)).collect();
@@ -114,12 +114,12 @@ impl Session {
 
 /// Binds a statement and infers the types of its parameters, which stay in the tree. Where PostgreSQL cannot determine a parameter's type,
 /// Quire uses `text`.
-pub(super) fn inferred(env: &SessionEnvironment<'_>, given: &Parameters, bind: Bind<'_>) -> Result<Bound, SqlError> {
+pub(super) fn inferred(env: &SessionEnvironment<'_>, given: &Parameters, bind: Bind<'_>) -> Result<BoundStatement, SqlError> {
     let mut binder = given.binder(env, Options { expands: true, infers_parameters: true, ..Options::default() });
     let (statement, findings) = (bind(&mut binder)?, binder.finish());
     match findings.parameters.contains(&Type::UNKNOWN) {
         true => inferred(env, &Parameters::new(with_text_for_unknown(&findings.parameters), vec![], given.sender.clone()), bind),
-        false => Ok(Bound { statement, findings }),
+        false => Ok(BoundStatement { statement, findings }),
     }
 }
 

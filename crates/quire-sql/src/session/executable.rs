@@ -20,10 +20,10 @@ use crate::dml::prepared_change::PreparedChange;
 use crate::dml::rows::named_rows::{NamedRows, RowNamer};
 use crate::dml::write_context::WriteContext;
 use crate::lower::environment::SessionEnvironment;
-use crate::planner::binding::{Bound, has_call};
+use crate::planner::binding::{BoundStatement, has_call};
 use crate::planner::binding_context::BindingContext;
 use crate::planner::locks::table_locks::used_tables;
-use crate::planner::parameters::{Parameters, Sender};
+use crate::planner::parameters::{Parameters, StatementOrigin};
 use crate::planner::rights::Authorization;
 use crate::planner::statement_context::StatementContext;
 use crate::program::prepared_query::PreparedQuery;
@@ -73,24 +73,25 @@ impl Executable {
         let mut binder = parameters.binder(&env, Options { expands: true, ..Options::default() });
         let statement = parameters.bind_statement(&mut binder, statement);
         *reached = binder.finish();
-        Executable::new(cx, Bound { statement: statement?, findings: std::mem::take(reached) }, parameters, &env)
+        Executable::new(cx, BoundStatement { statement: statement?, findings: std::mem::take(reached) }, parameters, &env)
     }
 
     /// Prepares a statement that was bound in `env`. Fails with 42501 if the session's role may not run the statement.
     pub(super) fn new(
         cx: &WriteContext,
-        Bound { mut statement, findings }: Bound,
+        BoundStatement { mut statement, findings }: BoundStatement,
         parameters: &Parameters,
         env: &SessionEnvironment<'_>,
     ) -> Result<Executable, SqlError> {
         let catalog = &env.catalog;
         let (context, authorization) = (cx.binding_context()?, cx.check_bound(&findings, catalog)?);
-        let unchecked: &[Type] = if matches!(parameters.sender, Sender::Client | Sender::Prepared(_)) { &parameters.types } else { &[] };
+        let unchecked: &[Type] =
+            if matches!(parameters.sender, StatementOrigin::Client | StatementOrigin::Prepared(_)) { &parameters.types } else { &[] };
         if !unchecked.iter().all(|ty| ty.is_builtin()) {
             check_domains(&mut statement, catalog);
         }
         let may_be_name = |(_, ty): &(usize, Type)| *ty == Type::REGCONFIG || ty.sql_type(catalog).is_some_and(names_objects);
-        let validity = match env.has_timed_literal() && !matches!(parameters.sender, Sender::Prepared(_)) {
+        let validity = match env.has_timed_literal() && !matches!(parameters.sender, StatementOrigin::Prepared(_)) {
             _ if reads_sequence(&statement) => Validity::OneRun,
             true => Validity::Transaction(cx.cell.moments.transaction()),
             false => Validity::Always,

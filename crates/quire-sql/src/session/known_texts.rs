@@ -15,7 +15,7 @@ use quire_values::parse_text;
 use crate::base::constants::is_transient;
 use crate::base::row_value::RowValue;
 use crate::base::wire_type::WireType;
-use crate::planner::parameters::{Parameters, Sender, substitute_values_in};
+use crate::planner::parameters::{Parameters, StatementOrigin, substitute_values_in};
 use crate::session::analysis::inferred;
 use crate::session::connection::Session;
 use crate::session::executable::Executable;
@@ -135,7 +135,7 @@ impl Session {
         let meant = cx.bind_with(&text.parameters, &mut |binder| binder.statement(written)).ok()?.statement;
         let (parsed, env) = (Arc::new(only_statement(&template.text)?), text.parameters.environment(&cx.cell));
         let open = parsed.command.sql()?;
-        let bound = inferred(&env, &Parameters::new(given, vec![], Sender::Client), &mut |binder| binder.statement(open)).ok()?;
+        let bound = inferred(&env, &Parameters::new(given, vec![], StatementOrigin::Client), &mut |binder| binder.statement(open)).ok()?;
         let parameters: Vec<WireType> = bound.findings.parameters.iter().map(|ty| WireType::new(*ty, &env.catalog)).collect();
         let is_plain = |ty: &WireType| PLAIN_TYPES.contains(&ty.bound) || matches!(ty.stored(), SqlType::Enum(_));
         if !parameters.iter().all(is_plain) || env.has_timed_literal() || has_computed_index(&meant) {
@@ -143,7 +143,8 @@ impl Session {
         }
         let mut filled = bound.statement.clone();
         substitute_values_in(&mut filled, &self.read_constants(template, &parameters)?, &cx.cell).ok().filter(|()| filled == meant)?;
-        let mut statement = ReusableStatement::new(parsed, Parameters::new(bound.findings.parameters.clone(), vec![], Sender::Client));
+        let mut statement =
+            ReusableStatement::new(parsed, Parameters::new(bound.findings.parameters.clone(), vec![], StatementOrigin::Client));
         statement.is_template = true;
         statement.keep(Executable::new(cx, bound, &statement.parameters, &env).ok().filter(Executable::is_brief)?);
         Some(Prepared { statement: Arc::new(statement), parameters, columns: None, analysed: None })

@@ -10,7 +10,7 @@ use quire_types::{FunctionDef, FunctionId};
 use crate::SqlError;
 use crate::base::row_value::RowValue;
 use crate::planner::function_bodies::statements_of;
-use crate::planner::parameters::{Parameters, Sender, is_anonymous};
+use crate::planner::parameters::{Parameters, StatementOrigin, is_anonymous};
 use crate::session::prepared::ReusableStatement;
 use crate::transaction::scope::ScopeCell;
 
@@ -40,7 +40,7 @@ impl SqlBodies {
         if let Some(known) = self.0.get(&function.id).and_then(|bodies| bodies.iter().find(is_same)) {
             return Ok(known.statements.clone());
         }
-        let mut parameters = Parameters::new(FunctionArguments(function).types(), vec![], Sender::Function(function.clone()));
+        let mut parameters = Parameters::new(FunctionArguments(function).types(), vec![], StatementOrigin::Function(function.clone()));
         parameters.collations = (0..parameters.types.len()).filter_map(|place| Some((place, function.call_collation.clone()?))).collect();
         // The next call's anonymous rows may have other fields.
         if parameters.types.iter().any(|ty| is_anonymous(*ty)) {

@@ -12,7 +12,7 @@ use quire_syntax::statements::Command;
 use sqlparser::ast::{Declare, DeclareType, Ident, Statement};
 
 use crate::SqlError;
-use crate::planner::parameters::{Parameters, Sender};
+use crate::planner::parameters::{Parameters, StatementOrigin};
 use crate::planner::statement_context::StatementContext;
 use crate::session::procedural::errors::{inner, inner_in};
 use crate::session::procedural::types::collation_of;
@@ -60,7 +60,7 @@ impl Text {
         for (place, mention) in mentions.iter().enumerate() {
             collations.extend(collation_of(statement, mention).map_err(inner)?.map(|collation| (place, collation)));
         }
-        let sender = Sender::Procedural(mentions.into_iter().map(|mention| mention.name).collect(), conflict);
+        let sender = StatementOrigin::Procedural(mentions.into_iter().map(|mention| mention.name).collect(), conflict);
         Ok(Text { variants: Variants::new(Parameters { sender, collations, ..Parameters::default() }, declared), ..self })
     }
 
