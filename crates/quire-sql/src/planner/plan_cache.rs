@@ -71,8 +71,8 @@ enum Entry {
     /// The statement has been seen, but has no cached plan yet.
     Seen,
     /// No plan is valid for all statements of this shape, so each set of literals has its own entry.
-    Apart,
-    Kept(Arc<CachedPlan>),
+    PerLiterals,
+    Cached(Arc<CachedPlan>),
 }
 
 struct CachedPlan {
@@ -87,11 +87,11 @@ struct CachedPlan {
     tables: Vec<Arc<TableDef>>,
     /// The user-defined types at planning time. The plan's enum order depends on them.
     types: Arc<UserTypes>,
-    scans: Vec<Scanned>,
+    scans: Vec<ScanEstimate>,
 }
 
 /// The size of a table that a plan scans, and the estimated size of the scan's output.
-struct Scanned {
+struct ScanEstimate {
     table: TableId,
     rows: u64,
     /// The estimated number of rows that pass the scan's filters.
@@ -99,14 +99,14 @@ struct Scanned {
 }
 
 /// The result of looking up a statement in the plan cache.
-enum Found {
+enum CacheLookup {
     /// The cache has no entry for the statement.
-    Nothing,
+    Unseen,
     /// The statement has been seen before, but has no cached plan that is still valid.
-    Known,
+    NoValidPlan,
     /// The entry for the statement's shape has no plan that suits these literals.
-    ForOthers,
-    Plan(Box<Query>, Again),
+    ForOtherLiterals,
+    Plan(Box<Query>, CachedRun),
 }
 
 /// A planned query with its physical plan for this node.
@@ -120,7 +120,7 @@ pub(crate) struct Runnable {
 pub(crate) enum Origin {
     /// The query was planned from scratch. Holds the optimized logical plan, if there is one.
     New(Option<Box<LogicalPlan>>),
-    Kept(Again),
+    Cached(CachedRun),
 }
 
 impl From<Planned> for Runnable {
@@ -130,7 +130,7 @@ impl From<Planned> for Runnable {
 }
 
 /// One execution of a cached plan, with its own constants and tables.
-pub(crate) struct Again {
+pub(crate) struct CachedRun {
     kept: Arc<CachedPlan>,
     /// The session's planner options. A copy of the planner's whole state would include all functions, and take as long as a small query.
     config: Arc<ConfigOptions>,
@@ -140,7 +140,7 @@ pub(crate) struct Again {
     tables: Vec<Arc<QuireTable>>,
 }
 
-impl Again {
+impl CachedRun {
     async fn operators(&self, plan: &LogicalPlan, context: &SessionContext) -> Result<Arc<dyn ExecutionPlan>> {
         let Some(run) = self.copy_of(self.kept.operators.as_ref(), &self.config).await? else {
             return of_optimized(&context.state(), plan).await;
@@ -159,7 +159,7 @@ impl Again {
     ) -> Result<Arc<dyn ExecutionPlan>> {
         if self.kept.to_cut.get().is_none() {
             let open = with_tables(&self.kept.plan.plan, &[], |then| self.tables.iter().find(|now| now.def.id == then.def.id).cloned())?;
-            let operators = Box::pin(operators_to_keep(&open, &self.values, &state())).await?;
+            let operators = Box::pin(operators_to_cache(&open, &self.values, &state())).await?;
             self.kept.to_cut.get_or_init(|| operators);
         }
         match self.copy_of(self.kept.to_cut.get().and_then(Option::as_ref), config).await? {
@@ -182,7 +182,7 @@ impl Again {
 }
 
 /// Builds the physical operators to cache with a plan, if they can be reused. Fails only if the statement is cancelled.
-async fn operators_to_keep(open: &LogicalPlan, values: &[Expr], state: &SessionState) -> Result<Option<Operators>> {
+async fn operators_to_cache(open: &LogicalPlan, values: &[Expr], state: &SessionState) -> Result<Option<Operators>> {
     match Operators::of(open, values, state).await {
         Err(error) if cancel::check().is_ok() => {
             tracing::warn!(%error, "a plan is kept without its operators");
@@ -194,7 +194,7 @@ async fn operators_to_keep(open: &LogicalPlan, values: &[Expr], state: &SessionS
 
 impl Entry {
     fn bytes(&self) -> usize {
-        let Entry::Kept(kept) = self else { return COLUMN_BYTES };
+        let Entry::Cached(kept) = self else { return COLUMN_BYTES };
         let (mut operators, mut columns) = kept.operators.as_ref().map_or((0, 0), Operators::size);
         let counted = kept.plan.plan.apply_throughout(|node| {
             operators += 1;
@@ -207,19 +207,19 @@ impl Entry {
 
 impl CachedPlan {
     /// Checks that the cached plan is still valid for a statement, and fills in the statement's literals and current tables.
-    async fn find(self: Arc<Self>, asked: &PlanKey, context: &SessionContext, cell: &ScopeCell) -> Result<Found> {
+    async fn find(self: Arc<Self>, asked: &PlanKey, context: &SessionContext, cell: &ScopeCell) -> Result<CacheLookup> {
         let (own, is_open) = (&self.asked, !self.plan.constants.is_empty());
         let is_same = own.has_shape_of(asked) && (is_open || own.literals == asked.literals);
         let catalog = cell.get().catalog;
 
         let is_as_then = Arc::ptr_eq(&self.types, &catalog.types) && self.tables.iter().all(|table| is_in(table, &catalog));
         if !is_same || !is_as_then {
-            return Ok(Found::Known);
+            return Ok(CacheLookup::NoValidPlan);
         }
         let config = context.state_ref().read().config_options().clone();
-        let Some(values) = self.plan.values(&asked.literals, &config) else { return Ok(Found::ForOthers) };
+        let Some(values) = self.plan.values(&asked.literals, &config) else { return Ok(CacheLookup::ForOtherLiterals) };
         let mut read: HashMap<TableId, Arc<QuireTable>> = HashMap::new();
-        for Scanned { table, .. } in &self.scans {
+        for ScanEstimate { table, .. } in &self.scans {
             if !read.contains_key(table) {
                 read.extend(cell.new_table(*table, Purpose::Select).await?.map(|now| (*table, Arc::new(now))));
             }
@@ -232,17 +232,17 @@ impl CachedPlan {
         })?;
         let now = scans(&plan)?;
         if now.len() != tables.len() {
-            return Ok(Found::Known);
+            return Ok(CacheLookup::NoValidPlan);
         }
-        let all = |is_alike: fn(&Scanned, &Scanned) -> bool| now.iter().zip(&self.scans).all(|(now, then)| is_alike(now, then));
+        let all = |is_alike: fn(&ScanEstimate, &ScanEstimate) -> bool| now.iter().zip(&self.scans).all(|(now, then)| is_alike(now, then));
         Ok(if !all(|now, then| is_about(now.rows, then.rows)) {
-            Found::Known
+            CacheLookup::NoValidPlan
         } else if is_open && self.scans.len() > 1 && !all(|now, then| is_about(now.chosen, then.chosen)) {
             // Some literals choose many rows and others few, and joins are ordered by that.
-            Found::ForOthers
+            CacheLookup::ForOtherLiterals
         } else {
             let query = Query { plan, is_optimized: true, columns: self.columns.clone() };
-            Found::Plan(Box::new(query), Again { kept: self, config, values, tables })
+            CacheLookup::Plan(Box::new(query), CachedRun { kept: self, config, values, tables })
         })
     }
 }
@@ -271,12 +271,12 @@ impl PlanCache {
         PlanKey { shape: statement, literals, bytes, planning: planning.clone(), shape_key, own_key }
     }
 
-    async fn find(&self, key: u64, asked: &PlanKey, context: &SessionContext, cell: &ScopeCell) -> Result<Found, SqlError> {
-        let Some(entry) = self.entries.get(&key).map(|entry| entry.value().clone()) else { return Ok(Found::Nothing) };
+    async fn find(&self, key: u64, asked: &PlanKey, context: &SessionContext, cell: &ScopeCell) -> Result<CacheLookup, SqlError> {
+        let Some(entry) = self.entries.get(&key).map(|entry| entry.value().clone()) else { return Ok(CacheLookup::Unseen) };
         match entry {
-            Entry::Seen => Ok(Found::Known),
-            Entry::Apart => Ok(Found::ForOthers),
-            Entry::Kept(kept) => kept.find(asked, context, cell).await.map_err(datafusion_error),
+            Entry::Seen => Ok(CacheLookup::NoValidPlan),
+            Entry::PerLiterals => Ok(CacheLookup::ForOtherLiterals),
+            Entry::Cached(kept) => kept.find(asked, context, cell).await.map_err(datafusion_error),
         }
     }
 
@@ -296,7 +296,7 @@ impl PlanCache {
             Some(plan) => (key, plan),
             None => {
                 if key == asked.shape_key {
-                    self.entries.insert(key, Entry::Apart);
+                    self.entries.insert(key, Entry::PerLiterals);
                     if !self.entries.contains(&asked.own_key) {
                         self.entries.insert(asked.own_key, Entry::Seen);
                         return Ok(());
@@ -307,7 +307,7 @@ impl PlanCache {
         };
         let state = context.state();
         let operators = match plan.values(&asked.literals, state.config_options()) {
-            Some(values) => operators_to_keep(&plan.plan, &values, &state).await?,
+            Some(values) => operators_to_cache(&plan.plan, &values, &state).await?,
             None => None,
         };
         plan.plan = with_tables(&plan.plan, &[], |table| Some(Arc::new(table.without_rows())))?;
@@ -321,7 +321,7 @@ impl PlanCache {
             types,
             scans: scans(optimized)?,
         };
-        self.entries.insert(key, Entry::Kept(Arc::new(kept)));
+        self.entries.insert(key, Entry::Cached(Arc::new(kept)));
         metrics::counter!("quire_sql_plans_kept_total").increment(1);
         Ok(())
     }
@@ -350,22 +350,22 @@ impl PlanCache {
         };
         let asked = self.key(statement, bytes, &settings.planning, Lowering::new(&context.state_ref().read(), cell));
         let (mut key, mut found) = (asked.shape_key, self.find(asked.shape_key, &asked, context, cell).await?);
-        if matches!(found, Found::ForOthers) {
+        if matches!(found, CacheLookup::ForOtherLiterals) {
             (key, found) = (asked.own_key, self.find(asked.own_key, &asked, context, cell).await?);
         }
-        if let Found::Plan(query, again) = found {
+        if let CacheLookup::Plan(query, again) = found {
             metrics::counter!("quire_sql_plans_reused_total").increment(1);
             let physical = Box::pin(again.operators(&query.plan, context)).await.map_err(datafusion_error)?;
-            return Ok(Runnable { query: *query, physical, origin: Origin::Kept(again) });
+            return Ok(Runnable { query: *query, physical, origin: Origin::Cached(again) });
         }
         let moments = cell.moments.asked();
         let planned = query::planned(context, cell, literals::put(&asked.shape, &asked.literals)).await?;
-        if matches!(found, Found::Nothing) {
+        if matches!(found, CacheLookup::Unseen) {
             self.entries.insert(key, Entry::Seen);
             self.entries.insert(asked.own_key, Entry::Seen);
         } else if let Some(optimized) = &planned.optimized
             && cell.moments.asked() == moments
-            && lasts(&planned.query.plan).map_err(datafusion_error)?
+            && is_plan_cacheable(&planned.query.plan).map_err(datafusion_error)?
             && let Some(tables) = shared_tables(&asked.shape, &cell.get())
         {
             self.keep(key, asked, (tables, cell.catalog().types.clone()), (context, cell), &planned.query, optimized)
@@ -381,7 +381,7 @@ fn is_about(now: u64, then: u64) -> bool {
     more <= less.saturating_mul(GROWTH_MAX).saturating_add(FEW_ROWS)
 }
 
-fn scans(plan: &LogicalPlan) -> Result<Vec<Scanned>> {
+fn scans(plan: &LogicalPlan) -> Result<Vec<ScanEstimate>> {
     let estimator = Estimator::new(Arc::new(Manifests));
     let mut scans = vec![];
     plan.apply_throughout(|node| {
@@ -389,7 +389,7 @@ fn scans(plan: &LogicalPlan) -> Result<Vec<Scanned>> {
             && let Some(table) = table_of(scan)
         {
             let chosen = if scan.filters.is_empty() { table.row_count() } else { estimator.estimate(node).rows as u64 };
-            scans.push(Scanned { table: table.def.id, rows: table.row_count(), chosen });
+            scans.push(ScanEstimate { table: table.def.id, rows: table.row_count(), chosen });
         }
         Ok(TreeNodeRecursion::Continue)
     })?;
@@ -399,21 +399,21 @@ fn scans(plan: &LogicalPlan) -> Result<Vec<Scanned>> {
 /// Whether a plan can be cached: it would be the same at another time and in another session, provided that its tables are unchanged and
 /// planning did not read the clock. False if the plan scans anything but stored tables and its own recursion, or calls a function that
 /// depends on more than its arguments and the settings, since the optimizer folds such calls where it can.
-fn lasts(plan: &LogicalPlan) -> Result<bool> {
-    let mut lasts = true;
+fn is_plan_cacheable(plan: &LogicalPlan) -> Result<bool> {
+    let mut is_plan_cacheable = true;
     plan.apply_throughout(|node| {
-        lasts &= match node {
+        is_plan_cacheable &= match node {
             LogicalPlan::TableScan(scan) => table_of(scan).is_some_and(QuireTable::has_columns_only) || is_of_recursion(scan),
             LogicalPlan::Extension(_) => false,
             _ => true,
         };
         node.apply_own_expressions(|expr| {
-            lasts &= !expr.exists(|expr| Ok(volatility(expr) != Volatility::Immutable))?;
+            is_plan_cacheable &= !expr.exists(|expr| Ok(volatility(expr) != Volatility::Immutable))?;
             Ok(TreeNodeRecursion::Continue)
         })?;
-        Ok(if lasts { TreeNodeRecursion::Continue } else { TreeNodeRecursion::Stop })
+        Ok(if is_plan_cacheable { TreeNodeRecursion::Continue } else { TreeNodeRecursion::Stop })
     })?;
-    Ok(lasts)
+    Ok(is_plan_cacheable)
 }
 
 /// Whether a scan reads the working table of a recursive query.

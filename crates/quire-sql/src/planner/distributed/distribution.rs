@@ -171,7 +171,7 @@ async fn cut(
         state
     };
     let plan = match origin {
-        Origin::Kept(again) => Box::pin(again.operators_to_cut(&logical, config.options(), &state)).await?,
+        Origin::Cached(again) => Box::pin(again.operators_to_cut(&logical, config.options(), &state)).await?,
         Origin::New(Some(optimized)) => per_row_subqueries::of_optimized(&state(), &optimized).await?,
         Origin::New(None) => Box::pin(per_row_subqueries::physical_plan(&state(), &logical, &context.state_weak_ref())).await?.0,
     };

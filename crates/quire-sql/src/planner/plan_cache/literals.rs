@@ -115,7 +115,7 @@ pub(super) type Compute<'a> = &'a mut dyn FnMut(&Expr) -> Option<Constant>;
 
 /// Replaces the literals in a query's conditions with parameters, and returns the literals.
 pub(super) fn take(query: &mut Query, compute: Compute<'_>) -> Vec<Literal> {
-    let mut taken = Taken { literals: vec![], uses: vec![], compute };
+    let mut taken = LiteralExtractor { literals: vec![], uses: vec![], compute };
     query.walk_mut(&mut |node| {
         if let NodeMut::Query(Query { body: Body::Select(select), .. }) = node {
             select.filter.iter_mut().chain(&mut select.having).for_each(|condition| taken.condition(condition));
@@ -149,14 +149,14 @@ pub(super) fn stand_ins(literals: &[Literal]) -> Option<Vec<Literal>> {
     literals.iter().enumerate().map(other).collect()
 }
 
-struct Taken<'a> {
+struct LiteralExtractor<'a> {
     literals: Vec<Literal>,
     /// How each literal is used: [`ITEM`], or a hash of the expression that the literal is a bound of.
     uses: Vec<u64>,
     compute: Compute<'a>,
 }
 
-impl Taken<'_> {
+impl LiteralExtractor<'_> {
     fn joins(&mut self, item: &mut FromItem) {
         if let FromItem::Join(join) = item {
             self.joins(&mut join.left);

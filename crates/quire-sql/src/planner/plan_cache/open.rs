@@ -37,13 +37,13 @@ pub(super) struct OpenPlan {
     pub(super) plan: LogicalPlan,
     /// The constants that the plan's placeholders stand for, by placeholder number. Empty if the plan is not generic.
     pub(super) constants: Vec<Constant>,
-    items: Items,
+    items: ComparedValues,
 }
 
 /// The values that a plan compares with in IN lists and equalities; empty if the plan has no IN list. The optimizer merges a column's lists
 /// by their common items, and assumes that a placeholder differs from every other item, so no two of these values may be equal.
 #[derive(Default)]
-struct Items {
+struct ComparedValues {
     /// The placeholder numbers of the compared values that are open constants.
     open: Vec<usize>,
     /// The compared values that are fixed, cast to the types of the open constants.
@@ -52,7 +52,7 @@ struct Items {
 
 /// A statement's literals, with the time context needed to parse them.
 #[derive(Clone, Copy)]
-struct Given<'a> {
+struct QueryLiterals<'a> {
     literals: &'a [Literal],
     /// The session's time zone, for parsing timestamp literals. No literal is relative to the clock, as `now` would be.
     time_context: &'a TimeContext<'a>,
@@ -85,7 +85,7 @@ pub(super) fn opened(
     optimized: &LogicalPlan,
 ) -> Option<OpenPlan> {
     let time_context = TimeContext::new(&*asked.planning.time_zone, 0).styled(asked.planning.style);
-    let given = Given { literals: &asked.literals, time_context: &time_context };
+    let given = QueryLiterals { literals: &asked.literals, time_context: &time_context };
     let plan = with_literals_open(stand_in, others, given).ok()??;
     let own = |placeholder: &Placeholder| read_literal(placeholder, given);
     if plan.clone().transform_up_throughout(|node| with_values(node, &own)).ok()?.data != *resolved {
@@ -93,10 +93,10 @@ pub(super) fn opened(
     }
     let state = context.state();
     let config = state.config_options();
-    let mut open = Constants { given, config, found: vec![] };
+    let mut open = ConstantRewriter { given, config, found: vec![] };
     let plan = open.in_plan(plan).ok()?;
     let constants = open.found;
-    let items = Items::of(&plan, &constants, config).ok()?;
+    let items = ComparedValues::of(&plan, &constants, config).ok()?;
     let plan = state.optimizer().optimize(plan, &state, |_, _| {}).ok()?;
     let open = OpenPlan { plan, constants, items };
     let values = open.values(given.literals, config)?;
@@ -107,28 +107,28 @@ pub(super) fn opened(
 impl OpenPlan {
     /// Wraps a plan that is valid only for a statement's own literals.
     pub(super) fn fixed(plan: LogicalPlan) -> OpenPlan {
-        OpenPlan { plan, constants: vec![], items: Items::default() }
+        OpenPlan { plan, constants: vec![], items: ComparedValues::default() }
     }
 
     /// Computes the values of the plan's open constants from a statement's literals. Returns `None` if a value does not fit its type, or if
     /// two equal values would need another plan.
     pub(super) fn values(&self, literals: &[Literal], config: &Arc<ConfigOptions>) -> Option<Vec<Expr>> {
         let time_context = TimeContext::new(config.execution.time_zone.as_deref().unwrap_or("UTC"), 0);
-        let given = Given { literals, time_context: &time_context };
+        let given = QueryLiterals { literals, time_context: &time_context };
         let values = self.constants.iter().map(|constant| constant.value(given, config)).collect::<Option<Vec<Expr>>>()?;
         self.items.are_unlike(&values).then_some(values)
     }
 }
 
-impl Items {
-    fn of(plan: &LogicalPlan, constants: &[Constant], config: &Arc<ConfigOptions>) -> Result<Items> {
-        let (mut has_list, mut items) = (false, Items::default());
+impl ComparedValues {
+    fn of(plan: &LogicalPlan, constants: &[Constant], config: &Arc<ConfigOptions>) -> Result<ComparedValues> {
+        let (mut has_list, mut items) = (false, ComparedValues::default());
         for_each_expr(plan, |expr| has_list |= matches!(expr, Expr::InList(_)))?;
         let mut add = |expr: &Expr| {
             if let Expr::Placeholder(placeholder) = expr {
                 items.open.extend(number(placeholder).filter(|number| !items.open.contains(number)));
             } else if let Some(Expr::Literal(value, _)) =
-                computed(expr, Given { literals: &[], time_context: &TimeContext::unknown() }, config)
+                computed(expr, QueryLiterals { literals: &[], time_context: &TimeContext::unknown() }, config)
             {
                 items.others.extend(constants.iter().filter_map(|constant| value.cast_to(&constant.data_type).ok()));
             }
@@ -185,7 +185,7 @@ pub(super) fn number(placeholder: &Placeholder) -> Option<usize> {
     placeholder.id.strip_prefix('$')?.parse().ok()
 }
 
-fn read_literal(placeholder: &Placeholder, given: Given<'_>) -> Option<Expr> {
+fn read_literal(placeholder: &Placeholder, given: QueryLiterals<'_>) -> Option<Expr> {
     read(given.literals.get(number(placeholder)?)?, placeholder.field.as_ref()?.data_type(), given.time_context).map(lit)
 }
 
@@ -215,7 +215,7 @@ fn read(literal: &Literal, data_type: &DataType, time_context: &TimeContext<'_>)
 
 /// Replaces the stand-in literals `others` in an unoptimized plan with placeholders. Returns `None` if any stand-in is not found in the
 /// plan.
-fn with_literals_open(plan: LogicalPlan, others: &[Literal], given: Given<'_>) -> Result<Option<LogicalPlan>> {
+fn with_literals_open(plan: LogicalPlan, others: &[Literal], given: QueryLiterals<'_>) -> Result<Option<LogicalPlan>> {
     let mut read_as: HashMap<DataType, Vec<Option<ScalarValue>>> = HashMap::new();
     let mut found = vec![false; others.len()];
     let mut open = |expr: Expr| {
@@ -235,13 +235,13 @@ fn with_literals_open(plan: LogicalPlan, others: &[Literal], given: Given<'_>) -
 
 /// A rewriter that replaces each whole constant expression over open literals, such as `CAST($1 AS numeric)` or `$1 + $2`, with a
 /// placeholder.
-struct Constants<'a> {
-    given: Given<'a>,
+struct ConstantRewriter<'a> {
+    given: QueryLiterals<'a>,
     config: &'a Arc<ConfigOptions>,
     found: Vec<Constant>,
 }
 
-impl Constants<'_> {
+impl ConstantRewriter<'_> {
     fn in_plan(&mut self, plan: LogicalPlan) -> Result<LogicalPlan> {
         let plan = plan.transform_up_throughout(|node| {
             let schema = merge_schema(&node.inputs());
@@ -315,7 +315,7 @@ fn is_constant(expr: &Expr) -> bool {
 
 /// Evaluates an expression over literals to a literal. Returns `None` if evaluation fails; running the original expression will report the
 /// error.
-fn computed(expr: &Expr, given: Given<'_>, config: &Arc<ConfigOptions>) -> Option<Expr> {
+fn computed(expr: &Expr, given: QueryLiterals<'_>, config: &Arc<ConfigOptions>) -> Option<Expr> {
     let filled = with_values_in(expr.clone(), &|placeholder| read_literal(placeholder, given)).ok()?.data;
     if let Expr::Literal(..) = filled {
         return Some(filled);
@@ -326,7 +326,7 @@ fn computed(expr: &Expr, given: Given<'_>, config: &Arc<ConfigOptions>) -> Optio
 }
 
 impl Constant {
-    fn value(&self, given: Given<'_>, config: &Arc<ConfigOptions>) -> Option<Expr> {
+    fn value(&self, given: QueryLiterals<'_>, config: &Arc<ConfigOptions>) -> Option<Expr> {
         let computed = computed(&self.expr, given, config)?;
         match &computed {
             Expr::Literal(value, _) if value.data_type() == self.data_type => Some(computed),

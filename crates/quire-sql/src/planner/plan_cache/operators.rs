@@ -137,7 +137,7 @@ fn reads_moments(call: &ScalarFunctionExpr, schema: &Schema) -> Result<bool> {
 }
 
 /// An expression that a physical operator evaluates, with its input schema.
-struct Evaluated {
+struct OperatorExpr {
     expr: Arc<dyn PhysicalExpr>,
     /// The schema of the rows that the expression is evaluated on.
     schema: SchemaRef,
@@ -145,10 +145,10 @@ struct Evaluated {
     is_copied: bool,
 }
 
-fn evaluated(node: &Arc<dyn ExecutionPlan>) -> Result<Vec<Evaluated>> {
+fn evaluated(node: &Arc<dyn ExecutionPlan>) -> Result<Vec<OperatorExpr>> {
     let copied =
-        |expr: &Arc<dyn PhysicalExpr>, schema: &SchemaRef| Evaluated { expr: expr.clone(), schema: schema.clone(), is_copied: true };
-    let shared = |expr: &Arc<dyn PhysicalExpr>, schema: &SchemaRef| Evaluated { is_copied: false, ..copied(expr, schema) };
+        |expr: &Arc<dyn PhysicalExpr>, schema: &SchemaRef| OperatorExpr { expr: expr.clone(), schema: schema.clone(), is_copied: true };
+    let shared = |expr: &Arc<dyn PhysicalExpr>, schema: &SchemaRef| OperatorExpr { is_copied: false, ..copied(expr, schema) };
     let of_join = |filter: Option<&JoinFilter>| filter.map(|filter| copied(filter.expression(), filter.schema()));
     if let Some(scan) = node.downcast_ref::<ScanExec>() {
         let (filters, schema) = scan.filters();
@@ -184,7 +184,7 @@ fn evaluated(node: &Arc<dyn ExecutionPlan>) -> Result<Vec<Evaluated>> {
 
 /// Whether a run can share a cached physical expression or needs its own copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Copied {
+enum ExprSharing {
     /// All runs share the expression.
     Shared,
     /// The expression has a part that is specific to the run, so each run needs a copy.
@@ -193,17 +193,17 @@ enum Copied {
     Unknown,
 }
 
-impl Copied {
-    fn of(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Result<Copied> {
+impl ExprSharing {
+    fn of(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Result<ExprSharing> {
         let call = expr.downcast_ref::<ScalarFunctionExpr>();
         let is_own =
             number_of(expr).is_some() || expr.is::<ScalarSubqueryExpr>() || matches!(call, Some(call) if reads_moments(call, schema)?);
-        let mut copied = if is_own { Copied::Own } else { Copied::Shared };
+        let mut copied = if is_own { ExprSharing::Own } else { ExprSharing::Shared };
         for part in expr.children() {
             // A function's result type may depend on its constants.
             let is_known = if call.is_some() { number_of(part).is_none() } else { is_plain(expr) };
-            copied = copied.max(match Copied::of(part, schema)? {
-                Copied::Own if !is_known => Copied::Unknown,
+            copied = copied.max(match ExprSharing::of(part, schema)? {
+                ExprSharing::Own if !is_known => ExprSharing::Unknown,
                 of_part => of_part,
             });
         }
@@ -255,10 +255,10 @@ fn can_be_copied(plan: &Arc<dyn ExecutionPlan>, has_constants: bool) -> Result<b
     if !is_known || is_in_statistics(plan) || is_never_true(plan)? {
         return Ok(false);
     }
-    for Evaluated { expr, schema, is_copied } in evaluated(plan)? {
-        match Copied::of(&expr, &schema)? {
-            Copied::Shared => {}
-            Copied::Own if is_copied => {}
+    for OperatorExpr { expr, schema, is_copied } in evaluated(plan)? {
+        match ExprSharing::of(&expr, &schema)? {
+            ExprSharing::Shared => {}
+            ExprSharing::Own if is_copied => {}
             _ => return Ok(false),
         }
     }
@@ -341,7 +341,7 @@ fn lacks_constants(operators: &Arc<dyn ExecutionPlan>, plan: &LogicalPlan, const
 }
 
 fn count_constants(plan: &Arc<dyn ExecutionPlan>, found: &mut [usize]) -> Result<()> {
-    for Evaluated { expr, .. } in evaluated(plan)? {
+    for OperatorExpr { expr, .. } in evaluated(plan)? {
         expr.apply(|expr| {
             if let Some(number) = number_of(expr) {
                 found[number] += 1;

@@ -31,12 +31,12 @@ pub(super) struct Copies<'a> {
     constants: Vec<Arc<dyn PhysicalExpr>>,
     tables: HashMap<TableId, (&'a QuireTable, Vec<(RowId, RecordBatch)>)>,
     config: &'a Arc<ConfigOptions>,
-    results: Vec<Results>,
+    results: Vec<ResultSlots>,
 }
 
 /// The slots for the results of scalar subqueries: those of the cached plan, and their replacements for this run.
-struct Results {
-    of_kept: ScalarSubqueryResults,
+struct ResultSlots {
+    cached_slots: ScalarSubqueryResults,
     of_run: ScalarSubqueryResults,
     subqueries: usize,
 }
@@ -114,7 +114,7 @@ impl<'a> Copies<'a> {
     fn waiting(&mut self, waiting: &ScalarSubqueryExec) -> Result<Arc<dyn ExecutionPlan>> {
         let subqueries = waiting.subqueries().len();
         let results = ScalarSubqueryResults::new(subqueries);
-        self.results.push(Results { of_kept: waiting.results().clone(), of_run: results.clone(), subqueries });
+        self.results.push(ResultSlots { cached_slots: waiting.results().clone(), of_run: results.clone(), subqueries });
         let of_subquery = |link: &ScalarSubqueryLink| Ok(ScalarSubqueryLink { plan: self.of(&link.plan)?, index: link.index });
         let subqueries = waiting.subqueries().iter().map(of_subquery).collect::<Result<Vec<_>>>()?;
         Ok(Arc::new(ScalarSubqueryExec::new(self.of(waiting.input())?, subqueries, results)))
@@ -161,8 +161,8 @@ impl<'a> Copies<'a> {
         let at = |index, results: &ScalarSubqueryResults| {
             ScalarSubqueryExpr::new(field.data_type().clone(), field.is_nullable(), SubqueryIndex::new(index), results.clone())
         };
-        for Results { of_kept, of_run, subqueries } in &self.results {
-            if let Some(index) = (0..*subqueries).find(|&index| at(index, of_kept) == *value) {
+        for ResultSlots { cached_slots, of_run, subqueries } in &self.results {
+            if let Some(index) = (0..*subqueries).find(|&index| at(index, cached_slots) == *value) {
                 return Ok(Arc::new(at(index, of_run)));
             }
         }
