@@ -4,7 +4,7 @@ use datafusion::common::{Result, internal_datafusion_err};
 use datafusion::config::{ConfigOptions, ExtensionOptions};
 use datafusion::execution::TaskContext;
 use http::HeaderValue;
-use quire_functions::functions::{InStyle, Moments};
+use quire_functions::functions::{SessionStyle, StartTimes};
 use quire_optimizer::OptimizerOptions;
 use quire_values::Style;
 use serde::{Deserialize, Serialize};
@@ -33,8 +33,8 @@ impl Settings {
         let rules = options.extensions.get::<OptimizerOptions>().map(OptimizerOptions::entries).unwrap_or_default();
         let settings = Settings {
             time_zone: options.execution.time_zone.clone(),
-            style: options.extensions.get::<InStyle>().map(|style| style.0).unwrap_or_default(),
-            began: options.extensions.get::<Moments>().map(Moments::transaction),
+            style: options.extensions.get::<SessionStyle>().map(|style| style.0).unwrap_or_default(),
+            began: options.extensions.get::<StartTimes>().map(StartTimes::transaction),
             batch_rows: options.execution.batch_size.get(),
             partitions: options.execution.target_partitions,
             rules_off: rules.into_iter().filter(|rule| rule.value.as_deref() == Some("false")).map(|rule| rule.key).collect(),
@@ -52,13 +52,13 @@ impl Settings {
         if batch_rows > BATCH_ROWS_MAX || !(1..=PARTITIONS_MAX).contains(&partitions) {
             return Err(internal_datafusion_err!("a task's settings are out of range"));
         }
-        let (moments, mut rules) = (Moments::default(), OptimizerOptions::default());
+        let (moments, mut rules) = (StartTimes::default(), OptimizerOptions::default());
         began.into_iter().for_each(|began| moments.begin_transaction(began));
         rules_off.iter().try_for_each(|rule| ExtensionOptions::set(&mut rules, rule, "false"))?;
         options.execution.time_zone = time_zone;
         options.execution.batch_size = datafusion::config::ConfigNonZeroUsize::try_new(batch_rows)?;
         options.execution.target_partitions = partitions;
-        options.extensions.insert(InStyle(style));
+        options.extensions.insert(SessionStyle(style));
         options.extensions.insert(moments);
         options.extensions.insert(rules);
         Ok(temp_file_limit)

@@ -16,13 +16,13 @@ use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Form, Function, Gives, Kind, form};
 
 /// An argument type of geometric functions, which can be read from a row of an Arrow array.
-trait Taken: Sized {
+trait FromColumn: Sized {
     const KIND: Kind;
 
     fn take(array: &ArrayRef, row: usize) -> std::result::Result<Self, SqlError>;
 }
 
-impl<S: Shape> Taken for S {
+impl<S: Shape> FromColumn for S {
     const KIND: Kind = Kind::Of(SqlType::Figure(S::FIGURE));
 
     fn take(array: &ArrayRef, row: usize) -> std::result::Result<S, SqlError> {
@@ -33,7 +33,7 @@ impl<S: Shape> Taken for S {
 /// A `double precision` argument of a geometric function.
 struct Number(f64);
 
-impl Taken for Number {
+impl FromColumn for Number {
     const KIND: Kind = Kind::Float8;
 
     fn take(array: &ArrayRef, row: usize) -> std::result::Result<Number, SqlError> {
@@ -43,7 +43,7 @@ impl Taken for Number {
 
 struct Count(i32);
 
-impl Taken for Count {
+impl FromColumn for Count {
     const KIND: Kind = Kind::Int4;
 
     fn take(array: &ArrayRef, row: usize) -> std::result::Result<Count, SqlError> {
@@ -52,7 +52,7 @@ impl Taken for Count {
 }
 
 /// A result type of geometric functions, whose values can be collected into an Arrow array.
-trait Given: Sized {
+trait ToColumn: Sized {
     const KIND: Kind;
 
     fn column(call: &Call, rows: impl Iterator<Item = Row<Self>>) -> Result<ArrayRef>;
@@ -60,7 +60,7 @@ trait Given: Sized {
 
 macro_rules! shape_results {
     ($($shape:ty),*) => {$(
-        impl Given for $shape {
+        impl ToColumn for $shape {
             const KIND: Kind = Kind::Of(SqlType::Figure(<$shape as Shape>::FIGURE));
 
             fn column(call: &Call, rows: impl Iterator<Item = Row<Self>>) -> Result<ArrayRef> {
@@ -72,7 +72,7 @@ macro_rules! shape_results {
 
 shape_results!(Point, Segment, Line, Rectangle, Path, Polygon, Circle);
 
-impl Given for bool {
+impl ToColumn for bool {
     const KIND: Kind = Kind::Bool;
 
     fn column(_: &Call, rows: impl Iterator<Item = Row<bool>>) -> Result<ArrayRef> {
@@ -80,7 +80,7 @@ impl Given for bool {
     }
 }
 
-impl Given for f64 {
+impl ToColumn for f64 {
     const KIND: Kind = Kind::Float8;
 
     fn column(_: &Call, rows: impl Iterator<Item = Row<f64>>) -> Result<ArrayRef> {
@@ -88,7 +88,7 @@ impl Given for f64 {
     }
 }
 
-impl Given for i32 {
+impl ToColumn for i32 {
     const KIND: Kind = Kind::Int4;
 
     fn column(_: &Call, rows: impl Iterator<Item = Row<i32>>) -> Result<ArrayRef> {
@@ -97,12 +97,12 @@ impl Given for i32 {
 }
 
 /// Applies `of` to the first argument of each row. A NULL argument yields NULL.
-fn each<'a, A: Taken, R>(call: &'a Call, of: impl Fn(A) -> Row<R> + 'a) -> impl Iterator<Item = Row<R>> + 'a {
+fn each<'a, A: FromColumn, R>(call: &'a Call, of: impl Fn(A) -> Row<R> + 'a) -> impl Iterator<Item = Row<R>> + 'a {
     let array = &call.arrays[0];
     (0..call.rows).map(move |row| if array.is_null(row) { Ok(None) } else { of(A::take(array, row)?) })
 }
 
-fn both<'a, A: Taken, B: Taken, R>(call: &'a Call, of: impl Fn(A, B) -> Row<R> + 'a) -> impl Iterator<Item = Row<R>> + 'a {
+fn both<'a, A: FromColumn, B: FromColumn, R>(call: &'a Call, of: impl Fn(A, B) -> Row<R> + 'a) -> impl Iterator<Item = Row<R>> + 'a {
     let (one, other) = (&call.arrays[0], &call.arrays[1]);
     (0..call.rows).map(
         move |row| {
@@ -117,11 +117,11 @@ macro_rules! functions {
         vec![$((stringify!($name), functions!(@form $a: $A, $($b: $B,)? $R, $of))),*]
     };
     (@form $a:ident: $A:ty, $R:ty, $of:block) => {
-        form(const { &[<$A as Taken>::KIND] }, Gives::Is(<$R as Given>::KIND), |call| <$R as Given>::column(call, each(call, |$a: $A| $of)))
+        form(const { &[<$A as FromColumn>::KIND] }, Gives::Is(<$R as ToColumn>::KIND), |call| <$R as ToColumn>::column(call, each(call, |$a: $A| $of)))
     };
     (@form $a:ident: $A:ty, $b:ident: $B:ty, $R:ty, $of:block) => {
-        form(const { &[<$A as Taken>::KIND, <$B as Taken>::KIND] }, Gives::Is(<$R as Given>::KIND), |call| {
-            <$R as Given>::column(call, both(call, |$a: $A, $b: $B| $of))
+        form(const { &[<$A as FromColumn>::KIND, <$B as FromColumn>::KIND] }, Gives::Is(<$R as ToColumn>::KIND), |call| {
+            <$R as ToColumn>::column(call, both(call, |$a: $A, $b: $B| $of))
         })
     };
 }
@@ -152,14 +152,14 @@ pub(crate) fn lengths() -> Vec<Form> {
     forms.into_iter().map(|(_, form)| form).collect()
 }
 
-type Named = Vec<(&'static str, Form)>;
+type Overloads = Vec<(&'static str, Form)>;
 
 /// Checks a point that is used as a divisor. Fails with 22012 (division by zero) for the origin.
 fn divisor(by: Point) -> std::result::Result<Point, SqlError> {
     if by.x == 0.0 && by.y == 0.0 { Err(SqlError::new(sqlstate::DIVISION_BY_ZERO, "division by zero")) } else { Ok(by) }
 }
 
-fn points() -> Named {
+fn points() -> Overloads {
     let mut all = plain! {
         point_above(a: Point, b: Point) -> bool = b.is_below(a);
         point_below(a: Point, b: Point) -> bool = a.is_below(b);
@@ -182,7 +182,7 @@ fn points() -> Named {
     all
 }
 
-fn segments() -> Named {
+fn segments() -> Overloads {
     let mut all = plain! {
         lseg_eq(a: Segment, b: Segment) -> bool = a.is(b);
         lseg_ne(a: Segment, b: Segment) -> bool = !a.is(b);
@@ -224,7 +224,7 @@ fn known_point((point, distance): (Point, f64)) -> Row<Point> {
     Ok(Some(point).filter(|_| !distance.is_nan()))
 }
 
-fn lines() -> Named {
+fn lines() -> Overloads {
     let mut all = plain! {
         line_eq(a: Line, b: Line) -> bool = a.is(b);
         line_intersect(a: Line, b: Line) -> bool = a.meets(b).is_some();
@@ -245,7 +245,7 @@ fn lines() -> Named {
     all
 }
 
-fn boxes() -> Named {
+fn boxes() -> Overloads {
     let mut all = plain! {
         box_same(a: Rectangle, b: Rectangle) -> bool = a.is(b);
         box_overlap(a: Rectangle, b: Rectangle) -> bool = a.overlaps(b);
@@ -276,7 +276,7 @@ fn boxes() -> Named {
     all
 }
 
-fn box_places() -> Named {
+fn box_places() -> Overloads {
     plain! {
         box_left(a: Rectangle, b: Rectangle) -> bool = a.across().is_before(b.across());
         box_right(a: Rectangle, b: Rectangle) -> bool = b.across().is_before(a.across());
@@ -291,7 +291,7 @@ fn box_places() -> Named {
     }
 }
 
-fn paths() -> Named {
+fn paths() -> Overloads {
     let mut all = plain! {
         path_n_eq(a: Path, b: Path) -> bool = a.points.len() == b.points.len();
         path_n_lt(a: Path, b: Path) -> bool = a.points.len() < b.points.len();
@@ -323,7 +323,7 @@ fn paths() -> Named {
     all
 }
 
-fn polygons() -> Named {
+fn polygons() -> Overloads {
     let mut all = plain! {
         poly_same(a: Polygon, b: Polygon) -> bool = a.is(&b);
         poly_left(a: Polygon, b: Polygon) -> bool = a.across().is_before(b.across());
@@ -348,7 +348,7 @@ fn polygons() -> Named {
     all
 }
 
-fn circles() -> Named {
+fn circles() -> Overloads {
     let mut all = plain! {
         circle_same(a: Circle, b: Circle) -> bool = a.is(b);
         circle_overlap(a: Circle, b: Circle) -> bool = a.overlaps(b);
@@ -377,7 +377,7 @@ fn circles() -> Named {
     all
 }
 
-fn circle_places() -> Named {
+fn circle_places() -> Overloads {
     plain! {
         circle_left(a: Circle, b: Circle) -> bool = a.across().is_before(b.across());
         circle_right(a: Circle, b: Circle) -> bool = b.across().is_before(a.across());
@@ -391,7 +391,7 @@ fn circle_places() -> Named {
 }
 
 /// Returns the functions that implement the distance operator `<->`.
-fn distances() -> Named {
+fn distances() -> Overloads {
     let mut all = plain! {
         point_distance(a: Point, b: Point) -> f64 = a.distance(b);
         dist_pl(p: Point, l: Line) -> f64 = l.distance_to(p);
@@ -425,7 +425,7 @@ fn distances() -> Named {
 }
 
 /// Returns the functions that convert one geometric type to another, or build a value from its parts.
-fn conversions() -> Named {
+fn conversions() -> Overloads {
     let mut all = plain! {
         point(x: Number, y: Number) -> Point = Point { x: x.0, y: y.0 };
         point(b: Rectangle) -> Point = b.center();

@@ -40,7 +40,7 @@ mod extensions;
 mod geometry;
 mod sets;
 mod term_conditions;
-pub use term_conditions::{Indexed, each_term, wanted_terms};
+pub use term_conditions::{IndexedExpression, each_term, wanted_terms};
 mod variadic;
 pub use variadic::VARIADIC;
 

@@ -137,14 +137,14 @@ fn asked_for(constants: &ArrayRef, item: &DataType) -> Option<Vec<Wanted>> {
 type Operand = Arc<dyn PhysicalExpr>;
 
 /// An expression that has a GIN index, with the scheme that turns its values into terms.
-pub struct Indexed<'a> {
+pub struct IndexedExpression<'a> {
     /// Tests whether an operand is the indexed expression.
-    pub is_it: &'a dyn Fn(&Operand) -> bool,
+    pub is_indexed: &'a dyn Fn(&Operand) -> bool,
     /// How the indexed values become terms.
     pub scheme: Scheme,
 }
 
-impl Indexed<'_> {
+impl IndexedExpression<'_> {
     /// Returns the terms that the indexed value must have in every row that satisfies `condition`.
     pub fn wanted(&self, condition: &Operand) -> Wanted {
         if let Some(binary) = condition.downcast_ref::<BinaryExpr>().filter(|binary| binary.op().is_logic_operator()) {
@@ -162,7 +162,7 @@ impl Indexed<'_> {
     /// Whether the index has the terms of an operand. Trigrams have no case, and ILIKE arrives as LIKE over `lower()`.
     fn has_terms_of(&self, operand: &Operand) -> bool {
         let lowered = operand.downcast_ref::<ScalarFunctionExpr>().filter(|call| self.scheme == Scheme::Trigrams && call.name() == "lower");
-        (self.is_it)(operand) || lowered.is_some_and(|call| self.has_terms_of(&call.args()[0]))
+        (self.is_indexed)(operand) || lowered.is_some_and(|call| self.has_terms_of(&call.args()[0]))
     }
 
     /// Decomposes a condition into its SQL operator and two operands; `None` for conditions that no GIN index supports.

@@ -11,7 +11,7 @@ use super::form::{Comparison, FormCall, MakeForm, ScalarForm, binary, lenient, u
 use crate::functions::base::session::now;
 use crate::functions::datetime::calendar::{DAY, Unit, add_interval, add_interval_in, at_zone};
 use crate::functions::datetime::date_arithmetic::moved;
-use crate::functions::datetime::extract::{Named, of_day, truncate, truncate_in};
+use crate::functions::datetime::extract::{NamedUnit, of_day, truncate, truncate_in};
 use crate::functions::datetime::intervals::times;
 use crate::functions::datetime::timestamps::between;
 
@@ -119,7 +119,7 @@ fn extract(call: &FormCall<'_>) -> Option<ScalarForm> {
 }
 
 fn truncated(unit: &str, micros: i64, zone: Option<&str>) -> Option<i64> {
-    let named = Named { unit: Unit::parse(unit)?, text: unit };
+    let named = NamedUnit { unit: Unit::parse(unit)?, text: unit };
     match zone {
         Some(zone) => truncate_in(named, micros, &mut Offsets::of(zone)).ok(),
         None => truncate(named, micros, "timestamp").ok(),

@@ -12,7 +12,7 @@ use quire_values::{LazyTimeContext, RowValue, upper_letter, without_case};
 
 use super::casts::{cast, is_printed, printed};
 use super::form::{FormCall, MakeForm, ScalarForm, binary, lenient, strict, unary};
-use crate::functions::base::result_limits::{Room, joined};
+use crate::functions::base::result_limits::{CallMemory, joined};
 use crate::functions::binary::uuids;
 use crate::functions::datetime::to_char;
 use crate::functions::text::basic::{cut, formatted, part, quoted_literal};
@@ -113,7 +113,7 @@ pub(super) const FUNCTIONS: &[(&str, MakeForm)] = &[
     ("concat", |call| of_outputs(call, |texts| Some(texts.iter().flatten().copied().collect()))),
     ("concat_ws", |call| of_outputs(call, |texts| Some(texts[1..].iter().flatten().copied().collect::<Vec<_>>().join(texts[0]?)))),
     ("format", |call| {
-        of_outputs(call, |texts| formatted(texts[0].filter(|template| !has_width(template))?, &texts[1..], &Room::uncounted()).ok())
+        of_outputs(call, |texts| formatted(texts[0].filter(|template| !has_width(template))?, &texts[1..], &CallMemory::uncounted()).ok())
     }),
     ("gen_random_uuid uuid_generate_v4", |_| {
         lenient(|_| text(uuids::random().hyphenated().encode_lower(&mut uuid::Uuid::encode_buffer())))

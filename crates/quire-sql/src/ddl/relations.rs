@@ -31,7 +31,7 @@ use crate::dml::batches::insert::insert_query;
 use crate::dml::modifying_ctes::changes_rows;
 use crate::dml::response::Response;
 use crate::dml::write_context::WriteContext;
-use crate::lower::definitions::if_meaningful;
+use crate::lower::definitions::if_still_valid;
 use crate::lower::environment::SessionEnvironment;
 use crate::lower::kernels::refuse_missing;
 use crate::names::required_rights;
@@ -333,7 +333,7 @@ fn check_replacement(cell: &ScopeCell, old: &ViewDef, new: &mut [(String, SqlTyp
     if new.len() < old.columns.len() {
         return Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, "cannot drop columns from view"));
     }
-    let bound = if_meaningful(stored::view(&SessionEnvironment::new(cell), old))?.map(|(query, _)| query.columns).unwrap_or_default();
+    let bound = if_still_valid(stored::view(&SessionEnvironment::new(cell), old))?.map(|(query, _)| query.columns).unwrap_or_default();
     for (at, ((old_name, old_type), (new_name, new_type))) in old.columns.iter().zip(new).enumerate() {
         if bound.get(at).and_then(|column| column.ty.sql_type(&cell.catalog())) == Some(*new_type) {
             *new_type = *old_type;

@@ -10,7 +10,7 @@ use quire_types::{CatalogChange, FunctionChange, FunctionDef, TableDef, TriggerC
 
 use crate::SqlError;
 use crate::ddl::tables::expressions::stored_texts_mut;
-use crate::lower::definitions::{bound_body, if_meaningful};
+use crate::lower::definitions::{bound_body, if_still_valid};
 
 /// An edit that is applied to every stored expression in the catalog.
 pub(crate) struct Rewriting<'a> {
@@ -57,7 +57,7 @@ impl Rewriting<'_> {
 
     /// Applies the edit to a view's query. Returns the new definition, or `None` if nothing changed.
     pub(super) fn view(&self, view: &ViewDef) -> Result<Option<ViewDef>, SqlError> {
-        let Some((mut query, _)) = if_meaningful(stored::view(self.env, view))? else { return Ok(None) };
+        let Some((mut query, _)) = if_still_valid(stored::view(self.env, view))? else { return Ok(None) };
         if !self.changes(|visit| query.walk_mut(visit)) {
             return Ok(None);
         }
@@ -71,7 +71,7 @@ impl Rewriting<'_> {
         stored_texts_mut(&mut table, before, self.env.catalog()).into_iter().try_for_each(|(site, sql)| self.text(site, sql))?;
         for condition in table.row_security.policies.iter_mut().flat_map(|policy| policy.using.iter_mut().chain(&mut policy.check)) {
             let reads = condition.reads.clone();
-            if let Some(mut bound) = if_meaningful(Site::Policy(before, &reads).read(self.env, &condition.sql))?
+            if let Some(mut bound) = if_still_valid(Site::Policy(before, &reads).read(self.env, &condition.sql))?
                 && self.changes(|visit| bound.expr.walk_mut(visit))
             {
                 (condition.sql, condition.reads) = bound.stored_with_reads(self.env)?;
@@ -86,7 +86,7 @@ impl Rewriting<'_> {
             let site = Site::Default("", Type::of_function(argument.ty));
             argument.default.iter_mut().try_for_each(|sql| self.text(site, sql))?;
         }
-        if let Some((mut statements, _)) = if_meaningful(bound_body(self.env, before))?
+        if let Some((mut statements, _)) = if_still_valid(bound_body(self.env, before))?
             && self.changes(|visit| statements.iter_mut().for_each(|statement| statement.walk_mut(visit)))
         {
             function.body = deparse::stored_body(self.env, &statements)?;
@@ -95,7 +95,7 @@ impl Rewriting<'_> {
     }
 
     fn text(&self, site: Site<'_>, sql: &mut String) -> Result<(), SqlError> {
-        if let Some(mut bound) = if_meaningful(site.read(self.env, sql))?
+        if let Some(mut bound) = if_still_valid(site.read(self.env, sql))?
             && self.changes(|visit| bound.expr.walk_mut(visit))
         {
             *sql = bound.stored(self.env)?;

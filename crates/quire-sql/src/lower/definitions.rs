@@ -122,7 +122,7 @@ pub(crate) fn bound_body(env: &dyn Environment, function: &FunctionDef) -> Resul
 
 /// Turns the error of a stored definition that no longer binds, because an object that it names is gone, into `None`. Such a definition
 /// depends on nothing.
-pub(crate) fn if_meaningful<T>(bound: Result<T, SqlError>) -> Result<Option<T>, SqlError> {
+pub(crate) fn if_still_valid<T>(bound: Result<T, SqlError>) -> Result<Option<T>, SqlError> {
     match bound {
         Err(error) if ["42", "22", "3F", "0A"].iter().any(|class| error.code.starts_with(class)) => Ok(None),
         other => other.map(Some),

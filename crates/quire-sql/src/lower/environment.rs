@@ -81,7 +81,7 @@ impl<'a> SessionEnvironment<'a> {
     fn time_context(&self) -> &TimeContext<'static> {
         let LiteralContext { planning, now } = &self.literals;
         let time_context = || TimeContext::new(planning.time_zone.to_string(), *now).styled(planning.style);
-        self.time_context.get_or_init(|| self.cell.types.known_at(time_context()).with_types_of(self.catalog.clone()))
+        self.time_context.get_or_init(|| self.cell.types.add_to_context(time_context()).with_types_of(self.catalog.clone()))
     }
 }
 

@@ -129,7 +129,7 @@ impl StatementContext {
 
     pub(crate) fn time_context_at(&self, now: i64) -> TimeContext<'static> {
         let set = self.in_force();
-        self.cell.types.known_at(TimeContext::new(set.planning.time_zone.to_string(), now).styled(set.planning.style))
+        self.cell.types.add_to_context(TimeContext::new(set.planning.time_zone.to_string(), now).styled(set.planning.style))
     }
 
     /// Fails with 25001 inside a transaction block, for commands that PostgreSQL rejects there because it could not release its locks.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quire_binder::text_objects::TextNames;
 use quire_error::sqlstate;
-use quire_functions::functions::InStyle;
+use quire_functions::functions::SessionStyle;
 use quire_kit::clock;
 use quire_node::open_sessions::State;
 use quire_settings::keepalive::Keepalive;
@@ -73,7 +73,7 @@ impl Session {
         state.config_mut().set_extension(now.temp_file_limit.clone());
         let options = state.config_mut().options_mut();
         options.execution.time_zone = Some(now.planning.time_zone.to_string());
-        options.extensions.insert(InStyle(now.planning.style));
+        options.extensions.insert(SessionStyle(now.planning.style));
         options.extensions.insert(now.planning.optimizer.clone());
         options.execution.target_partitions = now.planning.target_partitions.unwrap_or(self.statement.engine.target_partitions);
         options.execution.batch_size = now.planning.batch_rows.unwrap_or(options.execution.batch_size);

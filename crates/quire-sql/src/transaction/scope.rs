@@ -9,7 +9,7 @@ use datafusion::error::DataFusionError;
 use datafusion::execution::SessionState;
 use parking_lot::{Mutex, RwLock};
 use quire_client::{PastPoint, View};
-use quire_functions::functions::{InTypes, Moments};
+use quire_functions::functions::{SessionTypes, StartTimes};
 use quire_node::cluster::{ClusterReply, ClusterRequest};
 use quire_node::notifications::Inbox;
 use quire_node::open_sessions::{OpenSession, OpenSessions};
@@ -78,9 +78,9 @@ impl Scope {
 pub(crate) struct ScopeCell {
     scope: RwLock<Scope>,
     /// The start times of the current statement and transaction.
-    pub(crate) moments: Moments,
+    pub(crate) moments: StartTimes,
     /// The user-defined types that the current statement sees.
-    pub(crate) types: InTypes,
+    pub(crate) types: SessionTypes,
     source: Arc<PageColumns>,
     state: RwLock<Weak<RwLock<SessionState>>>,
     /// The newest catalog. Set when the scope's snapshot may be outdated.
@@ -123,7 +123,7 @@ pub(crate) struct ScopeCell {
 impl ScopeCell {
     pub(crate) fn new(source: Arc<PageColumns>) -> ScopeCell {
         let view = Arc::new(View::default());
-        let moments = Moments::default();
+        let moments = StartTimes::default();
         let began = moments.transaction();
         let scope = Scope {
             catalog: view.catalog.clone(),
@@ -141,7 +141,7 @@ impl ScopeCell {
         };
         ScopeCell {
             moments,
-            types: InTypes::default(),
+            types: SessionTypes::default(),
             scope: RwLock::new(scope),
             source,
             state: RwLock::default(),

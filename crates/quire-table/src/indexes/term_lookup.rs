@@ -7,7 +7,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column;
 use parking_lot::Mutex;
 use quire_error::SqlError;
-use quire_functions::functions::{Indexed, members_contained};
+use quire_functions::functions::{IndexedExpression, members_contained};
 use quire_scan::{IndexSearch, RowFinder, ScanError};
 use quire_types::SegmentId;
 use quire_values::terms::Wanted;
@@ -33,11 +33,11 @@ pub(crate) struct TermLookup {
 impl TermLookup {
     pub(crate) fn of(access: &Arc<TableAccess>, form: &Arc<RunForm>, filters: &[Arc<dyn PhysicalExpr>]) -> Option<TermLookup> {
         let (table, key) = (&access.def, form.parts.first()?);
-        let is_it = |operand: &Arc<dyn PhysicalExpr>| match (&key.expr, key.column.and_then(|id| table.column(id))) {
+        let is_indexed = |operand: &Arc<dyn PhysicalExpr>| match (&key.expr, key.column.and_then(|id| table.column(id))) {
             (Some(expr), _) => is_same(operand, expr),
             (None, key) => operand.downcast_ref::<Column>().zip(key).is_some_and(|(column, key)| column.name() == key.name),
         };
-        let indexed = Indexed { is_it: &is_it, scheme: form.scheme? };
+        let indexed = IndexedExpression { is_indexed: &is_indexed, scheme: form.scheme? };
         let asked = filters.iter().map(|filter| (filter, indexed.wanted(filter))).filter(|(_, wanted)| wanted.narrows());
         let (answered, wanted): (Vec<_>, Vec<_>) = asked.unzip();
         if answered.is_empty() {

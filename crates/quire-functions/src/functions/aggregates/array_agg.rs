@@ -15,7 +15,7 @@ use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
 use quire_values::{Arrays, Shape};
 
-use super::gathered_in_order::{self, InOrder, OneGroup, is_ordered};
+use super::gathered_in_order::{self, OneGroup, OrderedGroups, is_ordered};
 use crate::functions::arrays::making::stack;
 use crate::functions::base::native::sql_error;
 
@@ -53,10 +53,10 @@ struct ArrayAgg {
 }
 
 impl ArrayAgg {
-    fn in_order(&self, args: &AccumulatorArgs) -> Result<Option<InOrder>> {
+    fn in_order(&self, args: &AccumulatorArgs) -> Result<Option<OrderedGroups>> {
         match (is_ordered(args), self.name == ONCE) {
-            (true, true) => InOrder::once(args).map(Some),
-            (true, false) => InOrder::new(args, None).map(Some),
+            (true, true) => OrderedGroups::once(args).map(Some),
+            (true, false) => OrderedGroups::new(args, None).map(Some),
             (false, true) => Err(sql_error(SqlError::internal("different rows are told by their order"))),
             (false, false) => Ok(None),
         }
@@ -95,13 +95,13 @@ impl AggregateUDFImpl for ArrayAgg {
 
     fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
         if let Some(rows) = self.in_order(&args)? {
-            return Ok(Box::new(Gathering { size: Size::default(), inner: Box::new(OneGroup::of(rows)) }));
+            return Ok(Box::new(ArrayAccumulator { size: Size::default(), inner: Box::new(OneGroup::of(rows)) }));
         }
-        Ok(Box::new(Gathering { size: Size::default(), inner: in_asked_order(&self.function, args)? }))
+        Ok(Box::new(ArrayAccumulator { size: Size::default(), inner: in_asked_order(&self.function, args)? }))
     }
 
     fn create_sliding_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
-        Ok(Box::new(Gathering { size: Size::default(), inner: self.function.create_sliding_accumulator(args)? }))
+        Ok(Box::new(ArrayAccumulator { size: Size::default(), inner: self.function.create_sliding_accumulator(args)? }))
     }
 
     fn groups_accumulator_supported(&self, args: AccumulatorArgs) -> bool {
@@ -110,7 +110,7 @@ impl AggregateUDFImpl for ArrayAgg {
 
     fn create_groups_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
         let inner = if let Some(rows) = self.in_order(&args)? { Box::new(rows) } else { self.function.create_groups_accumulator(args)? };
-        Ok(Box::new(GatheringGroups { size: Size::default(), inner }))
+        Ok(Box::new(ArrayGroupsAccumulator { size: Size::default(), inner }))
     }
 
     /// Declares that the input need not be sorted, because the accumulators sort.
@@ -159,12 +159,12 @@ impl Size {
 }
 
 #[derive(Debug)]
-struct Gathering {
+struct ArrayAccumulator {
     size: Size,
     inner: Box<dyn Accumulator>,
 }
 
-impl Accumulator for Gathering {
+impl Accumulator for ArrayAccumulator {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
         self.size.add(values);
         self.inner.update_batch(values)
@@ -199,12 +199,12 @@ impl Accumulator for Gathering {
     }
 }
 
-struct GatheringGroups {
+struct ArrayGroupsAccumulator {
     size: Size,
     inner: Box<dyn GroupsAccumulator>,
 }
 
-impl GroupsAccumulator for GatheringGroups {
+impl GroupsAccumulator for ArrayGroupsAccumulator {
     fn update_batch(
         &mut self,
         values: &[ArrayRef],

@@ -153,12 +153,12 @@ impl Format {
 
 /// The distinct rows of a group: a map from each key to the first row with that key.
 #[derive(Debug, Default)]
-struct Seen {
+struct DistinctSet {
     rows: BTreeMap<Box<[u8]>, Box<[u8]>>,
     bytes: usize,
 }
 
-impl Seen {
+impl DistinctSet {
     fn insert(&mut self, key: &[u8], row: &[u8]) {
         if !self.rows.contains_key(key) {
             self.bytes += key.len() + row.len() + ROW_BYTES;
@@ -171,14 +171,14 @@ impl Seen {
 struct DistinctRows {
     of_all: Box<dyn Accumulator>,
     format: Format,
-    seen: Seen,
+    seen: DistinctSet,
     /// The keys of the rows already passed to the inner accumulator. A window evaluates the accumulator repeatedly.
     given: BTreeSet<Box<[u8]>>,
 }
 
 impl DistinctRows {
     fn before(of_all: Box<dyn Accumulator>, format: Format) -> Box<dyn Accumulator> {
-        Box::new(DistinctRows { of_all, format, seen: Seen::default(), given: BTreeSet::new() })
+        Box::new(DistinctRows { of_all, format, seen: DistinctSet::default(), given: BTreeSet::new() })
     }
 }
 
@@ -222,12 +222,12 @@ struct DistinctGroups {
     format: Format,
 }
 
-fn all_rows(states: &[Seen]) -> impl Iterator<Item = &[u8]> {
+fn all_rows(states: &[DistinctSet]) -> impl Iterator<Item = &[u8]> {
     states.iter().flat_map(|seen| seen.rows.values()).map(|row| &**row)
 }
 
 impl Fold for DistinctGroups {
-    type State = Seen;
+    type State = DistinctSet;
 
     fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
         let (keys, values) = self.format.encoded(values)?;

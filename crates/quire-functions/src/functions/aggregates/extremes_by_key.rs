@@ -13,7 +13,7 @@ use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature, Volatility};
 use quire_types::with_own_items;
 
-use crate::functions::base::fold::{Fold, Kept, Rows, grouped, single};
+use crate::functions::base::fold::{Fold, OwnedValue, Rows, grouped, single};
 use crate::functions::comparison::canonical::as_compared;
 
 /// Returns an aggregate for `min` or `max` of its first argument, ordered by the [comparison form](as_compared) of its last argument.
@@ -46,7 +46,7 @@ impl AggregateUDFImpl for Extreme {
     }
 
     fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
-        Ok(single(Furthest { greatest: self.greatest, fields: args.expr_fields.to_vec() }))
+        Ok(single(ExtremeFold { greatest: self.greatest, fields: args.expr_fields.to_vec() }))
     }
 
     fn groups_accumulator_supported(&self, _: AccumulatorArgs) -> bool {
@@ -54,7 +54,7 @@ impl AggregateUDFImpl for Extreme {
     }
 
     fn create_groups_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
-        Ok(grouped(Furthest { greatest: self.greatest, fields: args.expr_fields.to_vec() }))
+        Ok(grouped(ExtremeFold { greatest: self.greatest, fields: args.expr_fields.to_vec() }))
     }
 
     fn state_fields(&self, args: StateFieldsArgs) -> Result<Vec<FieldRef>> {
@@ -64,29 +64,29 @@ impl AggregateUDFImpl for Extreme {
 }
 
 #[derive(Debug)]
-struct Furthest {
+struct ExtremeFold {
     greatest: bool,
     fields: Vec<FieldRef>,
 }
 
 /// The row with the least or greatest key that a group has seen so far.
 #[derive(Debug, Default)]
-struct Found {
+struct ExtremeRow {
     /// The row's key in Arrow's row format. No key is empty, so an empty vector means that there is no row yet.
     key: Vec<u8>,
-    arguments: Vec<Kept>,
+    arguments: Vec<OwnedValue>,
     /// The row's index in the current batch, until its arguments are copied.
     row: Option<usize>,
 }
 
-impl Furthest {
-    fn argument(&self, at: usize, states: &[Found]) -> Result<ArrayRef> {
-        Kept::column(self.fields[at].data_type(), states.iter().map(|found| found.arguments.get(at)).collect())
+impl ExtremeFold {
+    fn argument(&self, at: usize, states: &[ExtremeRow]) -> Result<ArrayRef> {
+        OwnedValue::column(self.fields[at].data_type(), states.iter().map(|found| found.arguments.get(at)).collect())
     }
 }
 
-impl Fold for Furthest {
-    type State = Found;
+impl Fold for ExtremeFold {
+    type State = ExtremeRow;
 
     fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
         let compared = as_compared(&with_own_items(&values[values.len() - 1])?)?;
@@ -104,7 +104,7 @@ impl Fold for Furthest {
         })?;
         rows.each(compared.nulls(), |found, _| {
             if let Some(row) = found.row.take() {
-                found.arguments = values.iter().map(|column| Kept::of(column, row)).collect::<Result<_>>()?;
+                found.arguments = values.iter().map(|column| OwnedValue::of(column, row)).collect::<Result<_>>()?;
             }
             Ok(())
         })

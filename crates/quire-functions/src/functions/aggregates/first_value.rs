@@ -12,8 +12,8 @@ use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::AggregateOrderSensitivity;
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature};
 
-use super::gathered_in_order::{InOrder, OneGroup, state_of_rows};
-use crate::functions::base::fold::{Fold, Kept, Rows, grouped, left_out};
+use super::gathered_in_order::{OneGroup, OrderedGroups, state_of_rows};
+use crate::functions::base::fold::{Fold, OwnedValue, Rows, grouped, left_out};
 
 /// Returns the aggregate `first_value`: a group's first value in the call's order, or any value if the call has no order.
 pub fn first_value() -> Arc<AggregateUDF> {
@@ -29,9 +29,9 @@ fn has_parts(data_type: &DataType) -> bool {
     matches!(data_type, DataType::List(_)) || matches!(data_type, DataType::Struct(fields) if !fields.is_empty())
 }
 
-fn as_bytes(args: &AccumulatorArgs) -> Result<Option<InOrder>> {
+fn as_bytes(args: &AccumulatorArgs) -> Result<Option<OrderedGroups>> {
     let keys = args.order_bys.iter().map(|key| key.expr.data_type(args.schema)).collect::<Result<Vec<_>>>()?;
-    keys.iter().chain([args.return_field.data_type()]).any(has_parts).then(|| InOrder::first(args)).transpose()
+    keys.iter().chain([args.return_field.data_type()]).any(has_parts).then(|| OrderedGroups::first(args)).transpose()
 }
 
 impl AggregateUDFImpl for FirstValue {
@@ -94,15 +94,15 @@ fn takes_any(args: &AccumulatorArgs) -> bool {
 /// whether there is one.
 struct AnyValue(DataType);
 
-fn keep_first(first: &mut Option<Kept>, values: &ArrayRef, row: usize) -> Result<()> {
+fn keep_first(first: &mut Option<OwnedValue>, values: &ArrayRef, row: usize) -> Result<()> {
     if first.is_none() {
-        *first = Some(Kept::of(values, row)?);
+        *first = Some(OwnedValue::of(values, row)?);
     }
     Ok(())
 }
 
 impl Fold for AnyValue {
-    type State = Option<Kept>;
+    type State = Option<OwnedValue>;
 
     fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
         rows.each(None, |first, row| keep_first(first, &values[0], row))
@@ -114,7 +114,7 @@ impl Fold for AnyValue {
 
     fn partial(&self, states: &[Self::State]) -> Result<Vec<ArrayRef>> {
         let are_there: ArrayRef = Arc::new(BooleanArray::from(states.iter().map(Option::is_some).collect::<Vec<_>>()));
-        Ok(vec![Kept::column(&self.0, states.iter().map(Option::as_ref).collect())?, are_there])
+        Ok(vec![OwnedValue::column(&self.0, states.iter().map(Option::as_ref).collect())?, are_there])
     }
 
     fn results(&mut self, states: &[Self::State]) -> Result<ArrayRef> {

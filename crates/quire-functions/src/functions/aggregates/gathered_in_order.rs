@@ -38,7 +38,7 @@ pub(crate) fn state_of_rows(call: &str) -> Vec<FieldRef> {
 
 /// Which rows of a group an ordered aggregate retains.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Kept {
+enum Retained {
     All,
     /// Retains one row for each distinct key.
     Once,
@@ -47,14 +47,14 @@ enum Kept {
 
 /// An accumulator that collects the rows of each group and sorts them by the call's ORDER BY.
 #[derive(Debug)]
-pub(crate) struct InOrder {
+pub(crate) struct OrderedGroups {
     keys: RowConverter,
     values: RowConverter,
     value_type: DataType,
     /// The number of the aggregate's arguments. The sort keys follow them in the input columns.
     arguments: usize,
     ignores_nulls: bool,
-    kept: Kept,
+    kept: Retained,
     /// The delimiter with which `string_agg` joins the values; `None` if the result is a list.
     between: Option<String>,
     /// The encoded rows of each group. A row is its key and its value, each prefixed with its length.
@@ -62,22 +62,22 @@ pub(crate) struct InOrder {
     bytes: usize,
 }
 
-impl InOrder {
-    pub(crate) fn new(args: &AccumulatorArgs, between: Option<String>) -> Result<InOrder> {
-        InOrder::of(args, between, Kept::All)
+impl OrderedGroups {
+    pub(crate) fn new(args: &AccumulatorArgs, between: Option<String>) -> Result<OrderedGroups> {
+        OrderedGroups::of(args, between, Retained::All)
     }
 
     /// Creates an accumulator that returns sorted lists with one value for each distinct key.
-    pub(crate) fn once(args: &AccumulatorArgs) -> Result<InOrder> {
-        InOrder::of(args, None, Kept::Once)
+    pub(crate) fn once(args: &AccumulatorArgs) -> Result<OrderedGroups> {
+        OrderedGroups::of(args, None, Retained::Once)
     }
 
     /// Creates an accumulator that returns only the first value of each group in sort order.
-    pub(crate) fn first(args: &AccumulatorArgs) -> Result<InOrder> {
-        InOrder::of(args, None, Kept::First)
+    pub(crate) fn first(args: &AccumulatorArgs) -> Result<OrderedGroups> {
+        OrderedGroups::of(args, None, Retained::First)
     }
 
-    fn of(args: &AccumulatorArgs, between: Option<String>, kept: Kept) -> Result<InOrder> {
+    fn of(args: &AccumulatorArgs, between: Option<String>, kept: Retained) -> Result<OrderedGroups> {
         let keys = args.order_bys.iter().map(|key| {
             // The planner may reverse an aggregate to use the input's order.
             let options = if args.is_reversed { !key.options } else { key.options };
@@ -85,7 +85,7 @@ impl InOrder {
             Ok(SortField::new_with_options(keys.data_type().clone(), options))
         });
         let value_type = args.expr_fields[0].data_type().clone();
-        Ok(InOrder {
+        Ok(OrderedGroups {
             keys: RowConverter::new(keys.collect::<Result<_>>()?)?,
             values: RowConverter::new(vec![SortField::new(value_type.clone())])?,
             value_type,
@@ -122,7 +122,7 @@ impl InOrder {
             cancel::check().map_err(|_| sql_error(SqlError::cancelled()))?;
             sorted.extend(rows_of(group));
             sorted.sort_by_key(|[key, _]| *key);
-            if self.kept == Kept::Once {
+            if self.kept == Retained::Once {
                 sorted.dedup_by_key(|[key, _]| *key);
             }
             lengths.push(sorted.len());
@@ -137,12 +137,12 @@ impl InOrder {
 }
 
 /// Returns the sort keys, in canonical form if rows with equal keys are to be deduplicated.
-fn sorted_by(keys: &ArrayRef, kept: Kept) -> Result<ArrayRef> {
-    if kept == Kept::Once { as_compared(keys) } else { Ok(keys.clone()) }
+fn sorted_by(keys: &ArrayRef, kept: Retained) -> Result<ArrayRef> {
+    if kept == Retained::Once { as_compared(keys) } else { Ok(keys.clone()) }
 }
 
-fn write(group: &mut Vec<u8>, row: [&[u8]; 2], kept: Kept) {
-    if kept == Kept::First {
+fn write(group: &mut Vec<u8>, row: [&[u8]; 2], kept: Retained) {
+    if kept == Retained::First {
         if rows_of(group).next().is_some_and(|[key, _]| key <= row[0]) {
             return;
         }
@@ -179,7 +179,7 @@ fn joined(lists: &ListArray, between: &str) -> Result<ArrayRef> {
     Ok(Arc::new(out.finish()))
 }
 
-impl GroupsAccumulator for InOrder {
+impl GroupsAccumulator for OrderedGroups {
     fn update_batch(&mut self, given: &[ArrayRef], places: &[usize], filter: Option<&BooleanArray>, count: usize) -> Result<()> {
         let (mut groups, mut more) = (std::mem::take(&mut self.groups), 0);
         groups.resize(count, vec![]);
@@ -196,7 +196,7 @@ impl GroupsAccumulator for InOrder {
     fn evaluate(&mut self, emit: EmitTo) -> Result<ArrayRef> {
         let groups = self.taken(emit);
         let lists = self.lists(&groups)?;
-        if self.kept == Kept::First {
+        if self.kept == Retained::First {
             let firsts: UInt32Array = (0..lists.len()).map(|row| lists.is_valid(row).then(|| lists.value_offsets()[row] as u32)).collect();
             return Ok(take(lists.values(), &firsts, None)?);
         }
@@ -231,11 +231,11 @@ impl GroupsAccumulator for InOrder {
 
 /// The accumulator of an ordered aggregate without GROUP BY, where all rows form one group.
 #[derive(Debug)]
-pub(crate) struct OneGroup(InOrder);
+pub(crate) struct OneGroup(OrderedGroups);
 
 impl OneGroup {
-    pub(crate) fn of(rows: InOrder) -> OneGroup {
-        OneGroup(InOrder { groups: vec![vec![]], ..rows })
+    pub(crate) fn of(rows: OrderedGroups) -> OneGroup {
+        OneGroup(OrderedGroups { groups: vec![vec![]], ..rows })
     }
 }
 

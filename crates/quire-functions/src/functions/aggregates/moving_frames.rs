@@ -26,18 +26,18 @@ const PIECES_MAX: usize = 32;
 
 /// Wraps an aggregate for use as a window function, so that sliding frames give exact results.
 pub fn over_frames(function: Arc<AggregateUDF>) -> Arc<AggregateUDF> {
-    match function.inner().is::<Moving>() {
+    match function.inner().is::<Sliding>() {
         true => function,
-        false => Arc::new(AggregateUDF::from(Moving { function })),
+        false => Arc::new(AggregateUDF::from(Sliding { function })),
     }
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Moving {
+struct Sliding {
     function: Arc<AggregateUDF>,
 }
 
-impl AggregateUDFImpl for Moving {
+impl AggregateUDFImpl for Sliding {
     fn name(&self) -> &str {
         self.function.name()
     }

@@ -14,7 +14,7 @@ use quire_error::SqlError;
 use quire_kit::cancel;
 
 use crate::functions::base::native::sql_error;
-use crate::functions::base::result_limits::Room;
+use crate::functions::base::result_limits::CallMemory;
 
 /// The most quickselect passes over a group's values. Beyond this count, one sort is cheaper.
 const SELECTIONS_MAX: usize = 16;
@@ -90,7 +90,7 @@ impl Order<'_> {
 
     /// Returns the index of the most frequent value; ties go to the first in this order. Values with the same key in `equal` (1.5 and 1.50)
     /// count as one, and the last of them in this order represents all.
-    pub(crate) fn most_frequent(self, places: &[usize], equal: &Keys, room: &Room) -> Result<Option<usize>> {
+    pub(crate) fn most_frequent(self, places: &[usize], equal: &Keys, room: &CallMemory) -> Result<Option<usize>> {
         let mut counts: HashMap<Key, (usize, usize)> = HashMap::default();
         for places in places.chunks(COUNTED_AT_ONCE) {
             cancel::check().map_err(|_| sql_error(SqlError::cancelled()))?;

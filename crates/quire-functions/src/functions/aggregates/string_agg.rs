@@ -14,7 +14,7 @@ use quire_error::SqlError;
 use quire_values::VALUE_BYTES_MAX;
 
 use super::array_agg::in_asked_order;
-use super::gathered_in_order::{self, InOrder, OneGroup, is_ordered};
+use super::gathered_in_order::{self, OneGroup, OrderedGroups, is_ordered};
 use crate::functions::base::native::sql_error;
 use crate::functions::base::result_limits::requested;
 
@@ -86,10 +86,10 @@ impl AggregateUDFImpl for Bounded {
 }
 
 /// Creates the accumulator for `string_agg` with ORDER BY. The delimiter must be a constant; other calls are planned as lists.
-fn in_order(args: &AccumulatorArgs) -> Result<InOrder> {
+fn in_order(args: &AccumulatorArgs) -> Result<OrderedGroups> {
     let between = args.exprs.get(1).and_then(|between| between.downcast_ref::<Literal>());
     let between = between.ok_or_else(|| sql_error(SqlError::unsupported("this delimiter of string_agg")))?;
-    InOrder::new(args, Some(between.value().try_as_str().flatten().unwrap_or_default().to_string()))
+    OrderedGroups::new(args, Some(between.value().try_as_str().flatten().unwrap_or_default().to_string()))
 }
 
 #[derive(Debug)]

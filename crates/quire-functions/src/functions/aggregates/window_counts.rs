@@ -57,25 +57,27 @@ pub fn with_any_count(plain: Arc<WindowUDF>, args: &[Expr]) -> Arc<WindowUDF> {
     match &args[kind.at()..] {
         [] => plain,
         [Expr::Literal(count, _)] | [Expr::Literal(count, _), Expr::Literal(..)] if kind.is_plain(count) => plain,
-        _ => Arc::new(WindowUDF::new_from_impl(Counted { kind, plain, signature: Signature::any(args.len(), Volatility::Immutable) })),
+        _ => {
+            Arc::new(WindowUDF::new_from_impl(AnyCountWindow { kind, plain, signature: Signature::any(args.len(), Volatility::Immutable) }))
+        }
     }
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Counted {
+struct AnyCountWindow {
     kind: Kind,
     plain: Arc<WindowUDF>,
     signature: Signature,
 }
 
-impl Counted {
+impl AnyCountWindow {
     fn is_plain(&self, args: &[Arc<dyn PhysicalExpr>]) -> bool {
         args[self.kind.at()].downcast_ref::<Literal>().is_some_and(|count| self.kind.is_plain(count.value()))
             && args.get(2).is_none_or(|default| default.is::<Literal>())
     }
 }
 
-impl WindowUDFImpl for Counted {
+impl WindowUDFImpl for AnyCountWindow {
     fn name(&self) -> &str {
         self.plain.name()
     }

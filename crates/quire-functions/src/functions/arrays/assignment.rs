@@ -9,7 +9,7 @@ use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
 use quire_values::{Dimension, Shape};
 
-use super::items::{Made, gathered, item_bytes, list_as, result_item, same, values_as, whole};
+use super::items::{ArrayValue, gathered, item_bytes, list_as, result_item, same, values_as, whole};
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, variadic};
 
@@ -37,7 +37,7 @@ fn outside() -> SqlError {
 fn item(call: &Call) -> Result<ArrayRef> {
     let item = result_item(call);
     let (arrays, given) = (list_as(call, 0, &item)?, values_as(&call.arrays[1], &item, call.time_context)?);
-    let row = |row: usize| -> Result<Made> {
+    let row = |row: usize| -> Result<ArrayValue> {
         let numbers = (2..call.arrays.len()).map(|i| call.int4(i)).map(|numbers| numbers.is_valid(row).then(|| numbers.value(row)));
         let numbers: Option<Vec<i32>> = numbers.collect();
         let null = || sql_error(SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "array subscript in assignment must not be null"));
@@ -55,7 +55,7 @@ fn item(call: &Call) -> Result<ArrayRef> {
 fn slice(call: &Call) -> Result<ArrayRef> {
     let item = result_item(call);
     let (arrays, given) = (list_as(call, 0, &item)?, list_as(call, 1, &item)?);
-    let row = |row: usize| -> Result<Made> {
+    let row = |row: usize| -> Result<ArrayValue> {
         let old = whole(&arrays, row);
         if given.lists.is_null(row) {
             // As in Postgres, nothing changes then.

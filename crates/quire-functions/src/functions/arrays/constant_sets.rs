@@ -46,7 +46,7 @@ pub(crate) fn with_constant(args: &[Expr], info: &SimplifyContext, any: bool) ->
     let Some(items) = items_of(array) else { return Ok(None) };
     let Some(op) = op.try_as_str().flatten() else { return Ok(None) };
     if let Some(negated) = is_negated_set(op, any) {
-        let Some(among) = Among::of(&items, &field, negated, &time_context)? else { return Ok(None) };
+        let Some(among) = InSet::of(&items, &field, negated, &time_context)? else { return Ok(None) };
         let count = ScalarValue::UInt64(Some(among.items.len() as u64));
 
         return Ok(Some(ScalarUDF::from(among).call(vec![value.clone(), Expr::Literal(count, None)])));
@@ -73,7 +73,7 @@ pub(crate) fn with_one_array(args: &ScalarFunctionArgs, any: bool) -> Result<Opt
     }
     let (field, time_context) = (&args.arg_fields[1], time_context_of(&args.config_options));
     let Some(items) = items_of(array) else { return Ok(None) };
-    let Some(among) = Among::of(&items, field, negated, &time_context)? else { return Ok(None) };
+    let Some(among) = InSet::of(&items, field, negated, &time_context)? else { return Ok(None) };
     among.has(values).map(Some)
 }
 
@@ -120,7 +120,7 @@ fn one_list(items: ArrayRef) -> arrow::array::ListArray {
 
 /// A scalar function that tests whether its argument is in a constant set, or is not if `negated`.
 #[derive(Debug)]
-struct Among {
+struct InSet {
     items: ArrayRef,
     negated: bool,
     /// The membership test as an IN list, over a single column of the elements' type.
@@ -129,15 +129,15 @@ struct Among {
     signature: Signature,
 }
 
-impl Among {
+impl InSet {
     /// Builds the membership test of `items` for values of `field`; `None` if the plain call is as good.
-    fn of(items: &ArrayRef, field: &Field, negated: bool, time_context: &TimeContext<'_>) -> Result<Option<Among>> {
+    fn of(items: &ArrayRef, field: &Field, negated: bool, time_context: &TimeContext<'_>) -> Result<Option<InSet>> {
         // With an empty array the result is false even for NULL.
         let ty = meet(items.data_type(), field.data_type()).filter(|_| !items.is_empty());
         let Some(items) = ty.and_then(|ty| in_type(items, &ty, field.data_type(), time_context)) else { return Ok(None) };
         let schema = Arc::new(Schema::new(vec![Field::new("value", items.data_type().clone(), true)]));
         let set = InListExpr::try_new_from_array(Arc::new(Column::new("value", 0)), items.clone(), negated, &schema)?;
-        Ok(Some(Among { items, negated, set, schema, signature: Signature::any(2, Volatility::Immutable) }))
+        Ok(Some(InSet { items, negated, set, schema, signature: Signature::any(2, Volatility::Immutable) }))
     }
 
     fn has(&self, values: &ArrayRef) -> Result<ColumnarValue> {
@@ -147,22 +147,22 @@ impl Among {
     }
 }
 
-impl PartialEq for Among {
-    fn eq(&self, other: &Among) -> bool {
+impl PartialEq for InSet {
+    fn eq(&self, other: &InSet) -> bool {
         self.negated == other.negated && (Arc::ptr_eq(&self.items, &other.items) || self.items.as_ref() == other.items.as_ref())
     }
 }
 
-impl Eq for Among {}
+impl Eq for InSet {}
 
-impl Hash for Among {
+impl Hash for InSet {
     fn hash<H: Hasher>(&self, state: &mut H) {
         // DataFusion takes calls of one name and hash for a common subexpression, so the items count.
         (self.negated, SingleRowListArrayBuilder::new(self.items.clone()).build_list_scalar()).hash(state);
     }
 }
 
-impl ScalarUDFImpl for Among {
+impl ScalarUDFImpl for InSet {
     fn name(&self) -> &str {
         if self.negated { NOT_AMONG } else { AMONG }
     }
@@ -194,7 +194,7 @@ impl ScalarUDFImpl for Among {
 pub fn with_in_lists(condition: Arc<dyn PhysicalExpr>, schema: &Schema) -> Result<Arc<dyn PhysicalExpr>> {
     let listed = condition.transform_up(|expr| {
         let Some(call) = expr.downcast_ref::<ScalarFunctionExpr>() else { return Ok(Transformed::no(expr)) };
-        let Some(among) = call.fun().inner().downcast_ref::<Among>() else { return Ok(Transformed::no(expr)) };
+        let Some(among) = call.fun().inner().downcast_ref::<InSet>() else { return Ok(Transformed::no(expr)) };
         let value = call.args()[0].clone();
         let ty = value.data_type(schema)?;
         if among.items.len() > LISTED_MAX || ty != *among.items.data_type() || has_equal_variants(&ty) {

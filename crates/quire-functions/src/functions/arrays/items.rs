@@ -151,20 +151,20 @@ pub(crate) fn result_item(call: &Call) -> DataType {
 }
 
 /// An array function's result for one row: the array's shape and elements, or `None` for NULL.
-pub(crate) type Made = Option<(Shape, ArrayRef)>;
+pub(crate) type ArrayValue = Option<(Shape, ArrayRef)>;
 
 /// Makes a one-dimensional array of `items`, with a lower bound of 1.
-pub(crate) fn listed(items: ArrayRef) -> Made {
+pub(crate) fn listed(items: ArrayRef) -> ArrayValue {
     Some((Shape::list(items.len()), items))
 }
 
 /// Returns the shape and elements of the array in one row; `None` for NULL.
-pub(crate) fn whole(arrays: &Arrays, row: usize) -> Made {
+pub(crate) fn whole(arrays: &Arrays, row: usize) -> ArrayValue {
     arrays.lists.is_valid(row).then(|| (arrays.shape(row), arrays.lists.value(row)))
 }
 
 /// Builds an array column from each row's shape and elements, and charges its memory to the call.
-pub(crate) fn gathered(call: &Call, item: &DataType, rows: Vec<Made>) -> Result<ArrayRef> {
+pub(crate) fn gathered(call: &Call, item: &DataType, rows: Vec<ArrayValue>) -> Result<ArrayRef> {
     let lengths: Vec<usize> = rows.iter().map(|row| row.as_ref().map_or(0, |(_, items)| items.len())).collect();
     for length in &lengths {
         let bytes = requested_items(*length).map_err(sql_error)? * item_bytes(item);

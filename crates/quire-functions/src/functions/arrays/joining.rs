@@ -7,7 +7,7 @@ use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
 use quire_values::{Arrays, Dimension, Shape};
 
-use super::items::{Made, gathered, item_then_list, list_as, list_then_item, listed, result_item, two_lists, values_as, whole};
+use super::items::{ArrayValue, gathered, item_then_list, list_as, list_then_item, listed, result_item, two_lists, values_as, whole};
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, form};
 
@@ -52,7 +52,7 @@ fn prepend(call: &Call) -> Result<ArrayRef> {
 }
 
 /// Adds one element to a row's array with `joined`, keeping the lower bound. An empty array becomes an array of `item` alone.
-fn with_item(arrays: &Arrays, row: usize, joined: impl Fn(&ArrayRef) -> Result<ArrayRef>, item: ArrayRef) -> Result<Made> {
+fn with_item(arrays: &Arrays, row: usize, joined: impl Fn(&ArrayRef) -> Result<ArrayRef>, item: ArrayRef) -> Result<ArrayValue> {
     match arrays.shape(row).dimensions() {
         [] => Ok(listed(item)),
         [dimension] => {
@@ -68,7 +68,7 @@ fn with_item(arrays: &Arrays, row: usize, joined: impl Fn(&ArrayRef) -> Result<A
 fn cat(call: &Call) -> Result<ArrayRef> {
     let item = result_item(call);
     let (one, other) = (list_as(call, 0, &item)?, list_as(call, 1, &item)?);
-    let row = |row: usize| -> Result<Made> {
+    let row = |row: usize| -> Result<ArrayValue> {
         let (first, second) = match (whole(&one, row), whole(&other, row)) {
             (Some(first), Some(second)) => (first, second),
             (first, second) => return Ok(first.or(second)),

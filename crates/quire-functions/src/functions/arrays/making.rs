@@ -11,7 +11,7 @@ use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use quire_error::{SqlError, sqlstate};
 use quire_values::{Arrays, Dimension, Shape, too_many_dimensions};
 
-use super::items::{Made, gathered, item_bytes, list_as, listed, requested_items, result_item, same, values_as};
+use super::items::{ArrayValue, gathered, item_bytes, list_as, listed, requested_items, result_item, same, values_as};
 use crate::functions::base::array_arguments::{arrays_of, list_of};
 use crate::functions::base::native::{Call, is_text, plain, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, form, variadic};
@@ -64,7 +64,7 @@ fn stacked(call: &Call) -> Result<ArrayRef> {
     let columns = (0..call.arrays.len()).map(|i| list_as(call, i, &item)).collect::<Result<Vec<_>>>()?;
     let uneven =
         || SqlError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, "multidimensional arrays must have array expressions with matching dimensions");
-    let row = |row: usize| -> Result<Made> {
+    let row = |row: usize| -> Result<ArrayValue> {
         let shapes: Vec<Shape> = columns.iter().map(|column| column.shape(row)).collect();
         if shapes.iter().all(|shape| shape.items() == 0) {
             return Ok(listed(columns[0].lists.values().slice(0, 0)));
@@ -97,7 +97,7 @@ fn fill(call: &Call) -> Result<ArrayRef> {
     let value = values_as(&call.arrays[0], &item, call.time_context)?;
     let lengths = list_as(call, 1, &DataType::Int32)?;
     let firsts = (call.arrays.len() > 2).then(|| list_as(call, 2, &DataType::Int32)).transpose()?;
-    let row = |row: usize| -> Result<Made> {
+    let row = |row: usize| -> Result<ArrayValue> {
         let shape = filled_shape(&lengths, firsts.as_ref(), row).map_err(sql_error)?;
         // The positions that are taken have four bytes each.
         call.room.fits(shape.items() * (item_bytes(&item) + 4)).map_err(sql_error)?;
@@ -138,7 +138,7 @@ fn filled_shape(lengths: &Arrays, firsts: Option<&Arrays>, row: usize) -> std::r
 /// Computes `trim_array`: removes the last elements of the outermost dimension. The result's lower bounds are 1.
 fn trim(call: &Call) -> Result<ArrayRef> {
     let (arrays, counts) = (arrays_of(&call.arrays[0])?, call.int4(1));
-    let row = |row: usize| -> Result<Made> {
+    let row = |row: usize| -> Result<ArrayValue> {
         if arrays.lists.is_null(row) || counts.is_null(row) {
             return Ok(None);
         }

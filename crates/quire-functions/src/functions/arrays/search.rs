@@ -16,7 +16,7 @@ use quire_values::{Arrays, Dimension, Shape};
 
 use super::constant_sets::{with_constant, with_one_array};
 use super::items::{
-    Made, gathered, list_and_value, list_as, list_then_item, list_then_items, lists_alike, meet, result_item, values_as, whole,
+    ArrayValue, gathered, list_and_value, list_as, list_then_item, list_then_items, lists_alike, meet, result_item, values_as, whole,
 };
 use super::pairs::{Order, Pairs};
 use crate::functions::base::array_arguments::item_of;
@@ -129,7 +129,7 @@ fn reached(call: &Call) -> Result<ArrayRef> {
 fn remove(call: &Call) -> Result<ArrayRef> {
     let (arrays, value) = list_and_value(call, 1)?;
     let pairs = Pairs::of_call(call, &value, &arrays.lists)?;
-    let row = |row: usize| -> Result<Made> {
+    let row = |row: usize| -> Result<ArrayValue> {
         if arrays.lists.is_null(row) {
             return Ok(None);
         }
@@ -147,7 +147,7 @@ fn replace(call: &Call) -> Result<ArrayRef> {
     let (arrays, old) = (list_as(call, 0, &item)?, values_as(&call.arrays[1], &item, call.time_context)?);
     let new = values_as(&call.arrays[2], &item, call.time_context)?;
     let pairs = Pairs::of_call(call, &old, &arrays.lists)?;
-    let row = |row: usize| -> Result<Made> {
+    let row = |row: usize| -> Result<ArrayValue> {
         let Some((shape, values)) = whole(&arrays, row) else { return Ok(None) };
         let picks: Vec<(usize, usize)> = pairs.matches(row).enumerate().map(|(i, is_it)| if is_it { (1, row) } else { (0, i) }).collect();
         Ok(Some((shape, interleave(&[&values, &new], &picks)?)))

@@ -21,7 +21,7 @@ use quire_kit::cancel;
 use quire_types::SqlType;
 
 use super::native::{Call, sql_error};
-use super::result_limits::{Growing, VALUE_BYTES_MAX, requested};
+use super::result_limits::{TextBuffer, VALUE_BYTES_MAX, requested};
 
 /// A function's result for one row: a value, NULL or an error.
 pub(crate) type Row<T> = std::result::Result<Option<T>, SqlError>;
@@ -34,16 +34,16 @@ const VIEW_BYTES: usize = 16;
 const ROWS_AT_ONCE: usize = 64;
 
 /// An iterator over row results that yields an error once the statement is cancelled.
-pub(crate) struct Wanted<I> {
+pub(crate) struct Cancellable<I> {
     rows: I,
     count: usize,
 }
 
 pub(crate) fn wanted<T>(rows: impl Iterator<Item = Row<T>>) -> impl Iterator<Item = Row<T>> {
-    Wanted { rows, count: 0 }
+    Cancellable { rows, count: 0 }
 }
 
-impl<T, I: Iterator<Item = Row<T>>> Iterator for Wanted<I> {
+impl<T, I: Iterator<Item = Row<T>>> Iterator for Cancellable<I> {
     type Item = Row<T>;
 
     #[inline]
@@ -182,9 +182,9 @@ impl Call<'_> {
 
     /// Builds the text column of a strict function whose `write` puts each row into an empty buffer. The rows share that buffer, so a row
     /// allocates nothing.
-    pub(crate) fn written(&self, write: &mut dyn FnMut(usize, &mut Growing) -> std::result::Result<(), SqlError>) -> Result<ArrayRef> {
+    pub(crate) fn written(&self, write: &mut dyn FnMut(usize, &mut TextBuffer) -> std::result::Result<(), SqlError>) -> Result<ArrayRef> {
         let mut column = StringViewBuilder::with_capacity(self.rows);
-        let (nulls, mut out) = (self.nulls(), Growing::within(self.room));
+        let (nulls, mut out) = (self.nulls(), TextBuffer::within(self.room));
         for row in 0..self.rows {
             check_cancelled(row)?;
             if nulls.as_ref().is_some_and(|nulls| nulls.is_null(row)) {

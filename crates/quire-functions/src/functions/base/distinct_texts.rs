@@ -9,7 +9,7 @@ use quire_types::bytes_of;
 
 use super::column_builders::check_cancelled;
 use super::native::sql_error;
-use super::result_limits::Room;
+use super::result_limits::CallMemory;
 
 /// How many rows lie between checks of the share of repeated texts; smaller batches are not deduplicated. A column without repeats has a
 /// sixteenth of a full batch hashed in vain, and a column of a thousand values shows enough repeats.
@@ -32,7 +32,7 @@ pub(crate) fn once_for_each(
     let results = run(&args)?.into_array(args.number_rows)?;
     let column = take(&results, &codes, None)?;
     // Equal rows share their bytes here, but a later operator may copy each row.
-    Room::of(&args.config_options).fits(bytes_of(&column)).map_err(sql_error)?;
+    CallMemory::of(&args.config_options).fits(bytes_of(&column)).map_err(sql_error)?;
     Ok(ColumnarValue::Array(column))
 }
 

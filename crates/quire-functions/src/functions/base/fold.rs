@@ -99,19 +99,19 @@ pub(crate) fn lists(lengths: Vec<usize>, items: ArrayRef) -> Result<ArrayRef> {
 
 /// A value of any type that an aggregate's state owns, with its size. It shares no buffer with the batch that it came from.
 #[derive(Debug)]
-pub(crate) struct Kept {
+pub(crate) struct OwnedValue {
     pub(crate) value: ScalarValue,
     pub(crate) bytes: usize,
 }
 
-impl Kept {
-    pub(crate) fn of(column: &ArrayRef, row: usize) -> Result<Kept> {
+impl OwnedValue {
+    pub(crate) fn of(column: &ArrayRef, row: usize) -> Result<OwnedValue> {
         let value = ScalarValue::try_from_array(column, row)?.compacted();
-        Ok(Kept { bytes: value.size(), value })
+        Ok(OwnedValue { bytes: value.size(), value })
     }
 
     /// Builds a column of the type `ty` from owned values, with NULL for `None`.
-    pub(crate) fn column(ty: &DataType, values: Vec<Option<&Kept>>) -> Result<ArrayRef> {
+    pub(crate) fn column(ty: &DataType, values: Vec<Option<&OwnedValue>>) -> Result<ArrayRef> {
         if values.is_empty() {
             return Ok(new_empty_array(ty));
         }

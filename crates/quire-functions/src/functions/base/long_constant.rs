@@ -24,7 +24,7 @@ pub fn is_long(value: &ScalarValue) -> bool {
 /// Wraps a constant in a call that yields a column whose rows share one copy of its bytes.
 pub fn shared_constant(value: ScalarValue) -> Expr {
     // Volatile, so that the optimizer does not fold it into a constant again.
-    ScalarUDF::from(Shared { signature: Signature::any(1, Volatility::Volatile) }).call(vec![Expr::Literal(value, None)])
+    ScalarUDF::from(SharedConstant { signature: Signature::any(1, Volatility::Volatile) }).call(vec![Expr::Literal(value, None)])
 }
 
 /// Expands a value to a column of `rows` rows. A long constant's bytes are shared, not copied.
@@ -40,11 +40,11 @@ pub(crate) fn repeated(value: &ColumnarValue, rows: usize) -> Result<ArrayRef> {
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Shared {
+struct SharedConstant {
     signature: Signature,
 }
 
-impl ScalarUDFImpl for Shared {
+impl ScalarUDFImpl for SharedConstant {
     fn name(&self) -> &str {
         "quire_constant"
     }

@@ -19,5 +19,5 @@ mod typed;
 pub use long_constant::{is_long, shared_constant};
 pub use native::{shown_type, sql_error};
 pub use result_limits::count_memory_in;
-pub use session::{InStyle, InTypes, Moments, time_context_of};
+pub use session::{SessionStyle, SessionTypes, StartTimes, time_context_of};
 pub use typed::Typed;

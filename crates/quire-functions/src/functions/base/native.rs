@@ -14,7 +14,7 @@ use quire_values::TimeContext;
 
 use super::call_name::call_name;
 use super::long_constant::repeated;
-use super::result_limits::Room;
+use super::result_limits::CallMemory;
 use super::session::time_context_of;
 
 /// What a function is called with: arrays of one length and their fields, the field that is wanted, the session's time, and the room that there
@@ -26,7 +26,7 @@ pub(crate) struct Call<'a> {
     pub(crate) rows: usize,
     pub(crate) zone: &'a str,
     pub(crate) time_context: &'a TimeContext<'a>,
-    pub(crate) room: &'a Room<'a>,
+    pub(crate) room: &'a CallMemory<'a>,
 }
 
 type Coerce = fn(&[DataType]) -> Option<Vec<DataType>>;
@@ -119,7 +119,7 @@ pub(crate) fn invoke(
     let scalars = args.args.iter().all(|a| matches!(a, ColumnarValue::Scalar(_)));
     let constant = scalars && !args.args.is_empty() && volatility != Volatility::Volatile;
     let rows = if constant { 1 } else { args.number_rows };
-    let (time_context, room) = (time_context_of(&args.config_options), Room::of(&args.config_options));
+    let (time_context, room) = (time_context_of(&args.config_options), CallMemory::of(&args.config_options));
     let (fields, returns) = (&args.arg_fields, &args.return_field);
     // Arrays and rows are made one by one.
     let own = if has_views_within(returns.data_type()) { with_few_buffers } else { with_own_items };

@@ -29,14 +29,14 @@ pub(crate) fn cannot_enlarge(bytes: usize, more: usize) -> SqlError {
 }
 
 /// A string buffer that checks the maximum size of a value and the memory limit as it grows.
-pub(crate) struct Growing<'a> {
+pub(crate) struct TextBuffer<'a> {
     text: String,
-    room: &'a Room<'a>,
+    room: &'a CallMemory<'a>,
 }
 
-impl<'a> Growing<'a> {
-    pub(crate) fn within(room: &'a Room<'a>) -> Growing<'a> {
-        Growing { text: String::new(), room }
+impl<'a> TextBuffer<'a> {
+    pub(crate) fn within(room: &'a CallMemory<'a>) -> TextBuffer<'a> {
+        TextBuffer { text: String::new(), room }
     }
 
     /// Appends text.
@@ -115,7 +115,7 @@ pub fn count_memory_in(options: &mut ConfigOptions, pool: Arc<dyn MemoryPool>) {
 }
 
 /// The memory reservation of one function call while it builds its result. The operator that keeps the result accounts for it afterwards.
-pub(crate) struct Room<'a> {
+pub(crate) struct CallMemory<'a> {
     memory: Option<&'a Memory>,
     reservation: OnceCell<MemoryReservation>,
     /// The size of the reservation, which every row compares with.
@@ -123,14 +123,14 @@ pub(crate) struct Room<'a> {
     taken: Cell<usize>,
 }
 
-impl<'a> Room<'a> {
-    pub(crate) fn of(config: &'a ConfigOptions) -> Room<'a> {
-        Room { memory: config.extensions.get::<Memory>(), ..Room::uncounted() }
+impl<'a> CallMemory<'a> {
+    pub(crate) fn of(config: &'a ConfigOptions) -> CallMemory<'a> {
+        CallMemory { memory: config.extensions.get::<Memory>(), ..CallMemory::uncounted() }
     }
 
     /// Creates a reservation that belongs to no pool, for a result that is known to be small.
-    pub(crate) fn uncounted() -> Room<'a> {
-        Room { memory: None, reservation: OnceCell::new(), reserved: Cell::new(0), taken: Cell::new(0) }
+    pub(crate) fn uncounted() -> CallMemory<'a> {
+        CallMemory { memory: None, reservation: OnceCell::new(), reserved: Cell::new(0), taken: Cell::new(0) }
     }
 
     /// Checks that a value of `bytes` bytes fits in memory before it is built. Fails with 53200 otherwise.

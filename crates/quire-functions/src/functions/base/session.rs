@@ -16,21 +16,21 @@ pub(crate) fn now() -> i64 {
 
 /// The start times of a session's transaction and statement, in microseconds since 1970. Clones share their state.
 #[derive(Clone, Debug)]
-pub struct Moments {
+pub struct StartTimes {
     transaction: Arc<AtomicI64>,
     statement: Arc<AtomicI64>,
     asked: Arc<AtomicU64>,
 }
 
-impl Default for Moments {
+impl Default for StartTimes {
     /// Sets the start times of both the transaction and the statement to now.
-    fn default() -> Moments {
+    fn default() -> StartTimes {
         let now = now();
-        Moments { transaction: Arc::new(AtomicI64::new(now)), statement: Arc::new(AtomicI64::new(now)), asked: Arc::default() }
+        StartTimes { transaction: Arc::new(AtomicI64::new(now)), statement: Arc::new(AtomicI64::new(now)), asked: Arc::default() }
     }
 }
 
-impl Moments {
+impl StartTimes {
     /// Records `at` as the start time of the transaction.
     pub fn begin_transaction(&self, at: i64) {
         self.transaction.store(at, Ordering::Relaxed);
@@ -57,30 +57,30 @@ impl Moments {
     }
 }
 
-in_configuration!(Moments, "quire_began");
+in_configuration!(StartTimes, "quire_began");
 
 /// Builds the time context from a session's configuration: its time zone, transaction time, output style and types.
 pub fn time_context_of(config: &ConfigOptions) -> TimeContext<'_> {
     let zone = config.execution.time_zone.as_deref().unwrap_or("UTC");
-    let time_context = match config.extensions.get::<Moments>() {
+    let time_context = match config.extensions.get::<StartTimes>() {
         Some(moments) => TimeContext::new(zone, moments.transaction()).counting(&moments.asked),
         None => TimeContext::new(zone, now()),
     };
-    let time_context = time_context.styled(config.extensions.get::<InStyle>().map(|style| style.0).unwrap_or_default());
-    match config.extensions.get::<InTypes>() {
-        Some(types) => types.known_at(time_context),
+    let time_context = time_context.styled(config.extensions.get::<SessionStyle>().map(|style| style.0).unwrap_or_default());
+    match config.extensions.get::<SessionTypes>() {
+        Some(types) => types.add_to_context(time_context),
         None => time_context,
     }
 }
 
 /// The types that a session's current statement sees: user-defined types and the row types of relations. Clones share their state.
 #[derive(Clone, Debug, Default)]
-pub struct InTypes {
+pub struct SessionTypes {
     catalog: Arc<Mutex<Arc<Catalog>>>,
     objects: Arc<OnceLock<Arc<dyn ObjectNames>>>,
 }
 
-impl InTypes {
+impl SessionTypes {
     /// Returns the user-defined types that the current statement sees.
     pub fn get(&self) -> Arc<UserTypes> {
         self.catalog.lock().types.clone()
@@ -92,12 +92,12 @@ impl InTypes {
     }
 
     /// Adds the session's types and object names to a time context.
-    pub fn known_at<'a>(&self, time_context: TimeContext<'a>) -> TimeContext<'a> {
+    pub fn add_to_context<'a>(&self, time_context: TimeContext<'a>) -> TimeContext<'a> {
         time_context.with_types_of(self.catalog()).with_names_of(self.objects.get().cloned())
     }
 
     /// Sets the resolver of the session's object names, unless one is set already.
-    pub fn name_objects_by(&self, objects: Arc<dyn ObjectNames>) {
+    pub fn set_object_names(&self, objects: Arc<dyn ObjectNames>) {
         self.objects.get_or_init(|| objects);
     }
 
@@ -107,10 +107,10 @@ impl InTypes {
     }
 }
 
-in_configuration!(InTypes, "quire_types");
+in_configuration!(SessionTypes, "quire_types");
 
 /// A session's style of value input and output, as an extension of DataFusion's configuration.
 #[derive(Clone, Debug)]
-pub struct InStyle(pub Style);
+pub struct SessionStyle(pub Style);
 
-in_configuration!(InStyle, "quire_style");
+in_configuration!(SessionStyle, "quire_style");

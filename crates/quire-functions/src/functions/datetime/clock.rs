@@ -19,7 +19,7 @@ use super::calendar::{DAY, SECOND, to_local};
 use crate::functions::base::native::sql_error;
 use crate::functions::base::overloads::{Function, Gives, Kind, form};
 use crate::functions::base::result_limits::count_memory_in;
-use crate::functions::base::session::{InTypes, Moments, now};
+use crate::functions::base::session::{SessionTypes, StartTimes, now};
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     vec![
@@ -46,22 +46,22 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
 
 /// Whether a function returns the start time of the transaction or of the statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Since {
+enum StartOf {
     Transaction,
     Statement,
 }
 
 /// Registers the functions that return the start time of the session's transaction or statement. Also stores these times, the user-defined
 /// types and the memory pool in the session's configuration, where kernels read them.
-pub fn register_moments(context: &SessionContext, moments: &Moments, types: &InTypes) {
-    let functions: [(&'static str, &[&str], SqlType, Since); 7] = [
-        ("now", &["current_timestamp"], SqlType::Timestamptz, Since::Transaction),
-        ("transaction_timestamp", &[], SqlType::Timestamptz, Since::Transaction),
-        ("statement_timestamp", &[], SqlType::Timestamptz, Since::Statement),
-        ("localtimestamp", &[], SqlType::Timestamp, Since::Transaction),
-        ("localtime", &[], SqlType::Time, Since::Transaction),
-        ("current_time", &[], SqlType::Timetz, Since::Transaction),
-        ("current_date", &[], SqlType::Date, Since::Transaction),
+pub fn register_time_functions(context: &SessionContext, moments: &StartTimes, types: &SessionTypes) {
+    let functions: [(&'static str, &[&str], SqlType, StartOf); 7] = [
+        ("now", &["current_timestamp"], SqlType::Timestamptz, StartOf::Transaction),
+        ("transaction_timestamp", &[], SqlType::Timestamptz, StartOf::Transaction),
+        ("statement_timestamp", &[], SqlType::Timestamptz, StartOf::Statement),
+        ("localtimestamp", &[], SqlType::Timestamp, StartOf::Transaction),
+        ("localtime", &[], SqlType::Time, StartOf::Transaction),
+        ("current_time", &[], SqlType::Timetz, StartOf::Transaction),
+        ("current_date", &[], SqlType::Date, StartOf::Transaction),
     ];
     let memory = context.runtime_env().memory_pool.clone();
     let state = context.state_ref();
@@ -87,16 +87,16 @@ struct Moment {
     name: &'static str,
     aliases: Vec<String>,
     ty: SqlType,
-    since: Since,
-    moments: Moments,
+    since: StartOf,
+    moments: StartTimes,
     signature: Signature,
 }
 
 impl Moment {
     fn value(&self, config: &ConfigOptions) -> Result<ScalarValue> {
         let micros = match self.since {
-            Since::Transaction => self.moments.transaction(),
-            Since::Statement => self.moments.statement(),
+            StartOf::Transaction => self.moments.transaction(),
+            StartOf::Statement => self.moments.statement(),
         };
         let local = to_local(micros, config.execution.time_zone.as_deref().unwrap_or("UTC")).map_err(sql_error)?;
         Ok(match self.ty {

@@ -121,7 +121,7 @@ fn millionths(call: &Call) -> Result<Decimal128Array> {
     }
 }
 
-fn parts(call: &Call, ty: &'static str, part: impl FnMut(Named, usize) -> Row<i128>) -> Result<Decimal128Array> {
+fn parts(call: &Call, ty: &'static str, part: impl FnMut(NamedUnit, usize) -> Row<i128>) -> Result<Decimal128Array> {
     primitives::<Decimal128Type>(with_units(call, ty, part))
 }
 
@@ -167,7 +167,7 @@ fn wide_float(part: i128) -> f64 {
 
 /// Computes `date_part` of intervals. The epoch is summed in double precision, as in PostgreSQL, which affects the last digit.
 fn float_of_interval(call: &Call) -> Result<ArrayRef> {
-    let part = |named: Named, span: IntervalMonthDayNano| match named.unit {
+    let part = |named: NamedUnit, span: IntervalMonthDayNano| match named.unit {
         Unit::Epoch => {
             let days = [f64::from(span.months / 12) * 365.25, f64::from(span.months % 12) * 30.0, f64::from(span.days)];
             Ok(Some(days.iter().fold((span.nanoseconds / 1000) as f64 / 1e6, |seconds, days| seconds + days * 86_400.0)))
@@ -250,15 +250,15 @@ fn digits(unit: Option<Unit>, of_date: bool) -> u32 {
 
 /// A time unit with its name as the user wrote it, for error messages.
 #[derive(Clone, Copy)]
-pub(crate) struct Named<'a> {
+pub(crate) struct NamedUnit<'a> {
     pub(crate) unit: Unit,
     pub(crate) text: &'a str,
 }
 
 /// Computes the rows of a strict function whose first argument names a time unit for values of the type `ty`.
-fn with_units<T>(call: &Call, ty: &'static str, mut value: impl FnMut(Named, usize) -> Row<T>) -> impl Iterator<Item = Row<T>> {
-    let mut units = Prepared::<Named>::new(call.text(0));
-    call.strict(move |row| value(*units.at(row, |text| Ok(Named { unit: Unit::named(text, ty)?, text }))?, row))
+fn with_units<T>(call: &Call, ty: &'static str, mut value: impl FnMut(NamedUnit, usize) -> Row<T>) -> impl Iterator<Item = Row<T>> {
+    let mut units = Prepared::<NamedUnit>::new(call.text(0));
+    call.strict(move |row| value(*units.at(row, |text| Ok(NamedUnit { unit: Unit::named(text, ty)?, text }))?, row))
 }
 
 #[inline]
@@ -326,7 +326,7 @@ fn of_infinity(unit: Unit, is_future: bool) -> Option<i128> {
 }
 
 #[inline]
-fn of_date(named: Named, days: i32) -> Row<i128> {
+fn of_date(named: NamedUnit, days: i32) -> Row<i128> {
     let value = match of_day(named.unit, days.into()) {
         Some(value) => value,
         None if named.unit == Unit::Epoch => i64::from(days) * 86_400,
@@ -337,7 +337,7 @@ fn of_date(named: Named, days: i32) -> Row<i128> {
 
 /// Extracts a field from a timestamp, in millionths. `zoned` is the local time if the timestamp has a time zone.
 #[inline(always)]
-fn of_timestamp(named: Named, micros: i64, zoned: Option<i64>) -> Row<i128> {
+fn of_timestamp(named: NamedUnit, micros: i64, zoned: Option<i64>) -> Row<i128> {
     if is_infinite(micros) {
         return Ok(of_infinity(named.unit, micros > 0));
     }
@@ -360,14 +360,14 @@ fn of_timestamp(named: Named, micros: i64, zoned: Option<i64>) -> Row<i128> {
     }
 }
 
-fn of_time(named: Named, time: i64) -> Row<i128> {
+fn of_time(named: NamedUnit, time: i64) -> Row<i128> {
     match named.unit {
         Unit::Epoch => Ok(Some(i128::from(time))),
         unit => of_clock(unit, time).map(Some).ok_or_else(|| unit_not_supported(named.text, TIME)),
     }
 }
 
-fn of_zoned_time(named: Named, at: ZonedTime) -> Row<i128> {
+fn of_zoned_time(named: NamedUnit, at: ZonedTime) -> Row<i128> {
     let east = -i64::from(at.west);
     match named.unit {
         Unit::Epoch => Ok(Some(at.utc().into())),
@@ -378,7 +378,7 @@ fn of_zoned_time(named: Named, at: ZonedTime) -> Row<i128> {
     }
 }
 
-fn of_interval(named: Named, span: IntervalMonthDayNano) -> Row<i128> {
+fn of_interval(named: NamedUnit, span: IntervalMonthDayNano) -> Row<i128> {
     let (months, days, time) = (i64::from(span.months), i64::from(span.days), span.nanoseconds / 1000);
     let years = months / 12;
     match named.unit {
@@ -399,7 +399,7 @@ fn of_interval(named: Named, span: IntervalMonthDayNano) -> Row<i128> {
 }
 
 #[inline(always)]
-pub(crate) fn truncate(named: Named, micros: i64, ty: &str) -> std::result::Result<i64, SqlError> {
+pub(crate) fn truncate(named: NamedUnit, micros: i64, ty: &str) -> std::result::Result<i64, SqlError> {
     // Each arm divides by a constant, which compiles to a multiplication.
     let excess = match named.unit {
         Unit::Microseconds => 0,
@@ -448,14 +448,14 @@ fn clock_size(unit: Unit) -> Option<i64> {
 }
 
 #[inline(always)]
-pub(crate) fn truncate_in(named: Named, micros: i64, zone: &mut Offsets) -> std::result::Result<i64, SqlError> {
+pub(crate) fn truncate_in(named: NamedUnit, micros: i64, zone: &mut Offsets) -> std::result::Result<i64, SqlError> {
     let local = zone.local(micros)?;
     let cut = truncate(named, local, TIMESTAMPTZ)?;
     // Within a day the offset stays, also in the hour that comes twice.
     if clock_size(named.unit).is_some() { Ok(micros - (local - cut)) } else { zone.utc(cut) }
 }
 
-fn truncate_span(named: Named, span: IntervalMonthDayNano) -> std::result::Result<IntervalMonthDayNano, SqlError> {
+fn truncate_span(named: NamedUnit, span: IntervalMonthDayNano) -> std::result::Result<IntervalMonthDayNano, SqlError> {
     let months = |size: i32| IntervalMonthDayNano::new(span.months / size * size, 0, 0);
     Ok(match named.unit {
         Unit::Millennium => months(12_000),

@@ -12,7 +12,7 @@ pub(crate) mod timestamps;
 pub(crate) mod to_char;
 pub(crate) mod zoned_times;
 
-pub use clock::register_moments;
+pub use clock::register_time_functions;
 pub use extract::{FIELD_UNIFORM_SCALE, FINITE_PART};
 pub use series::series_table;
 

@@ -33,19 +33,19 @@ fn added(sum: i128, mut values: impl Iterator<Item = i128>) -> Result<i128> {
 
 /// The accumulator for an overflow-checked sum of decimals, for one group or a sliding window frame.
 #[derive(Debug)]
-pub(crate) struct Total {
+pub(crate) struct CheckedSum {
     ty: DataType,
     sum: i128,
     count: usize,
 }
 
-impl Total {
-    pub(crate) fn new(ty: &DataType) -> Total {
-        Total { ty: ty.clone(), sum: 0, count: 0 }
+impl CheckedSum {
+    pub(crate) fn new(ty: &DataType) -> CheckedSum {
+        CheckedSum { ty: ty.clone(), sum: 0, count: 0 }
     }
 }
 
-impl Accumulator for Total {
+impl Accumulator for CheckedSum {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
         let values = values[0].as_primitive::<Decimal128Type>();
         self.count += values.len() - values.null_count();
@@ -86,9 +86,9 @@ impl Accumulator for Total {
 
 /// The overflow-checked aggregate `sum(DISTINCT x)` of decimals. It holds the result's type.
 #[derive(Debug)]
-pub(crate) struct Different(pub(crate) DataType);
+pub(crate) struct CheckedDistinctSum(pub(crate) DataType);
 
-impl Fold for Different {
+impl Fold for CheckedDistinctSum {
     type State = HashSet<i128>;
 
     fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
@@ -125,19 +125,19 @@ impl Fold for Different {
 
 /// The accumulator for overflow-checked sums of decimals with GROUP BY.
 #[derive(Debug)]
-pub(crate) struct Totals {
+pub(crate) struct CheckedGroupSums {
     ty: DataType,
     sums: Vec<i128>,
     nulls: NullState,
 }
 
-impl Totals {
-    pub(crate) fn new(ty: &DataType) -> Totals {
-        Totals { ty: ty.clone(), sums: vec![], nulls: NullState::new() }
+impl CheckedGroupSums {
+    pub(crate) fn new(ty: &DataType) -> CheckedGroupSums {
+        CheckedGroupSums { ty: ty.clone(), sums: vec![], nulls: NullState::new() }
     }
 }
 
-impl GroupsAccumulator for Totals {
+impl GroupsAccumulator for CheckedGroupSums {
     fn update_batch(&mut self, values: &[ArrayRef], groups: &[usize], filter: Option<&BooleanArray>, count: usize) -> Result<()> {
         self.sums.resize(count, 0);
         let (sums, mut has_overflown) = (self.sums.as_mut_slice(), false);
@@ -185,7 +185,7 @@ mod tests {
         let values: ArrayRef =
             Arc::new(Decimal128Array::from(vec![Some(1), None, Some(3), Some(4)]).with_data_type(DataType::Decimal128(30, 0)));
         let filter = BooleanArray::from(vec![Some(true), Some(true), Some(false), None]);
-        let states = Totals::new(&ty).convert_to_state(&[values], Some(&filter))?;
+        let states = CheckedGroupSums::new(&ty).convert_to_state(&[values], Some(&filter))?;
         assert_eq!(*states[0].as_primitive(), Decimal128Array::from(vec![Some(1), None, None, None]).with_data_type(ty));
         Ok(())
     }

@@ -64,11 +64,11 @@ impl AggregateUDFImpl for Sum {
     fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
         let ty = args.return_field.data_type();
         match is_exact(ty) {
-            _ if *ty == MONEY => Ok(single(money::Total { is_distinct: args.is_distinct })),
-            _ if may_overflow(ty) && args.is_distinct => Ok(single(checked_sums::Different(ty.clone()))),
-            _ if may_overflow(ty) => Ok(Box::new(checked_sums::Total::new(ty))),
-            true if args.is_distinct => Ok(single(Different)),
-            true => Ok(single(Total)),
+            _ if *ty == MONEY => Ok(single(money::MoneySum { is_distinct: args.is_distinct })),
+            _ if may_overflow(ty) && args.is_distinct => Ok(single(checked_sums::CheckedDistinctSum(ty.clone()))),
+            _ if may_overflow(ty) => Ok(Box::new(checked_sums::CheckedSum::new(ty))),
+            true if args.is_distinct => Ok(single(DistinctSum)),
+            true => Ok(single(NumericSum)),
             false => self.inner.accumulator(args),
         }
     }
@@ -95,11 +95,11 @@ impl AggregateUDFImpl for Sum {
     fn create_groups_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
         let ty = args.return_field.data_type();
         match is_exact(ty) {
-            _ if *ty == MONEY => Ok(grouped(money::Total { is_distinct: args.is_distinct })),
-            _ if may_overflow(ty) && args.is_distinct => Ok(grouped(checked_sums::Different(ty.clone()))),
-            _ if may_overflow(ty) => Ok(Box::new(checked_sums::Totals::new(ty))),
-            true if args.is_distinct => Ok(grouped(Different)),
-            true => Ok(grouped(Total)),
+            _ if *ty == MONEY => Ok(grouped(money::MoneySum { is_distinct: args.is_distinct })),
+            _ if may_overflow(ty) && args.is_distinct => Ok(grouped(checked_sums::CheckedDistinctSum(ty.clone()))),
+            _ if may_overflow(ty) => Ok(Box::new(checked_sums::CheckedGroupSums::new(ty))),
+            true if args.is_distinct => Ok(grouped(DistinctSum)),
+            true => Ok(grouped(NumericSum)),
             false => self.inner.create_groups_accumulator(args),
         }
     }
@@ -147,9 +147,9 @@ impl AggregateUDFImpl for Sum {
 
 /// The aggregate `sum(x)` for arbitrary-precision numerics.
 #[derive(Debug)]
-struct Total;
+struct NumericSum;
 
-impl Fold for Total {
+impl Fold for NumericSum {
     type State = Option<exact::Sum>;
 
     fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
@@ -191,15 +191,15 @@ impl Fold for Total {
 
 /// The aggregate `sum(DISTINCT x)` for arbitrary-precision numerics. Its input is canonical: equal values have equal bytes.
 #[derive(Debug)]
-struct Different;
+struct DistinctSum;
 
 #[derive(Debug, Default)]
-struct Seen {
+struct DistinctSet {
     values: HashSet<Vec<u8>>,
     bytes: usize,
 }
 
-impl Seen {
+impl DistinctSet {
     fn insert(&mut self, value: &[u8]) {
         if !self.values.contains(value) {
             self.bytes += value.len() + size_of::<Vec<u8>>();
@@ -214,8 +214,8 @@ impl Seen {
     }
 }
 
-impl Fold for Different {
-    type State = Seen;
+impl Fold for DistinctSum {
+    type State = DistinctSet;
 
     fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
         let values = values[0].as_binary::<i64>();
@@ -239,7 +239,7 @@ impl Fold for Different {
     }
 
     fn results(&mut self, states: &[Self::State]) -> Result<ArrayRef> {
-        Total.results(&states.iter().map(Seen::sum).collect::<Vec<_>>())
+        NumericSum.results(&states.iter().map(DistinctSet::sum).collect::<Vec<_>>())
     }
 
     #[inline]

@@ -96,19 +96,19 @@ pub(crate) const MONEY: DataType = DataType::FixedSizeBinary(MONEY_BYTES);
 
 /// The aggregate `sum(money)`. Its partial state is the sum, or with DISTINCT the concatenation of all amounts.
 #[derive(Debug)]
-pub(crate) struct Total {
+pub(crate) struct MoneySum {
     pub(crate) is_distinct: bool,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Added {
+pub(crate) struct MoneySumState {
     sum: Option<i64>,
     /// The amounts seen so far, for `sum(DISTINCT money)`.
     seen: Option<HashSet<i64>>,
 }
 
-impl Total {
-    fn add(&self, added: &mut Added, cents: i64) -> Result<()> {
+impl MoneySum {
+    fn add(&self, added: &mut MoneySumState, cents: i64) -> Result<()> {
         if !self.is_distinct || added.seen.get_or_insert_default().insert(cents) {
             added.sum = Some(added.sum.unwrap_or(0).checked_add(cents).ok_or_else(|| sql_error(range()))?);
         }
@@ -116,8 +116,8 @@ impl Total {
     }
 }
 
-impl Fold for Total {
-    type State = Added;
+impl Fold for MoneySum {
+    type State = MoneySumState;
 
     fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
         let values = values[0].as_fixed_size_binary();
@@ -132,7 +132,7 @@ impl Fold for Total {
     }
 
     fn partial(&self, states: &[Self::State]) -> Result<Vec<ArrayRef>> {
-        let bytes = |added: &Added| -> Vec<u8> {
+        let bytes = |added: &MoneySumState| -> Vec<u8> {
             match &added.seen {
                 Some(seen) => seen.iter().copied().flat_map(i64::to_be_bytes).collect(),
                 None => added.sum.into_iter().flat_map(i64::to_be_bytes).collect(),

@@ -65,7 +65,7 @@ fn range(args: &ReturnFieldArgs) -> Result<Field> {
 /// An argument of a range function: a column of ranges or multiranges, or of single values that each count as a range.
 enum Spans {
     Nulls,
-    Kept(RangeOver, LargeBinaryArray),
+    Encoded(RangeOver, LargeBinaryArray),
     Points(Points),
 }
 
@@ -74,13 +74,13 @@ impl Spans {
     fn of(call: &Call, argument: usize, over: RangeOver) -> Result<Spans> {
         let (array, field) = (&call.arrays[argument], &call.fields[argument]);
         if let Some(bytes) = range_bytes(array) {
-            return Ok(Spans::Kept(over, bytes));
+            return Ok(Spans::Encoded(over, bytes));
         }
         match array.data_type() {
             DataType::Null => Ok(Spans::Nulls),
             DataType::Utf8 | DataType::Utf8View => {
                 let read = cast_to(array, field, SqlType::Range(over), call.time_context).map_err(|e| sql_error(SqlError::from(e)))?;
-                range_bytes(&read).map(|bytes| Spans::Kept(over, bytes)).ok_or_else(|| no_function_of(call.returns.name(), call.fields))
+                range_bytes(&read).map(|bytes| Spans::Encoded(over, bytes)).ok_or_else(|| no_function_of(call.returns.name(), call.fields))
             }
             _ => Points::of(array, field, over, call.time_context).map(Spans::Points),
         }
@@ -89,7 +89,7 @@ impl Spans {
     fn at(&self, row: usize) -> Option<Vec<Span>> {
         match self {
             Spans::Nulls => None,
-            Spans::Kept(over, bytes) => bytes.is_valid(row).then(|| ranges::read(*over, bytes.value(row))),
+            Spans::Encoded(over, bytes) => bytes.is_valid(row).then(|| ranges::read(*over, bytes.value(row))),
             Spans::Points(points) => points.at(row).map(|point| vec![Span::of(point)]),
         }
     }

@@ -14,7 +14,7 @@ use datafusion::logical_expr::{
 };
 use quire_error::{SqlError, sqlstate};
 
-use crate::functions::base::fold::{Fold, Kept, Rows, grouped, single};
+use crate::functions::base::fold::{Fold, OwnedValue, Rows, grouped, single};
 use crate::functions::base::native::sql_error;
 
 fn internal(message: &str) -> DataFusionError {
@@ -64,7 +64,7 @@ impl AggregateUDFImpl for FirstRow {
     }
 
     fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
-        Ok(single(First::of(&args)?))
+        Ok(single(FirstRowFold::of(&args)?))
     }
 
     fn groups_accumulator_supported(&self, _: AccumulatorArgs) -> bool {
@@ -72,7 +72,7 @@ impl AggregateUDFImpl for FirstRow {
     }
 
     fn create_groups_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
-        Ok(grouped(First::of(&args)?))
+        Ok(grouped(FirstRowFold::of(&args)?))
     }
 
     fn state_fields(&self, args: StateFieldsArgs) -> Result<Vec<FieldRef>> {
@@ -81,35 +81,35 @@ impl AggregateUDFImpl for FirstRow {
 }
 
 #[derive(Debug)]
-struct First {
+struct FirstRowFold {
     fields: Fields,
 }
 
-impl First {
-    fn of(args: &AccumulatorArgs) -> Result<First> {
+impl FirstRowFold {
+    fn of(args: &AccumulatorArgs) -> Result<FirstRowFold> {
         let DataType::Struct(fields) = args.return_field.data_type() else { return Err(internal("a row is a struct")) };
-        Ok(First { fields: fields.clone() })
+        Ok(FirstRowFold { fields: fields.clone() })
     }
 }
 
 #[derive(Debug, Default)]
-struct Found {
-    value: Option<Kept>,
+struct FirstRowState {
+    value: Option<OwnedValue>,
     more: bool,
 }
 
-impl Found {
+impl FirstRowState {
     fn add(&mut self, values: &ArrayRef, row: usize, more: bool) -> Result<()> {
         self.more |= more || self.value.is_some();
         if self.value.is_none() {
-            self.value = Some(Kept::of(values, row)?);
+            self.value = Some(OwnedValue::of(values, row)?);
         }
         Ok(())
     }
 }
 
-impl Fold for First {
-    type State = Found;
+impl Fold for FirstRowFold {
+    type State = FirstRowState;
 
     fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
         rows.each(None, |found, row| found.add(&values[0], row, false))
@@ -122,7 +122,7 @@ impl Fold for First {
     }
 
     fn partial(&self, states: &[Self::State]) -> Result<Vec<ArrayRef>> {
-        let values = Kept::column(self.fields[0].data_type(), states.iter().map(|found| found.value.as_ref()).collect())?;
+        let values = OwnedValue::column(self.fields[0].data_type(), states.iter().map(|found| found.value.as_ref()).collect())?;
         let more: ArrayRef = Arc::new(states.iter().map(|found| found.value.is_some().then_some(found.more)).collect::<BooleanArray>());
         let nulls = more.nulls().cloned();
         Ok(vec![Arc::new(StructArray::try_new(self.fields.clone(), vec![values, more], nulls)?)])

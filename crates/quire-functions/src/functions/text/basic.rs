@@ -17,7 +17,7 @@ use crate::functions::base::column_builders::{Row, int4s};
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, costly, each1, form, variadic};
 use crate::functions::base::prepared::Prepared;
-use crate::functions::base::result_limits::{self, Growing, Room};
+use crate::functions::base::result_limits::{self, CallMemory, TextBuffer};
 use crate::functions::binary::bits;
 use crate::functions::geometry;
 
@@ -283,11 +283,11 @@ fn argument<'v>(values: &[Option<&'v str>], at: usize) -> std::result::Result<Op
 }
 
 /// Computes `format()`: expands each specifier `%[position$][-][width]type` of a template.
-pub(crate) fn formatted(template: &str, values: &[Option<&str>], room: &Room) -> std::result::Result<String, SqlError> {
+pub(crate) fn formatted(template: &str, values: &[Option<&str>], room: &CallMemory) -> std::result::Result<String, SqlError> {
     let unterminated = || {
         SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "unterminated format() type specifier").with_hint("For a single \"%\" use \"%%\".")
     };
-    let mut out = Growing::within(room);
+    let mut out = TextBuffer::within(room);
     let mut chars = template.chars().peekable();
     let mut next = 0;
     while let Some(c) = chars.next() {

@@ -17,7 +17,7 @@ use super::patterns::similar_pattern;
 use crate::functions::base::column_builders::{Row, bools, int4s, wanted};
 use crate::functions::base::native::{Call, plain, sql_error};
 use crate::functions::base::overloads::{Form, Function, Gives, Kind, costly, form};
-use crate::functions::base::result_limits::Growing;
+use crate::functions::base::result_limits::TextBuffer;
 
 use Kind::{Int4, Text};
 
@@ -359,7 +359,7 @@ fn replace(call: &Call) -> Result<ArrayRef> {
 }
 
 /// Appends a replacement text to `out`, expanding `\1` to `\9` to capture groups and `\&` to the whole match.
-fn expand(replacement: &str, found: &Found, out: &mut Growing) -> std::result::Result<(), SqlError> {
+fn expand(replacement: &str, found: &Found, out: &mut TextBuffer) -> std::result::Result<(), SqlError> {
     let mut rest = replacement;
     while let Some(at) = memchr::memchr(b'\\', rest.as_bytes()) {
         out.push(&rest[..at])?;

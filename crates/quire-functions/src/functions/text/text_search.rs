@@ -22,21 +22,21 @@ use crate::functions::base::overloads::{Form, Function, Gives, Kind, costly, eac
 
 use Kind::{Any, Array, Int4, Json, Jsonb, Text, Tsquery, Tsvector};
 
-type Answer<T> = std::result::Result<T, SqlError>;
+type SqlResult<T> = std::result::Result<T, SqlError>;
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     [makers(), operators(), of_vectors(), of_queries()].into_iter().flatten().collect()
 }
 
 /// A cache of the value parsed from the most recent text, so that consecutive equal rows are parsed once.
-struct Last<T> {
+struct ParseCache<T> {
     text: String,
     value: Option<T>,
 }
 
-impl<T> Last<T> {
-    fn new() -> Last<T> {
-        Last { text: String::new(), value: None }
+impl<T> ParseCache<T> {
+    fn new() -> ParseCache<T> {
+        ParseCache { text: String::new(), value: None }
     }
 
     fn read<E>(&mut self, text: &str, read: impl FnOnce(&str) -> std::result::Result<T, E>) -> std::result::Result<&T, E> {
@@ -54,8 +54,8 @@ impl<T> Last<T> {
 
 /// Builds a text from each row's second argument with `make`, under the text search configuration in the first argument: an oid, or a
 /// built-in name.
-pub(crate) fn configured(call: &Call, mut make: impl FnMut(&Config, &str, usize) -> Answer<String>) -> Result<ArrayRef> {
-    let (mut configs, mut named) = (BTreeMap::new(), Last::new());
+pub(crate) fn configured(call: &Call, mut make: impl FnMut(&Config, &str, usize) -> SqlResult<String>) -> Result<ArrayRef> {
+    let (mut configs, mut named) = (BTreeMap::new(), ParseCache::new());
     call.texts(call.strict(|row| {
         let oid = match call.arrays[0].as_string_view_opt() {
             Some(names) => *named.read(names.value(row), |name| {
@@ -138,7 +138,7 @@ fn operators() -> Vec<ScalarUDF> {
 }
 
 fn matched(call: &Call) -> Result<ArrayRef> {
-    let mut last = Last::new();
+    let mut last = ParseCache::new();
     bools(call.text(0).iter().zip(call.text(1)).map(|(vector, query)| {
         let Some((vector, query)) = vector.zip(query) else { return Ok(None) };
         Ok(Some(last.read(query, Query::read)?.matches_stored(vector)?))
@@ -146,7 +146,7 @@ fn matched(call: &Call) -> Result<ArrayRef> {
 }
 
 /// Combines two `tsquery` values with `join`. If one is empty, returns the other.
-fn together(one: &str, other: &str, join: impl FnOnce(Node, Node) -> Node) -> Answer<Query> {
+fn together(one: &str, other: &str, join: impl FnOnce(Node, Node) -> Node) -> SqlResult<Query> {
     Ok(match (Query::read(one)?.0, Query::read(other)?.0) {
         (Some(one), Some(other)) => Query(Some(join(one, other))),
         (one, other) => Query(one.or(other)),
@@ -214,7 +214,7 @@ fn of_words(call: &Call) -> Result<ArrayRef> {
             Some("") => Err(SqlError::new(sqlstate::ZERO_LENGTH_CHARACTER_STRING, "lexeme array may not contain empty strings")),
             Some(word) => Ok(Lexeme { word: word.to_string(), places: vec![] }),
         };
-        Ok(Some(Vector::of(words.iter().map(lexeme).collect::<Answer<_>>()?)?.write()))
+        Ok(Some(Vector::of(words.iter().map(lexeme).collect::<SqlResult<_>>()?)?.write()))
     }))
 }
 
@@ -262,7 +262,7 @@ fn filtered(call: &Call) -> Result<ArrayRef> {
             let number = letter.chars().next().and_then(weight);
             number.ok_or_else(|| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("unrecognized weight: \"{letter}\"")))
         };
-        let weights = letters.iter().map(number).collect::<Answer<Vec<_>>>()?;
+        let weights = letters.iter().map(number).collect::<SqlResult<Vec<_>>>()?;
         changed(vector, |lexemes| {
             lexemes.iter_mut().for_each(|lexeme| lexeme.places.retain(|place| weights.contains(&place.weight)));
             lexemes.retain(|lexeme| !lexeme.places.is_empty());
@@ -301,7 +301,7 @@ fn of_queries() -> Vec<ScalarUDF> {
 }
 
 fn headlines(call: &Call) -> Result<ArrayRef> {
-    let (mut queries, mut options) = (Last::new(), Last::new());
+    let (mut queries, mut options) = (ParseCache::new(), ParseCache::new());
     configured(call, |config, document, row| {
         let options = options.read(if call.arrays.len() > 3 { call.text(3).value(row) } else { "" }, Options::read)?;
         Ok(headline(config, document, queries.read(call.text(2).value(row), Query::read)?, options))
@@ -316,7 +316,7 @@ fn ranked(call: &Call, vector: usize, rank: Rank) -> Result<ArrayRef> {
     let mut worths = (vector > 0).then(|| Paths::of(&call.arrays[0])).transpose()?;
     let method = call.arrays.get(vector + 2).map(|method| cast(method, &DataType::Int32)).transpose()?;
     let (vectors, queries) = (call.text(vector), call.text(vector + 1));
-    let mut last = Last::new();
+    let mut last = ParseCache::new();
     let mut row = |row: usize| {
         if call.arrays.iter().any(|array| array.is_null(row)) {
             return Ok(None);
@@ -328,12 +328,12 @@ fn ranked(call: &Call, vector: usize, rank: Rank) -> Result<ArrayRef> {
         let method = method.as_ref().map_or(0, |method| method.as_primitive::<Int32Type>().value(row));
         Ok(Some(rank(&worth, &Vector::read(vectors.value(row))?, last.read(queries.value(row), Query::read)?, method)))
     };
-    let ranks = wanted((0..call.rows).map(&mut row)).collect::<Answer<Float32Array>>();
+    let ranks = wanted((0..call.rows).map(&mut row)).collect::<SqlResult<Float32Array>>();
     Ok(Arc::new(ranks.map_err(sql_error)?))
 }
 
 /// Parses the ranking weights for D, C, B and A. A negative number selects the default weight.
-fn worth(given: &[Option<String>]) -> Answer<[f32; 4]> {
+fn worth(given: &[Option<String>]) -> SqlResult<[f32; 4]> {
     if given.len() < DEFAULT_WEIGHTS.len() {
         return Err(SqlError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, "array of weight is too short"));
     }

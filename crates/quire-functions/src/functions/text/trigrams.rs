@@ -143,21 +143,21 @@ struct Run {
 }
 
 /// One occurrence of a trigram in a text, and whether it begins or ends a word.
-pub(super) struct Place {
+pub(super) struct Occurrence {
     pub(super) trigram: Trigram,
     begins_word: bool,
     ends_word: bool,
 }
 
 /// Calls `take` with each trigram of a text, in order. Each word is lowercased and padded with two blanks before it and one after.
-pub(super) fn each_place(text: &str, mut take: impl FnMut(Place)) {
+pub(super) fn each_place(text: &str, mut take: impl FnMut(Occurrence)) {
     for word in text.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty()) {
         quire_kit::cancel::checkpoint();
         let lower = (!word.is_ascii()).then(|| without_case(word));
         let mut three = [' '; 3];
         for letter in lower.as_deref().unwrap_or(word).chars().chain([' ']) {
             three = [three[1], three[2], letter.to_ascii_lowercase()];
-            take(Place { trigram: trigram(three), begins_word: three[1] == ' ', ends_word: letter == ' ' });
+            take(Occurrence { trigram: trigram(three), begins_word: three[1] == ' ', ends_word: letter == ' ' });
         }
     }
 }

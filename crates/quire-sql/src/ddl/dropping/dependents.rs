@@ -12,7 +12,7 @@ use sqlparser::ast::ObjectName;
 
 use crate::SqlError;
 use crate::ddl::access::policies::{PolicyOf, described as described_policy, drop_policies, policies_reading};
-use crate::lower::definitions::{bound_body, if_meaningful};
+use crate::lower::definitions::{bound_body, if_still_valid};
 use crate::lower::environment::SessionEnvironment;
 use crate::names::dependencies::{dependent_views, described, direct_views, read_by_body};
 use crate::names::functions::signature;
@@ -73,7 +73,7 @@ pub(crate) fn views_using(
 ) -> Result<Vec<Arc<ViewDef>>, SqlError> {
     let (env, mut using) = (SessionEnvironment::new(&cx.cell).with_catalog(transaction.catalog().clone()), vec![]);
     for view in direct_views(transaction.catalog(), table) {
-        let bound = if_meaningful(stored::view(&env, &view))?;
+        let bound = if_still_valid(stored::view(&env, &view))?;
         using.extend(bound.is_some_and(|(_, findings)| findings.dependencies.contains(&Dependency::Column(table, column))).then_some(view));
     }
     Ok(using)
@@ -90,7 +90,7 @@ pub(crate) fn policies_using(
     for own in transaction.catalog().tables.values() {
         let conditions = own.row_security.policies.iter().flat_map(|policy| policy.exprs().map(move |condition| (policy, condition)));
         for (policy, condition) in conditions.filter(|(_, condition)| condition.reads.iter().any(|read| read.id == table)) {
-            let Some(bound) = if_meaningful(Site::Policy(own, &condition.reads).read(&env, &condition.sql))? else { continue };
+            let Some(bound) = if_still_valid(Site::Policy(own, &condition.reads).read(&env, &condition.sql))? else { continue };
             if bound.dependencies.contains(&Dependency::Column(table, column)) || own.id == table && bound.columns().contains(&column) {
                 using.push((own.id, policy.name.clone()));
             }
@@ -109,7 +109,7 @@ pub(crate) fn functions_using(
 ) -> Result<BTreeMap<FunctionId, String>, SqlError> {
     let (env, mut using) = (SessionEnvironment::new(&cx.cell).with_catalog(transaction.catalog().clone()), BTreeMap::new());
     for function in transaction.catalog().functions.0.values().filter(|function| read_by_body(function).any(|id| id == table)) {
-        if if_meaningful(bound_body(&env, function))?
+        if if_still_valid(bound_body(&env, function))?
             .is_some_and(|(_, dependencies)| dependencies.contains(&Dependency::Column(table, column)))
         {
             using.insert(function.id, format!("function {}", signature(transaction.catalog(), &cx.search_path(), function)));

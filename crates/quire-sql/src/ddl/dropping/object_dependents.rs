@@ -21,7 +21,7 @@ use crate::ddl::tables::altered_definition::Alteration;
 use crate::ddl::tables::apply_alteration::finish_alteration;
 use crate::ddl::tables::expressions::columns_in_texts;
 use crate::ddl::types::user_types::drop_together;
-use crate::lower::definitions::{columns_read, if_meaningful};
+use crate::lower::definitions::{columns_read, if_still_valid};
 use crate::names::dependencies::{described, read_by_body};
 use crate::names::functions::signature;
 use crate::names::materialized_views::relation_of;
@@ -113,7 +113,7 @@ fn drops_whole_table(cell: &ScopeCell, table: &TableDef, used: UsedObject<'_>) -
     for key in partition_keys(table) {
         let read = match &key.part {
             KeyPart::Column(id) => vec![*id],
-            KeyPart::Expression { sql, .. } => if_meaningful(columns_read(cell, table, sql))?.unwrap_or_default(),
+            KeyPart::Expression { sql, .. } => if_still_valid(columns_read(cell, table, sql))?.unwrap_or_default(),
         };
         if used.is_in_key(key) || read.iter().filter_map(|id| table.column(*id)).any(|column| used.is_needed_by_column(column)) {
             return Ok(true);
@@ -127,7 +127,7 @@ fn dependent_columns<'t>(cell: &ScopeCell, table: &'t TableDef, used: UsedObject
     let (mut generated, mut others) = (vec![], vec![]);
     for column in &table.columns {
         if let Some(Generated::Stored(sql)) = &column.generated {
-            let read = if_meaningful(columns_read(cell, table, sql))?.unwrap_or_default();
+            let read = if_still_valid(columns_read(cell, table, sql))?.unwrap_or_default();
             let mut sources = read.iter().filter_map(|id| table.column(*id)).chain([column]);
             generated.extend(sources.any(|source| used.is_needed_by_column(source)).then_some(column));
         } else if used.is_needed_by_column(column) {
@@ -152,7 +152,7 @@ fn parts_described(cell: &ScopeCell, table: &TableDef, name: &str, used: UsedObj
         }
     }
     for constraint in table.constraints.iter().filter(|constraint| used.is_in_constraint(table, &constraint.kind)) {
-        let mut read = if_meaningful(columns_in_texts(cell, table, &constraint.kind))?.unwrap_or_default();
+        let mut read = if_still_valid(columns_in_texts(cell, table, &constraint.kind))?.unwrap_or_default();
         read.extend(constraint.kind.index_form().into_iter().flat_map(|form| form.columns()));
         if !read.iter().any(|id| going.contains(id)) {
             parts.push(constraint_described(constraint, name));

@@ -7,7 +7,7 @@ use crate::ddl::access::policies::record_table_version;
 use crate::ddl::tables::altered_definition::Alteration;
 use crate::ddl::tables::apply_alteration::finish_alteration;
 use crate::ddl::tables::expressions::rebind_constraint;
-use crate::lower::definitions::if_meaningful;
+use crate::lower::definitions::if_still_valid;
 use crate::names::inherited::{constraints_below, kind_in};
 use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;
@@ -23,7 +23,7 @@ pub(super) fn share_spellings(
 ) -> Result<(), SqlError> {
     let Some(child) = transaction.catalog().tables.get(&child).cloned() else { return Ok(()) };
     let (below, mut def) = (constraints_below(parent, &child), child.as_ref().clone());
-    let meaning = |kind: &ConstraintKind| if_meaningful(rebind_constraint(&cx.cell, kind, &child, &child));
+    let meaning = |kind: &ConstraintKind| if_still_valid(rebind_constraint(&cx.cell, kind, &child, &child));
     for (constraint, _) in parent.constraints.iter().zip(&below).filter(|(_, below)| below.is_none()) {
         let Some(kind) = kind_in(&constraint.kind, parent, &child) else { continue };
         let Some(wanted) = meaning(&kind)? else { continue };

@@ -14,7 +14,7 @@ use datafusion::logical_expr::{self as df, ColumnarValue, ReturnFieldArgs};
 use quire_binder::builtins::{self, FunctionKind};
 use quire_binder::tree::{Constant, Expr, ExprKind, Function, Volatility};
 use quire_binder::{ForeignSignature, Result, SqlError, Type};
-use quire_functions::functions::{InTypes, scalar_function, sql_error};
+use quire_functions::functions::{SessionTypes, scalar_function, sql_error};
 use quire_types::{Catalog, SqlType};
 use quire_values::{TimeContext, nested_text};
 
@@ -30,7 +30,7 @@ pub(crate) fn foreign_signature(state: &SessionState, name: &str, args: &[Expr])
     if name.starts_with("quire_") || scalar_function(name).is_some() && builtins::functions_named(name).is_empty() {
         return None;
     }
-    let catalog = state.config_options().extensions.get::<InTypes>().map(InTypes::catalog).unwrap_or_default();
+    let catalog = state.config_options().extensions.get::<SessionTypes>().map(SessionTypes::catalog).unwrap_or_default();
     let (kind, result, volatility) = resolve(state, &catalog, name, args)?;
     let result = sql_type(&result).or((kind == FunctionKind::Scalar).then_some(SqlType::Text))?;
     Some(ForeignSignature { kind, result: Type::of(result).plain(), volatility })

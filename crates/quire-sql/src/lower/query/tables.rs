@@ -32,7 +32,7 @@ pub(crate) const PLACE_BITS: u32 = 44;
 const SAMPLE_NUMBERS: i64 = 1 << 32;
 
 /// The columns, hidden columns and row locks that a query needs from each table of a relation.
-struct Wanted<'t> {
+struct NeededColumns<'t> {
     relation: &'t Relation,
     def: &'t TableDef,
     /// The indexes of the needed columns in the table definition `def`.
@@ -93,7 +93,7 @@ impl Lowering<'_> {
     pub(super) fn table(&mut self, relation: &Relation, table: &Table) -> Result<LogicalPlan> {
         let OpenRelation { providers, locker } = self.opened(relation)?;
         let hidden = HiddenColumn::ALL[1..].iter().copied().filter(|column| self.context.read.contains(&column.id(relation.id))).collect();
-        let wanted = Wanted { relation, def: &table.def, columns: self.places_read(relation), hidden, locker };
+        let wanted = NeededColumns { relation, def: &table.def, columns: self.places_read(relation), hidden, locker };
         let mut columns: Vec<(Id, Type, &str)> = vec![];
         columns.extend(wanted.columns.iter().map(|at| &relation.columns[*at]).map(|column| (column.id, column.ty, column.name.as_str())));
         columns.extend(wanted.hidden.iter().map(|own| (own.id(relation.id), own.ty(relation.row_type), own.name().unwrap_or("row"))));
@@ -122,7 +122,7 @@ impl Lowering<'_> {
     }
 
     /// Scans one table of a relation. The values are the needed columns, then the hidden columns, then the row handles.
-    fn rows_of_one(&mut self, provider: Arc<dyn TableProvider>, place: usize, wanted: &Wanted<'_>) -> Result<Rows> {
+    fn rows_of_one(&mut self, provider: Arc<dyn TableProvider>, place: usize, wanted: &NeededColumns<'_>) -> Result<Rows> {
         let table = provider.downcast_ref::<QuireTable>().ok_or_else(|| SqlError::internal("a table has another provider"))?;
         let (def, mut columns) = (table.def.clone(), vec![]);
         for at in &wanted.columns {

@@ -25,7 +25,7 @@ use crate::lower::{Lowering, Result, Value};
 const SKIP_NULLS: [&str; 7] = ["count", "sum", "avg", "min", "max", "bool_and", "bool_or"];
 
 /// A window whose keys and frame are lowered.
-struct Over<'t> {
+struct LoweredWindow<'t> {
     window: &'t Window,
     partition: Vec<Expr>,
     framing: Framing,
@@ -65,7 +65,7 @@ impl Lowering<'_> {
         Ok(plan)
     }
 
-    fn over<'t>(&mut self, window: &'t Window, value_of: &dyn Fn(&tree::Expr) -> Value, input: &LogicalPlan) -> Result<Over<'t>> {
+    fn over<'t>(&mut self, window: &'t Window, value_of: &dyn Fn(&tree::Expr) -> Value, input: &LogicalPlan) -> Result<LoweredWindow<'t>> {
         let mut partition = vec![];
         // A constant key partitions nothing, and DataFusion fails on some.
         for value in window.partition.iter().map(value_of).filter(|value| value.expr.any_column_refs()) {
@@ -75,10 +75,10 @@ impl Lowering<'_> {
         let order: Vec<Value> = window.order.iter().map(|order| value_of(&order.key)).collect();
         let framing = self.without_hoisting(|this| this.framing(window, order, input.schema()))?;
         let sorted_by = generate_sort_key(&partition, &framing.order).map_err(datafusion_error)?;
-        Ok(Over { window, partition, framing, sorted_by })
+        Ok(LoweredWindow { window, partition, framing, sorted_by })
     }
 
-    fn calls_over(&mut self, over: &Over<'_>, calls: &mut Calls) -> Result<()> {
+    fn calls_over(&mut self, over: &LoweredWindow<'_>, calls: &mut Calls) -> Result<()> {
         let mut emit = |mut function: WindowFunction, field: FieldRef| -> Result<Expr> {
             function.params.partition_by.clone_from(&over.partition);
             Ok(calls.add(over.framing.applied(function, &field).into(), field))

@@ -28,7 +28,7 @@ use crate::postgres::{builtin_types, oids};
 use crate::transaction::scope::ScopeCell;
 
 pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
-    cell.types.name_objects_by(Arc::new(SessionNames(Arc::downgrade(cell))));
+    cell.types.set_object_names(Arc::new(SessionNames(Arc::downgrade(cell))));
     let functions: Vec<(&'static str, DataType, Body)> = vec![
         ("to_regclass", DataType::Int64, |cell, args, _| found(Reg::Class, cell, args)),
         ("to_regtype", DataType::Int64, |cell, args, _| found(Reg::Type, cell, args)),

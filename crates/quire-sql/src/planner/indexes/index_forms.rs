@@ -9,7 +9,7 @@ use quire_binder::collations::collated_index_form;
 use quire_binder::tree::walk::Node;
 use quire_binder::tree::{Expr, ExprKind, Function};
 use quire_binder::{Clause, Type};
-use quire_functions::functions::InStyle;
+use quire_functions::functions::SessionStyle;
 use quire_settings::settings::Settings;
 use quire_table::indexes::computed_indexes::{FormSource, SearchedForms};
 use quire_table::indexes::index_settings::{IndexSettings, SettingValues};
@@ -21,7 +21,7 @@ use quire_types::function_properties::Property;
 use quire_types::{Catalog, FunctionDef, IndexForm, KeyPart, SqlType, TableDef};
 
 use crate::SqlError;
-use crate::lower::definitions::{BoundRow, bind_over, if_meaningful};
+use crate::lower::definitions::{BoundRow, bind_over, if_still_valid};
 use crate::lower::environment::SessionEnvironment;
 use crate::planner::indexes::index_values::{Purpose, SettingSource, own_search_path, path_setting};
 use crate::planner::indexes::settings_read::{function_texts, settings_read};
@@ -85,7 +85,7 @@ fn forms_for(state: &SessionState, source: &PageColumns, given: &SettingSource<'
         for (ordinal, index) in all_indexes(&given.catalog, table) {
             if index.texts().next().is_none() {
                 forms.extend(RunForm::of_index(table, ordinal, &index, None));
-            } else if let Some(sql) = if_meaningful(expressions(state, given, &index))? {
+            } else if let Some(sql) = if_still_valid(expressions(state, given, &index))? {
                 forms.extend(RunForm::of_index(table, ordinal, &index, Some(&sql)));
             }
         }
@@ -166,7 +166,7 @@ fn compile_apart(
     let mut state = state.clone();
     let options = state.config_mut().options_mut();
     options.execution.time_zone = Some(planning.time_zone.to_string());
-    options.extensions.insert(InStyle(planning.style));
+    options.extensions.insert(SessionStyle(planning.style));
     row.compile(&state, &open(given.catalog.clone(), given.table, parameters)?)
 }
 

@@ -50,7 +50,7 @@ impl<'a> Compiler<'a> {
     /// Returns a time context with the session's time zone, style and types, but no current time.
     pub(super) fn time_context(&self) -> TimeContext<'static> {
         let planning = self.cell.settings().lock().in_force().planning.clone();
-        self.cell.types.known_at(TimeContext::new(planning.time_zone.to_string(), 0).styled(planning.style))
+        self.cell.types.add_to_context(TimeContext::new(planning.time_zone.to_string(), 0).styled(planning.style))
     }
 
     pub(crate) fn node(&mut self, expr: &Expr) -> Result<Node> {

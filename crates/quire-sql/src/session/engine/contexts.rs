@@ -5,7 +5,7 @@ use std::sync::Arc;
 use datafusion::execution::SessionStateBuilder;
 use datafusion::prelude::SessionContext;
 use parking_lot::RwLock;
-use quire_functions::functions::register_moments;
+use quire_functions::functions::register_time_functions;
 use quire_settings::options::SessionOptions;
 use quire_settings::settings::SharedSettings;
 use quire_table::execution::errors::datafusion_error;
@@ -63,6 +63,6 @@ fn open_planner(engine: &Engine, cell: &Arc<ScopeCell>) -> datafusion::common::R
     crate::pg_catalog::register(&database, cell, &context, &engine.client)?;
     crate::pg_catalog::functions::transaction_functions::register(&context, cell, &engine.client);
 
-    register_moments(&context, &cell.moments, &cell.types);
+    register_time_functions(&context, &cell.moments, &cell.types);
     Ok(context)
 }

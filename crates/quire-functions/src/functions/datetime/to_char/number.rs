@@ -337,7 +337,7 @@ fn roman(text: &str) -> Option<String> {
 }
 
 /// The state of formatting one number by a `to_char` pattern.
-struct Filling<'a> {
+struct NumberWriter<'a> {
     format: &'a Format,
     /// The number's digits with their decimal point; `####.##` if they do not fit the pattern.
     digits: Vec<u8>,
@@ -374,7 +374,7 @@ fn fill_in(format: &Format, negative: bool, number: &str) -> String {
         number.as_bytes().to_vec()
     };
     let spaces = pre.saturating_sub(whole);
-    let mut filling = Filling {
+    let mut filling = NumberWriter {
         format,
         digits,
         at: 0,
@@ -397,7 +397,7 @@ fn fill_in(format: &Format, negative: bool, number: &str) -> String {
     filling.out
 }
 
-impl Filling<'_> {
+impl NumberWriter<'_> {
     fn prepare(&mut self, pre: usize) {
         let format = self.format;
         if format.plus || format.minus {

@@ -13,7 +13,7 @@ use datafusion::logical_expr::{ScalarUDF, Volatility};
 use quire_error::{SqlError, sqlstate};
 use quire_values::json::{self, Path, array, kind};
 
-use self::run::{Fault, Patterns, Run};
+use self::run::{PathError, Patterns, Run};
 use crate::functions::base::column_builders::{Row, bools};
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Gives, Kind, form};
@@ -54,7 +54,7 @@ pub(crate) fn operators() -> Vec<ScalarUDF> {
 }
 
 /// Evaluates each row's JSON path on its document. A row is NULL if an argument is NULL or a silent call fails.
-fn each<R>(call: &Call, of: impl Fn(&Run<'_>) -> std::result::Result<Option<R>, Fault>) -> Vec<Row<R>> {
+fn each<R>(call: &Call, of: impl Fn(&Run<'_>) -> std::result::Result<Option<R>, PathError>) -> Vec<Row<R>> {
     let name = call.returns.name();
     let (uses_zone, is_operator) = (name.ends_with("_tz"), name.starts_with("quire_jsonb"));
     let (documents, texts) = (call.text(0), call.text(1));
@@ -115,7 +115,7 @@ fn matches(call: &Call) -> Result<ArrayRef> {
             ["true"] => Ok(Some(true)),
             ["false"] => Ok(Some(false)),
             ["null"] => Ok(None),
-            _ => Err(Fault {
+            _ => Err(PathError {
                 error: SqlError::new(sqlstate::SINGLETON_SQL_JSON_ITEM_REQUIRED, "single boolean result is expected"),
                 is_fatal: false,
             }),

@@ -78,23 +78,23 @@ impl<'a> Item<'a> {
 }
 
 /// An error in evaluating a JSON path. Unless it is fatal, a condition turns it into unknown and `silent` suppresses it.
-pub(super) struct Fault {
+pub(super) struct PathError {
     pub(super) error: SqlError,
     pub(super) is_fatal: bool,
 }
 
-fn fault<T>(code: &'static str, message: impl Into<String>) -> Result<T, Fault> {
-    Err(Fault { error: SqlError::new(code, message), is_fatal: false })
+fn fault<T>(code: &'static str, message: impl Into<String>) -> Result<T, PathError> {
+    Err(PathError { error: SqlError::new(code, message), is_fatal: false })
 }
 
-fn fatal(error: SqlError) -> Fault {
-    Fault { error, is_fatal: true }
+fn fatal(error: SqlError) -> PathError {
+    PathError { error, is_fatal: true }
 }
 
 /// Whether a JSON path selected any item, or the error that ended its evaluation.
-type Found = Result<bool, Fault>;
+type Matched = Result<bool, PathError>;
 /// The result of a JSON path condition: true, false or unknown (`None`), or an error.
-type Truth = Result<Option<bool>, Fault>;
+type Truth = Result<Option<bool>, PathError>;
 /// The list that collects the items that a JSON path selects. With `None`, evaluation stops at the first item.
 type Sink<'f, 'a> = Option<&'f mut Vec<Item<'a>>>;
 
@@ -114,7 +114,7 @@ pub(super) struct Run<'a> {
 
 /// The context in which a step of a JSON path is evaluated: the current item, the enclosing array's length, and the error mode.
 #[derive(Clone)]
-struct Place<'a> {
+struct StepContext<'a> {
     current: Item<'a>,
     /// The length of the innermost array that is being subscripted, for `last`.
     length: i64,
@@ -124,29 +124,29 @@ struct Place<'a> {
 
 impl<'a> Run<'a> {
     /// Returns all items that the JSON path selects.
-    pub(super) fn all(&self) -> Result<Vec<Item<'a>>, Fault> {
+    pub(super) fn all(&self) -> Result<Vec<Item<'a>>, PathError> {
         let mut found = vec![];
         self.node(&self.path.root, &self.place(), Some(&mut found))?;
         Ok(found)
     }
 
     /// Whether the JSON path selects any item. A strict path is evaluated completely, so that any error is reported.
-    pub(super) fn any(&self) -> Found {
+    pub(super) fn any(&self) -> Matched {
         if self.path.is_strict {
             return self.all().map(|found| !found.is_empty());
         }
         self.node(&self.path.root, &self.place(), None)
     }
 
-    fn place(&self) -> Place<'a> {
-        Place { current: Item::Json(Cow::Borrowed(self.root)), length: 0, skips: !self.path.is_strict }
+    fn place(&self) -> StepContext<'a> {
+        StepContext { current: Item::Json(Cow::Borrowed(self.root)), length: 0, skips: !self.path.is_strict }
     }
 
     fn is_lax(&self) -> bool {
         !self.path.is_strict
     }
 
-    fn node(&self, node: &Node, place: &Place<'a>, into: Sink<'_, 'a>) -> Found {
+    fn node(&self, node: &Node, place: &StepContext<'a>, into: Sink<'_, 'a>) -> Matched {
         let steps = node.steps.as_slice();
         let value = match &node.head {
             Head::Root => Item::Json(Cow::Borrowed(self.root)),
@@ -157,7 +157,7 @@ impl<'a> Run<'a> {
             Head::Arithmetic(op, left, right) => {
                 let operand = |side, operand| self.operand(operand, place, side, op.symbol());
                 let (left, right) = (operand("left", left)?, operand("right", right)?);
-                Item::own(number::compute(*op, &left, &right).map_err(|error| Fault { error, is_fatal: false })?)
+                Item::own(number::compute(*op, &left, &right).map_err(|error| PathError { error, is_fatal: false })?)
             }
             Head::Sign(sign, operand) => return self.signed(*sign, operand, place, steps, into),
             _ => match self.truth(node, place)? {
@@ -168,7 +168,7 @@ impl<'a> Run<'a> {
         self.steps(steps, &value, place, into, self.is_lax())
     }
 
-    fn variable(&self, name: &str) -> Result<Item<'a>, Fault> {
+    fn variable(&self, name: &str) -> Result<Item<'a>, PathError> {
         let found = self.variables.and_then(|variables| member(variables, &Key::of(name), true));
         found
             .map(|value| Item::Json(Cow::Borrowed(value)))
@@ -176,7 +176,7 @@ impl<'a> Run<'a> {
     }
 
     /// Returns the items that a path node selects. If `unwraps`, lax mode replaces arrays with their elements.
-    fn unwrapped(&self, node: &Node, place: &Place<'a>, unwraps: bool) -> Result<Vec<Item<'a>>, Fault> {
+    fn unwrapped(&self, node: &Node, place: &StepContext<'a>, unwraps: bool) -> Result<Vec<Item<'a>>, PathError> {
         let mut found = vec![];
         self.node(node, place, Some(&mut found))?;
         if !unwraps || !self.is_lax() || !found.iter().any(|item| item.is(Kind::Array)) {
@@ -185,7 +185,7 @@ impl<'a> Run<'a> {
         Ok(found.into_iter().flat_map(|item| if item.is(Kind::Array) { item.parts() } else { vec![item] }).collect())
     }
 
-    fn operand(&self, node: &Node, place: &Place<'a>, side: &str, op: &str) -> Result<String, Fault> {
+    fn operand(&self, node: &Node, place: &StepContext<'a>, side: &str, op: &str) -> Result<String, PathError> {
         let found = self.unwrapped(node, place, true)?;
         match found.as_slice() {
             [item] if item.number().is_some() => Ok(item.number().unwrap_or_default().to_string()),
@@ -196,7 +196,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    fn signed(&self, sign: char, operand: &Node, place: &Place<'a>, steps: &[Step], mut into: Sink<'_, 'a>) -> Found {
+    fn signed(&self, sign: char, operand: &Node, place: &StepContext<'a>, steps: &[Step], mut into: Sink<'_, 'a>) -> Matched {
         let is_asked = into.is_none() && steps.is_empty();
         let mut is_found = false;
         for item in self.unwrapped(operand, place, true)? {
@@ -222,7 +222,7 @@ impl<'a> Run<'a> {
     }
 
     /// Applies the path's `steps` to a value. If `unwraps`, most steps apply to the elements of an array, as lax mode demands.
-    fn steps(&self, steps: &[Step], value: &Item<'a>, place: &Place<'a>, mut into: Sink<'_, 'a>, unwraps: bool) -> Found {
+    fn steps(&self, steps: &[Step], value: &Item<'a>, place: &StepContext<'a>, mut into: Sink<'_, 'a>, unwraps: bool) -> Matched {
         if quire_kit::cancel::check().is_err() {
             return Err(fatal(SqlError::cancelled()));
         }
@@ -261,7 +261,7 @@ impl<'a> Run<'a> {
             Step::Items(ranges) if is_array || self.is_lax() => self.items(ranges, rest, value, place, into),
             Step::Items(_) => missing(sqlstate::SQL_JSON_ARRAY_NOT_FOUND, "jsonpath array accessor can only be applied to an array"),
             Step::Depths(first, last) => {
-                let place = Place { skips: true, ..place.clone() };
+                let place = StepContext { skips: true, ..place.clone() };
                 let mut is_found = false;
                 if *first == 0 {
                     is_found = self.next(rest, value, &place, into.as_deref_mut())?;
@@ -271,7 +271,7 @@ impl<'a> Run<'a> {
                 }
                 Ok(self.depths(value, 1, (*first, *last), rest, &place, into)? || is_found)
             }
-            Step::Filter(condition) => match self.truth(condition, &Place { current: value.clone(), ..place.clone() }) {
+            Step::Filter(condition) => match self.truth(condition, &StepContext { current: value.clone(), ..place.clone() }) {
                 Ok(Some(true)) => self.next(rest, value, place, into),
                 Ok(_) => Ok(false),
                 Err(fault) => Err(fault),
@@ -284,11 +284,11 @@ impl<'a> Run<'a> {
         }
     }
 
-    fn next(&self, rest: &[Step], value: &Item<'a>, place: &Place<'a>, into: Sink<'_, 'a>) -> Found {
+    fn next(&self, rest: &[Step], value: &Item<'a>, place: &StepContext<'a>, into: Sink<'_, 'a>) -> Matched {
         self.steps(rest, value, place, into, self.is_lax())
     }
 
-    fn each(&self, parts: Vec<Item<'a>>, steps: &[Step], place: &Place<'a>, mut into: Sink<'_, 'a>, unwraps: bool) -> Found {
+    fn each(&self, parts: Vec<Item<'a>>, steps: &[Step], place: &StepContext<'a>, mut into: Sink<'_, 'a>, unwraps: bool) -> Matched {
         let mut is_found = false;
         for part in parts {
             is_found |= self.steps(steps, &part, place, into.as_deref_mut(), unwraps)?;
@@ -299,9 +299,16 @@ impl<'a> Run<'a> {
         Ok(is_found)
     }
 
-    fn items(&self, ranges: &[(Node, Option<Node>)], rest: &[Step], value: &Item<'a>, place: &Place<'a>, mut into: Sink<'_, 'a>) -> Found {
+    fn items(
+        &self,
+        ranges: &[(Node, Option<Node>)],
+        rest: &[Step],
+        value: &Item<'a>,
+        place: &StepContext<'a>,
+        mut into: Sink<'_, 'a>,
+    ) -> Matched {
         let parts = if value.is(Kind::Array) { value.parts() } else { vec![value.clone()] };
-        let within = Place { length: parts.len() as i64, ..place.clone() };
+        let within = StepContext { length: parts.len() as i64, ..place.clone() };
         let mut is_found = false;
         for (from, to) in ranges {
             let from = self.subscript(from, &within)?;
@@ -319,7 +326,7 @@ impl<'a> Run<'a> {
         Ok(is_found)
     }
 
-    fn subscript(&self, node: &Node, place: &Place<'a>) -> Result<i64, Fault> {
+    fn subscript(&self, node: &Node, place: &StepContext<'a>) -> Result<i64, PathError> {
         let mut found = vec![];
         self.node(node, place, Some(&mut found))?;
         let [item] = found.as_slice() else {
@@ -342,9 +349,9 @@ impl<'a> Run<'a> {
         depth: u32,
         (first, last): (u32, u32),
         rest: &[Step],
-        place: &Place<'a>,
+        place: &StepContext<'a>,
         mut into: Sink<'_, 'a>,
-    ) -> Found {
+    ) -> Matched {
         if depth > last {
             return Ok(false);
         }
@@ -365,7 +372,7 @@ impl<'a> Run<'a> {
         Ok(is_found)
     }
 
-    fn method(&self, method: Method, rest: &[Step], value: &Item<'a>, place: &Place<'a>, into: Sink<'_, 'a>) -> Found {
+    fn method(&self, method: Method, rest: &[Step], value: &Item<'a>, place: &StepContext<'a>, into: Sink<'_, 'a>) -> Matched {
         let name = method.name();
         let changed = match method {
             Method::Type => match value {
@@ -397,7 +404,7 @@ impl<'a> Run<'a> {
         self.next(rest, &Item::own(changed), place, into)
     }
 
-    fn key_values(&self, rest: &[Step], value: &Item<'a>, place: &Place<'a>, into: Sink<'_, 'a>) -> Found {
+    fn key_values(&self, rest: &[Step], value: &Item<'a>, place: &StepContext<'a>, into: Sink<'_, 'a>) -> Matched {
         let Some(text) = value.json().filter(|text| kind(text) == Kind::Object) else {
             return fault(sqlstate::SQL_JSON_OBJECT_NOT_FOUND, "jsonpath item method .keyvalue() can only be applied to an object");
         };
@@ -406,9 +413,9 @@ impl<'a> Run<'a> {
         self.each(parts.collect(), rest, place, into, self.is_lax())
     }
 
-    fn truth(&self, node: &Node, place: &Place<'a>) -> Truth {
+    fn truth(&self, node: &Node, place: &StepContext<'a>) -> Truth {
         // An error in an operand makes the condition unknown, unless it is fatal.
-        let known = |found: Result<Vec<Item<'a>>, Fault>| match found {
+        let known = |found: Result<Vec<Item<'a>>, PathError>| match found {
             Ok(found) => Ok(Some(found)),
             Err(fault) if fault.is_fatal => Err(fault),
             Err(_) => Ok(None),
@@ -459,7 +466,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    fn pattern(&self, pattern: &str, flags: &str) -> Result<RegularExpression, Fault> {
+    fn pattern(&self, pattern: &str, flags: &str) -> Result<RegularExpression, PathError> {
         let key = (pattern.to_string(), flags.to_string());
         if let Some(compiled) = self.patterns.borrow().get(&key) {
             return Ok(compiled.clone());
@@ -527,7 +534,7 @@ fn text_of<'t>(item: &'t Item<'_>) -> Option<Cow<'t, str>> {
     item.json().filter(|text| kind(text) == Kind::String).map(plain)
 }
 
-fn double(value: &Item<'_>) -> Result<String, Fault> {
+fn double(value: &Item<'_>) -> Result<String, PathError> {
     if let Some(number) = value.number() {
         return match number.parse::<f64>() {
             Ok(float) if float.is_finite() => Ok(number.to_string()),
@@ -552,7 +559,7 @@ fn double(value: &Item<'_>) -> Result<String, Fault> {
     }
 }
 
-fn moment(value: &Item<'_>, pattern: Option<&str>) -> Result<Moment, Fault> {
+fn moment(value: &Item<'_>, pattern: Option<&str>) -> Result<Moment, PathError> {
     let Some(text) = text_of(value) else {
         return fault(
             sqlstate::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION,
@@ -560,13 +567,13 @@ fn moment(value: &Item<'_>, pattern: Option<&str>) -> Result<Moment, Fault> {
         );
     };
     match pattern {
-        Some(pattern) => Moment::read_by(&text, pattern).map_err(|error| Fault { error, is_fatal: false }),
+        Some(pattern) => Moment::read_by(&text, pattern).map_err(|error| PathError { error, is_fatal: false }),
         None => Moment::read(&text).ok_or_else(|| {
             let error = SqlError::new(
                 sqlstate::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION,
                 format!("datetime format is not recognized: \"{text}\""),
             );
-            Fault { error: error.with_hint("Use a datetime template argument to specify the input data format."), is_fatal: false }
+            PathError { error: error.with_hint("Use a datetime template argument to specify the input data format."), is_fatal: false }
         }),
     }
 }
