@@ -54,15 +54,20 @@ pub(crate) fn handle_columns(plan: &LogicalPlan) -> usize {
 
 /// Plans a bound query on a worker thread, so that a client that leaves need not wait for it.
 pub(crate) fn plan(context: &SessionContext, cell: &Arc<ScopeCell>, query: tree::Query) -> WorkerTask<Result<Query, SqlError>> {
-    plan_apart(context.clone(), cell.clone(), query, false)
+    plan_on_worker(context.clone(), cell.clone(), query, false)
 }
 
 /// Plans a cursor's query. The handles of the rows that it locks are its last columns.
 pub(crate) fn plan_cursor(context: &SessionContext, cell: &Arc<ScopeCell>, query: tree::Query) -> WorkerTask<Result<Query, SqlError>> {
-    plan_apart(context.clone(), cell.clone(), query, true)
+    plan_on_worker(context.clone(), cell.clone(), query, true)
 }
 
-fn plan_apart(context: SessionContext, cell: Arc<ScopeCell>, query: tree::Query, is_cursor: bool) -> WorkerTask<Result<Query, SqlError>> {
+fn plan_on_worker(
+    context: SessionContext,
+    cell: Arc<ScopeCell>,
+    query: tree::Query,
+    is_cursor: bool,
+) -> WorkerTask<Result<Query, SqlError>> {
     threads::spawn_on_workers("plan", async move { lower(&context.state(), &context.state_weak_ref(), &cell, query, is_cursor).await })
 }
 

@@ -64,7 +64,7 @@ struct Attempt {
     // Dropped first: the admission slot is free only when the operators have been told to stop.
     rows: SendableRecordBatchStream,
     ticket: Option<Arc<Ticket>>,
-    share: Option<Arc<Share>>,
+    share: Option<Arc<MemoryShare>>,
     presence: RunningQuery,
 }
 
@@ -106,7 +106,7 @@ impl Run {
     fn start(&self, physical: &Arc<dyn ExecutionPlan>, task: &Arc<TaskContext>, ticket: Option<Ticket>, is_first: bool) -> Result<Attempt> {
         let (ticket, runtime) = (ticket.map(Arc::new), task.runtime_env());
         let share = ticket.as_ref().map(|ticket| {
-            Arc::new(Share {
+            Arc::new(MemoryShare {
                 pool: runtime.memory_pool.clone(),
                 ticket: Arc::downgrade(ticket),
                 session: self.session(),
@@ -181,7 +181,7 @@ impl Attempt {
 }
 
 /// A large query's view of the node's memory pool, which tracks and limits the query's share.
-struct Share {
+struct MemoryShare {
     pool: Arc<dyn MemoryPool>,
     ticket: Weak<Ticket>,
     session: Option<Arc<OpenSession>>,
@@ -192,7 +192,7 @@ struct Share {
     reserved: AtomicUsize,
 }
 
-impl Share {
+impl MemoryShare {
     fn note_growth(&self, bytes: usize) {
         let reserved = self.reserved.fetch_add(bytes, Ordering::Relaxed) + bytes;
         if let Some(mut costs) = self.session.as_ref().map(|session| session.costs.lock()) {
@@ -201,19 +201,19 @@ impl Share {
     }
 }
 
-impl fmt::Debug for Share {
+impl fmt::Debug for MemoryShare {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(&self.pool, f)
     }
 }
 
-impl fmt::Display for Share {
+impl fmt::Display for MemoryShare {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(&self.pool, f)
     }
 }
 
-impl MemoryPool for Share {
+impl MemoryPool for MemoryShare {
     fn name(&self) -> &str {
         self.pool.name()
     }

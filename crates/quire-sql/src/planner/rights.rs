@@ -44,7 +44,7 @@ struct Checker<'a> {
 
 /// The privileges that a check has confirmed.
 #[derive(Default)]
-struct Found {
+struct ConfirmedPrivileges {
     /// The privileges that must still hold when the transaction commits.
     needs: Vec<Need>,
     /// The privileges that become the statement's permits.
@@ -154,7 +154,7 @@ impl StatementContext {
     fn check_statement(
         &self,
         catalog: &Catalog,
-        check: &dyn Fn(&Checker<'_>) -> Result<Found, SqlError>,
+        check: &dyn Fn(&Checker<'_>) -> Result<ConfirmedPrivileges, SqlError>,
     ) -> Result<Authorization, SqlError> {
         let role = self.cell.identity()?.current;
         if self.is_unchecked(role, catalog)? {
@@ -166,7 +166,7 @@ impl StatementContext {
         }
         let latest = self.cell.newest_catalog();
         let checker = checker(&self.cell, role, catalog, latest.as_deref())?;
-        let (Found { mut needs, checked }, everything) = (check(&checker)?, checker.is_superuser() && !checker.is_earlier);
+        let (ConfirmedPrivileges { mut needs, checked }, everything) = (check(&checker)?, checker.is_superuser() && !checker.is_earlier);
         needs.retain(|need| !(need.any_of & TO_CHANGE).is_empty());
         Ok(Authorization { role, needs, checked: Arc::new(CheckedPrivileges { everything, ..checked }) })
     }
@@ -215,7 +215,7 @@ impl StatementContext {
     /// Checks a privilege that a statement turns out to need while it runs, and adds it to the permits.
     fn require_also(&self, privilege: Privilege, transaction: &mut Transaction) -> Result<(), SqlError> {
         let role = self.cell.identity()?.current;
-        let mut found = Found::default();
+        let mut found = ConfirmedPrivileges::default();
         if role != FIRST_ROLE.0 {
             found = checker(&self.cell, role, transaction.catalog(), None)?.check_all(&[privilege])?;
         }
@@ -251,13 +251,13 @@ impl Checker<'_> {
         self.catalog.access.is_superuser(self.role) && self.latest.is_none_or(|latest| latest.access.is_superuser(self.role))
     }
 
-    fn check_all(&self, privileges: &[Privilege]) -> Result<Found, SqlError> {
-        let mut found = Found::default();
+    fn check_all(&self, privileges: &[Privilege]) -> Result<ConfirmedPrivileges, SqlError> {
+        let mut found = ConfirmedPrivileges::default();
         privileges.iter().try_for_each(|privilege| self.check(privilege, &mut found))?;
         Ok(found)
     }
 
-    fn check_findings(&self, findings: &Findings) -> Result<Found, SqlError> {
+    fn check_findings(&self, findings: &Findings) -> Result<ConfirmedPrivileges, SqlError> {
         let mut found = self.check_all(&findings.privileges)?;
         for (role, refusal) in findings.system_catalogs.iter().filter_map(|(role, name)| Some((*role, secrets_refusal(name)?))) {
             if !self.acting_as(role).is_superuser() {
@@ -272,7 +272,7 @@ impl Checker<'_> {
         Checker { role: role.unwrap_or(self.role), ..*self }
     }
 
-    fn check(&self, privilege: &Privilege, found: &mut Found) -> Result<(), SqlError> {
+    fn check(&self, privilege: &Privilege, found: &mut ConfirmedPrivileges) -> Result<(), SqlError> {
         let checker = self.acting_as(privilege.role);
         let need = Need { role: checker.role, on: privilege.on, any_of: privilege.any_of };
         match (privilege.on, privilege.role) {
@@ -283,7 +283,7 @@ impl Checker<'_> {
         }
     }
 
-    fn check_relation(&self, id: TableId, privilege: &Privilege, found: &mut Found) -> Result<(), SqlError> {
+    fn check_relation(&self, id: TableId, privilege: &Privilege, found: &mut ConfirmedPrivileges) -> Result<(), SqlError> {
         let (any_of, columns, is_direct) = (privilege.any_of, &privilege.columns, privilege.role.is_none());
         // A dropped relation is reported when the statement runs.
         let Some(schema) = self.catalog.schema_of(id) else { return Ok(()) };

@@ -20,7 +20,7 @@ use quire_types::ROW_GROUP_ROWS;
 use quire_walk::PlanWalk;
 
 use crate::SqlError;
-use crate::planner::distributed::distribution_cost::{is_small, pays};
+use crate::planner::distributed::distribution_cost::{is_faster_distributed, is_small};
 use crate::planner::distributed::task_host::Cutting;
 use crate::planner::plan_cache::Origin;
 use crate::planner::plan_cache::plan_tables::table_of;
@@ -86,7 +86,7 @@ impl StatementContext {
             return because("queries wait for admission in this group");
         }
         let partitions = self.in_force().planning.target_partitions.unwrap_or(self.engine.target_partitions);
-        if mode == Distribute::Auto && !pays(local, team.len(), partitions) {
+        if mode == Distribute::Auto && !is_faster_distributed(local, team.len(), partitions) {
             return because("several nodes are not expected to be faster");
         }
         let (node, context, logical) = (self.engine.tasks.clone(), self.context.clone(), (query.plan.clone(), origin));

@@ -43,7 +43,7 @@ pub(super) fn is_small(plan: &Plan) -> bool {
 }
 
 /// Whether the plan is estimated to run faster on `nodes` nodes, each with `partitions` partitions, than on one node.
-pub(super) fn pays(plan: &Plan, nodes: usize, partitions: usize) -> bool {
+pub(super) fn is_faster_distributed(plan: &Plan, nodes: usize, partitions: usize) -> bool {
     let statistics = StatisticsContext::new();
     let rows = |plan: &Plan| {
         let statistics = statistics.compute(plan.as_ref(), &StatisticsArgs::new()).ok();

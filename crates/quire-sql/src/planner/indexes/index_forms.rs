@@ -134,7 +134,7 @@ fn expressions(state: &SessionState, given: &SettingSource<'_>, index: &IndexFor
     let read = read.map(|read| IndexSettings { search_path: own_search_path(catalog, table, &texts, &functions), ..read });
     let settings = read.map(|read| given.with_values(read).map(Arc::new)).transpose()?;
     let mut keys = match &settings {
-        Some(settings) => compile_apart(state, given, &row, settings)?,
+        Some(settings) => compile_as_owner(state, given, &row, settings)?,
         None => row.compile(state, cell)?,
     };
     let predicate = if index.predicate.is_some() { keys.pop() } else { None };
@@ -153,7 +153,7 @@ fn expressions(state: &SessionState, given: &SettingSource<'_>, index: &IndexFor
 }
 
 /// Compiles index expressions to run as the table's owner and under the settings in `read`, whichever session evaluates them.
-fn compile_apart(
+fn compile_as_owner(
     state: &SessionState,
     given: &SettingSource<'_>,
     row: &BoundRow,

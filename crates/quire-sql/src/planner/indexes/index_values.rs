@@ -54,7 +54,7 @@ impl<'a> SettingSource<'a> {
     fn values(&self, read: &IndexSettings) -> Result<SettingValues, SqlError> {
         match self.purpose {
             Purpose::Storage if read.implicit.is_empty() => Ok(vec![]),
-            Purpose::Storage => Ok(implicit_values(read, &self.first_settings()?)),
+            Purpose::Storage => Ok(implicit_values(read, &self.owner_settings()?)),
             Purpose::Search => Ok(implicit_values(read, &self.cell.settings().lock())),
             Purpose::Uniqueness => {
                 let (mut values, path) = {
@@ -77,7 +77,7 @@ impl<'a> SettingSource<'a> {
     }
 
     /// Returns the settings that ALTER DATABASE and ALTER ROLE give to the table's owner, limited to the parameters that any role may set.
-    fn first_settings(&self) -> Result<Settings, SqlError> {
+    fn owner_settings(&self) -> Result<Settings, SqlError> {
         let of_database =
             self.catalog.databases.get(&self.catalog.database).into_iter().flat_map(|database| locale::other_settings(database));
         let of_role = self.catalog.access.roles.get(&self.owner()).into_iter().flat_map(|role| &role.settings);

@@ -48,9 +48,9 @@ pub(crate) fn settings_read(
     if functions.is_empty() && !casts_to_user_type && !read.may_differ() {
         return None;
     }
-    let of_functions = functions.iter().map(|function| (Words::of(function_texts(function), catalog), Some(&**function)));
-    let bodies: Vec<(Words, Option<&FunctionDef>)> =
-        of_functions.chain(checks.iter().map(|check| (Words::of([check.as_str()], catalog), None))).collect();
+    let of_functions = functions.iter().map(|function| (BodyTokens::of(function_texts(function), catalog), Some(&**function)));
+    let bodies: Vec<(BodyTokens, Option<&FunctionDef>)> =
+        of_functions.chain(checks.iter().map(|check| (BodyTokens::of([check.as_str()], catalog), None))).collect();
     // One body may hand a time to another.
     let has_time = has_part(exprs, |part| takes_time(part, catalog))
         || functions.iter().flat_map(|function| function.types()).any(|ty| may_hold_time(Type::of_function(ty), catalog))
@@ -150,7 +150,7 @@ fn may_hold_time(ty: Type, catalog: &Catalog) -> bool {
 
 /// The dependencies of a function body, as far as its tokens show them.
 #[derive(Default)]
-struct Words {
+struct BodyTokens {
     /// Identifiers without a qualifier, and string constants.
     names: Vec<String>,
     /// The constant arguments of `current_setting`.
@@ -163,9 +163,9 @@ struct Words {
     has_percent: bool,
 }
 
-impl Words {
-    fn of<'a>(texts: impl IntoIterator<Item = &'a str>, catalog: &Catalog) -> Words {
-        let mut words = Words::default();
+impl BodyTokens {
+    fn of<'a>(texts: impl IntoIterator<Item = &'a str>, catalog: &Catalog) -> BodyTokens {
+        let mut words = BodyTokens::default();
         for text in texts {
             match Tokenizer::new(&PgDialect, text).tokenize() {
                 Ok(mut tokens) => {

@@ -24,7 +24,7 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
         let LogicalPlan::Limit(limit) = &node else { return Ok(Transformed::no(node)) };
         match (limit.get_skip_type()?, limit.get_fetch_type()?) {
             (SkipType::Literal(skip), FetchType::Literal(Some(fetch))) => {
-                node.map_children(|input| told(input, skip.saturating_add(fetch)))
+                node.map_children(|input| pass_limit_down(input, skip.saturating_add(fetch)))
             }
             _ => Ok(Transformed::no(node)),
         }
@@ -38,9 +38,9 @@ fn gives_every_row(plan: &LogicalPlan) -> bool {
 }
 
 /// Tells the SKIP LOCKED node at the top of `plan`, if there is one, that only `enough` rows are needed.
-fn told(plan: LogicalPlan, enough: usize) -> Result<Transformed<LogicalPlan>> {
+fn pass_limit_down(plan: LogicalPlan, enough: usize) -> Result<Transformed<LogicalPlan>> {
     let Some(node) = LockRows::of(&plan).filter(|node| node.skips() && node.enough.is_none()) else {
-        return if gives_every_row(&plan) { plan.map_children(|input| told(input, enough)) } else { Ok(Transformed::no(plan)) };
+        return if gives_every_row(&plan) { plan.map_children(|input| pass_limit_down(input, enough)) } else { Ok(Transformed::no(plan)) };
     };
     let mut node = LockRows { enough: Some(enough), ..node.clone() };
     if !plan_varies(&node.input)? {

@@ -22,11 +22,13 @@ const BY_PLACE: [&str; 4] = ["row_number", "lag", "lead", "ntile"];
 
 /// Adds an explicit ORDER BY to each order-sensitive window function whose input is sorted.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
-    if !contains_node(&plan, |node| Ok(matches!(node, LogicalPlan::Window(window) if window.window_expr.iter().any(goes_by_place))))? {
+    if !contains_node(&plan, |node| {
+        Ok(matches!(node, LogicalPlan::Window(window) if window.window_expr.iter().any(depends_on_input_order)))
+    })? {
         return Ok(plan);
     }
     let changed = plan.transform_up_throughout(|node| match node {
-        LogicalPlan::Window(window) if window.window_expr.iter().any(goes_by_place) => in_order(window),
+        LogicalPlan::Window(window) if window.window_expr.iter().any(depends_on_input_order) => in_order(window),
         other => Ok(Transformed::no(other)),
     })?;
     Ok(changed.data)
@@ -41,7 +43,7 @@ fn function(expr: &Expr) -> Option<&WindowFunction> {
 }
 
 /// Whether an expression is a window function without ORDER BY whose result depends on the order of its input.
-fn goes_by_place(expr: &Expr) -> bool {
+fn depends_on_input_order(expr: &Expr) -> bool {
     function(expr).is_some_and(|function| {
         let (name, frame) = (function.fun.name(), &function.params.window_frame);
         let has_moving_frame =
@@ -53,7 +55,7 @@ fn goes_by_place(expr: &Expr) -> bool {
 fn in_order(window: Window) -> Result<Transformed<LogicalPlan>> {
     let Some((input, keys)) = sorted(window.input.as_ref(), &mut 0)? else { return Ok(Transformed::no(LogicalPlan::Window(window))) };
     let names = NamePreserver::new_for_projection();
-    let functions = window.window_expr.into_iter().map(|expr| match goes_by_place(&expr) {
+    let functions = window.window_expr.into_iter().map(|expr| match depends_on_input_order(&expr) {
         true => {
             let name = names.save(&expr);
             name.restore(with_order(expr.unalias(), &keys))
