@@ -17,7 +17,8 @@ const ROWS_PER_VALUE_MAX: f64 = 1000.0;
 /// Whether a correlated filter is expected to match few rows for each outer row. `outer` lists the outer query's columns. The size of a
 /// range is unknown, so a range qualifies only if its rows are just aggregated (`folds`).
 pub(super) fn finds_few(filter: &Filter, outer: &[Column], folds: bool) -> bool {
-    let compared: Vec<Compared<'_>> = split_conjunction(&filter.predicate).into_iter().flat_map(Compared::of).collect();
+    let compared: Vec<CorrelatedComparison<'_>> =
+        split_conjunction(&filter.predicate).into_iter().flat_map(CorrelatedComparison::of).collect();
     let equal = || compared.iter().filter(|compared| compared.op == Operator::Eq);
     // Then no row belongs to two runs.
     let is_key = |column: &Column| {
@@ -52,7 +53,7 @@ fn uncast(expr: &Expr) -> &Expr {
 }
 
 /// A comparison `own op given` between an expression over the subquery's row and an expression over the outer row.
-struct Compared<'a> {
+struct CorrelatedComparison<'a> {
     own: &'a Expr,
     op: Operator,
     given: &'a Expr,
@@ -60,9 +61,9 @@ struct Compared<'a> {
     is_array: bool,
 }
 
-impl<'a> Compared<'a> {
-    fn of(condition: &'a Expr) -> Vec<Compared<'a>> {
-        let one = |own, op, given| Compared { own, op, given, is_array: false };
+impl<'a> CorrelatedComparison<'a> {
+    fn of(condition: &'a Expr) -> Vec<CorrelatedComparison<'a>> {
+        let one = |own, op, given| CorrelatedComparison { own, op, given, is_array: false };
         let mut all = match condition {
             Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
                 std::iter::once(one(left, *op, right)).chain(op.swap().map(|op| one(right, op, left))).collect()
@@ -72,13 +73,13 @@ impl<'a> Compared<'a> {
             }
             Expr::ScalarFunction(call) => match (call.name(), call.args.as_slice()) {
                 ("quire_any", [Expr::Literal(op, _), own, given]) if op.try_as_str() == Some(Some("=")) => {
-                    vec![Compared { own, op: Operator::Eq, given, is_array: true }]
+                    vec![CorrelatedComparison { own, op: Operator::Eq, given, is_array: true }]
                 }
                 _ => vec![],
             },
             _ => vec![],
         };
-        all.retain(|Compared { own, given, .. }| {
+        all.retain(|CorrelatedComparison { own, given, .. }| {
             own.any_column_refs() && !own.contains_outer() && given.contains_outer() && !given.any_column_refs()
         });
         all

@@ -27,7 +27,7 @@ use crate::SqlError;
 use crate::lower::query::correlation::plan_varies;
 use crate::lower::query::lock_rows::locks_rows;
 use crate::planner::passes::node_expressions::{rewritten, with_plan};
-use crate::planner::subqueries::not_decorrelated::failing::{Asked, behind_correlation, fails_on_other_rows};
+use crate::planner::subqueries::not_decorrelated::failing::{SubqueryUse, behind_correlation, fails_on_other_rows};
 use crate::planner::subqueries::per_row_subqueries::{State, as_call, calls_below, lateral_on_condition, lateral_subquery};
 use crate::planner::subqueries::scalar_subqueries::has_a_row;
 
@@ -54,9 +54,9 @@ pub(crate) fn apply(plan: LogicalPlan, state: &State) -> Result<Transformed<Logi
             other => Ok(Transformed::no(other)),
         })?;
         certain.transform_data(|node| match node {
-            LogicalPlan::Filter(filter) if is_misread(&filter.predicate, Place::Alone, filter.input.schema()) => {
+            LogicalPlan::Filter(filter) if is_misread(&filter.predicate, ConditionPosition::Alone, filter.input.schema()) => {
                 let Filter { predicate, input, .. } = filter;
-                let predicate = with_calls(predicate, Place::Alone, &input.schema().clone(), state)?;
+                let predicate = with_calls(predicate, ConditionPosition::Alone, &input.schema().clone(), state)?;
                 calls_below(Filter::new(predicate, input)).map(Transformed::yes)
             }
             other => Ok(Transformed::no(other)),
@@ -67,7 +67,7 @@ pub(crate) fn apply(plan: LogicalPlan, state: &State) -> Result<Transformed<Logi
 fn has_any(plan: &LogicalPlan) -> Result<bool> {
     contains_node(plan, |node| {
         let is_one = match node {
-            LogicalPlan::Filter(filter) => is_misread(&filter.predicate, Place::Alone, filter.input.schema()),
+            LogicalPlan::Filter(filter) => is_misread(&filter.predicate, ConditionPosition::Alone, filter.input.schema()),
             LogicalPlan::Join(join) => is_lateral_misread(join),
             _ => false,
         };
@@ -84,7 +84,7 @@ fn has_any(plan: &LogicalPlan) -> Result<bool> {
 
 /// The position of a subexpression within a filter's condition.
 #[derive(Clone, Copy, PartialEq)]
-enum Place {
+enum ConditionPosition {
     /// A top-level conjunct of the condition.
     Alone,
     /// Below an OR, where false and NULL still have the same effect.
@@ -93,18 +93,18 @@ enum Place {
     Within,
 }
 
-impl Place {
-    fn below(self, op: Operator) -> Option<Place> {
+impl ConditionPosition {
+    fn below(self, op: Operator) -> Option<ConditionPosition> {
         match op {
-            Operator::And if self != Place::Within => Some(self),
-            Operator::Or if self != Place::Within => Some(Place::Alternative),
+            Operator::And if self != ConditionPosition::Within => Some(self),
+            Operator::Or if self != ConditionPosition::Within => Some(ConditionPosition::Alternative),
             _ => None,
         }
     }
 }
 
 /// Whether a condition has a subquery that DataFusion would decorrelate wrongly.
-fn is_misread(expr: &Expr, place: Place, schema: &DFSchema) -> bool {
+fn is_misread(expr: &Expr, place: ConditionPosition, schema: &DFSchema) -> bool {
     match expr {
         Expr::BinaryExpr(BinaryExpr { left, op, right }) if let Some(below) = place.below(*op) => {
             is_misread(left, below, schema) || is_misread(right, below, schema)
@@ -113,7 +113,7 @@ fn is_misread(expr: &Expr, place: Place, schema: &DFSchema) -> bool {
         Expr::InSubquery(within) => is_in_misread(within, within.negated, place, schema),
         other => {
             let is_misread = |expr: &Expr| match expr {
-                Expr::InSubquery(within) => is_in_misread(within, within.negated, Place::Within, schema),
+                Expr::InSubquery(within) => is_in_misread(within, within.negated, ConditionPosition::Within, schema),
                 Expr::Exists(exists) => is_of_each_row(&exists.subquery, false, schema),
                 Expr::ScalarSubquery(subquery) => is_value_misread(subquery, schema),
                 _ => false,
@@ -124,7 +124,7 @@ fn is_misread(expr: &Expr, place: Place, schema: &DFSchema) -> bool {
 }
 
 /// Replaces the subqueries of a condition that DataFusion would decorrelate wrongly with per-row calls.
-fn with_calls(expr: Expr, place: Place, schema: &DFSchema, state: &State) -> Result<Expr> {
+fn with_calls(expr: Expr, place: ConditionPosition, schema: &DFSchema, state: &State) -> Result<Expr> {
     if !is_misread(&expr, place, schema) {
         return Ok(expr);
     }
@@ -143,10 +143,10 @@ fn with_calls(expr: Expr, place: Place, schema: &DFSchema, state: &State) -> Res
     }
 }
 
-fn is_in_misread(within: &InSubquery, negated: bool, place: Place, schema: &DFSchema) -> bool {
+fn is_in_misread(within: &InSubquery, negated: bool, place: ConditionPosition, schema: &DFSchema) -> bool {
     let InSubquery { expr, subquery, .. } = within;
     // The planner cannot turn a correlated NOT IN into a join at all.
-    if is_of_each_row(subquery, true, schema) || (negated && place == Place::Alone && is_correlated(subquery, schema)) {
+    if is_of_each_row(subquery, true, schema) || (negated && place == ConditionPosition::Alone && is_correlated(subquery, schema)) {
         return true;
     }
     // The left operand becomes part of the join's condition, where a subquery is not decorrelated.
@@ -157,9 +157,9 @@ fn is_in_misread(within: &InSubquery, negated: bool, place: Place, schema: &DFSc
     let may_be_null = of_rows || expr.nullable(schema).unwrap_or(true);
     may_be_null
         && match place {
-            Place::Alone => negated && expr.column_refs().is_empty(),
-            Place::Alternative => negated,
-            Place::Within => true,
+            ConditionPosition::Alone => negated && expr.column_refs().is_empty(),
+            ConditionPosition::Alternative => negated,
+            ConditionPosition::Within => true,
         }
 }
 
@@ -177,7 +177,7 @@ fn is_certain(exists: &Exists) -> bool {
 /// Whether a correlated EXISTS or IN subquery must run for each outer row, because a join would change its result or errors.
 fn is_of_each_row(subquery: &Subquery, of_values: bool, schema: &DFSchema) -> bool {
     let plan = &subquery.subquery;
-    let asked = if of_values { Asked::In } else { Asked::Exists };
+    let asked = if of_values { SubqueryUse::In } else { SubqueryUse::Exists };
     is_correlated(subquery, schema)
         && (gathers(plan, of_values) || depends_on_choice(plan) || has_conditions_on_groups(plan) || fails_on_other_rows(plan, asked))
 }
@@ -192,7 +192,7 @@ fn has_conditions_on_groups(plan: &LogicalPlan) -> bool {
 /// Whether DataFusion would decorrelate a scalar subquery wrongly. The subquery's top aggregate is no obstacle, since the planner's join is
 /// made for it.
 fn is_value_misread(subquery: &Subquery, schema: &DFSchema) -> bool {
-    is_correlated(subquery, schema) && (gives_other_rows(&subquery.subquery) || fails_on_other_rows(&subquery.subquery, Asked::Rows))
+    is_correlated(subquery, schema) && (gives_other_rows(&subquery.subquery) || fails_on_other_rows(&subquery.subquery, SubqueryUse::Rows))
 }
 
 /// Whether a join would give other rows than a scalar or lateral subquery does.
@@ -210,7 +210,7 @@ fn is_lateral_misread(join: &Join) -> bool {
     lateral_subquery(join).is_some_and(|(subquery, _)| {
         let plan = &subquery.subquery;
         // An inner join with USING cannot run for each row.
-        let fails = || (join.on.is_empty() || join.join_type == JoinType::Left) && fails_on_other_rows(plan, Asked::Rows);
+        let fails = || (join.on.is_empty() || join.join_type == JoinType::Left) && fails_on_other_rows(plan, SubqueryUse::Rows);
         is_correlated(subquery, join.left.schema())
             && (gives_other_rows(plan) || makes_more_of_one_row(plan) || selects_varying(plan) || fails())
     })

@@ -113,7 +113,7 @@ pub(crate) fn call(kind: Kind, subquery: &Subquery, operand: Option<Expr>, state
 
 /// The cached results and plans of a subquery call. They persist across batches, since a join or an enclosing subquery may deliver only a
 /// few rows at a time.
-struct Kept {
+struct CallCache {
     session: SessionState,
     plans: SubqueryPlans,
     /// The cached results, keyed by the call's arguments. Empty for a volatile subquery.
@@ -126,7 +126,7 @@ struct Kept {
     values: Option<(Vec<ScalarValue>, SubqueryValues)>,
 }
 
-impl Kept {
+impl CallCache {
     fn remember(&mut self, given: Vec<ScalarValue>, answer: ScalarValue) {
         self.bytes += answer.size() + ScalarValue::size_of_vec(&given);
         self.answers.insert(given, answer);
@@ -151,7 +151,7 @@ impl Kept {
     }
 }
 
-impl fmt::Debug for Kept {
+impl fmt::Debug for CallCache {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Kept").field("answers", &self.answers.len()).finish_non_exhaustive()
     }
@@ -168,7 +168,7 @@ struct Apply {
     state: State,
     signature: Signature,
     /// The idle caches of the call: one for each partition that has called it. A plan with subquery calls serves one statement only.
-    kept: Mutex<Vec<Kept>>,
+    kept: Mutex<Vec<CallCache>>,
 }
 
 impl PartialEq for Apply {
@@ -213,7 +213,7 @@ impl Apply {
     fn answers(&self, args: ScalarFunctionArgs) -> BoxFuture<'_, Result<ColumnarValue>> {
         async move {
             let kept = self.kept.lock().pop();
-            let mut kept = kept.map_or_else(|| self.nothing_kept(), Ok)?;
+            let mut kept = kept.map_or_else(|| self.new_cache(), Ok)?;
             let answers = self.of_rows(&args, &mut kept).await?;
             kept.batches += 1;
             if kept.bytes > ANSWERS_BYTES_MAX {
@@ -225,7 +225,7 @@ impl Apply {
         .boxed()
     }
 
-    fn nothing_kept(&self) -> Result<Kept> {
+    fn new_cache(&self) -> Result<CallCache> {
         let gone = || DataFusionError::Internal("the session of this query is gone".into());
         let mut session = self.state.upgrade().ok_or_else(gone)?.read().clone();
         // Functions get the session's time zone and types only after this call.
@@ -234,10 +234,10 @@ impl Apply {
             session.config_mut().options_mut().execution.target_partitions = 1;
         }
         let plans = SubqueryPlans::new(&self.plan, &self.columns, matches!(self.kind, Kind::Exists { .. }), &self.state)?;
-        Ok(Kept { session, plans, answers: HashMap::new(), bytes: 0, batches: 0, is_one_by_one: false, values: None })
+        Ok(CallCache { session, plans, answers: HashMap::new(), bytes: 0, batches: 0, is_one_by_one: false, values: None })
     }
 
-    async fn of_rows(&self, args: &ScalarFunctionArgs, kept: &mut Kept) -> Result<ArrayRef> {
+    async fn of_rows(&self, args: &ScalarFunctionArgs, kept: &mut CallCache) -> Result<ArrayRef> {
         let arrays = args.args.iter().map(|a| Ok(with_few_buffers(&a.to_array(args.number_rows)?)?)).collect::<Result<Vec<_>>>()?;
         let (wanted, arrays) = arrays.split_first().ok_or_else(|| DataFusionError::Internal("a subquery's call has arguments".into()))?;
         let wanted = as_int32_array(wanted)?;
@@ -315,7 +315,7 @@ impl Apply {
     }
 
     /// Computes and caches the results that are not cached yet. The subquery must not be volatile.
-    async fn find_answers(&self, asked: &[Option<Vec<ScalarValue>>], kept: &mut Kept) -> Result<()> {
+    async fn find_answers(&self, asked: &[Option<Vec<ScalarValue>>], kept: &mut CallCache) -> Result<()> {
         // IN may look for several values among the rows of one run.
         let (mut runs, mut numbers): (Vec<Vec<&Vec<ScalarValue>>>, _) = (vec![], HashMap::new());
         for given in asked.iter().flatten().filter(|given| !kept.answers.contains_key(*given)) {

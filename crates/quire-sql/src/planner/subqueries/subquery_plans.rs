@@ -41,8 +41,8 @@ pub(crate) struct SubqueryPlans {
     state: State,
     /// Whether the subquery always returns the same rows for the same outer values.
     pub(crate) is_same_each_time: bool,
-    planned: Tally,
-    open: Tally,
+    planned: RunTotals,
+    open: RunTotals,
     /// The subquery's generic operators: `None` before planning them was tried, `Some(None)` if they cannot be used.
     operators: Option<Option<SubqueryOperators>>,
     /// The optimized plans of a volatile subquery, by outer values. Only such a subquery runs again for the same values.
@@ -51,12 +51,12 @@ pub(crate) struct SubqueryPlans {
 
 /// Counts a subquery's runs and the table rows that they have scanned.
 #[derive(Default)]
-struct Tally {
+struct RunTotals {
     runs: u64,
     rows: u64,
 }
 
-impl Tally {
+impl RunTotals {
     fn add(&mut self, ended: &Arc<dyn ExecutionPlan>) {
         self.runs += 1;
         self.rows += rows_scanned(ended);
@@ -80,8 +80,8 @@ impl SubqueryPlans {
             columns: columns.to_vec(),
             state: state.clone(),
             is_same_each_time: !plan_varies(subquery)?,
-            planned: Tally::default(),
-            open: Tally::default(),
+            planned: RunTotals::default(),
+            open: RunTotals::default(),
             operators: contains_node(subquery, is_certified)?.then_some(None),
             optimized: HashMap::new(),
         })

@@ -22,7 +22,7 @@ use crate::planner::subqueries::scalar_subqueries::query_of;
 
 /// How the outer query uses a subquery's result.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Asked {
+pub(super) enum SubqueryUse {
     /// The outer query reads the subquery's rows, as a scalar value or through LATERAL.
     Rows,
     Exists,
@@ -30,15 +30,15 @@ pub(super) enum Asked {
 }
 
 /// Whether a join would compute an expression that may fail for rows that the correlation does not select.
-pub(super) fn fails_on_other_rows(subquery: &LogicalPlan, asked: Asked) -> bool {
-    let read = if asked == Asked::Exists { HashSet::new() } else { subquery.schema().columns().into_iter().collect() };
+pub(super) fn fails_on_other_rows(subquery: &LogicalPlan, asked: SubqueryUse) -> bool {
+    let read = if asked == SubqueryUse::Exists { HashSet::new() } else { subquery.schema().columns().into_iter().collect() };
     // Each run would compute a WITH query with volatile values anew.
     fails_below(subquery, read, asked) && !subquery.exists(|node| Ok(is_once(node))).unwrap_or(true)
 }
 
 /// Whether a node or its inputs compute an expression that may fail. `read` holds the columns that the nodes above read; the optimizer
 /// drops the others, such as the unused columns of a view.
-fn fails_below(node: &LogicalPlan, mut read: HashSet<Column>, asked: Asked) -> bool {
+fn fails_below(node: &LogicalPlan, mut read: HashSet<Column>, asked: SubqueryUse) -> bool {
     // `(a, b) IN (SELECT …)` has become an EXISTS over this relation. PostgreSQL, too, computes an uncorrelated subquery for all its rows.
     if matches!(node, LogicalPlan::SubqueryAlias(rows) if rows.alias.table() .starts_with(COMPARED_ROWS)) {
         return false;
@@ -54,7 +54,7 @@ fn fails_below(node: &LogicalPlan, mut read: HashSet<Column>, asked: Asked) -> b
         LogicalPlan::Filter(filter) => {
             let conditions = split_conjunction(&filter.predicate);
             // PostgreSQL, too, computes a sole correlation for all rows, and the keys of a semi join.
-            let are_keys = asked != Asked::Rows || conditions.iter().filter(|condition| condition.contains_outer()).count() == 1;
+            let are_keys = asked != SubqueryUse::Rows || conditions.iter().filter(|condition| condition.contains_outer()).count() == 1;
             conditions.into_iter().any(|condition| !(are_keys && condition.contains_outer()) && may_fail(condition, &schema))
         }
         _ => computed.iter().any(|expr| may_fail(expr, &schema)),
