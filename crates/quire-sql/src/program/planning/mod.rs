@@ -66,7 +66,7 @@ struct Planner<'a> {
 enum WithSource {
     /// A WITH query that has one reference, and is planned there as a subquery.
     Inlined(Arc<Query>),
-    Kept(usize),
+    Materialized(usize),
     WorkingTable(usize),
 }
 

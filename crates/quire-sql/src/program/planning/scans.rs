@@ -23,7 +23,7 @@ const ARMS_MAX: usize = 200;
 
 /// One table to scan, with the relation that it is a part of.
 #[derive(Clone, Copy)]
-struct Scanned<'s> {
+struct ScannedTable<'s> {
     stored: &'s StoredRelation,
     table: &'s StoredTable,
 }
@@ -32,10 +32,10 @@ impl Planner<'_> {
     pub(super) fn stored_rows(&mut self, stored: &StoredRelation, mut conditions: Vec<Expr>, goal: Goal<'_>) -> Option<Plan> {
         conditions.splice(..0, stored.policy.iter().cloned());
         match &stored.tables[..] {
-            [table] => self.table_plan(Scanned { stored, table }, conditions, goal),
+            [table] => self.table_plan(ScannedTable { stored, table }, conditions, goal),
             [_, ..] if stored.def.is_partitioned() => self.partitions(stored, &stored.def, &conditions, goal),
             tables => {
-                let plans = tables.iter().map(|table| self.table_plan(Scanned { stored, table }, conditions.clone(), Goal::ALL));
+                let plans = tables.iter().map(|table| self.table_plan(ScannedTable { stored, table }, conditions.clone(), Goal::ALL));
                 plans.collect::<Option<_>>().map(Plan::append)
             }
         }
@@ -46,7 +46,7 @@ impl Planner<'_> {
     fn partitions(&mut self, stored: &StoredRelation, def: &Arc<TableDef>, conditions: &[Expr], goal: Goal<'_>) -> Option<Plan> {
         if !def.is_partitioned() {
             let table = stored.tables.iter().find(|table| table.access.def.id == def.id)?;
-            return self.table_plan(Scanned { stored, table }, conditions.to_vec(), goal);
+            return self.table_plan(ScannedTable { stored, table }, conditions.to_vec(), goal);
         }
         let (catalog, restrictions) = (self.catalog, self.restrictions_of(stored, conditions));
         let partitions = self.context.engine.source.partitions.of(def, catalog).ok()?;
@@ -73,7 +73,7 @@ impl Planner<'_> {
         self.restrictions(conditions, &|id| ids_of(&stored.relation).any(|own| own == id))
     }
 
-    fn table_plan(&mut self, scanned: Scanned<'_>, conditions: Vec<Expr>, goal: Goal<'_>) -> Option<Plan> {
+    fn table_plan(&mut self, scanned: ScannedTable<'_>, conditions: Vec<Expr>, goal: Goal<'_>) -> Option<Plan> {
         self.step()?;
         let (found, cost, shares) = self.best_match(scanned, &conditions, goal);
         let union = if found.is_unique { None } else { self.union_of_arms(scanned, &conditions) };
@@ -90,7 +90,7 @@ impl Planner<'_> {
 
     /// Chooses the cheapest way to read a table. Returns it with its cost and each condition's remaining selectivity. Any index that
     /// narrows the scan beats a full scan, because the table may grow.
-    fn best_match<'s>(&mut self, scanned: Scanned<'s>, conditions: &[Expr], goal: Goal<'_>) -> (IndexMatch<'s>, f64, Vec<f64>) {
+    fn best_match<'s>(&mut self, scanned: ScannedTable<'s>, conditions: &[Expr], goal: Goal<'_>) -> (IndexMatch<'s>, f64, Vec<f64>) {
         let (table, restrictions) = (scanned.table, self.restrictions_of(scanned.stored, conditions));
         let mut shares = vec![DEFAULT_SELECTIVITY; conditions.len()];
         restrictions.iter().for_each(|restriction| shares[restriction.condition] = self.selectivity(table, restriction));
@@ -138,7 +138,7 @@ impl Planner<'_> {
 
     /// Plans an OR condition as a union of index searches, one for each arm. The plan yields a superset of the matching rows, without
     /// duplicates.
-    fn union_of_arms(&mut self, scanned: Scanned<'_>, conditions: &[Expr]) -> Option<Plan> {
+    fn union_of_arms(&mut self, scanned: ScannedTable<'_>, conditions: &[Expr]) -> Option<Plan> {
         let (relation, mut best) = (&scanned.stored.relation, None::<Plan>);
         for condition in conditions.iter().filter(|_| !scanned.table.indexes.is_empty()) {
             let ExprKind::Or(arms) = &condition.kind else { continue };
@@ -161,7 +161,7 @@ impl Planner<'_> {
         Some(best?.then(Operator::Distinct(vec![relation.hidden(HiddenColumn::RowId)])))
     }
 
-    fn scan(&self, Scanned { stored, table }: Scanned<'_>, found: IndexMatch<'_>, mut conditions: Vec<Expr>) -> Plan {
+    fn scan(&self, ScannedTable { stored, table }: ScannedTable<'_>, found: IndexMatch<'_>, mut conditions: Vec<Expr>) -> Plan {
         let (estimate, relation) = (estimate_of(&found), stored.relation.id);
         let source = ScanSource {
             access: table.access.clone(),
@@ -187,7 +187,7 @@ impl Planner<'_> {
         plan.estimated(|estimate| estimate.sorted = found.sorted)
     }
 
-    fn with_hidden_columns(&self, plan: Plan, Scanned { stored, table }: Scanned<'_>) -> Plan {
+    fn with_hidden_columns(&self, plan: Plan, ScannedTable { stored, table }: ScannedTable<'_>) -> Plan {
         let (relation, mut values) = (&stored.relation, Vec::from_iter(self.whole_row(&stored.relation)));
         for column in [HiddenColumn::TableOid, HiddenColumn::Xmax, HiddenColumn::Cmin, HiddenColumn::Cmax] {
             if self.survey.reads_hidden(relation.id, column) || stored.lock.is_some() && stored.tables.len() > 1 {

@@ -33,7 +33,7 @@ impl Planner<'_> {
             let plan = if is_recursive { self.recursion(id, number, *query, &outputs) } else { self.query(*query, &outputs, Goal::ALL) };
             self.with[number].plan = plan.filter(|plan| self.is_small(plan, Goal::ALL))?;
             correlated.extend((!reads.is_empty()).then_some(number));
-            self.with_sources.insert(id, (WithSource::Kept(number), reads));
+            self.with_sources.insert(id, (WithSource::Materialized(number), reads));
         }
         Some(correlated)
     }
@@ -55,7 +55,7 @@ impl Planner<'_> {
         match self.with_sources.get(&id)?.0 {
             WithSource::Inlined(_) => None,
             WithSource::WorkingTable(number) => Some(Plan::leaf(Operator::With { number, ids, is_working_table: true }, WORKING_ROWS)),
-            WithSource::Kept(number) => {
+            WithSource::Materialized(number) => {
                 let of_query = self.with[number].plan.estimate;
                 let scan = Plan::leaf(Operator::With { number, ids, is_working_table: false }, of_query.rows);
                 Some(scan.estimated(|estimate| (estimate.is_single, estimate.has_effects) = (of_query.is_single, of_query.has_effects)))
