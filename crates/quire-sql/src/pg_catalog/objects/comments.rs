@@ -33,9 +33,9 @@ const PG_TRIGGER: i64 = 2620;
 const PG_NAMESPACE: i64 = 2615;
 
 /// The address of a commented object: the oid of its catalog, its own oid, and a column number or 0.
-type Place = (i64, i64, i64);
+type CommentAddress = (i64, i64, i64);
 
-fn place(catalog: &Catalog, target: &CommentTarget) -> Option<Place> {
+fn place(catalog: &Catalog, target: &CommentTarget) -> Option<CommentAddress> {
     Some(match target {
         CommentTarget::Database(id) => (PG_DATABASE, database_oid(*id), 0),
         CommentTarget::Schema(id) => (PG_NAMESPACE, id.0.into(), 0),
@@ -75,7 +75,7 @@ fn is_shared(class: i64) -> bool {
     matches!(class, PG_DATABASE | PG_AUTHID)
 }
 
-fn placed(catalog: &Catalog) -> impl Iterator<Item = (Place, &str)> {
+fn placed(catalog: &Catalog) -> impl Iterator<Item = (CommentAddress, &str)> {
     let of_text = catalog
         .own_text_objects()
         .filter_map(|object| Some(((text_objects::class_of(object.kind()), object.oid.into(), 0), object.comment.as_deref()?)));
