@@ -21,7 +21,7 @@ use crate::pg_catalog::functions::object_names;
 use crate::pg_catalog::functions::object_names::schema_oid;
 use crate::pg_catalog::functions::udf::{Body, argument, oids, register_all, text_of, wrong_argument};
 use crate::pg_catalog::rows::{Row, int, oid, oids as oid_list, text, texts, truth};
-use crate::pg_catalog::visible_catalog::Seen;
+use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::postgres::oids::database_oid;
 use crate::postgres::oids::{database_of_oid, schema_name};
 use crate::transaction::scope::ScopeCell;
@@ -426,11 +426,11 @@ fn on(
     args: &[ArrayRef],
     rows: usize,
     kind: ObjectKind,
-    find: impl Fn(&Seen<'_>, Name) -> Result<Option<RightsTarget>, SqlError>,
+    find: impl Fn(&VisibleCatalog<'_>, Name) -> Result<Option<RightsTarget>, SqlError>,
 ) -> Result<ArrayRef, SqlError> {
     let (roles, args) = asked_roles(cell, args, 2, rows)?;
     let (scope, path) = (cell.get(), cell.settings().lock().search_path());
-    let seen = Seen::of(cell, &scope, &path);
+    let seen = VisibleCatalog::of(cell, &scope, &path);
     let wanted = text_of(argument(args, 1)?)?;
     let mut out = vec![];
     for ((name, role), wanted) in names(argument(args, 0)?)?.into_iter().zip(roles).zip(wanted.as_string::<i32>()) {
@@ -455,7 +455,7 @@ fn on(
 fn on_relations(cell: &ScopeCell, args: &[ArrayRef], rows: usize, kind: ObjectKind, any_column: bool) -> Result<ArrayRef, SqlError> {
     let (roles, args) = asked_roles(cell, args, 2, rows)?;
     let (scope, path) = (cell.get(), cell.settings().lock().search_path());
-    let seen = Seen::of(cell, &scope, &path);
+    let seen = VisibleCatalog::of(cell, &scope, &path);
     let (ids, wanted) = (oids(&seen, argument(args, 0)?)?, text_of(argument(args, 1)?)?);
     let mut out = vec![];
     for ((id, role), wanted) in ids.iter().zip(roles).zip(wanted.as_string::<i32>()) {
@@ -488,7 +488,7 @@ fn on_system_relation(catalog: &Catalog, id: i64, role: RoleId, wanted: &[(Right
 fn on_columns(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SqlError> {
     let (roles, args) = asked_roles(cell, args, 3, rows)?;
     let (scope, path) = (cell.get(), cell.settings().lock().search_path());
-    let seen = Seen::of(cell, &scope, &path);
+    let seen = VisibleCatalog::of(cell, &scope, &path);
     let (ids, columns) = (oids(&seen, argument(args, 0)?)?, names(argument(args, 1)?)?);
     let wanted = text_of(argument(args, 2)?)?;
     let mut out = vec![];

@@ -14,7 +14,7 @@ use quire_types::{
 use crate::lower::definitions::columns_read;
 use crate::lower::environment::SessionEnvironment;
 use crate::pg_catalog::rows::text;
-use crate::pg_catalog::visible_catalog::Seen;
+use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::transaction::scope::ScopeCell;
 
 /// The kinds of expressions that the catalogs refer to.
@@ -46,7 +46,7 @@ impl Node {
 
 /// Implements `pg_get_expr`: formats the expression that a `pg_node_tree` value refers to. A partition bound is stored as text, and is
 /// returned unchanged.
-pub(super) fn expression(seen: &Seen<'_>, node: &str, pretty: bool) -> Option<String> {
+pub(super) fn expression(seen: &VisibleCatalog<'_>, node: &str, pretty: bool) -> Option<String> {
     let Some(reference) = node.strip_prefix('{') else { return Some(node.into()) };
     let mut words = reference.strip_suffix('}')?.split(' ');
     let (kind, owner, place): (&str, u32, usize) = (words.next()?, words.next()?.parse().ok()?, words.next()?.parse().ok()?);
@@ -112,7 +112,7 @@ pub(super) fn view_query(cell: &ScopeCell, view: &ViewDef) -> Option<Query> {
 }
 
 /// Formats a view's query, for `pg_get_viewdef`.
-pub(super) fn view(seen: &Seen<'_>, view: &ViewDef, pretty: bool, wrap: Option<i64>) -> String {
+pub(super) fn view(seen: &VisibleCatalog<'_>, view: &ViewDef, pretty: bool, wrap: Option<i64>) -> String {
     let names: Vec<String> = match view.rows_in().and_then(|rows| seen.catalog.tables.get(&rows)) {
         Some(rows) => rows.columns.iter().map(|column| column.name.clone()).collect(),
         None => view.columns.iter().map(|(name, _)| name.clone()).collect(),
@@ -124,7 +124,7 @@ pub(super) fn view(seen: &Seen<'_>, view: &ViewDef, pretty: bool, wrap: Option<i
 }
 
 /// Returns a view's columns. Their domains and fractional-second precision are not stored in the catalog, and are derived from the query.
-pub(super) fn view_columns(seen: &Seen<'_>, view: &ViewDef) -> Vec<ColumnDef> {
+pub(super) fn view_columns(seen: &VisibleCatalog<'_>, view: &ViewDef) -> Vec<ColumnDef> {
     let mut columns = quire_binder::tree::as_table(view).columns;
     columns
         .iter_mut()

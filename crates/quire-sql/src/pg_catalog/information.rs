@@ -16,7 +16,7 @@ use crate::pg_catalog::functions::updatable::{CHANGES, INSERT, is_updatable_colu
 use crate::pg_catalog::objects::text_objects;
 use crate::pg_catalog::objects::{domains, routines, sequences, triggers, types};
 use crate::pg_catalog::rows::{Row, count, int, text};
-use crate::pg_catalog::visible_catalog::Seen;
+use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::pg_catalog::{access, information_usage};
 use crate::postgres::oids::schema_name;
 
@@ -24,7 +24,7 @@ use crate::postgres::oids::schema_name;
 const OCTETS_MAX: i64 = 1 << 30;
 
 /// Returns the rows of the `information_schema` relation `name`. Relations for features that Quire lacks are empty.
-pub(super) fn rows(seen: &Seen<'_>, name: &str, role: RoleId) -> Vec<Row> {
+pub(super) fn rows(seen: &VisibleCatalog<'_>, name: &str, role: RoleId) -> Vec<Row> {
     let catalog = seen.catalog;
     match name {
         "routines" => routines::listed(seen),
@@ -85,7 +85,7 @@ pub(super) fn relation(catalog: &Catalog, schema: SchemaId, name: &str) -> Row {
     ])
 }
 
-fn tables(seen: &Seen<'_>) -> Vec<Row> {
+fn tables(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let catalog = seen.catalog;
     let kind = |schema: SchemaId| if schema == TEMP_SCHEMA { "LOCAL TEMPORARY" } else { "BASE TABLE" };
     let tables = plain_tables(catalog).map(|t| (t.schema, t.name.as_str(), kind(t.schema), "YES"));
@@ -101,7 +101,7 @@ fn tables(seen: &Seen<'_>) -> Vec<Row> {
     rows.collect()
 }
 
-fn columns(seen: &Seen<'_>) -> Vec<Row> {
+fn columns(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let catalog = seen.catalog;
     let mut rows = vec![];
     for table in plain_tables(catalog) {
@@ -206,7 +206,7 @@ fn column(catalog: &Catalog, mut row: Row, number: usize, name: &str, ty: SqlTyp
     row
 }
 
-fn views(seen: &Seen<'_>) -> Vec<Row> {
+fn views(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let rows = plain_views(seen.catalog).map(|view| {
         let mut row = relation(seen.catalog, view.schema, &view.name);
         row.insert("view_definition", text(definitions::view(seen, view, false, None)));
@@ -362,7 +362,7 @@ fn rule(action: ReferentialAction) -> &'static str {
 }
 
 /// Returns the rows of `information_schema.constraint_column_usage`. For a foreign key these are the referenced columns.
-fn used_columns(seen: &Seen<'_>) -> Vec<Row> {
+fn used_columns(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let catalog = seen.catalog;
     let mut rows = vec![];
     for table in catalog.tables.values() {
@@ -405,7 +405,7 @@ fn used_tables(catalog: &Catalog) -> Vec<Row> {
     rows
 }
 
-fn checks(seen: &Seen<'_>) -> Vec<Row> {
+fn checks(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let catalog = seen.catalog;
     let mut rows = vec![];
     for table in catalog.tables.values() {

@@ -47,7 +47,7 @@ use crate::SqlError;
 use crate::names::required_rights::secrets_refusal;
 
 use crate::pg_catalog::rows::Row;
-use crate::pg_catalog::visible_catalog::Seen;
+use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::planner::catalog_provider::Database;
 use crate::planner::refused_relation::RefusedRelation;
 use crate::postgres::fixed_rows;
@@ -123,7 +123,7 @@ impl SystemSchema {
             if is_own_view {
                 scope.catalog = Arc::new(access::visible_to(role, &scope.catalog));
             }
-            let seen = Seen::of(&self.cell, &scope, &path);
+            let seen = VisibleCatalog::of(&self.cell, &scope, &path);
             let make = || {
                 let rows = self.rows(&seen, name);
                 // A cancelled statement leaves definitions unprinted, and such rows must not be cached.
@@ -166,7 +166,7 @@ impl SchemaProvider for SystemSchema {
 }
 
 impl SystemSchema {
-    fn rows(&self, seen: &Seen<'_>, name: &str) -> Vec<Row> {
+    fn rows(&self, seen: &VisibleCatalog<'_>, name: &str) -> Vec<Row> {
         if self.schema == "information_schema" {
             let role = self.cell.identity().map_or(PUBLIC, |identity| identity.current);
             return information::rows(seen, name, role);

@@ -22,9 +22,9 @@ const VERSIONS_MAX: usize = 4;
 /// for each query.
 const KEPT_BYTES_MAX: usize = 64 << 20;
 
-pub(crate) struct Known {
+pub(crate) struct CatalogCache {
     catalog: Weak<Catalog>,
-    places: OnceLock<Places>,
+    places: OnceLock<OidIndex>,
     rows: Mutex<Rows>,
 }
 
@@ -40,8 +40,8 @@ struct Rows {
 
 /// An index of a catalog version's relations and constraints, by oid and by name.
 #[derive(Default)]
-struct Places {
-    relations: HashMap<i64, Place>,
+struct OidIndex {
+    relations: HashMap<i64, RelationRef>,
     names: HashMap<SchemaId, HashMap<String, i64>>,
     constraints: HashMap<i64, (TableId, usize)>,
     /// Tables that foreign keys point at.
@@ -50,7 +50,7 @@ struct Places {
 
 /// The user-defined object behind a row of `pg_class`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum RelationRef {
     Table(TableId),
     View(TableId),
     Sequence(TableId),
@@ -60,15 +60,15 @@ pub(crate) enum Place {
     Composite(TypeId),
 }
 
-impl Known {
-    pub(crate) fn of(catalog: &Arc<Catalog>) -> Arc<Known> {
-        static VERSIONS: Mutex<VecDeque<Arc<Known>>> = Mutex::new(VecDeque::new());
+impl CatalogCache {
+    pub(crate) fn of(catalog: &Arc<Catalog>) -> Arc<CatalogCache> {
+        static VERSIONS: Mutex<VecDeque<Arc<CatalogCache>>> = Mutex::new(VecDeque::new());
         let mut versions = VERSIONS.lock();
         versions.retain(|known| known.catalog.strong_count() > 0);
         if let Some(known) = versions.iter().find(|known| known.catalog.as_ptr() == Arc::as_ptr(catalog)) {
             return known.clone();
         }
-        let known = Arc::new(Known { catalog: Arc::downgrade(catalog), places: OnceLock::new(), rows: Mutex::default() });
+        let known = Arc::new(CatalogCache { catalog: Arc::downgrade(catalog), places: OnceLock::new(), rows: Mutex::default() });
         if versions.len() == VERSIONS_MAX {
             versions.pop_front();
         }
@@ -94,12 +94,12 @@ impl Known {
         Ok(rows)
     }
 
-    fn places(&self, catalog: &Catalog) -> &Places {
-        self.places.get_or_init(|| Places::of(catalog))
+    fn places(&self, catalog: &Catalog) -> &OidIndex {
+        self.places.get_or_init(|| OidIndex::of(catalog))
     }
 
     /// Looks up a user-defined relation by its oid in `pg_class`.
-    pub(super) fn relation(&self, catalog: &Catalog, oid: i64) -> Option<Place> {
+    pub(super) fn relation(&self, catalog: &Catalog, oid: i64) -> Option<RelationRef> {
         self.places(catalog).relations.get(&oid).copied()
     }
 
@@ -121,14 +121,14 @@ impl Known {
     }
 }
 
-impl Places {
-    fn of(catalog: &Catalog) -> Places {
-        let mut places = Places::default();
+impl OidIndex {
+    fn of(catalog: &Catalog) -> OidIndex {
+        let mut places = OidIndex::default();
         for table in catalog.tables.values() {
-            places.add(table.id.0.into(), table.schema, &table.name, Place::Table(table.id));
+            places.add(table.id.0.into(), table.schema, &table.name, RelationRef::Table(table.id));
             for (ordinal, name, _) in table.indexes() {
                 let ordinal = ordinal as usize;
-                places.add(index_oid(table, ordinal), table.schema, name, Place::Index(table.id, ordinal));
+                places.add(index_oid(table, ordinal), table.schema, name, RelationRef::Index(table.id, ordinal));
             }
             for (ordinal, constraint) in table.constraints.iter().enumerate() {
                 places.constraints.entry(constraint_oid(table, ordinal)).or_insert((table.id, ordinal));
@@ -138,32 +138,32 @@ impl Places {
             }
         }
         for view in plain_views(catalog) {
-            places.add(view.id.0.into(), view.schema, &view.name, Place::View(view.id));
+            places.add(view.id.0.into(), view.schema, &view.name, RelationRef::View(view.id));
         }
         for sequence in catalog.sequences.values() {
-            places.add(sequence.id.0.into(), sequence.schema, &sequence.name, Place::Sequence(sequence.id));
+            places.add(sequence.id.0.into(), sequence.schema, &sequence.name, RelationRef::Sequence(sequence.id));
         }
         for ty in catalog.types.0.values().filter(|ty| matches!(ty.kind, TypeKind::Composite(_))) {
-            places.add(composite_class_oid(ty.id), ty.schema, &ty.name, Place::Composite(ty.id));
+            places.add(composite_class_oid(ty.id), ty.schema, &ty.name, RelationRef::Composite(ty.id));
         }
         places
     }
 
-    fn add(&mut self, oid: i64, schema: SchemaId, name: &str, place: Place) {
+    fn add(&mut self, oid: i64, schema: SchemaId, name: &str, place: RelationRef) {
         self.relations.entry(oid).or_insert(place);
         self.names.entry(schema).or_default().entry(name.to_string()).or_insert(oid);
     }
 }
 
-impl Place {
+impl RelationRef {
     /// Returns the schema and name of the relation.
     pub(super) fn named(self, catalog: &Catalog) -> Option<(SchemaId, &str)> {
         match self {
-            Place::Table(id) => catalog.tables.get(&id).map(|table| (table.schema, table.name.as_str())),
-            Place::View(id) => catalog.views.get(&id).map(|view| (view.schema, view.name.as_str())),
-            Place::Sequence(id) => catalog.sequences.get(&id).map(|sequence| (sequence.schema, sequence.name.as_str())),
-            Place::Composite(id) => catalog.types.get(id).map(|ty| (ty.schema, ty.name.as_str())),
-            Place::Index(id, ordinal) => {
+            RelationRef::Table(id) => catalog.tables.get(&id).map(|table| (table.schema, table.name.as_str())),
+            RelationRef::View(id) => catalog.views.get(&id).map(|view| (view.schema, view.name.as_str())),
+            RelationRef::Sequence(id) => catalog.sequences.get(&id).map(|sequence| (sequence.schema, sequence.name.as_str())),
+            RelationRef::Composite(id) => catalog.types.get(id).map(|ty| (ty.schema, ty.name.as_str())),
+            RelationRef::Index(id, ordinal) => {
                 let table = catalog.tables.get(&id)?;
                 Some((table.schema, table.constraints.get(ordinal)?.name.as_str()))
             }
@@ -210,19 +210,19 @@ mod tests {
     fn what_is_known_is_of_one_version() {
         let (first, second) = (catalog("a"), catalog("b"));
         for (catalog, name) in [(&first, "a"), (&second, "b"), (&first, "a")] {
-            let known = Known::of(catalog);
-            assert!(Arc::ptr_eq(&known, &Known::of(catalog)));
+            let known = CatalogCache::of(catalog);
+            assert!(Arc::ptr_eq(&known, &CatalogCache::of(catalog)));
             assert_eq!(known.relation_named(catalog, SchemaId(2200), name), Some(20_000));
             assert_eq!(known.relation(catalog, 20_000).and_then(|place| place.named(catalog)), Some((SchemaId(2200), name)));
         }
-        assert_eq!(Known::of(&first).relation_named(&first, SchemaId(2200), "b"), None);
+        assert_eq!(CatalogCache::of(&first).relation_named(&first, SchemaId(2200), "b"), None);
     }
 
     #[test]
     fn rows_are_made_once_for_a_search_path() -> Result<()> {
         let catalog = catalog("a");
         let relation = relations::find("pg_catalog", "pg_namespace").ok_or_else(|| datafusion::common::exec_datafusion_err!("missing"))?;
-        let known = Known::of(&catalog);
+        let known = CatalogCache::of(&catalog);
         let mut made = 0;
         for path in ["public", "public", "other"] {
             let rows = known.rows(relation, (vec![path.to_string()], "UTC".into(), Style::default()), || {

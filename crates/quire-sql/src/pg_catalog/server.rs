@@ -14,7 +14,7 @@ use quire_types::{Catalog, DatabaseDef, PUBLIC, RightsTarget, RoleId, TEMPLATE_D
 use crate::names::materialized_views::{owner, plain_tables, plain_views};
 use crate::pg_catalog::objects::indexes;
 use crate::pg_catalog::rows::{Row, int, oid, oids, text, texts, truth};
-use crate::pg_catalog::visible_catalog::Seen;
+use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::pg_catalog::{access, definitions};
 use crate::postgres::oids::{database_oid, schema_name};
 use crate::transaction::scope::ScopeCell;
@@ -79,18 +79,18 @@ pub(super) fn role(cell: &ScopeCell) -> RoleId {
 }
 
 /// Whether the session's role may read all statistics.
-pub(super) fn sees_all(cell: &ScopeCell, catalog: &Catalog) -> bool {
+pub(super) fn may_read_all_stats(cell: &ScopeCell, catalog: &Catalog) -> bool {
     catalog.access.role_named("pg_read_all_stats").is_some_and(|all| catalog.access.has_rights_of(role(cell), all.id))
 }
 
 /// Whether the session's role may see the statements of another role.
 pub(super) fn sees_statements_of(cell: &ScopeCell, catalog: &Catalog, other: RoleId) -> bool {
-    sees_all(cell, catalog) || catalog.access.has_rights_of(role(cell), other)
+    may_read_all_stats(cell, catalog) || catalog.access.has_rights_of(role(cell), other)
 }
 
 /// Whether the session's role may see what the sessions of a user do.
 pub(super) fn may_watch(cell: &ScopeCell, catalog: &Catalog, user: Option<RoleId>) -> bool {
-    user.map_or_else(|| sees_all(cell, catalog), |user| sees_statements_of(cell, catalog, user))
+    user.map_or_else(|| may_read_all_stats(cell, catalog), |user| sees_statements_of(cell, catalog, user))
 }
 
 /// Returns the rows of `pg_stat_progress_copy` if `of_copies`, otherwise of `pg_stat_progress_create_index`, for this node's sessions.
@@ -207,7 +207,7 @@ pub(super) fn moment(at: Option<i64>) -> ScalarValue {
 }
 
 /// Returns the rows of `pg_tables`.
-pub(super) fn tables(seen: &Seen<'_>) -> Vec<Row> {
+pub(super) fn tables(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let row = |t: &TableDef| {
         Row::from([
             ("schemaname", text(schema_name(seen.catalog, t.schema))),
@@ -223,7 +223,7 @@ pub(super) fn tables(seen: &Seen<'_>) -> Vec<Row> {
 }
 
 /// Returns the rows of `pg_indexes`.
-pub(super) fn indexes(seen: &Seen<'_>) -> Vec<Row> {
+pub(super) fn indexes(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let mut rows = vec![];
     for table in seen.catalog.tables.values() {
         for (ordinal, name, _) in table.indexes() {
@@ -239,7 +239,7 @@ pub(super) fn indexes(seen: &Seen<'_>) -> Vec<Row> {
 }
 
 /// Returns the rows of `pg_views`.
-pub(super) fn views(seen: &Seen<'_>) -> Vec<Row> {
+pub(super) fn views(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let row = |v: &ViewDef| {
         Row::from([
             ("schemaname", text(schema_name(seen.catalog, v.schema))),
@@ -252,7 +252,7 @@ pub(super) fn views(seen: &Seen<'_>) -> Vec<Row> {
 }
 
 /// Returns the rows of `pg_matviews`.
-pub(super) fn materialized_views(seen: &Seen<'_>) -> Vec<Row> {
+pub(super) fn materialized_views(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let row = |(table, query): (&TableDef, &ViewDef)| {
         Row::from([
             ("schemaname", text(schema_name(seen.catalog, table.schema))),

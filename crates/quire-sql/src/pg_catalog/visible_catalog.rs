@@ -11,22 +11,22 @@ use sqlparser::ast::ObjectName;
 
 use crate::SqlError;
 use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};
-use crate::pg_catalog::row_cache::{Known, system_relation};
+use crate::pg_catalog::row_cache::{CatalogCache, system_relation};
 use crate::postgres::oids::{schema_name, system_class_oid};
 use crate::postgres::relations;
 use crate::transaction::scope::{Scope, ScopeCell};
 
-pub(crate) struct Seen<'a> {
+pub(crate) struct VisibleCatalog<'a> {
     pub(crate) cell: &'a ScopeCell,
     pub(crate) catalog: &'a Catalog,
     pub(crate) view: &'a View,
     pub(crate) path: &'a [String],
-    pub(super) known: Arc<Known>,
+    pub(super) known: Arc<CatalogCache>,
 }
 
-impl<'a> Seen<'a> {
-    pub(crate) fn of(cell: &'a ScopeCell, scope: &'a Scope, path: &'a [String]) -> Seen<'a> {
-        Seen { cell, catalog: &scope.catalog, view: &scope.view, path, known: Known::of(&scope.catalog) }
+impl<'a> VisibleCatalog<'a> {
+    pub(crate) fn of(cell: &'a ScopeCell, scope: &'a Scope, path: &'a [String]) -> VisibleCatalog<'a> {
+        VisibleCatalog { cell, catalog: &scope.catalog, view: &scope.view, path, known: CatalogCache::of(&scope.catalog) }
     }
 
     fn schema_named(&self, name: &str) -> Option<SchemaId> {
@@ -76,7 +76,7 @@ impl<'a> Seen<'a> {
     }
 }
 
-impl Seen<'_> {
+impl VisibleCatalog<'_> {
     /// Returns the resolver for the names of collations and text search objects.
     pub(super) fn text_names(&self) -> TextNames<'_> {
         TextNames { catalog: self.catalog, path: self.path }

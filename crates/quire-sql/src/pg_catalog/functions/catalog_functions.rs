@@ -22,7 +22,7 @@ use crate::pg_catalog::functions::udf::{
 };
 use crate::pg_catalog::functions::{sizes, updatable};
 use crate::pg_catalog::objects::{comments, constraints, indexes, partitions, policies, procs, routines, text_objects, triggers, types};
-use crate::pg_catalog::visible_catalog::Seen;
+use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::postgres::builtin_types;
 use crate::transaction::scope::ScopeCell;
 
@@ -144,16 +144,20 @@ const ALWAYS: [&str; 15] = [
 
 /// The optional arguments of a `pg_get_…` function after the oid: a number, such as a column or a wrap width, and the pretty flag.
 #[derive(Clone, Copy, Default)]
-struct Asked {
+struct DefinitionOptions {
     number: Option<i64>,
     pretty: bool,
 }
 
 /// Evaluates a function from an oid to text for each row. A relation's name is accepted in place of its oid.
-fn described(cell: &ScopeCell, args: &[ArrayRef], of: fn(&Seen<'_>, i64, Asked) -> Option<String>) -> Result<ArrayRef, SqlError> {
+fn described(
+    cell: &ScopeCell,
+    args: &[ArrayRef],
+    of: fn(&VisibleCatalog<'_>, i64, DefinitionOptions) -> Option<String>,
+) -> Result<ArrayRef, SqlError> {
     let scope = cell.get();
     let path = cell.settings().lock().search_path();
-    let seen = Seen::of(cell, &scope, &path);
+    let seen = VisibleCatalog::of(cell, &scope, &path);
     let oids = oids(&seen, argument(args, 0)?)?;
     let number = args.get(1).filter(|a| a.data_type().is_numeric()).map(|a| cast(a, &DataType::Int64)).transpose();
     let number = number.map_err(wrong_argument)?;
@@ -165,13 +169,13 @@ fn described(cell: &ScopeCell, args: &[ArrayRef], of: fn(&Seen<'_>, i64, Asked) 
         .enumerate()
         .map(|(row, oid)| {
             let number = number.filter(|n| n.is_valid(row)).map(|n| n.value(row));
-            of(&seen, oid?, Asked { number, pretty: is_pretty(row) })
+            of(&seen, oid?, DefinitionOptions { number, pretty: is_pretty(row) })
         })
         .collect();
     Ok(Arc::new(text))
 }
 
-fn view_definition(seen: &Seen<'_>, oid: i64, asked: Asked) -> Option<String> {
+fn view_definition(seen: &VisibleCatalog<'_>, oid: i64, asked: DefinitionOptions) -> Option<String> {
     let id = TableId(u32::try_from(oid).ok()?);
     let view = seen.catalog.views.get(&id).or_else(|| query_of(seen.catalog, id))?;
     // A number is the width to wrap at, which asks for the pretty form too.
@@ -197,7 +201,7 @@ fn format_type(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef
 /// Implements `pg_get_expr`.
 fn expression(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
     let (scope, path) = (cell.get(), cell.settings().lock().search_path());
-    let (seen, is_pretty) = (Seen::of(cell, &scope, &path), flags(args, 2)?);
+    let (seen, is_pretty) = (VisibleCatalog::of(cell, &scope, &path), flags(args, 2)?);
     let shown = args[0].as_string_view().iter().enumerate().map(|(row, node)| definitions::expression(&seen, node?, is_pretty(row)));
     Ok(Arc::new(shown.collect::<StringArray>()))
 }
@@ -211,7 +215,7 @@ fn encoding(_: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlE
 /// Implements `pg_function_is_visible`. Built-in functions are always visible.
 fn function_is_visible(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
     let (scope, path) = (cell.get(), cell.settings().lock().search_path());
-    let seen = Seen::of(cell, &scope, &path);
+    let seen = VisibleCatalog::of(cell, &scope, &path);
     let oids = cast(argument(args, 0)?, &DataType::Int64).map_err(wrong_argument)?;
     let is_visible = |oid: Option<i64>| oid.map(|oid| routines::is_visible(&seen, oid).unwrap_or(true));
     Ok(Arc::new(oids.as_primitive::<Int64Type>().iter().map(is_visible).collect::<BooleanArray>()))
@@ -219,14 +223,14 @@ fn function_is_visible(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<
 
 fn table_is_visible(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
     let (scope, path) = (cell.get(), cell.settings().lock().search_path());
-    let seen = Seen::of(cell, &scope, &path);
+    let seen = VisibleCatalog::of(cell, &scope, &path);
     let oids = cast(argument(args, 0)?, &DataType::Int64).map_err(wrong_argument)?;
     Ok(Arc::new(oids.as_primitive::<Int64Type>().iter().map(|oid| seen.is_visible(oid?)).collect::<BooleanArray>()))
 }
 
 fn relation_is_updatable(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
     let scope = cell.get();
-    let oids = oids(&Seen::of(cell, &scope, &[]), argument(args, 0)?)?;
+    let oids = oids(&VisibleCatalog::of(cell, &scope, &[]), argument(args, 0)?)?;
     let with_triggers = flags(args, 1)?;
     let events = |(row, oid): (usize, Option<i64>)| {
         Some(u32::try_from(oid?).map_or(0, |id| updatable::relation_events(TableId(id), with_triggers(row), cell)))
@@ -236,7 +240,7 @@ fn relation_is_updatable(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Resul
 
 fn column_is_updatable(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
     let scope = cell.get();
-    let oids = oids(&Seen::of(cell, &scope, &[]), argument(args, 0)?)?;
+    let oids = oids(&VisibleCatalog::of(cell, &scope, &[]), argument(args, 0)?)?;
     let numbers = cast(argument(args, 1)?, &DataType::Int64).map_err(wrong_argument)?;
     let numbers = numbers.as_primitive::<Int64Type>();
     let with_triggers = flags(args, 2)?;
@@ -254,12 +258,12 @@ fn column_is_updatable(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<
     Ok(Arc::new(oids.iter().enumerate().map(takes).collect::<BooleanArray>()))
 }
 
-type Measure = fn(&Seen<'_>, i64) -> Result<Option<i64>, SqlError>;
+type Measure = fn(&VisibleCatalog<'_>, i64) -> Result<Option<i64>, SqlError>;
 
 fn measured(cell: &ScopeCell, args: &[ArrayRef], measure: Measure) -> Result<ArrayRef, SqlError> {
     let scope = cell.get();
     let path = cell.settings().lock().search_path();
-    let seen = Seen::of(cell, &scope, &path);
+    let seen = VisibleCatalog::of(cell, &scope, &path);
     let size = |oid: Option<i64>| oid.map_or(Ok(None), |oid| measure(&seen, oid));
     Ok(Arc::new(oids(&seen, argument(args, 0)?)?.iter().map(size).collect::<Result<Int64Array, _>>()?))
 }

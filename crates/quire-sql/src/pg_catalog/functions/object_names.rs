@@ -23,7 +23,7 @@ use crate::names::resolver::Resolver;
 use crate::pg_catalog::function_oids;
 use crate::pg_catalog::functions::udf::{Body, register_all};
 use crate::pg_catalog::objects::procs;
-use crate::pg_catalog::visible_catalog::Seen;
+use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::postgres::{builtin_types, oids};
 use crate::transaction::scope::ScopeCell;
 
@@ -43,7 +43,7 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
 /// Implements `to_regclass` and the related functions: returns the oid for each name, or NULL if no object has that name.
 fn found(of: Reg, cell: &ScopeCell, args: &[ArrayRef]) -> Result<ArrayRef, SqlError> {
     let (scope, path) = (cell.get(), cell.settings().lock().search_path());
-    let seen = Seen::of(cell, &scope, &path);
+    let seen = VisibleCatalog::of(cell, &scope, &path);
     let oids = args[0].as_string_view().iter().map(|name| match name.map(|name| oid_of(&seen, of, name)).transpose() {
         Err(error) if error.code.starts_with("42") || error.code == sqlstate::INVALID_SCHEMA_NAME => Ok(None),
         found => found,
@@ -56,10 +56,10 @@ struct SessionNames(Weak<ScopeCell>);
 
 impl SessionNames {
     /// Calls `ask` with the session's view of the catalog. Returns `None` if the session has ended.
-    fn with_seen<T>(&self, ask: impl FnOnce(&Seen<'_>) -> T) -> Option<T> {
+    fn with_seen<T>(&self, ask: impl FnOnce(&VisibleCatalog<'_>) -> T) -> Option<T> {
         let cell = self.0.upgrade()?;
         let (scope, path) = (cell.get(), cell.settings().lock().search_path());
-        Some(ask(&Seen::of(&cell, &scope, &path)))
+        Some(ask(&VisibleCatalog::of(&cell, &scope, &path)))
     }
 }
 
@@ -77,7 +77,7 @@ impl ObjectNames for SessionNames {
     }
 }
 
-pub(crate) fn oid_of(seen: &Seen<'_>, of: Reg, name: &str) -> Result<i64, SqlError> {
+pub(crate) fn oid_of(seen: &VisibleCatalog<'_>, of: Reg, name: &str) -> Result<i64, SqlError> {
     let missing = |what: &str, name: &str| SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("{what} \"{name}\" does not exist"));
     let unqualified = || match split(&object_name(name)?)? {
         (None, name) => Ok(name),
@@ -107,7 +107,7 @@ pub(crate) fn schema_oid(name: &str, catalog: &Catalog) -> Result<i64, SqlError>
     oid.ok_or_else(|| SqlError::new(sqlstate::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist")))
 }
 
-fn type_oid(seen: &Seen<'_>, name: &str) -> Option<i64> {
+fn type_oid(seen: &VisibleCatalog<'_>, name: &str) -> Option<i64> {
     let written = Parser::new(&PgDialect).try_with_sql(name).and_then(|mut parser| parser.parse_data_type());
     let found = written.ok().and_then(|written| Type::named(&written, seen.catalog, seen.path).ok());
     // `pg_type` also lists types that no value can have here.
@@ -115,7 +115,7 @@ fn type_oid(seen: &Seen<'_>, name: &str) -> Option<i64> {
     found.map(|ty| i64::from(ty.oid)).or_else(listed)
 }
 
-fn function_oid(seen: &Seen<'_>, of: Reg, name: &str) -> Result<i64, SqlError> {
+fn function_oid(seen: &VisibleCatalog<'_>, of: Reg, name: &str) -> Result<i64, SqlError> {
     let missing = || SqlError::new(sqlstate::UNDEFINED_FUNCTION, format!("function \"{name}\" does not exist"));
     let (bare, arguments) = match (name.split_once('('), of) {
         (Some(_), Reg::Proc) => return Err(missing()),
@@ -138,11 +138,11 @@ fn function_oid(seen: &Seen<'_>, of: Reg, name: &str) -> Result<i64, SqlError> {
     built_in.map_or_else(|| of_user().map(|function| function.id.0.into()), Ok)
 }
 
-fn name_of(seen: &Seen<'_>, of: Reg, oid: i64) -> String {
+fn name_of(seen: &VisibleCatalog<'_>, of: Reg, oid: i64) -> String {
     if oid == 0 {
         return "-".into();
     }
-    let Seen { catalog, path, .. } = *seen;
+    let VisibleCatalog { catalog, path, .. } = *seen;
     let id = u32::try_from(oid).unwrap_or_default();
     let of_user = || catalog.functions.get(FunctionId(id));
     let name = match of {

@@ -41,7 +41,7 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         let pauses = pauses(given)?;
         quire_kit::task::wait(cell.get().locks.take_postponed())?;
         let _waiting = cell.own_session().map(|session| session.waits_for(Wait::Sleep));
-        pauses.iter().flatten().try_for_each(|pause| wait_here(*pause))?;
+        pauses.iter().flatten().try_for_each(|pause| sleep_blocking(*pause))?;
         quire_kit::task::wait(after_sleep(cell))?;
         Ok(nothing(pauses.iter().map(Option::is_some)))
     });
@@ -49,7 +49,7 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
     context.register_udf(AsyncScalarUDF::new(Arc::new(sleep)).into_scalar_udf());
     register_function(context, cell, "pg_cancel_backend", DataType::Boolean, |cell, args, _| {
         each_session(args, |pid, _| {
-            let Some(session) = find(cell, pid) else { return Ok(not_there(cell, pid)) };
+            let Some(session) = find(cell, pid) else { return Ok(warn_unknown_pid(cell, pid)) };
             may_signal(cell, &session, "cancel query")?;
             signal(cell, &session, ClusterRequest::Cancel(pid));
             // It may be this very statement.
@@ -61,11 +61,11 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         each_session(args, |pid, timeout| {
             let timeout = u64::try_from(timeout)
                 .map_err(|_| SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "\"timeout\" must not be negative"))?;
-            let Some(session) = find(cell, pid) else { return Ok(not_there(cell, pid)) };
+            let Some(session) = find(cell, pid) else { return Ok(warn_unknown_pid(cell, pid)) };
             may_signal(cell, &session, "terminate process")?;
             signal(cell, &session, ClusterRequest::Terminate(pid));
             if pid == cell.backend_pid() {
-                wait_here(OWN_END)?;
+                sleep_blocking(OWN_END)?;
             }
             Ok(timeout == 0 || is_gone_within(cell, pid, timeout)?)
         })
@@ -112,7 +112,7 @@ fn wanted() -> Result<(), SqlError> {
     cancel::check().map_err(|_| SqlError::cancelled())
 }
 
-fn not_there(cell: &ScopeCell, pid: i32) -> bool {
+fn warn_unknown_pid(cell: &ScopeCell, pid: i32) -> bool {
     cell.settings().lock().warn(format!("PID {pid} is not a PostgreSQL backend process"));
     false
 }
@@ -126,7 +126,7 @@ fn is_gone_within(cell: &ScopeCell, pid: i32, timeout: u64) -> Result<bool, SqlE
             cell.settings().lock().warn(format!("backend with PID {pid} did not terminate within {timeout} {unit}"));
             return Ok(false);
         }
-        wait_here(LOOK_EVERY)?;
+        sleep_blocking(LOOK_EVERY)?;
     }
     Ok(true)
 }
@@ -172,7 +172,7 @@ fn pauses(values: &ArrayRef) -> Result<Vec<Option<Duration>>, SqlError> {
 }
 
 /// Blocks the thread for `pause`, or until the statement is cancelled.
-fn wait_here(pause: Duration) -> Result<(), SqlError> {
+fn sleep_blocking(pause: Duration) -> Result<(), SqlError> {
     if pause.is_zero() {
         return wanted();
     }

@@ -9,8 +9,8 @@ use quire_table::permits::Permit;
 use quire_types::{Catalog, Manifest, SegmentMeta, TableDef};
 
 use crate::SqlError;
-use crate::pg_catalog::row_cache::{Place, system_relation};
-use crate::pg_catalog::visible_catalog::Seen;
+use crate::pg_catalog::row_cache::{RelationRef, system_relation};
+use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::planner::indexes::index_forms::run_forms;
 
 pub(crate) fn table_bytes(view: &View, table: &TableDef) -> u64 {
@@ -18,10 +18,10 @@ pub(crate) fn table_bytes(view: &View, table: &TableDef) -> u64 {
 }
 
 /// Implements `pg_total_relation_size`. Returns `None` if the oid is not a relation.
-pub(super) fn total_bytes(seen: &Seen<'_>, oid: i64) -> Result<Option<i64>, SqlError> {
+pub(super) fn total_bytes(seen: &VisibleCatalog<'_>, oid: i64) -> Result<Option<i64>, SqlError> {
     match seen.known.relation(seen.catalog, oid) {
-        Some(Place::Table(id)) => Ok(seen.catalog.tables.get(&id).map(|table| table_bytes(seen.view, table).cast_signed())),
-        Some(Place::Index(id, ordinal)) => {
+        Some(RelationRef::Table(id)) => Ok(seen.catalog.tables.get(&id).map(|table| table_bytes(seen.view, table).cast_signed())),
+        Some(RelationRef::Index(id, ordinal)) => {
             let Some(table) = seen.catalog.tables.get(&id) else { return Ok(None) };
             let forms = forms_of(seen, table)?;
             run_bytes(seen, table, &|run| forms.iter().any(|form| form.id == run && form.ordinal as usize == ordinal)).map(Some)
@@ -32,20 +32,20 @@ pub(super) fn total_bytes(seen: &Seen<'_>, oid: i64) -> Result<Option<i64>, SqlE
 }
 
 /// Implements `pg_indexes_size`: the bytes of all index runs in a table's segments, including those of dropped indexes.
-pub(super) fn indexes_bytes(seen: &Seen<'_>, oid: i64) -> Result<Option<i64>, SqlError> {
+pub(super) fn indexes_bytes(seen: &VisibleCatalog<'_>, oid: i64) -> Result<Option<i64>, SqlError> {
     match seen.known.relation(seen.catalog, oid) {
-        Some(Place::Table(id)) => seen.catalog.tables.get(&id).map(|table| run_bytes(seen, table, &|_| true)).transpose(),
+        Some(RelationRef::Table(id)) => seen.catalog.tables.get(&id).map(|table| run_bytes(seen, table, &|_| true)).transpose(),
         Some(_) => Ok(Some(0)),
         None => Ok(system_relation(oid).map(|_| 0)),
     }
 }
 
 /// Implements `pg_table_size` and `pg_relation_size`.
-pub(super) fn relation_bytes(seen: &Seen<'_>, oid: i64) -> Result<Option<i64>, SqlError> {
+pub(super) fn relation_bytes(seen: &VisibleCatalog<'_>, oid: i64) -> Result<Option<i64>, SqlError> {
     Ok(total_bytes(seen, oid)?.zip(indexes_bytes(seen, oid)?).map(|(total, indexes)| total - indexes))
 }
 
-fn run_bytes(seen: &Seen<'_>, table: &TableDef, counts: &dyn Fn(RunId) -> bool) -> Result<i64, SqlError> {
+fn run_bytes(seen: &VisibleCatalog<'_>, table: &TableDef, counts: &dyn Fn(RunId) -> bool) -> Result<i64, SqlError> {
     let mut bytes = 0;
     each_footer(seen, table, &mut |_, footer| {
         bytes += footer.run_sizes().filter(|(run, _)| counts(*run)).map(|(_, size)| size.cast_signed()).sum::<i64>();
@@ -55,8 +55,8 @@ fn run_bytes(seen: &Seen<'_>, table: &TableDef, counts: &dyn Fn(RunId) -> bool) 
 
 /// Implements `quire_unindexed_rows`: counts the rows of the segments that lack an index run, and requests that those runs be built.
 /// Returns `None` if the oid is not a table.
-pub(super) fn unindexed_rows(seen: &Seen<'_>, oid: i64) -> Result<Option<i64>, SqlError> {
-    let Some(Place::Table(id)) = seen.known.relation(seen.catalog, oid) else { return Ok(None) };
+pub(super) fn unindexed_rows(seen: &VisibleCatalog<'_>, oid: i64) -> Result<Option<i64>, SqlError> {
+    let Some(RelationRef::Table(id)) = seen.known.relation(seen.catalog, oid) else { return Ok(None) };
     let Some(table) = seen.catalog.tables.get(&id) else { return Ok(None) };
     let (forms, mut waiting) = (forms_of(seen, table)?, 0);
     each_footer(seen, table, &mut |segment, footer| {
@@ -68,13 +68,13 @@ pub(super) fn unindexed_rows(seen: &Seen<'_>, oid: i64) -> Result<Option<i64>, S
     Ok(Some(waiting))
 }
 
-fn forms_of(seen: &Seen<'_>, table: &TableDef) -> Result<Forms, SqlError> {
+fn forms_of(seen: &VisibleCatalog<'_>, table: &TableDef) -> Result<Forms, SqlError> {
     let state = seen.cell.state().ok_or_else(|| SqlError::internal("the session is gone"))?;
     run_forms(&state.read(), seen.cell, seen.cell.source(), table)
 }
 
 /// Visits the footer of each of a table's segments, unless the table is too small to have index runs.
-fn each_footer(seen: &Seen<'_>, table: &TableDef, visit: &mut dyn FnMut(&SegmentMeta, &Footer)) -> Result<(), SqlError> {
+fn each_footer(seen: &VisibleCatalog<'_>, table: &TableDef, visit: &mut dyn FnMut(&SegmentMeta, &Footer)) -> Result<(), SqlError> {
     if seen.view.tables.get(&table.id).is_none_or(|rows| rows.segments.rows() < RUN_ROWS_MIN) {
         return Ok(());
     }

@@ -16,14 +16,14 @@ use quire_syntax::identifiers;
 use quire_types::SqlType;
 
 use crate::SqlError;
-use crate::pg_catalog::visible_catalog::Seen;
+use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::transaction::scope::ScopeCell;
 
 /// The implementation of a session function. It takes the session's scope, the argument arrays and the number of rows.
 pub(crate) type Body = fn(&ScopeCell, &[ArrayRef], usize) -> Result<ArrayRef, SqlError>;
 
 /// A DataFusion UDF whose implementation has access to the session's scope.
-struct OfSession {
+struct SessionUdf {
     name: &'static str,
     returns: DataType,
     body: Body,
@@ -48,7 +48,7 @@ pub(crate) fn of_session(name: &'static str, returns: DataType, cell: &Arc<Scope
         vec![datafusion::logical_expr::TypeSignature::Nullary, datafusion::logical_expr::TypeSignature::VariadicAny],
         Volatility::Volatile,
     );
-    ScalarUDF::from(OfSession { name, returns, body, cell: cell.clone(), signature })
+    ScalarUDF::from(SessionUdf { name, returns, body, cell: cell.clone(), signature })
 }
 
 pub(crate) fn repeat(value: Option<&str>, rows: usize) -> ArrayRef {
@@ -98,7 +98,7 @@ pub(crate) fn nothing(rows: impl Iterator<Item = bool>) -> ArrayRef {
 }
 
 /// Reads an argument as oids, resolving relation names.
-pub(crate) fn oids(seen: &Seen<'_>, array: &ArrayRef) -> Result<Int64Array, SqlError> {
+pub(crate) fn oids(seen: &VisibleCatalog<'_>, array: &ArrayRef) -> Result<Int64Array, SqlError> {
     if !matches!(array.data_type(), DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View) {
         let numbers = cast(array, &DataType::Int64).map_err(wrong_argument)?;
         return Ok(numbers.as_primitive::<Int64Type>().clone());
@@ -126,27 +126,27 @@ pub(super) fn ordinals(array: &ArrayRef) -> Result<ArrayRef, SqlError> {
     made.map(|list| Arc::new(list) as ArrayRef).map_err(wrong_argument)
 }
 
-impl fmt::Debug for OfSession {
+impl fmt::Debug for SessionUdf {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name)
     }
 }
 
-impl PartialEq for OfSession {
+impl PartialEq for SessionUdf {
     fn eq(&self, other: &Self) -> bool {
         self.name == other.name
     }
 }
 
-impl Eq for OfSession {}
+impl Eq for SessionUdf {}
 
-impl std::hash::Hash for OfSession {
+impl std::hash::Hash for SessionUdf {
     fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
         self.name.hash(state);
     }
 }
 
-impl ScalarUDFImpl for OfSession {
+impl ScalarUDFImpl for SessionUdf {
     fn name(&self) -> &str {
         self.name
     }

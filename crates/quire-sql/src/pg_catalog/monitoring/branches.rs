@@ -8,7 +8,7 @@ use quire_types::{DatabaseId, EventKind, Named, Rights, RightsTarget, SegmentId}
 use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::pg_catalog::rows::{Row, count, figure, oid, text, truth};
-use crate::pg_catalog::server::{moment, sees_all};
+use crate::pg_catalog::server::{may_read_all_stats, moment};
 use crate::transaction::scope::ScopeCell;
 
 /// Returns the rows of `quire_history`: what the commits up to the statement's snapshot did to the tables that the role owns.
@@ -21,11 +21,11 @@ pub(crate) async fn history(client: &StorageClient, cell: &ScopeCell) -> Result<
         ));
     }
     let dropped: HashMap<_, _> = history.events.iter().filter_map(|event| Some((event.table, event.dropped.as_ref()?))).collect();
-    let (sees_all, mut rows) = (sees_all(cell, &catalog), vec![]);
+    let (may_read_all_stats, mut rows) = (may_read_all_stats(cell, &catalog), vec![]);
     for event in &history.events {
         let named =
             event.dropped.clone().or_else(|| Named::table(&catalog, event.table)).or_else(|| dropped.get(&event.table).copied().cloned());
-        let Some(named) = named.filter(|named| sees_all || catalog.access.has_rights_of(role, named.owner)) else { continue };
+        let Some(named) = named.filter(|named| may_read_all_stats || catalog.access.has_rights_of(role, named.owner)) else { continue };
         let mut row = Row::from([
             ("lsn", figure(event.lsn.0)),
             ("time", moment(Some(event.at.0 as i64))),

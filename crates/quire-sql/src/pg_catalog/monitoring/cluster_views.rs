@@ -17,7 +17,7 @@ use crate::pg_catalog::functions::connection;
 use crate::pg_catalog::monitoring::hidden_rows::databases_with_hidden_rows;
 use crate::pg_catalog::monitoring::statements;
 use crate::pg_catalog::rows::{Row, figure, int, oid, text, truth};
-use crate::pg_catalog::server::{self, may_watch, moment, role, sees_all, sees_statements_of};
+use crate::pg_catalog::server::{self, may_read_all_stats, may_watch, moment, role, sees_statements_of};
 use crate::postgres::oids::schema_name;
 use crate::transaction::scope::ScopeCell;
 
@@ -40,7 +40,7 @@ pub(crate) async fn rows(name: &str, client: &StorageClient, cell: &ScopeCell) -
         }
         "quire_nodes" => {
             let (peers, shows_reads) = (cell.open_sessions().peers.as_ref()?.all().await, hiding().is_empty());
-            peers.iter().map(|peer| node(peer, load(&peer.load, shows_reads), sees_all(cell, &catalog))).collect()
+            peers.iter().map(|peer| node(peer, load(&peer.load, shows_reads), may_read_all_stats(cell, &catalog))).collect()
         }
         "quire_load" => match cell.open_sessions().peers.as_ref()?.history().await {
             Ok(samples) => {
@@ -49,7 +49,7 @@ pub(crate) async fn rows(name: &str, client: &StorageClient, cell: &ScopeCell) -
             }
             Err(error) => return Some(Err(client_error(error))),
         },
-        "quire_storage_nodes" => return Some(storage_nodes(client, sees_all(cell, &catalog)).await),
+        "quire_storage_nodes" => return Some(storage_nodes(client, may_read_all_stats(cell, &catalog)).await),
         "quire_tables" => tables(cell, &catalog),
         _ => return None,
     }))

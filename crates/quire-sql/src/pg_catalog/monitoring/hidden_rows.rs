@@ -7,13 +7,13 @@ use std::collections::BTreeSet;
 
 use quire_types::{Catalog, DatabaseId, Need, Rights, RightsTarget};
 
-use crate::pg_catalog::server::{role, sees_all};
+use crate::pg_catalog::server::{may_read_all_stats, role};
 use crate::transaction::scope::ScopeCell;
 
 /// The databases of a catalog in which a policy or a barrier view may hide rows from the current role. There is none for a role that
 /// may read all statistics. Grants do not count here, because the reader may run the statement as another role.
 pub(super) fn databases_with_hidden_rows(cell: &ScopeCell, catalog: &Catalog) -> BTreeSet<DatabaseId> {
-    if sees_all(cell, catalog) {
+    if may_read_all_stats(cell, catalog) {
         return BTreeSet::new();
     }
     let role = role(cell);

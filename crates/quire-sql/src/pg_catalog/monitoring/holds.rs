@@ -13,8 +13,8 @@ pub(crate) async fn rows(client: &StorageClient, cell: &ScopeCell) -> Result<Vec
     let role = cell.identity()?.current;
     let catalog = cell.catalog();
     let access = &catalog.access;
-    let sees_all = access.role_named("pg_read_all_stats").is_some_and(|all| access.has_rights_of(role, all.id));
-    if !sees_all {
+    let may_read_all_stats = access.role_named("pg_read_all_stats").is_some_and(|all| access.has_rights_of(role, all.id));
+    if !may_read_all_stats {
         return Ok(vec![]);
     }
     Ok(client.holds().await.map_err(client_error)?.iter().map(row).collect())

@@ -27,7 +27,9 @@ use crate::postgres::oids::database_oid;
 use crate::transaction::scope::ScopeCell;
 
 pub(crate) fn register(context: &SessionContext, client: &StorageClient) {
-    for (question, arguments) in [(Question::Blockers, 1), (Question::SnapshotBlockers, 1), (Question::IsBlockedBy, 2)] {
+    for (question, arguments) in
+        [(BlockingQuestion::Blockers, 1), (BlockingQuestion::SnapshotBlockers, 1), (BlockingQuestion::IsBlockedBy, 2)]
+    {
         let signature = Signature::any(arguments, Volatility::Volatile);
         context.register_udf(ScalarUDF::from(Blocking { question, signature, client: client.clone() }));
     }
@@ -38,7 +40,7 @@ pub(crate) async fn rows(client: &StorageClient, cell: &ScopeCell) -> Result<Vec
     let locks = client.listed_locks(true).await.map_err(client_error)?;
     let (own, committed) = (cell.catalog(), client.known_view().unwrap_or_default());
     let transactions = locks.iter().filter(|listed| listed.advisory().is_none()).map(|listed| (listed.pid, listed.transaction)).collect();
-    let shown = Shown { catalogs: [&*own, &*committed.catalog], transactions };
+    let shown = LockRowBuilder { catalogs: [&*own, &*committed.catalog], transactions };
     let mut rows: Vec<Row> = locks.iter().flat_map(|listed| shown.rows_of(listed)).collect();
     // As in PostgreSQL, a transaction that changes or locks something holds the lock on its own id.
     let has_id = |listed: &&ListedLock| listed.is_granted && listed.advisory().is_none() && listed.mode != LockMode::AccessShare;
@@ -52,14 +54,14 @@ pub(crate) async fn rows(client: &StorageClient, cell: &ScopeCell) -> Result<Vec
 }
 
 /// The catalogs and transaction ids needed to build the rows of `pg_locks`.
-struct Shown<'a> {
+struct LockRowBuilder<'a> {
     /// The session's own definitions, and the committed ones of all databases.
     catalogs: [&'a Catalog; 2],
     /// The transaction of each pid.
     transactions: BTreeMap<i32, u32>,
 }
 
-impl Shown<'_> {
+impl LockRowBuilder<'_> {
     fn rows_of(&self, listed: &ListedLock) -> Vec<Row> {
         let ListedLock { name, mode, pid, .. } = *listed;
         let wait = Some(listed).filter(|listed| !listed.is_granted);
@@ -136,7 +138,7 @@ fn blockers(locks: &[ListedLock]) -> BTreeMap<i32, Vec<i32>> {
 
 /// The blocking-related question that a SQL function answers about a session's pid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Question {
+enum BlockingQuestion {
     /// `pg_blocking_pids`: which sessions keep a session from getting a lock.
     Blockers,
     /// `pg_safe_snapshot_blocking_pids`: which sessions keep a session from getting a safe snapshot. None ever do, since every snapshot is
@@ -148,7 +150,7 @@ enum Question {
 
 #[derive(Debug)]
 struct Blocking {
-    question: Question,
+    question: BlockingQuestion,
     signature: Signature,
     client: StorageClient,
 }
@@ -171,9 +173,9 @@ impl Hash for Blocking {
 impl ScalarUDFImpl for Blocking {
     fn name(&self) -> &str {
         match self.question {
-            Question::Blockers => "pg_blocking_pids",
-            Question::SnapshotBlockers => "pg_safe_snapshot_blocking_pids",
-            Question::IsBlockedBy => "pg_isolation_test_session_is_blocked",
+            BlockingQuestion::Blockers => "pg_blocking_pids",
+            BlockingQuestion::SnapshotBlockers => "pg_safe_snapshot_blocking_pids",
+            BlockingQuestion::IsBlockedBy => "pg_isolation_test_session_is_blocked",
         }
     }
 
@@ -182,13 +184,13 @@ impl ScalarUDFImpl for Blocking {
     }
 
     fn return_type(&self, _: &[DataType]) -> Result<DataType> {
-        Ok(if self.question == Question::IsBlockedBy { DataType::Boolean } else { DataType::new_list(DataType::Int32, true) })
+        Ok(if self.question == BlockingQuestion::IsBlockedBy { DataType::Boolean } else { DataType::new_list(DataType::Int32, true) })
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let pids = cast(&args.args[0].to_array(args.number_rows)?, &DataType::Int32)?;
         let waits = match self.question {
-            Question::SnapshotBlockers => BTreeMap::new(),
+            BlockingQuestion::SnapshotBlockers => BTreeMap::new(),
             _ => blockers(&task::wait(self.client.listed_locks(false)).map_err(|error| sql_error(client_error(error)))?),
         };
         let blockers = pids.as_primitive::<Int32Type>().iter().map(|pid| Some(waits.get(&pid?).map_or(&[][..], Vec::as_slice)));

@@ -13,7 +13,7 @@ use crate::SqlError;
 use crate::pg_catalog::functions::udf::{nothing, register_function};
 use crate::pg_catalog::monitoring::hidden_rows::has_hidden_rows;
 use crate::pg_catalog::rows::{Row, count, figure, oid, text};
-use crate::pg_catalog::visible_catalog::Seen;
+use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::postgres::oids::{database_oid, index_oid, schema_name};
 use crate::transaction::scope::ScopeCell;
 
@@ -24,7 +24,7 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
     });
     register_function(context, cell, "pg_stat_get_numscans", DataType::Int64, |cell, args, _| {
         let scope = cell.get();
-        let seen = Seen::of(cell, &scope, &[]);
+        let seen = VisibleCatalog::of(cell, &scope, &[]);
         let of_tables = tables(&seen, cell).into_iter().map(|row| (row.number("relid"), row.number("seq_scan")));
         let of_indexes = indexes(seen.catalog, cell).into_iter().map(|row| (row.number("indexrelid"), row.number("idx_scan")));
         let scans: std::collections::HashMap<_, _> = of_tables.chain(of_indexes).collect();
@@ -64,7 +64,7 @@ fn fetched(usage: &TableUsage) -> u64 {
 }
 
 /// Returns the rows of `pg_stat_…_tables` and `pg_statio_…_tables`. Indexes have no pages, and nothing is ever vacuumed or analyzed.
-pub(crate) fn tables(seen: &Seen<'_>, cell: &ScopeCell) -> Vec<Row> {
+pub(crate) fn tables(seen: &VisibleCatalog<'_>, cell: &ScopeCell) -> Vec<Row> {
     let usage_of = visible_usage(cell);
     let row = |table: &Arc<TableDef>| {
         let (usage, rows) = (usage_of(table.id), seen.view.tables.get(&table.id));

@@ -25,7 +25,7 @@ use crate::pg_catalog::definitions::{self, Node};
 use crate::pg_catalog::functions::sizes::table_bytes;
 use crate::pg_catalog::objects::{domains, indexes, partitions, types};
 use crate::pg_catalog::rows::{Row, count, int, oid, text, texts, truth};
-use crate::pg_catalog::visible_catalog::Seen;
+use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::planner::sequence_relation;
 use crate::postgres::builtin_types;
 use crate::postgres::oids::{composite_class_oid, default_oid, index_oid, row_type_oid};
@@ -58,7 +58,7 @@ fn class(id: i64, name: &str, schema: SchemaId, kind: &str, columns: usize) -> R
 }
 
 /// Returns the `pg_class` rows of user-defined relations.
-pub(crate) fn classes(seen: &Seen<'_>) -> Vec<Row> {
+pub(crate) fn classes(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let catalog = seen.catalog;
     let materialized: Vec<(TableId, bool)> =
         catalog.views.values().filter_map(|view| Some((owner(view)?, view.options.unpopulated))).collect();
@@ -105,7 +105,7 @@ fn owned(mut row: Row, id: TableId, catalog: &Catalog) -> Row {
     row
 }
 
-fn table_class(seen: &Seen<'_>, table: &TableDef) -> Row {
+fn table_class(seen: &VisibleCatalog<'_>, table: &TableDef) -> Row {
     let mut row = class(table.id.0.into(), &table.name, table.schema, "r", table.columns.len());
     let is_check = |kind: &ConstraintKind| matches!(kind, ConstraintKind::Check(_));
     row.insert("reltype", oid(row_type_oid(table.id.0)));
@@ -132,7 +132,7 @@ fn table_class(seen: &Seen<'_>, table: &TableDef) -> Row {
 }
 
 /// Returns `pg_class` rows with `reltuples` and `relpages` set to the tables' current sizes.
-pub(crate) fn with_sizes(rows: &RecordBatch, seen: &Seen<'_>) -> Result<RecordBatch> {
+pub(crate) fn with_sizes(rows: &RecordBatch, seen: &VisibleCatalog<'_>) -> Result<RecordBatch> {
     let schema = rows.schema();
     let number = |name: &str| Ok::<_, DataFusionError>(schema.index_of(name)?);
     let (oids, of_rows, of_pages) = (number("oid")?, number("reltuples")?, number("relpages")?);
@@ -225,7 +225,7 @@ fn typed_attribute(relation: i64, number: usize, name: &str, ty: SqlType, not_nu
 }
 
 /// Returns the `pg_attribute` rows of user-defined relations.
-pub(crate) fn attributes(seen: &Seen<'_>) -> Vec<Row> {
+pub(crate) fn attributes(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let catalog = seen.catalog;
     let mut rows = vec![];
     for table in catalog.tables.values() {
@@ -314,7 +314,7 @@ fn system_columns(table: i64) -> impl Iterator<Item = Row> {
 }
 
 /// Returns the rows of `pg_attrdef`.
-pub(crate) fn defaults(seen: &Seen<'_>) -> Vec<Row> {
+pub(crate) fn defaults(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let mut rows = vec![];
     for table in seen.catalog.tables.values() {
         for (i, column) in table.columns.iter().enumerate() {

@@ -16,7 +16,7 @@ use crate::pg_catalog::functions::udf;
 use crate::pg_catalog::functions::udf::{argument, text_of, wrong_argument};
 use crate::pg_catalog::objects::{extensions, text_objects};
 use crate::pg_catalog::rows::{Row, count, oid, text};
-use crate::pg_catalog::visible_catalog::Seen;
+use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::postgres::oids::{composite_class_oid, constraint_oid, database_oid, domain_check_oid, index_oid};
 use crate::postgres::{fixed_rows, relations};
 use crate::transaction::scope::ScopeCell;
@@ -163,7 +163,7 @@ fn classes(args: &[ArrayRef], position: usize, rows: usize) -> Result<Vec<Option
 pub(crate) fn of_object(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SqlError> {
     let scope = cell.get();
     let path = cell.settings().lock().search_path();
-    let objects = udf::oids(&Seen::of(cell, &scope, &path), argument(args, 0)?)?;
+    let objects = udf::oids(&VisibleCatalog::of(cell, &scope, &path), argument(args, 0)?)?;
     let (classes, own) = (classes(args, 1, rows)?, own_texts(&scope.catalog));
     let texts = objects.iter().zip(classes).map(|(object, class)| {
         let object = object?;
@@ -191,7 +191,7 @@ pub(crate) fn of_shared_object(cell: &ScopeCell, args: &[ArrayRef], rows: usize)
 pub(crate) fn of_column(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
     let scope = cell.get();
     let path = cell.settings().lock().search_path();
-    let relations = udf::oids(&Seen::of(cell, &scope, &path), argument(args, 0)?)?;
+    let relations = udf::oids(&VisibleCatalog::of(cell, &scope, &path), argument(args, 0)?)?;
     let numbers = cast(argument(args, 1)?, &DataType::Int64).map_err(wrong_argument)?;
     let own = own_texts(&scope.catalog);
     let texts = relations.iter().zip(numbers.as_primitive::<Int64Type>()).map(|(relation, number)| {

@@ -7,7 +7,7 @@ use crate::names::inherited::constraints_below;
 use crate::pg_catalog::definitions::{self, Node};
 use crate::pg_catalog::objects::{domains, indexes};
 use crate::pg_catalog::rows::{Row, count, numbers, oid, oids, text, truth};
-use crate::pg_catalog::visible_catalog::Seen;
+use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::postgres::oids::{constraint_oid, index_oid};
 use crate::postgres::operator_classes::{operator_between, operator_oid};
 
@@ -20,7 +20,7 @@ fn key(table: &TableDef, columns: &[ColumnId]) -> Vec<i16> {
 }
 
 /// Returns the `pg_constraint` rows of tables.
-pub(crate) fn constraints(seen: &Seen<'_>) -> Vec<Row> {
+pub(crate) fn constraints(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let catalog = seen.catalog;
     let mut rows = vec![];
     for table in catalog.tables.values() {
@@ -137,7 +137,7 @@ pub(super) fn column_list(table: &TableDef, columns: &[ColumnId]) -> String {
 }
 
 /// Implements `pg_get_constraintdef`.
-pub(crate) fn constraint_definition(seen: &Seen<'_>, oid: i64, pretty: bool) -> Option<String> {
+pub(crate) fn constraint_definition(seen: &VisibleCatalog<'_>, oid: i64, pretty: bool) -> Option<String> {
     let Some((table, ordinal)) = seen.known.constraint(seen.catalog, oid) else {
         return domains::check_definition(seen, oid, pretty);
     };

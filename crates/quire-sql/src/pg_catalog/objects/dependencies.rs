@@ -21,7 +21,7 @@ use crate::pg_catalog::objects::constraints::{attribute_number, referenced_index
 use crate::pg_catalog::objects::extensions;
 use crate::pg_catalog::objects::text_objects;
 use crate::pg_catalog::rows::{Row, count, oid, text, truth};
-use crate::pg_catalog::visible_catalog::Seen;
+use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::postgres::oids::{composite_class_oid, constraint_oid, default_oid, extension_oid, index_oid, rule_oid};
 use crate::postgres::operator_classes::method_oid;
 
@@ -39,9 +39,9 @@ const OPERATOR_FAMILIES: i64 = 2753;
 const ACCESS_METHODS: i64 = 2601;
 
 /// The address of an object in `pg_depend`: the oid of its catalog, its own oid, and a column number or 0.
-type Thing = (i64, i64, usize);
+type ObjectAddress = (i64, i64, usize);
 
-fn row(thing: Thing, on: Thing, kind: &str) -> Row {
+fn row(thing: ObjectAddress, on: ObjectAddress, kind: &str) -> Row {
     Row::from([
         ("classid", oid(thing.0)),
         ("objid", oid(thing.1)),
@@ -55,9 +55,10 @@ fn row(thing: Thing, on: Thing, kind: &str) -> Row {
 
 /// Returns the objects that a stored SQL text depends on: the user-defined functions, types and relations that it names, and the sequences
 /// that it takes values from.
-fn named_in(sql: &str, catalog: &Catalog) -> Vec<Thing> {
+fn named_in(sql: &str, catalog: &Catalog) -> Vec<ObjectAddress> {
     let is_there = |id: TableId| catalog.tables.contains_key(&id) || catalog.views.contains_key(&id) || catalog.sequences.contains_key(&id);
-    let mut things: Vec<Thing> = relations_named(sql).into_iter().filter(|id| is_there(*id)).map(|id| (CLASSES, id.0.into(), 0)).collect();
+    let mut things: Vec<ObjectAddress> =
+        relations_named(sql).into_iter().filter(|id| is_there(*id)).map(|id| (CLASSES, id.0.into(), 0)).collect();
     // Stored names of functions and types are quoted, and contain a colon.
     for name in sql.split('"').skip(1).step_by(2).filter(|name| name.contains(':')) {
         let digits = name.split(':').nth(1).map(|rest| rest.split(|c: char| !c.is_ascii_digit()).next().unwrap_or_default());
@@ -76,24 +77,24 @@ fn named_in(sql: &str, catalog: &Catalog) -> Vec<Thing> {
     things
 }
 
-fn text_object(kind: TextObjectKind, id: u32) -> Thing {
+fn text_object(kind: TextObjectKind, id: u32) -> ObjectAddress {
     (text_objects::class_of(kind), id.into(), 0)
 }
 
 /// The collation of a column or a domain, if a user has defined it.
-fn user_collation(collation: Option<&Collation>) -> Option<Thing> {
+fn user_collation(collation: Option<&Collation>) -> Option<ObjectAddress> {
     collation.filter(|own| own.builtin_name().is_none()).map(|own| text_object(TextObjectKind::Collation, own.oid))
 }
 
 /// Returns the `pg_depend` address of a column's type or a domain's base type, if that type is user-defined.
-fn user_type(ty: SqlType, domain: Option<TypeId>) -> Option<Thing> {
+fn user_type(ty: SqlType, domain: Option<TypeId>) -> Option<ObjectAddress> {
     domain.or_else(|| ty.of_user()).map(|id| (TYPES, id.0.into(), 0))
 }
 
 /// Returns the rows of `pg_depend`. Relations depend on their schemas, sequences on the columns that own them, row types on tables, tables
 /// on their parents, columns and domains on their types, indexes and constraints on tables and keys, views on what they read, types and
 /// operator classes on their extensions, and every definition on what its text names.
-pub(crate) fn rows(seen: &Seen<'_>) -> Vec<Row> {
+pub(crate) fn rows(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let catalog = seen.catalog;
     let mut rows = vec![];
     for sequence in catalog.sequences.values() {
@@ -158,7 +159,7 @@ pub(crate) fn rows(seen: &Seen<'_>) -> Vec<Row> {
         rows.extend(view.rows_in().is_none().then(|| row((CLASSES, id.into(), 0), (SCHEMAS, view.schema.0.into(), 0), "n")));
     }
     for function in catalog.functions.0.values() {
-        let thing: Thing = (FUNCTIONS, function.id.0.into(), 0);
+        let thing: ObjectAddress = (FUNCTIONS, function.id.0.into(), 0);
         let of_user = function.types().filter(|ty| ty.of_user().is_some() || ty.relation().is_some());
         rows.extend(of_user.map(|ty| {
             let id: i64 = match ty {
@@ -198,7 +199,7 @@ pub(crate) fn rows(seen: &Seen<'_>) -> Vec<Row> {
         rows.extend(brought.map(|thing| row(thing, extension("unaccent"), "e")));
     }
     for object in catalog.own_text_objects() {
-        let mut needed: BTreeSet<Thing> = object.dictionaries().map(|id| text_object(TextObjectKind::Dictionary, id)).collect();
+        let mut needed: BTreeSet<ObjectAddress> = object.dictionaries().map(|id| text_object(TextObjectKind::Dictionary, id)).collect();
         needed.insert((SCHEMAS, object.schema.0.into(), 0));
         rows.extend(needed.into_iter().map(|thing| row(text_object(object.kind(), object.oid), thing, "n")));
     }
@@ -209,7 +210,7 @@ pub(crate) fn rows(seen: &Seen<'_>) -> Vec<Row> {
 }
 
 /// Returns the primary keys that a view groups by. The view depends on them because it may select other columns of their tables.
-fn keys_grouped_by(view: &ViewDef, seen: &Seen<'_>) -> Vec<Thing> {
+fn keys_grouped_by(view: &ViewDef, seen: &VisibleCatalog<'_>) -> Vec<ObjectAddress> {
     let Some(query) = view.sql.contains("GROUP BY").then(|| definitions::view_query(seen.cell, view)).flatten() else { return vec![] };
     let (mut determined, mut keys) = (vec![], vec![]);
     query.walk(&mut |node| {
@@ -233,10 +234,10 @@ fn keys_grouped_by(view: &ViewDef, seen: &Seen<'_>) -> Vec<Thing> {
 
 /// Returns the `pg_depend` rows of a table's constraints and indexes. An index depends on its table or its constraint, and a foreign key on
 /// the key that it refers to. A parallel restore orders its work by these rows.
-fn of_constraints(table: &TableDef, seen: &Seen<'_>) -> Vec<Row> {
+fn of_constraints(table: &TableDef, seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let catalog = seen.catalog;
     let mut rows = vec![];
-    let columns = |of: &TableDef, ids: &[ColumnId]| -> Vec<Thing> {
+    let columns = |of: &TableDef, ids: &[ColumnId]| -> Vec<ObjectAddress> {
         let numbers: Vec<usize> = ids.iter().map(|id| attribute_number(of, *id) as usize).collect();
         // An index on expressions alone depends on the table as a whole.
         let numbers = if numbers.is_empty() { vec![0] } else { numbers };

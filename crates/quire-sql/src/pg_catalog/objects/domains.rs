@@ -9,7 +9,7 @@ use quire_types::{Catalog, ColumnDef, DomainDef, SqlType, TypeDef};
 use crate::names::user_types::domain_default;
 use crate::pg_catalog::definitions::{self, Node};
 use crate::pg_catalog::rows::{Row, int, oid, text, truth};
-use crate::pg_catalog::visible_catalog::Seen;
+use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::postgres::builtin_types;
 use crate::postgres::oids::{domain_check_oid, schema_name};
 
@@ -32,7 +32,7 @@ fn category(ty: SqlType) -> &'static str {
 }
 
 /// Returns the `pg_type` columns that are specific to a domain.
-pub(super) fn type_row(seen: &Seen<'_>, ty: &TypeDef, domain: &DomainDef) -> Row {
+pub(super) fn type_row(seen: &VisibleCatalog<'_>, ty: &TypeDef, domain: &DomainDef) -> Row {
     let base = quire_values::oid_of(domain.ty);
     let info = builtin_types::by_oid(base.into());
     let mut row = Row::from([
@@ -83,7 +83,7 @@ pub(crate) fn checks(catalog: &Catalog) -> Vec<Row> {
 }
 
 /// Implements `pg_get_constraintdef` for the CHECK constraint of a domain.
-pub(super) fn check_definition(seen: &Seen<'_>, id: i64, pretty: bool) -> Option<String> {
+pub(super) fn check_definition(seen: &VisibleCatalog<'_>, id: i64, pretty: bool) -> Option<String> {
     all(seen.catalog).find_map(|(ty, domain)| {
         let (_, (_, sql)) = domain.checks.iter().enumerate().find(|(ordinal, _)| domain_check_oid(ty.id, *ordinal) == id)?;
         Some(format!("CHECK ({})", definitions::shown(seen.cell, Site::Domain(base_of(domain)), sql, pretty)))
@@ -125,7 +125,7 @@ pub(crate) fn of_column(catalog: &Catalog, column: &ColumnDef) -> Option<Row> {
 }
 
 /// Returns the rows of `information_schema.domains`. `of_type` supplies the columns that describe the base type.
-pub(crate) fn domains(seen: &Seen<'_>, of_type: impl Fn(SqlType) -> Row) -> Vec<Row> {
+pub(crate) fn domains(seen: &VisibleCatalog<'_>, of_type: impl Fn(SqlType) -> Row) -> Vec<Row> {
     let catalog = seen.catalog;
     let rows = all(catalog).map(|(ty, domain)| {
         let mut row = of_type(domain.ty);

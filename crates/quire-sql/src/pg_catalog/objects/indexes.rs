@@ -12,9 +12,9 @@ use crate::names::function_calls::placed;
 use crate::pg_catalog::definitions::{self, Node};
 use crate::pg_catalog::objects::constraints::{attribute_number, column_list};
 use crate::pg_catalog::objects::extensions;
-use crate::pg_catalog::row_cache::Place;
+use crate::pg_catalog::row_cache::RelationRef;
 use crate::pg_catalog::rows::{Row, count, numbers, oid, oids, truth};
-use crate::pg_catalog::visible_catalog::Seen;
+use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::postgres::oids::index_oid;
 use crate::postgres::operator_classes::{class_named, default_class, method_name, method_oid};
 use crate::transaction::scope::ScopeCell;
@@ -127,7 +127,7 @@ pub(crate) fn shown_keys(cell: &ScopeCell, table: &TableDef, form: &IndexForm, p
 }
 
 /// Formats an index key with its collation, operator class and order.
-fn whole_key(seen: &Seen<'_>, table: &TableDef, key: &IndexKey, pretty: bool) -> String {
+fn whole_key(seen: &VisibleCatalog<'_>, table: &TableDef, key: &IndexKey, pretty: bool) -> String {
     let mut shown = shown_key(seen.cell, table, key, pretty);
     let is_derived = || collation_of(seen.cell, table, &key.part).is_ok_and(|derived| derived == key.collation);
     if let Some(collation) = key.collation.as_ref().filter(|_| !is_derived()) {
@@ -150,8 +150,8 @@ fn whole_key(seen: &Seen<'_>, table: &TableDef, key: &IndexKey, pretty: bool) ->
 }
 
 /// Implements `pg_get_indexdef`: the whole CREATE INDEX statement if `column` is 0, otherwise that 1-based column.
-pub(crate) fn index_definition(seen: &Seen<'_>, oid: i64, column: i64, pretty: bool) -> Option<String> {
-    let Some(Place::Index(table, ordinal)) = seen.known.relation(seen.catalog, oid) else { return None };
+pub(crate) fn index_definition(seen: &VisibleCatalog<'_>, oid: i64, column: i64, pretty: bool) -> Option<String> {
+    let Some(RelationRef::Index(table, ordinal)) = seen.known.relation(seen.catalog, oid) else { return None };
     let table = seen.catalog.tables.get(&table)?;
     if column == 0 {
         return Some(definition_of_index(seen, table, ordinal, pretty));
@@ -168,7 +168,7 @@ pub(crate) fn index_definition(seen: &Seen<'_>, oid: i64, column: i64, pretty: b
 }
 
 /// Formats an index's CREATE INDEX statement. The pretty form omits the table's schema where possible.
-pub(crate) fn definition_of_index(seen: &Seen<'_>, table: &TableDef, ordinal: usize, pretty: bool) -> String {
+pub(crate) fn definition_of_index(seen: &VisibleCatalog<'_>, table: &TableDef, ordinal: usize, pretty: bool) -> String {
     let index = &table.constraints[ordinal];
     let on = match pretty {
         true => seen.class_name(table.id.0.into()),
@@ -187,7 +187,7 @@ pub(super) fn included(table: &TableDef, form: &IndexForm) -> String {
     if form.included.is_empty() { String::new() } else { format!(" INCLUDE ({})", column_list(table, &form.included)) }
 }
 
-fn rest_of(seen: &Seen<'_>, table: &TableDef, form: &IndexForm, pretty: bool) -> String {
+fn rest_of(seen: &VisibleCatalog<'_>, table: &TableDef, form: &IndexForm, pretty: bool) -> String {
     let included = included(table, form);
     let nulls = if form.nulls_not_distinct { " NULLS NOT DISTINCT" } else { "" };
     let options = options(form);
@@ -204,7 +204,7 @@ fn options(form: &IndexForm) -> String {
 }
 
 /// Formats an EXCLUDE constraint for `pg_get_constraintdef`.
-pub(super) fn exclusion(seen: &Seen<'_>, table: &TableDef, form: &IndexForm, pretty: bool) -> String {
+pub(super) fn exclusion(seen: &VisibleCatalog<'_>, table: &TableDef, form: &IndexForm, pretty: bool) -> String {
     let keys =
         form.keys.iter().zip(&form.excluded).map(|(key, operator)| format!("{} WITH {operator}", whole_key(seen, table, key, pretty)));
     let keys: Vec<String> = keys.collect();

@@ -20,7 +20,7 @@ use crate::pg_catalog::functions::udf::{argument, oids as named_oids};
 use crate::pg_catalog::objects::constraints::attribute_number;
 use crate::pg_catalog::objects::indexes;
 use crate::pg_catalog::rows::{Row, count, numbers, oid, oids, text};
-use crate::pg_catalog::visible_catalog::Seen;
+use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::postgres::oids::index_oid;
 use crate::transaction::scope::ScopeCell;
 
@@ -87,7 +87,7 @@ fn key_texts(cell: &ScopeCell, table: &TableDef, key: &PartitionKey) -> Vec<Stri
 }
 
 /// Implements `pg_get_partkeydef`.
-pub(crate) fn key_definition(seen: &Seen<'_>, oid: i64) -> Option<String> {
+pub(crate) fn key_definition(seen: &VisibleCatalog<'_>, oid: i64) -> Option<String> {
     let table = table_of(seen.catalog, oid)?;
     let key = table.inheritance.key.as_ref()?;
     let strategy = match key.strategy {
@@ -105,7 +105,7 @@ pub(crate) fn key_definition(seen: &Seen<'_>, oid: i64) -> Option<String> {
 }
 
 /// The oid of the collation that compares the bounds of a part, unless the part derives that collation by itself.
-fn other_collation(seen: &Seen<'_>, table: &TableDef, strategy: PartitionStrategy, part: &IndexKey) -> Option<u32> {
+fn other_collation(seen: &VisibleCatalog<'_>, table: &TableDef, strategy: PartitionStrategy, part: &IndexKey) -> Option<u32> {
     let (ty, derived) = (part_type(table, &part.part), collation_of(seen.cell, table, &part.part).ok()?);
     // Earlier releases stored no collation, and have routed the rows of such a table by bytes. A dump must say so to load again.
     let has_rules = ty.is_collatable() && ty != SqlType::Name && seen.catalog.linguistic(derived.as_ref()).is_some();
@@ -141,7 +141,7 @@ pub(crate) fn range_ends(parent: &TableDef, ends: &[RangeEnd], time_context: &Ti
 }
 
 /// Formats a partition's bound as `pg_get_expr` shows `relpartbound`.
-pub(super) fn bound_definition(seen: &Seen<'_>, table: &TableDef) -> Option<String> {
+pub(super) fn bound_definition(seen: &VisibleCatalog<'_>, table: &TableDef) -> Option<String> {
     let bound = table.inheritance.bound.as_ref()?;
     let (parent, time_context) = (seen.catalog.parents(table).next()?, &session_time_context(seen.cell));
     let ends = |ends: &[RangeEnd]| range_ends(parent, ends, time_context);
@@ -158,7 +158,7 @@ pub(super) fn bound_definition(seen: &Seen<'_>, table: &TableDef) -> Option<Stri
 }
 
 /// Implements `pg_get_partition_constraintdef`: the condition that all rows of a partition meet.
-pub(crate) fn constraint_definition(seen: &Seen<'_>, oid: i64) -> Option<String> {
+pub(crate) fn constraint_definition(seen: &VisibleCatalog<'_>, oid: i64) -> Option<String> {
     let table = table_of(seen.catalog, oid)?;
     let mut conditions = vec![];
     let mut child = table;
@@ -262,7 +262,7 @@ pub(crate) fn of_ids(items: &DataType) -> DataType {
 
 fn asked(cell: &ScopeCell, args: &[ArrayRef]) -> Result<(Arc<Catalog>, Vec<Option<i64>>), SqlError> {
     let (scope, path) = (cell.get(), cell.settings().lock().search_path());
-    let found = named_oids(&Seen::of(cell, &scope, &path), argument(args, 0)?)?;
+    let found = named_oids(&VisibleCatalog::of(cell, &scope, &path), argument(args, 0)?)?;
     Ok((scope.catalog.clone(), found.iter().collect()))
 }
 

@@ -12,7 +12,7 @@ use crate::pg_catalog::definitions::{self, Node};
 use crate::pg_catalog::functions::udf;
 use crate::pg_catalog::functions::udf::argument;
 use crate::pg_catalog::rows::{Row, oid, oids, text, texts, truth};
-use crate::pg_catalog::visible_catalog::Seen;
+use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::postgres::oids::schema_name;
 use crate::transaction::scope::ScopeCell;
 
@@ -46,7 +46,7 @@ pub(crate) fn policies(catalog: &Catalog) -> Vec<Row> {
 }
 
 /// Returns the rows of `pg_policies`.
-pub(crate) fn listed(seen: &Seen<'_>) -> Vec<Row> {
+pub(crate) fn listed(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let name = |role: &RoleId| if *role == PUBLIC { "public".to_string() } else { seen.catalog.access.name_of(*role) };
     of_all(seen.catalog, |table, policy| {
         let command = match policy.command {
@@ -72,7 +72,7 @@ pub(crate) fn listed(seen: &Seen<'_>) -> Vec<Row> {
 /// Implements `row_security_active`, for a table given by oid or name.
 pub(crate) fn is_active(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
     let (scope, path) = (cell.get(), cell.settings().lock().search_path());
-    let ids = udf::oids(&Seen::of(cell, &scope, &path), argument(args, 0)?)?;
+    let ids = udf::oids(&VisibleCatalog::of(cell, &scope, &path), argument(args, 0)?)?;
     let (role, catalog) = (cell.identity()?.current, &scope.catalog);
     let is_active = |id: i64| {
         let id = TableId(u32::try_from(id).ok()?);

@@ -14,7 +14,7 @@ use crate::lower::environment::SessionEnvironment;
 use crate::names::functions::{shown_type, value_type};
 use crate::pg_catalog::definitions::{self, Node};
 use crate::pg_catalog::rows::{Row, count, int, oid, oids, text, texts, truth};
-use crate::pg_catalog::visible_catalog::Seen;
+use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::pg_catalog::{access, function_oids};
 use crate::postgres::builtin_types;
 use crate::postgres::oids::schema_name;
@@ -118,7 +118,7 @@ fn row(catalog: &Catalog, function: &FunctionDef) -> Row {
 }
 
 /// Returns the `pg_aggregate` rows of user-defined aggregates.
-pub(crate) fn aggregates(seen: &Seen<'_>) -> Vec<Row> {
+pub(crate) fn aggregates(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let functions = &seen.catalog.functions;
 
     let row = |function: &std::sync::Arc<FunctionDef>| {
@@ -140,11 +140,11 @@ pub(crate) fn aggregates(seen: &Seen<'_>) -> Vec<Row> {
     functions.0.values().filter_map(row).collect()
 }
 
-fn found<'a>(seen: &Seen<'a>, oid: i64) -> Option<&'a FunctionDef> {
+fn found<'a>(seen: &VisibleCatalog<'a>, oid: i64) -> Option<&'a FunctionDef> {
     seen.catalog.functions.get(FunctionId(u32::try_from(oid).ok()?)).map(AsRef::as_ref)
 }
 
-fn shown(seen: &Seen<'_>, arguments: &[&ArgumentDef], with_modes: bool, with_defaults: bool) -> String {
+fn shown(seen: &VisibleCatalog<'_>, arguments: &[&ArgumentDef], with_modes: bool, with_defaults: bool) -> String {
     let argument = |argument: &&ArgumentDef| {
         let mode = match argument.mode {
             ArgumentMode::Out if with_modes => "OUT ",
@@ -161,12 +161,12 @@ fn shown(seen: &Seen<'_>, arguments: &[&ArgumentDef], with_modes: bool, with_def
 }
 
 /// Formats an argument's default as PostgreSQL does: a quoted constant is followed by its type.
-fn shown_default(seen: &Seen<'_>, argument: &ArgumentDef, sql: &str) -> String {
+fn shown_default(seen: &VisibleCatalog<'_>, argument: &ArgumentDef, sql: &str) -> String {
     definitions::shown(seen.cell, Site::Default("", Type::of_function(argument.ty)), sql, false)
 }
 
 /// Implements `pg_get_function_result` for user-defined functions.
-pub(crate) fn result(seen: &Seen<'_>, oid: i64) -> Option<String> {
+pub(crate) fn result(seen: &VisibleCatalog<'_>, oid: i64) -> Option<String> {
     let function = found(seen, oid).filter(|function| !function.is_procedure())?;
     let columns: Vec<&ArgumentDef> = function.arguments.iter().filter(|argument| argument.mode == ArgumentMode::Table).collect();
     if !columns.is_empty() {
@@ -177,26 +177,26 @@ pub(crate) fn result(seen: &Seen<'_>, oid: i64) -> Option<String> {
 }
 
 /// Implements `pg_get_function_arguments` for user-defined functions.
-pub(crate) fn arguments(seen: &Seen<'_>, oid: i64) -> Option<String> {
+pub(crate) fn arguments(seen: &VisibleCatalog<'_>, oid: i64) -> Option<String> {
     let arguments: Vec<_> = found(seen, oid)?.arguments.iter().filter(|argument| argument.mode != ArgumentMode::Table).collect();
     Some(shown(seen, &arguments, true, true))
 }
 
 /// Implements `pg_get_function_identity_arguments` for user-defined functions.
-pub(crate) fn identity(seen: &Seen<'_>, oid: i64) -> Option<String> {
+pub(crate) fn identity(seen: &VisibleCatalog<'_>, oid: i64) -> Option<String> {
     let function = found(seen, oid)?;
     let is_shown = |argument: &&ArgumentDef| argument.mode != ArgumentMode::Table;
     Some(shown(seen, &function.arguments.iter().filter(is_shown).collect::<Vec<_>>(), true, false))
 }
 
 /// Implements `pg_get_function_arg_default`.
-pub(crate) fn argument_default(seen: &Seen<'_>, oid: i64, number: i64) -> Option<String> {
+pub(crate) fn argument_default(seen: &VisibleCatalog<'_>, oid: i64, number: i64) -> Option<String> {
     let argument = found(seen, oid)?.arguments.get(usize::try_from(number.checked_sub(1)?).ok()?)?;
     argument.default.as_ref().map(|sql| shown_default(seen, argument, sql))
 }
 
 /// Implements `pg_get_function_sqlbody`.
-pub(crate) fn body(seen: &Seen<'_>, oid: i64) -> Option<String> {
+pub(crate) fn body(seen: &VisibleCatalog<'_>, oid: i64) -> Option<String> {
     let (function, env) = (found(seen, oid)?, SessionEnvironment::new(seen.cell));
     let FunctionBody::Parsed { sql, .. } = &function.body else { return None };
     let shown = bound_body(&env, function).and_then(|(statements, _)| Printer::shown(&env).body(function, &statements));
@@ -204,7 +204,7 @@ pub(crate) fn body(seen: &Seen<'_>, oid: i64) -> Option<String> {
 }
 
 /// Implements `pg_get_functiondef`.
-pub(crate) fn definition(seen: &Seen<'_>, oid: i64) -> Option<String> {
+pub(crate) fn definition(seen: &VisibleCatalog<'_>, oid: i64) -> Option<String> {
     let function = found(seen, oid)?;
     if matches!(function.kind, FunctionKind::Aggregate(_)) {
         return None;
@@ -254,7 +254,7 @@ pub(crate) fn definition(seen: &Seen<'_>, oid: i64) -> Option<String> {
 
 /// Whether the search path finds a user-defined function by its unqualified name and argument types. Returns `None` if no such function has
 /// this oid.
-pub(crate) fn is_visible(seen: &Seen<'_>, oid: i64) -> Option<bool> {
+pub(crate) fn is_visible(seen: &VisibleCatalog<'_>, oid: i64) -> Option<bool> {
     let function = found(seen, oid)?;
     let first = seen
         .path
@@ -265,7 +265,7 @@ pub(crate) fn is_visible(seen: &Seen<'_>, oid: i64) -> Option<bool> {
 }
 
 /// Returns the rows of `information_schema.routines`.
-pub(crate) fn listed(seen: &Seen<'_>) -> Vec<Row> {
+pub(crate) fn listed(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let database = seen.catalog.own_name();
     let row = |function: &std::sync::Arc<FunctionDef>| {
         let schema = schema_name(seen.catalog, function.schema);
@@ -300,7 +300,7 @@ pub(crate) fn listed(seen: &Seen<'_>) -> Vec<Row> {
     seen.catalog.functions.0.values().filter(shown).map(row).collect()
 }
 
-fn type_columns(seen: &Seen<'_>, ty: FunctionType, database: &str) -> Row {
+fn type_columns(seen: &VisibleCatalog<'_>, ty: FunctionType, database: &str) -> Row {
     let name = match ty {
         FunctionType::Value(ty, None) if ty.element().is_some() => "ARRAY".to_string(),
         ty if ty.of_user().is_some() => "USER-DEFINED".to_string(),
@@ -323,7 +323,7 @@ fn type_columns(seen: &Seen<'_>, ty: FunctionType, database: &str) -> Row {
 }
 
 /// Returns the rows of `information_schema.parameters`.
-pub(crate) fn parameters(seen: &Seen<'_>) -> Vec<Row> {
+pub(crate) fn parameters(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let database = seen.catalog.own_name();
     let of = |function: &std::sync::Arc<FunctionDef>| {
         let schema = schema_name(seen.catalog, function.schema);

@@ -10,7 +10,7 @@ use quire_types::{Catalog, ColumnId, Deferrable, TriggerDef, TriggerEnabled, Tri
 use crate::names::function_calls::{placed, shown_name};
 use crate::pg_catalog::definitions;
 use crate::pg_catalog::rows::{Row, count, int, numbers, oid, text, truth};
-use crate::pg_catalog::visible_catalog::Seen;
+use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::postgres::builtin_functions::trigger_function_name;
 use crate::postgres::oids::schema_name;
 
@@ -86,7 +86,7 @@ fn events(trigger: &TriggerDef) -> Vec<&'static str> {
 }
 
 /// Formats a trigger's action, such as `EXECUTE FUNCTION f('a')`.
-fn action(seen: &Seen<'_>, trigger: &TriggerDef) -> String {
+fn action(seen: &VisibleCatalog<'_>, trigger: &TriggerDef) -> String {
     let name = match seen.catalog.functions.get(trigger.function) {
         Some(function) => shown_name(seen.catalog, seen.path, function),
         None => {
@@ -100,7 +100,7 @@ fn action(seen: &Seen<'_>, trigger: &TriggerDef) -> String {
 }
 
 /// Implements `pg_get_triggerdef`.
-pub(crate) fn definition(seen: &Seen<'_>, oid: i64, pretty: bool) -> Option<String> {
+pub(crate) fn definition(seen: &VisibleCatalog<'_>, oid: i64, pretty: bool) -> Option<String> {
     let trigger = seen.catalog.triggers.values().find(|trigger| i64::from(trigger.id) == oid)?;
     let table = seen.catalog.tables.get(&trigger.table).map(|table| (table.schema, &table.name));
     let (schema, name) = table.or_else(|| seen.catalog.views.get(&trigger.table).map(|view| (view.schema, &view.name)))?;
@@ -136,7 +136,7 @@ pub(crate) fn definition(seen: &Seen<'_>, oid: i64, pretty: bool) -> Option<Stri
 }
 
 /// Returns the rows of `information_schema.triggers`: one for each event of each trigger.
-pub(crate) fn listed(seen: &Seen<'_>) -> Vec<Row> {
+pub(crate) fn listed(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let database = seen.catalog.own_name();
     let of = |trigger: &Arc<TriggerDef>| {
         let table = seen.catalog.tables.get(&trigger.table).map(|table| (table.schema, &table.name));
@@ -170,7 +170,7 @@ pub(crate) fn listed(seen: &Seen<'_>) -> Vec<Row> {
 }
 
 /// Formats a trigger's WHEN condition, if it has one. On a view the condition reads no row.
-fn condition(seen: &Seen<'_>, trigger: &TriggerDef, pretty: bool) -> Option<String> {
+fn condition(seen: &VisibleCatalog<'_>, trigger: &TriggerDef, pretty: bool) -> Option<String> {
     let site = seen.catalog.tables.get(&trigger.table).map_or(Site::Default("", Type::BOOL), |table| Site::Trigger(table));
     Some(definitions::shown(seen.cell, site, trigger.condition.as_ref()?, pretty))
 }

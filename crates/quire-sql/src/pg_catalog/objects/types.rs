@@ -16,19 +16,19 @@ use crate::pg_catalog::functions::udf::{argument, wrong_argument};
 use crate::pg_catalog::objects::classes::DEFAULT_COLLATION;
 use crate::pg_catalog::objects::{domains, ranges};
 use crate::pg_catalog::rows::{Row, int, oid, text, truth};
-use crate::pg_catalog::visible_catalog::Seen;
+use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::postgres::oids::{composite_class_oid, label_oid, schema_name};
 use crate::transaction::scope::ScopeCell;
 
 /// Returns the `pg_type` rows of user-defined and extension types, and of their array types.
-pub(crate) fn rows(seen: &Seen<'_>) -> Vec<Row> {
+pub(crate) fn rows(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let catalog = seen.catalog;
     let of_users = catalog.types.0.values().flat_map(|ty| [row(seen, ty), array_row(catalog, ty)]);
     of_users.chain(extension_types::all(catalog).flat_map(|(ty, schema)| of_extension(seen, ty, schema))).collect()
 }
 
 /// Returns the `pg_type` rows of an extension's type and its array type.
-fn of_extension(seen: &Seen<'_>, ty: SqlType, schema: SchemaId) -> [Row; 2] {
+fn of_extension(seen: &VisibleCatalog<'_>, ty: SqlType, schema: SchemaId) -> [Row; 2] {
     let name = ty.name();
     let is_text = ty == SqlType::Citext;
     let stem = if ty == SqlType::Ltxtquery { "ltxtq" } else { name.as_str() };
@@ -67,7 +67,7 @@ fn common(catalog: &Catalog, ty: &TypeDef, id: u32, name: String) -> Row {
     ])
 }
 
-fn row(seen: &Seen<'_>, ty: &TypeDef) -> Row {
+fn row(seen: &VisibleCatalog<'_>, ty: &TypeDef) -> Row {
     let catalog = seen.catalog;
     let mut row = common(catalog, ty, ty.id.0, ty.name.clone());
     row.insert("typarray", oid(ty.id.of_arrays()));
