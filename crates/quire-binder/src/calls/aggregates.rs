@@ -3,7 +3,7 @@
 use quire_error::sqlstate;
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
 
-use super::{Arguments, QualifiedName, Resolved, arguments};
+use super::{Arguments, QualifiedName, ResolvedCall, arguments};
 use crate::builtins::FunctionKind;
 use crate::tree::{Aggregate, Call, Expr, Function, SortKey};
 use crate::{Binder, Clause, Result, SqlError, Type};
@@ -114,8 +114,8 @@ impl Binder<'_> {
     fn call_with_clauses(&mut self, name: &QualifiedName, args: Arguments, clauses: &Clauses<'_>) -> Result<Expr> {
         let filter = clauses.filter.map(|filter| self.condition(filter, Clause::Filter, "FILTER")).transpose()?;
         let (mut call, ty, mut kind) = match self.resolve_call(name, args)? {
-            Resolved::Call(call, ty, kind) => (call, ty, kind),
-            Resolved::Value(value) => return clauses.check(name, FunctionKind::Scalar, true).map(|()| value),
+            ResolvedCall::Call(call, ty, kind) => (call, ty, kind),
+            ResolvedCall::Value(value) => return clauses.check(name, FunctionKind::Scalar, true).map(|()| value),
         };
         // The query engine's ordered-set aggregates also take the sort key as an ordinary argument.
         if kind == FunctionKind::OrderedSet && clauses.within_group.is_empty() && is_datafusion_call(&call) {

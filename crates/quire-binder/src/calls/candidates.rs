@@ -7,7 +7,7 @@ use quire_types::{ArgumentDef, ArgumentMode, FunctionDef, FunctionId};
 use super::{Arguments, QualifiedName};
 use crate::builtins::{self, Signature};
 use crate::names::schemas;
-use crate::tree::{Defined, Function};
+use crate::tree::{DefinitionRef, Function};
 use crate::{Binder, Type};
 
 /// A candidate in overload resolution: a function with a parameter for each argument of the call, and a default for each other parameter.
@@ -80,7 +80,7 @@ impl Binder<'_> {
         let is_builtin = self.options.is_stored && name.schema.is_none() && !overloads.is_empty() && among == FunctionSet::Defined;
         let of_users = self.user_functions(name).into_iter().filter(|_| !is_builtin);
         let mut all: Vec<Candidate> = of_users
-            .filter_map(|(rank, def)| self.declaration(def, args.is_call).candidate(Function::User(Defined(def.clone())), rank, args))
+            .filter_map(|(rank, def)| self.declaration(def, args.is_call).candidate(Function::User(DefinitionRef(def.clone())), rank, args))
             .collect();
         let (is_shared, given) = (overloads.iter().any(|signature| signature.extension.is_none()), args.types());
         for signature in overloads.iter().filter(|signature| self.is_in_schema(signature, name)) {

@@ -36,7 +36,7 @@ enum CallResolution {
 }
 
 /// A resolved call with coerced arguments, before its aggregate and window clauses are bound.
-enum Resolved {
+enum ResolvedCall {
     Call(Call, Type, FunctionKind),
     Value(Expr),
 }
@@ -114,7 +114,7 @@ impl Binder<'_> {
         if self.meaning(&name, &args).is_err() { Ok(None) } else { self.plain_call(&name, args).map(Some) }
     }
 
-    fn resolve_call(&mut self, name: &QualifiedName, mut args: Arguments) -> Result<Resolved> {
+    fn resolve_call(&mut self, name: &QualifiedName, mut args: Arguments) -> Result<ResolvedCall> {
         name.check_schema(self.catalog)?;
         let (mut meaning, mut has_fitted_float) = (self.meaning(name, &args), false);
         // Earlier releases stored calls of users' functions without the word VARIADIC, and with a `text` for a `uuid`.
@@ -152,15 +152,15 @@ impl Binder<'_> {
                 let (call, ty) = self.apply(candidate, args)?;
                 if has_fitted_float && kind == FunctionKind::Scalar && ty == Type::NUMERIC {
                     let value = self.scalar_call(call, ty, name.at)?;
-                    return self.cast(value, Type::FLOAT8).map(Resolved::Value);
+                    return self.cast(value, Type::FLOAT8).map(ResolvedCall::Value);
                 }
-                Ok(Resolved::Call(call, ty, kind))
+                Ok(ResolvedCall::Call(call, ty, kind))
             }
             Ok(CallResolution::Cast(ty)) => {
                 self.note_named_type(ty)?;
-                self.cast(args.values.remove(0), ty).map(Resolved::Value)
+                self.cast(args.values.remove(0), ty).map(ResolvedCall::Value)
             }
-            Ok(CallResolution::Field) => self.field(args.values.remove(0), &name.name, name.at).map(Resolved::Value),
+            Ok(CallResolution::Field) => self.field(args.values.remove(0), &name.name, name.at).map(ResolvedCall::Value),
             Err(Mismatch::None) if let Some(foreign) = self.foreign_call(name, &args)? => Ok(foreign),
             Err(mismatch) => Err(self.no_function(name, &args, mismatch)),
         }
@@ -205,7 +205,7 @@ impl Binder<'_> {
     }
 
     /// Resolves a call to a DataFusion function whose name PostgreSQL does not have.
-    fn foreign_call(&mut self, name: &QualifiedName, args: &Arguments) -> Result<Option<Resolved>> {
+    fn foreign_call(&mut self, name: &QualifiedName, args: &Arguments) -> Result<Option<ResolvedCall>> {
         let is_known = !self.options.is_stored && !builtins::functions_named(&name.name).is_empty();
         if is_known || !name.may_be_builtin() || !args.names.is_empty() || args.is_variadic {
             return Ok(None);
@@ -218,7 +218,7 @@ impl Binder<'_> {
         if let Some(fields) = constructed_struct(&name.name, &values) {
             found.result = self.record_type(fields);
         }
-        Ok(Some(Resolved::Call(Call::new(Function::Foreign(name.name.clone(), found.volatility), values), found.result, found.kind)))
+        Ok(Some(ResolvedCall::Call(Call::new(Function::Foreign(name.name.clone(), found.volatility), values), found.result, found.kind)))
     }
 
     /// Builds the expression for a call that is neither an aggregate nor a window function, inlining a simple SQL function.

@@ -7,7 +7,7 @@ use quire_types::{
 };
 
 use crate::Type;
-use crate::tree::{Defined, Function};
+use crate::tree::{DefinitionRef, Function};
 
 /// The language name in the synthetic definitions of the `tablefunc` functions, which are in no catalog.
 pub const TABLEFUNC: &str = "tablefunc";
@@ -33,5 +33,5 @@ pub(super) fn served(function: &Function) -> Option<Function> {
         is_strict: true,
         ..FunctionDef::new(ID, DEFAULT_SCHEMA.0, signature.name, FunctionType::RECORD, FunctionBody::Text(String::new()))
     };
-    Some(Function::User(Defined(Arc::new(def))))
+    Some(Function::User(DefinitionRef(Arc::new(def))))
 }

@@ -13,7 +13,7 @@ use crate::{Binder, LockedRelation, Result, SqlError};
 
 /// A locking clause such as FOR UPDATE, while it is pushed down to the tables that it applies to.
 #[derive(Clone, Copy)]
-struct Locking {
+struct PushedLock {
     lock: RowLock,
     /// The relation that the locking clause names after OF, if any.
     of: Option<Id>,
@@ -23,7 +23,7 @@ struct Locking {
     is_nullable: bool,
 }
 
-impl Locking {
+impl PushedLock {
     fn refusal(self, why: &str) -> SqlError {
         SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("FOR {} {why}", self.lock.strength()))
     }
@@ -35,7 +35,7 @@ impl Binder<'_> {
         if query.with_ties && lock.wait == LockWait::SkipLocked {
             return Err(SqlError::syntax("SKIP LOCKED and WITH TIES options cannot be used together"));
         }
-        let mut locking = Locking { lock, of: None, role: self.scope.text.role, is_nullable: false };
+        let mut locking = PushedLock { lock, of: None, role: self.scope.text.role, is_nullable: false };
         match (&query.body, name.last()) {
             (Body::Values(_), _) => return Err(locking.refusal("cannot be applied to VALUES")),
             (Body::Select(_), Some(ident)) => {
@@ -56,7 +56,7 @@ impl Binder<'_> {
         self.lock_query(query, locking)
     }
 
-    fn lock_query(&mut self, query: &mut Query, locking: Locking) -> Result<()> {
+    fn lock_query(&mut self, query: &mut Query, locking: PushedLock) -> Result<()> {
         let select = match &mut query.body {
             Body::Select(select) => select,
             Body::Values(_) => return Ok(()),
@@ -77,21 +77,22 @@ impl Binder<'_> {
     }
 
     #[recursive::recursive]
-    fn lock_item(&mut self, item: &mut FromItem, locking: Locking) -> Result<()> {
+    fn lock_item(&mut self, item: &mut FromItem, locking: PushedLock) -> Result<()> {
         match item {
             FromItem::Relation(relation) if locking.of.is_none_or(|id| id == relation.id) => self.lock_relation(relation, locking),
             FromItem::Relation(_) => Ok(()),
             FromItem::Join(join) => {
                 let kind = join.kind;
-                let side = |nulling| Locking { is_nullable: locking.is_nullable || [nulling, JoinKind::Full].contains(&kind), ..locking };
+                let side =
+                    |nulling| PushedLock { is_nullable: locking.is_nullable || [nulling, JoinKind::Full].contains(&kind), ..locking };
                 self.lock_item(&mut join.left, side(JoinKind::Right))?;
                 self.lock_item(&mut join.right, side(JoinKind::Left))
             }
         }
     }
 
-    fn lock_relation(&mut self, relation: &mut Relation, locking: Locking) -> Result<()> {
-        let Locking { lock, role, .. } = locking;
+    fn lock_relation(&mut self, relation: &mut Relation, locking: PushedLock) -> Result<()> {
+        let PushedLock { lock, role, .. } = locking;
         let unlockable = match &mut relation.source {
             Source::Table(_) if locking.is_nullable => {
                 return Err(locking.refusal("cannot be applied to the nullable side of an outer join"));
@@ -104,9 +105,9 @@ impl Binder<'_> {
             Source::View(view, query) => {
                 self.findings.locked.push(LockedRelation { id: view.id, lock, role });
                 let role = Some(role_within(view, self.env.role()?, self.catalog));
-                return query.as_mut().map_or(Ok(()), |query| self.lock_query(query, Locking { of: None, role, ..locking }));
+                return query.as_mut().map_or(Ok(()), |query| self.lock_query(query, PushedLock { of: None, role, ..locking }));
             }
-            Source::Subquery(query) => return self.lock_query(query, Locking { of: None, ..locking }),
+            Source::Subquery(query) => return self.lock_query(query, PushedLock { of: None, ..locking }),
             Source::Sequence(sequence) => {
                 return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot lock rows in sequence \"{}\"", sequence.name)));
             }

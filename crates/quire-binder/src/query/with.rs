@@ -40,21 +40,21 @@ struct Entry {
 }
 
 /// A parsed WITH query, followed by its SEARCH and CYCLE clauses.
-type Written = Rc<[ast::Cte]>;
+type ParsedCte = Rc<[ast::Cte]>;
 
 enum State {
     /// A non-recursive WITH query that is not visible because it is not bound yet.
     Hidden,
-    Waiting(Written),
+    Waiting(ParsedCte),
     /// A WITH query that is being bound, at a point where it may not refer to itself.
-    Begun(Written),
+    Begun(ParsedCte),
     RecursiveTerm(RecursiveTerm),
     /// A bound WITH query with its columns. A data-modifying statement without RETURNING has none.
     Bound(Option<Vec<Column>>),
 }
 
 struct RecursiveTerm {
-    written: Written,
+    written: ParsedCte,
     /// The columns of the non-recursive term.
     columns: Vec<Column>,
     /// The columns that SEARCH and CYCLE add to the recursive query.

@@ -9,7 +9,7 @@ use sqlparser::ast::{Ident, ObjectName, TableAlias};
 use super::{Item, StoredPart};
 use crate::names::{self, RelationDef, find_relation, position, schema_named, searched};
 use crate::query::rename_columns;
-use crate::tree::{Defined, HiddenColumn, Purpose, Relation, Source, Table};
+use crate::tree::{DefinitionRef, HiddenColumn, Purpose, Relation, Source, Table};
 use crate::{Binder, Dependency, ExternalRelation, Result, Type};
 
 const SEQUENCE_COLUMNS: [(&str, Type); 3] = [("last_value", Type::INT8), ("log_cnt", Type::INT8), ("is_called", Type::BOOL)];
@@ -153,7 +153,7 @@ impl<'a> Binder<'a> {
         let (id, columns, source) = match def {
             RelationDef::Table(def) => {
                 let table =
-                    Table { def: Defined(def.clone()), only: false, purpose: Purpose::Find, policy: None, lock: None, sample: None };
+                    Table { def: DefinitionRef(def.clone()), only: false, purpose: Purpose::Find, policy: None, lock: None, sample: None };
                 (
                     def.id,
                     def.columns.iter().map(|column| (column.name.clone(), Type::of_column(column, self.catalog))).collect(),
@@ -162,10 +162,10 @@ impl<'a> Binder<'a> {
             }
             RelationDef::View(def) => {
                 let columns = def.columns.iter().map(|(name, ty)| (name.clone(), Type::of(*ty))).collect();
-                (def.id, columns, Source::View(Defined(def.clone()), None))
+                (def.id, columns, Source::View(DefinitionRef(def.clone()), None))
             }
             RelationDef::Sequence(def) => {
-                (def.id, SEQUENCE_COLUMNS.map(|(name, ty)| (name.to_string(), ty)).to_vec(), Source::Sequence(Defined(def.clone())))
+                (def.id, SEQUENCE_COLUMNS.map(|(name, ty)| (name.to_string(), ty)).to_vec(), Source::Sequence(DefinitionRef(def.clone())))
             }
         };
         let mut relation = self.new_relation(name, columns, source);

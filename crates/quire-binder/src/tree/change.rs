@@ -9,7 +9,7 @@ use std::sync::Arc;
 use quire_types::{ColumnDef, ColumnId, TableDef, TableId, ViewDef};
 
 use super::walk::{Visit, VisitMut, each};
-use super::{Column, Cte, Defined, Expr, FromItem, Id, Query, Relation, Source};
+use super::{Column, Cte, DefinitionRef, Expr, FromItem, Id, Query, Relation, Source};
 
 /// The pseudo-column id that stands for the keyword DEFAULT in VALUES and SET, until the binder expands defaults.
 pub const DEFAULT: Id = Id(0);
@@ -21,7 +21,7 @@ pub struct Change {
     /// The table or view that the statement modifies. A view that remains after expansion has an INSTEAD OF trigger.
     pub target: Relation,
     /// The updatable views that were expanded to reach the target, innermost first, each with its WHERE condition.
-    pub views: Vec<(Defined<ViewDef>, Option<Expr>)>,
+    pub views: Vec<(DefinitionRef<ViewDef>, Option<Expr>)>,
     /// The FROM list of an UPDATE, the USING list of a DELETE, or the source of a MERGE.
     pub from: Vec<FromItem>,
     /// The WHERE condition, or the ON condition of a MERGE. CURRENT OF is a call of `quire_current_of` with the cursor's name, the table's

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quire_types::function_properties::{Properties, Property};
 use quire_types::{ArgumentMode, FunctionDef, FunctionVolatility};
 
-use super::{Defined, Id, Position, Query};
+use super::{DefinitionRef, Id, Position, Query};
 use crate::Type;
 use crate::builtins::{Operator, Signature};
 
@@ -179,7 +179,7 @@ pub struct CallForm {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Function {
     Builtin(&'static Signature),
-    User(Defined<FunctionDef>),
+    User(DefinitionRef<FunctionDef>),
     /// A DataFusion function that PostgreSQL does not have, with its name and volatility.
     Foreign(String, Volatility),
 }

@@ -101,9 +101,9 @@ impl Hash for Position {
 
 /// A shared reference to one version of a catalog definition, compared and hashed by identity.
 #[derive(Clone, Debug)]
-pub struct Defined<T>(pub Arc<T>);
+pub struct DefinitionRef<T>(pub Arc<T>);
 
-impl<T> Deref for Defined<T> {
+impl<T> Deref for DefinitionRef<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -111,15 +111,15 @@ impl<T> Deref for Defined<T> {
     }
 }
 
-impl<T> PartialEq for Defined<T> {
+impl<T> PartialEq for DefinitionRef<T> {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 }
 
-impl<T> Eq for Defined<T> {}
+impl<T> Eq for DefinitionRef<T> {}
 
-impl<T> Hash for Defined<T> {
+impl<T> Hash for DefinitionRef<T> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         Arc::as_ptr(&self.0).hash(state);
     }

@@ -2,7 +2,7 @@
 
 use quire_types::{LockMode, SequenceDef, TableDef, ViewDef};
 
-use super::{Call, Column, Defined, Expr, Id, Statement};
+use super::{Call, Column, DefinitionRef, Expr, Id, Statement};
 use crate::Type;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -259,8 +259,8 @@ impl Relation {
 pub enum Source {
     Table(Table),
     /// A view, with its query if the binder expands definitions. The query's columns have the types of the view's.
-    View(Defined<ViewDef>, Option<Box<Query>>),
-    Sequence(Defined<SequenceDef>),
+    View(DefinitionRef<ViewDef>, Option<Box<Query>>),
+    Sequence(DefinitionRef<SequenceDef>),
     /// A system catalog, by its schema and name.
     System(&'static str, &'static str),
     /// Rows that the session holds under this number: a transition table, or the rows that a data-modifying statement returned.
@@ -276,7 +276,7 @@ pub enum Source {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Table {
-    pub def: Defined<TableDef>,
+    pub def: DefinitionRef<TableDef>,
     /// Whether the table is named with ONLY, which excludes the rows of partitions and child tables.
     pub only: bool,
     pub purpose: Purpose,

@@ -10,8 +10,8 @@ use datafusion::physical_expr::PhysicalExpr;
 use futures::StreamExt;
 use quire_binder::tree::walk::{Node, NodeMut, replacing};
 use quire_binder::tree::{
-    Body, Case, Column, Defined, Expr, ExprKind, FromItem, Function, HiddenColumn, Id, Position, Purpose, Query, Relation, Select, Source,
-    SubqueryKind, Table,
+    Body, Case, Column, DefinitionRef, Expr, ExprKind, FromItem, Function, HiddenColumn, Id, Position, Purpose, Query, Relation, Select,
+    Source, SubqueryKind, Table,
 };
 use quire_binder::{Binder, Options, Type};
 use quire_table::execution::errors::datafusion_error;
@@ -162,7 +162,7 @@ pub(super) fn own_rows(binder: &mut Binder<'_>, table: &Arc<TableDef>) -> Relati
 }
 
 fn table_relation(binder: &mut Binder<'_>, table: &Arc<TableDef>, only: bool, purpose: Purpose) -> Relation {
-    let source = Source::Table(Table { def: Defined(table.clone()), only, purpose, policy: None, lock: None, sample: None });
+    let source = Source::Table(Table { def: DefinitionRef(table.clone()), only, purpose, policy: None, lock: None, sample: None });
     Relation { source, ..binder.add_table(table, None) }
 }
 
@@ -195,7 +195,7 @@ pub(super) fn query_of(binder: &mut Binder<'_>, mut select: Select) -> Query {
 }
 
 /// Wraps a query as a relation for FROM. With `barrier`, the relation is behind that view's security barrier.
-pub(super) fn derived(binder: &mut Binder<'_>, query: Query, barrier: Option<&Defined<ViewDef>>) -> Relation {
+pub(super) fn derived(binder: &mut Binder<'_>, query: Query, barrier: Option<&DefinitionRef<ViewDef>>) -> Relation {
     let columns = query.columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
     match barrier {
         Some(view) => binder.new_relation(&view.name, columns, Source::View(view.clone(), Some(Box::new(query)))),
@@ -283,7 +283,7 @@ pub(crate) struct Layers {
 impl Layers {
     /// Moves the current relations and conditions into a subquery. With `shared`, the subquery also computes the next pending expression,
     /// which later expressions read as the column with that id.
-    pub(super) fn nest(&mut self, binder: &mut Binder<'_>, shared: Option<Id>, barrier: Option<&Defined<ViewDef>>) {
+    pub(super) fn nest(&mut self, binder: &mut Binder<'_>, shared: Option<Id>, barrier: Option<&DefinitionRef<ViewDef>>) {
         let shared = shared.and_then(|id| Some((id, self.later.pop_front()?)));
         let read = columns_read(self.later.make_contiguous(), &self.from);
         let (ids, targets): (Vec<Id>, Vec<Expr>) = read.iter().map(|column| (column.id, column.expr())).chain(shared).unzip();

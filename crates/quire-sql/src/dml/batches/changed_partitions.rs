@@ -13,7 +13,7 @@ use datafusion::datasource::DefaultTableSource;
 use datafusion::logical_expr::LogicalPlan;
 use quire_binder::Type;
 use quire_binder::tree::walk::replacing;
-use quire_binder::tree::{Action, Change, Column, Defined, Id, MergeClause, Relation, Source};
+use quire_binder::tree::{Action, Change, Column, DefinitionRef, Id, MergeClause, Relation, Source};
 use quire_error::sqlstate;
 use quire_table::execution::errors::datafusion_error;
 use quire_table::provider::QuireTable;
@@ -202,7 +202,7 @@ fn change_for_part(whole: &Change, part: &Arc<TableDef>, catalog: &Catalog) -> R
     change.next_id = Id(next_id.0 + 1);
     change.walk_mut(&mut replacing(|expr| values.get(&expr.as_column()?).cloned()));
     if let Source::Table(target) = &mut change.target.source {
-        (target.def, target.only) = (Defined(part.clone()), true);
+        (target.def, target.only) = (DefinitionRef(part.clone()), true);
     }
     let lacks = || SqlError::internal(format!("table \"{}\" lacks a column of its parent", part.name));
     for position in change.assigned_columns().into_iter().flat_map(|(columns, _)| columns) {
