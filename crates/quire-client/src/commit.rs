@@ -45,7 +45,7 @@ pub(crate) struct Commits {
 
 #[derive(Debug, Default)]
 struct Queue {
-    waiting: Vec<Waiting>,
+    waiting: Vec<QueuedCommit>,
     requests: usize,
     /// The number of commits in the last request, and its latency.
     last: (usize, Duration),
@@ -61,7 +61,7 @@ impl Queue {
 }
 
 #[derive(Debug)]
-struct Waiting {
+struct QueuedCommit {
     commit: v1::Commit,
     locks: v1::CommitLocks,
     txn_id: TxnId,
@@ -117,14 +117,14 @@ impl StorageClient {
             return Box::pin(send_one(&self.inner, log_id, (encoded, locks), txn_id)).await;
         }
         let (answer, answered) = oneshot::channel();
-        enqueue(&self.inner, log_id, Waiting { commit: encoded, locks, txn_id, has_waited: false, answer });
+        enqueue(&self.inner, log_id, QueuedCommit { commit: encoded, locks, txn_id, has_waited: false, answer });
         // A dropped sender means that the runtime is shutting down, and the request may be in flight.
         answered.await.unwrap_or(Err(ClientError::Unknown(txn_id)))
     }
 }
 
 /// Queues a commit for the next request, and starts the sender task if none runs.
-fn enqueue(inner: &Arc<Inner>, log_id: String, waiting: Waiting) {
+fn enqueue(inner: &Arc<Inner>, log_id: String, waiting: QueuedCommit) {
     let mut queue = inner.commits.queue.lock();
     queue.waiting.push(waiting);
     if queue.waiting.len() == queue.last.0 {
@@ -138,12 +138,12 @@ fn enqueue(inner: &Arc<Inner>, log_id: String, waiting: Waiting) {
 
 /// A guard of the commit sender task. If the task ends early, the guard frees its request slot, and queued commits fail with an unknown
 /// outcome.
-struct Sending {
+struct SenderGuard {
     inner: Arc<Inner>,
     ended: bool,
 }
 
-impl Drop for Sending {
+impl Drop for SenderGuard {
     fn drop(&mut self) {
         if !self.ended {
             let mut queue = self.inner.commits.queue.lock();
@@ -155,7 +155,7 @@ impl Drop for Sending {
 
 /// Sends the queued commits, one request after another, until the queue is empty.
 async fn send_waiting(inner: Arc<Inner>, log_id: String) {
-    let mut sending = Sending { inner: inner.clone(), ended: false };
+    let mut sending = SenderGuard { inner: inner.clone(), ended: false };
     loop {
         // Do not delay while transactions wait for locks: a queued commit keeps its locks, so they could not join it.
         if !inner.locks.has_waiters() {
@@ -189,10 +189,10 @@ async fn gather(commits: &Commits) {
     }
 }
 
-async fn send_together(inner: &Arc<Inner>, log_id: &str, waiting: Vec<Waiting>) {
+async fn send_together(inner: &Arc<Inner>, log_id: &str, waiting: Vec<QueuedCommit>) {
     let (mut commits, mut callers) = (Vec::with_capacity(waiting.len()), Vec::with_capacity(waiting.len()));
     let (mut waited, mut all_locks) = (vec![], Vec::with_capacity(waiting.len()));
-    for (place, Waiting { commit, locks, txn_id, has_waited, answer }) in waiting.into_iter().enumerate() {
+    for (place, QueuedCommit { commit, locks, txn_id, has_waited, answer }) in waiting.into_iter().enumerate() {
         commits.push(commit);
         all_locks.push(locks);
         callers.push((txn_id, answer));
@@ -210,7 +210,7 @@ async fn send_together(inner: &Arc<Inner>, log_id: &str, waiting: Vec<Waiting>) 
                         let _gone = answer.send(Ok(outcome));
                     }
                     Answer::Waits(delay) => {
-                        let waiting = Waiting { commit, locks, txn_id, has_waited: true, answer };
+                        let waiting = QueuedCommit { commit, locks, txn_id, has_waited: true, answer };
                         quire_kit::threads::serve("held up", enqueue_later(inner.clone(), log_id.to_string(), waiting, delay));
                     }
                 }
@@ -230,7 +230,7 @@ async fn send_together(inner: &Arc<Inner>, log_id: &str, waiting: Vec<Waiting>) 
     }
 }
 
-async fn enqueue_later(inner: Arc<Inner>, log_id: String, waiting: Waiting, delay: Duration) {
+async fn enqueue_later(inner: Arc<Inner>, log_id: String, waiting: QueuedCommit, delay: Duration) {
     clock::sleep(delay).await;
     enqueue(&inner, log_id, waiting);
 }
@@ -346,7 +346,7 @@ mod tests {
     fn a_request_waits_for_as_many_as_the_last_one_carried() {
         let ms = Duration::from_millis;
         let queue = |last, waiting: usize| {
-            let one = || Waiting {
+            let one = || QueuedCommit {
                 commit: v1::Commit::default(),
                 locks: v1::CommitLocks::default(),
                 txn_id: TxnId(0),

@@ -34,11 +34,11 @@ const ASK_TIMEOUT: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub(crate) struct Leader {
     nodes: Arc<Nodes>,
-    believed: Mutex<Belief>,
+    believed: Mutex<PresumedLeader>,
 }
 
 #[derive(Debug)]
-struct Belief {
+struct PresumedLeader {
     node: Option<Arc<Node>>,
     /// The index of the member to try next when the presumed leader fails.
     next: usize,
@@ -74,7 +74,7 @@ impl Leader {
     pub(crate) fn new(nodes: Arc<Nodes>) -> Leader {
         // A node that has never had to repeat a call shows a zero.
         metrics::counter!("quire_client_leader_retries_total").increment(0);
-        let belief = Belief { node: nodes.configured().first().cloned(), next: 1, other: None, term: 0 };
+        let belief = PresumedLeader { node: nodes.configured().first().cloned(), next: 1, other: None, term: 0 };
         Leader { nodes, believed: Mutex::new(belief) }
     }
 

@@ -79,17 +79,17 @@ pub(crate) struct Owner {
     pub(crate) was_surrendered: bool,
     /// The id of the transaction's last lock request that no caller awaits, unless it was answered before the commit.
     pub(crate) unawaited: Option<u64>,
-    pub(crate) reserved: Reserved,
+    pub(crate) reserved: UncertainLocks,
 }
 
 /// Locks that the leader may have granted without `held` knowing. A statement that takes one of them again must not release it.
 #[derive(Debug, Default)]
-pub(crate) struct Reserved {
+pub(crate) struct UncertainLocks {
     locks: BTreeSet<(LockName, LockMode)>,
     by_mark: BTreeMap<u64, Vec<(LockName, LockMode)>>,
 }
 
-impl Reserved {
+impl UncertainLocks {
     pub(crate) fn add(&mut self, lock: (LockName, LockMode), mark: u64) {
         if self.locks.insert(lock) {
             self.by_mark.entry(mark).or_default().push(lock);
@@ -123,7 +123,7 @@ impl Owner {
             is_remote: false,
             was_surrendered: false,
             unawaited: None,
-            reserved: Reserved::default(),
+            reserved: UncertainLocks::default(),
         }
     }
 

@@ -142,14 +142,14 @@ enum LastReply {
 }
 
 /// A guard for an unanswered lock request. If dropped before the reply, it cancels the request and releases what that acquired.
-struct Pending {
+struct LockRequestGuard {
     requests: mpsc::UnboundedSender<v1::LockRequest>,
     id: u64,
     session: LockSession,
     is_answered: bool,
 }
 
-impl Drop for Pending {
+impl Drop for LockRequestGuard {
     fn drop(&mut self) {
         if !self.is_answered {
             // If the stream has ended, there is nothing to cancel.
@@ -240,7 +240,7 @@ impl SessionLocks {
     async fn ask(&mut self, action: v1::LockAction, locks: Vec<AdvisoryLock>, deadlock_timeout_ms: u32) -> Result<LockOutcome, LocksLost> {
         self.send(action, locks, deadlock_timeout_ms);
         self.last_reply = LastReply::Uncertain;
-        let mut pending = Pending { requests: self.requests.clone(), id: self.last, session: self.session, is_answered: false };
+        let mut pending = LockRequestGuard { requests: self.requests.clone(), id: self.last, session: self.session, is_answered: false };
         let outcome = self.reply().await?;
         pending.is_answered = true;
         Ok(outcome)

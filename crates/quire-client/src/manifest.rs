@@ -31,7 +31,7 @@ pub type View = quire_types::View<Manifest>;
 /// A table's segments: the ids of all, and the descriptions of those that were fetched or were added since.
 #[derive(Debug, Default)]
 pub struct Manifest {
-    named: Vec<Named>,
+    named: Vec<SegmentEntry>,
     /// The descriptions of all segments, once they are complete.
     described: OnceLock<Arc<Segments>>,
     /// A lock held while missing segment descriptions are fetched.
@@ -39,7 +39,7 @@ pub struct Manifest {
 }
 
 #[derive(Clone, Debug)]
-struct Named {
+struct SegmentEntry {
     id: SegmentId,
     rows: u64,
     bytes: u64,
@@ -55,7 +55,7 @@ impl Clone for Manifest {
 impl quire_types::Manifest for Manifest {
     fn add(&mut self, segment: &Arc<SegmentMeta>) {
         self.begin_change();
-        self.named.push(Named { id: segment.id, rows: segment.rows, bytes: segment.bytes, description: Some(segment.clone()) });
+        self.named.push(SegmentEntry { id: segment.id, rows: segment.rows, bytes: segment.bytes, description: Some(segment.clone()) });
     }
 
     fn share(&mut self, from: &Manifest, segment: SegmentId) {
@@ -63,7 +63,7 @@ impl quire_types::Manifest for Manifest {
         // A clone gets the segments in their order, so the search mostly ends where it begins.
         let found = (self.named.len()..from.named.len()).chain(0..from.named.len()).find(|at| from.named[*at].id == segment);
         self.named.extend(found.map(|at| match from.described.get() {
-            Some(described) => Named { description: Some(described[at].clone()), ..from.named[at] },
+            Some(described) => SegmentEntry { description: Some(described[at].clone()), ..from.named[at] },
             None => from.named[at].clone(),
         }));
     }
@@ -124,7 +124,7 @@ impl Manifest {
         let named = ids.iter().zip(rows).zip(bytes).map(|((id, rows), bytes)| (SegmentId(*id), *rows, *bytes));
         self.begin_change();
         let known = earlier.map(Manifest::descriptions).unwrap_or_default();
-        self.named.extend(named.map(|(id, rows, bytes)| Named { id, rows, bytes, description: known.get(&id).cloned() }));
+        self.named.extend(named.map(|(id, rows, bytes)| SegmentEntry { id, rows, bytes, description: known.get(&id).cloned() }));
         Ok(())
     }
 
@@ -139,7 +139,7 @@ impl Manifest {
 
     /// Completes the segment descriptions with those in `found`. Returns `None` if one is still missing.
     fn complete(&self, found: &HashMap<SegmentId, Arc<SegmentMeta>>) -> Option<&Arc<Segments>> {
-        let description = |named: &Named| named.description.as_ref().or_else(|| found.get(&named.id)).cloned();
+        let description = |named: &SegmentEntry| named.description.as_ref().or_else(|| found.get(&named.id)).cloned();
         let all: Segments = self.named.iter().map(description).collect::<Option<_>>()?;
         Some(self.described.get_or_init(|| Arc::new(all)))
     }
@@ -174,7 +174,7 @@ impl StorageClient {
             return Ok(Some(own));
         }
         let known: HashMap<SegmentId, &Arc<SegmentMeta>> = own.iter().map(|segment| (segment.id, segment)).collect();
-        let named = ids.iter().map(|id| Named { id: *id, rows: 0, bytes: 0, description: known.get(id).copied().cloned() });
+        let named = ids.iter().map(|id| SegmentEntry { id: *id, rows: 0, bytes: 0, description: known.get(id).copied().cloned() });
         let manifest = Manifest { named: named.collect(), ..Manifest::default() };
         Ok(self.describe(lsn, table, &manifest).await?.cloned())
     }

@@ -26,11 +26,11 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Nodes {
     configured: Vec<Arc<Node>>,
-    known: Mutex<Known>,
+    known: Mutex<KnownNodes>,
 }
 
 #[derive(Debug)]
-struct Known {
+struct KnownNodes {
     members: Arc<[Member]>,
     /// The nodes by the id that each reported. The address that this client reached is preferred to the one that the group lists.
     by_number: BTreeMap<u64, Arc<Node>>,
@@ -56,7 +56,7 @@ type Answer = (Arc<Node>, v1::ListMembersReply);
 impl Nodes {
     pub(crate) fn new(configured: Vec<Arc<Node>>) -> Nodes {
         let members = configured.iter().cloned().map(Member::new).collect();
-        Nodes { configured, known: Mutex::new(Known { members, by_number: BTreeMap::new() }) }
+        Nodes { configured, known: Mutex::new(KnownNodes { members, by_number: BTreeMap::new() }) }
     }
 
     /// Returns the nodes at the configured addresses.
@@ -98,7 +98,7 @@ impl Nodes {
         }
     }
 
-    fn find(&self, known: &Known, member: &v1::MemberAddress) -> Option<Member> {
+    fn find(&self, known: &KnownNodes, member: &v1::MemberAddress) -> Option<Member> {
         let has_address = |node: &&Arc<Node>| node.address() == member.address;
         let old = known.members.iter().map(|member| &member.node);
         let node = known.by_number.get(&member.node_id).or_else(|| self.configured.iter().chain(old).find(has_address)).cloned();

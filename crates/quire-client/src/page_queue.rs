@@ -169,7 +169,7 @@ async fn ask(node: &Node, batch: Vec<QueuedPage>) -> Result<(), Status> {
     let request = v1::ReadPagesRequest { reads, part_bytes_max: PART_BYTES_MAX };
     metrics::counter!("quire_client_page_requests_total").increment(1);
     metrics::counter!("quire_client_pages_total").increment(batch.len() as u64);
-    let mut open: Vec<Option<Open>> = batch.into_iter().map(|wanted| Some(Open { wanted, bytes: Vec::new() })).collect();
+    let mut open: Vec<Option<PageInFlight>> = batch.into_iter().map(|wanted| Some(PageInFlight { wanted, bytes: Vec::new() })).collect();
     let result = receive(node, request, patience, &mut open).await;
     if let Err(status) = &result {
         let reason = reason(node.address(), status);
@@ -181,12 +181,12 @@ async fn ask(node: &Node, batch: Vec<QueuedPage>) -> Result<(), Status> {
 }
 
 /// A page read in flight, with the bytes received so far.
-struct Open {
+struct PageInFlight {
     wanted: QueuedPage,
     bytes: Vec<u8>,
 }
 
-async fn receive(node: &Node, request: v1::ReadPagesRequest, patience: Duration, open: &mut [Option<Open>]) -> Result<(), Status> {
+async fn receive(node: &Node, request: v1::ReadPagesRequest, patience: Duration, open: &mut [Option<PageInFlight>]) -> Result<(), Status> {
     let late = |_| Status::deadline_exceeded("no page in time");
     let mut client = node.pages()?;
     let mut replies = clock::timeout(patience, client.read_pages(request)).await.map_err(late)??.into_inner();
@@ -198,7 +198,7 @@ async fn receive(node: &Node, request: v1::ReadPagesRequest, patience: Duration,
         let Some(slot) = open.get_mut(reply.index as usize) else { return Err(Status::data_loss(NOT_ASKED_FOR)) };
         let Some(page) = slot.as_mut() else { return Err(Status::data_loss(NOT_ASKED_FOR)) };
         let Some(answer) = page.take(node, reply.result) else { continue };
-        let Some(Open { wanted, .. }) = slot.take() else { continue };
+        let Some(PageInFlight { wanted, .. }) = slot.take() else { continue };
         left -= 1;
         if wanted.answer.send(answer).is_err() && open.iter().flatten().all(|open| open.wanted.answer.is_closed()) {
             return Ok(()); // nobody waits any more: dropping the stream tells the node
@@ -207,7 +207,7 @@ async fn receive(node: &Node, request: v1::ReadPagesRequest, patience: Duration,
     Ok(())
 }
 
-impl Open {
+impl PageInFlight {
     /// Handles one reply for a page and returns the page's result, or `None` while more parts are expected.
     fn take(&mut self, node: &Node, result: Option<v1::read_pages_reply::Result>) -> Option<Result<Bytes, Miss>> {
         use v1::page_failure::Kind;

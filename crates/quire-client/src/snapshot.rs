@@ -40,7 +40,7 @@ pub(crate) struct Snapshots {
 
 #[derive(Debug, Default)]
 struct State {
-    known: Option<Known>,
+    known: Option<LeasedView>,
     /// The callers that arrived after the running request was sent. The next request serves them.
     waiting: Vec<oneshot::Sender<Result<Arc<View>, ClientError>>>,
     running: bool,
@@ -57,7 +57,7 @@ struct State {
 }
 
 #[derive(Clone, Debug)]
-struct Known {
+struct LeasedView {
     log_id: String,
     view: Arc<View>,
     /// The client's count of catalog changes at the time when this view was requested.
@@ -74,7 +74,7 @@ impl State {
     }
 
     /// Returns the last known view, if it includes every catalog change committed through this client.
-    fn latest(&self) -> Option<&Known> {
+    fn latest(&self) -> Option<&LeasedView> {
         self.known.as_ref().filter(|known| known.definitions == self.definitions)
     }
 }
@@ -263,7 +263,7 @@ async fn refresh(inner: &Arc<Inner>) -> Result<Arc<View>, ClientError> {
     }
 }
 
-async fn ask(node: &Node, known: Option<&Known>, locks: Option<v1::LockOperations>) -> Result<Answer, Status> {
+async fn ask(node: &Node, known: Option<&LeasedView>, locks: Option<v1::LockOperations>) -> Result<Answer, Status> {
     let request = v1::SnapshotRequest {
         log_id: known.map(|k| k.log_id.clone()).unwrap_or_default(),
         known_lsn: known.map_or(0, |k| k.view.lsn.0),
@@ -303,7 +303,7 @@ fn joined(parts: Vec<v1::SnapshotReply>, asked: Instant) -> Result<Answer, Statu
 }
 
 /// Applies the reply to a snapshot request that was based on `known`, unless a lock grant has already advanced the view as far.
-fn take_answer(inner: &Inner, known: Option<Known>, answer: Answer, definitions: u64) -> Result<Arc<View>, Status> {
+fn take_answer(inner: &Inner, known: Option<LeasedView>, answer: Answer, definitions: u64) -> Result<Arc<View>, Status> {
     let _advancing = inner.snapshots.advancing.lock();
     if let (Some(then), Some(now)) = (&known, &mut inner.snapshots.state.lock().known)
         && then.view.lsn < now.view.lsn
@@ -336,7 +336,7 @@ pub(crate) fn take_granted(inner: &Inner, grant: &v1::LockAnswer) -> Result<Opti
 
 /// Builds and stores the read view that `answer` describes. `definitions` is the count of catalog changes when it was requested. Readers of
 /// the previous view keep theirs.
-fn advance(inner: &Inner, known: Option<Known>, answer: Answer, definitions: u64) -> Result<Arc<View>, Status> {
+fn advance(inner: &Inner, known: Option<LeasedView>, answer: Answer, definitions: u64) -> Result<Arc<View>, Status> {
     let dropped = answer.changes.iter().filter_map(|change| match change {
         Change::Catalog(CatalogChange::DropTable { id, .. }) => Some(*id),
         _ => None,
@@ -389,7 +389,8 @@ fn advance(inner: &Inner, known: Option<Known>, answer: Answer, definitions: u64
         }
     }
     dropped.iter().for_each(|table| drop(state.purged.remove(table)));
-    let earlier = state.known.replace(Known { log_id: answer.log_id, view: view.clone(), definitions, leased_until: answer.leased_until });
+    let earlier =
+        state.known.replace(LeasedView { log_id: answer.log_id, view: view.clone(), definitions, leased_until: answer.leased_until });
     // The earlier view is freed outside the lock.
     drop((state, earlier));
     Ok(view)

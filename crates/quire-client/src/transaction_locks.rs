@@ -125,14 +125,14 @@ pub struct TransactionLocks {
 }
 
 /// A guard for a lock request without a final answer. If dropped early, it cancels the request at the leader.
-struct Pending<'a> {
+struct LockRequestGuard<'a> {
     locks: &'a TransactionLocks,
     connection: u64,
     request: u64,
     is_over: bool,
 }
 
-impl Drop for Pending<'_> {
+impl Drop for LockRequestGuard<'_> {
     fn drop(&mut self) {
         let mut current = self.locks.client.inner.locks.current.lock();
         let Some(connection) = current.as_mut().filter(|connection| connection.id == self.connection) else { return };
@@ -318,7 +318,7 @@ impl TransactionLocks {
             if places.is_empty() {
                 return Ok(Some(AcquiredLocks { done: wanted.len(), ..taken }));
             }
-            let mut pending = Pending { locks: self, connection, request, is_over: false };
+            let mut pending = LockRequestGuard { locks: self, connection, request, is_over: false };
             let view = self.client.ask_leader().await?;
             let Ok(mut answer) = answer.await else { return Ok(None) };
             (taken.since, taken.has_asked, taken.has_waited) = (view.lsn, true, false);
