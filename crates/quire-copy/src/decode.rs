@@ -24,7 +24,7 @@ const SHOWN_CHARACTERS: usize = 100;
 
 /// Decodes the data of a COPY FROM incrementally, however it is split into messages.
 pub struct CopyDecoder {
-    rows: Decoded,
+    rows: DecodedRows,
     format: Format,
 }
 
@@ -36,7 +36,7 @@ enum Format {
 }
 
 /// The rows decoded so far, and the position in the data for error messages.
-pub(crate) struct Decoded {
+pub(crate) struct DecodedRows {
     pub(crate) table: String,
     pub(crate) columns: Vec<ColumnDef>,
     /// The time zone and styles in which dates and times are parsed.
@@ -66,7 +66,10 @@ impl CopyDecoder {
         };
         let schema = Schema::new(columns.iter().map(|c| c.ty.field(&c.name, true)).collect::<Vec<_>>());
         let builders = columns.iter().map(|c| ColumnBuilder::new(c.ty)).collect();
-        Ok(CopyDecoder { rows: Decoded { table, columns, time_context, schema: Arc::new(schema), builders, count: 0, line: 0 }, format })
+        Ok(CopyDecoder {
+            rows: DecodedRows { table, columns, time_context, schema: Arc::new(schema), builders, count: 0, line: 0 },
+            format,
+        })
     }
 
     /// Returns the number of decoded rows that have not been taken.
@@ -135,7 +138,7 @@ pub(crate) fn unknown_column(name: &str) -> ValueError {
     error
 }
 
-impl Decoded {
+impl DecodedRows {
     pub(crate) fn in_file(&self, error: ValueError) -> CopyError {
         CopyError { error, context: format!("COPY {}", self.table) }
     }

@@ -4,7 +4,7 @@ use bytes::{Buf, BytesMut};
 use quire_error::sqlstate;
 use quire_values::ValueError;
 
-use crate::decode::{Decoded, LINE_BYTES_MAX};
+use crate::decode::{DecodedRows, LINE_BYTES_MAX};
 use crate::options::CopyError;
 
 /// The signature that begins all binary COPY data.
@@ -23,7 +23,7 @@ pub(crate) struct BinaryDecoder {
 }
 
 /// The next item in binary COPY data.
-enum Next {
+enum BinaryItem {
     /// A complete tuple of this many bytes.
     Tuple(usize),
     /// The end-of-data marker.
@@ -37,7 +37,7 @@ fn bad(message: impl Into<String>) -> ValueError {
 }
 
 impl BinaryDecoder {
-    pub(crate) fn push(&mut self, data: &[u8], rows: &mut Decoded) -> Result<(), CopyError> {
+    pub(crate) fn push(&mut self, data: &[u8], rows: &mut DecodedRows) -> Result<(), CopyError> {
         self.input.extend_from_slice(data);
         if !self.header_read {
             let Some(length) = header(&self.input).map_err(|error| rows.at_line(error, None))? else { return Ok(()) };
@@ -47,12 +47,12 @@ impl BinaryDecoder {
         let mut used = 0;
         while !self.ended {
             match next(&self.input[used..], rows)? {
-                Next::Cut(_) => break,
-                Next::End => {
+                BinaryItem::Cut(_) => break,
+                BinaryItem::End => {
                     self.ended = true;
                     used += 2;
                 }
-                Next::Tuple(length) => {
+                BinaryItem::Tuple(length) => {
                     rows.line += 1;
                     take_tuple(&self.input[used + 2..], rows)?;
                     used += length;
@@ -68,7 +68,7 @@ impl BinaryDecoder {
     }
 
     /// Checks at the end of binary data that nothing is missing, except perhaps the end-of-data marker.
-    pub(crate) fn finish(&self, rows: &mut Decoded) -> Result<(), CopyError> {
+    pub(crate) fn finish(&self, rows: &mut DecodedRows) -> Result<(), CopyError> {
         if !self.header_read {
             let missing = match self.input.len().checked_sub(SIGNATURE.len()) {
                 None => "COPY file signature not recognized",
@@ -79,7 +79,7 @@ impl BinaryDecoder {
             return Err(rows.at_line(bad(missing), None));
         }
         if self.input.len() >= 2
-            && let Next::Cut(column) = next(&self.input, rows)?
+            && let BinaryItem::Cut(column) = next(&self.input, rows)?
         {
             rows.line += 1;
             return Err(rows.at_column(bad("unexpected EOF in COPY data"), column, None));
@@ -107,11 +107,11 @@ fn header(input: &[u8]) -> Result<Option<usize>, ValueError> {
     Ok((rest.len() >= extension).then_some(SIGNATURE.len() + 8 + extension))
 }
 
-fn next(input: &[u8], rows: &mut Decoded) -> Result<Next, CopyError> {
-    let Some(mut count) = input.get(..2) else { return Ok(Next::Cut(0)) };
+fn next(input: &[u8], rows: &mut DecodedRows) -> Result<BinaryItem, CopyError> {
+    let Some(mut count) = input.get(..2) else { return Ok(BinaryItem::Cut(0)) };
     let count = count.get_i16();
     if count == -1 {
-        return Ok(Next::End);
+        return Ok(BinaryItem::End);
     }
     if usize::try_from(count) != Ok(rows.columns.len()) {
         rows.line += 1;
@@ -119,7 +119,7 @@ fn next(input: &[u8], rows: &mut Decoded) -> Result<Next, CopyError> {
     }
     let mut at = 2;
     for column in 0..rows.columns.len() {
-        let Some(mut length) = input.get(at..at + 4) else { return Ok(Next::Cut(column)) };
+        let Some(mut length) = input.get(at..at + 4) else { return Ok(BinaryItem::Cut(column)) };
         let length = length.get_i32();
         if length < -1 || length as i64 > LINE_BYTES_MAX as i64 {
             rows.line += 1;
@@ -127,14 +127,14 @@ fn next(input: &[u8], rows: &mut Decoded) -> Result<Next, CopyError> {
         }
         at += 4 + length.max(0) as usize;
         if at > input.len() {
-            return Ok(Next::Cut(column));
+            return Ok(BinaryItem::Cut(column));
         }
     }
-    Ok(Next::Tuple(at))
+    Ok(BinaryItem::Tuple(at))
 }
 
 /// Appends the fields of a complete binary tuple to the column builders.
-fn take_tuple(mut fields: &[u8], rows: &mut Decoded) -> Result<(), CopyError> {
+fn take_tuple(mut fields: &[u8], rows: &mut DecodedRows) -> Result<(), CopyError> {
     for i in 0..rows.columns.len() {
         let length = fields.get_i32();
         if length < 0 {

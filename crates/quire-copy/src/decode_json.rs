@@ -8,7 +8,7 @@ use quire_types::json::{Kind, kind, members, plain};
 use quire_types::{ColumnDef, SqlType};
 use quire_values::{ValueError, normalize_text};
 
-use crate::decode::{Decoded, LINE_BYTES_MAX, unknown_column};
+use crate::decode::{DecodedRows, LINE_BYTES_MAX, unknown_column};
 use crate::decode_text::invalid_utf8;
 use crate::options::{CopyError, CopyOptions};
 use crate::source::Source;
@@ -36,7 +36,7 @@ impl JsonDecoder {
     }
 
     /// Decodes the next piece of JSON Lines data. `is_complete` says that it is the last.
-    pub(crate) fn push(&mut self, data: &[u8], is_complete: bool, rows: &mut Decoded) -> Result<(), CopyError> {
+    pub(crate) fn push(&mut self, data: &[u8], is_complete: bool, rows: &mut DecodedRows) -> Result<(), CopyError> {
         let text = self.source.read(data, is_complete).map_err(|error| rows.in_file(error))?;
         for piece in text.split_inclusive(|byte| *byte == b'\n').chain(is_complete.then_some(&b"\n"[..])) {
             self.line.extend_from_slice(piece);
@@ -55,7 +55,7 @@ impl JsonDecoder {
 }
 
 impl Keys {
-    fn row(&self, line: &[u8], rows: &mut Decoded) -> Result<(), CopyError> {
+    fn row(&self, line: &[u8], rows: &mut DecodedRows) -> Result<(), CopyError> {
         // psql passes on the line that ends the data of a script.
         if matches!(line, b"" | b"\\.") {
             return Ok(());

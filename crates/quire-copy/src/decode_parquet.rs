@@ -10,7 +10,7 @@ use quire_error::{SqlError, sqlstate};
 use quire_types::{ColumnDef, bytes_of, compact};
 use quire_values::ValueError;
 
-use crate::decode::{Decoded, unknown_column};
+use crate::decode::{DecodedRows, unknown_column};
 use crate::options::{CopyError, CopyOptions};
 use crate::parquet_process::{ParquetProcess, invalid};
 use crate::parquet_values::assigned;
@@ -68,7 +68,7 @@ impl ParquetDecoder {
         Ok(())
     }
 
-    pub(crate) fn next(&mut self, rows: &mut Decoded) -> Result<Option<RecordBatch>, CopyError> {
+    pub(crate) fn next(&mut self, rows: &mut DecodedRows) -> Result<Option<RecordBatch>, CopyError> {
         let Some((reader, places)) = &mut self.reader else { return Ok(None) };
         let Some(batch) = reader.next().map_err(|error| rows.in_file(error))? else { return Ok(None) };
         let columns = places.iter().enumerate().map(|(at, place)| column(batch.column(*place), at, rows)).collect::<Result<_, _>>()?;
@@ -114,7 +114,7 @@ fn position(names: &[&String], wanted: &str) -> Result<usize, ValueError> {
 }
 
 /// Converts Parquet values to the type of column `at`. An error names the first row that cannot be converted.
-fn column(values: &ArrayRef, at: usize, rows: &mut Decoded) -> Result<ArrayRef, CopyError> {
+fn column(values: &ArrayRef, at: usize, rows: &mut DecodedRows) -> Result<ArrayRef, CopyError> {
     assigned(values, &rows.columns[at], &rows.time_context).map_err(|error| {
         // A slice of a list would bring the items of all rows.
         let failure = |row: usize| {

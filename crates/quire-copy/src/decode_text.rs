@@ -7,7 +7,7 @@ use quire_values::ValueError;
 
 use crate::block::Block;
 use crate::causes::{HintContext, TITLE_LINES_MAX, is_utf16, names};
-use crate::decode::{Decoded, LINE_BYTES_MAX};
+use crate::decode::{DecodedRows, LINE_BYTES_MAX};
 use crate::lines::LineReader;
 use crate::options::{CopyError, CopyOptions, Dialect, Header, positions};
 use crate::source::{Source, UNMARKED_UTF16};
@@ -61,7 +61,7 @@ impl TextDecoder {
     }
 
     /// Decodes the next piece of text or CSV data. `is_complete` says that it is the last.
-    pub(crate) fn push(&mut self, data: &[u8], is_complete: bool, rows: &mut Decoded) -> Result<(), CopyError> {
+    pub(crate) fn push(&mut self, data: &[u8], is_complete: bool, rows: &mut DecodedRows) -> Result<(), CopyError> {
         if self.lines.ended {
             return Ok(());
         }
@@ -76,7 +76,7 @@ impl TextDecoder {
 }
 
 impl Lines {
-    fn push(&mut self, text: &[u8], is_complete: bool, rows: &mut Decoded) -> Result<(), CopyError> {
+    fn push(&mut self, text: &[u8], is_complete: bool, rows: &mut DecodedRows) -> Result<(), CopyError> {
         // Whole lines are decoded where they are; only what is cut off is kept.
         if self.input.is_empty() {
             let used = self.decode(text, is_complete, rows)?;
@@ -102,7 +102,7 @@ impl Lines {
     }
 
     /// Decodes the complete lines of `data`, and returns the number of bytes consumed.
-    fn decode(&mut self, data: &[u8], is_complete: bool, rows: &mut Decoded) -> Result<usize, CopyError> {
+    fn decode(&mut self, data: &[u8], is_complete: bool, rows: &mut DecodedRows) -> Result<usize, CopyError> {
         let mut used = 0;
         while used < data.len() {
             used += self.decode_block(&data[used..], rows);
@@ -126,7 +126,7 @@ impl Lines {
     }
 
     /// Decodes a block of lines, and returns the number of bytes consumed. If a line fails, these are the bytes before it.
-    fn decode_block(&mut self, data: &[u8], rows: &mut Decoded) -> usize {
+    fn decode_block(&mut self, data: &[u8], rows: &mut DecodedRows) -> usize {
         // Each of the first lines may be a header.
         let line_end = self.reader.line_end().filter(|_| self.reader.number() >= TITLE_LINES_MAX);
         let (Some(block), Some(line_end)) = (&mut self.block, line_end) else { return 0 };
@@ -156,7 +156,7 @@ impl Lines {
     }
 
     /// Decodes the line in the first `length` bytes of `data`, as the header or as a row.
-    fn line(&mut self, data: &[u8], length: usize, rows: &mut Decoded) -> Result<(), CopyError> {
+    fn line(&mut self, data: &[u8], length: usize, rows: &mut DecodedRows) -> Result<(), CopyError> {
         let line = &data[..length];
         let split = fields(line, &self.dialect, &mut self.fields, &mut self.scratch);
         if let Err(message) = split {
@@ -179,19 +179,19 @@ impl Lines {
     }
 
     /// Whether a line is the real header: it consists of the columns' names, and HEADER has skipped a title with missing fields instead.
-    fn is_misplaced_header(&self, line: &[u8], rows: &Decoded) -> bool {
+    fn is_misplaced_header(&self, line: &[u8], rows: &DecodedRows) -> bool {
         let Some(skipped) = self.names.as_ref().filter(|_| rows.line <= TITLE_LINES_MAX && rows.columns.len() > 1) else { return false };
         let clues = self.clues(rows);
         let is_title = skipped.len() != rows.columns.len() || skipped.iter().any(String::is_empty);
         is_title && clues.are_columns(&names(line, &self.fields, &self.scratch))
     }
 
-    fn clues<'a>(&'a self, rows: &'a Decoded) -> HintContext<'a> {
+    fn clues<'a>(&'a self, rows: &'a DecodedRows) -> HintContext<'a> {
         HintContext { columns: &rows.columns, dialect: &self.dialect, names: self.names.as_deref(), line: rows.line }
     }
 
     /// Adds a hint at the likely cause to the error of the line at the front of `input`.
-    fn explained(&self, mut error: CopyError, rows: &Decoded) -> CopyError {
+    fn explained(&self, mut error: CopyError, rows: &DecodedRows) -> CopyError {
         let line = self.input[..].split(|byte| matches!(byte, b'\n' | b'\r')).next().unwrap_or_default();
         if line.contains(&0) {
             // Nothing else that is said of such a line would be of use.
@@ -205,7 +205,7 @@ impl Lines {
     }
 
     /// Checks that the header line has the columns' names, for HEADER MATCH.
-    fn check_header(&self, line: &[u8], rows: &Decoded) -> Result<(), CopyError> {
+    fn check_header(&self, line: &[u8], rows: &DecodedRows) -> Result<(), CopyError> {
         let message = if self.fields.len() != rows.columns.len() {
             Some(format!("wrong number of fields in header line: got {}, expected {}", self.fields.len(), rows.columns.len()))
         } else {
@@ -222,7 +222,7 @@ impl Lines {
     }
 
     /// Parses the fields of a split line, and appends them to the columns as a row.
-    fn row(&self, data: &[u8], length: usize, rows: &mut Decoded) -> Result<(), CopyError> {
+    fn row(&self, data: &[u8], length: usize, rows: &mut DecodedRows) -> Result<(), CopyError> {
         let line = &data[..length];
         if self.fields.len() > rows.columns.len() {
             return Err(rows.at_line(ValueError::new(sqlstate::BAD_COPY_FILE_FORMAT, "extra data after last expected column"), Some(line)));
