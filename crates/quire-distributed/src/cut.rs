@@ -41,7 +41,7 @@ use crate::{Arc, Expr, Node, Plan, expected_rows, owners};
 const FEW_GROUPS: usize = 1024;
 
 /// The result of cutting a plan into distributed stages.
-pub enum Cut {
+pub enum CutOutcome {
     /// The plan is distributed, and this operator runs it on the query's nodes.
     Distributed(Plan),
     /// The plan stays on one node, because no stage would have more than one task. Holds the first operator or function that cannot run
@@ -53,14 +53,21 @@ impl Node {
     /// Cuts a plan into stages for the nodes in `team`. The plan must have at least two partitions and not yet have passed the
     /// per-execution rules. `local` is the same query for this node alone. A scan of fewer than `rows_min` rows does not make its stage use
     /// all nodes.
-    pub async fn cut(self: &Arc<Self>, plan: Plan, local: Plan, team: Vec<Peer>, rows_min: u64, config: &SessionConfig) -> Result<Cut> {
+    pub async fn cut(
+        self: &Arc<Self>,
+        plan: Plan,
+        local: Plan,
+        team: Vec<Peer>,
+        rows_min: u64,
+        config: &SessionConfig,
+    ) -> Result<CutOutcome> {
         // DataFusion encodes limits in 32 bits, and the library copies them into the stages below.
         let limit = |operator: &Plan| {
             let skipped = operator.downcast_ref::<GlobalLimitExec>().map_or(0, GlobalLimitExec::skip);
             operator.fetch().map_or(0, |fetch| fetch.saturating_add(skipped))
         };
         if plan.exists(|operator| Ok(u32::try_from(limit(operator)).is_err()))? {
-            return Ok(Cut::Local(Some("so large a limit".into())));
+            return Ok(CutOutcome::Local(Some("so large a limit".into())));
         }
         let names = team.iter().map(|peer| peer.name.clone()).collect();
         let tasks = Tasks { node: self.clone(), names, rows_min, obstacle: Arc::default() };
@@ -73,7 +80,7 @@ impl Node {
         let mut cutter = Cutter { node: self, config, stages: 0, ids: vec![], coalesced: vec![] };
         let stages = cutter.with_subqueries(plan).await?;
         if cutter.ids.is_empty() {
-            return Ok(Cut::Local(tasks.obstacle.get().cloned()));
+            return Ok(CutOutcome::Local(tasks.obstacle.get().cloned()));
         }
         let query = Query {
             node: self.clone(),
@@ -84,7 +91,7 @@ impl Node {
             local,
             progress: Arc::new(Progress::up_to(cutter.stages)),
         };
-        Ok(Cut::Distributed(Arc::new(CoordinatorExec(Arc::new(query)))))
+        Ok(CutOutcome::Distributed(Arc::new(CoordinatorExec(Arc::new(query)))))
     }
 }
 

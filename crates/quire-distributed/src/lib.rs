@@ -20,7 +20,7 @@ mod node;
 pub use node::Node;
 
 mod cut;
-pub use cut::Cut;
+pub use cut::CutOutcome;
 
 mod semi_joins;
 

@@ -28,7 +28,7 @@ pub fn shown_plan(plan: &Plan) -> Plan {
         return query.local.clone();
     }
     let reports = query.progress.reports.lock().clone();
-    PlanAnnotator { query, reports: &reports }.operator(&query.stages, &mut Unmatched::new()).unwrap_or_else(|error| {
+    PlanAnnotator { query, reports: &reports }.operator(&query.stages, &mut UnmatchedReports::new()).unwrap_or_else(|error| {
         tracing::warn!(%error, "the stages of a plan cannot be shown");
         plan.clone()
     })
@@ -48,7 +48,7 @@ pub struct TaskFigures {
 }
 
 /// The operator reports of a stage that are not yet matched to an operator, by operator kind and then by task. The next report is last.
-type Unmatched<'a> = HashMap<&'a str, Vec<Vec<&'a OperatorReport>>>;
+type UnmatchedReports<'a> = HashMap<&'a str, Vec<Vec<&'a OperatorReport>>>;
 
 struct PlanAnnotator<'a> {
     query: &'a Query,
@@ -58,7 +58,7 @@ struct PlanAnnotator<'a> {
 impl<'a> PlanAnnotator<'a> {
     /// Attaches the tasks' summed metrics to an operator and its inputs. The per-execution rules add and wrap operators, but those of one
     /// kind keep their order.
-    fn operator(&self, plan: &Plan, unmatched: &mut Unmatched<'a>) -> Result<Plan> {
+    fn operator(&self, plan: &Plan, unmatched: &mut UnmatchedReports<'a>) -> Result<Plan> {
         if let Some(inner) = stands_for(plan).or_else(|| plan.is::<DistributedExec>().then(|| plan.children()[0])) {
             return self.operator(inner, unmatched);
         }
@@ -74,7 +74,7 @@ impl<'a> PlanAnnotator<'a> {
 
     fn stage(&self, boundary: &Plan, stage: &Stage) -> Result<Plan> {
         let Some(plan) = stage.local_plan() else { return internal_err!("a stage has no plan") };
-        let (team, mut unmatched, mut tasks) = (&self.query.team[..stage.task_count()], Unmatched::new(), vec![]);
+        let (team, mut unmatched, mut tasks) = (&self.query.team[..stage.task_count()], UnmatchedReports::new(), vec![]);
         for (task, peer) in team.iter().enumerate() {
             let Some(Report { rows, bytes, operators }) = self.reports.get(&(stage.num(), task)) else { continue };
             for operator in operators.iter().rev() {

@@ -10,7 +10,7 @@ use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream};
 use datafusion::prelude::SessionContext;
 use quire_client::Peer;
-use quire_distributed::{Cut, Node};
+use quire_distributed::{CutOutcome, Node};
 use quire_kit::threads;
 use quire_operators::aggregate_of;
 use quire_optimizer::{contains_expression, is_fence, is_guard, is_once, is_shared};
@@ -92,9 +92,9 @@ impl StatementContext {
         let (node, context, logical) = (self.engine.tasks.clone(), self.context.clone(), (query.plan.clone(), origin));
         let cutting = cut(node, context, logical, local.clone(), team, if mode == Distribute::Auto { TABLE_ROWS_MIN } else { 1 });
         match threads::spawn_on_workers("plan", Box::pin(cutting)).await.map_err(datafusion_error)? {
-            Cut::Distributed(plan) => Ok(Ok(plan)),
-            Cut::Local(Some(obstacle)) => because(&format!("{obstacle} runs only on the session's node")),
-            Cut::Local(None) => because("too few of its rows are in segments"),
+            CutOutcome::Distributed(plan) => Ok(Ok(plan)),
+            CutOutcome::Local(Some(obstacle)) => because(&format!("{obstacle} runs only on the session's node")),
+            CutOutcome::Local(None) => because("too few of its rows are in segments"),
         }
     }
 
@@ -157,7 +157,7 @@ async fn cut(
     local: Plan,
     team: Vec<Peer>,
     rows_min: u64,
-) -> Result<Cut> {
+) -> Result<CutOutcome> {
     let mut config = context.copied_config();
     let options = config.options_mut();
     options.extensions.insert(Cutting::default());
