@@ -59,7 +59,7 @@ pub fn manifest_list(manifests: &[Manifest]) -> Result<Bytes, IcebergError> {
     write(&listed_type, &[], manifests.iter().map(|manifest| listed(manifest).1))
 }
 
-fn entry(file: &DataFile, content: Content, lsn: Lsn) -> Typed {
+fn entry(file: &DataFile, content: Content, lsn: Lsn) -> TypedValue {
     let bounds = |side: usize| file.bounds.iter().map(move |(id, bounds)| (*id, Avro::Bytes(bounds[side].clone())));
     let data_file = [
         (134, "content", int(content as i32)),
@@ -83,7 +83,7 @@ fn entry(file: &DataFile, content: Content, lsn: Lsn) -> Typed {
     record("manifest_entry", fields)
 }
 
-fn listed(manifest: &Manifest) -> Typed {
+fn listed(manifest: &Manifest) -> TypedValue {
     let fields = [
         (500, "manifest_path", string(&manifest.path)),
         (501, "manifest_length", long(manifest.bytes)),
@@ -114,33 +114,33 @@ fn write(ty: &Value, metadata: &[(&str, &str)], records: impl Iterator<Item = Av
 }
 
 /// A value with its Avro type, so that each field is written down once.
-type Typed = (Value, Avro);
+type TypedValue = (Value, Avro);
 
-fn int(value: i32) -> Typed {
+fn int(value: i32) -> TypedValue {
     (json!("int"), Avro::Int(value))
 }
 
-fn long(value: u64) -> Typed {
+fn long(value: u64) -> TypedValue {
     (json!("long"), Avro::Long(value as i64))
 }
 
-fn string(value: &str) -> Typed {
+fn string(value: &str) -> TypedValue {
     (json!("string"), Avro::String(value.into()))
 }
 
-fn optional((ty, value): Typed) -> Typed {
+fn optional((ty, value): TypedValue) -> TypedValue {
     (json!(["null", ty]), Avro::Union(1, Box::new(value)))
 }
 
-fn record<const N: usize>(name: &str, fields: [(u32, &str, Typed); N]) -> Typed {
+fn record<const N: usize>(name: &str, fields: [(u32, &str, TypedValue); N]) -> TypedValue {
     let field =
-        |(id, name, (ty, value)): (u32, &str, Typed)| (json!({ "name": name, "type": ty, "field-id": id }), (name.to_string(), value));
+        |(id, name, (ty, value)): (u32, &str, TypedValue)| (json!({ "name": name, "type": ty, "field-id": id }), (name.to_string(), value));
     let (types, values): (Vec<_>, Vec<_>) = fields.into_iter().map(field).unzip();
     (json!({ "type": "record", "name": name, "fields": types }), Avro::Record(values))
 }
 
 /// A map from field ids, which Avro has as an array of pairs.
-fn map(key_id: u32, value_type: &str, entries: impl Iterator<Item = (u32, Avro)>) -> Typed {
+fn map(key_id: u32, value_type: &str, entries: impl Iterator<Item = (u32, Avro)>) -> TypedValue {
     let (pair, _) =
         record(&format!("k{key_id}_v{}", key_id + 1), [(key_id, "key", int(0)), (key_id + 1, "value", (json!(value_type), Avro::Null))]);
     let pairs = entries.map(|(key, value)| Avro::Record(vec![("key".into(), Avro::Int(key as i32)), ("value".into(), value)]));
