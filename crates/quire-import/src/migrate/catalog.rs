@@ -23,13 +23,13 @@ pub(super) struct Table {
     pub(super) label: String,
     pub(super) schema: String,
     pub(super) name: String,
-    pub(super) followed: Followed,
+    pub(super) followed: ReplicatedChanges,
     pub(super) columns: Vec<Column>,
 }
 
 /// Which changes of a table are replicated to the target before `--finish`.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) enum Followed {
+pub(super) enum ReplicatedChanges {
     All,
     /// Only inserts and TRUNCATE are replicated, because the table has no replica identity.
     Inserts,

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use quire_kit::{note, say};
 
-use super::catalog::{Followed, Table};
+use super::catalog::{ReplicatedChanges, Table};
 use super::compare::Checksum;
 use super::follow::follow;
 use super::session::{list, refusal};
@@ -33,7 +33,7 @@ pub(super) async fn verify(source: &Source, state: &mut State, args: &MigrateArg
             say!("{} differs: {} rows in the source, {} in Quire", table.label, expected.rows, found.rows);
             different.push(table.label.clone());
         }
-        if table.followed != Followed::All {
+        if table.followed != ReplicatedChanges::All {
             not_followed.push((table, expected));
         }
     }
@@ -63,7 +63,7 @@ pub(super) async fn verify(source: &Source, state: &mut State, args: &MigrateArg
 async fn checksums(snapshot: &Snapshot, state: &mut State, table: &Table) -> Result<(Checksum, Checksum)> {
     let of_source = snapshot.reading(table, Checksum::of(&snapshot.session, table));
     let (expected, found) = tokio::try_join!(of_source, Checksum::of(&state.target, table))?;
-    if expected == found || table.followed == Followed::All {
+    if expected == found || table.followed == ReplicatedChanges::All {
         return Ok((expected, found));
     }
     copy::table(snapshot, state, table).await?;

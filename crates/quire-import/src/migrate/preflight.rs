@@ -3,7 +3,7 @@
 use anyhow::Result;
 use quire_kit::say;
 
-use super::catalog::{Followed, RELATIONS, Table};
+use super::catalog::{RELATIONS, ReplicatedChanges, Table};
 use super::replication::Replication;
 use super::session::Session;
 use super::source::Source;
@@ -97,9 +97,11 @@ impl Findings {
 
 pub(super) fn not_followed(table: &Table) -> Option<String> {
     let text = match table.followed {
-        Followed::All => return None,
-        Followed::Inserts => "has no replica identity: its inserts are followed, but its updates and deletes arrive only with --finish",
-        Followed::Nothing => "is unlogged or has no replica identity: it is copied, but its changes arrive only with --finish",
+        ReplicatedChanges::All => return None,
+        ReplicatedChanges::Inserts => {
+            "has no replica identity: its inserts are followed, but its updates and deletes arrive only with --finish"
+        }
+        ReplicatedChanges::Nothing => "is unlogged or has no replica identity: it is copied, but its changes arrive only with --finish",
     };
     Some(format!("{} {text}", table.label))
 }

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail, ensure};
 use quire_kit::{clock, note};
 use tokio_postgres::error::SqlState;
 
-use super::catalog::{Followed, Table};
+use super::catalog::{ReplicatedChanges, Table};
 use super::replication::{Position, Replication, malformed};
 use super::session::{Retry, Session, literal};
 use crate::connect::{Server, ServerError};
@@ -39,9 +39,9 @@ pub(super) fn publications(slot: &str) -> [String; 2] {
 pub(super) fn publication_of(slot: &str, table: &Table) -> Option<String> {
     let [all, inserts] = publications(slot);
     match table.followed {
-        Followed::All => Some(all),
-        Followed::Inserts => Some(inserts),
-        Followed::Nothing => None,
+        ReplicatedChanges::All => Some(all),
+        ReplicatedChanges::Inserts => Some(inserts),
+        ReplicatedChanges::Nothing => None,
     }
 }
 
