@@ -44,9 +44,9 @@ pub fn note(text: Arguments<'_>) {
 mod tests {
     use super::*;
 
-    struct Fails(io::ErrorKind);
+    struct FailingWriter(io::ErrorKind);
 
-    impl Write for Fails {
+    impl Write for FailingWriter {
         fn write(&mut self, _: &[u8]) -> io::Result<usize> {
             Err(self.0.into())
         }
@@ -58,7 +58,7 @@ mod tests {
 
     #[test]
     fn a_reader_that_has_gone_is_no_error() {
-        assert!(written(&mut Fails(io::ErrorKind::BrokenPipe), &"text").is_ok());
-        assert!(written(&mut Fails(io::ErrorKind::StorageFull), &"text").is_err());
+        assert!(written(&mut FailingWriter(io::ErrorKind::BrokenPipe), &"text").is_ok());
+        assert!(written(&mut FailingWriter(io::ErrorKind::StorageFull), &"text").is_err());
     }
 }

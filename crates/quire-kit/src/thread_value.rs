@@ -8,9 +8,9 @@ use std::thread::LocalKey;
 type Place<T> = LocalKey<RefCell<Option<T>>>;
 
 /// A guard that restores a thread-local's previous value, also on panic.
-struct Before<T: 'static>(&'static Place<T>, Option<T>);
+struct RestoreGuard<T: 'static>(&'static Place<T>, Option<T>);
 
-impl<T> Drop for Before<T> {
+impl<T> Drop for RestoreGuard<T> {
     fn drop(&mut self) {
         self.0.set(self.1.take());
     }
@@ -18,7 +18,7 @@ impl<T> Drop for Before<T> {
 
 /// Runs `work` with the thread-local `place` set to `value`.
 pub(crate) fn within<T, R>(place: &'static Place<T>, value: T, work: impl FnOnce() -> R) -> R {
-    let _before = Before(place, place.replace(Some(value)));
+    let _before = RestoreGuard(place, place.replace(Some(value)));
     work()
 }
 

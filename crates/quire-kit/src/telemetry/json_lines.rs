@@ -89,9 +89,9 @@ mod tests {
     use super::JsonLines;
 
     #[derive(Clone, Default)]
-    struct Written(Arc<Mutex<Vec<u8>>>);
+    struct CapturedOutput(Arc<Mutex<Vec<u8>>>);
 
-    impl io::Write for Written {
+    impl io::Write for CapturedOutput {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             self.0.lock().write(bytes)
         }
@@ -101,7 +101,7 @@ mod tests {
         }
     }
 
-    impl Written {
+    impl CapturedOutput {
         /// Returns the logged lines, with the digits of their timestamps replaced by zeros.
         fn lines(&self) -> Vec<String> {
             let timeless = |line: &str| {
@@ -121,8 +121,8 @@ mod tests {
 
     #[test]
     fn lines_are_those_of_the_library() {
-        let (ours, theirs) = (Written::default(), Written::default());
-        let to = |written: Written| tracing_subscriber::fmt().json().flatten_event(true).with_writer(move || written.clone());
+        let (ours, theirs) = (CapturedOutput::default(), CapturedOutput::default());
+        let to = |written: CapturedOutput| tracing_subscriber::fmt().json().flatten_event(true).with_writer(move || written.clone());
         tracing::subscriber::with_default(to(theirs.clone()).finish(), events);
         tracing::subscriber::with_default(to(ours.clone()).event_format(JsonLines(format().json().flatten_event(true))).finish(), events);
         assert_eq!(theirs.lines().len(), 3);
