@@ -85,17 +85,17 @@ pub struct Guard;
 
 /// A service wrapped with per-call authorization.
 #[derive(Clone, Debug)]
-pub struct Guarded<S>(S);
+pub struct GuardedService<S>(S);
 
 impl<S> Layer<S> for Guard {
-    type Service = Guarded<S>;
+    type Service = GuardedService<S>;
 
-    fn layer(&self, service: S) -> Guarded<S> {
-        Guarded(service)
+    fn layer(&self, service: S) -> GuardedService<S> {
+        GuardedService(service)
     }
 }
 
-impl<S, B, R> Service<Request<B>> for Guarded<S>
+impl<S, B, R> Service<Request<B>> for GuardedService<S>
 where
     S: Service<Request<B>, Response = Response<R>>,
     R: Default,

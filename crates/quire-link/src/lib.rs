@@ -26,4 +26,4 @@ pub use listen::{Caller, Connection, incoming};
 mod unencrypted;
 
 mod guard;
-pub use guard::{Guard, Guarded};
+pub use guard::{Guard, GuardedService};
