@@ -14,7 +14,7 @@ mod level;
 pub use level::Level;
 
 mod state;
-pub use state::{Applied, State};
+pub use state::{ApplyResult, State};
 
 mod record;
 pub use record::{Record, TableLsns};

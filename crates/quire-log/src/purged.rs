@@ -15,7 +15,7 @@ pub(crate) const PURGED_MAX: u64 = 4_000_000;
 
 /// The ids of recently purged rows, by table.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Purged {
+pub(crate) struct PurgedRows {
     rows: BTreeMap<TableId, RowSet>,
     /// The purged rows in log order, for eviction.
     order: VecDeque<(Lsn, TableId, RowSet)>,
@@ -23,7 +23,7 @@ pub(crate) struct Purged {
     words: u64,
 }
 
-impl Purged {
+impl PurgedRows {
     /// Returns the retained purged rows of a table.
     pub(crate) fn of(&self, table: TableId) -> Option<&RowSet> {
         self.rows.get(&table)

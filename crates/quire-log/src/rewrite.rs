@@ -6,10 +6,10 @@ use std::sync::Arc;
 use quire_types::{Change, Compact, Lsn, Outcome, RowId, RowIds, RowSet, Seal, SegmentMeta, TableId, TableView};
 
 use crate::record::Record;
-use crate::state::{Applied, State};
+use crate::state::{ApplyResult, State};
 
 impl State {
-    pub(crate) fn apply_seal(&mut self, seal: Seal) -> Applied {
+    pub(crate) fn apply_seal(&mut self, seal: Seal) -> ApplyResult {
         match self.view.tables.get(&seal.table) {
             Some(rows) if can_seal(rows, &seal) => {}
             _ => return stale(),
@@ -18,7 +18,7 @@ impl State {
         self.rewrite(seal.table, vec![first], seal.segments, seal.dropped)
     }
 
-    pub(crate) fn apply_compact(&mut self, compact: Compact) -> Applied {
+    pub(crate) fn apply_compact(&mut self, compact: Compact) -> ApplyResult {
         match self.view.tables.get(&compact.table) {
             Some(rows) if can_compact(rows, &compact) => {}
             _ => return stale(),
@@ -28,7 +28,7 @@ impl State {
         self.rewrite(table, removed, compact.outputs, compact.dropped)
     }
 
-    fn rewrite(&mut self, table: TableId, mut changes: Vec<Change>, segments: Vec<SegmentMeta>, dropped: RowSet) -> Applied {
+    fn rewrite(&mut self, table: TableId, mut changes: Vec<Change>, segments: Vec<SegmentMeta>, dropped: RowSet) -> ApplyResult {
         let lsn = Lsn(self.view.lsn.0 + 1);
         changes.extend(segments.into_iter().map(|s| Change::SegmentAdded(Arc::new(s))));
         let mut records = vec![];
@@ -45,12 +45,12 @@ impl State {
         }
         self.view.apply(lsn, &changes);
         records.push(self.position());
-        Applied { outcome: Outcome::Committed(lsn), changes, records, delta: vec![] }
+        ApplyResult { outcome: Outcome::Committed(lsn), changes, records, delta: vec![] }
     }
 }
 
-fn stale() -> Applied {
-    Applied { outcome: Outcome::Stale, changes: vec![], records: vec![], delta: vec![] }
+fn stale() -> ApplyResult {
+    ApplyResult { outcome: Outcome::Stale, changes: vec![], records: vec![], delta: vec![] }
 }
 
 /// Whether a seal is valid: its range covers whole delta batches, and its segments hold exactly their rows except the dropped ones, which

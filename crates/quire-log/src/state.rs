@@ -10,7 +10,7 @@ use quire_types::{
 };
 
 use crate::outcomes::Outcomes;
-use crate::purged::Purged;
+use crate::purged::PurgedRows;
 use crate::record::{Record, TableLsns};
 use crate::window::{Key, Lock, Window, claim, read_claim};
 use crate::{Level, share};
@@ -27,13 +27,13 @@ pub struct State {
     lsns: BTreeMap<TableId, TableLsns>,
     pub(crate) window: Window<Key>,
     pub(crate) locks: Window<Lock>,
-    pub(crate) purged: Purged,
+    pub(crate) purged: PurgedRows,
     outcomes: Outcomes,
 }
 
 /// The result of applying a log entry, which must be persisted atomically.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Applied {
+pub struct ApplyResult {
     /// The outcome that is returned to the entry's proposer.
     pub outcome: Outcome,
     /// The changes to the view at the outcome's LSN. Empty unless the entry took effect.
@@ -152,7 +152,7 @@ impl State {
     }
 
     /// Certifies and applies the next log entry.
-    pub fn apply(&mut self, entry: LogEntry) -> Applied {
+    pub fn apply(&mut self, entry: LogEntry) -> ApplyResult {
         match entry {
             LogEntry::Commit(commit) => self.apply_commit(commit),
             LogEntry::Seal(seal) => self.apply_seal(seal),
@@ -160,14 +160,14 @@ impl State {
         }
     }
 
-    fn apply_commit(&mut self, commit: Commit) -> Applied {
+    fn apply_commit(&mut self, commit: Commit) -> ApplyResult {
         if let Some(first) = self.outcomes.get(commit.txn_id) {
             // A retry gets the first answer, never a second effect.
-            return Applied { outcome: first, changes: vec![], records: vec![], delta: vec![] };
+            return ApplyResult { outcome: first, changes: vec![], records: vec![], delta: vec![] };
         }
         let txn_id = commit.txn_id;
         let mut applied = match self.certify(&commit) {
-            Some(outcome) => Applied { outcome, changes: vec![], records: vec![], delta: vec![] },
+            Some(outcome) => ApplyResult { outcome, changes: vec![], records: vec![], delta: vec![] },
             None => self.commit(commit),
         };
         self.remember(txn_id, &applied.outcome, &mut applied.records);
@@ -175,9 +175,9 @@ impl State {
         applied
     }
 
-    fn commit(&mut self, commit: Commit) -> Applied {
+    fn commit(&mut self, commit: Commit) -> ApplyResult {
         let lsn = Lsn(self.view.lsn.0 + 1);
-        let mut out = Applied { outcome: Outcome::Committed(lsn), changes: vec![], records: vec![], delta: vec![] };
+        let mut out = ApplyResult { outcome: Outcome::Committed(lsn), changes: vec![], records: vec![], delta: vec![] };
         for change in &commit.catalog {
             out.changes.push(Change::Catalog(change.clone()));
             if let CatalogChange::DropTable { id, .. } = change
@@ -207,7 +207,7 @@ impl State {
     }
 
     /// Records the rows that a commit had locked.
-    fn lock(&mut self, lsn: Lsn, reads: &[TableRead], out: &mut Applied) {
+    fn lock(&mut self, lsn: Lsn, reads: &[TableRead], out: &mut ApplyResult) {
         let mut locks = vec![];
         for read in reads.iter().filter(|read| !read.locked.is_empty() || !read.shared.is_empty()) {
             locks.extend(read.locked.iter().map(|row| (read.table, *row, false)));
@@ -228,7 +228,7 @@ impl State {
         out.records.push(Record::Locks { lsn, locks });
     }
 
-    fn write(&mut self, lsn: Lsn, write: TableWrite, out: &mut Applied) {
+    fn write(&mut self, lsn: Lsn, write: TableWrite, out: &mut ApplyResult) {
         let table = write.table;
         let rows = self.view.tables.get(&table).cloned().unwrap_or_default();
         let mut next = rows.next_row_id;

@@ -1,4 +1,4 @@
-//! The state machine as keys and values: what [`quire_log::Applied`] writes, and what a restart reads.
+//! The state machine as keys and values: what [`quire_log::ApplyResult`] writes, and what a restart reads.
 //!
 //! Keys in the family `state` have a one-letter prefix and big-endian numbers. Values are `StateRecord`s.
 //!
@@ -24,7 +24,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
-use quire_log::{Applied, Level, Record, State, TableLsns};
+use quire_log::{ApplyResult, Level, Record, State, TableLsns};
 use quire_proto::v1::{self, state_record as r};
 use quire_proto::{decode_rows, encode_rows};
 use quire_types::{
@@ -244,8 +244,8 @@ fn chunk_write(table: TableId, chunk: u64, deleted: &RowSet) -> Write {
 }
 
 /// Appends the store writes for an applied entry, and returns the entry's changes. `view` is the view after the entry.
-pub(crate) fn writes(index: &mut StoreIndex, view: &View, applied: Applied, out: &mut Vec<Write>) -> Vec<Change> {
-    let Applied { changes, records, delta, .. } = applied;
+pub(crate) fn writes(index: &mut StoreIndex, view: &View, applied: ApplyResult, out: &mut Vec<Write>) -> Vec<Change> {
+    let ApplyResult { changes, records, delta, .. } = applied;
     change_writes(index, view, 0, &changes, out);
     out.extend(records.into_iter().map(record_write));
     out.extend(delta.into_iter().map(|(table, first, rows)| Write::Put(Family::Delta, delta_key(table, first), rows)));
