@@ -53,10 +53,10 @@ impl CancelHandle {
     }
 
     /// Marks the running statement's commit as on its way to the log, where it can no longer be cancelled, until the guard is dropped.
-    pub fn committing(&self) -> Committing {
+    pub fn committing(&self) -> CommitInProgress {
         let stop = self.running.lock().clone();
         stop.0.commits.store(true, Ordering::Relaxed);
-        Committing(stop)
+        CommitInProgress(stop)
     }
 
     /// Begins the next statement, with a fresh cancellation signal and an optional timeout.
@@ -69,9 +69,9 @@ impl CancelHandle {
 
 /// The cancellation signal of one statement. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Stop(Arc<Listened>);
+pub(crate) struct Stop(Arc<StopSignals>);
 
-struct Listened {
+struct StopSignals {
     /// The cancellation signal for tasks that await it.
     stopped: Shutdown,
     /// The cancellation flag that computations poll.
@@ -82,9 +82,9 @@ struct Listened {
 }
 
 /// A guard for a commit under way. While it lives, cancelling the statement does not mean that the transaction was rolled back.
-pub struct Committing(Stop);
+pub struct CommitInProgress(Stop);
 
-impl Drop for Committing {
+impl Drop for CommitInProgress {
     fn drop(&mut self) {
         self.0.0.commits.store(false, Ordering::Relaxed);
     }
@@ -99,7 +99,12 @@ impl Default for Stop {
     /// Creates an untriggered signal, which is also cancelled with the work that the current thread is running.
     fn default() -> Stop {
         let cancel = cancel::current().map_or_else(Cancel::new, |around| around.child());
-        Stop(Arc::new(Listened { stopped: Shutdown::new(), cancel, is_overdue: AtomicBool::new(false), commits: AtomicBool::new(false) }))
+        Stop(Arc::new(StopSignals {
+            stopped: Shutdown::new(),
+            cancel,
+            is_overdue: AtomicBool::new(false),
+            commits: AtomicBool::new(false),
+        }))
     }
 }
 

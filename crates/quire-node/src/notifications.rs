@@ -34,13 +34,13 @@ pub enum ListenCommand {
 /// The sessions of a compute node that listen for notifications.
 #[derive(Default)]
 pub struct Listeners {
-    state: Mutex<Listened>,
+    state: Mutex<ListenerState>,
     /// The LSN up to which notifications have been delivered to inboxes.
     heard: watch::Sender<Lsn>,
 }
 
 #[derive(Default)]
-struct Listened {
+struct ListenerState {
     inboxes: Vec<Weak<Inbox>>,
     /// Whether a task receives notifications from storage. It runs as long as any session listens.
     is_open: bool,
@@ -100,12 +100,12 @@ async fn hear(listeners: Arc<Listeners>, mut listening: NotificationSubscription
 /// A session's notification channels, and the notifications that wait for its client.
 #[derive(Default)]
 pub struct Inbox {
-    state: Mutex<Waiting>,
+    state: Mutex<InboxState>,
     arrived: Notify,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct InboxState {
     /// The channels that the session listens on, each with the LSN after which its notifications count.
     channels: BTreeMap<String, Lsn>,
     /// Whether a transaction with LISTEN or UNLISTEN is about to commit.
@@ -116,7 +116,7 @@ struct Waiting {
     database: DatabaseId,
 }
 
-impl Waiting {
+impl InboxState {
     /// Drops the queued notifications of channels that the session no longer listens on.
     fn tidy(&mut self) {
         self.notifications.retain(|told| self.channels.contains_key(&told.channel));
@@ -235,7 +235,7 @@ impl Inbox {
 
     fn end(&self, why: &'static str) {
         let mut state = self.state.lock();
-        *state = Waiting { end: Some(SqlError::new(sqlstate::ADMIN_SHUTDOWN, why)), ..Waiting::default() };
+        *state = InboxState { end: Some(SqlError::new(sqlstate::ADMIN_SHUTDOWN, why)), ..InboxState::default() };
         drop(state);
         self.arrived.notify_one();
     }

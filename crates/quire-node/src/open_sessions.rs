@@ -169,9 +169,9 @@ impl Wait {
 }
 
 /// A guard that shows a session as waiting, until it is dropped.
-pub struct Waiting(Arc<OpenSession>);
+pub struct WaitGuard(Arc<OpenSession>);
 
-impl Drop for Waiting {
+impl Drop for WaitGuard {
     fn drop(&mut self) {
         *self.0.waits_for.lock() = None;
     }
@@ -303,9 +303,9 @@ impl OpenSession {
     }
 
     /// Records what the session's statement waits for, until the returned guard is dropped.
-    pub fn waits_for(self: Arc<Self>, wait: Wait) -> Waiting {
+    pub fn waits_for(self: Arc<Self>, wait: Wait) -> WaitGuard {
         *self.waits_for.lock() = Some(wait);
-        Waiting(self)
+        WaitGuard(self)
     }
 
     /// Returns what the session is waiting for, or `None` while it works.

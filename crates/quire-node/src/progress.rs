@@ -28,7 +28,7 @@ impl Work {
 }
 
 #[derive(Clone, Copy, Default)]
-pub struct Done {
+pub struct ProgressCounts {
     pub bytes: u64,
     pub rows: u64,
     /// The number of rows that the WHERE of a COPY has excluded.
@@ -42,7 +42,7 @@ pub struct Progress {
     pub table: Option<TableId>,
     /// The expected number of rows, or 0 if it is unknown.
     pub rows_expected: u64,
-    done: Mutex<Done>,
+    done: Mutex<ProgressCounts>,
     /// The query whose scanned rows count as the rows done, if the command runs one.
     query: Mutex<Option<Arc<dyn ExecutionPlan>>>,
 }
@@ -52,10 +52,13 @@ impl Progress {
         Arc::new(Progress { work, table, rows_expected, done: Mutex::default(), query: Mutex::default() })
     }
 
-    pub fn add(&self, more: Done) {
+    pub fn add(&self, more: ProgressCounts) {
         let mut done = self.done.lock();
-        *done =
-            Done { bytes: done.bytes + more.bytes, rows: done.rows + more.rows, rows_excluded: done.rows_excluded + more.rows_excluded };
+        *done = ProgressCounts {
+            bytes: done.bytes + more.bytes,
+            rows: done.rows + more.rows,
+            rows_excluded: done.rows_excluded + more.rows_excluded,
+        };
     }
 
     /// Makes the rows that a query has scanned count as the rows done.
@@ -63,8 +66,8 @@ impl Progress {
         *self.query.lock() = Some(query);
     }
 
-    pub fn done(&self) -> Done {
+    pub fn done(&self) -> ProgressCounts {
         let done = *self.done.lock();
-        Done { rows: self.query.lock().as_ref().map_or(done.rows, rows_scanned), ..done }
+        ProgressCounts { rows: self.query.lock().as_ref().map_or(done.rows, rows_scanned), ..done }
     }
 }

@@ -17,12 +17,12 @@ const TOTALS_MAX: usize = 5_000;
 const TOTALS_DROPPED: usize = TOTALS_MAX / 20;
 
 /// The database that a statement ran in, and the role that it ran as.
-type Who = (DatabaseId, RoleId);
+type DatabaseAndRole = (DatabaseId, RoleId);
 
 /// A node's statement statistics, for `pg_stat_statements`.
 #[derive(Default)]
 pub struct StatementTotals {
-    by_shape: Mutex<HashMap<(Who, i64), Total>>,
+    by_shape: Mutex<HashMap<(DatabaseAndRole, i64), Total>>,
 }
 
 /// The statistics of all statements of one shape that ran in one database as one role.
@@ -99,7 +99,7 @@ impl Total {
 
 /// Merges the statement statistics of several nodes into one entry for each shape, database and role.
 pub fn merged(totals: Vec<Total>) -> Vec<Total> {
-    let mut by_shape: HashMap<(Who, i64), Total> = HashMap::new();
+    let mut by_shape: HashMap<(DatabaseAndRole, i64), Total> = HashMap::new();
     for total in totals {
         by_shape.entry(((total.database, total.role), total.shape_id)).and_modify(|known| known.merge(&total)).or_insert(total);
     }
@@ -117,7 +117,7 @@ impl StatementTotals {
     }
 
     /// Updates the statistics entry for a shape, database and role with `add`, creating it if needed.
-    pub fn add(&self, who: Who, shape: &Shape, add: impl FnOnce(&mut Total)) {
+    pub fn add(&self, who: DatabaseAndRole, shape: &Shape, add: impl FnOnce(&mut Total)) {
         let mut totals = self.by_shape.lock();
         if let Some(total) = totals.get_mut(&(who, shape.id)) {
             return add(total);

@@ -7,7 +7,7 @@ use arrow::compute::filter_record_batch;
 use arrow::record_batch::RecordBatch;
 use datafusion::physical_expr::PhysicalExpr;
 use quire_copy::{CopyDecoder, CopyError};
-use quire_node::progress::{Done, Progress, Work};
+use quire_node::progress::{Progress, ProgressCounts, Work};
 use quire_table::execution::errors::datafusion_error;
 use quire_types::TableDef;
 
@@ -73,7 +73,7 @@ impl CopyIn {
         self.decoder.push(data).map_err(|e| self.error(e))?;
         // With WHERE, rows are counted later, after filtering.
         let rows = if self.wanted.is_none() { self.decoder.buffered_rows() - before } else { 0 };
-        self.progress.add(Done { bytes: data.len() as u64, rows: rows as u64, rows_excluded: 0 });
+        self.progress.add(ProgressCounts { bytes: data.len() as u64, rows: rows as u64, rows_excluded: 0 });
         if self.decoder.buffered_rows() >= BATCH_ROWS || self.decoder.buffered_bytes() >= BATCH_BYTES {
             let batch = self.decoder.take_and_reserve();
             self.write(session, batch, transaction).await?;
@@ -86,7 +86,11 @@ impl CopyIn {
         self.decoder.finish().map_err(|e| self.error(e))?;
         while let Some(batch) = self.decoder.next_of_file().map_err(|e| self.error(e))? {
             quire_kit::cancel::check()?;
-            self.progress.add(Done { bytes: 0, rows: if self.wanted.is_none() { batch.num_rows() as u64 } else { 0 }, rows_excluded: 0 });
+            self.progress.add(ProgressCounts {
+                bytes: 0,
+                rows: if self.wanted.is_none() { batch.num_rows() as u64 } else { 0 },
+                rows_excluded: 0,
+            });
             self.write(session, batch, transaction).await?;
         }
         let batch = self.decoder.take();
@@ -107,7 +111,7 @@ impl CopyIn {
             Some(condition) => {
                 let truth = condition.evaluate(&rows).and_then(|value| value.into_array(rows.num_rows())).map_err(datafusion_error)?;
                 let taken = truth.as_boolean().true_count() as u64;
-                self.progress.add(Done { bytes: 0, rows: taken, rows_excluded: rows.num_rows() as u64 - taken });
+                self.progress.add(ProgressCounts { bytes: 0, rows: taken, rows_excluded: rows.num_rows() as u64 - taken });
                 filter_record_batch(&rows, truth.as_boolean()).map_err(|error| SqlError::internal(error.to_string()))?
             }
             None => rows,

@@ -12,7 +12,7 @@ use quire_binder::updatable::has_instead;
 use quire_binder::{Binder, Clause, Options};
 use quire_copy::{CopyDecoder, CopyEncoder, CopyFormat, CopyOptions, Header};
 use quire_error::sqlstate;
-use quire_node::progress::{Done, Progress, Work};
+use quire_node::progress::{Progress, ProgressCounts, Work};
 use quire_syntax::identifiers::{fold, split};
 use quire_syntax::parse::parse;
 use quire_syntax::statements::copy::{CopyOption, CopyStatement, CopySubject, CopyValue};
@@ -172,7 +172,7 @@ pub(crate) fn copy_out_stream(
                 Err(error) => return Some((Err(error), (encoder, batches, Stage::Done))),
             };
             counted.fetch_add(part.rows as u64, Ordering::Relaxed);
-            progress.add(Done { bytes: part.data_bytes as u64, rows: part.rows as u64, rows_excluded: 0 });
+            progress.add(ProgressCounts { bytes: part.data_bytes as u64, rows: part.rows as u64, rows_excluded: 0 });
             let next = match batch.num_rows() - part.rows {
                 0 => Stage::Rows,
                 left => Stage::Rest(batch.slice(part.rows, left)),

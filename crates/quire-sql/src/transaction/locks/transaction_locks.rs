@@ -16,7 +16,7 @@ use quire_client::{
 };
 use quire_error::sqlstate;
 use quire_kit::clock::{self, Instant};
-use quire_node::open_sessions::{OpenSession, Wait, Waiting};
+use quire_node::open_sessions::{OpenSession, Wait, WaitGuard};
 use quire_settings::settings::SharedSettings;
 use quire_types::{LockMode, LockName, Lsn, RowSet, TableId};
 
@@ -130,7 +130,7 @@ pub(crate) struct State {
 
 /// A guard that shows a lock wait in `pg_stat_activity`, and records its duration when dropped.
 struct ShownWait {
-    _waiting: Waiting,
+    _waiting: WaitGuard,
     kind: &'static str,
     began: Instant,
 }
