@@ -13,22 +13,22 @@ use parking_lot::Mutex;
 /// Wraps a stream as an operator with one partition, which can be executed once.
 pub(crate) fn given_rows(rows: SendableRecordBatchStream) -> Result<Arc<dyn ExecutionPlan>> {
     let schema = rows.schema();
-    let begun = Arc::new(Begun { schema: schema.clone(), rows: Mutex::new(Some(rows)) });
+    let begun = Arc::new(StartedStream { schema: schema.clone(), rows: Mutex::new(Some(rows)) });
     Ok(Arc::new(StreamingTableExec::try_new(schema, vec![begun], None, None, false, None)?))
 }
 
-struct Begun {
+struct StartedStream {
     schema: SchemaRef,
     rows: Mutex<Option<SendableRecordBatchStream>>,
 }
 
-impl fmt::Debug for Begun {
+impl fmt::Debug for StartedStream {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Begun")
     }
 }
 
-impl PartitionStream for Begun {
+impl PartitionStream for StartedStream {
     fn schema(&self) -> &SchemaRef {
         &self.schema
     }

@@ -193,13 +193,13 @@ impl fmt::Debug for GroupingExec {
 
 impl DisplayAs for GroupingExec {
     fn fmt_as(&self, style: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        struct As<'a>(&'a dyn ExecutionPlan, DisplayFormatType);
-        impl fmt::Display for As<'_> {
+        struct PlanDisplay<'a>(&'a dyn ExecutionPlan, DisplayFormatType);
+        impl fmt::Display for PlanDisplay<'_> {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 self.0.fmt_as(self.1, f)
             }
         }
-        let definition = As(self.aggregate.as_ref(), style).to_string();
+        let definition = PlanDisplay(self.aggregate.as_ref(), style).to_string();
         let by = match self.kind {
             Kind::Runs => "runs",
             Kind::Hash => "hash",

@@ -36,10 +36,10 @@ use aggregates::Accumulator;
 use backlog::Backlog;
 use calls::{Call, Function};
 use frames::Boundaries;
-use growing::Growing;
+use growing::GrowingFrame;
 use partitions::ByPartition;
 use spill::Spill;
-pub use top::Top;
+pub use top::TopRowsFilter;
 
 /// The bytes of rows that a window keeps in memory whenever the pool grants them: a few batches, which is all that short frames need.
 const SHORT_BACKLOG_BYTES: usize = 16 << 20;
@@ -93,7 +93,7 @@ impl Window {
     ) -> SendableRecordBatchStream {
         let needs_peers = self.calls.iter().any(Call::needs_peers);
         let order_by = if needs_peers { self.order_by.iter().map(|key| key.expr.clone()).collect() } else { vec![] };
-        let running = Running {
+        let running = WindowRun {
             window: self.clone(),
             input: Some(input),
             boundaries: Boundaries::new(self.partition_by.clone(), order_by),
@@ -106,7 +106,7 @@ impl Window {
             context,
             metrics: BaselineMetrics::new(metrics, partition),
         };
-        Box::pin(RecordBatchStreamAdapter::new(self.schema.clone(), stream::try_unfold(running, Running::next_batch)))
+        Box::pin(RecordBatchStreamAdapter::new(self.schema.clone(), stream::try_unfold(running, WindowRun::next_batch)))
     }
 }
 
@@ -115,12 +115,12 @@ impl Window {
 struct State {
     arguments: Backlog,
     accumulator: Accumulator,
-    growing: Growing,
+    growing: GrowingFrame,
     by_partition: ByPartition,
     rank: usize,
 }
 
-struct Running {
+struct WindowRun {
     window: Window,
     /// The input stream, or `None` once it has ended.
     input: Option<SendableRecordBatchStream>,
@@ -136,8 +136,8 @@ struct Running {
     metrics: BaselineMetrics,
 }
 
-impl Running {
-    async fn next_batch(mut self) -> Result<Option<(RecordBatch, Running)>> {
+impl WindowRun {
+    async fn next_batch(mut self) -> Result<Option<(RecordBatch, WindowRun)>> {
         loop {
             check_cancelled()?;
             self.reserve_or_spill()?;

@@ -16,14 +16,14 @@ pub(super) const DEPTH_MAX: usize = 10;
 
 pub(super) enum Term {
     Constant(Option<i64>),
-    Cast(Scaled),
-    Apply(Scaled, Operation, Scaled),
+    Cast(ScaledOperand),
+    Apply(ScaledOperand, Operation, ScaledOperand),
     /// `CASE WHEN condition THEN one ELSE other END`. Both results are calculated for all rows, so they consist of terms and columns alone.
     Choice(NodeId, NodeId, Option<NodeId>),
 }
 
 /// An operand node, with the power of ten that brings it to the result's scale.
-pub(super) struct Scaled(NodeId, i64);
+pub(super) struct ScaledOperand(NodeId, i64);
 
 /// Returns the scale and greatest value of an integer or numeric type, or `None` for other types.
 fn scale_and_max(data_type: &DataType) -> Option<(i8, i64)> {
@@ -81,12 +81,12 @@ impl Expressions {
     /// Builds the term of a cast or an operation at the result's `scale`. Returns `None` if it would need rounding.
     fn at_scale(&self, scale: i8, operation: Option<Operation>, nodes: &[NodeId]) -> Option<Term> {
         let scale_of = |node: NodeId| Some(i32::from(scale_and_max(self.data_type(node))?.0));
-        let scaled = |node: NodeId, scale: i32| Some(Scaled(node, 10_i64.checked_pow((scale - scale_of(node)?).try_into().ok()?)?));
+        let scaled = |node: NodeId, scale: i32| Some(ScaledOperand(node, 10_i64.checked_pow((scale - scale_of(node)?).try_into().ok()?)?));
         let scale = i32::from(scale);
         Some(match (operation, nodes) {
             (None, &[only]) => Term::Cast(scaled(only, scale)?),
             (Some(Operation::Multiply), &[left, right]) => {
-                Term::Apply(scaled(left, scale - scale_of(right)?)?, Operation::Multiply, Scaled(right, 1))
+                Term::Apply(scaled(left, scale - scale_of(right)?)?, Operation::Multiply, ScaledOperand(right, 1))
             }
             (Some(operation), &[left, right]) => Term::Apply(scaled(left, scale)?, operation, scaled(right, scale)?),
             _ => return None,
@@ -129,7 +129,7 @@ impl Values<'_> {
         Ok(if self.nodes[node.0].term.is_some() { self.calculated(node)? } else { self.numbers(node)? }.cloned())
     }
 
-    fn scaled(&self, Scaled(node, factor): &Scaled) -> Result<Option<Numbers>> {
+    fn scaled(&self, ScaledOperand(node, factor): &ScaledOperand) -> Result<Option<Numbers>> {
         let numbers = self.operand(*node)?;
         Ok(if *factor == 1 { numbers } else { numbers.and_then(|numbers| numbers.apply(Operation::Multiply, &self.constant(*factor))) })
     }

@@ -17,13 +17,13 @@ use crate::expressions::{Expressions, NodeId, Values};
 /// The accumulators of an aggregation's functions, for all groups. Equal sums and counts share one, such as the row counts of averages over
 /// non-null columns.
 pub(super) struct Functions {
-    accumulated: Vec<Accumulated>,
+    accumulated: Vec<AccumulatorCall>,
     /// For each aggregate function, the index of its accumulator.
     places: Vec<usize>,
     mode: AggregateInputMode,
 }
 
-struct Accumulated {
+struct AccumulatorCall {
     accumulator: Accumulator,
     arguments: Vec<NodeId>,
     filter: Option<NodeId>,
@@ -67,7 +67,7 @@ impl Functions {
                     Some(totals) => Accumulator::Sum(totals),
                     None => Accumulator::Other(function.create_groups_accumulator()?),
                 };
-                accumulated.push(Accumulated { accumulator, arguments, filter });
+                accumulated.push(AccumulatorCall { accumulator, arguments, filter });
             }
         }
         Ok(Functions { accumulated, places, mode })
@@ -75,7 +75,7 @@ impl Functions {
 
     /// Accumulates a batch's rows into their `groups`. `count` is the total number of groups, and each new group has a row in the batch.
     pub(super) fn update(&mut self, values: &Values<'_>, groups: &[usize], count: usize) -> Result<()> {
-        for Accumulated { accumulator, arguments, filter } in &mut self.accumulated {
+        for AccumulatorCall { accumulator, arguments, filter } in &mut self.accumulated {
             let filter = filter.map(|filter| values.mask(filter)).transpose()?;
             let mut counted = filter.clone().map(NullBuffer::new);
             match accumulator {

@@ -46,11 +46,11 @@ pub(super) fn of_type(data_type: &DataType) -> Box<dyn KeyColumn> {
         (DataType::BinaryView, _) => {
             Box::new(Views::<BinaryViewType> { heads: vec![], has_long: false, values: GenericByteViewBuilder::new() })
         }
-        (_, Some(1)) => Fixed::<i8>::boxed(data_type),
-        (_, Some(2)) => Fixed::<i16>::boxed(data_type),
-        (_, Some(4)) => Fixed::<i32>::boxed(data_type),
-        (_, Some(8)) => Fixed::<i64>::boxed(data_type),
-        _ => Fixed::<i128>::boxed(data_type),
+        (_, Some(1)) => FixedWidthColumn::<i8>::boxed(data_type),
+        (_, Some(2)) => FixedWidthColumn::<i16>::boxed(data_type),
+        (_, Some(4)) => FixedWidthColumn::<i32>::boxed(data_type),
+        (_, Some(8)) => FixedWidthColumn::<i64>::boxed(data_type),
+        _ => FixedWidthColumn::<i128>::boxed(data_type),
     }
 }
 
@@ -68,20 +68,20 @@ pub(super) trait KeyColumn: Send {
     fn bytes(&self) -> usize;
 }
 
-struct Fixed<T> {
+struct FixedWidthColumn<T> {
     data_type: DataType,
     values: Vec<T>,
     /// The null flag of each group's key, up to the last NULL.
     is_null: Vec<bool>,
 }
 
-impl<T: ArrowNativeType> Fixed<T> {
+impl<T: ArrowNativeType> FixedWidthColumn<T> {
     fn boxed(data_type: &DataType) -> Box<dyn KeyColumn> {
-        Box::new(Fixed::<T> { data_type: data_type.clone(), values: vec![], is_null: vec![] })
+        Box::new(FixedWidthColumn::<T> { data_type: data_type.clone(), values: vec![], is_null: vec![] })
     }
 }
 
-impl<T: ArrowNativeType> KeyColumn for Fixed<T> {
+impl<T: ArrowNativeType> KeyColumn for FixedWidthColumn<T> {
     fn append(&mut self, keys: &ArrayRef, rows: &[u32]) {
         let data = keys.to_data();
         if let Some(nulls) = data.nulls() {

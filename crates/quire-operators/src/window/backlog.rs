@@ -21,10 +21,10 @@ pub(super) struct Backlog {
 
 struct Chunk {
     rows: Range<usize>,
-    stored: Stored,
+    stored: BacklogBatch,
 }
 
-enum Stored {
+enum BacklogBatch {
     Memory { batch: RecordBatch, bytes: usize },
     File(SpilledBatch),
 }
@@ -34,7 +34,7 @@ impl Backlog {
         let (rows, bytes) = (self.received..self.received + batch.num_rows(), bytes_of_rows(&batch));
         self.received = rows.end;
         self.bytes_in_memory += bytes;
-        self.chunks.push_back(Chunk { rows, stored: Stored::Memory { batch, bytes } });
+        self.chunks.push_back(Chunk { rows, stored: BacklogBatch::Memory { batch, bytes } });
     }
 
     pub(super) fn bytes_in_memory(&self) -> usize {
@@ -51,8 +51,8 @@ impl Backlog {
         let Chunk { rows, stored } = &self.chunks[self.chunks.partition_point(|chunk| chunk.rows.end <= row)];
         assert!(rows.start <= row, "a frame reaches a row that was released");
         let batch = match stored {
-            Stored::Memory { batch, .. } => batch,
-            Stored::File(spilled) => {
+            BacklogBatch::Memory { batch, .. } => batch,
+            BacklogBatch::File(spilled) => {
                 let batch = match self.read_back.take() {
                     Some((first, batch)) if first == rows.start => batch,
                     _ => spilled.read()?,
@@ -78,8 +78,8 @@ impl Backlog {
                 continue;
             }
             match chunk.stored {
-                Stored::Memory { bytes, .. } => self.bytes_in_memory -= bytes,
-                Stored::File(_) => drop(self.read_back.take_if(|(first, _)| *first == chunk.rows.start)),
+                BacklogBatch::Memory { bytes, .. } => self.bytes_in_memory -= bytes,
+                BacklogBatch::File(_) => drop(self.read_back.take_if(|(first, _)| *first == chunk.rows.start)),
             }
             self.chunks.remove(at);
         }
@@ -87,12 +87,12 @@ impl Backlog {
 
     /// Spills all buffered batches to disk.
     pub(super) fn spill(&mut self, spill: &mut Spill) -> Result<()> {
-        let spilled = self.chunks.partition_point(|chunk| matches!(chunk.stored, Stored::File(_)));
+        let spilled = self.chunks.partition_point(|chunk| matches!(chunk.stored, BacklogBatch::File(_)));
         for chunk in self.chunks.range_mut(spilled..) {
-            if let Stored::Memory { batch, bytes } = &chunk.stored {
+            if let BacklogBatch::Memory { batch, bytes } = &chunk.stored {
                 let spilled = spill.write(batch)?;
                 self.bytes_in_memory -= bytes;
-                chunk.stored = Stored::File(spilled);
+                chunk.stored = BacklogBatch::File(spilled);
             }
         }
         Ok(())

@@ -14,14 +14,14 @@ use super::frames::{Frame, RowPosition};
 use crate::sort::check_cancelled;
 
 #[derive(Default)]
-pub(super) struct Growing {
+pub(super) struct GrowingFrame {
     /// The accumulator of the current partition, and its result so far.
     current: Option<(Box<dyn Accumulator>, ScalarValue)>,
     /// The number of the next row to add to the accumulator.
     entered: usize,
 }
 
-impl Growing {
+impl GrowingFrame {
     pub(super) fn size(&self) -> usize {
         self.current.as_ref().map_or(0, |(accumulator, _)| accumulator.size())
     }

@@ -198,8 +198,8 @@ async fn pruning_keeps_the_top_rows() {
     for (seeds, partition, order, count, memory_bytes) in cases(30, strategy) {
         let (batches, rank) = (table(&seeds, 10), format!("rank() OVER ({partition} ORDER BY {order}) AS n"));
         let window = Window::of(operator(&batches, &rank).await.as_ref(), overflow).unwrap();
-        assert!(Top::of(&window, 0, count).is_none());
-        let top = Top::of(&window, batches[0].num_columns(), count).unwrap();
+        assert!(TopRowsFilter::of(&window, 0, count).is_none());
+        let top = TopRowsFilter::of(&window, batches[0].num_columns(), count).unwrap();
         let kept = all(top.run(stream_of(batches.clone()), 0, &context(10, memory_bytes), &ExecutionPlanMetricsSet::new())).await.unwrap();
         dropped += seeds.len() - kept.num_rows();
         let sql = format!("SELECT * FROM (SELECT id, {rank} FROM r) WHERE n <= {count} ORDER BY id");

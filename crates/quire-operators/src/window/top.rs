@@ -35,16 +35,16 @@ const OVERHEAD_BYTES: usize = 96;
 
 /// A filter on a window's unsorted input that drops rows which cannot be among the top rows of their partition.
 #[derive(Clone, Debug)]
-pub struct Top {
+pub struct TopRowsFilter {
     partition_by: Vec<PhysicalSortExpr>,
     order_by: Vec<PhysicalSortExpr>,
     count: usize,
 }
 
-impl Top {
+impl TopRowsFilter {
     /// Creates the top-k filter for a window whose rows are needed only where `column` is at most `count`. Returns `None` unless that
     /// column is a rank or row number and all functions are rankings. Others may read the dropped rows, or fail on them.
-    pub fn of(window: &Window, column: usize, count: usize) -> Option<Top> {
+    pub fn of(window: &Window, column: usize, count: usize) -> Option<TopRowsFilter> {
         let call = window.calls.get(column.checked_sub(window.schema.fields().len() - window.calls.len())?)?;
         let partition_by: Vec<_> = window.partition_by.iter().cloned().map(PhysicalSortExpr::new_default).collect();
         let can_prune = matches!(call.function, Function::Ranking(Ranking::RowNumber | Ranking::Rank))
@@ -52,7 +52,7 @@ impl Top {
             && (1..TRIAL_ROWS).contains(&count)
             && !window.order_by.is_empty()
             && !partition_by.iter().chain(&window.order_by).any(|key| is_volatile(&key.expr));
-        can_prune.then(|| Top { partition_by, order_by: window.order_by.clone(), count })
+        can_prune.then(|| TopRowsFilter { partition_by, order_by: window.order_by.clone(), count })
     }
 
     /// Filters a stream down to the rows that may be among the top rows of their partition, in input order.

@@ -11,7 +11,7 @@ use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricsSet};
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, SendableRecordBatchStream};
 use quire_functions::functions::sum_overflow;
 use quire_operators::sort::Sort;
-use quire_operators::window::{Top, Window};
+use quire_operators::window::{TopRowsFilter, Window};
 
 use super::changed_input::with_inputs;
 use super::long_limits;
@@ -21,7 +21,7 @@ use super::long_limits;
 pub(super) enum Direct {
     Off,
     /// Replacement is on. A sort may have a filter that drops input rows early: see `top_rows`.
-    On(Option<Top>),
+    On(Option<TopRowsFilter>),
 }
 
 /// Returns the replacement for a sort or window, if quire-operators supports it.
@@ -42,7 +42,7 @@ pub(super) fn of(operator: &Arc<dyn ExecutionPlan>, direct: &Direct) -> Result<O
 
 #[derive(Clone, Debug)]
 enum Kernel {
-    Sort(Sort, Option<Top>),
+    Sort(Sort, Option<TopRowsFilter>),
     Window(Window),
 }
 
