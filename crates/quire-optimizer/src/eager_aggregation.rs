@@ -30,7 +30,7 @@ use quire_walk::{PlanWalk, Walk};
 
 use crate::rule::{contains, enabled};
 use crate::{Estimator, TableStatistics, with_true_dependencies};
-use cost::{CostAbove, Estimated};
+use cost::{CostAbove, EstimatedPlan};
 use partial::Partial;
 use split::{DeferredCalls, Split};
 
@@ -94,7 +94,7 @@ impl EagerAggregation {
 
     /// Splits an aggregate into a partial aggregate below a join and a final one, if that is estimated to pay off.
     fn rewritten(&self, aggregate: &Aggregate, rows_min: f64) -> Result<Option<LogicalPlan>> {
-        let input = Estimated::new(&aggregate.input, &self.estimator);
+        let input = EstimatedPlan::new(&aggregate.input, &self.estimator);
         if input.rows_max < rows_min {
             return Ok(None);
         }
@@ -152,7 +152,7 @@ struct Candidate<'a> {
 }
 
 /// Finds the position below `node` where the partial aggregate gains most.
-fn best_place<'a>(node: &Estimated<'a>, partial: &Partial, above: &CostAbove) -> Result<Option<Candidate<'a>>> {
+fn best_place<'a>(node: &EstimatedPlan<'a>, partial: &Partial, above: &CostAbove) -> Result<Option<Candidate<'a>>> {
     let mut places: Vec<(usize, Candidate<'a>)> = vec![];
     for (side, input) in node.inputs.iter().enumerate() {
         if input.rows_max < above.rows_min {

@@ -51,7 +51,7 @@ pub(crate) fn enclosed(operands: Vec<Expr>, result: &Field, schema: &DFSchema) -
     let has_effects =
         has_part(&|part| is_varying_call(part) || matches!(part, Expr::ScalarFunction(call) if call.name().starts_with(USER_FUNCTION)));
     let name = if has_effects { format!("{USER_FUNCTION}{NAME}") } else { NAME.to_string() };
-    let function = Enclosed {
+    let function = EnclosedOperands {
         signature: Signature::user_defined(if has_part(&Expr::is_volatile_node) { Volatility::Volatile } else { Volatility::Stable }),
         parameters: arguments.iter().map(|argument| argument.get_type(schema)).collect::<Result<_>>()?,
         result: Arc::new(Field::new(&name, result.data_type().clone(), result.is_nullable())),
@@ -70,19 +70,19 @@ fn stays_outside(part: &Expr) -> bool {
 
 /// Whether a call is the opaque function that [`enclosed`] builds.
 pub fn is_enclosed(call: &ScalarFunctionExpr) -> bool {
-    call.fun().inner().is::<Enclosed>()
+    call.fun().inner().is::<EnclosedOperands>()
 }
 
 /// Whether a function has a property, or encloses a call of such a function.
 pub fn is_or_encloses(function: &ScalarUDF, property: Property) -> bool {
-    let Some(enclosing) = function.inner().downcast_ref::<Enclosed>() else { return Properties::of(function.name()).has(property) };
+    let Some(enclosing) = function.inner().downcast_ref::<EnclosedOperands>() else { return Properties::of(function.name()).has(property) };
     let is_call = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if is_or_encloses(&call.func, property));
     enclosing.operands.iter().any(|operand| operand.exists(|part| Ok(is_call(part))).unwrap_or(true))
 }
 
 /// Returns the operands inside an enclosed call, rewritten over the call's arguments. Returns `None` for any other function.
 pub fn enclosed_operands(call: &ScalarFunctionExpr) -> Result<Option<Vec<Arc<dyn PhysicalExpr>>>> {
-    let Some(function) = call.fun().inner().downcast_ref::<Enclosed>() else { return Ok(None) };
+    let Some(function) = call.fun().inner().downcast_ref::<EnclosedOperands>() else { return Ok(None) };
     let fields = function.parameters.iter().enumerate().map(|(place, data_type)| Field::new(place.to_string(), data_type.clone(), true));
     let schema = DFSchema::try_from(Schema::new(fields.collect::<Vec<_>>()))?;
     let config = Arc::new(call.config_options().clone());
@@ -103,7 +103,7 @@ fn planned(operand: &Expr, schema: &DFSchema, config: &Arc<ConfigOptions>) -> Re
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Enclosed {
+struct EnclosedOperands {
     /// The enclosed expressions. Each column in them is named after the position of a call argument.
     operands: Vec<Expr>,
     parameters: Vec<DataType>,
@@ -111,7 +111,7 @@ struct Enclosed {
     signature: Signature,
 }
 
-impl ScalarUDFImpl for Enclosed {
+impl ScalarUDFImpl for EnclosedOperands {
     fn name(&self) -> &str {
         self.result.name()
     }

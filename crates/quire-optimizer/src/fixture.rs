@@ -17,9 +17,9 @@ use crate::{OptimizerOptions, TableStatistics, optimizer_rules};
 
 /// Table statistics for tests, looked up by the name of the table's first column.
 #[derive(Debug, Default)]
-pub(crate) struct Known(pub(crate) HashMap<String, Arc<Statistics>>);
+pub(crate) struct FixedStatistics(pub(crate) HashMap<String, Arc<Statistics>>);
 
-impl TableStatistics for Known {
+impl TableStatistics for FixedStatistics {
     fn of(&self, table: &dyn TableSource) -> Option<Arc<Statistics>> {
         self.0.get(table.schema().field(0).name()).cloned()
     }
@@ -93,8 +93,8 @@ fn scalar(data_type: &DataType, value: i64) -> ScalarValue {
     }
 }
 
-pub(crate) fn tpch_statistics() -> Arc<Known> {
-    let mut known = Known::default();
+pub(crate) fn tpch_statistics() -> Arc<FixedStatistics> {
+    let mut known = FixedStatistics::default();
     for (_, rows, columns) in tables() {
         let first = columns[0].0.to_owned();
         let column = |(_, data_type, distinct, bounds): Column| {

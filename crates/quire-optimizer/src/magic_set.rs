@@ -98,7 +98,7 @@ impl MagicSet {
     }
 
     /// Chooses the magic set: the cheapest subplan of the join's other side that leaves few enough groups.
-    fn best_set<'a>(&self, found: &Grouped<'_>, other: &'a Arc<LogicalPlan>) -> Option<Set<'a>> {
+    fn best_set<'a>(&self, found: &JoinedAggregate<'_>, other: &'a Arc<LogicalPlan>) -> Option<Set<'a>> {
         let input = self.estimator.estimate(&found.aggregate.input);
         if input.rows < ROWS_MIN {
             return None;
@@ -203,7 +203,7 @@ struct Key {
 
 /// An aggregate found in a join's input, below only row-by-row operators, with the group keys that the join matches on.
 #[derive(Debug)]
-struct Grouped<'a> {
+struct JoinedAggregate<'a> {
     aggregate: &'a Aggregate,
     /// The path from the join's input down to the aggregate's input.
     path: Vec<Input>,
@@ -211,7 +211,7 @@ struct Grouped<'a> {
 }
 
 /// Finds an aggregate in `plan` that groups by some of the first columns of `pairs`. The second columns belong to the join's other input.
-fn grouped_below(plan: &LogicalPlan, pairs: Vec<(usize, usize)>) -> Option<Grouped<'_>> {
+fn grouped_below(plan: &LogicalPlan, pairs: Vec<(usize, usize)>) -> Option<JoinedAggregate<'_>> {
     let mut here = plan;
     let mut keys: Vec<Key> = pairs.into_iter().map(|(inner, outer)| Key { inner, outer }).collect();
     let mut path = vec![];
@@ -227,7 +227,7 @@ fn grouped_below(plan: &LogicalPlan, pairs: Vec<(usize, usize)>) -> Option<Group
         }
         path.push(origin.input);
         if let LogicalPlan::Aggregate(aggregate) = here {
-            return Some(Grouped { aggregate, path, keys });
+            return Some(JoinedAggregate { aggregate, path, keys });
         }
         here = input_of(here, origin.input)?;
     }

@@ -6,13 +6,13 @@ use datafusion::common::Result;
 use datafusion::physical_plan::ExecutionPlan;
 use serde::{Deserialize, Serialize};
 
-use crate::physical_rules::known_order::{Hidden, hidden_by, hiding};
+use crate::physical_rules::known_order::{HiddenProperty, hidden_by, hiding};
 use crate::security_barrier::GuardExec;
 
 /// A pass-through operator that constrains optimizer rules, without its input: one that hides plan properties, or with `None` a security
 /// barrier.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct Marker(Option<Hidden>);
+pub struct Marker(Option<HiddenProperty>);
 
 impl Marker {
     /// Returns the marker for a pass-through operator that constrains optimizer rules, or `None` for any other operator.

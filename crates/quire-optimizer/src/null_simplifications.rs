@@ -229,15 +229,15 @@ fn negated(expr: Expr) -> Expr {
 }
 
 /// A test that a value is in a list of constants, with a flag for whether the list also contains NULL.
-struct Among {
+struct InListTest {
     subject: Expr,
     values: Vec<Expr>,
     has_null: bool,
 }
 
-impl Among {
+impl InListTest {
     /// Recognizes an IN list of constants, or the equivalent OR of equalities. Returns `None` for any other predicate.
-    fn of(part: &Expr) -> Option<Among> {
+    fn of(part: &Expr) -> Option<InListTest> {
         let (subject, values) = match part {
             Expr::InList(InList { expr, list, negated: false }) => (expr.as_ref(), list.iter().collect::<Vec<_>>()),
             Expr::BinaryExpr(BinaryExpr { op: Operator::Or, .. }) => {
@@ -251,16 +251,16 @@ impl Among {
         let is_constant = values.iter().all(|value| matches!(value, Expr::Literal(..)));
         let has_null = values.iter().any(is_null);
         let values = values.into_iter().filter(|value| !is_null(value)).cloned().collect();
-        (is_constant && !subject.is_volatile()).then(|| Among { subject: subject.clone(), values, has_null })
+        (is_constant && !subject.is_volatile()).then(|| InListTest { subject: subject.clone(), values, has_null })
     }
 }
 
 /// Intersects the IN lists of a conjunction that test the same value.
 fn in_one_list(parts: Vec<Expr>, schema: &DFSchema) -> Result<Vec<Expr>> {
     let mut others = vec![];
-    let mut lists: Vec<(Among, usize)> = vec![];
+    let mut lists: Vec<(InListTest, usize)> = vec![];
     for part in parts {
-        match Among::of(&part) {
+        match InListTest::of(&part) {
             // With NULL in it a list is never false, only unknown.
             Some(among) if among.has_null => others.push(in_list(among.subject, among.values).or(unknown())),
             Some(among) => match lists.iter_mut().find(|(known, _)| known.subject == among.subject) {
@@ -276,7 +276,7 @@ fn in_one_list(parts: Vec<Expr>, schema: &DFSchema) -> Result<Vec<Expr>> {
             None => others.push(part),
         }
     }
-    for (Among { subject, values, .. }, place) in lists {
+    for (InListTest { subject, values, .. }, place) in lists {
         others[place] = match values.is_empty() {
             true if subject.nullable(schema)? => subject.is_null().and(unknown()),
             true => lit(false),

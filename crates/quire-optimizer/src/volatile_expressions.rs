@@ -48,17 +48,17 @@ pub fn is_varying_call(expr: &Expr) -> bool {
 
 /// Wraps a plan in a node that keeps its volatile columns, `varying`, from being computed more than once per row.
 pub fn once(input: LogicalPlan, varying: Vec<Column>) -> LogicalPlan {
-    extension(Once { input, varying, copy_of: None, is_fence: false })
+    extension(EvaluateOnce { input, varying, copy_of: None, is_fence: false })
 }
 
 /// Marks a plan as one of the copies of a volatile CTE. All copies with the same number return the same rows.
 pub fn copy_of(number: u64, input: LogicalPlan) -> LogicalPlan {
-    extension(Once { input, varying: vec![], copy_of: Some(number), is_fence: false })
+    extension(EvaluateOnce { input, varying: vec![], copy_of: Some(number), is_fence: false })
 }
 
 /// Wraps a plan in a node that keeps rules from inlining the expressions of these columns. An unread column is still pruned.
 pub(crate) fn fence(input: LogicalPlan, columns: Vec<Column>) -> LogicalPlan {
-    extension(Once { input, varying: columns, copy_of: None, is_fence: true })
+    extension(EvaluateOnce { input, varying: columns, copy_of: None, is_fence: true })
 }
 
 /// Whether the plan node is the barrier that keeps volatile values from being computed twice.
@@ -76,7 +76,7 @@ pub(crate) fn is_copy(plan: &LogicalPlan) -> bool {
     of_plan(plan).is_some_and(|once| once.copy_of.is_some())
 }
 
-fn of_plan(plan: &LogicalPlan) -> Option<&Once> {
+fn of_plan(plan: &LogicalPlan) -> Option<&EvaluateOnce> {
     let LogicalPlan::Extension(extension) = plan else { return None };
     extension.node.as_any().downcast_ref()
 }
@@ -86,26 +86,26 @@ pub(crate) fn number_of(plan: &dyn ExecutionPlan) -> Option<u64> {
     plan.downcast_ref::<OnceExec>()?.copy_of
 }
 
-fn extension(node: Once) -> LogicalPlan {
+fn extension(node: EvaluateOnce) -> LogicalPlan {
     LogicalPlan::Extension(Extension { node: Arc::new(node) })
 }
 
 /// The logical node that hides its input's expressions from optimizer rules, so that they are computed once per row.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Once {
+struct EvaluateOnce {
     input: LogicalPlan,
     varying: Vec<Column>,
     copy_of: Option<u64>,
     is_fence: bool,
 }
 
-impl PartialOrd for Once {
+impl PartialOrd for EvaluateOnce {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         self.input.partial_cmp(&other.input).filter(|order| *order != Ordering::Equal || self == other)
     }
 }
 
-impl UserDefinedLogicalNodeCore for Once {
+impl UserDefinedLogicalNodeCore for EvaluateOnce {
     fn name(&self) -> &str {
         "Once"
     }
@@ -137,7 +137,7 @@ impl UserDefinedLogicalNodeCore for Once {
 
     fn with_exprs_and_inputs(&self, _: Vec<Expr>, mut inputs: Vec<LogicalPlan>) -> Result<Self> {
         let Some(input) = inputs.pop() else { return Err(DataFusionError::Internal("what is computed once has one input".into())) };
-        Ok(Once { input, ..self.clone() })
+        Ok(EvaluateOnce { input, ..self.clone() })
     }
 
     fn necessary_children_exprs(&self, read: &[usize]) -> Option<Vec<Vec<usize>>> {
@@ -181,7 +181,7 @@ impl ExtensionPlanner for OncePlanner {
         _: &dyn Session,
         _: &PhysicalPlanningContext,
     ) -> Result<Option<Arc<dyn ExecutionPlan>>> {
-        let (Some(once), [input]) = (node.as_any().downcast_ref::<Once>(), inputs) else { return Ok(None) };
+        let (Some(once), [input]) = (node.as_any().downcast_ref::<EvaluateOnce>(), inputs) else { return Ok(None) };
         let input = named_as(input.clone(), once.input.schema().as_arrow())?;
         Ok(Some(Arc::new(OnceExec { input, copy_of: once.copy_of })))
     }

@@ -36,20 +36,20 @@ const GROUPS_PER_ROW_MAX: f64 = 0.6;
 const MARGIN: f64 = 1.5;
 
 /// A plan with the estimate of each node.
-pub(super) struct Estimated<'a> {
+pub(super) struct EstimatedPlan<'a> {
     pub(super) plan: &'a LogicalPlan,
-    pub(super) inputs: Vec<Estimated<'a>>,
+    pub(super) inputs: Vec<EstimatedPlan<'a>>,
     /// The highest estimated row count of this node or any node below it.
     pub(super) rows_max: f64,
     estimate: Estimate,
 }
 
-impl<'a> Estimated<'a> {
-    pub(super) fn new(plan: &'a LogicalPlan, estimator: &Estimator) -> Estimated<'a> {
-        let inputs: Vec<_> = plan.inputs().into_iter().map(|input| Estimated::new(input, estimator)).collect();
+impl<'a> EstimatedPlan<'a> {
+    pub(super) fn new(plan: &'a LogicalPlan, estimator: &Estimator) -> EstimatedPlan<'a> {
+        let inputs: Vec<_> = plan.inputs().into_iter().map(|input| EstimatedPlan::new(input, estimator)).collect();
         let estimate = estimator.of_inputs(plan, inputs.iter().map(|input| input.estimate.clone()).collect());
         let rows_max = inputs.iter().map(|input| input.rows_max).fold(estimate.rows, f64::max);
-        Estimated { plan, inputs, rows_max, estimate }
+        EstimatedPlan { plan, inputs, rows_max, estimate }
     }
 
     fn column(&self, expr: &Expr) -> ColumnEstimate {
@@ -77,7 +77,7 @@ struct RunningFilter {
 
 impl CostAbove {
     /// Creates the cost context that consists of the final aggregate alone.
-    pub(super) fn new(keys: &[&Expr], calls: &[Expr], input: &Estimated<'_>, rows_min: f64) -> Result<CostAbove> {
+    pub(super) fn new(keys: &[&Expr], calls: &[Expr], input: &EstimatedPlan<'_>, rows_min: f64) -> Result<CostAbove> {
         let mut columns = vec![];
         for key in keys {
             columns.push((key.get_type(input.plan.schema().as_ref())?, input.column(key)));
@@ -87,7 +87,7 @@ impl CostAbove {
 
     /// Extends the cost context by `join`, for its input number `side`. `node` is the join with its estimates, and `partial` determines its
     /// output columns.
-    pub(super) fn with_join(&self, join: &Join, node: &Estimated<'_>, side: usize, partial: &Partial) -> CostAbove {
+    pub(super) fn with_join(&self, join: &Join, node: &EstimatedPlan<'_>, side: usize, partial: &Partial) -> CostAbove {
         let (own, other) = (&node.inputs[side], &node.inputs[1 - side]);
         let drops_unmatched = matches!(
             (join.join_type, side),
@@ -112,7 +112,7 @@ impl CostAbove {
     }
 
     /// Returns the nanoseconds saved by placing `partial` directly above `input`, if that is possible and clearly pays off.
-    pub(super) fn gain(&self, partial: &Partial, input: &Estimated<'_>) -> Result<Option<f64>> {
+    pub(super) fn gain(&self, partial: &Partial, input: &EstimatedPlan<'_>) -> Result<Option<f64>> {
         let (schema, rows) = (input.plan.schema(), input.estimate.rows);
         let rows_before = rows * self.passing(1.0);
         if rows_before < self.rows_min || !partial.can_group(schema) {

@@ -17,7 +17,7 @@ use proptest::prelude::*;
 use proptest::test_runner::{RngAlgorithm, TestRng, TestRunner};
 
 use crate::OptimizerOptions;
-use crate::fixture::{Known, context, optimized, tpch};
+use crate::fixture::{FixedStatistics, context, optimized, tpch};
 
 /// The columns of each test table besides its primary key `k`: two integers, a numeric, a text and a float. Each name is prefixed with the
 /// table's.
@@ -34,7 +34,7 @@ type Claim = (usize, usize);
 const STAR: [Claim; 3] = [(10_000_000, 20), (20, 20), (20, 20)];
 
 fn session(tables: &[Vec<Row>; 3], claims: [Claim; 3], eager_aggregation: bool) -> Result<SessionContext> {
-    let mut known = Known::default();
+    let mut known = FixedStatistics::default();
     for (table, (rows, distinct)) in TABLES.into_iter().zip(claims) {
         let column = |distinct: usize| ColumnStatistics::new_unknown().with_distinct_count(Precision::Inexact(distinct.min(rows)));
         let bound = |value: usize| Precision::Inexact(ScalarValue::Int64(Some(value as i64)));

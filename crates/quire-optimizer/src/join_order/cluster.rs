@@ -170,7 +170,7 @@ struct Collector {
 }
 
 /// An expression rewritten over the leaves' columns, with the set of leaves that it reads.
-struct Resolved {
+struct ResolvedExpr {
     expr: Expr,
     needs: Mask,
     /// The leaf column, if the expression is a bare column.
@@ -276,7 +276,7 @@ impl Collector {
     }
 
     /// Records an equality between the two sides of a join.
-    fn equality(&mut self, left: Resolved, right: Resolved) {
+    fn equality(&mut self, left: ResolvedExpr, right: ResolvedExpr) {
         match (left.column, right.column) {
             (Some(l), Some(r)) if self.is_closable(&left, &right) => self.equalities.push((l, r)),
             _ if left.needs != 0 && right.needs != 0 && left.needs & right.needs == 0 => {
@@ -288,14 +288,14 @@ impl Collector {
     }
 
     /// Whether an equality is between columns of two different leaves, of one type whose equality is transitive.
-    fn is_closable(&self, left: &Resolved, right: &Resolved) -> bool {
+    fn is_closable(&self, left: &ResolvedExpr, right: &ResolvedExpr) -> bool {
         let (Some(l), Some(r)) = (left.column, right.column) else { return false };
         let data_type = |id: ColumnId| self.leaves[id.leaf].plan.schema().field(id.field).data_type().clone();
         l.leaf != r.leaf && data_type(l) == data_type(r) && is_transitive(&data_type(l))
     }
 
     /// Rewrites `expr` over the leaves' columns. Returns `None` if it must not be moved.
-    fn resolve(&self, expr: &Expr, schema: &DFSchema, columns: &[ColumnId]) -> Option<Resolved> {
+    fn resolve(&self, expr: &Expr, schema: &DFSchema, columns: &[ColumnId]) -> Option<ResolvedExpr> {
         if !movable(expr) {
             return None;
         }
@@ -310,7 +310,7 @@ impl Collector {
             Expr::Column(column) => replaced.get(column).copied(),
             _ => None,
         };
-        Some(Resolved { expr: self.replace(expr, &replaced)?, needs, column })
+        Some(ResolvedExpr { expr: self.replace(expr, &replaced)?, needs, column })
     }
 
     /// Rewrites a semi join's filter with the leaves' names for its left columns, and returns the leaves that it reads.

@@ -89,7 +89,7 @@ impl Part {
 }
 
 /// A candidate step of [`greedy`]: a join of two parts, or a semi join on one, by their indexes.
-enum Next {
+enum GreedyStep {
     Join(usize, usize),
     Semi(usize, usize),
 }
@@ -102,14 +102,14 @@ fn greedy(graph: &Graph, whole: Mask) -> Tree {
     let mut semis: Vec<usize> = bits(whole).filter(|bit| *bit >= count).map(|bit| bit - count).collect();
     while let Some(next) = cheapest(graph, &parts, &semis) {
         match next {
-            Next::Join(left, right) => {
+            GreedyStep::Join(left, right) => {
                 // The later one first: removing it moves none before it.
                 let right = parts.remove(right);
                 let left = parts.remove(left);
                 let tree = Tree::Join(Box::new(left.tree), Box::new(right.tree));
                 parts.push(Part::new(graph, left.set | right.set, tree));
             }
-            Next::Semi(input, semi) => {
+            GreedyStep::Semi(input, semi) => {
                 let semi = semis.remove(semi);
                 let input = parts.remove(input);
                 parts.push(Part::new(graph, input.set | graph.semi_bit(semi), Tree::Semi(Box::new(input.tree), semi)));
@@ -121,9 +121,9 @@ fn greedy(graph: &Graph, whole: Mask) -> Tree {
     trees.reduce(|all, tree| Tree::Join(Box::new(all), Box::new(tree))).expect("there is at least one leaf")
 }
 
-fn cheapest(graph: &Graph, parts: &[Part], semis: &[usize]) -> Option<Next> {
-    let mut cheapest: Option<(f64, Next)> = None;
-    let mut offer = |cost: f64, next: Next| {
+fn cheapest(graph: &Graph, parts: &[Part], semis: &[usize]) -> Option<GreedyStep> {
+    let mut cheapest: Option<(f64, GreedyStep)> = None;
+    let mut offer = |cost: f64, next: GreedyStep| {
         if cheapest.as_ref().is_none_or(|(least, _)| cost < *least) {
             cheapest = Some((cost, next));
         }
@@ -131,13 +131,13 @@ fn cheapest(graph: &Graph, parts: &[Part], semis: &[usize]) -> Option<Next> {
     for (left, l) in parts.iter().enumerate() {
         for (right, r) in parts.iter().enumerate().skip(left + 1) {
             if graph.is_keyed(l.set, r.set) {
-                offer(Graph::join_cost(l.rows, r.rows, graph.rows(l.set | r.set, true)), Next::Join(left, right));
+                offer(Graph::join_cost(l.rows, r.rows, graph.rows(l.set | r.set, true)), GreedyStep::Join(left, right));
             }
         }
         for (index, semi) in semis.iter().enumerate() {
             if is_subset(graph.cluster.semis[*semi].needs, l.set) || graph.semi_places(*semi) & l.set != 0 {
                 let rows = graph.rows(l.set | graph.semi_bit(*semi), true);
-                offer(Graph::join_cost(l.rows, graph.semi_rows(*semi), rows), Next::Semi(left, index));
+                offer(Graph::join_cost(l.rows, graph.semi_rows(*semi), rows), GreedyStep::Semi(left, index));
             }
         }
     }

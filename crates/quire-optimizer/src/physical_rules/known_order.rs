@@ -86,7 +86,7 @@ impl PhysicalOptimizerRule for KnownConstants {
         }
         let hide = |node: Arc<dyn ExecutionPlan>| {
             Ok(match infers_constants(&node) {
-                true => Transformed::yes(Arc::new(LessKnownExec::new(node, Hidden::Constants)?) as Arc<dyn ExecutionPlan>),
+                true => Transformed::yes(Arc::new(LessKnownExec::new(node, HiddenProperty::Constants)?) as Arc<dyn ExecutionPlan>),
                 false => Transformed::no(node),
             })
         };
@@ -118,10 +118,10 @@ fn infers_constants(node: &Arc<dyn ExecutionPlan>) -> bool {
 fn hidden(node: Arc<dyn ExecutionPlan>, orders: Orders) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
     if has_sets(&node) {
         let node = with_inputs_hidden(node, orders)?.data;
-        return Ok(Transformed::yes(Arc::new(LessKnownExec::new(node, Hidden::All)?) as Arc<dyn ExecutionPlan>));
+        return Ok(Transformed::yes(Arc::new(LessKnownExec::new(node, HiddenProperty::All)?) as Arc<dyn ExecutionPlan>));
     }
     if let Some(columns) = sliding(&node) {
-        return Ok(Transformed::yes(Arc::new(LessKnownExec::new(node, Hidden::From(columns))?) as Arc<dyn ExecutionPlan>));
+        return Ok(Transformed::yes(Arc::new(LessKnownExec::new(node, HiddenProperty::From(columns))?) as Arc<dyn ExecutionPlan>));
     }
     with_inputs_hidden(node, orders)
 }
@@ -132,7 +132,7 @@ fn has_sets(node: &Arc<dyn ExecutionPlan>) -> bool {
 
 fn with_inputs_hidden(node: Arc<dyn ExecutionPlan>, orders: Orders) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
     let inputs = node.children().into_iter().zip(to_hide(&node, orders));
-    let hidden: Vec<Option<Hidden>> = inputs.map(|(input, hidden)| known_of(input, hidden)).collect();
+    let hidden: Vec<Option<HiddenProperty>> = inputs.map(|(input, hidden)| known_of(input, hidden)).collect();
     if hidden.iter().all(Option::is_none) {
         return Ok(Transformed::no(node));
     }
@@ -147,13 +147,13 @@ fn with_inputs_hidden(node: Arc<dyn ExecutionPlan>, orders: Orders) -> Result<Tr
 }
 
 /// Returns `hidden` if the input really has a property of that kind.
-fn known_of(input: &Arc<dyn ExecutionPlan>, hidden: Option<Hidden>) -> Option<Hidden> {
+fn known_of(input: &Arc<dyn ExecutionPlan>, hidden: Option<HiddenProperty>) -> Option<HiddenProperty> {
     hidden.filter(|hidden| hidden.is_known(input.equivalence_properties()))
 }
 
 /// Returns which properties to hide for each input of a union, join, window, grouping or projection, and nothing for other nodes. An outer
 /// join may return NULLs in place of an input's rows.
-fn to_hide(node: &Arc<dyn ExecutionPlan>, orders: Orders) -> Vec<Option<Hidden>> {
+fn to_hide(node: &Arc<dyn ExecutionPlan>, orders: Orders) -> Vec<Option<HiddenProperty>> {
     let join_type = if let Some(join) = node.downcast_ref::<HashJoinExec>() {
         *join.join_type()
     } else if let Some(join) = node.downcast_ref::<NestedLoopJoinExec>() {
@@ -161,25 +161,25 @@ fn to_hide(node: &Arc<dyn ExecutionPlan>, orders: Orders) -> Vec<Option<Hidden>>
     } else if let Some(join) = node.downcast_ref::<SortMergeJoinExec>() {
         join.join_type()
     } else if let Some(union) = node.downcast_ref::<UnionExec>() {
-        let hidden = if orders.operators > 0 { Hidden::ConstantsAndEqualities } else { Hidden::Equalities };
+        let hidden = if orders.operators > 0 { HiddenProperty::ConstantsAndEqualities } else { HiddenProperty::Equalities };
         return vec![Some(hidden); union.inputs().len()];
     } else if let Some(groups) = node.downcast_ref::<AggregateExec>() {
         let keys = groups.group_expr().expr().iter().map(|(key, _)| key);
-        return vec![has_sets(node).then_some(Hidden::All).or_else(|| moved_keys(groups.input(), keys, orders))];
+        return vec![has_sets(node).then_some(HiddenProperty::All).or_else(|| moved_keys(groups.input(), keys, orders))];
     } else if let Some(projection) = node.downcast_ref::<ProjectionExec>() {
         return vec![moved_keys(projection.input(), projection.expr().iter().map(|column| &column.expr), orders)];
     } else if let Some((functions, input)) = window_of(node) {
         let has_partitions = functions.iter().any(|function| !function.partition_by().is_empty());
-        return vec![has_partitions.then(|| if is_limited(input) { Hidden::All } else { Hidden::Keys })];
+        return vec![has_partitions.then(|| if is_limited(input) { HiddenProperty::All } else { HiddenProperty::Keys })];
     } else {
         return vec![];
     };
-    let ordered = orders.are_required.then_some(Hidden::Constants);
+    let ordered = orders.are_required.then_some(HiddenProperty::Constants);
     match join_type {
         JoinType::Inner => vec![None, ordered],
-        JoinType::Left => vec![None, Some(Hidden::Constants)],
-        JoinType::Right => vec![Some(Hidden::Constants), ordered],
-        JoinType::Full => vec![Some(Hidden::Constants), Some(Hidden::Constants)],
+        JoinType::Left => vec![None, Some(HiddenProperty::Constants)],
+        JoinType::Right => vec![Some(HiddenProperty::Constants), ordered],
+        JoinType::Full => vec![Some(HiddenProperty::Constants), Some(HiddenProperty::Constants)],
         _ => vec![],
     }
 }
@@ -206,13 +206,13 @@ impl Orders {
     }
 }
 
-/// Returns `Hidden::Keys` if `columns` put something else at the position of one of the input's key columns. That misleads only if one
+/// Returns `HiddenProperty::Keys` if `columns` put something else at the position of one of the input's key columns. That misleads only if one
 /// order is known and another is required.
 fn moved_keys<'a>(
     input: &Arc<dyn ExecutionPlan>,
     columns: impl Iterator<Item = &'a Arc<dyn PhysicalExpr>>,
     orders: Orders,
-) -> Option<Hidden> {
+) -> Option<HiddenProperty> {
     let known = input.equivalence_properties();
     if orders.operators + usize::from(input.output_ordering().is_some()) < 2 {
         return None;
@@ -222,7 +222,7 @@ fn moved_keys<'a>(
     let mut in_their_places = columns.enumerate().filter(|(place, _)| is_key(*place));
     in_their_places
         .any(|(place, column)| column.downcast_ref::<Column>().is_none_or(|column| column.index() != place))
-        .then_some(Hidden::Keys)
+        .then_some(HiddenProperty::Keys)
 }
 
 type Functions = [Arc<dyn WindowExpr>];
@@ -253,7 +253,7 @@ fn is_sliding(function: &Arc<dyn WindowExpr>) -> bool {
 
 /// The kind of plan property that is hidden from optimizer rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub(crate) enum Hidden {
+pub(crate) enum HiddenProperty {
     /// Hides that columns are constant.
     Constants,
     /// Hides that non-constant columns are equal.
@@ -266,17 +266,21 @@ pub(crate) enum Hidden {
     All,
 }
 
-impl Hidden {
+impl HiddenProperty {
     /// Whether `known` contains a property of the kind to hide.
     fn is_known(self, known: &EquivalenceProperties) -> bool {
         match self {
-            Hidden::Constants => !known.constants().is_empty(),
-            Hidden::Equalities => known.eq_group().iter().any(|class| class.len() > 1 && !is_constant(known, class)),
-            Hidden::ConstantsAndEqualities => Hidden::Constants.is_known(known) || Hidden::Equalities.is_known(known),
-            Hidden::From(_) => true,
-            Hidden::Keys => !known.constraints().is_empty(),
-            Hidden::All => {
-                known.eq_group().iter().next().is_some() || known.oeq_class().iter().next().is_some() || Hidden::Keys.is_known(known)
+            HiddenProperty::Constants => !known.constants().is_empty(),
+            HiddenProperty::Equalities => known.eq_group().iter().any(|class| class.len() > 1 && !is_constant(known, class)),
+            HiddenProperty::ConstantsAndEqualities => {
+                HiddenProperty::Constants.is_known(known) || HiddenProperty::Equalities.is_known(known)
+            }
+            HiddenProperty::From(_) => true,
+            HiddenProperty::Keys => !known.constraints().is_empty(),
+            HiddenProperty::All => {
+                known.eq_group().iter().next().is_some()
+                    || known.oeq_class().iter().next().is_some()
+                    || HiddenProperty::Keys.is_known(known)
             }
         }
     }
@@ -284,18 +288,18 @@ impl Hidden {
     /// Returns the equivalence properties that remain after hiding. Unique keys are always removed.
     fn rest(self, known: &EquivalenceProperties) -> Result<EquivalenceProperties> {
         let is_known = |sorted: &PhysicalSortExpr| match self {
-            Hidden::Constants | Hidden::Equalities | Hidden::ConstantsAndEqualities | Hidden::Keys => true,
-            Hidden::All => false,
-            Hidden::From(first) => collect_columns(&sorted.expr).iter().all(|column| column.index() < first),
+            HiddenProperty::Constants | HiddenProperty::Equalities | HiddenProperty::ConstantsAndEqualities | HiddenProperty::Keys => true,
+            HiddenProperty::All => false,
+            HiddenProperty::From(first) => collect_columns(&sorted.expr).iter().all(|column| column.index() < first),
         };
         // Rows sorted by several columns are also sorted by any prefix of them.
         let orders = known.oeq_class().iter().map(|order| order.iter().take_while(|sorted| is_known(sorted)).cloned().collect::<Vec<_>>());
         let mut rest = EquivalenceProperties::new_with_orderings(known.schema().clone(), orders);
         let kept = known.eq_group().iter().filter(|class| match self {
-            Hidden::Constants => !is_constant(known, class),
-            Hidden::Equalities => is_constant(known, class),
-            Hidden::From(_) | Hidden::Keys => true,
-            Hidden::ConstantsAndEqualities | Hidden::All => false,
+            HiddenProperty::Constants => !is_constant(known, class),
+            HiddenProperty::Equalities => is_constant(known, class),
+            HiddenProperty::From(_) | HiddenProperty::Keys => true,
+            HiddenProperty::ConstantsAndEqualities | HiddenProperty::All => false,
         });
         rest.add_equivalence_group(EquivalenceGroup::new(kept.cloned()))?;
         Ok(rest)
@@ -313,11 +317,11 @@ pub fn is_less_known(plan: &dyn ExecutionPlan) -> bool {
 }
 
 /// Returns which properties an operator hides, if it is the property-hiding pass-through.
-pub(crate) fn hidden_by(plan: &dyn ExecutionPlan) -> Option<Hidden> {
+pub(crate) fn hidden_by(plan: &dyn ExecutionPlan) -> Option<HiddenProperty> {
     plan.downcast_ref::<LessKnownExec>().map(|less| less.hidden)
 }
 
-pub(crate) fn hiding(input: Arc<dyn ExecutionPlan>, hidden: Hidden) -> Result<Arc<dyn ExecutionPlan>> {
+pub(crate) fn hiding(input: Arc<dyn ExecutionPlan>, hidden: HiddenProperty) -> Result<Arc<dyn ExecutionPlan>> {
     Ok(Arc::new(LessKnownExec::new(input, hidden)?))
 }
 
@@ -325,12 +329,12 @@ pub(crate) fn hiding(input: Arc<dyn ExecutionPlan>, hidden: Hidden) -> Result<Ar
 #[derive(Debug)]
 struct LessKnownExec {
     input: Arc<dyn ExecutionPlan>,
-    hidden: Hidden,
+    hidden: HiddenProperty,
     properties: Arc<PlanProperties>,
 }
 
 impl LessKnownExec {
-    fn new(input: Arc<dyn ExecutionPlan>, hidden: Hidden) -> Result<LessKnownExec> {
+    fn new(input: Arc<dyn ExecutionPlan>, hidden: HiddenProperty) -> Result<LessKnownExec> {
         let rest = hidden.rest(input.equivalence_properties())?;
         let properties = Arc::new(input.properties().as_ref().clone().with_eq_properties(rest));
         Ok(LessKnownExec { input, hidden, properties })
@@ -367,7 +371,7 @@ impl ExecutionPlan for LessKnownExec {
     /// Claims to preserve order only when hiding keys. Otherwise a sort would be pushed below this operator and dropped there. Keys do hold
     /// below, and may be hidden above a query's own sort.
     fn maintains_input_order(&self) -> Vec<bool> {
-        vec![matches!(self.hidden, Hidden::Keys)]
+        vec![matches!(self.hidden, HiddenProperty::Keys)]
     }
 
     crate::gives_every_row!();

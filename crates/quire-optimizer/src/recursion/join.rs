@@ -38,7 +38,7 @@ pub(super) struct Join {
     side: JoinSide,
     columns: Vec<ColumnIndex>,
     schema: SchemaRef,
-    open: Option<Open>,
+    open: Option<ProbeBatch>,
 }
 
 /// The type of a join in a recursive term, from the point of view of its recursive input.
@@ -67,7 +67,7 @@ impl Kind {
 }
 
 /// An input batch that is being probed against the table, with the progress so far.
-struct Open {
+struct ProbeBatch {
     batch: RecordBatch,
     keys: Option<Rows>,
     /// For each input row, the next table row to compare it with.
@@ -165,7 +165,7 @@ impl Join {
                 }
                 None => (None, vec![if table.rows.num_rows() == 0 { NONE } else { 0 }; batch.num_rows()]),
             };
-            self.open = Some(Open { met: vec![false; batch.num_rows()], batch, keys, next, row: 0 });
+            self.open = Some(ProbeBatch { met: vec![false; batch.num_rows()], batch, keys, next, row: 0 });
         }
         let Some(open) = &mut self.open else { return internal_err!("a batch was opened") };
         let (of_input, of_table) = open.pairs(table, self.filter.is_none() && matches!(self.kind, Kind::Semi | Kind::Anti));
@@ -214,7 +214,7 @@ impl Join {
     }
 }
 
-impl Open {
+impl ProbeBatch {
     /// Finds the next matching pairs, as row numbers in the input batch and in the table.
     fn pairs(&mut self, table: &Table, once: bool) -> (UInt32Array, UInt32Array) {
         let (mut of_input, mut of_table) = (vec![], vec![]);

@@ -90,7 +90,7 @@ impl Partition {
 
     async fn make(self: Arc<Self>, input: Arc<dyn ExecutionPlan>, index: usize, context: Arc<TaskContext>) {
         // Dropped last, so that readers do not wait forever if the task panics.
-        let _ended = Ended(self.clone());
+        let _ended = EarlyEndGuard(self.clone());
         let result = self.make_all(&input, index, context).await;
         self.batches.send_modify(|batches| batches.finish(result));
     }
@@ -134,9 +134,9 @@ impl Partition {
     }
 }
 
-struct Ended(Arc<Partition>);
+struct EarlyEndGuard(Arc<Partition>);
 
-impl Drop for Ended {
+impl Drop for EarlyEndGuard {
     fn drop(&mut self) {
         let error = DataFusionError::Execution("a shared part of the plan ended early".into());
         self.0.batches.send_modify(|batches| batches.finish(Err(error)));

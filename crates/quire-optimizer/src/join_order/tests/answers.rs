@@ -11,7 +11,7 @@ use datafusion::prelude::SessionContext;
 use proptest::prelude::*;
 use quire_test_sql::TestSql;
 
-use crate::fixture::{Known, context};
+use crate::fixture::{FixedStatistics, context};
 
 type Row = [Option<i64>; 3];
 
@@ -25,7 +25,7 @@ struct Tables {
 
 impl Tables {
     fn session(&self, join_reordering: bool) -> SessionContext {
-        let mut known = Known::default();
+        let mut known = FixedStatistics::default();
         for (table, (rows, distinct)) in self.claimed.iter().enumerate() {
             let column = ColumnStatistics::new_unknown().with_distinct_count(Precision::Inexact(*distinct.min(rows)));
             let statistics =
