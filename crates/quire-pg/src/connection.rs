@@ -15,11 +15,11 @@ use quire_error::sqlstate;
 use quire_kit::{Shutdown, clock};
 use quire_sql::{ImplicitTransaction, Inbox, Parsed, Request, Response, Session, SqlError, TransactionStatus};
 
-use crate::extended::Extended;
-use crate::frame::Incoming;
+use crate::extended::ExtendedQueryState;
+use crate::frame::IncomingMessage;
 use crate::logged_text::without_passwords;
 use crate::place::RunOn;
-use crate::relayed::{ANSWERED, ENDED, Relayed, is_counted, put_control};
+use crate::relayed::{ANSWERED, ENDED, RelayedState, is_counted, put_control};
 use crate::results::Results;
 use crate::rows::Formats;
 use crate::serve::{CLOSE_TIMEOUT, ServerState, Stop};
@@ -37,9 +37,9 @@ pub(crate) struct Connection {
     pub(crate) shared: Arc<ServerState>,
     pub(crate) wire: Wire,
     pub(crate) session: SessionSlot,
-    pub(crate) extended: Extended,
+    pub(crate) extended: ExtendedQueryState,
     /// The state reported to the proxy, if a proxy relays the session.
-    pub(crate) relayed: Option<Relayed>,
+    pub(crate) relayed: Option<RelayedState>,
     /// Whether the client has sent no request since the last ReadyForQuery.
     is_at_rest: bool,
     /// The cancellation signal of the current request. A cancel request triggers it.
@@ -75,7 +75,7 @@ impl Completion {
 }
 
 /// How many rows of a result were sent, and whether the result is exhausted.
-pub(crate) enum Sent {
+pub(crate) enum RowsSent {
     /// The result was sent to its end, with this many rows.
     All(u64),
     /// This many rows were sent before the row limit was reached. The rest remains in the stream.
@@ -106,7 +106,7 @@ impl Connection {
         session.cancel_handle().stops_also(cancel.clone());
         wire.encoding = session.client_encoding();
         let inbox = session.inbox();
-        let (session, extended) = (SessionSlot::new(session), Extended::default());
+        let (session, extended) = (SessionSlot::new(session), ExtendedQueryState::default());
         Connection {
             shared,
             wire,
@@ -215,7 +215,7 @@ impl Connection {
     }
 
     /// Waits for the client's next message. Outside a transaction, delivers notifications meanwhile.
-    async fn listen(&mut self) -> Result<Option<Incoming>, WireError> {
+    async fn listen(&mut self) -> Result<Option<IncomingMessage>, WireError> {
         self.session.await_client();
         let mut silence = std::pin::pin!(over(self.silence.take()));
         loop {
@@ -489,21 +489,21 @@ impl Connection {
             Err(error) => return Ok(Err(error)),
         };
         let sent = self.send_rows(&mut results, usize::MAX).await?;
-        Ok(sent.map(|(Sent::All(rows) | Sent::Some(rows))| Completion { tag: Some(tag_of(results.tag, rows)), rows }))
+        Ok(sent.map(|(RowsSent::All(rows) | RowsSent::Some(rows))| Completion { tag: Some(tag_of(results.tag, rows)), rows }))
     }
 
     /// Sends up to `limit` rows of a result to the client.
-    pub(crate) async fn send_rows(&mut self, results: &mut Results, limit: usize) -> Result<Result<Sent, SqlError>, WireError> {
+    pub(crate) async fn send_rows(&mut self, results: &mut Results, limit: usize) -> Result<Result<RowsSent, SqlError>, WireError> {
         let mut sent = 0;
         loop {
             let mut piece = match results.left.take() {
                 Some(left) => left,
                 // As in PostgreSQL, reaching the limit exactly suspends the portal, without checking for more rows.
-                None if sent == limit => return Ok(Ok(Sent::Some(sent as u64))),
-                None if results.is_complete => return Ok(Ok(Sent::All(sent as u64))),
+                None if sent == limit => return Ok(Ok(RowsSent::Some(sent as u64))),
+                None if results.is_complete => return Ok(Ok(RowsSent::All(sent as u64))),
                 None => match self.next(&mut results.pieces).await? {
                     Ok(Some(piece)) => piece,
-                    Ok(None) => return Ok(Ok(Sent::All(sent as u64))),
+                    Ok(None) => return Ok(Ok(RowsSent::All(sent as u64))),
                     Err(error) => return Ok(Err(error)),
                 },
             };
@@ -512,7 +512,7 @@ impl Connection {
             sent += rows;
             if !piece.is_taken() {
                 results.left = Some(piece);
-                return Ok(Ok(Sent::Some(sent as u64)));
+                return Ok(Ok(RowsSent::Some(sent as u64)));
             }
         }
     }

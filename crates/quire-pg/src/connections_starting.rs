@@ -20,15 +20,15 @@ pub(crate) enum Stage {
 
 /// The set of connections that are still in startup, with a limit for each stage.
 #[derive(Default)]
-pub(crate) struct ConnectionsStarting(Mutex<Waiting>);
+pub(crate) struct ConnectionsStarting(Mutex<EvictionQueue>);
 
 #[derive(Default)]
-struct Waiting {
+struct EvictionQueue {
     /// The eviction signal of each starting connection, ordered by stage and then by arrival.
     starting: BTreeMap<(u8, u64), Shutdown>,
 }
 
-impl Waiting {
+impl EvictionQueue {
     /// Adds a connection to a startup stage, and evicts the stage's oldest connection if there are more than `most`. A real client passes
     /// quickly, so stalled connections cannot lock others out, in whichever stage they stall.
     fn put(&mut self, stage: Stage, number: u64, displaced: Shutdown, most: usize) {

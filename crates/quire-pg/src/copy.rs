@@ -9,7 +9,7 @@ use quire_kit::Shutdown;
 use quire_sql::{CopyIn, CopyOut, SqlError};
 
 use crate::connection::{Completion, Connection, count};
-use crate::frame::Incoming;
+use crate::frame::IncomingMessage;
 use crate::place::RunOn;
 use crate::startup::shutting_down;
 use crate::wire::WireError;
@@ -89,14 +89,14 @@ pub(crate) async fn copy_in(connection: &mut Connection, mut copy: Box<CopyIn>) 
 async fn with_what_is_here(
     connection: &mut Connection,
     first: Bytes,
-    behind: &mut Option<Option<Incoming>>,
+    behind: &mut Option<Option<IncomingMessage>>,
 ) -> Result<Vec<Bytes>, WireError> {
     let (mut bytes, mut data) = (first.len(), vec![first]);
     while bytes < TAKEN_BYTES_MAX
         && let Some(incoming) = connection.wire.read().now_or_never()
     {
         match incoming? {
-            Some(Incoming { message: Ok(In::CopyData(more)), .. }) => {
+            Some(IncomingMessage { message: Ok(In::CopyData(more)), .. }) => {
                 bytes += more.data.len();
                 data.push(more.data);
             }

@@ -18,7 +18,7 @@ use quire_sql::{
     TransactionStatus, ValueResult, lost_transaction,
 };
 
-use crate::connection::{Completion, Connection, Sent, tag_of};
+use crate::connection::{Completion, Connection, RowsSent, tag_of};
 use crate::place::RunOn;
 use crate::results::Results;
 use crate::rows::Formats;
@@ -30,7 +30,7 @@ const NAMES_MAX: usize = 100_000;
 
 /// The portals of a connection, by name; the unnamed portal has the name "". Prepared statements are stored in the session.
 #[derive(Default)]
-pub(crate) struct Extended {
+pub(crate) struct ExtendedQueryState {
     portals: HashMap<String, Portal>,
 }
 
@@ -54,7 +54,7 @@ enum Progress {
     Done,
 }
 
-impl Extended {
+impl ExtendedQueryState {
     pub(crate) fn forget_unnamed(&mut self) {
         self.portals.remove("");
     }
@@ -296,14 +296,14 @@ impl Connection {
         if let Err(error) = self.wire.send_description(columns, Some(&portal.formats)) {
             return Ok(Err(error));
         }
-        let mut sent = Ok(Sent::Some(0));
+        let mut sent = Ok(RowsSent::Some(0));
         if let Progress::Rows(results) = &mut portal.progress {
             sent = self.send_rows(results, rows).await?;
-            if let Ok(Sent::All(_)) = sent {
+            if let Ok(RowsSent::All(_)) = sent {
                 portal.progress = Progress::Exhausted(results.tag);
             }
         }
-        Ok(sent.map(|(Sent::All(rows) | Sent::Some(rows))| Completion { tag: Some(format!("FETCH {rows}")), rows }))
+        Ok(sent.map(|(RowsSent::All(rows) | RowsSent::Some(rows))| Completion { tag: Some(format!("FETCH {rows}")), rows }))
     }
 
     /// Skips up to `rows` rows of a portal, for MOVE.
@@ -399,12 +399,12 @@ impl Connection {
         };
         match self.send_rows(results, limit).await? {
             // The tag counts the rows of this Execute, as in Postgres.
-            Ok(Sent::All(count)) => {
+            Ok(RowsSent::All(count)) => {
                 let tag = results.tag;
                 portal.progress = Progress::Exhausted(tag);
                 Ok(Ok(Completion { tag: Some(tag_of(tag, count)), rows: count }))
             }
-            Ok(Sent::Some(count)) => {
+            Ok(RowsSent::Some(count)) => {
                 self.wire.send(Out::PortalSuspended(PortalSuspended::new()));
                 Ok(Ok(Completion { tag: None, rows: count }))
             }

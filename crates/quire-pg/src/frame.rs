@@ -19,14 +19,14 @@ const SMALL_MESSAGE_BYTES_MAX: usize = 10_000;
 
 /// A message received from a client.
 #[derive(Debug)]
-pub(crate) struct Incoming {
+pub(crate) struct IncomingMessage {
     /// The message's type byte.
     pub(crate) kind: u8,
     /// The decoded message, or a decoding error that does not end the session.
     pub(crate) message: Result<PgWireFrontendMessage, SqlError>,
 }
 
-impl Incoming {
+impl IncomingMessage {
     /// Whether the message belongs to the extended protocol, in which an error makes the server skip messages until Sync.
     pub(crate) fn is_extended(&self) -> bool {
         matches!(
@@ -49,7 +49,7 @@ impl Incoming {
 /// Removes the next complete message from `buffer` and decodes it, with strings in `encoding`. Returns `None` if more bytes are needed.
 ///
 /// An error means that the framing is lost and the connection must be closed.
-pub(crate) fn split(buffer: &mut BytesMut, bytes_max: usize, encoding: Option<&Encoding>) -> Result<Option<Incoming>, SqlError> {
+pub(crate) fn split(buffer: &mut BytesMut, bytes_max: usize, encoding: Option<&Encoding>) -> Result<Option<IncomingMessage>, SqlError> {
     let Some(&kind) = buffer.first() else { return Ok(None) };
     let bytes_max = match kind {
         simplequery::MESSAGE_TYPE_BYTE_QUERY
@@ -68,7 +68,7 @@ pub(crate) fn split(buffer: &mut BytesMut, bytes_max: usize, encoding: Option<&E
         | startup::MESSAGE_TYPE_BYTE_PASSWORD_MESSAGE_FAMILY => SMALL_MESSAGE_BYTES_MAX,
         other => return Err(SqlError::new(sqlstate::PROTOCOL_VIOLATION, format!("invalid frontend message type {other}"))),
     };
-    Ok(cut(buffer, bytes_max)?.map(|body| Incoming { kind, message: decode(kind, Fields(body, encoding)) }))
+    Ok(cut(buffer, bytes_max)?.map(|body| IncomingMessage { kind, message: decode(kind, Fields(body, encoding)) }))
 }
 
 /// Removes the next complete message from `buffer` and returns its body, or `None` if more bytes are needed.

@@ -39,7 +39,7 @@ mod relayed;
 mod session_state;
 
 mod proxy;
-pub use proxy::{ProxyOptions, Scale, Scaling};
+pub use proxy::{ProxyOptions, Scale, ScalingConfig};
 
 mod console_sessions;
 pub use console_sessions::{Browser, ConsoleUser, Failure, Outcome};

@@ -19,7 +19,7 @@ pub(crate) mod upstream;
 
 use balancer::Balancer;
 use scaler::Scaler;
-pub use scaler::{Scale, Scaling};
+pub use scaler::{Scale, ScalingConfig};
 
 /// The configuration of a proxy.
 #[derive(Clone)]
@@ -27,7 +27,7 @@ pub struct ProxyOptions {
     /// How long a statement waits for a compute node to become available.
     pub wake_timeout: Duration,
     /// The configuration for stopping idle compute groups and starting them again.
-    pub scaling: Option<Scaling>,
+    pub scaling: Option<ScalingConfig>,
 }
 
 /// The load balancer and scaler that all sessions of a proxy share.

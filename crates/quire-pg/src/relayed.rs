@@ -142,7 +142,7 @@ async fn read(wire: &mut Wire, kind: u8, bytes_max: usize) -> Result<Bytes, Wire
     if body.first() == Some(&kind) { Ok(body.slice(1..)) } else { Err(protocol_violation("this port is for Quire's own nodes")) }
 }
 
-async fn open(shared: &Arc<ServerState>, wire: &mut Wire) -> Result<(Session, Option<SessionPermit>, ClientInfo, Relayed), WireError> {
+async fn open(shared: &Arc<ServerState>, wire: &mut Wire) -> Result<(Session, Option<SessionPermit>, ClientInfo, RelayedState), WireError> {
     let hello = read(wire, HELLO, HELLO_BYTES_MAX).await?;
     let hello: Hello = serde_json::from_slice(&hello).map_err(|error| protocol_violation(format!("invalid startup packet: {error}")))?;
     check(shared, &hello).map_err(WireError::Protocol)?;
@@ -191,7 +191,7 @@ async fn open(shared: &Arc<ServerState>, wire: &mut Wire) -> Result<(Session, Op
         send_login_success(wire, &session, pid, secret);
     }
     hello.lost_block.into_iter().for_each(|is_untold| session.lose_block(is_untold));
-    Ok((session, place, client_info, Relayed { pin: None, state: StateAccount::new(&state), was_ready: !state.is_empty() }))
+    Ok((session, place, client_info, RelayedState { pin: None, state: StateAccount::new(&state), was_ready: !state.is_empty() }))
 }
 
 fn check(shared: &ServerState, hello: &Hello) -> Result<(), SqlError> {
@@ -211,7 +211,7 @@ fn check(shared: &ServerState, hello: &Hello) -> Result<(), SqlError> {
 }
 
 /// The pin and session state that a connection has reported to its proxy.
-pub(crate) struct Relayed {
+pub(crate) struct RelayedState {
     pin: Option<&'static str>,
     state: StateAccount,
     /// Whether the client has already received its ReadyForQuery from the session's previous node.

@@ -15,15 +15,15 @@ use futures::task::AtomicWaker;
 pub(crate) struct Signal<T> {
     future: BoxFuture<'static, T>,
     outcome: Poll<T>,
-    wakes: Arc<Wakes>,
+    wakes: Arc<WakeState>,
 }
 
-struct Wakes {
+struct WakeState {
     is_due: AtomicBool,
     task: AtomicWaker,
 }
 
-impl Wake for Wakes {
+impl Wake for WakeState {
     fn wake(self: Arc<Self>) {
         self.is_due.store(true, Ordering::Release);
         self.task.wake();
@@ -32,7 +32,7 @@ impl Wake for Wakes {
 
 impl<T> Signal<T> {
     pub(crate) fn new(future: impl Future<Output = T> + Send + 'static) -> Signal<T> {
-        let wakes = Arc::new(Wakes { is_due: AtomicBool::new(true), task: AtomicWaker::new() });
+        let wakes = Arc::new(WakeState { is_due: AtomicBool::new(true), task: AtomicWaker::new() });
         Signal { future: Box::pin(future), outcome: Poll::Pending, wakes }
     }
 }

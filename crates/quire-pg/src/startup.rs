@@ -30,7 +30,7 @@ const SSL_REQUEST: u32 = 80_877_103;
 const GSS_REQUEST: u32 = 80_877_104;
 
 /// The session options and connection permit of an authenticated client.
-struct Admitted {
+struct AdmittedClient {
     options: SessionOptions,
     place: SessionPermit,
 }
@@ -61,7 +61,7 @@ pub(crate) async fn serve_connection(shared: &Arc<ServerState>, stream: TcpStrea
         Ok(opened) => opened,
         Err(_) => Err(WireError::Protocol(SqlError::new(sqlstate::PROTOCOL_VIOLATION, "no startup packet in time"))),
     };
-    let Admitted { options, place } = match opened {
+    let AdmittedClient { options, place } = match opened {
         Ok(Some(admitted)) => admitted,
         Ok(None) => return wire.close().await,
         Err(error) => return refuse(wire, error).await,
@@ -138,7 +138,7 @@ async fn open(
     wire: &mut Wire,
     peer: SocketAddr,
     starting: &StartingConnection<'_>,
-) -> Result<Option<Admitted>, WireError> {
+) -> Result<Option<AdmittedClient>, WireError> {
     // Read once, so that a certificate reload affects only later connections.
     let tls = shared.access.tls();
     let mut encrypted: Option<TlsInfo> = None;
@@ -193,7 +193,7 @@ async fn start(
     startup: Startup,
     encrypted: Option<&TlsInfo>,
     starting: &StartingConnection<'_>,
-) -> Result<Admitted, WireError> {
+) -> Result<AdmittedClient, WireError> {
     if startup.protocol_number_major != 3 {
         let message = format!(
             "unsupported frontend protocol {}.{}: server supports 3.0",
@@ -247,5 +247,5 @@ async fn start(
         ..shared.new_options(if version == ProtocolVersion::PROTOCOL3_2 { LONG_KEY_BYTES } else { KEY_BYTES })
     };
     options.group = shared.group_of(&options).map_err(WireError::Protocol)?;
-    Ok(Admitted { options, place })
+    Ok(AdmittedClient { options, place })
 }

@@ -10,7 +10,7 @@ use quire_link::Duplex;
 use quire_sql::{Keepalive, OutputColumn, SqlError};
 
 use crate::encoding::{self, ClientEncoding};
-use crate::frame::{self, Incoming, LoginMessage};
+use crate::frame::{self, IncomingMessage, LoginMessage};
 use crate::keepalive;
 use crate::proxy::pipe::Pipe;
 use crate::relayed::{CONTROL, is_counted};
@@ -123,7 +123,7 @@ impl Wire {
     }
 
     /// Reads the next message. Returns `None` if the client closed the connection between messages. Cancel-safe.
-    pub(crate) async fn read(&mut self) -> Result<Option<Incoming>, WireError> {
+    pub(crate) async fn read(&mut self) -> Result<Option<IncomingMessage>, WireError> {
         loop {
             if let Some(incoming) = self.next_buffered()? {
                 return Ok(Some(incoming));
@@ -135,7 +135,7 @@ impl Wire {
     }
 
     /// Returns the next message if it is completely in the input buffer.
-    pub(crate) fn next_buffered(&mut self) -> Result<Option<Incoming>, WireError> {
+    pub(crate) fn next_buffered(&mut self) -> Result<Option<IncomingMessage>, WireError> {
         let incoming = frame::split(&mut self.input, MESSAGE_BYTES_MAX, self.encoding.as_deref()).map_err(WireError::Protocol)?;
         self.taken += u64::from(incoming.as_ref().is_some_and(|incoming| is_counted(incoming.kind)));
         Ok(incoming)

@@ -7,7 +7,7 @@ use anyhow::ensure;
 use bytesize::ByteSize;
 use futures::FutureExt;
 use quire_kit::telemetry;
-use quire_pg::{ProxyOptions, Scale, Scaling};
+use quire_pg::{ProxyOptions, Scale, ScalingConfig};
 
 use crate::cli::{ComputeMemory, Proxy};
 use crate::compute::{self, Role};
@@ -34,7 +34,7 @@ pub(crate) fn run(args: Proxy) -> anyhow::Result<ExitCode> {
     life::ComputeThreads::start()?.run(compute::serve(args.member, role, memory))
 }
 
-fn scaling(args: &Proxy) -> anyhow::Result<Option<Scaling>> {
+fn scaling(args: &Proxy) -> anyhow::Result<Option<ScalingConfig>> {
     let sleep_after = Some(args.sleep_after).filter(|after| !after.is_zero());
     ensure!(args.sleep_command.is_none() || args.wake_command.is_some(), "--sleep-command needs --wake-command");
     ensure!(args.groups.is_empty() || args.wake_command.is_some(), "--groups needs --wake-command");
@@ -43,13 +43,13 @@ fn scaling(args: &Proxy) -> anyhow::Result<Option<Scaling>> {
         let deployments = Arc::new(kubernetes::Deployments::of_pod(args.deployments.iter().cloned().collect())?);
         let groups = args.deployments.iter().map(|(group, _)| group.clone()).collect();
         let scale = move |group, to| deployments.clone().scale(group, to).map(|done| done.map_err(|error| format!("{error:#}"))).boxed();
-        return Ok(Some(Scaling { groups, sleep_after, scale: Arc::new(scale) }));
+        return Ok(Some(ScalingConfig { groups, sleep_after, scale: Arc::new(scale) }));
     }
     let Some(wake) = args.wake_command.clone() else { return Ok(None) };
     let groups = if args.groups.is_empty() { vec![quire_sql::DEFAULT_GROUP.to_string()] } else { args.groups.clone() };
     let (sleep_after, sleep) = (sleep_after.filter(|_| args.sleep_command.is_some()), args.sleep_command.clone().unwrap_or_default());
     let scale = move |group, to| command(if to == Scale::Wake { wake.clone() } else { sleep.clone() }, group).boxed();
-    Ok(Some(Scaling { groups, sleep_after, scale: Arc::new(scale) }))
+    Ok(Some(ScalingConfig { groups, sleep_after, scale: Arc::new(scale) }))
 }
 
 /// Runs the operator's wake or sleep command in a shell. The shell has its own process group, so that Ctrl-C on the proxy does not stop the

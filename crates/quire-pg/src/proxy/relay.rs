@@ -18,7 +18,7 @@ use crate::frame::HEADER_BYTES;
 use crate::proxy::Proxy;
 use crate::proxy::balancer::MoveDecision;
 use crate::proxy::pipe::{Pipe, header};
-use crate::proxy::requests::{HEAD_BYTES, Next, Requests, is_one_request, next_request, unknown_outcome};
+use crate::proxy::requests::{HEAD_BYTES, NextRequest, Requests, is_one_request, next_request, unknown_outcome};
 use crate::proxy::upstream::{OpenError, Upstream, error_message};
 use crate::relayed::{ANSWERED, CONTROL, ENDED, Hello, PIN, STATE, is_counted, state_entry};
 use crate::serve::{CLOSE_TIMEOUT, ServerState};
@@ -397,9 +397,9 @@ impl Relay<'_> {
                 // The proxy may answer the request itself, so the client must have taken the earlier answers.
                 let status = self.status.filter(|_| stay.requests.are_answered() && self.client.output.len() < BUFFERED_MAX)?;
                 match next_request(&self.client.input, &self.state) {
-                    Next::Incomplete => return None,
-                    Next::Lightweight(bytes) if status == IDLE && stay.has_room(&self.state) => stay.allowance = bytes,
-                    Next::Lightweight(_) | Next::Work => return Some(Event::NeedsCompute),
+                    NextRequest::Incomplete => return None,
+                    NextRequest::Lightweight(bytes) if status == IDLE && stay.has_room(&self.state) => stay.allowance = bytes,
+                    NextRequest::Lightweight(_) | NextRequest::Work => return Some(Event::NeedsCompute),
                 }
             }
             let head = length.min(HEAD_BYTES);

@@ -117,7 +117,7 @@ pub(super) fn is_one_request(mut input: &[u8]) -> bool {
 
 /// The classification of a parked session's next request.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Next {
+pub(super) enum NextRequest {
     /// The request has not fully arrived yet.
     Incomplete,
     /// The request, of this many bytes, needs no compute node.
@@ -125,11 +125,11 @@ pub(super) enum Next {
     Work,
 }
 
-pub(super) fn next_request(input: &[u8], state: &State) -> Next {
+pub(super) fn next_request(input: &[u8], state: &State) -> NextRequest {
     let (mut reader, mut end) = (Reader::new(state, is_short), 0);
     while let Some((kind, length)) = header(&input[end..]) {
         if length == 0 || end + length > HEAD_BYTES {
-            return Next::Work;
+            return NextRequest::Work;
         }
         let Some(message) = input.get(end..end + length) else { break };
         end += length;
@@ -142,15 +142,15 @@ pub(super) fn next_request(input: &[u8], state: &State) -> Next {
             _ => reader.runs(message),
         };
         if !kinds.is_some_and(|kinds| kinds.iter().all(|kind| *kind == StatementKind::Lightweight)) {
-            return Next::Work;
+            return NextRequest::Work;
         }
         match kind {
-            b'Q' | b'S' | b'X' => return Next::Lightweight(end),
+            b'Q' | b'S' | b'X' => return NextRequest::Lightweight(end),
             b'P' | b'B' | b'D' | b'E' | b'C' => {}
-            _ => return Next::Work,
+            _ => return NextRequest::Work,
         }
     }
-    Next::Incomplete
+    NextRequest::Incomplete
 }
 
 /// Tracks the kinds of statements through Parse, Bind and Execute messages. `None` stands for a text that cannot be parsed.
@@ -248,10 +248,13 @@ mod tests {
     fn a_health_check_needs_no_compute_node() {
         let next = |messages: &[Vec<u8>]| next_request(&messages.concat(), &State::default());
         for form in [query, extended] {
-            assert_eq!(next(&[form("SELECT 1"), form("SELECT * FROM t")].concat()), Next::Lightweight(form("SELECT 1").concat().len()));
-            assert_eq!(next(&form("SELECT * FROM t")), Next::Work);
+            assert_eq!(
+                next(&[form("SELECT 1"), form("SELECT * FROM t")].concat()),
+                NextRequest::Lightweight(form("SELECT 1").concat().len())
+            );
+            assert_eq!(next(&form("SELECT * FROM t")), NextRequest::Work);
         }
-        assert_eq!(next(&extended("SELECT 1")[..3]), Next::Incomplete);
+        assert_eq!(next(&extended("SELECT 1")[..3]), NextRequest::Incomplete);
     }
 
     proptest! {
@@ -260,7 +263,7 @@ mod tests {
             let messages: Vec<Vec<u8>> = messages.iter().map(|(kind, body)| message(kind.as_bytes()[0], body)).collect();
             let bytes = messages.concat();
             let bytes = &bytes[..bytes.len().saturating_sub(cut)];
-            if let Next::Lightweight(end) = next_request(bytes, &State::default()) {
+            if let NextRequest::Lightweight(end) = next_request(bytes, &State::default()) {
                 prop_assert!(end <= bytes.len());
             }
             prop_assert!(lost(false, messages.clone()).is_none_or(|(errors, _)| errors.len() <= messages.len()));

@@ -28,7 +28,7 @@ pub enum Scale {
 
 /// The configuration for stopping idle compute groups and starting them again.
 #[derive(Clone)]
-pub struct Scaling {
+pub struct ScalingConfig {
     /// The compute groups that may be stopped and started.
     pub groups: Vec<String>,
     /// The idle time after which a group is stopped, or `None` for never.
@@ -38,7 +38,7 @@ pub struct Scaling {
 }
 
 pub(super) struct Scaler {
-    scaling: Scaling,
+    scaling: ScalingConfig,
     groups: Mutex<HashMap<String, Group>>,
 }
 
@@ -53,7 +53,7 @@ struct Group {
 }
 
 impl Scaler {
-    pub(super) fn new(scaling: Scaling) -> Scaler {
+    pub(super) fn new(scaling: ScalingConfig) -> Scaler {
         Scaler { groups: Mutex::new(scaling.groups.iter().map(|name| (name.clone(), Group::default())).collect()), scaling }
     }
 
