@@ -73,7 +73,7 @@ pub struct Outcome {
 }
 
 /// The result of the host's attempt to evaluate an expression synchronously.
-pub enum Computed {
+pub enum SyncEvaluation {
     /// The expression's value.
     Value(Value),
     /// The expression appends this element to the array variable that the interpreter named. The interpreter does the append in place.
@@ -136,7 +136,7 @@ pub trait Host: Send {
 
     /// Evaluates an expression synchronously, unless it needs a query. `list` is the index of an array argument to which the interpreter
     /// can append in place.
-    fn compute(&mut self, query: &Query<'_>, list: Option<usize>) -> Result<Computed, Error>;
+    fn compute(&mut self, query: &Query<'_>, list: Option<usize>) -> Result<SyncEvaluation, Error>;
 
     /// Executes SQL. A query stops after `rows_max` rows. With `rows_max` 0 it runs to completion, and its rows are only counted.
     fn run<'a>(&'a mut self, query: Query<'a>, rows_max: usize) -> BoxFuture<'a, Result<Outcome, Error>>;

@@ -20,7 +20,7 @@ mod scope;
 pub use scope::{Reference, VariableId};
 
 mod tree;
-pub use tree::{Argument, Conflict, Expression, Function, Kind, Mode, Prepared, Signature};
+pub use tree::{Argument, Conflict, Expression, Function, Kind, Mode, PreparedSql, Signature};
 
 mod parser;
 pub use parser::{ParseContext, Sql, parse};
@@ -29,7 +29,7 @@ mod query;
 pub use query::{Query, Variables};
 
 mod host;
-pub use host::{Column, Columns, Computed, Direction, Host, Mention, Notice, Outcome, Part, RowSource, Severity};
+pub use host::{Column, Columns, Direction, Host, Mention, Notice, Outcome, Part, RowSource, Severity, SyncEvaluation};
 
 mod run;
-pub use run::{Call, Returned, TriggerCall, run};
+pub use run::{Call, ReturnValue, TriggerCall, run};

@@ -7,14 +7,14 @@ use quire_types::SqlType;
 
 use crate::error::Error;
 use crate::scope::{Reference, VariableId};
-use crate::tree::{Function, Prepared};
+use crate::tree::{Function, PreparedSql};
 use crate::value::{Datum, RowType, Type, Value};
 
 /// An SQL statement or expression for the host to execute, with its arguments.
 #[derive(Clone, Copy)]
 pub enum Query<'a> {
     /// Prepared SQL from the function body. Its arguments are the variables that it references.
-    Prepared(&'a Prepared, Variables<'a>),
+    Prepared(&'a PreparedSql, Variables<'a>),
     /// Dynamic SQL from EXECUTE, with the values of `$1`, `$2` and so on.
     Text(&'a str, &'a [Value]),
 }

@@ -65,7 +65,7 @@ pub struct TriggerCall<'a> {
 
 /// The result of a PL/pgSQL function.
 #[derive(Clone, Debug)]
-pub enum Returned {
+pub enum ReturnValue {
     /// A single result value. Several OUT arguments form one row, and a void function returns NULL.
     Value(Value),
     /// The rows of a set-returning function.
@@ -75,7 +75,7 @@ pub enum Returned {
 }
 
 /// Executes a parsed PL/pgSQL function.
-pub async fn run(host: &mut dyn Host, function: &Function, call: Call<'_>) -> Result<Returned, Error> {
+pub async fn run(host: &mut dyn Host, function: &Function, call: Call<'_>) -> Result<ReturnValue, Error> {
     let values = function.variables.iter().map(|variable| store::unset(&variable.ty)).collect();
     let mut frame = Frame {
         host,
@@ -97,7 +97,7 @@ pub async fn run(host: &mut dyn Host, function: &Function, call: Call<'_>) -> Re
     frame.leave(&flow)
 }
 
-type Pinned<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 'a>>;
+type RunFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 'a>>;
 
 /// The control flow after a statement: the next statement, EXIT, CONTINUE or RETURN.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -149,7 +149,7 @@ impl<'f> Frame<'f, '_> {
         Ok(())
     }
 
-    fn leave(&mut self, flow: &Flow) -> Result<Returned, Error> {
+    fn leave(&mut self, flow: &Flow) -> Result<ReturnValue, Error> {
         if *flow != Flow::Return {
             let what = if matches!(self.function.kind, Kind::Trigger | Kind::EventTrigger) { "trigger procedure" } else { "function" };
             let error =
@@ -181,18 +181,18 @@ impl<'f> Frame<'f, '_> {
     }
 
     /// Builds the function's result after RETURN, cast to the return type.
-    fn finished(&mut self) -> Result<Returned, Error> {
+    fn finished(&mut self) -> Result<ReturnValue, Error> {
         match self.function.kind {
-            Kind::SetOf => Ok(Returned::Rows(std::mem::take(&mut self.rows))),
+            Kind::SetOf => Ok(ReturnValue::Rows(std::mem::take(&mut self.rows))),
             Kind::Trigger | Kind::EventTrigger => match self.result.take().map(|row| self.expanded(row)).transpose()? {
-                Some(row) if matches!(row.datum, Datum::Row(_)) => Ok(Returned::Row(Some(row))),
-                Some(Value { datum: Datum::Null, .. }) | None => Ok(Returned::Row(None)),
+                Some(row) if matches!(row.datum, Datum::Row(_)) => Ok(ReturnValue::Row(Some(row))),
+                Some(Value { datum: Datum::Null, .. }) | None => Ok(ReturnValue::Row(None)),
                 Some(_) => Err(store::no_composite()),
             },
-            _ if !self.function.returned.is_empty() => Ok(Returned::Value(self.returned_arguments())),
+            _ if !self.function.returned.is_empty() => Ok(ReturnValue::Value(self.returned_arguments())),
             _ => {
                 let result = self.result.take().unwrap_or(store::unset(&Type::Record));
-                self.converted(result, &self.function.returns).map(Returned::Value)
+                self.converted(result, &self.function.returns).map(ReturnValue::Value)
             }
         }
     }
@@ -295,7 +295,7 @@ impl<'f> Frame<'f, '_> {
     }
 
     /// Executes, asynchronously, the statement lists that [`Frame::run_sync`] has left over.
-    fn run_async<'s>(&'s mut self, mut rest: Vec<&'f [Statement]>) -> Pinned<'s, Flow>
+    fn run_async<'s>(&'s mut self, mut rest: Vec<&'f [Statement]>) -> RunFuture<'s, Flow>
     where
         'f: 's,
     {
@@ -325,7 +325,7 @@ impl<'f> Frame<'f, '_> {
     }
 
     /// Executes one statement of any kind asynchronously.
-    fn step<'s>(&'s mut self, statement: &'f Statement) -> Pinned<'s, Flow>
+    fn step<'s>(&'s mut self, statement: &'f Statement) -> RunFuture<'s, Flow>
     where
         'f: 's,
     {

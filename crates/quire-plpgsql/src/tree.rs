@@ -173,7 +173,7 @@ pub struct Expression {
     pub(crate) assignment: Option<(String, usize)>,
     pub(crate) kind: Sql,
     pub(crate) scope: Scope,
-    pub(crate) prepared: OnceLock<Prepared>,
+    pub(crate) prepared: OnceLock<PreparedSql>,
 }
 
 impl Expression {
@@ -184,7 +184,7 @@ impl Expression {
 }
 
 /// Embedded SQL that the host has prepared for execution.
-pub struct Prepared {
+pub struct PreparedSql {
     /// The variables that the SQL references, in parameter order.
     pub references: Vec<Reference>,
     /// The host's prepared statement, which is opaque to the interpreter.
@@ -195,7 +195,7 @@ pub struct Prepared {
     pub(crate) needs_query: AtomicBool,
 }
 
-impl std::fmt::Debug for Prepared {
+impl std::fmt::Debug for PreparedSql {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{:?}", self.references)
     }

@@ -8,11 +8,11 @@ use quire_values::RowValue;
 
 use super::Frame;
 use crate::error::Error;
-use crate::host::{Computed, Host, Mention, Outcome};
+use crate::host::{Host, Mention, Outcome, SyncEvaluation};
 use crate::parser::Sql;
 use crate::query::{Query, Variables};
 use crate::scope::{Reference, VariableId};
-use crate::tree::{Expression, Prepared};
+use crate::tree::{Expression, PreparedSql};
 use crate::value::{CollationSource, Datum, Type, Value};
 
 impl<'f> Frame<'f, '_> {
@@ -23,33 +23,33 @@ impl<'f> Frame<'f, '_> {
 
     /// Returns the host, and a query that binds prepared SQL to the current variables.
     #[inline]
-    pub(super) fn with_arguments<'s>(&'s mut self, prepared: &'s Prepared) -> (&'s mut dyn Host, Query<'s>) {
+    pub(super) fn with_arguments<'s>(&'s mut self, prepared: &'s PreparedSql) -> (&'s mut dyn Host, Query<'s>) {
         let variables = Variables { function: self.function, values: &self.values, trigger_rows: self.trigger_rows };
         (&mut *self.host, Query::Prepared(prepared, variables))
     }
 
     /// Tries to evaluate an expression synchronously. `list` is an array variable to which the caller can append in place.
-    pub(super) fn compute(&mut self, expression: &'f Expression, list: Option<VariableId>) -> Result<Computed, Error> {
+    pub(super) fn compute(&mut self, expression: &'f Expression, list: Option<VariableId>) -> Result<SyncEvaluation, Error> {
         let prepared = self.prepared(expression)?;
         if prepared.is_variable
             && let Ok(value) = self.variables().get(&prepared.references[0])
         {
-            return Ok(Computed::Value(value.into()));
+            return Ok(SyncEvaluation::Value(value.into()));
         }
         if prepared.needs_query.load(Ordering::Relaxed) {
-            return Ok(Computed::NeedsQuery);
+            return Ok(SyncEvaluation::NeedsQuery);
         }
         let list = list.and_then(|list| prepared.references.iter().position(|reference| reference.variable == list));
         let (host, query) = self.with_arguments(prepared);
         let computed = host.compute(&query, list).map_err(|error| expression_error(error, expression))?;
-        prepared.needs_query.store(matches!(computed, Computed::NeedsQuery), Ordering::Relaxed);
+        prepared.needs_query.store(matches!(computed, SyncEvaluation::NeedsQuery), Ordering::Relaxed);
         Ok(computed)
     }
 
     /// Evaluates an expression synchronously. Returns `None` if the expression needs a query.
     #[inline]
     pub(super) fn computed(&mut self, expression: &'f Expression) -> Result<Option<Value>, Error> {
-        Ok(if let Computed::Value(value) = self.compute(expression, None)? { Some(value) } else { None })
+        Ok(if let SyncEvaluation::Value(value) = self.compute(expression, None)? { Some(value) } else { None })
     }
 
     /// Evaluates a condition synchronously. Returns `None` if the condition needs a query.
@@ -84,18 +84,18 @@ impl<'f> Frame<'f, '_> {
 
     /// Returns the prepared form of embedded SQL. The host prepares the SQL on first use.
     #[inline]
-    pub(super) fn prepared(&mut self, expression: &'f Expression) -> Result<&'f Prepared, Error> {
+    pub(super) fn prepared(&mut self, expression: &'f Expression) -> Result<&'f PreparedSql, Error> {
         expression.prepared.get().map_or_else(|| self.prepare(expression), Ok)
     }
 
     #[cold]
-    fn prepare(&mut self, expression: &'f Expression) -> Result<&'f Prepared, Error> {
+    fn prepare(&mut self, expression: &'f Expression) -> Result<&'f PreparedSql, Error> {
         let named = expression.scope.mentioned_in(&expression.text)?;
         let is_variable = matches!(&named[..], [(name, _)] if name.join(".").eq_ignore_ascii_case(expression.text.trim()));
         let (mentions, references) = named.into_iter().map(|(name, reference)| (self.mention(name, &reference), reference)).unzip();
         let plan = self.host.prepare(&expression.text, expression.kind, mentions, self.function.conflict);
         let plan = plan.map_err(|error| with_sql_context(error, expression))?;
-        Ok(expression.prepared.get_or_init(|| Prepared { references, plan, is_variable, needs_query: false.into() }))
+        Ok(expression.prepared.get_or_init(|| PreparedSql { references, plan, is_variable, needs_query: false.into() }))
     }
 
     fn mention(&self, name: Vec<String>, reference: &Reference) -> Mention {

@@ -9,7 +9,7 @@ use quire_values::RowValue;
 use super::evaluate::with_sql_context;
 use super::{Flow, Frame};
 use crate::error::Error;
-use crate::host::{Columns, Computed, Part};
+use crate::host::{Columns, Part, SyncEvaluation};
 use crate::scanner::{Kind, tokens};
 use crate::scope::VariableId;
 use crate::tree::{Expression, Place, Subscript, Target};
@@ -178,12 +178,12 @@ impl<'f> Frame<'f, '_> {
     pub(super) fn assign_quickly(&mut self, place: &Place, expression: &'f Expression) -> Result<bool, Error> {
         let list = self.list_elements(place).map(|_| place.variable);
         let stored = match self.compute(expression, list)? {
-            Computed::Value(value) => self.store_at(place, value),
-            Computed::Appended(element) => match self.set_element(place, None, element)? {
+            SyncEvaluation::Value(value) => self.store_at(place, value),
+            SyncEvaluation::Appended(element) => match self.set_element(place, None, element)? {
                 true => Ok(()),
                 false => Err(Error::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, quire_values::too_many_items().message)),
             },
-            Computed::NeedsQuery => return Ok(false),
+            SyncEvaluation::NeedsQuery => return Ok(false),
         };
         stored.map(|()| true).map_err(|error| in_assignment(error, expression))
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_error::{character_position, sqlstate};
-use quire_plpgsql::{Call, Error, Function, Returned, Signature};
+use quire_plpgsql::{Call, Error, Function, ReturnValue, Signature};
 use quire_syntax::statements::DoBlock;
 
 use crate::SqlError;
@@ -124,7 +124,7 @@ impl Session {
     }
 
     /// Runs a PL/pgSQL function in the open transaction.
-    pub(super) async fn call_plpgsql(&mut self, function: &Function, call: Call<'_>) -> Result<Returned, SqlError> {
+    pub(super) async fn call_plpgsql(&mut self, function: &Function, call: Call<'_>) -> Result<ReturnValue, SqlError> {
         if self.procedural.depth >= DEPTH_MAX {
             let error = SqlError::new(sqlstate::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded");
             return Err(error.with_hint(format!("Functions call each other at most {DEPTH_MAX} deep.")));

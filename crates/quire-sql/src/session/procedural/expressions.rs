@@ -5,7 +5,7 @@ use std::sync::Arc;
 use parking_lot::{MappedMutexGuard, MutexGuard};
 use quire_binder::tree::{Expr, ExprKind, Function, Volatility};
 use quire_binder::{Options, Type};
-use quire_plpgsql::{Column, Columns, Computed, Outcome, Query, Value};
+use quire_plpgsql::{Column, Columns, Outcome, Query, SyncEvaluation, Value};
 use quire_types::function_properties::Property;
 use quire_types::{Catalog, SqlType};
 
@@ -135,17 +135,17 @@ impl SessionHost<'_> {
 
     /// Evaluates a PL/pgSQL expression without a query, if it has no side effects. Implements [`quire_plpgsql::Host::compute`].
     #[inline]
-    pub(super) fn computed(&mut self, text: &Text, query: &Query<'_>, list: Option<usize>) -> Result<Computed, SqlError> {
+    pub(super) fn computed(&mut self, text: &Text, query: &Query<'_>, list: Option<usize>) -> Result<SyncEvaluation, SqlError> {
         let variant = text.variants.load(query, &mut self.values)?;
         let Some(compiled) = self.compiled(text, &variant).filter(|compiled| compiled.expr.is_pure()) else {
-            return Ok(Computed::NeedsQuery);
+            return Ok(SyncEvaluation::NeedsQuery);
         };
         let cell = &self.session.statement.cell;
         let computed = match &compiled.appended {
             Some((place, element, ty)) if list == Some(*place) => {
-                Computed::Appended(Value::of(*ty, element.evaluate(&Frame::new(cell, &[], &self.values))?))
+                SyncEvaluation::Appended(Value::of(*ty, element.evaluate(&Frame::new(cell, &[], &self.values))?))
             }
-            _ => Computed::Value(compiled.value(cell, &self.values)?),
+            _ => SyncEvaluation::Value(compiled.value(cell, &self.values)?),
         };
         // An array is changed in place only while nothing else refers to it.
         self.values.clear();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arrow::datatypes::{DataType, Field, FieldRef};
 use quire_binder::Type;
 use quire_error::sqlstate;
-use quire_plpgsql::{Argument, Call, Datum, Kind, Mode, Returned, Signature, Value};
+use quire_plpgsql::{Argument, Call, Datum, Kind, Mode, ReturnValue, Signature, Value};
 use quire_types::{ArgumentMode, FunctionBody, FunctionDef, FunctionKind, FunctionType, SqlType, is_range};
 
 use crate::SqlError;
@@ -72,17 +72,17 @@ impl Session {
         self.returned_value(returned, function, gives)
     }
 
-    fn returned_value(&mut self, returned: Returned, function: &FunctionDef, gives: &Field) -> Result<RowValue, SqlError> {
+    fn returned_value(&mut self, returned: ReturnValue, function: &FunctionDef, gives: &Field) -> Result<RowValue, SqlError> {
         let mut host = SessionHost::new(self);
         match (returned, gives.data_type()) {
-            (Returned::Value(_), _) if function.returns == FunctionType::VOID && !function.is_procedure() => Ok(RowValue::text("")),
-            (Returned::Value(value), _) => host.result(value, &ResultForm::of(function, gives)),
-            (Returned::Rows(rows), DataType::List(row)) => {
+            (ReturnValue::Value(_), _) if function.returns == FunctionType::VOID && !function.is_procedure() => Ok(RowValue::text("")),
+            (ReturnValue::Value(value), _) => host.result(value, &ResultForm::of(function, gives)),
+            (ReturnValue::Rows(rows), DataType::List(row)) => {
                 let form = ResultForm::of(function, row);
                 rows.into_iter().map(|row| host.result(row, &form)).collect::<Result<_, _>>().map(RowValue::list)
             }
-            (Returned::Rows(_), _) => Err(SqlError::internal("a set is a list")),
-            (Returned::Row(_), _) => {
+            (ReturnValue::Rows(_), _) => Err(SqlError::internal("a set is a list")),
+            (ReturnValue::Row(_), _) => {
                 Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "trigger functions can only be called as triggers"))
             }
         }

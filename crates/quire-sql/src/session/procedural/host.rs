@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use quire_error::sqlstate;
 use quire_node::open_sessions;
 use quire_plpgsql::{
-    Computed, Conflict, Direction, Error, Host, Mention, Notice, Outcome, Part, Prepared, Query, RowSource, Severity, Sql, Value,
+    Conflict, Direction, Error, Host, Mention, Notice, Outcome, Part, PreparedSql, Query, RowSource, Severity, Sql, SyncEvaluation, Value,
 };
 use quire_syntax::parse::TextSource;
 use quire_table::execution::errors::datafusion_error;
@@ -50,7 +50,7 @@ pub(super) struct SessionHost<'a> {
 }
 
 #[inline]
-fn text_of(prepared: &Prepared) -> &Arc<Text> {
+fn text_of(prepared: &PreparedSql) -> &Arc<Text> {
     prepared.plan.downcast_ref().expect("this host has prepared the SQL")
 }
 
@@ -105,8 +105,8 @@ impl Host for SessionHost<'_> {
         )?)))
     }
 
-    fn compute(&mut self, query: &Query<'_>, list: Option<usize>) -> Result<Computed, Error> {
-        let Query::Prepared(prepared, _) = query else { return Ok(Computed::NeedsQuery) };
+    fn compute(&mut self, query: &Query<'_>, list: Option<usize>) -> Result<SyncEvaluation, Error> {
+        let Query::Prepared(prepared, _) = query else { return Ok(SyncEvaluation::NeedsQuery) };
         let text = text_of(prepared);
         self.computed(text, query, list).map_err(|error| self.error_in(text, error))
     }

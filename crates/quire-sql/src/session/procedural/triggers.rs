@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, BooleanArray};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use quire_error::sqlstate;
-use quire_plpgsql::{Call, Datum, Function, Returned, Row, RowType, TriggerCall, Value};
+use quire_plpgsql::{Call, Datum, Function, ReturnValue, Row, RowType, TriggerCall, Value};
 use quire_table::indexes::unique_key::arrow_error;
 use quire_types::{SqlType, TableDef, TriggerTiming, TypeId};
 use quire_values::TimeContext;
@@ -40,7 +40,7 @@ impl Session {
             }
             [call.old, call.new] = [&fired.old, &fired.new].map(|rows| Some(row_value(rows.as_ref()?, row, &fired.table, &call.rows)));
             let returned = self.call_plpgsql(&function, Call { arguments: vec![], trigger: Some(&call) }).await?;
-            let Returned::Row(Some(Value { datum: Datum::Row(returned), .. })) = returned else {
+            let ReturnValue::Row(Some(Value { datum: Datum::Row(returned), .. })) = returned else {
                 *stays = false;
                 continue;
             };
