@@ -13,7 +13,7 @@
 #![forbid(unsafe_code)]
 
 mod source;
-pub use source::{ColumnSource, Filtered, IndexSearch, PageUse, RowFinder, ScanError, TakenMember, Tier};
+pub use source::{ColumnSource, FilterResponse, IndexSearch, PageUse, RowFinder, ScanError, TakenMember, Tier};
 
 mod memory_rows;
 pub use memory_rows::{MemoryRows, OwnBatches};
@@ -35,7 +35,7 @@ mod prune;
 pub use prune::{datum_scalar, unpruned_share};
 
 mod seek;
-pub use seek::{Sought, indexes_for};
+pub use seek::{SeekTarget, indexes_for};
 
 mod mask;
 

@@ -12,7 +12,7 @@ use datafusion_common::cast::as_boolean_array;
 use quire_segment::unpack;
 use quire_vector::gather;
 
-use crate::tabulate::{CurrentPredicate, Tabulated};
+use crate::tabulate::{CurrentPredicate, PredicateCache};
 use crate::{Predicate, ScanCounters, ScanError, ScanSpec};
 
 /// The cost of gathering one column value of a row, in bytes that a vector comparison reads in the same time. The next two are the costs of
@@ -32,7 +32,7 @@ pub(crate) struct PredicateStatistics {
     generation: AtomicU64,
     seen: AtomicUsize,
     kept: AtomicUsize,
-    tabulated: Tabulated,
+    tabulated: PredicateCache,
 }
 
 impl PredicateStatistics {

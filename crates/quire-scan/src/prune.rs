@@ -40,7 +40,7 @@ pub fn unpruned_share(spec: &ScanSpec, filters: &[Arc<dyn PhysicalExpr>]) -> Res
 /// A predicate prepared for pruning row groups by their bounds.
 pub(crate) struct Pruning {
     predicate: Option<Arc<PruningPredicate>>,
-    lists: Vec<Listed>,
+    lists: Vec<SortedInList>,
 }
 
 impl Pruning {
@@ -48,7 +48,7 @@ impl Pruning {
     /// prune anything.
     pub(crate) fn of(predicate: &Arc<dyn PhysicalExpr>, schema: &SchemaRef) -> Result<Option<Pruning>> {
         let conjuncts = split_conjunction(predicate);
-        let lists: Vec<Listed> = conjuncts.iter().filter_map(|conjunct| Listed::of(conjunct, schema)).collect();
+        let lists: Vec<SortedInList> = conjuncts.iter().filter_map(|conjunct| SortedInList::of(conjunct, schema)).collect();
         // Only for joins' filters: a branch of a user's CASE may fail on values that its condition excludes.
         let now = conjuncts.into_iter().map(|conjunct| match is_dynamic(conjunct) {
             true => snapshot_physical_expr(conjunct.clone()).map(|now| any_branch(&now)),
@@ -76,20 +76,20 @@ impl Pruning {
 }
 
 /// A long IN list, for pruning: the column and its sorted values.
-struct Listed {
+struct SortedInList {
     column: Column,
     values: ArrayRef,
 }
 
-impl Listed {
-    fn of(condition: &Arc<dyn PhysicalExpr>, schema: &SchemaRef) -> Option<Listed> {
+impl SortedInList {
+    fn of(condition: &Arc<dyn PhysicalExpr>, schema: &SchemaRef) -> Option<SortedInList> {
         let list = condition.downcast_ref::<InListExpr>().filter(|list| list.len() > LISTED_MAX && !list.negated())?;
         let name = list.expr().downcast_ref::<expressions::Column>()?.name();
         // Zero has two signs.
         let data_type = Some(schema.field_with_name(name).ok()?.data_type()).filter(|ty| !ty.is_floating() && !ty.is_nested())?;
         let values = list.list().iter().map(|item| constant(item, data_type)).collect::<Option<Vec<_>>>()?;
         let values = ScalarValue::iter_to_array(values.into_iter().filter(|value| !value.is_null())).ok()?;
-        Some(Listed { column: Column::new_unqualified(name), values: sort(&values, None).ok()? })
+        Some(SortedInList { column: Column::new_unqualified(name), values: sort(&values, None).ok()? })
     }
 
     /// Returns, for each row group, whether one of the list's values is within its bounds.

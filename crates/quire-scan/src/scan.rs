@@ -43,10 +43,10 @@ use documents::ByParts;
 pub use first_rows::FirstRows;
 use member_bounds::MemberBounds;
 pub use output::Output;
-use output::Pending;
+use output::PendingRows;
 use prefetch::PrefetchProgress;
 use pushdown::PushdownState;
-use unordered_rows::Strays;
+use unordered_rows::OutOfOrderRows;
 
 /// The most out-of-order rows that a stream keeps at the end of a key range, to merge them with the next range's rows.
 const STRAYS_KEPT: usize = 1 << 16;
@@ -80,7 +80,7 @@ pub struct Scan {
     moved: Mutex<HashSet<(SegmentId, usize, usize)>>,
     read_row_groups: AtomicUsize,
     survived_row_groups: AtomicUsize,
-    pruned: Mutex<Pruned>,
+    pruned: Mutex<PruningCache>,
     /// Whether a predicate reads the leading column of an index.
     indexed: bool,
     /// The cached index searches derived from the predicates, with the generation of `pruning` that they reflect.
@@ -119,7 +119,7 @@ impl Drop for Scan {
 
 /// The cached results of pruning, valid until a runtime filter changes.
 #[derive(Default)]
-struct Pruned {
+struct PruningCache {
     /// The generation of the filter and its pruning predicate, or `None` before the first use.
     predicate: Option<(u64, Option<Pruning>)>,
     /// For each segment, which of its row groups survive pruning.
@@ -203,7 +203,7 @@ impl Scan {
         let reader = Reader {
             scan: self.clone(),
             taken: MorselRanges::default(),
-            strays: key.map(|key| Strays::new(key, RecordBatch::new_empty(self.output.clone()))),
+            strays: key.map(|key| OutOfOrderRows::new(key, RecordBatch::new_empty(self.output.clone()))),
             at_strays: false,
             output,
             pending: VecDeque::new(),
@@ -372,11 +372,11 @@ struct Reader {
     /// The morsels that this stream has taken and not yet started.
     taken: MorselRanges,
     /// In an ordered scan, the out-of-order rows that are merged into the output.
-    strays: Option<Strays>,
+    strays: Option<OutOfOrderRows>,
     /// Whether the current morsel consists of out-of-order rows.
     at_strays: bool,
     output: Output,
-    pending: VecDeque<Pending>,
+    pending: VecDeque<PendingRows>,
     coalescer: BatchCoalescer,
     /// The batches that are ready to be returned. Batches without columns (`count(*)`) come here directly, because a coalescer cannot hold
     /// them.

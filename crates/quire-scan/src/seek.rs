@@ -34,7 +34,7 @@ pub(crate) struct Seek {
     /// The column's position in the table.
     pub(crate) column: usize,
     pub(crate) index: String,
-    wanted: Wanted,
+    wanted: SeekCondition,
 
     /// Whether the search is used only in row groups that are sorted by the column.
     pub(crate) only_where_sorted: bool,
@@ -42,7 +42,7 @@ pub(crate) struct Seek {
 
 /// The values or range to search for in an index. Values have the column's type, and none is NULL.
 #[derive(Debug)]
-pub enum Sought {
+pub enum SeekTarget {
     /// Matches any of these values.
     Values(ArrayRef),
     /// Matches the values between a lower and an upper bound.
@@ -50,7 +50,7 @@ pub enum Sought {
 }
 
 #[derive(Debug)]
-enum Wanted {
+enum SeekCondition {
     /// Matches any of these values.
     Values(ArrayRef),
     /// Matches a range of values. At least one of the bounds is present.
@@ -66,26 +66,26 @@ struct Bound {
 impl Seek {
     /// Whether the search is for a list of values rather than a range.
     pub(crate) fn is_for_values(&self) -> bool {
-        matches!(self.wanted, Wanted::Values(_))
+        matches!(self.wanted, SeekCondition::Values(_))
     }
 
     /// Whether the search is for a few values, or for a range with both bounds.
     pub(crate) fn is_narrow(&self) -> bool {
         match &self.wanted {
-            Wanted::Values(values) => values.len() <= FEW_VALUES_MAX,
-            Wanted::Range { low, high } => low.is_some() && high.is_some(),
+            SeekCondition::Values(values) => values.len() <= FEW_VALUES_MAX,
+            SeekCondition::Range { low, high } => low.is_some() && high.is_some(),
         }
     }
 
-    pub(crate) fn sought(&self) -> Result<Sought, ScanError> {
+    pub(crate) fn sought(&self) -> Result<SeekTarget, ScanError> {
         let bound = |bound: &Option<Bound>| match bound {
             Some(Bound { value, inclusive: true }) => value.to_array().map(ops::Bound::Included),
             Some(Bound { value, inclusive: false }) => value.to_array().map(ops::Bound::Excluded),
             None => Ok(ops::Bound::Unbounded),
         };
         Ok(match &self.wanted {
-            Wanted::Values(values) => Sought::Values(values.clone()),
-            Wanted::Range { low, high } => Sought::Between(bound(low)?, bound(high)?),
+            SeekCondition::Values(values) => SeekTarget::Values(values.clone()),
+            SeekCondition::Range { low, high } => SeekTarget::Between(bound(low)?, bound(high)?),
         })
     }
 }
@@ -105,12 +105,12 @@ impl Seek {
             let Some(column) = first.filter(|&column| seeks.iter().all(|seek| seek.column != column)) else { continue };
             let def = &table.columns[column];
             if is_searched(def.ty)
-                && let Some(wanted) = Wanted::of(conjuncts, &def.name, &def.ty.arrow())
+                && let Some(wanted) = SeekCondition::of(conjuncts, &def.name, &def.ty.arrow())
             {
                 seeks.push(Seek { column, index: index.to_string(), wanted, only_where_sorted: false });
             }
         }
-        seeks.sort_by_key(|seek| matches!(seek.wanted, Wanted::Range { .. }));
+        seeks.sort_by_key(|seek| matches!(seek.wanted, SeekCondition::Range { .. }));
         seeks
     }
 
@@ -122,7 +122,7 @@ impl Seek {
             if fixed.iter().any(|fixed| fixed.column == seek.column) {
                 return Some(seek);
             }
-            let Wanted::Values(values) = &seek.wanted else { return None };
+            let SeekCondition::Values(values) = &seek.wanted else { return None };
             seek.only_where_sorted = values.len() > DYNAMIC_VALUES_MAX;
             Some(seek)
         });
@@ -131,7 +131,7 @@ impl Seek {
 
     /// Whether the search is selective enough in a page with these bounds, assuming evenly distributed values.
     pub(crate) fn may_be_few(&self, page: &PageMeta, data_type: &DataType) -> bool {
-        let Wanted::Range { low, high } = &self.wanted else { return true };
+        let SeekCondition::Range { low, high } = &self.wanted else { return true };
         let place = |datum: &Datum| datum_scalar(Some(datum), data_type).as_ref().and_then(number);
         let bound = |bound: &Option<Bound>, without: f64| bound.as_ref().map_or(Some(without), |bound| number(&bound.value));
         match page.min.as_ref().and_then(place).zip(page.max.as_ref().and_then(place)) {
@@ -145,13 +145,13 @@ impl Seek {
     }
 }
 
-impl Sought {
+impl SeekTarget {
     /// Finds the positions of the searched values in an ascending array without NULLs. Returns `None` if there are more than `most`.
     pub(crate) fn among_sorted(&self, values: &ArrayRef, most: usize) -> Result<Option<Vec<u32>>, ScanError> {
         let rows = values.len();
         let mut ranges: Vec<Range<usize>> = vec![];
         match self {
-            Sought::Values(wanted) => {
+            SeekTarget::Values(wanted) => {
                 let compare = make_comparator(values, wanted, SortOptions::default())?;
                 let mut left = most;
                 for i in 0..wanted.len() {
@@ -162,7 +162,7 @@ impl Sought {
                     ranges.push(from..from + count);
                 }
             }
-            Sought::Between(low, high) => {
+            SeekTarget::Between(low, high) => {
                 let count = |bound: &ArrayRef, counts: fn(Ordering) -> bool| {
                     make_comparator(values, bound, SortOptions::default())
                         .map(|compare| partition_point(rows, |row| counts(compare(row, 0))))
@@ -204,8 +204,8 @@ pub(crate) fn partition_point(rows: usize, is_before: impl Fn(usize) -> bool) ->
     low
 }
 
-impl Wanted {
-    fn of(conjuncts: &[&Arc<dyn PhysicalExpr>], column: &str, data_type: &DataType) -> Option<Wanted> {
+impl SeekCondition {
+    fn of(conjuncts: &[&Arc<dyn PhysicalExpr>], column: &str, data_type: &DataType) -> Option<SeekCondition> {
         let mut values: Option<Vec<ScalarValue>> = None;
         let (mut low, mut high): (Option<Bound>, Option<Bound>) = (None, None);
         for expr in conjuncts {
@@ -224,8 +224,10 @@ impl Wanted {
             }
         }
         match values {
-            Some(values) => ScalarValue::iter_to_array(values).ok().filter(|array| array.data_type() == data_type).map(Wanted::Values),
-            None => (low.is_some() || high.is_some()).then_some(Wanted::Range { low, high }),
+            Some(values) => {
+                ScalarValue::iter_to_array(values).ok().filter(|array| array.data_type() == data_type).map(SeekCondition::Values)
+            }
+            None => (low.is_some() || high.is_some()).then_some(SeekCondition::Range { low, high }),
         }
     }
 }

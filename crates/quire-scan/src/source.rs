@@ -13,7 +13,7 @@ use quire_segment::Member;
 use quire_types::json::OperatorCoverage;
 use quire_types::{ColumnDef, ColumnId, PageError, PageId, RowFilter, SegmentMeta, TableDef};
 
-use crate::{ScanCounters, Sought};
+use crate::{ScanCounters, SeekTarget};
 
 /// The cache tier in which a column's page was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +38,7 @@ pub enum PageUse {
 }
 
 /// Storage's answer to a [`RowFilter`].
-pub enum Filtered {
+pub enum FilterResponse {
     /// The rows that match the filter.
     Rows {
         /// The positions of the matching rows in the row group.
@@ -163,15 +163,15 @@ pub trait ColumnSource: Send + Sync + 'static {
     }
 
     /// Asks storage to filter a row group and send the matching rows.
-    async fn filtered(&self, _filter: &RowFilter) -> Filtered {
-        Filtered::Declined
+    async fn filtered(&self, _filter: &RowFilter) -> FilterResponse {
+        FilterResponse::Declined
     }
 
     /// Reads the row ids of a row group that stores them in the hidden column, as Int64.
     async fn row_ids(&self, segment: &Arc<SegmentMeta>, row_group: usize) -> Result<ArrayRef, ScanError>;
 
     /// Searches an index whose leading column is at this position of the table, and returns row positions like [`RowFinder::positions`].
-    async fn find(&self, _search: IndexSearch<'_>, _column: usize, _sought: &Sought) -> Result<Option<Vec<u32>>, ScanError> {
+    async fn find(&self, _search: IndexSearch<'_>, _column: usize, _sought: &SeekTarget) -> Result<Option<Vec<u32>>, ScanError> {
         Ok(None)
     }
 

@@ -35,7 +35,7 @@ const LISTS_MAX: usize = 8;
 
 /// A cache of the current form in which a scan evaluates one predicate.
 #[derive(Debug, Default)]
-pub(crate) struct Tabulated {
+pub(crate) struct PredicateCache {
     current: Mutex<Option<Arc<CurrentPredicate>>>,
 }
 
@@ -59,7 +59,7 @@ struct Table {
     answers: Vec<AtomicU64>,
 }
 
-impl Tabulated {
+impl PredicateCache {
     /// Returns the predicate's current form, which is cached until its runtime filter changes.
     pub(crate) fn current(&self, predicate: &Predicate, spec: &ScanSpec) -> Result<Arc<CurrentPredicate>, ScanError> {
         let generation = if predicate.is_optional() { snapshot_generation(&predicate.expr) } else { 0 };

@@ -11,7 +11,7 @@ use datafusion::common::DataFusionError;
 use datafusion::physical_expr::PhysicalExpr;
 use quire_client::ScanReply;
 use quire_functions::functions::{MemberOfDocument, member_of_document, part_of_document, path_by_members};
-use quire_scan::{ColumnSource, Filtered, IndexSearch, PageUse, ScanCounters, ScanError, Sought, TakenMember, Tier};
+use quire_scan::{ColumnSource, FilterResponse, IndexSearch, PageUse, ScanCounters, ScanError, SeekTarget, TakenMember, Tier};
 use quire_segment::Member;
 use quire_types::{ColumnDef, ColumnId, PageId, ROW_ID_COLUMN, RowFilter, SegmentMeta, SqlType, TableDef};
 
@@ -50,7 +50,7 @@ impl ColumnSource for PageColumns {
         }
     }
 
-    async fn filtered(&self, filter: &RowFilter) -> Filtered {
+    async fn filtered(&self, filter: &RowFilter) -> FilterResponse {
         {
             let mut asked = self.filtered.lock();
             if asked.len() >= FILTERED_PAGES_MAX {
@@ -60,19 +60,19 @@ impl ColumnSource for PageColumns {
         }
         let (positions, rows, moved_bytes) = match self.client.scan(filter).await {
             ScanReply::Found { positions, rows, moved_bytes } => (positions, rows, moved_bytes),
-            ScanReply::TooMany => return Filtered::TooMany,
-            ScanReply::Declined => return Filtered::Declined,
+            ScanReply::TooMany => return FilterResponse::TooMany,
+            ScanReply::Declined => return FilterResponse::Declined,
         };
         if positions.is_empty() {
-            return Filtered::Rows { positions: positions.into(), columns: vec![], moved_bytes };
+            return FilterResponse::Rows { positions: positions.into(), columns: vec![], moved_bytes };
         }
         match self.row_decoder().decode(&rows) {
             Ok(rows) if rows.num_rows() == positions.len() && rows.num_columns() == filter.columns.len() => {
-                Filtered::Rows { positions: positions.into(), columns: rows.columns().to_vec(), moved_bytes }
+                FilterResponse::Rows { positions: positions.into(), columns: rows.columns().to_vec(), moved_bytes }
             }
             other => {
                 tracing::warn!(error = other.err().map(|error| error.to_string()), "storage has sent other rows than it was asked for");
-                Filtered::Declined
+                FilterResponse::Declined
             }
         }
     }
@@ -82,7 +82,7 @@ impl ColumnSource for PageColumns {
         page.map(|(array, _, _)| array).ok_or_else(|| decode_error(format!("segment {:016x}", segment.id.0), "it has no row id column"))
     }
 
-    async fn find(&self, search: IndexSearch<'_>, column: usize, sought: &Sought) -> Result<Option<Vec<u32>>, ScanError> {
+    async fn find(&self, search: IndexSearch<'_>, column: usize, sought: &SeekTarget) -> Result<Option<Vec<u32>>, ScanError> {
         scan_lookup::find(self, search, column, sought).await.map_err(external)
     }
 

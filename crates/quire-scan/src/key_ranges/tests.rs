@@ -23,7 +23,7 @@ use quire_types::{
 use super::KeyRanges;
 use crate::morsel::Morsel;
 use crate::scan::tests::found_by_sorting;
-use crate::{ColumnSource, IndexSearch, OwnRows, Predicate, Scan, ScanCounters, ScanError, ScanSpec, Sought, Tier, row_id_field};
+use crate::{ColumnSource, IndexSearch, OwnRows, Predicate, Scan, ScanCounters, ScanError, ScanSpec, SeekTarget, Tier, row_id_field};
 
 /// A row of the table: the key `k`, and `v`.
 type Row = (i32, i64);
@@ -73,7 +73,7 @@ impl ColumnSource for Segments {
         Ok(Arc::new(Int64Array::from_iter_values(ids.map(|id| id as i64))))
     }
 
-    async fn find(&self, search: IndexSearch<'_>, column: usize, sought: &Sought) -> Result<Option<Vec<u32>>, ScanError> {
+    async fn find(&self, search: IndexSearch<'_>, column: usize, sought: &SeekTarget) -> Result<Option<Vec<u32>>, ScanError> {
         let (page, ..) = self.column(search.segment, search.row_group, &search.table.columns[column]).await?;
         found_by_sorting(&page, sought, search.most)
     }

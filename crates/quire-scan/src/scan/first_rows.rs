@@ -82,13 +82,13 @@ impl FirstRows {
 }
 
 /// The positions and sort key values of a row group's first rows in the requested order.
-struct Leading {
+struct LeadingRows {
     positions: UInt32Array,
     values: ArrayRef,
     options: SortOptions,
 }
 
-impl Leading {
+impl LeadingRows {
     /// Counts the leading rows that do not sort after `value`.
     fn up_to(&self, value: &ScalarValue) -> Result<usize, ScanError> {
         let compare = make_comparator(&self.values, &value.to_array()?, self.options)?;
@@ -104,7 +104,7 @@ impl Scan {
         first: &FirstRows,
         search: IndexSearch<'_>,
         pages: &mut HashMap<usize, ArrayRef>,
-    ) -> Result<Option<Leading>, ScanError> {
+    ) -> Result<Option<LeadingRows>, ScanError> {
         let all = 0..search.segment.row_groups[search.row_group].rows;
         let positions: Option<Vec<u32>> = match self.is_sorted_by(search.segment, search.row_group, first.column)? {
             true if first.options.descending => Some(all.rev().take(search.most).collect()),
@@ -114,7 +114,7 @@ impl Scan {
         let Some(positions) = positions.map(UInt32Array::from) else { return Ok(None) };
         let data_type = self.column(first.column).ty.arrow();
         let values = unpack(&self.rows_at(search, &[first.column], &positions, pages).await?[0], &data_type)?;
-        Ok((*values.data_type() == data_type).then_some(Leading { positions, values, options: first.options }))
+        Ok((*values.data_type() == data_type).then_some(LeadingRows { positions, values, options: first.options }))
     }
 }
 

@@ -27,7 +27,7 @@ pub enum Output {
 }
 
 /// The rows of a morsel that passed the predicates and are not in an output batch yet.
-pub(super) struct Pending {
+pub(super) struct PendingRows {
     columns: HashMap<usize, ArrayRef>,
     positions: Option<UInt32Array>,
     /// The range of surviving rows that is still to be output, counted among the survivors.
@@ -40,12 +40,12 @@ impl Reader {
         if survivors.count() > 0 {
             columns.values_mut().for_each(|column| *column = rows_of(column, &survivors.range));
             let positions = if self.scan.spec.projection.is_empty() { None } else { survivors.positions() };
-            self.pending.push_back(Pending { columns, positions, rest: 0..survivors.count() });
+            self.pending.push_back(PendingRows { columns, positions, rest: 0..survivors.count() });
         }
     }
 
     /// Outputs the next batch of the pending rows. They are divided evenly, so that the last batch is not small.
-    pub(super) fn give_batch(&mut self, mut pending: Pending) -> Result<(), ScanError> {
+    pub(super) fn give_batch(&mut self, mut pending: PendingRows) -> Result<(), ScanError> {
         let batch_rows = self.scan.spec.batch_rows;
         let rows = pending.rest.len().div_ceil(pending.rest.len().div_ceil(batch_rows));
         let is_small = rows < batch_rows / SMALL_BATCH_DIVISOR && !self.scan.spec.projection.is_empty();
@@ -67,7 +67,7 @@ impl Reader {
     }
 
     /// Builds a batch of the next `rows` pending rows.
-    fn batch(&self, pending: &Pending, rows: usize, output: Output) -> Result<RecordBatch, ScanError> {
+    fn batch(&self, pending: &PendingRows, rows: usize, output: Output) -> Result<RecordBatch, ScanError> {
         let (spec, start, mut schema) = (&self.scan.spec, pending.rest.start, self.scan.output.clone());
         let positions = pending.positions.as_ref().map(|positions| positions.slice(start, rows));
         let stored = |index: usize| match &positions {

@@ -21,7 +21,7 @@ use super::{Reader, Scan};
 use crate::conditions::condition_of;
 use crate::mask::Survivors;
 use crate::morsel::{Morsel, may_have_deletes};
-use crate::{Filtered, PageUse, Pushdown, ScanCounters, ScanError, ScanSpec};
+use crate::{FilterResponse, PageUse, Pushdown, ScanCounters, ScanError, ScanSpec};
 
 /// Pushdown is used while at most one in this many rows matches. A single row takes several times the bytes that it has in a page.
 const ROWS_PER_FOUND: usize = 16;
@@ -152,16 +152,16 @@ impl Scan {
             rows_max: self.rows_max(segment, row_group) as u32,
         };
         match self.source.filtered(&filter).await {
-            Filtered::Rows { positions, columns: values, moved_bytes } => {
+            FilterResponse::Rows { positions, columns: values, moved_bytes } => {
                 ScanCounters::add(&self.counters.row_groups_pushed, 1);
                 ScanCounters::add(&self.counters.bytes_remote, moved_bytes as usize);
                 Some((positions, columns.into_iter().zip(values).collect()))
             }
-            Filtered::TooMany => {
+            FilterResponse::TooMany => {
                 self.give_up_pushdown();
                 None
             }
-            Filtered::Declined => None,
+            FilterResponse::Declined => None,
         }
     }
 

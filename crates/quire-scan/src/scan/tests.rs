@@ -24,7 +24,9 @@ use quire_types::{
 };
 
 use super::Scan;
-use crate::{ColumnSource, IndexSearch, OwnRows, Predicate, ScanCounters, ScanError, ScanSpec, Sought, Tier, indexes_for, row_id_field};
+use crate::{
+    ColumnSource, IndexSearch, OwnRows, Predicate, ScanCounters, ScanError, ScanSpec, SeekTarget, Tier, indexes_for, row_id_field,
+};
 
 /// A row of the table: `a` and `b` have indexes, `c` has none.
 type Row = (Option<i32>, Option<i32>, i32);
@@ -61,14 +63,14 @@ impl ColumnSource for Pages {
         Ok(self.ids[row_group].clone())
     }
 
-    async fn find(&self, search: IndexSearch<'_>, column: usize, sought: &Sought) -> Result<Option<Vec<u32>>, ScanError> {
+    async fn find(&self, search: IndexSearch<'_>, column: usize, sought: &SeekTarget) -> Result<Option<Vec<u32>>, ScanError> {
         assert_ne!(search.table.columns[column].name, "c", "it has no index");
         if self.ordered { found_by_sorting(&self.columns[search.row_group][column], sought, search.most) } else { Ok(None) }
     }
 }
 
 /// Emulates an index search on a page by sorting it, and returns the positions of the matching rows.
-pub(crate) fn found_by_sorting(page: &ArrayRef, sought: &Sought, most: usize) -> Result<Option<Vec<u32>>, ScanError> {
+pub(crate) fn found_by_sorting(page: &ArrayRef, sought: &SeekTarget, most: usize) -> Result<Option<Vec<u32>>, ScanError> {
     let order = arrow::compute::sort_to_indices(page, None, None)?.slice(page.null_count(), page.len() - page.null_count());
     let Some(ranks) = sought.among_sorted(&arrow::compute::take(page, &order, None)?, most)? else { return Ok(None) };
     let mut positions: Vec<u32> = ranks.into_iter().map(|rank| order.value(rank as usize)).collect();

@@ -16,7 +16,7 @@ use crate::ScanError;
 use crate::morsel::Keys;
 
 /// The out-of-order rows of one stream that have been read and not yet returned.
-pub(super) struct Strays {
+pub(super) struct OutOfOrderRows {
     /// The position of the key column in the output.
     key: usize,
     /// The batches read since `rows` was last sorted.
@@ -28,10 +28,10 @@ pub(super) struct Strays {
     given: usize,
 }
 
-impl Strays {
+impl OutOfOrderRows {
     /// Creates an empty buffer for out-of-order rows with the schema of `empty`.
-    pub(super) fn new(key: usize, empty: RecordBatch) -> Strays {
-        Strays { key, read: vec![], rows: empty, keys: vec![], given: 0 }
+    pub(super) fn new(key: usize, empty: RecordBatch) -> OutOfOrderRows {
+        OutOfOrderRows { key, read: vec![], rows: empty, keys: vec![], given: 0 }
     }
 
     /// Adds out-of-order rows of a key range from which nothing has been returned yet.
@@ -87,7 +87,7 @@ impl Strays {
     pub(super) fn rest(&mut self) -> Result<RecordBatch, ScanError> {
         self.sort()?;
         let rest = self.rows.slice(self.given, self.keys.len() - self.given);
-        *self = Strays::new(self.key, RecordBatch::new_empty(rest.schema()));
+        *self = OutOfOrderRows::new(self.key, RecordBatch::new_empty(rest.schema()));
         Ok(rest)
     }
 

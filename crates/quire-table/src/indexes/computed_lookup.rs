@@ -10,7 +10,7 @@ use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Column, InListExpr, Literal};
 use datafusion::physical_expr::utils::split_conjunction;
-use quire_scan::{IndexSearch, RowFinder, ScanError, Sought};
+use quire_scan::{IndexSearch, RowFinder, ScanError, SeekTarget};
 use quire_types::{IndexForm, SqlType, concatenated};
 
 use crate::access::TableAccess;
@@ -27,7 +27,7 @@ pub(crate) struct ComputedLookup {
     name: String,
     access: Arc<TableAccess>,
     index: Arc<Index>,
-    values: Sought,
+    values: SeekTarget,
 }
 
 impl ComputedLookup {
@@ -41,7 +41,7 @@ impl ComputedLookup {
             name: access.def.constraints[form.ordinal as usize].name.clone(),
             index: index_for(access, form, filters)?,
             access: access.clone(),
-            values: Sought::Values(concatenated(&values).ok()?),
+            values: SeekTarget::Values(concatenated(&values).ok()?),
         })
     }
 }

@@ -9,7 +9,7 @@ use datafusion::common::DataFusionError;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_error::SqlError;
-use quire_scan::{IndexSearch, ScanError, Sought};
+use quire_scan::{IndexSearch, ScanError, SeekTarget};
 use quire_segment::unpack;
 use quire_types::{ColumnDef, ROW_ID_COLUMN, SqlType, concatenated};
 use quire_values::RowValue;
@@ -35,7 +35,7 @@ pub(crate) async fn find(
     source: &PageColumns,
     search: IndexSearch<'_>,
     column: usize,
-    sought: &Sought,
+    sought: &SeekTarget,
 ) -> Result<Option<Vec<u32>>, SqlError> {
     let access = source.access(search.table);
     let Some(mut span) = SpanSearch::new(&access, access.index_by(column)?, search, true)? else { return Ok(None) };
@@ -144,9 +144,9 @@ impl<'a> SpanSearch<'a> {
     }
 
     /// Returns the ascending positions in the row group of the rows whose first key is sought, or `None` if there are too many.
-    pub(crate) async fn find(&mut self, sought: &Sought) -> Result<Option<Vec<u32>>, SqlError> {
+    pub(crate) async fn find(&mut self, sought: &SeekTarget) -> Result<Option<Vec<u32>>, SqlError> {
         let (mut found, mut budget) = (vec![], self.search.most * self.span.row_groups.len());
-        for number in 0..if let Sought::Values(values) = sought { values.len() } else { 1 } {
+        for number in 0..if let SeekTarget::Values(values) = sought { values.len() } else { 1 } {
             self.set_probe(sought, number)?;
             let mut walk = self.open().await?;
             let Some(rest) = budget.checked_sub(walk.ranks.len()) else { return Ok(None) };
@@ -170,11 +170,11 @@ impl<'a> SpanSearch<'a> {
         Ok(found)
     }
 
-    fn set_probe(&mut self, sought: &Sought, number: usize) -> Result<(), SqlError> {
+    fn set_probe(&mut self, sought: &SeekTarget, number: usize) -> Result<(), SqlError> {
         let Lookup { index, probe, .. } = &mut self.lookup;
         match sought {
-            Sought::Values(values) => probe.set_row(index.parts(), std::slice::from_ref(values), number),
-            Sought::Between(lower, upper) => {
+            SeekTarget::Values(values) => probe.set_row(index.parts(), std::slice::from_ref(values), number),
+            SeekTarget::Between(lower, upper) => {
                 let value = |bound: &Bound<ArrayRef>| match (bound, index.parts()[0].ty) {
                     // Filters compare the bytes of these, which may tell equal numbers apart.
                     (Bound::Included(bytes) | Bound::Excluded(bytes), SqlType::Exact(_)) => {
