@@ -67,7 +67,7 @@ pub struct Settings {
 /// The parsed values of the run-time parameters that every statement reads.
 #[derive(Debug)]
 pub struct EffectiveSettings {
-    pub planning: Arc<Planning>,
+    pub planning: Arc<PlanSettings>,
     pub distribute: Distribute,
     /// The value of `statement_timeout`, or `None` for no limit.
     pub statement_timeout: Option<Duration>,
@@ -111,7 +111,7 @@ pub struct EffectiveSettings {
 
 /// The run-time parameters that plans depend on. Sessions with equal values can share cached plans.
 #[derive(Debug, PartialEq, Eq, Hash)]
-pub struct Planning {
+pub struct PlanSettings {
     /// The session's time zone, in the form that Arrow parses.
     pub time_zone: Arc<str>,
     /// The styles of dates, intervals and numbers, in which planning parses and prints constants.
@@ -261,7 +261,7 @@ impl Settings {
     /// Returns the parsed values of the parameters that every statement reads. They are cached until a parameter changes.
     pub fn in_force(&self) -> &Arc<EffectiveSettings> {
         self.in_force.get_or_init(|| {
-            let planning = Planning {
+            let planning = PlanSettings {
                 time_zone: time_zone::arrow_name(&self.get("timezone").unwrap_or_default()).into(),
                 style: self.style(),
                 search_path: self.schemas().into(),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use quire_binder::tree::{Constant, Expr, Source};
 use quire_binder::{Environment, ExternalRelation, ForeignSignature, Type};
-use quire_settings::settings::Planning;
+use quire_settings::settings::PlanSettings;
 use quire_types::{Catalog, FunctionBody, FunctionDef, Need, PolicyDef, Rights, RightsTarget, RoleId, SqlType, TableDef};
 use quire_values::TimeContext;
 
@@ -21,7 +21,7 @@ const INLINED_BYTES_MAX: usize = 100_000;
 /// The settings and the current time with which literals are parsed.
 #[derive(Clone)]
 pub(crate) struct LiteralContext {
-    pub(crate) planning: Arc<Planning>,
+    pub(crate) planning: Arc<PlanSettings>,
     /// The time that the literal `now` stands for, in microseconds since 1970.
     pub(crate) now: i64,
 }

@@ -31,7 +31,7 @@ use quire_binder::tree;
 use quire_functions::functions::CAST;
 use quire_kit::{cancel, threads};
 use quire_optimizer::Estimator;
-use quire_settings::settings::{EffectiveSettings, Planning};
+use quire_settings::settings::{EffectiveSettings, PlanSettings};
 use quire_table::execution::errors::datafusion_error;
 use quire_table::permits::Purpose;
 use quire_table::provider::{Manifests, QuireTable};
@@ -259,7 +259,7 @@ impl PlanCache {
         self.entries.clear();
     }
 
-    fn key(&self, mut statement: tree::Query, bytes: usize, planning: &Arc<Planning>, mut lowering: Lowering<'_>) -> PlanKey {
+    fn key(&self, mut statement: tree::Query, bytes: usize, planning: &Arc<PlanSettings>, mut lowering: Lowering<'_>) -> PlanKey {
         let literals = literals::take(&mut statement, &mut |expr| {
             // An expression that fails stays in the query, which reports the error.
             let value = lowering.evaluate(expr).ok()??.to_array().ok()?;

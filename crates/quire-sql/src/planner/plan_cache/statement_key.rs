@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quire_binder::tree::walk::Node;
 use quire_binder::tree::{Body, Constant, Expr, ExprKind, Function, Purpose, Query, Source, Volatility};
-use quire_settings::settings::Planning;
+use quire_settings::settings::PlanSettings;
 use quire_types::{Catalog, TableDef};
 
 use crate::planner::plan_cache::literals::Literal;
@@ -21,7 +21,7 @@ pub(super) struct PlanKey {
     pub(super) shape: Query,
     pub(super) literals: Vec<Literal>,
     pub(super) bytes: usize,
-    pub(super) planning: Arc<Planning>,
+    pub(super) planning: Arc<PlanSettings>,
     /// The hash of the shape, the literals' classes and the settings.
     pub(super) shape_key: u64,
     /// The hash of `shape_key` and the literals.
