@@ -28,7 +28,7 @@ pub(crate) mod runs;
 
 use choose::{DeleteCount, DeleteCounts, Job};
 use indexing::IndexedSegments;
-use merge::{MergeError, Merged};
+use merge::{MergeError, MergeOutput};
 use runs::NewRuns;
 
 /// The initial backoff before a table's failed compaction is retried.
@@ -210,7 +210,7 @@ impl Compactor {
                 let counted = DeleteCount { of: deleted.len(), pass };
                 self.tables.lock().entry(def.id).or_default().counted.insert(segment.id, counted);
                 let merged = match dropped.len() {
-                    all if all == segment.rows => Merged { segments: vec![], dropped },
+                    all if all == segment.rows => MergeOutput { segments: vec![], dropped },
                     some if choose::needs_rewrite(some, segment.rows) => self.merge(def, vec![segment.clone()], deleted, None).await?,
                     _ => return Ok(false),
                 };
@@ -225,11 +225,11 @@ impl Compactor {
         &self,
         def: &TableDef,
         inputs: &[Arc<SegmentMeta>],
-        merged: Merged,
+        merged: MergeOutput,
         kind: &'static str,
         start: Instant,
     ) -> Result<(), CompactError> {
-        let Merged { segments, dropped } = merged;
+        let MergeOutput { segments, dropped } = merged;
         let outputs = put::all(&self.objects, segments, "compact").await?;
         let (read, written) = (inputs.iter().map(|s| s.bytes).sum::<u64>(), outputs.iter().map(|s| s.bytes).sum::<u64>());
         let rows = outputs.iter().map(|s| s.rows).sum::<u64>();
@@ -283,7 +283,7 @@ impl Compactor {
         inputs: Vec<Arc<SegmentMeta>>,
         deleted: RowSet,
         new: Option<NewRuns>,
-    ) -> Result<Merged, CompactError> {
+    ) -> Result<MergeOutput, CompactError> {
         if !self.replica.is_leader() {
             return Err(CompactError::NotLeader);
         }

@@ -52,14 +52,14 @@ fn objects(options: &StorageOptions) -> Result<Objects, ObjectError> {
     opened.or_else(|_| Objects::open_unchecked(&options.object_store))
 }
 
-type Served = Result<(), tonic::transport::Error>;
+type ServeResult = Result<(), tonic::transport::Error>;
 
 /// A storage node's listening port.
 pub struct Port {
     /// The address that the node listens on.
     pub address: SocketAddr,
     /// Serves requests until the given future completes, and then finishes the requests in flight.
-    pub serve: Box<dyn FnOnce(Routes, BoxFuture<'static, ()>) -> BoxFuture<'static, Served> + Send>,
+    pub serve: Box<dyn FnOnce(Routes, BoxFuture<'static, ()>) -> BoxFuture<'static, ServeResult> + Send>,
 }
 
 impl Port {

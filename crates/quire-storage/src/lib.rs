@@ -52,8 +52,8 @@ mod recent_notifications;
 mod archive;
 pub use archive::heartbeats::Heartbeat;
 pub use archive::replay::RestoreTarget;
-pub use archive::restore::{RestoreError, RestoreOptions, Restored, forget, rehearse, restore};
-pub use archive::verify::{Verified, VerifyOptions, verify};
+pub use archive::restore::{RestoreError, RestoreOptions, RestoreSummary, forget, rehearse, restore};
+pub use archive::verify::{VerifyOptions, VerifyReport, verify};
 
 mod pressure;
 pub use pressure::PressureOptions;

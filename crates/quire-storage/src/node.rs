@@ -35,11 +35,11 @@ use crate::raft::follower_lag::FollowerLag;
 use crate::raft::log_store::LogStore;
 use crate::raft::membership_change::MembershipChanger;
 use crate::raft::network::{MESSAGE_BYTES_MAX as RAFT_BYTES_MAX, Network};
-use crate::raft::rejoin_guard::{self, Joining, RejoinGate};
+use crate::raft::rejoin_guard::{self, JoinContext, RejoinGate};
 use crate::raft::state_machine::StateMachine;
 use crate::raft::{Raft, leadership_transfer, level_change, log_purge, members, restored};
 use crate::readers::Readers;
-use crate::replica::{Published, Replica};
+use crate::replica::{PublishedState, Replica};
 use crate::report::run_reporter;
 use crate::retired::RetiredSegments;
 use crate::rpc::MESSAGE_BYTES_MAX;
@@ -80,7 +80,7 @@ pub struct StorageNode {
     address: SocketAddr,
     node_id: NodeId,
     pub(crate) replica: Arc<Replica>,
-    published: Arc<Published>,
+    published: Arc<PublishedState>,
     pub(crate) membership: Arc<dyn Fn() -> Result<(), &'static str> + Send + Sync>,
     heard: Arc<FollowerLag>,
     space: Arc<DiskMonitor>,
@@ -117,7 +117,7 @@ impl StorageNode {
         let OpenedLog { store, closed: store_closed, replaces } =
             log_damage::open(&options.data_dir, is_alone(&options)).map_err(dir_error)?;
         let store: Arc<dyn OrderedStore> = store;
-        let published = Arc::new(Published::default());
+        let published = Arc::new(PublishedState::default());
         let retired = Arc::new(RetiredSegments::new(Readers::new(options.keep.orphan_age).with_history(options.keep.history)));
         restored::begin(store.as_ref(), &objects, &options.peers).await?;
         let machine = StateMachine::load(store.clone(), published.clone(), options.keep.retention, retired.clone());
@@ -278,7 +278,8 @@ impl StorageNode {
             ),
         ];
         let membership = Arc::new(gate.membership());
-        let joining = Joining { node: options.node_id, peers: options.peers, connector, cluster, had_log: replaces.is_some(), store_check };
+        let joining =
+            JoinContext { node: options.node_id, peers: options.peers, connector, cluster, had_log: replaces.is_some(), store_check };
         task::spawn("set up the group", set_up(replica.clone(), gate, joining, replaces, shutdown.clone()));
         let stopping = shutdown.clone();
         let server = task::spawn("storage server", async move {
@@ -385,7 +386,7 @@ fn check(options: &StorageOptions) -> Result<(), StorageError> {
 }
 
 /// Triggers the node's shutdown if Raft fails, such as when the log cannot be written. A supervisor is expected to restart the node.
-async fn stop_when_raft_fails(raft: Raft, published: Arc<Published>, shutdown: Shutdown) {
+async fn stop_when_raft_fails(raft: Raft, published: Arc<PublishedState>, shutdown: Shutdown) {
     let metrics = raft.metrics();
     loop {
         if let Err(error) = &metrics.borrow_watched().running_state {
@@ -441,7 +442,7 @@ fn raft_config(cluster: &str) -> Result<Arc<Config>, String> {
 
 /// Makes this node a member of the group. The node with the lowest number forms a new group. The leader gives an unnamed log the name
 /// claimed in the object store.
-async fn set_up(replica: Arc<Replica>, gate: RejoinGate, joining: Joining, damaged: Option<PathBuf>, shutdown: Shutdown) {
+async fn set_up(replica: Arc<Replica>, gate: RejoinGate, joining: JoinContext, damaged: Option<PathBuf>, shutdown: Shutdown) {
     let joined = rejoin_guard::join(&gate, replica.raft(), &joining, &shutdown).await;
     let may_form = match joined.and_then(|()| gate.may_form()) {
         Ok(may_form) => may_form,
@@ -457,7 +458,7 @@ async fn set_up(replica: Arc<Replica>, gate: RejoinGate, joining: Joining, damag
     }
     let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
     let forms = may_form && joining.is_founder();
-    let Joining { peers, connector, store_check, .. } = &joining;
+    let JoinContext { peers, connector, store_check, .. } = &joining;
     if forms && !replica.raft().is_initialized().await.unwrap_or(true) {
         joining.await_members().await;
         let members: BTreeMap<u64, BasicNode> = peers.iter().map(|(id, address)| (id.0, BasicNode::new(address))).collect();

@@ -39,7 +39,7 @@ const CONFIRM_MAX: Duration = Duration::from_secs(5);
 
 /// The state that the state machine publishes to the rest of the node: the view, recent changes and membership.
 #[derive(Default)]
-pub(crate) struct Published {
+pub(crate) struct PublishedState {
     inner: Mutex<PublishedView>,
     advanced: tokio::sync::Notify,
     agreed: SharedLogStatus,
@@ -92,7 +92,7 @@ pub(crate) struct ViewUpdate {
     pub(crate) ids_only: Option<Arc<View>>,
 }
 
-impl Published {
+impl PublishedState {
     /// Publishes a view that was loaded at startup or from a Raft snapshot, and clears the recent changes.
     pub(crate) fn reset(&self, view: View, log_name: Option<String>) {
         let notified = NotificationBuffer::beginning_at(view.lsn);
@@ -232,7 +232,7 @@ pub(crate) enum ProposeError {
 pub(crate) struct Replica {
     raft: Raft,
     pub(crate) store: Arc<dyn OrderedStore>,
-    published: Arc<Published>,
+    published: Arc<PublishedState>,
     ahead: Arc<LargeEntrySender>,
     pub(crate) leases: ReadLeases,
     pub(crate) leader_lease: Arc<LeaderLease>,
@@ -240,7 +240,7 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
-    pub(crate) fn new(raft: Raft, store: Arc<dyn OrderedStore>, published: Arc<Published>, ahead: Arc<LargeEntrySender>) -> Replica {
+    pub(crate) fn new(raft: Raft, store: Arc<dyn OrderedStore>, published: Arc<PublishedState>, ahead: Arc<LargeEntrySender>) -> Replica {
         Replica {
             raft,
             store,
@@ -256,7 +256,7 @@ impl Replica {
         &self.raft
     }
 
-    pub(crate) fn published(&self) -> &Published {
+    pub(crate) fn published(&self) -> &PublishedState {
         &self.published
     }
 

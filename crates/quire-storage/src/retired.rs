@@ -22,17 +22,17 @@ pub(crate) struct RetiredSegments {
 
 struct Inner {
     /// The retired segments that are still retained, oldest first.
-    waiting: VecDeque<Retired>,
+    waiting: VecDeque<RetiredSegment>,
     bytes: u64,
     /// The retired segments that no snapshot needs any more, whose objects may be deleted.
-    given_up: Vec<Retired>,
+    given_up: Vec<RetiredSegment>,
     /// The time and LSN since which this node has observed every segment retirement.
     watching_since: (Instant, Lsn),
 }
 
 /// A segment that has left its last manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Retired {
+pub(crate) struct RetiredSegment {
     /// When the segment was retired.
     pub(crate) at: LogTime,
     /// The LSN of the entry that retired the segment.
@@ -43,9 +43,9 @@ pub(crate) struct Retired {
     pub(crate) bytes: u64,
 }
 
-impl Retired {
-    pub(crate) fn new(lsn: Lsn, at: LogTime, segment: &SegmentMeta) -> Retired {
-        Retired { at, lsn, key: SegmentMeta::object_key(segment.table, segment.id, segment.term), bytes: segment.bytes }
+impl RetiredSegment {
+    pub(crate) fn new(lsn: Lsn, at: LogTime, segment: &SegmentMeta) -> RetiredSegment {
+        RetiredSegment { at, lsn, key: SegmentMeta::object_key(segment.table, segment.id, segment.term), bytes: segment.bytes }
     }
 }
 
@@ -57,7 +57,7 @@ impl RetiredSegments {
     }
 
     /// Appends newly retired segments, which must come from a later entry than the existing ones.
-    pub(crate) fn add(&self, segments: impl IntoIterator<Item = Retired>) {
+    pub(crate) fn add(&self, segments: impl IntoIterator<Item = RetiredSegment>) {
         let mut inner = self.inner.lock();
         for segment in segments {
             inner.bytes += segment.bytes;
@@ -66,7 +66,7 @@ impl RetiredSegments {
     }
 
     /// Resets the list from a loaded state, with `waiting` oldest first. Other segments may have been retired unobserved up to `lsn`.
-    pub(crate) fn begin_again(&self, lsn: Lsn, waiting: Vec<Retired>) {
+    pub(crate) fn begin_again(&self, lsn: Lsn, waiting: Vec<RetiredSegment>) {
         let mut inner = self.inner.lock();
         inner.watching_since = (clock::now(), lsn);
         if !waiting.is_empty() {
@@ -79,7 +79,7 @@ impl RetiredSegments {
     /// reader. A restore may need the later ones.
     pub(crate) fn due(&self, retention: Duration, archived: Lsn) -> Option<Horizon> {
         let inner = self.inner.lock();
-        let is_due = |r: &&Retired| age(r.at) >= retention && r.lsn <= archived && !self.readers.need_objects(r.lsn, age(r.at));
+        let is_due = |r: &&RetiredSegment| age(r.at) >= retention && r.lsn <= archived && !self.readers.need_objects(r.lsn, age(r.at));
         inner.waiting.iter().take_while(is_due).last().map(|r| Horizon { lsn: r.lsn, at: r.at })
     }
 
@@ -87,23 +87,23 @@ impl RetiredSegments {
     pub(crate) fn give_up(&self, through: Lsn) {
         let mut inner = self.inner.lock();
         let count = inner.waiting.partition_point(|r| r.lsn <= through);
-        let given_up: Vec<Retired> = inner.waiting.drain(..count).collect();
+        let given_up: Vec<RetiredSegment> = inner.waiting.drain(..count).collect();
         inner.bytes -= given_up.iter().map(|r| r.bytes).sum::<u64>();
         inner.given_up.extend(given_up);
     }
 
     /// Takes the deletable retired segments. The leader deletes their objects; a follower just drops them.
-    pub(crate) fn take_given_up(&self) -> Vec<Retired> {
+    pub(crate) fn take_given_up(&self) -> Vec<RetiredSegment> {
         std::mem::take(&mut self.inner.lock().given_up)
     }
 
     /// Requeues a retired segment whose deletion failed.
-    pub(crate) fn put_back(&self, retired: Retired) {
+    pub(crate) fn put_back(&self, retired: RetiredSegment) {
         self.inner.lock().given_up.push(retired);
     }
 
     /// Removes from `due` the segments that a clone brought back and that have been retired again since.
-    pub(crate) fn spare_waiting(&self, due: &mut BTreeMap<String, Retired>) {
+    pub(crate) fn spare_waiting(&self, due: &mut BTreeMap<String, RetiredSegment>) {
         let inner = self.inner.lock();
         for later in inner.waiting.iter().chain(&inner.given_up) {
             due.remove(&later.key);

@@ -105,7 +105,7 @@ pub(crate) enum SealError {
 
 /// The numbers of rows and segments that a seal wrote.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Sealed {
+pub(crate) struct SealCounts {
     /// The number of rows written to segments.
     pub rows: u64,
     /// The number of segments written.
@@ -145,11 +145,11 @@ impl Sealer {
     }
 
     /// Seals all rows that are in the table's delta now.
-    pub(crate) async fn seal_now(&self, table: TableId) -> Result<Sealed, SealError> {
+    pub(crate) async fn seal_now(&self, table: TableId) -> Result<SealCounts, SealError> {
         let _one = self.watch.lock().await;
         let view = self.replica.view();
         let end = view.tables.get(&table).ok_or(SealError::Gone(table))?.next_row_id;
-        let mut done = Sealed::default();
+        let mut done = SealCounts::default();
         while self.replica.view().tables.get(&table).is_some_and(|rows| rows.delta.first().is_some_and(|d| d.first < end)) {
             let sealed = Box::pin(self.seal(table)).await?;
             done.rows += sealed.rows;
@@ -189,7 +189,7 @@ impl Sealer {
     }
 
     /// Seals the oldest batches of the table's delta, as many as make one segment.
-    async fn seal(&self, table: TableId) -> Result<Sealed, SealError> {
+    async fn seal(&self, table: TableId) -> Result<SealCounts, SealError> {
         if !self.replica.is_leader() {
             return Err(SealError::NotLeader);
         }
@@ -200,11 +200,11 @@ impl Sealer {
         let rows = view.tables.get(&table).ok_or(SealError::Gone(table))?;
         let chosen = choose(rows.delta.iter().copied());
         let (Some(oldest), Some(newest)) = (chosen.first().copied(), chosen.last().copied()) else {
-            return Ok(Sealed::default());
+            return Ok(SealCounts::default());
         };
         let (first, end) = (oldest.first, RowId(newest.first.0 + newest.rows));
-        let rows::Encoded { segments, dropped } = self.encode(&def, chosen, rows.deleted.clone(), term).await?;
-        let sealed = Sealed { rows: segments.iter().map(|(meta, _)| meta.rows).sum(), segments: segments.len() as u64 };
+        let rows::SealOutput { segments, dropped } = self.encode(&def, chosen, rows.deleted.clone(), term).await?;
+        let sealed = SealCounts { rows: segments.iter().map(|(meta, _)| meta.rows).sum(), segments: segments.len() as u64 };
         let metas = put::all(&self.objects, segments, "seal").await?;
         let left_out = dropped.len();
         let seal = Seal { table, version: def.version, first, end, segments: metas.clone(), dropped };
@@ -240,7 +240,13 @@ impl Sealer {
     }
 
     /// Reads, sorts and encodes delta batches, off the runtime's threads.
-    async fn encode(&self, def: &Arc<TableDef>, chosen: Vec<DeltaMeta>, deleted: RowSet, term: Term) -> Result<rows::Encoded, SealError> {
+    async fn encode(
+        &self,
+        def: &Arc<TableDef>,
+        chosen: Vec<DeltaMeta>,
+        deleted: RowSet,
+        term: Term,
+    ) -> Result<rows::SealOutput, SealError> {
         let (replica, def, parts) = (self.replica.clone(), def.clone(), self.options.parts);
         task::blocking(move || {
             let encoded = replica.deltas(def.id, &chosen)?.ok_or(SealError::Gone(def.id))?;

@@ -21,11 +21,11 @@ use crate::environment::NodeEnvironment;
 use crate::persist::delta_key;
 use crate::raft::state_machine::StateMachine;
 use crate::readers::Readers;
-use crate::replica::Published;
+use crate::replica::PublishedState;
 use crate::retired::RetiredSegments;
 use crate::space::DiskMonitor;
 use crate::store::{Family, OrderedStore, RocksStore};
-use crate::{RestoreError, RestoreOptions, RestoreTarget, Restored, StorageError, StorageNode, StorageOptions};
+use crate::{RestoreError, RestoreOptions, RestoreSummary, RestoreTarget, StorageError, StorageNode, StorageOptions};
 use crate::{durable_position, log_damage, rpc};
 
 pub use crate::environment::Port;
@@ -53,7 +53,7 @@ pub fn start(options: StorageOptions, machine: Machine, shutdown: Shutdown) -> B
 }
 
 /// Restores a database like [`crate::restore`], from an already opened object store.
-pub fn restore(objects: Objects, options: RestoreOptions) -> BoxFuture<'static, Result<Restored, RestoreError>> {
+pub fn restore(objects: Objects, options: RestoreOptions) -> BoxFuture<'static, Result<RestoreSummary, RestoreError>> {
     Box::pin(restore_from(objects, options))
 }
 
@@ -128,7 +128,7 @@ impl State {
     /// Loads the state from the data directory of a stopped node. Panics if the directory cannot be read.
     pub fn open(data_dir: &Path) -> State {
         let (store, _) = RocksStore::open(&data_dir.join(log_damage::LOG)).expect("the directory has a log");
-        let published = Arc::new(Published::default());
+        let published = Arc::new(PublishedState::default());
         // Nothing is applied, so nothing is retired.
         let retention = Duration::ZERO;
         let retired = Arc::new(RetiredSegments::new(Readers::new(retention)));

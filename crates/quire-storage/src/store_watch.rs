@@ -15,7 +15,7 @@ use crate::StorageError;
 use crate::archive::clock_steps::{self, Step};
 use crate::archive::identity::{CheckError, Identity, Role};
 use crate::archive::{heartbeats, timelines};
-use crate::replica::{Published, Replica};
+use crate::replica::{PublishedState, Replica};
 
 /// How long a start or a join waits for an unresponsive object store. Small commits work without the store.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
@@ -32,14 +32,14 @@ const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
 pub(crate) struct StoreCheck {
     pub(crate) identity: Identity,
     url: String,
-    published: Arc<Published>,
+    published: Arc<PublishedState>,
     shutdown: Shutdown,
     has_warned: AtomicBool,
     has_alarmed: AtomicBool,
 }
 
 impl StoreCheck {
-    pub(crate) fn new(identity: Identity, published: Arc<Published>, shutdown: Shutdown) -> StoreCheck {
+    pub(crate) fn new(identity: Identity, published: Arc<PublishedState>, shutdown: Shutdown) -> StoreCheck {
         let url = identity.guarded_objects().url().to_string();
         StoreCheck { identity, url, published, shutdown, has_warned: AtomicBool::new(false), has_alarmed: AtomicBool::new(false) }
     }

@@ -5,7 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, ensure};
 use bytesize::ByteSize;
-use quire_storage::{Heartbeat, RestoreOptions, RestoreTarget, Verified, VerifyOptions};
+use quire_storage::{Heartbeat, RestoreOptions, RestoreTarget, VerifyOptions, VerifyReport};
 use quire_types::{LogTime, Lsn};
 
 use crate::cli::{Forget, Restore, Verify};
@@ -67,7 +67,7 @@ fn say_last_seen(log: &str, heartbeat: Option<Heartbeat>) {
 pub(crate) async fn verify(args: Verify) -> anyhow::Result<ExitCode> {
     let options = VerifyOptions { object_store: args.archive.from, log: args.archive.log_name, reads_pages: args.read_pages };
     let verified = Box::pin(quire_storage::verify(options)).await?;
-    let Verified { log, first, first_at, last, last_at, tables, rows, segments, bytes, heartbeat, problems } = verified;
+    let VerifyReport { log, first, first_at, last, last_at, tables, rows, segments, bytes, heartbeat, problems } = verified;
     quire_kit::say!("log {log}: {tables} tables with {rows} rows in {segments} segments of {}", ByteSize(bytes));
     match first {
         Lsn(0) => quire_kit::say!("a restore leads to any LSN up to {last} ({})", shown(last_at)),

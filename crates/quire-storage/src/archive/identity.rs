@@ -17,7 +17,7 @@ use super::ArchiveError;
 use super::names::ArchiveKeys;
 use super::restore::key_of;
 use super::timelines::{self, Timeline, Timelines};
-use crate::replica::Published;
+use crate::replica::PublishedState;
 use crate::store::{Family, OrderedStore, StoreFailure, Write};
 
 /// The `meta` key that stores the log's name, a space, and the URL of the object store that passed the last identity check.
@@ -28,7 +28,7 @@ pub(crate) struct Identity {
     /// The object store without the write lock, because the claim is written before the check passes.
     objects: Objects,
     store: Arc<dyn OrderedStore>,
-    published: Arc<Published>,
+    published: Arc<PublishedState>,
     write_lock: WriteLock,
     /// The log that the store is known to belong to.
     checked: Mutex<Option<String>>,
@@ -76,7 +76,7 @@ pub(crate) enum Role<'a> {
 }
 
 impl Identity {
-    pub(crate) fn new(objects: Objects, store: Arc<dyn OrderedStore>, published: Arc<Published>) -> Identity {
+    pub(crate) fn new(objects: Objects, store: Arc<dyn OrderedStore>, published: Arc<PublishedState>) -> Identity {
         let write_lock = WriteLock::closed(unchecked(&objects));
         Identity { objects, store, published, write_lock, checked: Mutex::default(), is_forgotten: AtomicBool::new(false) }
     }

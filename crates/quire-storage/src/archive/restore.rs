@@ -48,7 +48,7 @@ pub struct RestoreOptions {
 
 /// The summary of a completed restore.
 #[derive(Clone, Debug)]
-pub struct Restored {
+pub struct RestoreSummary {
     /// The name of the log that was restored from.
     pub parent: String,
     /// The name of the new log; empty after a dry run.
@@ -153,18 +153,18 @@ impl From<StoreFailure> for RestoreError {
 }
 
 /// Restores a database into the data directory of one storage node. A failed restore changes nothing.
-pub async fn restore(options: RestoreOptions) -> Result<Restored, RestoreError> {
+pub async fn restore(options: RestoreOptions) -> Result<RestoreSummary, RestoreError> {
     restore_from(Objects::open_existing(&options.object_store)?, options).await
 }
 
 /// Performs a dry run of a restore, which writes nothing to the object store and leaves the data directory as it was.
-pub async fn rehearse(options: RestoreOptions) -> Result<Restored, RestoreError> {
+pub async fn rehearse(options: RestoreOptions) -> Result<RestoreSummary, RestoreError> {
     let read_only = Objects::open_existing(&options.object_store)?
         .behind(WriteLock::closed(ObjectError::Denied { reason: "this is a dry run".into() }));
     let is_new = prepare(&options.data_dir)?;
     let result = async {
         let archive = Archive::of(read_only, options.log).await?;
-        let Replayed { view, at, writer, closed, heartbeat } = Box::pin(replay(&archive, &options.data_dir, options.target)).await?;
+        let ReplayOutcome { view, at, writer, closed, heartbeat } = Box::pin(replay(&archive, &options.data_dir, options.target)).await?;
         let log = archive.log.clone();
         let view = task::blocking(move || writer.finish(view, &log, Timeline::default(), at)).await?;
         let _closed = closed.await;
@@ -176,7 +176,7 @@ pub async fn rehearse(options: RestoreOptions) -> Result<Restored, RestoreError>
 }
 
 /// Restores a database like [`restore`], from an already opened object store.
-pub(crate) async fn restore_from(objects: Objects, options: RestoreOptions) -> Result<Restored, RestoreError> {
+pub(crate) async fn restore_from(objects: Objects, options: RestoreOptions) -> Result<RestoreSummary, RestoreError> {
     let is_new = prepare(&options.data_dir)?;
     let restored = Box::pin(restore_into(objects.clone(), &options)).await.inspect_err(|_| clean_up(&options.data_dir, is_new))?;
     if options.old_is_gone {
@@ -235,7 +235,7 @@ fn remove(dir: &Path) -> std::io::Result<()> {
 }
 
 /// The result of replaying the archive into a data directory's unfinished log.
-struct Replayed {
+struct ReplayOutcome {
     view: View,
     at: LogTime,
     writer: Writer,
@@ -245,7 +245,7 @@ struct Replayed {
 }
 
 /// Reads the archive up to the target. Writes only into the data directory.
-async fn replay(archive: &Archive, data_dir: &Path, asked: RestoreTarget) -> Result<Replayed, RestoreError> {
+async fn replay(archive: &Archive, data_dir: &Path, asked: RestoreTarget) -> Result<ReplayOutcome, RestoreError> {
     let Archive { objects, log, listing } = archive;
     check_time(asked)?;
     let heartbeat = heartbeats::latest(objects, log).await?;
@@ -271,16 +271,16 @@ async fn replay(archive: &Archive, data_dir: &Path, asked: RestoreTarget) -> Res
         check_reached(archive, to, view.lsn, at).await?;
     }
     check_segments(objects, &view).await?;
-    Ok(Replayed { view, at, writer, closed, heartbeat })
+    Ok(ReplayOutcome { view, at, writer, closed, heartbeat })
 }
 
-async fn restore_into(objects: Objects, options: &RestoreOptions) -> Result<Restored, RestoreError> {
+async fn restore_into(objects: Objects, options: &RestoreOptions) -> Result<RestoreSummary, RestoreError> {
     let data_dir = options.data_dir.as_path();
     let archive = Archive::of(objects, options.log.clone()).await?;
     let stopped = async { if options.old_is_gone { check_stopped(&archive).await } else { Ok(()) } };
     // Side by side, since both take seconds. The replay is not cut short: its store must be closed before the directory is removed.
     let (stopped, replayed) = futures::future::join(stopped, Box::pin(replay(&archive, data_dir, options.target))).await;
-    let Replayed { view, at, writer, closed, heartbeat } = stopped.and(replayed)?;
+    let ReplayOutcome { view, at, writer, closed, heartbeat } = stopped.and(replayed)?;
     let Archive { objects, log: parent, .. } = archive;
 
     let log = format!("{:032x}", random::u128());
@@ -314,9 +314,9 @@ async fn restore_into(objects: Objects, options: &RestoreOptions) -> Result<Rest
     }
 }
 
-fn summary(parent: String, log: String, view: &View, at: LogTime, heartbeat: Option<Heartbeat>) -> Restored {
+fn summary(parent: String, log: String, view: &View, at: LogTime, heartbeat: Option<Heartbeat>) -> RestoreSummary {
     let (tables, rows) = (view.tables.len(), view.tables.values().map(|rows| rows.row_count()).sum());
-    Restored { parent, log, lsn: view.lsn, at, tables, rows, heartbeat }
+    RestoreSummary { parent, log, lsn: view.lsn, at, tables, rows, heartbeat }
 }
 
 /// The archive of one log.

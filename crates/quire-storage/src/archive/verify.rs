@@ -30,7 +30,7 @@ pub struct VerifyOptions {
 
 /// The result of an archive verification: the restorable range, the newest state's size, and any problems.
 #[derive(Clone, Debug)]
-pub struct Verified {
+pub struct VerifyReport {
     /// The name of the verified log.
     pub log: String,
     /// The oldest LSN that can be restored.
@@ -56,7 +56,7 @@ pub struct Verified {
 }
 
 /// Verifies a log's archive and segments. Damage is reported in the result; an error means that the verification could not run.
-pub async fn verify(options: VerifyOptions) -> Result<Verified, RestoreError> {
+pub async fn verify(options: VerifyOptions) -> Result<VerifyReport, RestoreError> {
     let Archive { objects, log, listing } = Archive::open(&options.object_store, options.log).await?;
     let heartbeat = heartbeats::latest(&objects, &log).await?;
     let mut problems = vec![];
@@ -92,7 +92,7 @@ pub async fn verify(options: VerifyOptions) -> Result<Verified, RestoreError> {
     if options.reads_pages {
         problems.extend(Box::pin(damaged_segments(&objects, &view)).await?);
     }
-    Ok(Verified {
+    Ok(VerifyReport {
         log,
         first,
         first_at,

@@ -32,7 +32,7 @@ pub(crate) enum MergeError {
 }
 
 /// The output of merging segments.
-pub(crate) struct Merged {
+pub(crate) struct MergeOutput {
     /// The new segments, each with its encoded object.
     pub(crate) segments: Vec<(SegmentMeta, Bytes)>,
     /// The deleted rows that the merge left out.
@@ -53,7 +53,7 @@ pub(crate) fn merge(
     new: Option<&NewRuns>,
     term: Term,
     segment_id: impl FnMut() -> u64,
-) -> Result<Merged, MergeError> {
+) -> Result<MergeOutput, MergeError> {
     let kept = inputs.first().map(|(segment, _)| columns_of(def, segment)).unwrap_or_default();
     let mut narrow = def.clone();
     narrow.columns.retain(|c| kept.contains(&c.id));
@@ -82,7 +82,7 @@ pub(crate) fn merge(
     let rows = concat_batches(&schema, &batches)?;
     drop(batches);
     let runs = |rows: &RecordBatch| runs::of_output(def, &kept, &input_runs, rows);
-    Ok(Merged { segments: rewrite::encode(&narrow, rows, (term, 1), &runs, segment_id)?, dropped })
+    Ok(MergeOutput { segments: rewrite::encode(&narrow, rows, (term, 1), &runs, segment_id)?, dropped })
 }
 
 fn page(

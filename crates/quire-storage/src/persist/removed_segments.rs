@@ -5,7 +5,7 @@ use quire_proto::v1::{self, state_record as r};
 use quire_types::{LogTime, Lsn, SegmentId, SegmentMeta, TableId, Term};
 
 use super::{LoadError, key, put};
-use crate::retired::Retired;
+use crate::retired::RetiredSegment;
 use crate::store::{Family, OrderedStore, Write};
 
 const PREFIX: u8 = b'R';
@@ -23,7 +23,7 @@ pub(crate) fn clear(through: Lsn) -> Write {
 }
 
 /// Loads the records of retired segments, oldest first.
-pub(crate) fn load(store: &dyn OrderedStore) -> Result<Vec<Retired>, LoadError> {
+pub(crate) fn load(store: &dyn OrderedStore) -> Result<Vec<RetiredSegment>, LoadError> {
     let found = store.scan(Family::State, &key(PREFIX, &[]), Some(key(PREFIX + 1, &[]).as_slice()), usize::MAX)?;
     let read = |value| match v1::StateRecord::decode(value).map(|record| record.record) {
         Ok(Some(r::Record::Retired(retired))) => Ok(of(&retired)),
@@ -33,8 +33,8 @@ pub(crate) fn load(store: &dyn OrderedStore) -> Result<Vec<Retired>, LoadError> 
 }
 
 /// Converts a stored record of a retired segment to its in-memory form.
-fn of(retired: &r::Retired) -> Retired {
-    Retired {
+fn of(retired: &r::Retired) -> RetiredSegment {
+    RetiredSegment {
         at: LogTime(retired.at_us),
         lsn: Lsn(retired.lsn),
         key: SegmentMeta::object_key(TableId(retired.table), SegmentId(retired.segment), Term(retired.term)),

@@ -11,7 +11,7 @@ use quire_types::NodeId;
 use tonic::Status;
 
 use crate::archive::timelines::Timeline;
-use crate::replica::Published;
+use crate::replica::PublishedState;
 
 /// The separator between the member list and a restored log's name in a message's `cluster` field, where older versions look for the name.
 const LOG: char = ';';
@@ -23,7 +23,7 @@ pub(crate) struct Cluster(Arc<Inner>);
 struct Inner {
     /// The member list at this node's start, followed by the log's name if the node was restored.
     started_with: String,
-    published: Arc<Published>,
+    published: Arc<PublishedState>,
     /// The name of the log that this node is joining, before it has any entries.
     awaited: Mutex<Option<String>>,
 }
@@ -37,7 +37,7 @@ pub(crate) struct GroupIdentity {
 }
 
 impl Cluster {
-    pub(crate) fn new(peers: &BTreeMap<NodeId, String>, published: Arc<Published>) -> Cluster {
+    pub(crate) fn new(peers: &BTreeMap<NodeId, String>, published: Arc<PublishedState>) -> Cluster {
         let is_restored = Timeline::of(published.agreed().terms().term) != Timeline::default();
         let log = published.log_name().filter(|_| is_restored);
         let started_with = started_with(peers, log.as_deref());

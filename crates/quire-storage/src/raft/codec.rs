@@ -42,7 +42,7 @@ impl RaftEncoding {
 }
 
 /// A Raft type that converts to and from one of Quire's protobuf messages.
-pub(crate) trait Enveloped: Serialize + DeserializeOwned {
+pub(crate) trait ProtobufCodec: Serialize + DeserializeOwned {
     type Message: Message + Default;
 
     fn to_message(&self) -> Self::Message;
@@ -50,7 +50,7 @@ pub(crate) trait Enveloped: Serialize + DeserializeOwned {
     fn from_message(message: Self::Message) -> Result<Self, Malformed>;
 }
 
-pub(crate) fn encode<T: Enveloped>(form: RaftEncoding, value: &T) -> Result<Bytes, io::Error> {
+pub(crate) fn encode<T: ProtobufCodec>(form: RaftEncoding, value: &T) -> Result<Bytes, io::Error> {
     match form {
         RaftEncoding::MessagePack => to_message_pack(value),
         RaftEncoding::Envelope => {
@@ -64,7 +64,7 @@ pub(crate) fn encode<T: Enveloped>(form: RaftEncoding, value: &T) -> Result<Byte
 }
 
 /// Decodes a Raft record or message in either encoding. Large fields share the input buffer.
-pub(crate) fn decode<T: Enveloped>(bytes: &Bytes) -> Result<T, io::Error> {
+pub(crate) fn decode<T: ProtobufCodec>(bytes: &Bytes) -> Result<T, io::Error> {
     match RaftEncoding::of(bytes)? {
         RaftEncoding::MessagePack => from_message_pack(bytes),
         RaftEncoding::Envelope => T::from_message(T::Message::decode(bytes.slice(1..)).map_err(invalid)?).map_err(invalid),
@@ -105,7 +105,7 @@ mod tests {
     use super::*;
     use crate::raft::{Group, Horizon, Proposal};
 
-    fn check<T: Enveloped + Debug>(value: T) {
+    fn check<T: ProtobufCodec + Debug>(value: T) {
         for form in [RaftEncoding::MessagePack, RaftEncoding::Envelope] {
             let bytes = encode(form, &value).unwrap();
             assert_eq!(RaftEncoding::of(&bytes).unwrap(), form);

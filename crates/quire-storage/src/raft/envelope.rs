@@ -14,7 +14,7 @@ use openraft::{LogId, Membership, Vote};
 use quire_proto::{Malformed, v1};
 use quire_types::{LogTime, Lsn};
 
-use super::codec::Enveloped;
+use super::codec::ProtobufCodec;
 use super::{Group, Proposal};
 
 type Members = Membership<u64, BasicNode>;
@@ -24,7 +24,7 @@ fn required<T>(value: Option<T>, field: &'static str) -> Result<T> {
     value.ok_or(Malformed(field))
 }
 
-impl Enveloped for LogIdOf<Group> {
+impl ProtobufCodec for LogIdOf<Group> {
     type Message = v1::RaftLogId;
 
     fn to_message(&self) -> v1::RaftLogId {
@@ -37,14 +37,14 @@ impl Enveloped for LogIdOf<Group> {
 }
 
 fn log_id(id: &Option<LogIdOf<Group>>) -> Option<v1::RaftLogId> {
-    id.as_ref().map(Enveloped::to_message)
+    id.as_ref().map(ProtobufCodec::to_message)
 }
 
 fn to_log_id(id: Option<v1::RaftLogId>) -> Result<Option<LogIdOf<Group>>> {
-    id.map(Enveloped::from_message).transpose()
+    id.map(ProtobufCodec::from_message).transpose()
 }
 
-impl Enveloped for VoteOf<Group> {
+impl ProtobufCodec for VoteOf<Group> {
     type Message = v1::RaftVote;
 
     fn to_message(&self) -> v1::RaftVote {
@@ -82,7 +82,7 @@ pub(super) fn to_stored_members(at: Option<v1::RaftLogId>, membership: Option<v1
     Ok(StoredMembershipOf::<Group>::new(to_log_id(at)?, membership.map(to_members).transpose()?.unwrap_or_default()))
 }
 
-impl Enveloped for EntryOf<Group> {
+impl ProtobufCodec for EntryOf<Group> {
     type Message = v1::RaftEntry;
 
     fn to_message(&self) -> v1::RaftEntry {
@@ -124,14 +124,14 @@ impl Enveloped for EntryOf<Group> {
     }
 }
 
-impl Enveloped for AppendEntriesRequest<Group> {
+impl ProtobufCodec for AppendEntriesRequest<Group> {
     type Message = v1::RaftAppend;
 
     fn to_message(&self) -> v1::RaftAppend {
         v1::RaftAppend {
             vote: Some(self.vote.to_message()),
             previous: log_id(&self.prev_log_id),
-            entries: self.entries.iter().map(Enveloped::to_message).collect(),
+            entries: self.entries.iter().map(ProtobufCodec::to_message).collect(),
             committed: log_id(&self.leader_commit),
         }
     }
@@ -140,13 +140,13 @@ impl Enveloped for AppendEntriesRequest<Group> {
         Ok(AppendEntriesRequest {
             vote: to_vote(append.vote)?,
             prev_log_id: to_log_id(append.previous)?,
-            entries: append.entries.into_iter().map(Enveloped::from_message).collect::<Result<_>>()?,
+            entries: append.entries.into_iter().map(ProtobufCodec::from_message).collect::<Result<_>>()?,
             leader_commit: to_log_id(append.committed)?,
         })
     }
 }
 
-impl Enveloped for AppendEntriesResponse<Group> {
+impl ProtobufCodec for AppendEntriesResponse<Group> {
     type Message = v1::RaftAppended;
 
     fn to_message(&self) -> v1::RaftAppended {
@@ -165,15 +165,15 @@ impl Enveloped for AppendEntriesResponse<Group> {
         use v1::raft_appended::Answer;
         Ok(match required(appended.answer, "raft_appended.answer")? {
             Answer::All(_) => AppendEntriesResponse::Success,
-            Answer::Through(id) => AppendEntriesResponse::PartialSuccess(Some(Enveloped::from_message(id)?)),
+            Answer::Through(id) => AppendEntriesResponse::PartialSuccess(Some(ProtobufCodec::from_message(id)?)),
             Answer::Nothing(_) => AppendEntriesResponse::PartialSuccess(None),
             Answer::Conflict(_) => AppendEntriesResponse::Conflict,
-            Answer::Higher(vote) => AppendEntriesResponse::HigherVote(Enveloped::from_message(vote)?),
+            Answer::Higher(vote) => AppendEntriesResponse::HigherVote(ProtobufCodec::from_message(vote)?),
         })
     }
 }
 
-impl Enveloped for VoteRequest<Group> {
+impl ProtobufCodec for VoteRequest<Group> {
     type Message = v1::RaftVoteRequest;
 
     fn to_message(&self) -> v1::RaftVoteRequest {
@@ -187,7 +187,7 @@ impl Enveloped for VoteRequest<Group> {
     }
 }
 
-impl Enveloped for VoteResponse<Group> {
+impl ProtobufCodec for VoteResponse<Group> {
     type Message = v1::RaftVoteReply;
 
     fn to_message(&self) -> v1::RaftVoteReply {
@@ -199,11 +199,11 @@ impl Enveloped for VoteResponse<Group> {
     }
 }
 
-impl Enveloped for TransferLeaderRequest<Group> {
+impl ProtobufCodec for TransferLeaderRequest<Group> {
     type Message = v1::RaftTransfer;
 
     fn to_message(&self) -> v1::RaftTransfer {
-        let last = self.last_log_id().map(Enveloped::to_message);
+        let last = self.last_log_id().map(ProtobufCodec::to_message);
         v1::RaftTransfer { from: Some(self.from_leader().to_message()), to: *self.to_node_id(), last }
     }
 
@@ -212,7 +212,7 @@ impl Enveloped for TransferLeaderRequest<Group> {
     }
 }
 
-impl Enveloped for TransferLeaderResponse<Group> {
+impl ProtobufCodec for TransferLeaderResponse<Group> {
     type Message = v1::RaftTransferred;
 
     fn to_message(&self) -> v1::RaftTransferred {
@@ -246,7 +246,7 @@ impl Enveloped for TransferLeaderResponse<Group> {
 /// The header that precedes a state machine snapshot: the sender's vote and the snapshot's metadata.
 pub(crate) type SnapshotHead = (VoteOf<Group>, SnapshotMetaOf<Group>);
 
-impl Enveloped for SnapshotHead {
+impl ProtobufCodec for SnapshotHead {
     type Message = v1::RaftSnapshotHead;
 
     fn to_message(&self) -> v1::RaftSnapshotHead {
@@ -261,7 +261,7 @@ impl Enveloped for SnapshotHead {
     }
 }
 
-impl Enveloped for SnapshotResponse<Group> {
+impl ProtobufCodec for SnapshotResponse<Group> {
     type Message = v1::RaftSnapshotReply;
 
     fn to_message(&self) -> v1::RaftSnapshotReply {

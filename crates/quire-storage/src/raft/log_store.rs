@@ -14,7 +14,7 @@ use quire_kit::{BatchQueue, clock};
 
 use super::Group;
 use super::agreed::SharedLogStatus;
-use super::codec::{Enveloped, decode, encode};
+use super::codec::{ProtobufCodec, decode, encode};
 use super::log_purge::EntrySizes;
 use super::log_tail::LogTail;
 use crate::store::{Family, OrderedStore, Write};
@@ -54,12 +54,12 @@ impl LogStore {
         self.sizes.clone()
     }
 
-    fn put<T: Enveloped>(&self, key: &[u8], value: &T) -> Result<(), io::Error> {
+    fn put<T: ProtobufCodec>(&self, key: &[u8], value: &T) -> Result<(), io::Error> {
         self.store.write(vec![Write::Put(Family::Meta, key.to_vec(), encode(self.agreed.form(), value)?)])?;
         Ok(())
     }
 
-    fn read<T: Enveloped>(&self, key: &[u8]) -> Result<Option<T>, io::Error> {
+    fn read<T: ProtobufCodec>(&self, key: &[u8]) -> Result<Option<T>, io::Error> {
         self.store.get(Family::Meta, key)?.map(|bytes| decode(&bytes)).transpose()
     }
 }

@@ -30,14 +30,14 @@ use tonic::Status;
 
 use super::Group;
 use super::cluster::Cluster;
-use super::codec::{Enveloped, decode, encode};
+use super::codec::{ProtobufCodec, decode, encode};
 use super::commit_notices;
 use super::large_entries::{LargeEntrySender, carried, carried_mut};
 use super::peer_connections::{Connector, PeerChannel};
 use super::runtime::CALL_MAX;
 use super::snapshot::SnapshotBytes;
 use super::spare_followers::{self, Followers};
-use crate::replica::Published;
+use crate::replica::PublishedState;
 
 /// The size of one part of a snapshot transfer.
 const PART_BYTES: usize = 1 << 20;
@@ -56,13 +56,13 @@ const KEPT_CALL_BYTES_MAX: usize = 1 << 20;
 pub(crate) struct Network {
     cluster: Cluster,
     connector: Connector,
-    published: Arc<Published>,
+    published: Arc<PublishedState>,
     ahead: Arc<LargeEntrySender>,
     followers: Arc<Followers>,
 }
 
 impl Network {
-    pub(crate) fn new(cluster: Cluster, connector: Connector, published: Arc<Published>) -> Network {
+    pub(crate) fn new(cluster: Cluster, connector: Connector, published: Arc<PublishedState>) -> Network {
         Network { ahead: LargeEntrySender::new(cluster.clone()), cluster, connector, published, followers: Arc::default() }
     }
 
@@ -109,7 +109,7 @@ pub(crate) struct Peer {
     /// Whether the node answered the last call.
     reachable: AtomicBool,
     /// The source of the current encoding and list of voters.
-    published: Arc<Published>,
+    published: Arc<PublishedState>,
     ahead: Arc<LargeEntrySender>,
     appends: ReusableCall<v1::RaftMessage, v1::RaftMessage>,
     told: commit_notices::LastNotice,
@@ -146,7 +146,7 @@ impl Peer {
         }
     }
 
-    async fn call<Q: Enveloped, A: Enveloped>(&self, call: Call, request: &Q, deadline: Duration) -> Result<A, RPCError<Group>> {
+    async fn call<Q: ProtobufCodec, A: ProtobufCodec>(&self, call: Call, request: &Q, deadline: Duration) -> Result<A, RPCError<Group>> {
         let payload = encode(self.published.agreed().form(), request).map_err(|e| NetworkError::new(&e))?;
         let message = self.cluster.message(self.node, payload);
         self.answer(self.ask(call, message, deadline).await?)
@@ -167,7 +167,7 @@ impl Peer {
         Ok(answer.map(|answer| answer.into_inner().payload))
     }
 
-    fn answer<A: Enveloped>(&self, answer: Result<Bytes, Status>) -> Result<A, RPCError<Group>> {
+    fn answer<A: ProtobufCodec>(&self, answer: Result<Bytes, Status>) -> Result<A, RPCError<Group>> {
         self.note(answer.as_ref().err());
         let answer = answer.map_err(|status| match status.code() {
             tonic::Code::Unavailable | tonic::Code::Unknown | tonic::Code::FailedPrecondition => {

@@ -195,7 +195,7 @@ fn advise(node: u64, answers: &[v1::StatusReply], others: usize, had_log: bool) 
 }
 
 /// What a node needs in order to join its storage group.
-pub(crate) struct Joining {
+pub(crate) struct JoinContext {
     pub(crate) node: NodeId,
     /// The addresses of the group's nodes from the node's options.
     pub(crate) peers: BTreeMap<NodeId, String>,
@@ -206,7 +206,7 @@ pub(crate) struct Joining {
     pub(crate) store_check: Arc<StoreCheck>,
 }
 
-impl Joining {
+impl JoinContext {
     /// Whether this node is the one that forms a new group.
     pub(crate) fn is_founder(&self) -> bool {
         self.peers.keys().next() == Some(&self.node)
@@ -276,7 +276,7 @@ fn leader_since(answers: &[v1::StatusReply], term: u64) -> Option<&v1::StatusRep
 }
 
 /// Makes this node a member: at once if the group is new, otherwise after it has caught up or been invited. Returns then, or at shutdown.
-pub(crate) async fn join(gate: &RejoinGate, raft: &Raft, joining: &Joining, shutdown: &Shutdown) -> Result<(), StoreFailure> {
+pub(crate) async fn join(gate: &RejoinGate, raft: &Raft, joining: &JoinContext, shutdown: &Shutdown) -> Result<(), StoreFailure> {
     let mut known: BTreeMap<u64, String> = joining.peers.iter().map(|(id, address)| (id.0, address.clone())).collect();
     let mut backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
     let mut target: Option<u64> = None;

@@ -15,7 +15,7 @@ use openraft::rt::{AsyncRuntime, Instant, OptionalSend};
 use quire_kit::clock::{self, TimedOut};
 use quire_kit::{random, task};
 
-type Seeded = DeterministicRng<TokioRuntime>;
+type SeededRuntime = DeterministicRng<TokioRuntime>;
 
 /// The timeout of Raft's calls to other nodes. openraft's own, some tenths of a second, would discard votes and heartbeat replies in
 /// transit, so that no leader could be elected on a slow link or busy machine.
@@ -32,7 +32,7 @@ impl AsyncRuntime for Runtime {
     type Instant = Moment;
     type TimeoutError = TimedOut;
     type Timeout<R, T: Future<Output = R> + OptionalSend> = Timeout<T>;
-    type ThreadLocalRng = <Seeded as AsyncRuntime>::ThreadLocalRng;
+    type ThreadLocalRng = <SeededRuntime as AsyncRuntime>::ThreadLocalRng;
     type Mpsc = <TokioRuntime as AsyncRuntime>::Mpsc;
     type Watch = super::watch::Watch;
     type Oneshot = <TokioRuntime as AsyncRuntime>::Oneshot;
@@ -69,7 +69,7 @@ impl AsyncRuntime for Runtime {
 
     /// Returns a generator of openraft's own version of `rand`, seeded from Quire's generator.
     fn thread_rng() -> Self::ThreadLocalRng {
-        let generator = Seeded::scope(random::u64(), async { Seeded::thread_rng() });
+        let generator = SeededRuntime::scope(random::u64(), async { SeededRuntime::thread_rng() });
         generator.now_or_never().expect("it waits for nothing")
     }
 

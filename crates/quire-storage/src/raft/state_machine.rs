@@ -20,7 +20,7 @@ use quire_types::{LogEntry, LogTime, Lsn, NodeId, Outcome, RowId, TableId, Term,
 use serde::{Deserialize, Serialize};
 
 use super::agreed::LogStatus;
-use super::codec::{Enveloped, RaftEncoding, decode, encode};
+use super::codec::{ProtobufCodec, RaftEncoding, decode, encode};
 use super::envelope::{stored_members, to_stored_members};
 use super::snapshot::{Builder, Reader, SnapshotBytes};
 use super::{Group, Horizon, Proposal, Reply};
@@ -28,8 +28,8 @@ use crate::archive::queue;
 use crate::known_members::KnownGroup;
 use crate::persist;
 use crate::recent_notifications::CommitNotifications;
-use crate::replica::{AppliedEntry, Members, Published, RECENT_ENTRY_BYTES_MAX};
-use crate::retired::{Retired, RetiredSegments};
+use crate::replica::{AppliedEntry, Members, PublishedState, RECENT_ENTRY_BYTES_MAX};
+use crate::retired::{RetiredSegment, RetiredSegments};
 use crate::store::{self, Family, OrderedStore, Write};
 
 pub(crate) const APPLIED: &[u8] = b"applied";
@@ -67,13 +67,13 @@ pub(crate) struct Applied {
     pub(super) horizon: Horizon,
 }
 
-impl Enveloped for Applied {
+impl ProtobufCodec for Applied {
     type Message = v1::RaftApplied;
 
     fn to_message(&self) -> v1::RaftApplied {
         let (membership_at, membership) = stored_members(&self.membership);
         v1::RaftApplied {
-            last: self.last.as_ref().map(Enveloped::to_message),
+            last: self.last.as_ref().map(ProtobufCodec::to_message),
             membership_at,
             membership,
             log_name: self.log_name.clone().unwrap_or_default(),
@@ -89,7 +89,7 @@ impl Enveloped for Applied {
 
     fn from_message(applied: v1::RaftApplied) -> Result<Applied, Malformed> {
         Ok(Applied {
-            last: applied.last.map(Enveloped::from_message).transpose()?,
+            last: applied.last.map(ProtobufCodec::from_message).transpose()?,
             membership: to_stored_members(applied.membership_at, applied.membership)?,
             log_name: Some(applied.log_name).filter(|name| !name.is_empty()),
             level: Level(applied.level),
@@ -153,7 +153,7 @@ pub(crate) struct StateMachine {
     state: State,
     index: persist::StoreIndex,
     applied: Applied,
-    published: Arc<Published>,
+    published: Arc<PublishedState>,
     /// Sealed or dropped delta rows that are retained for older snapshots, oldest first.
     retired: VecDeque<RetiredRows>,
     /// How long retired delta rows stay readable for statements and transactions on older snapshots.
@@ -178,7 +178,7 @@ impl StateMachine {
     /// Loads the state machine from the store.
     pub(crate) fn load(
         store: Arc<dyn OrderedStore>,
-        published: Arc<Published>,
+        published: Arc<PublishedState>,
         retention: Duration,
         retired_segments: Arc<RetiredSegments>,
     ) -> Result<StateMachine, persist::LoadError> {
@@ -348,7 +348,7 @@ impl StateMachine {
                 if self.applied.level >= Level::FIFTH {
                     self.index.manifests.note_left((lsn, at), &left, &mut batch.writes);
                 }
-                self.retired_segments.add(left.iter().map(|segment| Retired::new(lsn, at, segment)));
+                self.retired_segments.add(left.iter().map(|segment| RetiredSegment::new(lsn, at, segment)));
             }
             if self.applied.level >= Level::THIRD {
                 let (write, bytes) = queue::put(lsn, self.applied.at, &changes, self.queued_bytes);

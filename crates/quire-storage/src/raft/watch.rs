@@ -27,10 +27,10 @@ struct State<T> {
 }
 
 /// The sending half of a watch channel. Cheap to clone.
-pub(crate) struct Sender<T>(Arc<Sending<T>>);
+pub(crate) struct Sender<T>(Arc<SenderGuard<T>>);
 
 /// The handle shared by all senders of a watch channel, which closes the channel when dropped.
-struct Sending<T>(Arc<Shared<T>>);
+struct SenderGuard<T>(Arc<Shared<T>>);
 
 /// The receiving half of a watch channel. A clone has seen the same changes as its original.
 pub(crate) struct Receiver<T> {
@@ -51,7 +51,7 @@ impl<T> Clone for Receiver<T> {
     }
 }
 
-impl<T> Drop for Sending<T> {
+impl<T> Drop for SenderGuard<T> {
     fn drop(&mut self) {
         self.0.state.write().is_last = true;
         self.0.changed.notify_waiters();
@@ -72,7 +72,7 @@ impl watch::Watch for Watch {
     fn channel<T: OptionalSend + OptionalSync>(value: T) -> (Sender<T>, Receiver<T>) {
         let state = RwLock::new(State { value, changes: 0, is_last: false });
         let shared = Arc::new(Shared { state, changed: Notify::new() });
-        (Sender(Arc::new(Sending(shared.clone()))), Receiver { shared, seen: 0 })
+        (Sender(Arc::new(SenderGuard(shared.clone()))), Receiver { shared, seen: 0 })
     }
 }
 

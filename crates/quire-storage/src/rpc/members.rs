@@ -14,14 +14,14 @@ use crate::raft::Raft;
 use crate::raft::cluster::{Cluster, GroupIdentity};
 use crate::raft::peer_connections::{Connector, PeerChannel};
 use crate::raft::rejoin_guard::RejoinGate;
-use crate::replica::Published;
+use crate::replica::PublishedState;
 
 /// The gRPC service for listing members, invitations and log restarts.
 pub(crate) struct MembersService {
     pub(crate) raft: Raft,
     pub(crate) cluster: Cluster,
     pub(crate) gate: RejoinGate,
-    pub(crate) published: Arc<Published>,
+    pub(crate) published: Arc<PublishedState>,
 }
 
 #[tonic::async_trait]

@@ -15,7 +15,7 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use super::until_stopped;
 use crate::leader_lease::LeaderLease;
 use crate::raft::cluster::{Cluster, GroupIdentity};
-use crate::raft::codec::{Enveloped, RaftEncoding, decode, encode};
+use crate::raft::codec::{ProtobufCodec, RaftEncoding, decode, encode};
 use crate::raft::envelope::SnapshotHead;
 use crate::raft::follower_lag::FollowerLag;
 use crate::raft::large_entries::{LargeEntryBuffer, carried_mut};
@@ -59,7 +59,7 @@ impl RaftService {
     }
 
     /// Validates and decodes a Raft message. Also returns the encoding to use for the reply.
-    fn open<T: Enveloped>(&self, message: v1::RaftMessage) -> Result<(T, RaftEncoding), Status> {
+    fn open<T: ProtobufCodec>(&self, message: v1::RaftMessage) -> Result<(T, RaftEncoding), Status> {
         self.cluster.check(GroupIdentity { cluster: message.cluster, log: message.log })?;
         if message.to != 0 && message.to != *self.raft.node_id() {
             return Err(Status::failed_precondition(format!("this is node {}, not node {}", self.raft.node_id(), message.to)));
@@ -68,7 +68,7 @@ impl RaftService {
         opened.map_err(|e| Status::invalid_argument(e.to_string()))
     }
 
-    fn close<T: Enveloped>(&self, answer: &T, form: RaftEncoding) -> Result<Response<v1::RaftMessage>, Status> {
+    fn close<T: ProtobufCodec>(&self, answer: &T, form: RaftEncoding) -> Result<Response<v1::RaftMessage>, Status> {
         let payload = encode(form, answer).map_err(|e| Status::internal(e.to_string()))?;
         Ok(Response::new(self.cluster.message(0, payload)))
     }

@@ -14,7 +14,7 @@ use super::SealError;
 use crate::rewrite;
 
 /// The encoded output of one seal.
-pub(crate) struct Encoded {
+pub(crate) struct SealOutput {
     /// The new segments, each with its encoded object.
     pub(crate) segments: Vec<(SegmentMeta, Bytes)>,
     /// The deleted rows that the seal left out.
@@ -29,10 +29,10 @@ pub(crate) fn encode(
     deleted: &RowSet,
     (term, parts): (Term, usize),
     segment_id: impl FnMut() -> u64,
-) -> Result<Encoded, SealError> {
+) -> Result<SealOutput, SealError> {
     let (rows, dropped) = live(def, batches, deleted)?;
     let segments = rewrite::encode(def, rows, (term, parts), &|_| Ok(vec![]), segment_id);
-    Ok(Encoded { segments: segments.map_err(|e| SealError::Encode { table: def.id, reason: e.to_string() })?, dropped })
+    Ok(SealOutput { segments: segments.map_err(|e| SealError::Encode { table: def.id, reason: e.to_string() })?, dropped })
 }
 
 /// Decodes the live rows of delta batches with the table's current columns and their row ids. Also returns the ids of the deleted rows.

@@ -10,10 +10,10 @@ use crate::archive::names::ArchiveKeys;
 use crate::persist::delta_key;
 use crate::raft::state_machine::StateMachine;
 use crate::readers::Readers;
-use crate::replica::Published;
+use crate::replica::PublishedState;
 use crate::retired::RetiredSegments;
 use crate::store::{Family, OrderedStore, RocksStore};
-use crate::{RestoreError, RestoreOptions, RestoreTarget, Restored, Verified, VerifyOptions, restore, verify};
+use crate::{RestoreError, RestoreOptions, RestoreSummary, RestoreTarget, VerifyOptions, VerifyReport, restore, verify};
 
 /// A single-node group, with its log id and its snapshot at each LSN.
 pub(super) struct History {
@@ -106,12 +106,12 @@ impl History {
         }
     }
 
-    async fn restore(&self, dir: &Path, target: RestoreTarget) -> Result<Restored, RestoreError> {
+    async fn restore(&self, dir: &Path, target: RestoreTarget) -> Result<RestoreSummary, RestoreError> {
         let object_store = self.members[0].options.object_store.clone();
         restore(RestoreOptions { object_store, data_dir: dir.to_path_buf(), log: Some(self.log.clone()), target, old_is_gone: false }).await
     }
 
-    async fn verify(&self) -> Verified {
+    async fn verify(&self) -> VerifyReport {
         let object_store = self.members[0].options.object_store.clone();
         verify(VerifyOptions { object_store, log: Some(self.log.clone()), reads_pages: true }).await.unwrap()
     }
@@ -129,9 +129,9 @@ fn deletes(ids: &[u64]) -> TableWrite {
 }
 
 /// Loads the published state and the store from a data directory.
-fn load(data_dir: &Path) -> (Arc<Published>, Arc<dyn OrderedStore>) {
+fn load(data_dir: &Path) -> (Arc<PublishedState>, Arc<dyn OrderedStore>) {
     let (store, _) = RocksStore::open(&data_dir.join("log")).unwrap();
-    let published = Arc::new(Published::default());
+    let published = Arc::new(PublishedState::default());
     StateMachine::load(store.clone(), published.clone(), WAIT, Arc::new(RetiredSegments::new(Readers::new(WAIT)))).unwrap();
     (published, store)
 }

@@ -22,7 +22,7 @@ use crate::raft::codec::{self, RaftEncoding};
 use crate::raft::state_machine::StateMachine;
 use crate::raft::{Group, Proposal};
 use crate::readers::Readers;
-use crate::replica::Published;
+use crate::replica::PublishedState;
 use crate::retired::RetiredSegments;
 use crate::store::{Family, OrderedStore, RocksStore, Write};
 
@@ -40,7 +40,7 @@ fn encoded(commit: Commit) -> Bytes {
 /// A state machine without Raft.
 pub(super) struct Machine {
     pub(super) store: Arc<dyn OrderedStore>,
-    pub(super) published: Arc<Published>,
+    pub(super) published: Arc<PublishedState>,
     machine: StateMachine,
     next: u64,
 }
@@ -52,8 +52,8 @@ impl Machine {
         Machine { store, published, machine, next: 0 }
     }
 
-    fn load(store: Arc<dyn OrderedStore>) -> Result<(StateMachine, Arc<Published>), LoadError> {
-        let published = Arc::new(Published::default());
+    fn load(store: Arc<dyn OrderedStore>) -> Result<(StateMachine, Arc<PublishedState>), LoadError> {
+        let published = Arc::new(PublishedState::default());
         let machine = StateMachine::load(store, published.clone(), WAIT, Arc::new(RetiredSegments::new(Readers::new(WAIT))))?;
         Ok((machine, published))
     }

@@ -16,7 +16,7 @@ use quire_types::{
 
 use super::two_columns::{Rows, T, read, table};
 use crate::compact::choose::{self, DeleteCount, DeleteCounts, Job};
-use crate::compact::merge::{self, Merged};
+use crate::compact::merge::{self, MergeOutput};
 use crate::persist::{self, StoreIndex};
 use crate::seal::rows;
 use crate::store::{OrderedStore, RocksStore};
@@ -194,7 +194,7 @@ impl World {
         let (Some((first, _)), Some((last, _))) = (batches.first(), batches.last()) else { return };
         let (first, end) = (first.first, RowId(last.first.0 + last.rows));
         let ids = self.ids();
-        let rows::Encoded { segments, dropped } = rows::encode(&self.def(), &batches, &rows.deleted, (Term(1), 1), ids).unwrap();
+        let rows::SealOutput { segments, dropped } = rows::encode(&self.def(), &batches, &rows.deleted, (Term(1), 1), ids).unwrap();
         let segments = self.put(segments);
         self.begun.push(LogEntry::Seal(Seal { table: T, version: 1, first, end, segments, dropped }));
     }
@@ -203,7 +203,7 @@ impl World {
         let deleted = self.state.view().tables[&T].deleted.clone();
         let read: Vec<_> = inputs.iter().map(|s| (s.clone(), self.objects[&s.id].clone())).collect();
         let ids = self.ids();
-        let Merged { segments, dropped } = merge::merge(&self.def(), &read, &deleted, None, Term(1), ids).unwrap();
+        let MergeOutput { segments, dropped } = merge::merge(&self.def(), &read, &deleted, None, Term(1), ids).unwrap();
         let outputs = self.put(segments);
         self.begun.push(LogEntry::Compact(Compact { table: T, inputs: inputs.iter().map(|s| s.id).collect(), outputs, dropped }));
     }

@@ -19,7 +19,7 @@ use tonic::Status;
 
 use super::{LockService, Replies, State, changing};
 use crate::locks::{Answer, ClientId, LockTable, OwnerId, Policy, RequestKey, Session, is_weak_table_lock};
-use crate::replica::Published;
+use crate::replica::PublishedState;
 use crate::rpc::parts;
 
 /// The number of checks without a request, about 3.5 s, after which a compute node loses its locks. A node with locks sends a request every
@@ -63,7 +63,7 @@ struct ConnectionGuard(Arc<Mutex<State>>, ClientId);
 impl ConnectionGuard {
     /// Returns the LSN of the node's last snapshot and the changes since, if they are small. Sent with a grant, they save the next holder
     /// of a contended row a round trip.
-    fn next_snapshot(&self, published: &Published) -> Option<(Lsn, v1::SnapshotReply)> {
+    fn next_snapshot(&self, published: &PublishedState) -> Option<(Lsn, v1::SnapshotReply)> {
         let from = self.0.lock().nodes.get(&self.1)?.sent_lsn;
         if from == Lsn(0) || published.view().lsn.0 > from.0 + GRANT_ENTRIES_MAX {
             return None;
