@@ -13,7 +13,7 @@ use pgwire::messages::startup::ParameterStatus;
 use pgwire::messages::{PgWireBackendMessage as Out, PgWireFrontendMessage as In};
 use quire_error::sqlstate;
 use quire_kit::{Shutdown, clock};
-use quire_sql::{ImplicitTransaction, Inbox, Parsed, Request, Response, Session, SqlError, TransactionStatus};
+use quire_sql::{ImplicitTransaction, Inbox, ParsedStatement, Request, Response, Session, SqlError, TransactionStatus};
 
 use crate::extended::ExtendedQueryState;
 use crate::frame::IncomingMessage;
@@ -395,7 +395,7 @@ impl Connection {
     }
 
     /// Parses a query string into statements, and logs a failure.
-    pub(crate) async fn split(&mut self, sql: String) -> Result<Result<Vec<Parsed>, SqlError>, WireError> {
+    pub(crate) async fn split(&mut self, sql: String) -> Result<Result<Vec<ParsedStatement>, SqlError>, WireError> {
         let began = clock::now();
         let sql: Arc<str> = sql.into();
         let text = sql.clone();

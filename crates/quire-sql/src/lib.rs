@@ -49,7 +49,7 @@ pub use quire_settings::options::{DEFAULT_GROUP, Encryption, EngineOptions, Logi
 pub use quire_settings::parameter::{Parameter, Support};
 pub use quire_syntax::depth_limit::STACK_BYTES;
 pub use quire_syntax::outline::{StatementKind, statement_kinds};
-pub use quire_syntax::parse::Parsed;
+pub use quire_syntax::parse::ParsedStatement;
 pub use quire_syntax::short_texts::is_short;
 pub use session::connection::Session;
 pub use session::cursors::PortalCommand;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use sqlparser::ast::{Expr, FunctionArguments, GroupByExpr, Query, SelectItem, SetExpr, Statement};
 
 use crate::parse;
-use crate::parse::Parsed;
+use crate::parse::ParsedStatement;
 use crate::statements::{Command, PgStatement};
 
 /// The class of a statement, as far as the proxy needs it to track transactions and activity.
@@ -31,10 +31,10 @@ pub enum StatementKind {
 
 /// Returns the kind of each statement in a query string, or `None` if the string does not parse.
 pub fn statement_kinds(sql: &str) -> Option<Vec<StatementKind>> {
-    Some(parse::split(&Arc::<str>::from(sql).into()).ok()?.iter().map(Parsed::kind).collect())
+    Some(parse::split(&Arc::<str>::from(sql).into()).ok()?.iter().map(ParsedStatement::kind).collect())
 }
 
-impl Parsed {
+impl ParsedStatement {
     pub fn kind(&self) -> StatementKind {
         let statement = match &self.command {
             Command::Sql(statement) => statement.as_ref(),

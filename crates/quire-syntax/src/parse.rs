@@ -23,13 +23,13 @@ const LOGGED_CHARACTERS: usize = 500;
 
 /// One parsed statement of a query string, with the text that it came from.
 #[derive(Clone, Debug)]
-pub struct Parsed {
+pub struct ParsedStatement {
     pub command: Command,
     /// The whole query string, for positions in errors. Passwords are masked.
     pub source: SourceText,
 }
 
-impl Parsed {
+impl ParsedStatement {
     /// Returns the statement's query string, truncated for logs.
     pub fn summary(&self) -> String {
         summary(&self.source)
@@ -62,7 +62,7 @@ pub fn parse(sql: &str) -> Result<Vec<Statement>, SqlError> {
 
 /// Parses SQL text into sqlparser's statements. Fails if the text has a statement that sqlparser lacks.
 pub fn parse_from(sql: &str, from: TextSource) -> Result<Vec<Statement>, SqlError> {
-    let statement = |parsed: Parsed| match parsed.command {
+    let statement = |parsed: ParsedStatement| match parsed.command {
         Command::Sql(statement) => Ok(*statement),
         Command::Pg(_) => Err(SqlError::syntax("such a statement cannot stand here")),
     };
@@ -70,21 +70,21 @@ pub fn parse_from(sql: &str, from: TextSource) -> Result<Vec<Statement>, SqlErro
 }
 
 /// Parses a user's query string into statements. Fails with 42601 for a syntax error and with 54001 for too deep nesting.
-pub fn split(source: &SourceText) -> Result<Vec<Parsed>, SqlError> {
+pub fn split(source: &SourceText) -> Result<Vec<ParsedStatement>, SqlError> {
     split_in(source, None)
 }
 
 /// Parses a user's query string into statements, allowing names that are qualified by the session's database.
-pub fn split_in(source: &SourceText, own: Option<&OwnDatabase>) -> Result<Vec<Parsed>, SqlError> {
+pub fn split_in(source: &SourceText, own: Option<&OwnDatabase>) -> Result<Vec<ParsedStatement>, SqlError> {
     split_text(source, own, TextSource::User)
 }
 
 /// Parses a text of the given origin, such as a function's body, into statements.
-pub fn split_from(source: &SourceText, from: TextSource) -> Result<Vec<Parsed>, SqlError> {
+pub fn split_from(source: &SourceText, from: TextSource) -> Result<Vec<ParsedStatement>, SqlError> {
     split_text(source, None, from)
 }
 
-fn split_text(source: &SourceText, own: Option<&OwnDatabase>, from: TextSource) -> Result<Vec<Parsed>, SqlError> {
+fn split_text(source: &SourceText, own: Option<&OwnDatabase>, from: TextSource) -> Result<Vec<ParsedStatement>, SqlError> {
     let sql: &str = source;
     let pieces = match tokens::pieces(sql, own, from) {
         Ok(pieces) => pieces.map_err(|e| e.located_in(sql))?,
@@ -93,7 +93,7 @@ fn split_text(source: &SourceText, own: Option<&OwnDatabase>, from: TextSource) 
     let kept = if pieces.passwords.is_empty() { source.clone() } else { Arc::<str>::from(masked(sql, &pieces.passwords)).into() };
     let mut parsed = vec![];
     for piece in pieces.pieces {
-        parsed.extend(commands(sql, piece, from)?.into_iter().map(|command| Parsed { command, source: kept.clone() }));
+        parsed.extend(commands(sql, piece, from)?.into_iter().map(|command| ParsedStatement { command, source: kept.clone() }));
     }
     Ok(parsed)
 }

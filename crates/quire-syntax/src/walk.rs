@@ -11,7 +11,7 @@ use sqlparser::ast::{
 };
 
 mod one_walk;
-use one_walk::{Changing, Reading};
+use one_walk::{DynVisitor, DynVisitorMut};
 
 /// A syntax tree node that a [`Visitor`] can traverse.
 pub trait Visit {
@@ -29,12 +29,12 @@ macro_rules! walked {
     ($($node:ident: $read:ident, $change:ident;)+) => {$(
         // Not inlined, so that the generic walk is compiled in this crate only.
         #[inline(never)]
-        fn $read(node: &$node, visitor: &mut Reading<'_>) -> ControlFlow<()> {
+        fn $read(node: &$node, visitor: &mut DynVisitor<'_>) -> ControlFlow<()> {
             ast::Visit::visit(node, visitor)
         }
 
         #[inline(never)]
-        fn $change(node: &mut $node, visitor: &mut Changing<'_>) -> ControlFlow<()> {
+        fn $change(node: &mut $node, visitor: &mut DynVisitorMut<'_>) -> ControlFlow<()> {
             ast::VisitMut::visit(node, visitor)
         }
 

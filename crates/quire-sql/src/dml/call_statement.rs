@@ -9,7 +9,7 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::stream;
 use quire_binder::tree::{Column, Expr, ExprKind, Function, Id, Statement};
 use quire_binder::{Binder, Type};
-use quire_syntax::parse::Parsed;
+use quire_syntax::parse::ParsedStatement;
 use quire_syntax::statements::routines::RoutineStatement;
 use quire_syntax::statements::{Command, PgStatement};
 use quire_types::{Catalog, FunctionDef};
@@ -36,7 +36,7 @@ pub(crate) struct Procedure {
 }
 
 /// Returns the procedure call of a CALL statement, or `None` for any other statement.
-pub(crate) fn call_in(parsed: &Parsed) -> Option<&ast::Expr> {
+pub(crate) fn call_in(parsed: &ParsedStatement) -> Option<&ast::Expr> {
     let Command::Pg(statement) = &parsed.command else { return None };
     if let PgStatement::Routine(RoutineStatement::Call { call }) = statement.as_ref() { Some(call) } else { None }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quire_binder::{Binder, FunctionArguments, Options, Type};
 use quire_error::sqlstate;
 use quire_syntax::parse;
-use quire_syntax::parse::{Parsed, TextSource};
+use quire_syntax::parse::{ParsedStatement, TextSource};
 use quire_types::{FunctionBody, FunctionDef, FunctionKind, FunctionType};
 use sqlparser::ast;
 
@@ -15,7 +15,7 @@ use crate::names::functions::{is_polymorphic, shown_type};
 use crate::planner::statement_context::StatementContext;
 
 /// Parses a function's body into statements. A BEGIN ATOMIC body is always parsed as stored text, since Quire wrote it.
-pub(crate) fn statements_of(function: &FunctionDef, from: TextSource) -> Result<Vec<Parsed>, SqlError> {
+pub(crate) fn statements_of(function: &FunctionDef, from: TextSource) -> Result<Vec<ParsedStatement>, SqlError> {
     let (sql, from) = match &function.body {
         FunctionBody::Text(sql) => (sql, from),
         FunctionBody::Parsed { sql, .. } => (sql, TextSource::Stored),

@@ -4,7 +4,7 @@ use std::sync::{Arc, LazyLock};
 
 use quire_binder::{Options, Type};
 use quire_syntax::identifiers::{fold, split};
-use quire_syntax::parse::Parsed;
+use quire_syntax::parse::ParsedStatement;
 use quire_syntax::statements::Command;
 use sqlparser::ast::Statement;
 
@@ -25,7 +25,7 @@ use crate::session::show;
 impl Session {
     /// Prepares a client's statement: infers its parameter types and result columns. `given` are the parameter types that the client has
     /// specified. An unnamed statement runs at once, so its literals are evaluated when it runs.
-    pub(crate) async fn analyse(&mut self, name: &str, parsed: Arc<Parsed>, given: Vec<Type>) -> Result<Arc<Prepared>, SqlError> {
+    pub(crate) async fn analyse(&mut self, name: &str, parsed: Arc<ParsedStatement>, given: Vec<Type>) -> Result<Arc<Prepared>, SqlError> {
         if let Some(name) = parsed.command.sql().and_then(|statement| self.dormant_in(statement)) {
             self.revive(&name).await?;
         }
@@ -40,7 +40,7 @@ impl Session {
 
     /// Infers a statement's parameter types and result columns in the session's current scope, without taking a snapshot. Reuses an earlier
     /// analysis of the same text if that is still valid.
-    pub(crate) fn analyse_in_scope(&self, name: &str, parsed: Arc<Parsed>, given: Vec<Type>) -> Result<Arc<Prepared>, SqlError> {
+    pub(crate) fn analyse_in_scope(&self, name: &str, parsed: Arc<ParsedStatement>, given: Vec<Type>) -> Result<Arc<Prepared>, SqlError> {
         static PREPARED: LazyLock<metrics::Counter> = LazyLock::new(|| metrics::counter!("quire_sql_descriptions_reused_total"));
         let (now, catalog) = (self.now(), self.statement.cell.catalog());
         let literals = || LiteralContext { planning: self.statement.in_force().planning.clone(), now };
@@ -63,7 +63,7 @@ impl Session {
     }
 
     /// Binds a statement to find its parameter types and result columns.
-    fn described(&self, parsed: Arc<Parsed>, given: Parameters, analysed: Option<AnalysisKey>) -> Result<Prepared, SqlError> {
+    fn described(&self, parsed: Arc<ParsedStatement>, given: Parameters, analysed: Option<AnalysisKey>) -> Result<Prepared, SqlError> {
         let env = given.environment(&self.statement.cell);
         let mut columns = None;
         let bound = match (&parsed.command, call_in(&parsed)) {

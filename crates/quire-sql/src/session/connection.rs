@@ -18,7 +18,7 @@ use quire_settings::options::SessionOptions;
 use quire_settings::settings::{IS_SUPERUSER, Settings, SharedSettings};
 use quire_settings::transaction_modes::Modes;
 use quire_syntax::parse;
-use quire_syntax::parse::Parsed;
+use quire_syntax::parse::ParsedStatement;
 use quire_syntax::short_texts::is_short;
 use quire_syntax::source_text::SourceText;
 use quire_syntax::tokens::long_names;
@@ -196,7 +196,7 @@ impl Session {
     }
 
     /// Parses a query string into statements. A syntax error has code 42601 and a position, and fails the open transaction block.
-    pub fn parse(&mut self, sql: Arc<str>) -> BoxFuture<'_, Result<Vec<Parsed>, SqlError>> {
+    pub fn parse(&mut self, sql: Arc<str>) -> BoxFuture<'_, Result<Vec<ParsedStatement>, SqlError>> {
         let cut = long_names::cut(&sql);
         for (name, cut) in cut.iter().flat_map(|(_, names)| names) {
             self.statement.notice("NOTICE", sqlstate::NAME_TOO_LONG, format!("identifier \"{name}\" will be truncated to \"{cut}\""));
@@ -239,7 +239,7 @@ impl Session {
     pub fn prepare<'a>(
         &'a mut self,
         name: &'a str,
-        statement: Arc<Parsed>,
+        statement: Arc<ParsedStatement>,
         parameters: &'a [u32],
     ) -> BoxFuture<'a, Result<Arc<Prepared>, SqlError>> {
         async move {

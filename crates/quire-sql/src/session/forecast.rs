@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use quire_binder::Findings;
-use quire_syntax::parse::Parsed;
+use quire_syntax::parse::ParsedStatement;
 use quire_syntax::short_texts::is_short;
 use quire_syntax::walk::{visit_expressions, visit_relations};
 use quire_types::Catalog;
@@ -50,7 +50,7 @@ impl Session {
 
     /// Whether [`Session::prepare`] is cheap enough for this statement to run on the threads that serve connections. Drivers prepare a
     /// statement for each execution.
-    pub fn prepares_briefly(&self, parsed: &Parsed) -> bool {
+    pub fn prepares_briefly(&self, parsed: &ParsedStatement) -> bool {
         let known = self.texts.prepared.get(&parsed.source).and_then(|known| known.analysed.as_ref());
         known.is_some_and(|known| self.statement.binding_context().is_ok_and(|context| context == known.context))
             || is_short(&parsed.source) && parsed.command.sql().is_some_and(|sql| is_transaction_control(sql) || self.binds_briefly(sql))

@@ -6,7 +6,7 @@ use quire_binder::Type;
 use quire_binder::tree::walk::Node;
 use quire_binder::tree::{Source, Statement};
 use quire_syntax::parse;
-use quire_syntax::parse::Parsed;
+use quire_syntax::parse::ParsedStatement;
 use quire_syntax::short_texts::is_short;
 use quire_syntax::tokens::long_names;
 use quire_types::{ConstraintKind, SqlType};
@@ -50,7 +50,7 @@ const PLAIN_TYPES: [Type; 16] = [
 
 impl Session {
     /// Returns the cached parse of the text of a Parse message.
-    pub fn cached_statement(&self, sql: &str) -> Option<Arc<Parsed>> {
+    pub fn cached_statement(&self, sql: &str) -> Option<Arc<ParsedStatement>> {
         self.texts.prepared.get(sql).map(|known| known.statement.parsed.clone())
     }
 
@@ -65,7 +65,7 @@ impl Session {
 
     /// Creates a request for each statement of a query string, and caches a single statement that recurs. `bytes` is the length of the
     /// string as sent.
-    pub fn requests(&mut self, statements: Vec<Parsed>, bytes: usize) -> Vec<Request> {
+    pub fn requests(&mut self, statements: Vec<ParsedStatement>, bytes: usize) -> Vec<Request> {
         let requests: Vec<Request> =
             statements.into_iter().map(|parsed| Request::of(Arc::new(ReusableStatement::of(parsed)), vec![])).collect();
         if let [Request { statement, source, .. }] = &requests[..]
@@ -80,7 +80,7 @@ impl Session {
     /// Whether a statement may be cached by its text: it is of a kind that recurs, and its syntax tree depends on the text alone. A text
     /// that is shorter than the `bytes` sent had a name truncated, and the client must get that notice each time.
     fn may_cache(&self, statement: &ReusableStatement, bytes: usize) -> bool {
-        let Parsed { command, source } = &*statement.parsed;
+        let ParsedStatement { command, source } = &*statement.parsed;
         let (text, database) = (source.to_lowercase().replace('"', ""), self.statement.options.database.to_lowercase());
         (statement.is_of_rows || command.sql().is_some_and(is_transaction_control))
             && source.len() == bytes
@@ -163,7 +163,7 @@ impl Session {
     }
 }
 
-fn only_statement(sql: &str) -> Option<Parsed> {
+fn only_statement(sql: &str) -> Option<ParsedStatement> {
     parse::split(&Arc::<str>::from(sql).into()).ok().filter(|statements| statements.len() == 1)?.pop()
 }
 

@@ -15,7 +15,7 @@ use quire_node::open_sessions;
 use quire_settings::options::{Login, SessionOptions};
 use quire_settings::settings::SettingsState;
 use quire_syntax::identifiers::{fold, split};
-use quire_syntax::parse::Parsed;
+use quire_syntax::parse::ParsedStatement;
 use quire_syntax::statements::Command;
 use quire_types::{DatabaseId, RoleId};
 use serde::de::DeserializeOwned;
@@ -247,14 +247,14 @@ impl Session {
 
     /// Parses a prepared statement from its saved state, and returns it with its declared parameter types. Returns `None` for an empty
     /// statement.
-    async fn statement_of(&mut self, name: &str, state: &StatementState) -> Result<Option<(Parsed, Vec<Type>)>, SqlError> {
+    async fn statement_of(&mut self, name: &str, state: &StatementState) -> Result<Option<(ParsedStatement, Vec<Type>)>, SqlError> {
         let mut statements = self.parse(state.text.as_str().into()).await?;
         if !state.is_by_sql {
             return Ok(statements.pop().map(|statement| (statement, state.given.iter().copied().map(Type::new).collect())));
         }
-        let prepare = statements.into_iter().rev().find_map(|Parsed { command, source }| match command.sql()? {
+        let prepare = statements.into_iter().rev().find_map(|ParsedStatement { command, source }| match command.sql()? {
             Statement::Prepare { name: named, data_types, statement } if fold(named) == name => {
-                Some((Parsed { command: Command::Sql(statement.clone()), source }, data_types.clone()))
+                Some((ParsedStatement { command: Command::Sql(statement.clone()), source }, data_types.clone()))
             }
             _ => None,
         });

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use quire_binder::Type;
 use quire_node::statement_shape::Shape;
 use quire_syntax::outline::StatementKind;
-use quire_syntax::parse::Parsed;
+use quire_syntax::parse::ParsedStatement;
 use quire_syntax::source_text::SourceText;
 use quire_syntax::statements::{Command, PgStatement};
 use sqlparser::ast::Statement;
@@ -24,7 +24,7 @@ use crate::session::executable::Executable;
 /// A reusable statement of a client or function, with its cached executable. A query or DML statement is prepared on its first execution,
 /// and again when its binding context changes.
 pub(crate) struct ReusableStatement {
-    pub(crate) parsed: Arc<Parsed>,
+    pub(crate) parsed: Arc<ParsedStatement>,
     /// The statement's parameters. Their values, if any, are only samples that show the fields of anonymous records.
     pub(crate) parameters: Parameters,
     /// Whether the statement is a query or DML, as opposed to a utility statement.
@@ -39,7 +39,7 @@ pub(crate) struct ReusableStatement {
 }
 
 impl ReusableStatement {
-    pub(crate) fn new(parsed: Arc<Parsed>, parameters: Parameters) -> ReusableStatement {
+    pub(crate) fn new(parsed: Arc<ParsedStatement>, parameters: Parameters) -> ReusableStatement {
         ReusableStatement {
             is_of_rows: parsed.command.sql().is_some_and(is_of_rows),
             is_lightweight: parsed.kind() == StatementKind::Lightweight,
@@ -52,7 +52,7 @@ impl ReusableStatement {
     }
 
     /// Creates a reusable statement without parameters.
-    pub(crate) fn of(parsed: Parsed) -> ReusableStatement {
+    pub(crate) fn of(parsed: ParsedStatement) -> ReusableStatement {
         ReusableStatement::new(Arc::new(parsed), Parameters::default())
     }
 

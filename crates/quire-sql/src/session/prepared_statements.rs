@@ -7,7 +7,7 @@ use quire_binder::{Binder, Clause, Options, Type};
 use quire_error::sqlstate;
 use quire_node::open_sessions;
 use quire_syntax::identifiers::fold;
-use quire_syntax::parse::Parsed;
+use quire_syntax::parse::ParsedStatement;
 use quire_syntax::statements::Command;
 use quire_values::TimeContext;
 use sqlparser::ast::{self, DataType, Expr, Ident, Statement};
@@ -96,7 +96,7 @@ impl Session {
         }
         self.enter_scope().await?;
 
-        let statement = Parsed { command: Command::Sql(Box::new(statement)), source: self.source.clone() };
+        let statement = ParsedStatement { command: Command::Sql(Box::new(statement)), source: self.source.clone() };
         let prepared = self.analyse_in_scope(&name, Arc::new(statement), self.parameter_types(types)?)?;
         self.note_prepared(&name, Some(&prepared), None);
         self.keep(name, Some(prepared), true);

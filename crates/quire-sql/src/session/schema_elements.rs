@@ -2,7 +2,7 @@
 
 use quire_error::{quoted, sqlstate};
 use quire_syntax::identifiers::split;
-use quire_syntax::parse::Parsed;
+use quire_syntax::parse::ParsedStatement;
 use quire_syntax::statements::{Command, CreateSchemaWithElements, PgStatement};
 use quire_types::{RightsTarget, SchemaId};
 use sqlparser::ast::{ObjectName, SchemaName, Statement};
@@ -56,7 +56,7 @@ impl Session {
     async fn fill(&mut self, elements: &[Command], transaction: &mut Transaction) -> Result<(), SqlError> {
         for element in elements {
             self.statement.cell.set(transaction.scope());
-            let statement = ReusableStatement::of(Parsed { command: element.clone(), source: self.source.clone() });
+            let statement = ReusableStatement::of(ParsedStatement { command: element.clone(), source: self.source.clone() });
             Box::pin(self.step(Job::new(&statement, &[]), transaction)).await?;
         }
         Ok(())

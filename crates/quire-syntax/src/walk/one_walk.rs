@@ -5,22 +5,25 @@ use std::ops::ControlFlow;
 use super::{Expr, ObjectName, Query, Select, Statement, TableFactor, ValueWithSpan, Visitor, VisitorMut};
 
 /// The only visitor type for which sqlparser's read-only walk is compiled. It wraps a trait object.
-pub(super) struct Reading<'a>(&'a mut dyn Visitor<Break = ()>);
+pub(super) struct DynVisitor<'a>(&'a mut dyn Visitor<Break = ()>);
 
 /// The only visitor type for which sqlparser's mutating walk is compiled. It wraps a trait object.
-pub(super) struct Changing<'a>(&'a mut dyn VisitorMut<Break = ()>);
+pub(super) struct DynVisitorMut<'a>(&'a mut dyn VisitorMut<Break = ()>);
 
 /// Runs a read-only walk with `visitor` behind a trait object, and returns the visitor's break value.
-pub(super) fn reading<V: Visitor>(visitor: &mut V, walk: impl FnOnce(&mut Reading<'_>) -> ControlFlow<()>) -> ControlFlow<V::Break> {
+pub(super) fn reading<V: Visitor>(visitor: &mut V, walk: impl FnOnce(&mut DynVisitor<'_>) -> ControlFlow<()>) -> ControlFlow<V::Break> {
     let mut kept = BreakAdapter { visitor, broke: None };
-    let _broke = walk(&mut Reading(&mut kept));
+    let _broke = walk(&mut DynVisitor(&mut kept));
     kept.broke.map_or(ControlFlow::Continue(()), ControlFlow::Break)
 }
 
 /// Runs a mutating walk with `visitor` behind a trait object, and returns the visitor's break value.
-pub(super) fn changing<V: VisitorMut>(visitor: &mut V, walk: impl FnOnce(&mut Changing<'_>) -> ControlFlow<()>) -> ControlFlow<V::Break> {
+pub(super) fn changing<V: VisitorMut>(
+    visitor: &mut V,
+    walk: impl FnOnce(&mut DynVisitorMut<'_>) -> ControlFlow<()>,
+) -> ControlFlow<V::Break> {
     let mut kept = BreakAdapter { visitor, broke: None };
-    let _broke = walk(&mut Changing(&mut kept));
+    let _broke = walk(&mut DynVisitorMut(&mut kept));
     kept.broke.map_or(ControlFlow::Continue(()), ControlFlow::Break)
 }
 
@@ -90,10 +93,10 @@ impl<V: VisitorMut> VisitorMut for BreakAdapter<'_, V, V::Break> {
     hooks!(kept, changing);
 }
 
-impl Visitor for Reading<'_> {
+impl Visitor for DynVisitor<'_> {
     hooks!(object, reading);
 }
 
-impl VisitorMut for Changing<'_> {
+impl VisitorMut for DynVisitorMut<'_> {
     hooks!(object, changing);
 }

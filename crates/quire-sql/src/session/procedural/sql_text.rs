@@ -6,7 +6,7 @@ use quire_binder::{Type, VariableConflict};
 use quire_error::sqlstate;
 use quire_plpgsql::{Conflict, Error, Mention, Sql};
 use quire_syntax::parse;
-use quire_syntax::parse::{Parsed, TextSource};
+use quire_syntax::parse::{ParsedStatement, TextSource};
 use quire_syntax::source_text::SourceText;
 use quire_syntax::statements::Command;
 use sqlparser::ast::{Declare, DeclareType, Ident, Statement};
@@ -24,7 +24,7 @@ const SELECT: &str = "SELECT ";
 
 /// A parsed SQL statement or expression of a PL/pgSQL function.
 pub(crate) struct Text {
-    pub(crate) parsed: Arc<Parsed>,
+    pub(crate) parsed: Arc<ParsedStatement>,
     /// The SQL text as written in the function.
     shown: Arc<str>,
     /// The number of characters that were prepended to the function's SQL text before parsing.
@@ -87,7 +87,7 @@ impl Text {
     }
 
     /// Builds a DECLARE CURSOR statement for this query.
-    pub(crate) fn declared_as(&self, name: &str, scroll: Option<bool>) -> Result<Arc<Parsed>, Error> {
+    pub(crate) fn declared_as(&self, name: &str, scroll: Option<bool>) -> Result<Arc<ParsedStatement>, Error> {
         let Some(Statement::Query(query)) = self.parsed.command.sql() else {
             return Err(Error::new(sqlstate::INVALID_CURSOR_DEFINITION, "cannot open non-SELECT query as cursor"));
         };
@@ -102,7 +102,7 @@ impl Text {
             hold: None,
             for_query: Some(query.clone()),
         };
-        Ok(Arc::new(Parsed {
+        Ok(Arc::new(ParsedStatement {
             command: Command::Sql(Box::new(Statement::Declare { stmts: vec![declare] })),
             source: self.parsed.source.clone(),
         }))

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use quire_binder::Type;
 use quire_error::sqlstate;
 use quire_plpgsql::{Columns, Datum, Query, Sqlstate};
-use quire_syntax::parse::Parsed;
+use quire_syntax::parse::ParsedStatement;
 use quire_types::SqlType;
 
 use crate::SqlError;
@@ -133,7 +133,7 @@ impl Variant {
     }
 
     #[inline]
-    pub(super) fn statement(&self, parsed: &Arc<Parsed>) -> &ReusableStatement {
+    pub(super) fn statement(&self, parsed: &Arc<ParsedStatement>) -> &ReusableStatement {
         self.statement.get_or_init(|| ReusableStatement::new(parsed.clone(), self.parameters.clone()))
     }
 

@@ -7,7 +7,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_error::sqlstate;
 use quire_syntax::marks;
-use quire_syntax::parse::Parsed;
+use quire_syntax::parse::ParsedStatement;
 use quire_types::Isolation;
 use sqlparser::ast::{DiscardObject, Statement, TransactionAccessMode, TransactionIsolationLevel, TransactionMode};
 
@@ -29,7 +29,7 @@ pub(crate) enum Control {
 
 impl Session {
     /// Recognizes a plain BEGIN or COMMIT that can take the fast path. Returns `None` in a failed block.
-    pub(crate) fn plain_control(&self, statement: &Parsed) -> Option<Control> {
+    pub(crate) fn plain_control(&self, statement: &ParsedStatement) -> Option<Control> {
         let control = match statement.command.sql()? {
             Statement::StartTransaction { modes, begin: true, .. } if modes.is_empty() => Control::Begin,
             Statement::Commit { chain: false, .. } => Control::Commit,
