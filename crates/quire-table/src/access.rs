@@ -74,7 +74,7 @@ pub struct TableAccess {
     indexes: Mutex<Vec<Arc<Index>>>,
     paths: Mutex<Vec<Arc<AccessPath>>>,
     /// A cache of the committed rows that were opened last. Snapshots share a table's state until the table is written.
-    last: Mutex<Option<(Option<Arc<TableView<Manifest>>>, Arc<Committed>)>>,
+    last: Mutex<Option<(Option<Arc<TableView<Manifest>>>, Arc<CommittedData>)>>,
 }
 
 /// A way for a cursor to find rows: an index, or one key of a GIN index.
@@ -109,13 +109,13 @@ pub struct PathKey {
 /// A table's rows as one statement sees them.
 pub struct OpenTable {
     pub source: Arc<PageColumns>,
-    pub committed: Arc<Committed>,
+    pub committed: Arc<CommittedData>,
     pub own: Option<OwnRows>,
     pub lsn: Lsn,
 }
 
 /// A table's committed segments and delta rows, shared by the snapshots between two writes.
-pub struct Committed {
+pub struct CommittedData {
     pub(crate) all_rows: Arc<Index>,
     pub view: Arc<TableView>,
     pub delta: Vec<VisibleRun>,
@@ -247,9 +247,9 @@ impl TableAccess {
         Ok(Arc::new(OpenTable { source, committed: self.committed(rows, delta), own: own.cloned(), lsn }))
     }
 
-    fn committed(&self, view: Arc<TableView>, delta: Vec<VisibleRun>) -> Arc<Committed> {
+    fn committed(&self, view: Arc<TableView>, delta: Vec<VisibleRun>) -> Arc<CommittedData> {
         let segment_rows = view.segments.iter().map(|segment| segment.rows).sum();
-        Arc::new(Committed { all_rows: self.all_rows.clone(), view, delta, segment_rows })
+        Arc::new(CommittedData { all_rows: self.all_rows.clone(), view, delta, segment_rows })
     }
 }
 

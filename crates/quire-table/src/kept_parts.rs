@@ -15,11 +15,11 @@ const PARTS_MAX: usize = 16_384;
 /// alike: clones may have added different columns under the same column id.
 #[derive(Default)]
 pub struct ComputedPageIds {
-    known: Mutex<Known>,
+    known: Mutex<AssignedIds>,
 }
 
 #[derive(Default)]
-struct Known {
+struct AssignedIds {
     ids: HashMap<String, ColumnId>,
     given: u32,
 }

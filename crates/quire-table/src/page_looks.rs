@@ -20,17 +20,17 @@ const PAGES_MAX: usize = 100_000;
 
 /// Counts the accesses to pages that are not cached or have no in-memory run.
 #[derive(Default)]
-pub(crate) struct PageAccessCounts(Mutex<Looks>);
+pub(crate) struct PageAccessCounts(Mutex<AccessCounts>);
 
 #[derive(Default)]
-struct Looks {
+struct AccessCounts {
     /// Each page's number of accesses, and the value of `missed_bytes` at the first of them.
     pages: HashMap<PageId, (u32, u64)>,
     /// The total size of the uncached pages that were accessed, counted once for each access.
     missed_bytes: u64,
 }
 
-impl Looks {
+impl AccessCounts {
     /// Counts an access to a page. At the `looks_max`th, resets the count and returns the bytes missed since the first.
     fn count(&mut self, page: PageId, looks_max: u32) -> Option<u64> {
         if self.pages.len() >= PAGES_MAX {

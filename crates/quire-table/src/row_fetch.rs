@@ -44,7 +44,7 @@ const SMALL_SEGMENT_ROWS_MAX: u64 = 32_768;
 /// When a lookup needs this many values of a page at once, the page is read whole if its column fits in memory.
 const MANY_VALUES: usize = 64;
 
-enum Fetched {
+enum FetchedData {
     Page(PageId, ArrayRef),
     Values(Vec<(Place, Window)>),
     BetweenMarks(Place, Window),
@@ -52,7 +52,7 @@ enum Fetched {
     Kept,
 }
 
-type Reading<'a> = BoxFuture<'a, Result<Fetched, SqlError>>;
+type FetchFuture<'a> = BoxFuture<'a, Result<FetchedData, SqlError>>;
 
 /// Estimates the size of a decoded page in memory.
 fn decoded_bytes(segment: &SegmentMeta, read: PageRead) -> u64 {
@@ -119,7 +119,7 @@ impl RowReader {
     pub(crate) async fn fetch(&mut self, index: &Arc<Index>, counters: &ScanCounters) -> Result<(), SqlError> {
         let mut misses = self.misses.take().expect("something was missed");
         let fetch = Fetch { source: &self.source, counters };
-        let (mut reads, mut picked, mut runs): (Vec<Reading<'_>>, _, _) = (vec![], vec![], 0);
+        let (mut reads, mut picked, mut runs): (Vec<FetchFuture<'_>>, _, _) = (vec![], vec![], 0);
         for order in misses.wanted_orders.drain(..) {
             if let WantedOrder::Block(span, read) = &order {
                 self.read_leaves_ahead(span, *read)?;
@@ -150,10 +150,10 @@ impl RowReader {
         }
         for fetched in all(reads, READS_MAX).await? {
             match fetched {
-                Fetched::Page(page, values) => drop(misses.pages.insert(page, values)),
-                Fetched::Values(values) => misses.values.extend(values),
-                Fetched::BetweenMarks(place, window) => drop(misses.between_marks.insert(place, window)),
-                Fetched::Kept => {}
+                FetchedData::Page(page, values) => drop(misses.pages.insert(page, values)),
+                FetchedData::Values(values) => misses.values.extend(values),
+                FetchedData::BetweenMarks(place, window) => drop(misses.between_marks.insert(place, window)),
+                FetchedData::Kept => {}
             }
         }
         self.misses = Some(misses);
@@ -191,10 +191,10 @@ impl<'a> Fetch<'a> {
         RowGroup { source: self.source, segment, number, counters: self.counters }
     }
 
-    async fn order(self, index: &Arc<Index>, wanted: WantedOrder) -> Result<Fetched, SqlError> {
+    async fn order(self, index: &Arc<Index>, wanted: WantedOrder) -> Result<FetchedData, SqlError> {
         match wanted {
             WantedOrder::Block(span, read) => self.block(index, &span, read).await,
-            WantedOrder::Run(span) => index.build(self.source, &span, self.counters).await.map(|(page, run)| Fetched::Page(page, run)),
+            WantedOrder::Run(span) => index.build(self.source, &span, self.counters).await.map(|(page, run)| FetchedData::Page(page, run)),
             WantedOrder::Marks(span) => {
                 let group = self.row_group(&span.segment, span.row_groups.start);
                 let marks = self
@@ -205,18 +205,18 @@ impl<'a> Fetch<'a> {
                 if let SpanOrder::Clustered(kept) = &span.order {
                     kept.get_or_init(|| marks.filter(|columns| columns.len() >= index.parts().len()));
                 }
-                Ok(Fetched::Kept)
+                Ok(FetchedData::Kept)
             }
             WantedOrder::Batch(batch) => {
                 let index = index.clone();
-                task::blocking(move || BatchIndex::make(&batch, &index)).await.map(|()| Fetched::Kept)
+                task::blocking(move || BatchIndex::make(&batch, &index)).await.map(|()| FetchedData::Kept)
             }
         }
     }
 
     /// Fetches a block of a stored index run. If that fails or is late, builds the run from pages, which caches may have while the object
     /// store is down.
-    async fn block(self, index: &Index, span: &Span, read: PageRead) -> Result<Fetched, SqlError> {
+    async fn block(self, index: &Index, span: &Span, read: PageRead) -> Result<FetchedData, SqlError> {
         let stored = async {
             let block =
                 cached_block(self.source, &span.segment, read).await.map_err(|error| decode_error(format!("page {}", read.page), error))?;
@@ -230,27 +230,27 @@ impl<'a> Fetch<'a> {
             }
             index.build(self.source, span, self.counters).await
         };
-        self.source.strips.sooner(false, stored.boxed(), built.boxed()).await.map(|(page, block)| Fetched::Page(page, block))
+        self.source.strips.sooner(false, stored.boxed(), built.boxed()).await.map(|(page, block)| FetchedData::Page(page, block))
     }
 
-    async fn whole(self, page: PageId, wanted: WantedPage) -> Result<Fetched, SqlError> {
-        Ok(Fetched::Page(page, self.row_group(&wanted.segment, page.row_group as usize).whole(page.column, wanted.ty).await?))
+    async fn whole(self, page: PageId, wanted: WantedPage) -> Result<FetchedData, SqlError> {
+        Ok(FetchedData::Page(page, self.row_group(&wanted.segment, page.row_group as usize).whole(page.column, wanted.ty).await?))
     }
 
-    async fn between_marks(self, segment: Arc<SegmentMeta>, page: PageId, ty: SqlType, rows: Range<u32>) -> Result<Fetched, SqlError> {
+    async fn between_marks(self, segment: Arc<SegmentMeta>, page: PageId, ty: SqlType, rows: Range<u32>) -> Result<FetchedData, SqlError> {
         let start = (rows.start - first_row(&segment, page.row_group as usize)) as usize;
         let values = self.row_group(&segment, page.row_group as usize).range(page.column, ty, start..start + rows.len()).await?;
-        Ok(Fetched::BetweenMarks((page, rows.start), Window { segment: segment.id, rows, values, only: None }))
+        Ok(FetchedData::BetweenMarks((page, rows.start), Window { segment: segment.id, rows, values, only: None }))
     }
 
-    async fn values(self, table: TableId, wanted: Vec<(PageId, WantedPage)>) -> Result<Fetched, SqlError> {
+    async fn values(self, table: TableId, wanted: Vec<(PageId, WantedPage)>) -> Result<FetchedData, SqlError> {
         let are_near = wanted.len() <= 4 * PAGES_MAX && wanted.iter().all(|(page, _)| self.source.cache().has(page));
         let picked = async { Ok(if are_near && self.source.strips.were_late() { None } else { self.picked(table, &wanted).await }) };
         let from_strips = async {
             let reads: Vec<_> = wanted.iter().map(|(page, wanted)| self.values_of_page(*page, wanted).boxed()).collect();
             Ok(all(reads, PAGES_MAX).await?.concat())
         };
-        self.source.strips.sooner(are_near, picked.boxed(), from_strips.boxed()).await.map(Fetched::Values)
+        self.source.strips.sooner(are_near, picked.boxed(), from_strips.boxed()).await.map(FetchedData::Values)
     }
 
     /// Asks storage to pick the wanted values out of their pages. Returns `None` if storage declines.

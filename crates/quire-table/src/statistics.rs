@@ -21,7 +21,7 @@ const LIKE_A_KEY: f64 = 0.5;
 /// than planning.
 #[derive(Default)]
 pub(crate) struct ManifestStatistics {
-    tables: Mutex<HashMap<TableId, Held>>,
+    tables: Mutex<HashMap<TableId, CachedSummaries>>,
     /// The summaries of tables that have only delta rows, with their first batch and next row id at the time.
     small: Mutex<HashMap<TableId, ((DeltaMeta, RowId), Arc<Vec<Summary>>)>>,
 }
@@ -29,7 +29,7 @@ pub(crate) struct ManifestStatistics {
 /// The most rows for which a table without segments gets statistics from its delta rows: a millisecond's work.
 const SMALL_ROWS_MAX: u64 = 10_000;
 
-struct Held {
+struct CachedSummaries {
     segments: Arc<Vec<Arc<SegmentMeta>>>,
     columns: Vec<(ColumnId, SqlType)>,
     summaries: Arc<Vec<Summary>>,
@@ -137,7 +137,7 @@ impl ManifestStatistics {
     }
 
     fn summaries(&self, table: &TableDef, view: &TableView) -> Arc<Vec<Summary>> {
-        let same = |held: &Held| {
+        let same = |held: &CachedSummaries| {
             let columns = held.columns.iter().zip(&table.columns).all(|(held, now)| *held == (now.id, now.ty));
             Arc::ptr_eq(&held.segments, &view.segments) && held.columns.len() == table.columns.len() && columns
         };
@@ -150,7 +150,7 @@ impl ManifestStatistics {
         if tables.len() >= TABLES_MAX {
             tables.clear();
         }
-        tables.insert(table.id, Held { segments: view.segments.clone(), columns, summaries: summaries.clone() });
+        tables.insert(table.id, CachedSummaries { segments: view.segments.clone(), columns, summaries: summaries.clone() });
         summaries
     }
 }

@@ -153,7 +153,7 @@ impl RowGroup<'_> {
         let failed = |reason: String| decode_error(format!("directory of segment {}", self.segment.id), reason);
         let kept = self.source.cache().decoded(read, |bytes| Ok(Arc::new(BinaryArray::from_vec(vec![&bytes])) as ArrayRef)).await;
         let kept = self.counted(moved(kept.map_err(|error| failed(error.to_string()))?, read));
-        let directory = Directory::new(Bytes::from_owner(Kept(kept.as_binary::<i32>().values().clone())));
+        let directory = Directory::new(Bytes::from_owner(CachedBuffer(kept.as_binary::<i32>().values().clone())));
         Ok(Some((footer, directory.map_err(|error| failed(error.to_string()))?)))
     }
 
@@ -197,9 +197,9 @@ impl RowGroup<'_> {
 }
 
 /// A buffer of the page cache, wrapped so that it can own [`Bytes`].
-struct Kept(Buffer);
+struct CachedBuffer(Buffer);
 
-impl AsRef<[u8]> for Kept {
+impl AsRef<[u8]> for CachedBuffer {
     fn as_ref(&self) -> &[u8] {
         &self.0
     }

@@ -24,7 +24,7 @@ const ARGUMENTS_ADDED: usize = 4;
 
 /// A window function whose frame bounds are arguments. It wraps an aggregate, or a function that picks a row of its frame.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Framed {
+pub struct FramedFunction {
     function: WindowFunctionDefinition,
     result: FieldRef,
     order: SortOptions,
@@ -33,10 +33,10 @@ pub struct Framed {
     signature: Signature,
 }
 
-impl Framed {
-    pub fn new(function: WindowFunctionDefinition, result: FieldRef, order: &SortExpr, unbounded: [bool; 2]) -> Framed {
+impl FramedFunction {
+    pub fn new(function: WindowFunctionDefinition, result: FieldRef, order: &SortExpr, unbounded: [bool; 2]) -> FramedFunction {
         let order = SortOptions { descending: !order.asc, nulls_first: order.nulls_first };
-        Framed { function, result, order, unbounded, signature: Signature::variadic_any(Volatility::Immutable) }
+        FramedFunction { function, result, order, unbounded, signature: Signature::variadic_any(Volatility::Immutable) }
     }
 
     /// Returns each row's window frame. As in PostgreSQL, neither end ever moves back.
@@ -57,7 +57,7 @@ impl Framed {
     }
 }
 
-impl WindowUDFImpl for Framed {
+impl WindowUDFImpl for FramedFunction {
     fn name(&self) -> &str {
         self.function.name()
     }
@@ -104,7 +104,7 @@ enum Function {
 /// The evaluator of a window function with computed frames, for one whole partition.
 #[derive(Debug)]
 struct Partition {
-    framed: Framed,
+    framed: FramedFunction,
     function: Function,
 }
 

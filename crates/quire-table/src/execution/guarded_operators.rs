@@ -44,7 +44,7 @@ use datafusion::physical_plan::unnest::UnnestExec;
 use datafusion::physical_plan::{
     ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, ReplaceChildrenOptions, SendableRecordBatchStream,
 };
-use direct::Direct;
+use direct::ReplacementMode;
 use futures::{StreamExt, stream};
 use quire_kit::{cancel, clock};
 use quire_optimizer::OptimizerOptions;
@@ -106,7 +106,7 @@ pub struct GuardOperators;
 impl PhysicalOptimizerRule for GuardOperators {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, config: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
         let is_direct = config.extensions.get::<OptimizerOptions>().is_none_or(|options| options.direct_windows);
-        let direct = if is_direct { Direct::On(None) } else { Direct::Off };
+        let direct = if is_direct { ReplacementMode::On(None) } else { ReplacementMode::Off };
         let told = |node: Arc<dyn ExecutionPlan>| match is_direct && node.is::<FilterExec>() {
             true => top_rows::push_rank_limit(node),
             false => until_enough::push_limit(node),
@@ -161,7 +161,7 @@ pub(crate) struct ManagedExec {
     /// The operator that actually runs: the wrapped operator over guarded inputs, its [`replacement`], a searching join, or Quire's sort or
     /// window.
     runs: Arc<dyn ExecutionPlan>,
-    direct: Direct,
+    direct: ReplacementMode,
     keeps: Option<(Retention, Accounts)>,
     /// Whether the operator's input and output are compacted by [`few_buffers`].
     has_few_buffers: bool,
@@ -170,7 +170,7 @@ pub(crate) struct ManagedExec {
 }
 
 impl ManagedExec {
-    fn new(operator: Arc<dyn ExecutionPlan>, direct: Direct) -> Result<ManagedExec> {
+    fn new(operator: Arc<dyn ExecutionPlan>, direct: ReplacementMode) -> Result<ManagedExec> {
         if let Some(runs) = direct::of(&operator, &direct)? {
             return Ok(ManagedExec { runs, operator, direct, keeps: None, has_few_buffers: false, has_small_batches: false });
         }

@@ -62,7 +62,7 @@ pub(super) fn of(operator: &Arc<dyn ExecutionPlan>) -> Option<Arc<dyn ExecutionP
 }
 
 /// The left input of a searching join, once it has been read.
-enum Left {
+enum LeftInput {
     /// A left input so small that a nested loop join over its rows is used.
     Few {
         nested: Arc<dyn ExecutionPlan>,
@@ -72,18 +72,18 @@ enum Left {
 }
 
 /// The future that reads the join's left input. All partitions await it.
-type Reading = Shared<BoxFuture<'static, Result<Arc<Left>, Arc<DataFusionError>>>>;
+type LeftInputFuture = Shared<BoxFuture<'static, Result<Arc<LeftInput>, Arc<DataFusionError>>>>;
 
 struct SearchingJoinExec {
     nested: Arc<dyn ExecutionPlan>,
     sides: [Arc<dyn ExecutionPlan>; 2],
     join: Arc<Join>,
-    left: Mutex<Option<Reading>>,
+    left: Mutex<Option<LeftInputFuture>>,
     metrics: ExecutionPlanMetricsSet,
 }
 
 impl SearchingJoinExec {
-    fn reading(&self, context: &Arc<TaskContext>) -> Result<Reading> {
+    fn reading(&self, context: &Arc<TaskContext>) -> Result<LeftInputFuture> {
         let mut known = self.left.lock();
         if let Some(reading) = &*known {
             return Ok(reading.clone());
@@ -100,11 +100,13 @@ impl SearchingJoinExec {
             }
             let rows = concat_batches(&left.schema(), &batches)?;
             if rows.num_rows() > FEW_ROWS_MAX || join.search.is_among {
-                return BuildSide::new(rows, &join, right.output_partitioning().partition_count(), memory).map(Arc::new).map(Left::Many);
+                return BuildSide::new(rows, &join, right.output_partitioning().partition_count(), memory)
+                    .map(Arc::new)
+                    .map(LeftInput::Many);
             }
             let sides = vec![MemorySourceConfig::try_new_exec(&[batches], left.schema(), None)?, right];
             let nested = nested.replace_children(sides, ReplaceChildrenOptions::new(ChildrenPropertiesMode::Keep))?;
-            Ok(Left::Few { nested, _memory: memory })
+            Ok(LeftInput::Few { nested, _memory: memory })
         };
         Ok(known.insert(read.map(|left| left.map(Arc::new).map_err(Arc::new)).boxed().shared()).clone())
     }
@@ -149,8 +151,8 @@ impl ExecutionPlan for SearchingJoinExec {
         let time = metrics.elapsed_compute().clone();
         let rows = stream::once(async move {
             Ok::<_, DataFusionError>(match reading.await.map_err(DataFusionError::Shared)?.as_ref() {
-                Left::Few { nested, .. } => nested.execute(partition, context)?.boxed(),
-                Left::Many(kept) => {
+                LeftInput::Few { nested, .. } => nested.execute(partition, context)?.boxed(),
+                LeftInput::Many(kept) => {
                     let joining = JoinPartition::new(join, kept.clone(), right.execute(partition, context.clone())?, &context, time);
                     stream::try_unfold(joining, |mut joining| async { Ok(joining.next().await?.map(|rows| (rows, joining))) }).boxed()
                 }

@@ -52,7 +52,7 @@ pub struct Probe {
 
 /// Where a value lies relative to the nearest key that its column's type can represent. No key is between the two.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Fit {
+pub(crate) enum KeyFit {
     Exact,
     Above,
     Below,
@@ -84,7 +84,7 @@ impl Probe {
     pub fn set(&mut self, parts: &[RunPart], range: &KeyRange<'_>) -> Result<(), SqlError> {
         self.clear();
         for (part, value) in parts.iter().zip(range.equal) {
-            if write_value(part, value, &mut self.low)? != Fit::Exact {
+            if write_value(part, value, &mut self.low)? != KeyFit::Exact {
                 return Ok(());
             }
             self.equal_ends.push(self.low.len());
@@ -95,7 +95,7 @@ impl Probe {
         } else {
             let rest = &parts[range.equal.len()..];
             let (lower, upper) = if rest[0].order.descending { (&mut self.high, &mut self.low) } else { (&mut self.low, &mut self.high) };
-            if !write_bound(rest, range.lower, Fit::Below, lower)? || !write_bound(rest, range.upper, Fit::Above, upper)? {
+            if !write_bound(rest, range.lower, KeyFit::Below, lower)? || !write_bound(rest, range.upper, KeyFit::Above, upper)? {
                 self.clear();
             }
         }
@@ -147,7 +147,7 @@ impl Probe {
 }
 
 /// Appends a bound to one end of a probe. `outside` is the side on which the excluded values lie. Returns false if the bound is null.
-fn write_bound(parts: &[RunPart], bound: Bound<&[RowValue]>, outside: Fit, out: &mut Vec<u8>) -> Result<bool, SqlError> {
+fn write_bound(parts: &[RunPart], bound: Bound<&[RowValue]>, outside: KeyFit, out: &mut Vec<u8>) -> Result<bool, SqlError> {
     let descending = parts[0].order.descending;
     let mut is_inclusive = !matches!(bound, Bound::Excluded(_));
     match bound {
@@ -160,14 +160,14 @@ fn write_bound(parts: &[RunPart], bound: Bound<&[RowValue]>, outside: Fit, out: 
                 let part = parts.get(at).filter(|part| part.is_ordered() && part.order.descending == descending && !value.is_null());
                 // Where the index goes on in another order, all rows that tie so far are admitted.
                 let fit = part.map_or(Ok(outside), |part| write_value(part, value, out))?;
-                if fit != Fit::Exact {
+                if fit != KeyFit::Exact {
                     is_inclusive = fit == outside;
                     break;
                 }
             }
         }
     }
-    let is_high_end = (outside == Fit::Above) != descending;
+    let is_high_end = (outside == KeyFit::Above) != descending;
     if is_inclusive == is_high_end {
         key_successor(out);
     }
@@ -176,7 +176,7 @@ fn write_bound(parts: &[RunPart], bound: Bound<&[RowValue]>, outside: Fit, out: 
 
 /// Appends one part of an encoded key: the value, or the nearest value that the part's type can represent.
 #[inline]
-pub(crate) fn write_value(part: &RunPart, value: &RowValue, out: &mut Vec<u8>) -> Result<Fit, SqlError> {
+pub(crate) fn write_value(part: &RunPart, value: &RowValue, out: &mut Vec<u8>) -> Result<KeyFit, SqlError> {
     match (value, part.ty) {
         (RowValue::Null, _) => part.order.null(out),
         (_, SqlType::Numeric { .. } | SqlType::Exact(_)) => return write_other(part, value, out),
@@ -186,10 +186,10 @@ pub(crate) fn write_value(part: &RunPart, value: &RowValue, out: &mut Vec<u8>) -
         (RowValue::Text(text), _) if part.is_direct() => part.order.bytes(text.as_bytes(), out),
         _ => return write_other(part, value, out),
     }
-    Ok(Fit::Exact)
+    Ok(KeyFit::Exact)
 }
 
-fn write_other(part: &RunPart, value: &RowValue, out: &mut Vec<u8>) -> Result<Fit, SqlError> {
+fn write_other(part: &RunPart, value: &RowValue, out: &mut Vec<u8>) -> Result<KeyFit, SqlError> {
     let number = || value.as_int().map_or_else(|| value.clone(), |number| RowValue::Decimal(number.into(), 0));
     match part.ty {
         SqlType::Numeric { scale, .. } => {
@@ -207,14 +207,14 @@ fn write_other(part: &RunPart, value: &RowValue, out: &mut Vec<u8>) -> Result<Fi
         SqlType::Exact(_) => part.push(&number().to_array(SqlType::NUMERIC)?, 0, out)?,
         ty => part.push(&value.to_array(ty)?, 0, out)?,
     }
-    Ok(Fit::Exact)
+    Ok(KeyFit::Exact)
 }
 
 /// Returns the greatest unscaled number from `least` to `greatest` that is not above a numeric, or else `least`, and where the numeric lies
 /// relative to it.
-fn nearest(value: &RowValue, scale: i8, mut least: i128, mut greatest: i128) -> (i128, Fit) {
+fn nearest(value: &RowValue, scale: i8, mut least: i128, mut greatest: i128) -> (i128, KeyFit) {
     if let Some(unscaled) = value.unscaled(scale).filter(|unscaled| (least..=greatest).contains(unscaled)) {
-        return (unscaled, Fit::Exact);
+        return (unscaled, KeyFit::Exact);
     }
     // Comparisons also place NaN, the infinities and numbers of any length.
     while least < greatest {
@@ -226,8 +226,8 @@ fn nearest(value: &RowValue, scale: i8, mut least: i128, mut greatest: i128) -> 
         }
     }
     match value.cmp(&RowValue::Decimal(least, scale)) {
-        std::cmp::Ordering::Less => (least, Fit::Below),
-        std::cmp::Ordering::Equal => (least, Fit::Exact),
-        std::cmp::Ordering::Greater => (least, Fit::Above),
+        std::cmp::Ordering::Less => (least, KeyFit::Below),
+        std::cmp::Ordering::Equal => (least, KeyFit::Exact),
+        std::cmp::Ordering::Greater => (least, KeyFit::Above),
     }
 }

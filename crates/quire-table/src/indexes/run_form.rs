@@ -28,7 +28,7 @@ const PASSING_ERRORS: [&str; 8] = ["08", "40", "53", "55", "57", "58", "72", "XX
 /// The only key or term of a row for which an expression or the predicate fails. It lies above all keys of values.
 pub(crate) const FAILED_KEY: &[u8] = b"\xff\xfffailed";
 
-type Compiled = Arc<dyn PhysicalExpr>;
+type CompiledExpr = Arc<dyn PhysicalExpr>;
 
 /// The compiled definition of one run (sorted entries) of an index. An ordered index has one form, and one more if it has collated keys; an
 /// inverted index has one for each key.
@@ -42,7 +42,7 @@ pub struct RunForm {
     /// The columns that the run's keys and predicate read, in the order in which they expect them.
     pub reads: Vec<ColumnId>,
     pub parts: Vec<RunPart>,
-    pub predicate: Option<Compiled>,
+    pub predicate: Option<CompiledExpr>,
     /// How a value becomes terms, if the index is inverted.
     pub scheme: Option<Scheme>,
     /// Whether rows may have [`FAILED_KEY`] because an expression fails. No other search finds such a row, so each reader has to look for
@@ -59,7 +59,7 @@ pub struct RunPart {
     pub order: KeyOrder,
     pub column: Option<ColumnId>,
     /// The key expression over the columns that the run form reads, or `None` for a bare column.
-    pub expr: Option<Compiled>,
+    pub expr: Option<CompiledExpr>,
     /// Whether the key part's values are the sort keys of a collation.
     pub(crate) is_collated: bool,
 }
@@ -69,8 +69,8 @@ pub struct RunPart {
 pub struct IndexExpressions {
     pub reads: Vec<ColumnId>,
     /// The compiled expression of each key of the index.
-    pub keys: Vec<Compiled>,
-    pub predicate: Option<Compiled>,
+    pub keys: Vec<CompiledExpr>,
+    pub predicate: Option<CompiledExpr>,
     /// The text of the definitions on which the values of the index's expressions depend.
     pub definitions: String,
     /// Whether a key or the predicate may raise an error for a row.
@@ -80,7 +80,7 @@ pub struct IndexExpressions {
 }
 
 impl RunPart {
-    fn new(table: &TableDef, key: &IndexKey, compiled: Option<&Compiled>) -> Option<RunPart> {
+    fn new(table: &TableDef, key: &IndexKey, compiled: Option<&CompiledExpr>) -> Option<RunPart> {
         let order = KeyOrder::of(key);
         Some(match &key.part {
             KeyPart::Column(id) => RunPart { ty: table.column(*id)?.ty, order, column: Some(*id), expr: None, is_collated: false },
@@ -265,7 +265,7 @@ pub fn declared_indexes(table: &TableDef) -> impl Iterator<Item = (u32, IndexFor
     })
 }
 
-fn evaluated(expr: &Compiled, ty: SqlType, rows: &RecordBatch) -> Result<ArrayRef, SqlError> {
+fn evaluated(expr: &CompiledExpr, ty: SqlType, rows: &RecordBatch) -> Result<ArrayRef, SqlError> {
     let values = expr.evaluate(rows).and_then(|value| value.into_array(rows.num_rows())).map_err(datafusion_error)?;
     cast(&values, &ty.arrow()).map_err(run_error)
 }

@@ -22,18 +22,18 @@ pub type Forms = Arc<[Arc<RunForm>]>;
 
 #[derive(Default)]
 pub struct RunForms {
-    made: Mutex<HashMap<TableId, Vec<Made>>>,
+    made: Mutex<HashMap<TableId, Vec<CachedForms>>>,
     missed: Mutex<HashSet<TableId>>,
 }
 
-struct Made {
+struct CachedForms {
     table: TableDef,
     functions: Arc<UserFunctions>,
     types: Arc<UserTypes>,
     forms: Forms,
 }
 
-impl Made {
+impl CachedForms {
     fn is_of(&self, table: &TableDef) -> bool {
         self.table.version == table.version && self.table.columns == table.columns && self.table.constraints == table.constraints
     }
@@ -54,7 +54,7 @@ impl RunForms {
         has_values: &dyn Fn(&IndexSettings) -> bool,
         make: &dyn Fn() -> Result<Forms, SqlError>,
     ) -> Result<Forms, SqlError> {
-        let is_current = |made: &Made| {
+        let is_current = |made: &CachedForms| {
             Arc::ptr_eq(&made.functions, &catalog.functions)
                 && Arc::ptr_eq(&made.types, &catalog.types)
                 && made.forms.iter().filter_map(|form| form.settings.as_deref()).all(has_values)
@@ -70,13 +70,13 @@ impl RunForms {
         let made = tables.entry(table.id).or_default();
         made.insert(
             0,
-            Made { table: table.clone(), functions: catalog.functions.clone(), types: catalog.types.clone(), forms: forms.clone() },
+            CachedForms { table: table.clone(), functions: catalog.functions.clone(), types: catalog.types.clone(), forms: forms.clone() },
         );
         made.truncate(OF_TABLE_MAX);
         Ok(forms)
     }
 
-    fn find(&self, table: &TableDef, fits: impl Fn(&Made) -> bool) -> Option<Forms> {
+    fn find(&self, table: &TableDef, fits: impl Fn(&CachedForms) -> bool) -> Option<Forms> {
         let mut tables = self.made.lock();
         let made = tables.get_mut(&table.id)?;
         let at = made.iter().position(|made| fits(made) && made.is_of(table))?;

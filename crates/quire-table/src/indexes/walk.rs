@@ -218,14 +218,14 @@ impl Walk {
     }
 }
 
-type Found = Option<(Entries, Range<u32>)>;
+type EntryRange = Option<(Entries, Range<u32>)>;
 
-fn listed(positions: Vec<u32>) -> Found {
+fn listed(positions: Vec<u32>) -> EntryRange {
     let ranks = 0..positions.len() as u32;
     Some((Entries::Listed(positions), ranks))
 }
 
-fn in_batch(lookup: &mut Lookup, batch: &Arc<MemoryRows>, visible: &Range<u32>) -> Result<Found, SqlError> {
+fn in_batch(lookup: &mut Lookup, batch: &Arc<MemoryRows>, visible: &Range<u32>) -> Result<EntryRange, SqlError> {
     let Some(index) = BatchIndex::at_hand(batch, &lookup.index)? else {
         lookup.reader.want(WantedOrder::Batch(batch.clone()));
         return Ok(None);
@@ -242,7 +242,7 @@ fn in_batch(lookup: &mut Lookup, batch: &Arc<MemoryRows>, visible: &Range<u32>) 
     Ok(listed(search.positions(&search.leaves().iter().map(leaf).collect::<Result<Vec<_>, SqlError>>()?)))
 }
 
-fn by_terms(lookup: &mut Lookup, span: &Arc<Span>) -> Result<Found, SqlError> {
+fn by_terms(lookup: &mut Lookup, span: &Arc<Span>) -> Result<EntryRange, SqlError> {
     let Some(run) = lookup.reader.run(&lookup.index, span)? else { return Ok(None) };
     let Some(search) = lookup.terms.as_ref().and_then(|wanted| TermSearch::new(&run, wanted)) else {
         return Ok(Some((Entries::Span(vec![]), 0..span.rows.len() as u32)));
@@ -254,7 +254,7 @@ fn by_terms(lookup: &mut Lookup, span: &Arc<Span>) -> Result<Found, SqlError> {
     Ok(if leaves.len() == search.leaves().len() { listed(search.positions(&leaves)) } else { None })
 }
 
-fn in_span(lookup: &mut Lookup, span: &Arc<Span>, scratch: &mut Vec<u8>) -> Result<Found, SqlError> {
+fn in_span(lookup: &mut Lookup, span: &Arc<Span>, scratch: &mut Vec<u8>) -> Result<EntryRange, SqlError> {
     let Lookup { index, probe, reader, .. } = lookup;
     let all = 0..span.rows.len() as u32;
     let has_all = probe.low <= span.bounds.least && span.bounds.beyond <= probe.high && index.has_every_row();
@@ -272,7 +272,7 @@ fn in_span(lookup: &mut Lookup, span: &Arc<Span>, scratch: &mut Vec<u8>) -> Resu
     })
 }
 
-fn in_run(reader: &mut RowReader, span: &Arc<Span>, run: &Run, probe: &Probe) -> Result<Found, SqlError> {
+fn in_run(reader: &mut RowReader, span: &Arc<Span>, run: &Run, probe: &Probe) -> Result<EntryRange, SqlError> {
     let leaves = run.leaves(&probe.low, &probe.high);
     if leaves.is_empty() {
         if probe.seeks_failed {

@@ -23,11 +23,11 @@ use crate::join_keys::JoinKey;
 /// An operator that passes its input through unchanged, and collects the join keys in it.
 pub(super) struct JoinKeysExec {
     input: Arc<dyn ExecutionPlan>,
-    collected: Arc<Collected>,
+    collected: Arc<CollectedKeys>,
     metrics: ExecutionPlanMetricsSet,
 }
 
-struct Collected {
+struct CollectedKeys {
     keys: Vec<JoinKey>,
     /// Whether each partition has been started.
     begun: Vec<AtomicBool>,
@@ -37,12 +37,12 @@ struct Collected {
 impl JoinKeysExec {
     pub(super) fn new(input: Arc<dyn ExecutionPlan>, keys: Vec<JoinKey>) -> JoinKeysExec {
         let begun = (0..input.output_partitioning().partition_count()).map(|_| AtomicBool::new(false)).collect();
-        let collected = Arc::new(Collected { keys, begun, memory: Mutex::default() });
+        let collected = Arc::new(CollectedKeys { keys, begun, memory: Mutex::default() });
         JoinKeysExec { input, collected, metrics: ExecutionPlanMetricsSet::new() }
     }
 }
 
-impl Collected {
+impl CollectedKeys {
     /// Records that a partition starts. A second start abandons the keys, since it may read other rows.
     fn begin(&self, partition: usize) {
         if self.begun.get(partition).is_none_or(|begun| begun.swap(true, Ordering::Relaxed)) {

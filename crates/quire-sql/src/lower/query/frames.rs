@@ -2,7 +2,7 @@
 //!
 //! DataFusion finds a RANGE by Arrow's arithmetic in the key's type. A bound that overflows includes all rows on its side, and so does one
 //! in an hour that the time zone skips or repeats. DataFusion also moves a date by whole days only, and mishandles a frame that ends before
-//! it begins. So the key is cast to a type with room for the bounds, or else each row computes its bounds for [`Framed`].
+//! it begins. So the key is cast to a type with room for the bounds, or else each row computes its bounds for [`FramedFunction`].
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use quire_binder::tree::{self, CastContext, ExprKind, Frame, FrameBound, FrameUn
 use quire_binder::{Type, builtins};
 use quire_error::sqlstate;
 use quire_table::execution::errors::datafusion_error;
-use quire_table::execution::framed::Framed;
+use quire_table::execution::framed::FramedFunction;
 use quire_types::KeyKind;
 use quire_values::DAY_MICROS;
 
@@ -39,7 +39,7 @@ type Distances = [Option<ScalarValue>; 2];
 pub(super) struct Framing {
     pub(super) order: Vec<SortExpr>,
     frame: WindowFrame,
-    /// The arguments for [`Framed`] if each row computes its own frame: the row's key, the first and last key of its frame, and which ends
+    /// The arguments for [`FramedFunction`] if each row computes its own frame: the row's key, the first and last key of its frame, and which ends
     /// are unbounded.
     computed: Option<(Vec<Expr>, [bool; 2])>,
 }
@@ -51,7 +51,7 @@ impl Framing {
         if let Some((keys, unbounded)) = self.computed.as_ref().filter(|_| reads_frame) {
             call.params.args.push(call.params.filter.take().map_or_else(|| lit(true), |filter| *filter));
             call.params.args.extend_from_slice(keys);
-            let function = Framed::new(call.fun, result.clone(), &self.order[0], *unbounded);
+            let function = FramedFunction::new(call.fun, result.clone(), &self.order[0], *unbounded);
             call.fun = WindowFunctionDefinition::WindowUDF(Arc::new(WindowUDF::new_from_impl(function)));
         }
         call

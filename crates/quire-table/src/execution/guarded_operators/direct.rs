@@ -18,15 +18,15 @@ use super::long_limits;
 
 /// Whether Quire's sorts and windows may replace DataFusion's.
 #[derive(Clone)]
-pub(super) enum Direct {
+pub(super) enum ReplacementMode {
     Off,
     /// Replacement is on. A sort may have a filter that drops input rows early: see `top_rows`.
     On(Option<TopRowsFilter>),
 }
 
 /// Returns the replacement for a sort or window, if quire-operators supports it.
-pub(super) fn of(operator: &Arc<dyn ExecutionPlan>, direct: &Direct) -> Result<Option<Arc<dyn ExecutionPlan>>> {
-    let Direct::On(top) = direct else { return Ok(None) };
+pub(super) fn of(operator: &Arc<dyn ExecutionPlan>, direct: &ReplacementMode) -> Result<Option<Arc<dyn ExecutionPlan>>> {
+    let ReplacementMode::On(top) = direct else { return Ok(None) };
     if let Some(limit) = long_limits::of(operator.as_ref()) {
         let sort = of(limit.children()[0], direct)?;
         return sort.map(|sort| with_inputs(&limit, vec![sort])).transpose();

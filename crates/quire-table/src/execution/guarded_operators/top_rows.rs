@@ -21,7 +21,7 @@ use quire_optimizer::is_less_known;
 use quire_walk::Walk;
 
 use super::ManagedExec;
-use super::direct::Direct;
+use super::direct::ReplacementMode;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
@@ -62,7 +62,7 @@ fn below_window(node: Plan, top: &TopRowsFilter) -> Result<Transformed<Plan>> {
     if !node.is::<SortExec>() || node.fetch().is_some() {
         return Ok(Transformed::no(node));
     }
-    Ok(Transformed::yes(Arc::new(ManagedExec::new(node, Direct::On(Some(top.clone())))?)))
+    Ok(Transformed::yes(Arc::new(ManagedExec::new(node, ReplacementMode::On(Some(top.clone())))?)))
 }
 
 fn passes_all_rows(node: &Plan) -> bool {

@@ -18,7 +18,7 @@ use futures::TryStreamExt;
 use quire_kit::cancel;
 use quire_types::bytes_of_rows;
 
-use super::search::{Finder, Search, Sorted};
+use super::search::{Finder, Search, SortedSide};
 use crate::execution::guarded_operators::copied_arrays::{copies_at_once, copy_bytes};
 
 /// The most rows of the right side that are sorted at a time. The sort takes about 100 ms and cannot be cancelled.
@@ -85,7 +85,7 @@ pub(super) struct BuildSide {
     rows: RecordBatch,
     array_bytes: usize,
     /// The sorted keys, if the left side is the one that is searched.
-    sorted: Option<Arc<Sorted>>,
+    sorted: Option<Arc<SortedSide>>,
     met: Vec<AtomicBool>,
     /// The number of partitions that may still match rows. The last one returns the left rows that have no partner.
     open: AtomicUsize,

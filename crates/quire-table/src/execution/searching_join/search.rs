@@ -36,20 +36,20 @@ pub(super) struct Search {
     pub(super) sorted: JoinSide,
     /// The expressions by which the sorted side is sorted, each in a separate order.
     pub(super) keys: Vec<Expression>,
-    wanted: Wanted<Expression>,
+    wanted: KeyCondition<Expression>,
     /// Whether the condition is exactly `key = ANY (array)`. It is then not evaluated, which would copy the array for each of its items.
     pub(super) is_among: bool,
 }
 
 /// What a row of the searching side requires of the sorted side's keys, which are identified by their numbers.
-enum Wanted<T> {
+enum KeyCondition<T> {
     Between(usize, T, T),
     /// The key equals the value, or either of them is null.
     NotUnequal(usize, T),
     /// The key equals one of an array's items.
     Among(usize, T),
-    Any(Vec<Wanted<T>>),
-    All(Vec<Wanted<T>>),
+    Any(Vec<KeyCondition<T>>),
+    All(Vec<KeyCondition<T>>),
 }
 
 impl Search {
@@ -61,23 +61,23 @@ impl Search {
         [JoinSide::Left, JoinSide::Right].into_iter().find_map(|sorted| {
             let mut reader = Reader { filter, sides, sorted, keys: vec![] };
             let wanted = reader.all(condition)?;
-            let is_among = matches!(wanted, Wanted::Among(..)) && condition.is::<ScalarFunctionExpr>();
+            let is_among = matches!(wanted, KeyCondition::Among(..)) && condition.is::<ScalarFunctionExpr>();
             Some(Search { sorted, keys: reader.keys, wanted, is_among })
         })
     }
 
     /// Sorts rows of the sorted side by each key.
-    pub(super) fn sort(&self, rows: &RecordBatch) -> Arc<Sorted> {
+    pub(super) fn sort(&self, rows: &RecordBatch) -> Arc<SortedSide> {
         let by = |key: &Expression| {
             let values = comparable(&key.evaluate(rows)?.into_array(rows.num_rows())?)?;
             let rows = sort_to_indices(&values, Some(ASCENDING), None)?;
             Ok(Order { values: take(&values, &rows, None)?, filled: values.len() - values.null_count(), rows })
         };
-        Arc::new(Sorted { rows: rows.num_rows(), orders: unless_failed(self.keys.iter().map(by).collect()) })
+        Arc::new(SortedSide { rows: rows.num_rows(), orders: unless_failed(self.keys.iter().map(by).collect()) })
     }
 
     /// Prepares rows of the other side to search the sorted rows.
-    pub(super) fn finder(&self, sorted: Arc<Sorted>, rows: &RecordBatch) -> Finder {
+    pub(super) fn finder(&self, sorted: Arc<SortedSide>, rows: &RecordBatch) -> Finder {
         let wanted = sorted.orders.as_ref().and_then(|orders| unless_failed(self.wanted.of_rows(rows, orders)));
         Finder { sorted, wanted, spans: vec![] }
     }
@@ -117,51 +117,51 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     /// Derives a search from a conjunction. Returns `None` if no conjunct restricts the sorted side.
-    fn all(&mut self, condition: &Expression) -> Option<Wanted<Expression>> {
+    fn all(&mut self, condition: &Expression) -> Option<KeyCondition<Expression>> {
         let conditions = conjuncts(condition);
         let mut all: Vec<_> = conditions.iter().filter_map(|condition| self.one(condition)).collect();
         let compared: Vec<_> = conditions.iter().filter_map(|condition| self.compared(condition)).collect();
         for (key, _, low) in compared.iter().filter(|(_, op, _)| matches!(op, Operator::Gt | Operator::GtEq)) {
             if let Some((_, _, high)) = compared.iter().find(|(same, op, _)| same == key && matches!(op, Operator::Lt | Operator::LtEq)) {
-                all.push(Wanted::Between(self.number(key), low.clone(), high.clone()));
+                all.push(KeyCondition::Between(self.number(key), low.clone(), high.clone()));
             }
         }
-        if all.len() > 1 { Some(Wanted::All(all)) } else { all.pop() }
+        if all.len() > 1 { Some(KeyCondition::All(all)) } else { all.pop() }
     }
 
-    fn one(&mut self, condition: &Expression) -> Option<Wanted<Expression>> {
+    fn one(&mut self, condition: &Expression) -> Option<KeyCondition<Expression>> {
         if let Some(call) = condition.downcast_ref::<ScalarFunctionExpr>() {
             return self.among(call);
         }
         if let Some((others, last)) = in_turn(condition, true) {
-            return others.into_iter().chain([last]).map(|part| self.all(part)).collect::<Option<_>>().map(Wanted::Any);
+            return others.into_iter().chain([last]).map(|part| self.all(part)).collect::<Option<_>>().map(KeyCondition::Any);
         }
         let binary = condition.downcast_ref::<BinaryExpr>()?;
         match binary.op() {
-            Operator::Or => Some(Wanted::Any(vec![self.all(binary.left())?, self.all(binary.right())?])),
+            Operator::Or => Some(KeyCondition::Any(vec![self.all(binary.left())?, self.all(binary.right())?])),
             // As NOT IN compares rows.
             Operator::IsDistinctFrom if is_truth(binary.right(), false) => {
                 let compared: Vec<_> = split_conjunction(binary.left()).into_iter().filter_map(|part| self.compared(part)).collect();
                 let equal = compared.into_iter().filter(|(_, op, _)| *op == Operator::Eq);
-                let all: Vec<_> = equal.map(|(key, _, value)| Wanted::NotUnequal(self.number(&key), value)).collect();
-                (!all.is_empty()).then_some(Wanted::All(all))
+                let all: Vec<_> = equal.map(|(key, _, value)| KeyCondition::NotUnequal(self.number(&key), value)).collect();
+                (!all.is_empty()).then_some(KeyCondition::All(all))
             }
             _ => match self.compared(condition)? {
-                (key, Operator::Eq, value) => Some(Wanted::Between(self.number(&key), value.clone(), value)),
-                (key, Operator::IsNotDistinctFrom, value) => Some(Wanted::NotUnequal(self.number(&key), value)),
+                (key, Operator::Eq, value) => Some(KeyCondition::Between(self.number(&key), value.clone(), value)),
+                (key, Operator::IsNotDistinctFrom, value) => Some(KeyCondition::NotUnequal(self.number(&key), value)),
                 _ => None,
             },
         }
     }
 
     /// Derives a search from a call that stands for `key = ANY (array)`.
-    fn among(&mut self, call: &ScalarFunctionExpr) -> Option<Wanted<Expression>> {
+    fn among(&mut self, call: &ScalarFunctionExpr) -> Option<KeyCondition<Expression>> {
         let ("quire_any", [op, key, array]) = (call.name(), call.args()) else { return None };
         let (Some("="), DataType::List(item)) = (constant(op)?.try_as_str()?, self.type_of(array)?) else { return None };
         // Equal numerics may have different bytes.
         let ty = compared_as(item.data_type()).filter(|ty| *ty != DataType::LargeBinary)?;
         let (own, array) = (self.over(key, self.sorted)?, self.over(array, self.sorted.negate())?);
-        (compared_as(&self.type_of(key)?)? == ty).then(|| Wanted::Among(self.number(&own), array))
+        (compared_as(&self.type_of(key)?)? == ty).then(|| KeyCondition::Among(self.number(&own), array))
     }
 
     /// Splits a comparison between the two sides into the sorted side's key, the operator, and the other side's value.
@@ -243,7 +243,7 @@ fn constant(expr: &Expression) -> Option<&ScalarValue> {
 }
 
 /// The rows of a join's sorted side, in the order of each key.
-pub(super) struct Sorted {
+pub(super) struct SortedSide {
     rows: usize,
     orders: Option<Vec<Order>>,
 }
@@ -257,16 +257,16 @@ struct Order {
 }
 
 /// The values that a join searches for: one for each row, or the items of each row's array.
-struct Sought {
+struct SearchValues {
     values: ArrayRef,
     arrays: Option<ListArray>,
     /// Compares the sorted key at a rank with one of the sought values.
     compare: DynComparator,
 }
 
-impl Sought {
+impl SearchValues {
     /// Returns the ranks of the keys between this value and `high` at index `at`. The range is empty if either is null.
-    fn up_to(&self, high: &Sought, at: usize, order: &Order) -> Range<usize> {
+    fn up_to(&self, high: &SearchValues, at: usize, order: &Order) -> Range<usize> {
         if self.values.is_null(at) || high.values.is_null(at) {
             return 0..0;
         }
@@ -284,21 +284,21 @@ fn first_of(mut ranks: Range<usize>, is_such: impl Fn(usize) -> bool) -> usize {
     ranks.start
 }
 
-impl Wanted<Expression> {
-    fn of_rows(&self, rows: &RecordBatch, orders: &[Order]) -> Result<Wanted<Sought>> {
-        let sought = |key: usize, expr: &Expression| -> Result<Sought> {
+impl KeyCondition<Expression> {
+    fn of_rows(&self, rows: &RecordBatch, orders: &[Order]) -> Result<KeyCondition<SearchValues>> {
+        let sought = |key: usize, expr: &Expression| -> Result<SearchValues> {
             let values = expr.evaluate(rows)?.into_array(rows.num_rows())?;
             let arrays = values.as_list_opt::<i32>().map(|arrays| Arrays::of(arrays).lists);
             let values = comparable(arrays.as_ref().map_or(&values, ListArray::values))?;
-            Ok(Sought { compare: make_comparator(&orders[key].values, &values, ASCENDING)?, values, arrays })
+            Ok(SearchValues { compare: make_comparator(&orders[key].values, &values, ASCENDING)?, values, arrays })
         };
-        let each = |parts: &[Wanted<Expression>]| parts.iter().map(|part| part.of_rows(rows, orders)).collect::<Result<Vec<_>>>();
+        let each = |parts: &[KeyCondition<Expression>]| parts.iter().map(|part| part.of_rows(rows, orders)).collect::<Result<Vec<_>>>();
         Ok(match self {
-            Wanted::Between(key, low, high) => Wanted::Between(*key, sought(*key, low)?, sought(*key, high)?),
-            Wanted::NotUnequal(key, value) => Wanted::NotUnequal(*key, sought(*key, value)?),
-            Wanted::Among(key, array) => Wanted::Among(*key, sought(*key, array)?),
-            Wanted::Any(parts) => Wanted::Any(each(parts)?),
-            Wanted::All(parts) => Wanted::All(each(parts)?),
+            KeyCondition::Between(key, low, high) => KeyCondition::Between(*key, sought(*key, low)?, sought(*key, high)?),
+            KeyCondition::NotUnequal(key, value) => KeyCondition::NotUnequal(*key, sought(*key, value)?),
+            KeyCondition::Among(key, array) => KeyCondition::Among(*key, sought(*key, array)?),
+            KeyCondition::Any(parts) => KeyCondition::Any(each(parts)?),
+            KeyCondition::All(parts) => KeyCondition::All(each(parts)?),
         })
     }
 }
@@ -306,24 +306,24 @@ impl Wanted<Expression> {
 /// A key's number, and a range of ranks in that key's order.
 type Span = (usize, Range<usize>);
 
-impl Wanted<Sought> {
+impl KeyCondition<SearchValues> {
     /// Appends to `spans` the ranges of ranks in which a row's candidates lie.
     fn spans(&self, row: usize, orders: &[Order], spans: &mut Vec<Span>) {
         match self {
-            Wanted::Between(key, low, high) => spans.push((*key, low.up_to(high, row, &orders[*key]))),
-            Wanted::NotUnequal(key, value) => {
+            KeyCondition::Between(key, low, high) => spans.push((*key, low.up_to(high, row, &orders[*key]))),
+            KeyCondition::NotUnequal(key, value) => {
                 let order = &orders[*key];
                 let equal = if value.values.is_null(row) { 0..order.filled } else { value.up_to(value, row, order) };
                 spans.extend([(*key, equal), (*key, order.filled..order.rows.len())]);
             }
-            Wanted::Among(key, items) => {
+            KeyCondition::Among(key, items) => {
                 let offsets = items.arrays.iter().filter(|arrays| arrays.is_valid(row)).map(ListArray::value_offsets);
                 let places = offsets.flat_map(|offsets| offsets[row] as usize..offsets[row + 1] as usize);
                 spans.extend(places.map(|at| (*key, items.up_to(items, at, &orders[*key]))));
             }
-            Wanted::Any(parts) => parts.iter().for_each(|part| part.spans(row, orders, spans)),
+            KeyCondition::Any(parts) => parts.iter().for_each(|part| part.spans(row, orders, spans)),
             // Use the conjunct that finds the fewest rows.
-            Wanted::All(parts) => {
+            KeyCondition::All(parts) => {
                 let (first, mut fewest) = (spans.len(), usize::MAX);
                 for part in parts {
                     let own = spans.len();
@@ -339,8 +339,8 @@ impl Wanted<Sought> {
 
 /// Searches a join's sorted rows for the rows of one batch of the other side.
 pub(super) struct Finder {
-    sorted: Arc<Sorted>,
-    wanted: Option<Wanted<Sought>>,
+    sorted: Arc<SortedSide>,
+    wanted: Option<KeyCondition<SearchValues>>,
     spans: Vec<Span>,
 }
 
