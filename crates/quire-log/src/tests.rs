@@ -5,10 +5,10 @@ use proptest::prelude::*;
 use quire_types::{
     AccessChange, AttributeDef, CatalogChange, Change, ColumnDef, ColumnId, CommentTarget, Commit, Compact, ConstraintDef, ConstraintKind,
     FIRST_DATABASE, FIRST_ROLE, Figure, FunctionBody, FunctionChange, FunctionDef, FunctionId, FunctionType, Grant, IndexForm, IndexKey,
-    Inheritance, Isolation, KeyAssert, KeyPart, LogEntry, Lsn, Need, Outcome, PartitionBound, PolicyCommand, PolicyDef, RangeDef,
-    RangeOver, ReferentialAction, Rights, RightsTarget, RoleDef, RoleId, RowId, RowIds, RowSecurity, RowSet, SchemaDef, SchemaId, Seal,
-    SegmentId, SegmentMeta, SequenceDef, SequencePosition, SqlType, TableDef, TableId, TableRead, TableWrite, Term, TxnId, TypeChange,
-    TypeDef, TypeId, TypeKind, View, ViewCheck, ViewDef, ViewOptions,
+    Inheritance, Isolation, KeyAssert, KeyPart, LogEntry, Lsn, Outcome, PartitionBound, PolicyCommand, PolicyDef, RangeDef, RangeOver,
+    ReferentialAction, RequiredPrivilege, Rights, RightsTarget, RoleDef, RoleId, RowId, RowIds, RowSecurity, RowSet, SchemaDef, SchemaId,
+    Seal, SegmentId, SegmentMeta, SequenceDef, SequencePosition, SqlType, TableDef, TableId, TableRead, TableWrite, Term, TxnId,
+    TypeChange, TypeDef, TypeId, TypeKind, View, ViewCheck, ViewDef, ViewOptions,
 };
 
 use crate::{Level, State};
@@ -437,7 +437,7 @@ fn a_commit_has_the_rights_that_its_statements_had() {
     let made = access(AccessChange::Role { was: None, now: Some(app.clone()) });
     let granted = access(AccessChange::Grants { on, was: None, now: Some(grants.clone()) });
     let revoked = access(AccessChange::Grants { on, was: Some(grants), now: None });
-    let needs = |any_of| vec![Need { role: app.id, on, any_of }];
+    let needs = |any_of| vec![RequiredPrivilege { role: app.id, on, any_of }];
     let with_needs = |txn, catalog, needs| {
         let LogEntry::Commit(commit) = commit(txn, 1, catalog, vec![]) else { unreachable!() };
         LogEntry::Commit(Commit { needs, ..commit })

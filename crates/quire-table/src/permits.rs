@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use quire_error::{SqlError, sqlstate};
-use quire_types::{Catalog, ColumnId, Need, PUBLIC, Rights, RightsTarget, TableDef, TableId};
+use quire_types::{Catalog, ColumnId, PUBLIC, RequiredPrivilege, Rights, RightsTarget, TableDef, TableId};
 
 /// Why a table is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -145,6 +145,6 @@ impl Permits {
 fn refusal(relation: TableId, catalog: &Catalog) -> SqlError {
     SqlError::new(
         sqlstate::INSUFFICIENT_PRIVILEGE,
-        catalog.denial(&Need { role: PUBLIC, on: RightsTarget::Relation(relation), any_of: Rights::SELECT }),
+        catalog.denial(&RequiredPrivilege { role: PUBLIC, on: RightsTarget::Relation(relation), any_of: Rights::SELECT }),
     )
 }

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::{CatalogChange, Lsn, Need, Notification, RowId, RowSet, RowsCheckedAt, SegmentId, SegmentMeta, TableId, TxnId, WriteCheckedAt};
+use crate::{
+    CatalogChange, Lsn, Notification, RequiredPrivilege, RowId, RowSet, RowsCheckedAt, SegmentId, SegmentMeta, TableId, TxnId,
+    WriteCheckedAt,
+};
 
 /// A transaction isolation level, with PostgreSQL's semantics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -45,7 +48,7 @@ pub struct Commit {
     pub reads: Vec<TableRead>,
     /// The privileges that the transaction's statements relied on, checked again at commit in case of a concurrent REVOKE. The first role
     /// needs none.
-    pub needs: Vec<Need>,
+    pub needs: Vec<RequiredPrivilege>,
     /// The transaction's NOTIFY messages, in order. They do not affect certification.
     pub notifications: Vec<Notification>,
     /// Set by the leader if the transaction lacks a required lock. Such a commit only records that outcome under its id.

@@ -20,7 +20,7 @@ pub struct Event {
     /// The number of deleted rows, including old versions of updated rows.
     pub deleted: u64,
     /// The name and owner of the dropped object, which no later catalog has.
-    pub dropped: Option<Named>,
+    pub dropped: Option<NameAndOwner>,
 }
 
 /// The kind of a history event. If a commit does several things, the highest kind is recorded. The numbers are stored.
@@ -43,7 +43,7 @@ pub enum EventKind {
 
 /// The qualified name and owner of a table or database.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Named {
+pub struct NameAndOwner {
     pub database: DatabaseId,
     /// The name of the table's schema; empty for a database.
     pub schema: String,
@@ -64,12 +64,12 @@ impl EventKind {
     ];
 }
 
-impl Named {
+impl NameAndOwner {
     /// Looks up a table's qualified name and owner in a catalog.
-    pub fn table(catalog: &Catalog, id: TableId) -> Option<Named> {
+    pub fn table(catalog: &Catalog, id: TableId) -> Option<NameAndOwner> {
         let table = catalog.tables.get(&id)?;
         let (schema, owner) = (catalog.schemas.get(&table.schema)?, catalog.owner_of(RightsTarget::Relation(id)));
-        Some(Named { database: schema.database, schema: schema.name.clone(), name: table.name.clone(), owner })
+        Some(NameAndOwner { database: schema.database, schema: schema.name.clone(), name: table.name.clone(), owner })
     }
 }
 

@@ -97,7 +97,7 @@ mod policies;
 pub use policies::{PolicyCommand, PolicyDef, PolicyExpr, RowSecurity};
 
 mod rights;
-pub use rights::{Grant, Need, ObjectKind, Rights, RightsTarget};
+pub use rights::{Grant, ObjectKind, RequiredPrivilege, Rights, RightsTarget};
 
 mod sequence;
 pub use sequence::{SequenceDef, SequencePosition};
@@ -135,7 +135,7 @@ mod view;
 pub use view::{Change, Manifest, Segments, TableView, View};
 
 mod history;
-pub use history::{Event, EventKind, Named};
+pub use history::{Event, EventKind, NameAndOwner};
 
 mod publication;
 pub use publication::Publication;

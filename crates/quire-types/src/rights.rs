@@ -55,7 +55,7 @@ pub struct Grant {
 
 /// A privilege that a statement relied on, and that the role must still have at commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Need {
+pub struct RequiredPrivilege {
     /// The role that needs the privilege.
     pub role: RoleId,
     /// The object that the privilege is needed on.
@@ -338,12 +338,12 @@ impl Catalog {
     }
 
     /// Whether the role in `need` holds one of the required privileges.
-    pub fn allows(&self, need: &Need) -> bool {
+    pub fn allows(&self, need: &RequiredPrivilege) -> bool {
         !self.rights_of(need.role, need.on, need.any_of).is_empty()
     }
 
     /// Returns PostgreSQL's error message for a missing privilege.
-    pub fn denial(&self, need: &Need) -> String {
+    pub fn denial(&self, need: &RequiredPrivilege) -> String {
         let target = match need.on {
             RightsTarget::Column(id, _) => RightsTarget::Relation(id),
             target => target,

@@ -309,18 +309,18 @@ impl Access {
     }
 
     /// Returns the owners, grants and memberships that reference a role, and so prevent dropping it.
-    pub fn uses(&self, role: RoleId) -> Uses<'_> {
-        Uses { access: self, role }
+    pub fn uses(&self, role: RoleId) -> RoleReferences<'_> {
+        RoleReferences { access: self, role }
     }
 }
 
 /// The owners, grants and memberships that reference one role.
-pub struct Uses<'a> {
+pub struct RoleReferences<'a> {
     access: &'a Access,
     role: RoleId,
 }
 
-impl<'a> Uses<'a> {
+impl<'a> RoleReferences<'a> {
     /// Returns the objects that the role owns.
     pub fn owned(&self) -> impl Iterator<Item = RightsTarget> + use<'a> {
         let role = self.role;

@@ -1,7 +1,7 @@
 //! Records the privileges that a text requires and the objects that it depends on, while its names are resolved.
 
 use quire_error::sqlstate;
-use quire_types::{ColumnId, FIRST_ROLE, Need, Rights, RightsTarget, SchemaId, TableId};
+use quire_types::{ColumnId, FIRST_ROLE, RequiredPrivilege, Rights, RightsTarget, SchemaId, TableId};
 
 use super::{IdInfo, StoredPart};
 use crate::names::TEMP_SCHEMA;
@@ -27,7 +27,7 @@ impl Binder<'_> {
         if self.options.is_stored || schema == TEMP_SCHEMA || !self.catalog.schemas.contains_key(&schema) {
             return Ok(());
         }
-        let need = Need { role: self.env.role()?, on: RightsTarget::Schema(schema), any_of: Rights::USAGE | Rights::CREATE };
+        let need = RequiredPrivilege { role: self.env.role()?, on: RightsTarget::Schema(schema), any_of: Rights::USAGE | Rights::CREATE };
         if need.role == FIRST_ROLE.0 || self.catalog.allows(&need) {
             Ok(())
         } else {

@@ -92,17 +92,21 @@ fn grants_from_wire(grants: p::Grants) -> Arc<[t::Grant]> {
     grants.grants.into_iter().map(grant).collect()
 }
 
-impl From<&t::Need> for p::Need {
-    fn from(need: &t::Need) -> Self {
+impl From<&t::RequiredPrivilege> for p::Need {
+    fn from(need: &t::RequiredPrivilege) -> Self {
         p::Need { role: need.role.0, on: Some(need.on.into()), any_of: need.any_of.0 }
     }
 }
 
-impl TryFrom<p::Need> for t::Need {
+impl TryFrom<p::Need> for t::RequiredPrivilege {
     type Error = Malformed;
 
     fn try_from(need: p::Need) -> Result<Self> {
-        Ok(t::Need { role: t::RoleId(need.role), on: required(need.on, "need.on")?.try_into()?, any_of: t::Rights(need.any_of) })
+        Ok(t::RequiredPrivilege {
+            role: t::RoleId(need.role),
+            on: required(need.on, "need.on")?.try_into()?,
+            any_of: t::Rights(need.any_of),
+        })
     }
 }
 

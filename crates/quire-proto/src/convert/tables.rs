@@ -8,7 +8,7 @@ use crate::v1 as p;
 impl From<t::Event> for p::Event {
     fn from(event: t::Event) -> Self {
         let t::Event { lsn, at, table, kind, inserted, deleted, dropped } = event;
-        let dropped = dropped.map(|t::Named { database, schema, name, owner }| p::event::Dropped {
+        let dropped = dropped.map(|t::NameAndOwner { database, schema, name, owner }| p::event::Dropped {
             database: database.0,
             schema,
             name,
@@ -24,7 +24,7 @@ impl TryFrom<p::Event> for t::Event {
     fn try_from(event: p::Event) -> Result<Self> {
         let p::Event { lsn, at_us, table, kind, inserted, deleted, dropped } = event;
         let (kind, _) = *t::EventKind::ALL.get(kind as usize).ok_or(Malformed("event.kind"))?;
-        let dropped = dropped.map(|p::event::Dropped { database, schema, name, owner }| t::Named {
+        let dropped = dropped.map(|p::event::Dropped { database, schema, name, owner }| t::NameAndOwner {
             database: t::DatabaseId(database),
             schema,
             name,

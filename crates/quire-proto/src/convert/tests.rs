@@ -5,12 +5,12 @@ use quire_types::{
     AccessChange, AggregateDef, ArgumentDef, ArgumentMode, AttributeDef, CatalogChange, Change, ColumnDef, ColumnId, ColumnStats,
     CommentTarget, Commit, Compact, ConstraintDef, ConstraintKind, DatabaseChange, DatabaseDef, DatabaseId, Datum, DefaultsFor, Deferrable,
     DeltaMeta, FIRST_DATABASE, FunctionBody, FunctionChange, FunctionDef, FunctionId, FunctionKind, FunctionType, FunctionVolatility,
-    Generated, Grant, IndexForm, IndexKey, IndexMethod, Inheritance, Isolation, KeyAssert, KeyPart, LogEntry, Lsn, Membership, Need,
+    Generated, Grant, IndexForm, IndexKey, IndexMethod, Inheritance, Isolation, KeyAssert, KeyPart, LogEntry, Lsn, Membership,
     Notification, ObjectKind, Outcome, PageMeta, PartitionBound, PartitionKey, PartitionStrategy, PolicyCommand, PolicyDef, PolicyExpr,
-    RangeDef, RangeEnd, ReferentialAction, Rights, RightsTarget, RoleDef, RoleId, RowGroupMeta, RowId, RowIds, RowSecurity, RowSet,
-    SchemaDef, SchemaId, Seal, SegmentId, SegmentMeta, SequenceDef, SequencePosition, Share, SharedSegment, SqlType, StoredPassword,
-    TableDef, TableId, TableRead, TableWrite, Term, TriggerChange, TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming, TxnId,
-    TypeChange, TypeDef, TypeId, TypeKind, ViewCheck, ViewDef, ViewOptions, ViewRead,
+    RangeDef, RangeEnd, ReferentialAction, RequiredPrivilege, Rights, RightsTarget, RoleDef, RoleId, RowGroupMeta, RowId, RowIds,
+    RowSecurity, RowSet, SchemaDef, SchemaId, Seal, SegmentId, SegmentMeta, SequenceDef, SequencePosition, Share, SharedSegment, SqlType,
+    StoredPassword, TableDef, TableId, TableRead, TableWrite, Term, TriggerChange, TriggerDef, TriggerEnabled, TriggerEvents,
+    TriggerTiming, TxnId, TypeChange, TypeDef, TypeId, TypeKind, ViewCheck, ViewDef, ViewOptions, ViewRead,
 };
 
 use super::{Malformed, decode_entry, encode_entry};
@@ -401,7 +401,11 @@ fn log_entries_round_trip() {
             shared: vec![RowId(5), RowId(6)],
             checked_at: quire_types::RowsCheckedAt { listed: vec![(RowId(4), Lsn(17))], others: None },
         }],
-        needs: vec![Need { role: RoleId(16_400), on: RightsTarget::Relation(TableId(20_000)), any_of: Rights::OWNERSHIP | Rights::INSERT }],
+        needs: vec![RequiredPrivilege {
+            role: RoleId(16_400),
+            on: RightsTarget::Relation(TableId(20_000)),
+            any_of: Rights::OWNERSHIP | Rights::INSERT,
+        }],
         notifications: vec![Notification { database: DatabaseId(7), channel: "jobs".into(), payload: String::new(), pid: -1 }],
         lacks_locks: true,
     };

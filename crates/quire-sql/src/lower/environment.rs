@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quire_binder::tree::{Constant, Expr, Source};
 use quire_binder::{Environment, ExternalRelation, ForeignSignature, Type};
 use quire_settings::settings::PlanSettings;
-use quire_types::{Catalog, FunctionBody, FunctionDef, Need, PolicyDef, Rights, RightsTarget, RoleId, SqlType, TableDef};
+use quire_types::{Catalog, FunctionBody, FunctionDef, PolicyDef, RequiredPrivilege, Rights, RightsTarget, RoleId, SqlType, TableDef};
 use quire_values::TimeContext;
 
 use crate::SqlError;
@@ -134,7 +134,8 @@ impl Environment for SessionEnvironment<'_> {
     fn may_inline(&self, function: &Arc<FunctionDef>) -> bool {
         let (FunctionBody::Text(sql) | FunctionBody::Parsed { sql, .. }) = &function.body;
         self.inlined_bytes.set(self.inlined_bytes.get() + sql.len());
-        let may_execute = |role| self.catalog.allows(&Need { role, on: RightsTarget::Function(function.id), any_of: Rights::EXECUTE });
+        let may_execute =
+            |role| self.catalog.allows(&RequiredPrivilege { role, on: RightsTarget::Function(function.id), any_of: Rights::EXECUTE });
         // In a query of an earlier point in history, the call itself checks that the function's definition is unchanged.
         self.inlined_bytes.get() <= INLINED_BYTES_MAX
             && self.role().is_ok_and(may_execute)

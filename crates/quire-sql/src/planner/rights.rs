@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quire_binder::{Columns, Findings, Privilege};
 use quire_error::sqlstate;
 use quire_table::permits::{CheckedPrivileges, CheckedRight};
-use quire_types::{Catalog, FIRST_ROLE, FunctionDef, Isolation, Need, Rights, RightsTarget, RoleId, TableId};
+use quire_types::{Catalog, FIRST_ROLE, FunctionDef, Isolation, RequiredPrivilege, Rights, RightsTarget, RoleId, TableId};
 use sqlparser::ast::Statement;
 
 use crate::SqlError;
@@ -46,7 +46,7 @@ struct Checker<'a> {
 #[derive(Default)]
 struct ConfirmedPrivileges {
     /// The privileges that must still hold when the transaction commits.
-    needs: Vec<Need>,
+    needs: Vec<RequiredPrivilege>,
     /// The privileges that become the statement's permits.
     checked: CheckedPrivileges,
 }
@@ -55,7 +55,7 @@ struct ConfirmedPrivileges {
 pub(crate) struct Authorization {
     role: RoleId,
     /// The privileges that must still hold when the transaction commits.
-    needs: Vec<Need>,
+    needs: Vec<RequiredPrivilege>,
     checked: Arc<CheckedPrivileges>,
 }
 
@@ -203,7 +203,7 @@ impl StatementContext {
     pub(crate) fn require_to_lock(&self, relation: TableId, role: RoleId, transaction: &mut Transaction) -> Result<(), SqlError> {
         let (mut needs, latest) = (vec![], self.cell.newest_catalog());
         if role != FIRST_ROLE.0 {
-            let need = Need { role, on: RightsTarget::Relation(relation), any_of: Rights::UPDATE };
+            let need = RequiredPrivilege { role, on: RightsTarget::Relation(relation), any_of: Rights::UPDATE };
             checker(&self.cell, role, transaction.catalog(), latest.as_deref())?.check_right(need, &Columns::Any, &mut needs)?;
         }
         // The log knows no temporary relation.
@@ -241,7 +241,7 @@ fn denied(message: String) -> SqlError {
 }
 
 impl Checker<'_> {
-    fn allows(&self, need: &Need) -> bool {
+    fn allows(&self, need: &RequiredPrivilege) -> bool {
         // What the transaction itself has made or granted is in its own catalog only.
         let of_others = self.latest.filter(|latest| latest.has_target(need.on) && latest.access.roles.contains_key(&need.role));
         self.catalog.allows(need) && of_others.is_none_or(|latest| latest.allows(need))
@@ -274,7 +274,7 @@ impl Checker<'_> {
 
     fn check(&self, privilege: &Privilege, found: &mut ConfirmedPrivileges) -> Result<(), SqlError> {
         let checker = self.acting_as(privilege.role);
-        let need = Need { role: checker.role, on: privilege.on, any_of: privilege.any_of };
+        let need = RequiredPrivilege { role: checker.role, on: privilege.on, any_of: privilege.any_of };
         match (privilege.on, privilege.role) {
             (RightsTarget::Relation(id), _) => checker.check_relation(id, privilege, found),
             // A view only uses the schema, so the commit has no need of it.
@@ -287,13 +287,13 @@ impl Checker<'_> {
         let (any_of, columns, is_direct) = (privilege.any_of, &privilege.columns, privilege.role.is_none());
         // A dropped relation is reported when the statement runs.
         let Some(schema) = self.catalog.schema_of(id) else { return Ok(()) };
-        let whole = Need { role: self.role, on: RightsTarget::Relation(id), any_of };
+        let whole = RequiredPrivilege { role: self.role, on: RightsTarget::Relation(id), any_of };
         let listed = if let Columns::Each(listed) = columns { Some(listed) } else { None };
         if schema == TEMP_SCHEMA {
             // The log knows no temporary relation, so the commit has no need of it.
             self.check_right(whole, columns, &mut vec![])?;
         } else {
-            let usage = Need { role: self.role, on: RightsTarget::Schema(schema), any_of: Rights::USAGE | Rights::CREATE };
+            let usage = RequiredPrivilege { role: self.role, on: RightsTarget::Schema(schema), any_of: Rights::USAGE | Rights::CREATE };
             if is_direct && !self.allows(&usage) {
                 return Err(denied(self.catalog.denial(&usage)));
             }
@@ -305,7 +305,7 @@ impl Checker<'_> {
                 && self.catalog.tables.get(&id).is_some_and(|table| table.row_security.enabled)
             {
                 // A role that bypasses the policies must still be allowed to do so when it commits.
-                let all_rows = Need { any_of: Rights::ALL_ROWS, ..whole };
+                let all_rows = RequiredPrivilege { any_of: Rights::ALL_ROWS, ..whole };
                 found.needs.extend(self.allows(&all_rows).then_some(all_rows));
             }
         }
@@ -315,7 +315,7 @@ impl Checker<'_> {
     }
 
     /// Checks that the role has a privilege on the whole object, or else on the required columns.
-    fn check_right(&self, whole: Need, columns: &Columns, needs: &mut Vec<Need>) -> Result<(), SqlError> {
+    fn check_right(&self, whole: RequiredPrivilege, columns: &Columns, needs: &mut Vec<RequiredPrivilege>) -> Result<(), SqlError> {
         if !self.allows(&whole) {
             return self.check_columns(&whole, columns, needs);
         }
@@ -324,7 +324,7 @@ impl Checker<'_> {
     }
 
     /// Checks column privileges, for a role that lacks the privilege on the whole relation.
-    fn check_columns(&self, whole: &Need, columns: &Columns, needs: &mut Vec<Need>) -> Result<(), SqlError> {
+    fn check_columns(&self, whole: &RequiredPrivilege, columns: &Columns, needs: &mut Vec<RequiredPrivilege>) -> Result<(), SqlError> {
         let refused = || {
             let database = self.catalog.called(RightsTarget::Database(self.catalog.database)).1;
             Err(denied(match whole.any_of {
@@ -333,10 +333,10 @@ impl Checker<'_> {
             }))
         };
         let RightsTarget::Relation(id) = whole.on else { return refused() };
-        let of = |column| Need { on: RightsTarget::Column(id, column), ..*whole };
+        let of = |column| RequiredPrivilege { on: RightsTarget::Column(id, column), ..*whole };
         match columns {
             Columns::Each(columns) if !columns.is_empty() => {
-                let each: Vec<Need> = columns.iter().copied().map(of).collect();
+                let each: Vec<RequiredPrivilege> = columns.iter().copied().map(of).collect();
                 if !each.iter().all(|need| self.allows(need)) {
                     return refused();
                 }

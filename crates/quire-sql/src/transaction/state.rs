@@ -16,8 +16,9 @@ use quire_table::page_reader::PageColumns;
 use quire_table::permits::Permit;
 use quire_table::read_set::Reads;
 use quire_types::{
-    AccessChange, Catalog, CatalogChange, CommentTarget, EarlierVersions, FIRST_ROLE, Grant, Isolation, KeyAssert, LockMode, Lsn, Need,
-    Notification, Outcome, PUBLIC, Rights, RightsTarget, RoleId, SchemaDef, SequenceDef, Share, TableDef, TableId, TableView, TxnId,
+    AccessChange, Catalog, CatalogChange, CommentTarget, EarlierVersions, FIRST_ROLE, Grant, Isolation, KeyAssert, LockMode, Lsn,
+    Notification, Outcome, PUBLIC, RequiredPrivilege, Rights, RightsTarget, RoleId, SchemaDef, SequenceDef, Share, TableDef, TableId,
+    TableView, TxnId,
 };
 use sqlparser::ast::OnCommit;
 
@@ -89,7 +90,7 @@ pub(crate) struct Transaction {
     /// The role that the current statement runs as, which owns the objects that the statement creates.
     role: RoleId,
     /// The privileges that the transaction's changes required, which the commit carries to the log.
-    pub(super) needs: Vec<Need>,
+    pub(super) needs: Vec<RequiredPrivilege>,
     /// The notifications that the transaction sends when it commits.
     pub(crate) notifications: Vector<Notification>,
     /// The transaction's LISTEN and UNLISTEN commands, which take effect when it commits.
@@ -524,7 +525,7 @@ impl Transaction {
     }
 
     /// Sets the role that statements run as, and records the privileges that they required.
-    pub(crate) fn set_role_and_needs(&mut self, role: RoleId, needs: impl IntoIterator<Item = Need>) {
+    pub(crate) fn set_role_and_needs(&mut self, role: RoleId, needs: impl IntoIterator<Item = RequiredPrivilege>) {
         self.role = role;
         for need in needs {
             if !self.needs.contains(&need) {

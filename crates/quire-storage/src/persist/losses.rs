@@ -3,7 +3,7 @@
 
 use prost::Message;
 use quire_proto::v1::{self, state_record as r};
-use quire_types::{CatalogChange, Change, DatabaseChange, Event, EventKind, LogTime, Lsn, Named, RightsTarget, View};
+use quire_types::{CatalogChange, Change, DatabaseChange, Event, EventKind, LogTime, Lsn, NameAndOwner, RightsTarget, View};
 
 use super::{LoadError, key, put};
 use crate::store::{Family, OrderedStore, Write};
@@ -24,13 +24,13 @@ pub(crate) fn writes((lsn, at): (Lsn, LogTime), changes: &[Change], before: Opti
         (changes.last(), before)
     {
         let owner = before.catalog.owner_of(RightsTarget::Database(was.id));
-        let dropped = Some(Named { database: was.id, schema: String::new(), name: was.name.clone(), owner });
+        let dropped = Some(NameAndOwner { database: was.id, schema: String::new(), name: was.name.clone(), owner });
         return vec![write(Event { lsn, at, kind: EventKind::DropDatabase, dropped, ..Event::default() })];
     }
     let loss = |event: Event| {
         let rows = || Some(before?.tables.get(&event.table)?.row_count());
         match event.kind {
-            EventKind::Drop => Some(Event { deleted: rows()?, dropped: Named::table(&before?.catalog, event.table), ..event }),
+            EventKind::Drop => Some(Event { deleted: rows()?, dropped: NameAndOwner::table(&before?.catalog, event.table), ..event }),
             EventKind::Truncate => Some(Event { deleted: rows().filter(|rows| *rows > 0)?, ..event }),
             _ => Some(event).filter(|event| event.deleted >= DELETED_MIN),
         }

@@ -8,7 +8,8 @@ use quire_syntax::identifiers::{fold, missing_relation, not_a};
 use quire_syntax::statements::access::{GrantClause, GrantObjects, GrantStatement, RoleName};
 use quire_syntax::statements::routines::{RoutineKind, RoutineName};
 use quire_types::{
-    AccessChange, Catalog, ColumnId, DefaultsFor, Grant, Need, ObjectKind, PUBLIC, Rights, RightsTarget, RoleId, SchemaId, TableId,
+    AccessChange, Catalog, ColumnId, DefaultsFor, Grant, ObjectKind, PUBLIC, RequiredPrivilege, Rights, RightsTarget, RoleId, SchemaId,
+    TableId,
 };
 use sqlparser::ast::{Ident, ObjectName};
 
@@ -157,7 +158,7 @@ fn regrant(
     let by = grantor(cx, grant.by.as_ref(), current, on, rights, &catalog)?;
     let given = catalog.grantable_by(by, on, rights);
     if given.is_empty() {
-        let any = Need { role: current, on, any_of: catalog.kind_of(on).rights() };
+        let any = RequiredPrivilege { role: current, on, any_of: catalog.kind_of(on).rights() };
         if !catalog.allows(&any) {
             return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, catalog.denial(&any)));
         }

@@ -12,8 +12,8 @@ use quire_error::sqlstate;
 use quire_settings::as_of;
 use quire_types::{
     AccessChange, Catalog, CatalogChange, CommentTarget, DEFAULT_SCHEMA, DatabaseId, DefaultsFor, EventKind, FIRST_ROLE, FunctionDef,
-    Grant, Need, PUBLIC, PolicyDef, Rights, RightsTarget, RoleId, RowSecurity, SchemaDef, SchemaId, SequenceDef, TableDef, TextObject,
-    ViewDef, ViewOptions, ViewRead,
+    Grant, PUBLIC, PolicyDef, RequiredPrivilege, Rights, RightsTarget, RoleId, RowSecurity, SchemaDef, SchemaId, SequenceDef, TableDef,
+    TextObject, ViewDef, ViewOptions, ViewRead,
 };
 
 use crate::SqlError;
@@ -121,7 +121,7 @@ pub(super) async fn check_earlier_copy(
 fn check_copied_policies(cx: &StatementContext, role: RoleId, branch: &Catalog) -> Result<(), SqlError> {
     let env = SessionEnvironment::new(&cx.cell).with_catalog(Arc::new(branch.clone()));
     let is_exempt = |table: &TableDef| {
-        branch.allows(&Need { role, on: RightsTarget::Relation(table.id), any_of: Rights::OWNERSHIP | Rights::ALL_ROWS })
+        branch.allows(&RequiredPrivilege { role, on: RightsTarget::Relation(table.id), any_of: Rights::OWNERSHIP | Rights::ALL_ROWS })
     };
     for table in branch.tables.values().filter(|table| table.row_security.enabled && !is_exempt(table)) {
         for condition in table.row_security.policies.iter().flat_map(PolicyDef::exprs) {

@@ -5,7 +5,7 @@ use quire_binder::names::role_within;
 use quire_client::IfLocked;
 use quire_error::sqlstate;
 use quire_syntax::identifiers::split;
-use quire_types::{Catalog, LockMode, Need, Rights, RightsTarget, RoleId, TableId, ViewDef};
+use quire_types::{Catalog, LockMode, RequiredPrivilege, Rights, RightsTarget, RoleId, TableId, ViewDef};
 use sqlparser::ast::{Lock, LockTableMode};
 
 use crate::SqlError;
@@ -102,7 +102,8 @@ fn add_view(
         if inner.is_none() && (!catalog.tables.contains_key(&read.id) || query_of(catalog, read.id).is_some()) {
             continue;
         }
-        let need = Need { role: role_within(view, user, catalog), on: RightsTarget::Relation(read.id), any_of: rights_for(mode) };
+        let need =
+            RequiredPrivilege { role: role_within(view, user, catalog), on: RightsTarget::Relation(read.id), any_of: rights_for(mode) };
         if !catalog.allows(&need) {
             return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, catalog.denial(&need)));
         }

@@ -4,7 +4,9 @@
 //! which the statement gave values. Where policies apply to the role, no value is shown.
 
 use quire_error::{RowValues, sqlstate};
-use quire_types::{Catalog, ColumnDef, ColumnId, ConstraintKind, KeyPart, Need, Rights, RightsTarget, RoleId, TableDef, TableId};
+use quire_types::{
+    Catalog, ColumnDef, ColumnId, ConstraintKind, KeyPart, RequiredPrivilege, Rights, RightsTarget, RoleId, TableDef, TableId,
+};
 
 use crate::SqlError;
 use crate::planner::statement_context::StatementContext;
@@ -34,7 +36,7 @@ pub(crate) fn with_readable_values(cx: &StatementContext, mut error: SqlError, c
 
 impl Reader<'_> {
     fn selects(&self, on: RightsTarget) -> bool {
-        self.catalog.allows(&Need { role: self.role, on, any_of: Rights::SELECT })
+        self.catalog.allows(&RequiredPrivilege { role: self.role, on, any_of: Rights::SELECT })
     }
 
     fn failing_row(&self, table: TableId, values: &[String]) -> Option<String> {

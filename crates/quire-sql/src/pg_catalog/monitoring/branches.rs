@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use quire_client::StorageClient;
-use quire_types::{DatabaseId, EventKind, Named, Rights, RightsTarget, SegmentId};
+use quire_types::{DatabaseId, EventKind, NameAndOwner, Rights, RightsTarget, SegmentId};
 
 use crate::SqlError;
 use crate::base::errors::client_error;
@@ -23,8 +23,11 @@ pub(crate) async fn history(client: &StorageClient, cell: &ScopeCell) -> Result<
     let dropped: HashMap<_, _> = history.events.iter().filter_map(|event| Some((event.table, event.dropped.as_ref()?))).collect();
     let (may_read_all_stats, mut rows) = (may_read_all_stats(cell, &catalog), vec![]);
     for event in &history.events {
-        let named =
-            event.dropped.clone().or_else(|| Named::table(&catalog, event.table)).or_else(|| dropped.get(&event.table).copied().cloned());
+        let named = event
+            .dropped
+            .clone()
+            .or_else(|| NameAndOwner::table(&catalog, event.table))
+            .or_else(|| dropped.get(&event.table).copied().cloned());
         let Some(named) = named.filter(|named| may_read_all_stats || catalog.access.has_rights_of(role, named.owner)) else { continue };
         let mut row = Row::from([
             ("lsn", figure(event.lsn.0)),

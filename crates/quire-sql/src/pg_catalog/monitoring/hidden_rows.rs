@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use quire_types::{Catalog, DatabaseId, Need, Rights, RightsTarget};
+use quire_types::{Catalog, DatabaseId, RequiredPrivilege, Rights, RightsTarget};
 
 use crate::pg_catalog::server::{may_read_all_stats, role};
 use crate::transaction::scope::ScopeCell;
@@ -17,7 +17,7 @@ pub(super) fn databases_with_hidden_rows(cell: &ScopeCell, catalog: &Catalog) ->
         return BTreeSet::new();
     }
     let role = role(cell);
-    let lacks = |any_of, id| !catalog.allows(&Need { role, on: RightsTarget::Relation(id), any_of });
+    let lacks = |any_of, id| !catalog.allows(&RequiredPrivilege { role, on: RightsTarget::Relation(id), any_of });
     let tables = catalog.tables.values().filter(|table| table.row_security.enabled && lacks(Rights::ALL_ROWS, table.id));
     let views = catalog.views.values().filter(|view| view.options.security_barrier && lacks(Rights::OWNERSHIP, view.id));
     let schemas = tables.map(|table| table.schema).chain(views.map(|view| view.schema));

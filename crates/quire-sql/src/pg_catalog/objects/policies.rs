@@ -5,7 +5,9 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, BooleanArray};
 use datafusion::common::ScalarValue;
 
-use quire_types::{Catalog, Need, PUBLIC, PolicyCommand, PolicyDef, PolicyExpr, Rights, RightsTarget, RoleId, TableDef, TableId};
+use quire_types::{
+    Catalog, PUBLIC, PolicyCommand, PolicyDef, PolicyExpr, RequiredPrivilege, Rights, RightsTarget, RoleId, TableDef, TableId,
+};
 
 use crate::SqlError;
 use crate::pg_catalog::definitions::{self, Node};
@@ -77,7 +79,7 @@ pub(crate) fn is_active(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result
     let is_active = |id: i64| {
         let id = TableId(u32::try_from(id).ok()?);
         let table = catalog.tables.get(&id)?;
-        let need = Need { role, on: RightsTarget::Relation(id), any_of: Rights::ALL_ROWS };
+        let need = RequiredPrivilege { role, on: RightsTarget::Relation(id), any_of: Rights::ALL_ROWS };
         Some(table.row_security.enabled && !catalog.allows(&need))
     };
     Ok(Arc::new(ids.iter().map(|id| id.map(|id| is_active(id).unwrap_or(false))).collect::<BooleanArray>()))

@@ -38,7 +38,7 @@ use quire_table::join_keys::JoinKeys;
 use quire_table::page_reader::PageColumns;
 use quire_table::provider::Manifests;
 use quire_table::scan_exec::{same_scan, scan_in_order};
-use quire_types::{Need, Rights, RightsTarget};
+use quire_types::{RequiredPrivilege, Rights, RightsTarget};
 
 use crate::SqlError;
 use crate::base::builtin::DATABASE;
@@ -139,7 +139,7 @@ pub fn open_session(engine: &Arc<Engine>, options: SessionOptions) -> Result<Ses
     if !role.superuser && database.connection_limit.is_some_and(is_full) {
         return refuse(sqlstate::TOO_MANY_CONNECTIONS, format!("too many connections for database \"{}\"", database.name));
     }
-    let connects = Need { role: role.id, on: RightsTarget::Database(database.id), any_of: Rights::CONNECT };
+    let connects = RequiredPrivilege { role: role.id, on: RightsTarget::Database(database.id), any_of: Rights::CONNECT };
     let known = engine.client.known_view();
     if known.is_some_and(|view| view.catalog.access.roles.contains_key(&role.id) && !view.catalog.allows(&connects)) {
         return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("permission denied for database \"{}\"", database.name))

@@ -13,7 +13,7 @@ use quire_error::{Notice, sqlstate};
 use quire_kit::cancel;
 use quire_settings::options::SessionOptions;
 use quire_settings::settings::{Settings, SharedSettings};
-use quire_types::{FIRST_ROLE, FunctionDef, FunctionType, Need, Rights, RightsTarget, RoleId};
+use quire_types::{FIRST_ROLE, FunctionDef, FunctionType, RequiredPrivilege, Rights, RightsTarget, RoleId};
 use sqlparser::ast::Expr;
 
 use crate::SqlError;
@@ -271,7 +271,7 @@ impl Session {
             return Ok(());
         }
         let catalog = self.statement.cell.catalog();
-        let need = Need { role, on: RightsTarget::Function(function.id), any_of: Rights::EXECUTE };
+        let need = RequiredPrivilege { role, on: RightsTarget::Function(function.id), any_of: Rights::EXECUTE };
         match !catalog.has_target(need.on) || catalog.allows(&need) {
             true => Ok(()),
             false => Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, catalog.denial(&need))),

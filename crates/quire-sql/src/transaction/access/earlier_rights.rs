@@ -6,7 +6,7 @@
 
 use quire_client::PastPoint;
 use quire_error::sqlstate;
-use quire_types::{Access, Catalog, ColumnId, FunctionDef, Need, PUBLIC, Rights, RightsTarget, RoleId, TableId};
+use quire_types::{Access, Catalog, ColumnId, FunctionDef, PUBLIC, RequiredPrivilege, Rights, RightsTarget, RoleId, TableId};
 
 use crate::SqlError;
 use crate::transaction::scope::ScopeCell;
@@ -95,6 +95,6 @@ pub(crate) fn check_function(function: &FunctionDef, then: &Catalog, now: &Catal
 }
 
 pub(crate) fn redefined(on: RightsTarget, then: &Catalog) -> SqlError {
-    SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, then.denial(&Need { role: PUBLIC, on, any_of: Rights::SELECT }))
+    SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, then.denial(&RequiredPrivilege { role: PUBLIC, on, any_of: Rights::SELECT }))
         .with_detail("Only superusers may use what has been dropped or redefined since the point that is read.")
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quire_error::sqlstate;
 use quire_settings::named_role::NamedRole;
 use quire_settings::settings::EffectiveSettings;
-use quire_types::{Access, AccessChange, CatalogChange, FIRST_ROLE, Grant, Need, Rights, RightsTarget, RoleId, TableId};
+use quire_types::{Access, AccessChange, CatalogChange, FIRST_ROLE, Grant, RequiredPrivilege, Rights, RightsTarget, RoleId, TableId};
 
 use crate::SqlError;
 use crate::transaction::scope::ScopeCell;
@@ -107,7 +107,7 @@ impl ScopeCell {
     /// Fails with 42501 unless the current role has one of these privileges on the object.
     pub(crate) fn check_right(&self, on: RightsTarget, any_of: Rights) -> Result<(), SqlError> {
         let role = self.identity()?.current;
-        let (catalog, need) = (self.catalog(), Need { role, on, any_of });
+        let (catalog, need) = (self.catalog(), RequiredPrivilege { role, on, any_of });
         if role == FIRST_ROLE.0 || catalog.allows(&need) {
             Ok(())
         } else {

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use quire_error::sqlstate;
-use quire_types::{Catalog, Need, PUBLIC, PolicyDef, Rights, RightsTarget, RoleId, TableDef, TableId};
+use quire_types::{Catalog, PUBLIC, PolicyDef, RequiredPrivilege, Rights, RightsTarget, RoleId, TableDef, TableId};
 
 use crate::SqlError;
 use crate::transaction::scope::ScopeCell;
@@ -28,7 +28,7 @@ impl ScopeCell {
         }
         let (catalog, on) = (self.catalog_of_policies(table.id), RightsTarget::Relation(table.id));
         let table = catalog.tables.get(&table.id).map_or(table, Arc::as_ref);
-        if !table.row_security.enabled || catalog.allows(&Need { role, on, any_of: Rights::ALL_ROWS }) {
+        if !table.row_security.enabled || catalog.allows(&RequiredPrivilege { role, on, any_of: Rights::ALL_ROWS }) {
             return Ok(None);
         }
         if !self.settings().lock().in_force().row_security {
