@@ -18,7 +18,7 @@ use quire_error::SqlError;
 use quire_scan::{MemoryRows, OWN_BATCH_ROWS, ScanCounters};
 use quire_types::RowId;
 use quire_values::RowValue;
-use quire_values::terms::Wanted;
+use quire_values::terms::RequiredTerms;
 
 use crate::access::{AccessPath, OpenTable};
 use crate::indexes::batch_index::{BatchIndex, DeadRanks};
@@ -121,7 +121,7 @@ impl Cursor {
     }
 
     /// Starts reading the rows that may contain the wanted terms of a GIN index.
-    pub fn seek_terms(&mut self, wanted: Wanted) {
+    pub fn seek_terms(&mut self, wanted: RequiredTerms) {
         self.0.lookup.terms = Some(wanted);
         self.seek_all();
     }
@@ -129,7 +129,7 @@ impl Cursor {
     /// Starts reading the rows for which an expression or the predicate of the index fails. No other seek finds them.
     pub fn seek_failed(&mut self) {
         if self.0.lookup.index.parts().is_empty() {
-            return self.seek_terms(Wanted::Term(FAILED_KEY.to_vec()));
+            return self.seek_terms(RequiredTerms::Term(FAILED_KEY.to_vec()));
         }
         self.0.lookup.probe.set_failed();
         self.0.begin(Direction::Unordered, 1, false);

@@ -39,7 +39,7 @@ struct Reader<'a> {
 
 /// The previous token inside the braces of an array literal.
 #[derive(Clone, Copy, PartialEq)]
-enum Last {
+enum PreviousToken {
     Open,
     Item,
     CommaAfterItem,
@@ -134,36 +134,36 @@ impl Reader<'_> {
         let (mut levels, mut items) = (Levels::default(), vec![]);
         self.rest = &self.rest[1..];
         levels.depth = 1;
-        let mut last = Last::Open;
+        let mut last = PreviousToken::Open;
         while levels.depth > 0 {
             quire_kit::cancel::checkpoint();
             self.rest = self.rest.trim_start_matches(is_blank);
             let next = self.rest.chars().next().ok_or_else(|| self.ended())?;
             last = match (next, last) {
-                ('{', Last::Open | Last::CommaAfterClose) => {
+                ('{', PreviousToken::Open | PreviousToken::CommaAfterClose) => {
                     levels.open()?;
-                    Last::Open
+                    PreviousToken::Open
                 }
-                ('}', Last::Item | Last::Close) => {
+                ('}', PreviousToken::Item | PreviousToken::Close) => {
                     levels.close().ok_or_else(|| self.uneven())?;
-                    Last::Close
+                    PreviousToken::Close
                 }
-                ('}', Last::Open) if levels.depth == 1 => {
+                ('}', PreviousToken::Open) if levels.depth == 1 => {
                     levels.depth = 0;
-                    Last::Close
+                    PreviousToken::Close
                 }
-                (c, Last::Item) if c == self.delimiter => Last::CommaAfterItem,
-                (c, Last::Close) if c == self.delimiter => Last::CommaAfterClose,
+                (c, PreviousToken::Item) if c == self.delimiter => PreviousToken::CommaAfterItem,
+                (c, PreviousToken::Close) if c == self.delimiter => PreviousToken::CommaAfterClose,
                 (c, _) if matches!(c, '{' | '}') || c == self.delimiter => return Err(self.unexpected(next)),
-                (_, Last::Open | Last::CommaAfterItem) => {
+                (_, PreviousToken::Open | PreviousToken::CommaAfterItem) => {
                     items.push(self.item()?);
                     levels.add_item().ok_or_else(|| self.uneven())?;
-                    Last::Item
+                    PreviousToken::Item
                 }
                 ('\\', _) => return Err(self.unexpected(next)),
                 _ => return Err(self.malformed("Unexpected array element.")),
             };
-            if last != Last::Item {
+            if last != PreviousToken::Item {
                 self.rest = &self.rest[1..];
             }
         }

@@ -55,7 +55,7 @@ impl Scheme {
 
 /// The index terms that a value must contain for a condition to be true.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Wanted {
+pub enum RequiredTerms {
     /// The value must contain this term.
     Term(Vec<u8>),
     /// The value must contain a term with this prefix.
@@ -63,23 +63,23 @@ pub enum Wanted {
     /// The value must contain at least this many of these terms, and always at least one.
     AtLeast(usize, Vec<Vec<u8>>),
     /// The value must meet all of these term requirements.
-    All(Vec<Wanted>),
+    All(Vec<RequiredTerms>),
     /// The value must meet at least one of these term requirements.
-    Any(Vec<Wanted>),
+    Any(Vec<RequiredTerms>),
 }
 
-impl Wanted {
+impl RequiredTerms {
     /// The empty requirement, for a condition that may be true of any value.
-    pub const ANYTHING: Wanted = Wanted::All(vec![]);
+    pub const ANYTHING: RequiredTerms = RequiredTerms::All(vec![]);
     /// The requirement that no value meets, for a condition that is never true.
-    pub const NOTHING: Wanted = Wanted::Any(vec![]);
+    pub const NOTHING: RequiredTerms = RequiredTerms::Any(vec![]);
 
     /// Whether the requirement excludes some values, so that an index search helps.
     pub fn narrows(&self) -> bool {
         match self {
-            Wanted::Term(_) | Wanted::Prefix(_) | Wanted::AtLeast(..) => true,
-            Wanted::All(parts) => parts.iter().any(Wanted::narrows),
-            Wanted::Any(parts) => parts.iter().all(Wanted::narrows),
+            RequiredTerms::Term(_) | RequiredTerms::Prefix(_) | RequiredTerms::AtLeast(..) => true,
+            RequiredTerms::All(parts) => parts.iter().any(RequiredTerms::narrows),
+            RequiredTerms::Any(parts) => parts.iter().all(RequiredTerms::narrows),
         }
     }
 }

@@ -12,7 +12,7 @@ use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use quire_types::{SqlType, list_items, page_checksum};
 use quire_values::hstore::{Pair, pairs};
 use quire_values::json::{Path, terms};
-use quire_values::terms::{Scheme, Wanted};
+use quire_values::terms::{RequiredTerms, Scheme};
 use quire_values::text_search::{Query, Vector};
 
 use crate::functions::base::array_arguments::{Paths, arrays_of};
@@ -52,19 +52,19 @@ pub fn each_term(scheme: Scheme, values: &ArrayRef, take: &mut dyn FnMut(usize, 
 
 /// Returns the terms that an indexed value must have for `operator` to be true of that value and the first row of `operand`. `threshold` is
 /// the similarity threshold of a pg_trgm operator.
-pub fn wanted_terms(scheme: Scheme, operator: &str, indexed_is_left: bool, operand: &ArrayRef, threshold: Option<f64>) -> Wanted {
+pub fn wanted_terms(scheme: Scheme, operator: &str, indexed_is_left: bool, operand: &ArrayRef, threshold: Option<f64>) -> RequiredTerms {
     match () {
-        () if !scheme.answers(operator, indexed_is_left) => Wanted::ANYTHING,
-        () if operand.logical_nulls().is_some_and(|nulls| nulls.is_null(0)) => Wanted::NOTHING,
+        () if !scheme.answers(operator, indexed_is_left) => RequiredTerms::ANYTHING,
+        () if operand.logical_nulls().is_some_and(|nulls| nulls.is_null(0)) => RequiredTerms::NOTHING,
         // The condition itself reports an operand that cannot be read.
-        () => try_wanted(scheme, operator, indexed_is_left, &operand.slice(0, 1), threshold).unwrap_or(Wanted::ANYTHING),
+        () => try_wanted(scheme, operator, indexed_is_left, &operand.slice(0, 1), threshold).unwrap_or(RequiredTerms::ANYTHING),
     }
 }
 
-fn try_wanted(scheme: Scheme, operator: &str, indexed_is_left: bool, operand: &ArrayRef, threshold: Option<f64>) -> Option<Wanted> {
+fn try_wanted(scheme: Scheme, operator: &str, indexed_is_left: bool, operand: &ArrayRef, threshold: Option<f64>) -> Option<RequiredTerms> {
     let texts = Some(operand).filter(|operand| operand.data_type().is_string()).and_then(|text| cast(text, &DataType::Utf8View).ok());
     let text = texts.as_ref().map(|texts| texts.as_string_view().value(0));
-    let having = |key: &str| if scheme == Scheme::Document { terms::having(key) } else { Wanted::Term(key.into()) };
+    let having = |key: &str| if scheme == Scheme::Document { terms::having(key) } else { RequiredTerms::Term(key.into()) };
     let keys = || {
         let mut keys = Paths::of(operand).ok()?;
         Some(keys.at(0).ok()??.iter().flatten().map(|key| having(key)).collect())
@@ -74,9 +74,9 @@ fn try_wanted(scheme: Scheme, operator: &str, indexed_is_left: bool, operand: &A
         (Scheme::Lexemes, _) => Query::read(text?).ok()?.wanted(),
         (Scheme::Trigrams, _) => trigram_terms::wanted(operator, text?, threshold),
         (_, "?") => having(text?),
-        (_, "?|") => Wanted::Any(keys()?),
-        (_, "?&") => Wanted::All(keys()?),
-        (Scheme::Pairs, _) => Wanted::All(pairs(text?).iter().map(|pair| Wanted::Term(pair_term(pair).into())).collect()),
+        (_, "?|") => RequiredTerms::Any(keys()?),
+        (_, "?&") => RequiredTerms::All(keys()?),
+        (Scheme::Pairs, _) => RequiredTerms::All(pairs(text?).iter().map(|pair| RequiredTerms::Term(pair_term(pair).into())).collect()),
         (Scheme::Document, "@?") => terms::finding(&Path::parse(text?).ok()?.root),
         (Scheme::Document, "@@") => terms::matching(&Path::parse(text?).ok()?.root),
         (Scheme::Document, _) => terms::containing(text?),
@@ -115,23 +115,23 @@ fn item_terms(items: &ArrayRef) -> Result<Vec<Option<u64>>> {
     })
 }
 
-fn wanted_items(item: &DataType, operator: &str, indexed_is_left: bool, operand: &ArrayRef) -> Option<Wanted> {
+fn wanted_items(item: &DataType, operator: &str, indexed_is_left: bool, operand: &ArrayRef) -> Option<RequiredTerms> {
     let items = || asked_for(&arrays_of(Some(operand).filter(|array| array.data_type().is_nested())?).ok()?.lists.value(0), item);
     Some(match (operator, indexed_is_left) {
-        ("= ANY", _) => Wanted::Any(asked_for(operand, item)?),
-        ("&&", _) => Wanted::Any(items()?),
-        ("<@", true) | ("@>", false) => Wanted::Any(vec![Wanted::Any(items()?), Wanted::Term(NO_ITEMS.into())]),
-        _ => Wanted::All(items()?),
+        ("= ANY", _) => RequiredTerms::Any(asked_for(operand, item)?),
+        ("&&", _) => RequiredTerms::Any(items()?),
+        ("<@", true) | ("@>", false) => RequiredTerms::Any(vec![RequiredTerms::Any(items()?), RequiredTerms::Term(NO_ITEMS.into())]),
+        _ => RequiredTerms::All(items()?),
     })
 }
 
 /// Returns the index terms of constants as elements of the type `item`; `None` if the comparison would be made in another type.
-fn asked_for(constants: &ArrayRef, item: &DataType) -> Option<Vec<Wanted>> {
+fn asked_for(constants: &ArrayRef, item: &DataType) -> Option<Vec<RequiredTerms>> {
     let given = constants.data_type();
     let is_alike = given == item || given.is_integer() && item.is_integer() || given.is_string() && item.is_string();
     let exactly = CastOptions { safe: false, ..CastOptions::default() };
     let constants = if is_alike { cast_with_options(constants, item, &exactly).ok()? } else { return None };
-    Some(item_terms(&constants).ok()?.into_iter().flatten().map(|term| Wanted::Term(term.to_be_bytes().into())).collect())
+    Some(item_terms(&constants).ok()?.into_iter().flatten().map(|term| RequiredTerms::Term(term.to_be_bytes().into())).collect())
 }
 
 type Operand = Arc<dyn PhysicalExpr>;
@@ -146,17 +146,17 @@ pub struct IndexedExpression<'a> {
 
 impl IndexedExpression<'_> {
     /// Returns the terms that the indexed value must have in every row that satisfies `condition`.
-    pub fn wanted(&self, condition: &Operand) -> Wanted {
+    pub fn wanted(&self, condition: &Operand) -> RequiredTerms {
         if let Some(binary) = condition.downcast_ref::<BinaryExpr>().filter(|binary| binary.op().is_logic_operator()) {
             let sides = vec![self.wanted(binary.left()), self.wanted(binary.right())];
-            return if *binary.op() == Operator::And { Wanted::All(sides) } else { Wanted::Any(sides) };
+            return if *binary.op() == Operator::And { RequiredTerms::All(sides) } else { RequiredTerms::Any(sides) };
         }
-        let Some((operator, left, right)) = self.operation(condition) else { return Wanted::ANYTHING };
+        let Some((operator, left, right)) = self.operation(condition) else { return RequiredTerms::ANYTHING };
         let wanted = [(left, right, true), (right, left, false)].into_iter().find_map(|(indexed, other, is_left)| {
             let operand = other.downcast_ref::<Literal>().filter(|_| self.has_terms_of(indexed))?.value().to_array().ok()?;
             Some(wanted_terms(self.scheme, operator, is_left, &operand, threshold_of(condition)))
         });
-        wanted.unwrap_or(Wanted::ANYTHING)
+        wanted.unwrap_or(RequiredTerms::ANYTHING)
     }
 
     /// Whether the index has the terms of an operand. Trigrams have no case, and ILIKE arrives as LIKE over `lower()`.

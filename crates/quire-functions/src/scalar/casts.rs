@@ -2,7 +2,7 @@
 
 use quire_types::SqlType::{self, Bool, Char, Enum, Exact, Float4, Float8, Int2, Int4, Int8, Json, Jsonb, Numeric, Text, Uuid, Varchar};
 use quire_types::TypeId;
-use quire_values::exact::{Cut, nearest_float};
+use quire_values::exact::{RoundingMode, nearest_float};
 use quire_values::{LazyTimeContext, RowValue, Style, characters, json};
 
 use super::datetime;
@@ -35,7 +35,7 @@ pub(super) fn cast(from: SqlType, to: SqlType, time_context: LazyTimeContext<'_>
             unary(move |value| RowValue::of_short(value.as_short()?.within(precision.into(), scale.into())?))
         }
         (Numeric { .. } | Exact(_), Int2 | Int4 | Int8) => {
-            unary(move |value| RowValue::checked_int(value.as_short()?.cut(0, Cut::Round)?.unscaled.try_into().ok()?, to))
+            unary(move |value| RowValue::checked_int(value.as_short()?.cut(0, RoundingMode::Round)?.unscaled.try_into().ok()?, to))
         }
         (Numeric { .. } | Exact(_), Float8) => unary(|value| nearest_float(value.as_short()?).map(RowValue::Float)),
         (Float4 | Float8, Int2 | Int4 | Int8) => unary(move |value| {

@@ -2,7 +2,7 @@
 
 use quire_types::SqlType::{self, Exact, Float4, Float8, Int2, Int4, Int8, Numeric};
 use quire_values::RowValue;
-use quire_values::exact::{Cut, Short};
+use quire_values::exact::{RoundingMode, ShortNumeric};
 
 use super::form::{FormCall, MakeForm, ScalarForm, binary, lenient, strict, unary};
 
@@ -21,7 +21,7 @@ pub(super) fn operator(name: &str, operands: &[SqlType], ty: SqlType) -> Option<
         (_, [Numeric { .. } | Exact(_), Numeric { .. } | Exact(_)]) => of_numerics(name),
         ("-", [Int2 | Int4 | Int8]) => unary(move |x| RowValue::checked_int(x.as_int()?.checked_neg()?, ty)),
         ("-", [Float4 | Float8]) => unary(move |x| float(-x.as_float()?, ty, true)),
-        ("-", [Numeric { .. } | Exact(_)]) => unary(|x| RowValue::of_short(Short::whole(0).subtract(x.as_short()?)?)),
+        ("-", [Numeric { .. } | Exact(_)]) => unary(|x| RowValue::of_short(ShortNumeric::whole(0).subtract(x.as_short()?)?)),
         _ => None,
     }
 }
@@ -59,12 +59,12 @@ fn of_floats(name: &str, ty: SqlType) -> Option<ScalarForm> {
 }
 
 fn of_numerics(name: &str) -> Option<ScalarForm> {
-    let step: fn(Short, Short) -> Option<Short> = match name {
-        "+" => Short::add,
-        "-" => Short::subtract,
-        "*" => Short::multiply,
-        "/" => Short::divide,
-        "%" => Short::remainder,
+    let step: fn(ShortNumeric, ShortNumeric) -> Option<ShortNumeric> = match name {
+        "+" => ShortNumeric::add,
+        "-" => ShortNumeric::subtract,
+        "*" => ShortNumeric::multiply,
+        "/" => ShortNumeric::divide,
+        "%" => ShortNumeric::remainder,
         _ => return None,
     };
     binary(move |a, b| RowValue::of_short(step(a.as_short()?, b.as_short()?)?))
@@ -76,10 +76,10 @@ pub(super) const FUNCTIONS: &[(&str, MakeForm)] = &[
     ("mod", |call| operator("%", call.arguments, call.result)),
     ("power pow", |call| operator("^", call.arguments, call.result)),
     ("abs", absolute),
-    ("floor", |call| rounding(call, f64::floor, Cut::Floor)),
-    ("ceil ceiling", |call| rounding(call, f64::ceil, Cut::Ceil)),
-    ("trunc", |call| rounding(call, f64::trunc, Cut::Truncate)),
-    ("round", |call| rounding(call, f64::round_ties_even, Cut::Round)),
+    ("floor", |call| rounding(call, f64::floor, RoundingMode::Floor)),
+    ("ceil ceiling", |call| rounding(call, f64::ceil, RoundingMode::Ceil)),
+    ("trunc", |call| rounding(call, f64::trunc, RoundingMode::Truncate)),
+    ("round", |call| rounding(call, f64::round_ties_even, RoundingMode::Round)),
     ("sqrt", |call| of_float(call, f64::sqrt, true)),
     ("ln", |call| of_float(call, f64::ln, true)),
     ("exp", |call| of_float(call, f64::exp, false)),
@@ -98,7 +98,7 @@ fn absolute(call: &FormCall<'_>) -> Option<ScalarForm> {
         [Int2 | Int4 | Int8] => unary(move |x| RowValue::checked_int(x.as_int()?.checked_abs()?, ty)),
         [Numeric { .. } | Exact(_)] => unary(|x| {
             let number = x.as_short()?;
-            RowValue::of_short(Short { unscaled: number.unscaled.checked_abs()?, ..number })
+            RowValue::of_short(ShortNumeric { unscaled: number.unscaled.checked_abs()?, ..number })
         }),
         _ => of_float(call, f64::abs, true),
     }
@@ -111,7 +111,7 @@ fn of_float(call: &FormCall<'_>, step: fn(f64) -> f64, may_be_zero: bool) -> Opt
 }
 
 /// Returns the scalar form of a function that rounds a float by `step` and a numeric by `cut`.
-fn rounding(call: &FormCall<'_>, step: fn(f64) -> f64, cut: Cut) -> Option<ScalarForm> {
+fn rounding(call: &FormCall<'_>, step: fn(f64) -> f64, cut: RoundingMode) -> Option<ScalarForm> {
     let ([Numeric { .. } | Exact(_)] | [Numeric { .. } | Exact(_), Int4]) = call.arguments else { return of_float(call, step, true) };
     strict(move |values| RowValue::of_short(values[0].as_short()?.cut(values.get(1).map_or(Some(0), |scale| scale.as_int())?, cut)?))
 }

@@ -13,7 +13,7 @@ use quire_scan::{IndexSearch, ScanError, SeekTarget};
 use quire_segment::unpack;
 use quire_types::{ColumnDef, ROW_ID_COLUMN, SqlType, concatenated};
 use quire_values::RowValue;
-use quire_values::terms::Wanted;
+use quire_values::terms::RequiredTerms;
 
 use crate::access::TableAccess;
 use crate::indexes::key_range::KeyRange;
@@ -190,7 +190,7 @@ impl<'a> SpanSearch<'a> {
     }
 
     /// Returns the ascending positions in the segment of the span's rows that may contain the wanted terms.
-    pub(crate) async fn with_terms(&mut self, wanted: Wanted) -> Result<Vec<u32>, SqlError> {
+    pub(crate) async fn with_terms(&mut self, wanted: RequiredTerms) -> Result<Vec<u32>, SqlError> {
         self.lookup.terms = Some(wanted);
         self.lookup.probe.set(&[], &KeyRange::ALL)?;
         let mut walk = self.open().await?;

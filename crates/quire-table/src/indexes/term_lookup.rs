@@ -10,7 +10,7 @@ use quire_error::SqlError;
 use quire_functions::functions::{IndexedExpression, members_contained};
 use quire_scan::{IndexSearch, RowFinder, ScanError};
 use quire_types::SegmentId;
-use quire_values::terms::Wanted;
+use quire_values::terms::RequiredTerms;
 
 use crate::access::TableAccess;
 use crate::indexes::computed_lookup::{index_for, is_same};
@@ -23,7 +23,7 @@ pub(crate) struct TermLookup {
     name: String,
     access: Arc<TableAccess>,
     index: Arc<Index>,
-    wanted: Wanted,
+    wanted: RequiredTerms,
     /// Whether the filters are fast without the index, thanks to [member columns](members_contained).
     has_quick_filters: bool,
     /// The positions found in the last span, with its segment and first row. A scan asks for each row group of a span in turn.
@@ -47,13 +47,13 @@ impl TermLookup {
             Ok(Some(conditions)) => !conditions.contains(filter),
             _ => false,
         };
-        let wanted = Wanted::All(wanted);
+        let wanted = RequiredTerms::All(wanted);
         Some(TermLookup {
             name: table.constraints[form.ordinal as usize].name.clone(),
             access: access.clone(),
             index: index_for(access, form, filters)?,
             // The filters decide whether a row whose terms have failed is an error.
-            wanted: if form.may_fail { Wanted::Any(vec![wanted, Wanted::Term(FAILED_KEY.to_vec())]) } else { wanted },
+            wanted: if form.may_fail { RequiredTerms::Any(vec![wanted, RequiredTerms::Term(FAILED_KEY.to_vec())]) } else { wanted },
             has_quick_filters: answered.iter().all(is_quick),
             last: Mutex::default(),
         })

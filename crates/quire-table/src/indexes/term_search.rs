@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use quire_segment::{Block, Run, key_successor};
-use quire_values::terms::Wanted;
+use quire_values::terms::RequiredTerms;
 
 /// Among terms that are all required, a term is not read if it has this many times the rows of the rarest: rechecking the rows is faster.
 const COMMON_FACTOR: usize = 16;
@@ -22,7 +22,7 @@ enum Node {
 
 impl TermSearch {
     /// Plans the search for the wanted terms in a run. Returns `None` if any row may match.
-    pub(crate) fn new(run: &Run, wanted: &Wanted) -> Option<TermSearch> {
+    pub(crate) fn new(run: &Run, wanted: &RequiredTerms) -> Option<TermSearch> {
         let (root, mut leaves) = (Node::of(run, wanted)?, vec![]);
         root.add_leaves(&mut leaves);
         leaves.sort_unstable();
@@ -62,7 +62,7 @@ impl TermSearch {
 
 impl Node {
     #[recursive::recursive]
-    fn of(run: &Run, wanted: &Wanted) -> Option<Node> {
+    fn of(run: &Run, wanted: &RequiredTerms) -> Option<Node> {
         let terms = |low: &[u8], high: Vec<u8>| {
             let leaves = run.leaves(low, &high);
             Node::Terms { low: low.to_vec(), high, rows: run.entries(leaves.clone()), leaves }
@@ -70,15 +70,15 @@ impl Node {
         let one = |term: &Vec<u8>| terms(term, [term.as_slice(), &[0]].concat());
         let several = |count: usize, parts: Vec<Node>| Node::AtLeast { count, rows: parts.iter().map(Node::rows).sum(), parts };
         Some(match wanted {
-            Wanted::Term(term) => one(term),
-            Wanted::Prefix(prefix) => {
+            RequiredTerms::Term(term) => one(term),
+            RequiredTerms::Prefix(prefix) => {
                 let mut high = prefix.clone();
                 key_successor(&mut high);
                 terms(prefix, high)
             }
-            Wanted::Any(parts) => several(1, parts.iter().map(|part| Node::of(run, part)).collect::<Option<_>>()?),
-            Wanted::AtLeast(count, terms) => several(*count, terms.iter().map(one).collect()),
-            Wanted::All(parts) => {
+            RequiredTerms::Any(parts) => several(1, parts.iter().map(|part| Node::of(run, part)).collect::<Option<_>>()?),
+            RequiredTerms::AtLeast(count, terms) => several(*count, terms.iter().map(one).collect()),
+            RequiredTerms::All(parts) => {
                 let mut parts: Vec<Node> = parts.iter().filter_map(|part| Node::of(run, part)).collect();
                 let rows = parts.iter().map(Node::rows).min()?;
                 // A root counts rows by leaves, so it cannot tell that a term within one or two of them is common.

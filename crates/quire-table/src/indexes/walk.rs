@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use quire_error::SqlError;
 use quire_scan::MemoryRows;
 use quire_segment::{Block, KEY_BYTES_MAX, Leaf, Run};
-use quire_values::terms::Wanted;
+use quire_values::terms::RequiredTerms;
 
 use crate::access::OpenTable;
 use crate::indexes::batch_index::{BatchIndex, DeadRanks};
@@ -22,7 +22,7 @@ pub(crate) struct Lookup {
     pub(crate) index: Arc<Index>,
     pub(crate) probe: Probe,
     /// The terms that are sought, if the index is a GIN index.
-    pub(crate) terms: Option<Wanted>,
+    pub(crate) terms: Option<RequiredTerms>,
     pub(crate) reader: RowReader,
     /// The page of row ids that was used last.
     pub(crate) ids: Option<Window>,

@@ -13,7 +13,7 @@
 //! and differ only in the last two bytes.
 
 use super::words::{DIGITS_MAX, TENS, digit_count, power_of_ten, signed};
-use super::{SCALE_MAX, Short, ValueError, WHOLE_DIGITS_MAX, overflow};
+use super::{SCALE_MAX, ShortNumeric, ValueError, WHOLE_DIGITS_MAX, overflow};
 
 const NEGATIVE_INFINITY: u8 = 0x10;
 const ZERO: u8 = 0x80;
@@ -127,12 +127,12 @@ const WORD_PAIRS: usize = 8;
 /// The maximum number of digit pairs of a 128-bit number, which come from three 64-bit words.
 const SHORT_PAIRS: usize = 3 * WORD_PAIRS;
 
-impl Short {
+impl ShortNumeric {
     /// Decodes a stored numeric. Returns `None` unless it is finite and fits into 128 bits.
-    pub fn read(bytes: &[u8]) -> Option<Short> {
+    pub fn read(bytes: &[u8]) -> Option<ShortNumeric> {
         let [key @ .., high, low] = bytes else { return None };
         let scale = usize::from(u16::from_be_bytes([*high, *low]));
-        let [a, b, c, pairs @ .., _] = key else { return matches!(key, [ZERO]).then_some(Short { unscaled: 0, scale }) };
+        let [a, b, c, pairs @ .., _] = key else { return matches!(key, [ZERO]).then_some(ShortNumeric { unscaled: 0, scale }) };
         if pairs.len() > DIGITS_MAX / 2 {
             return None;
         }
@@ -147,7 +147,7 @@ impl Short {
             -1 => TENS[1].div_rem(digits).0,
             zeros => digits.checked_mul(power_of_ten(usize::try_from(zeros).ok()?)?)?,
         };
-        Some(Short { unscaled: signed(magnitude, *a < ZERO)?, scale })
+        Some(ShortNumeric { unscaled: signed(magnitude, *a < ZERO)?, scale })
     }
 
     /// Appends the numeric's stored form.

@@ -6,7 +6,7 @@ use arrow::array::{ArrayRef, LargeBinaryArray, NullBufferBuilder};
 use arrow::buffer::{Buffer, OffsetBuffer};
 use arrow::datatypes::DataType;
 
-use super::{Decimal, Exact, Short, Sum, ValueError, canonical};
+use super::{Decimal, Exact, ShortNumeric, Sum, ValueError, canonical};
 
 /// The initial buffer capacity for each row of a numeric column, which fits a quotient of twenty digits.
 const VALUE_BYTES: usize = 16;
@@ -36,7 +36,7 @@ impl Column {
     }
 
     #[inline]
-    pub fn push_short(&mut self, value: Short) {
+    pub fn push_short(&mut self, value: ShortNumeric) {
         value.write(&mut self.bytes);
         self.end_row(true);
     }

@@ -9,22 +9,22 @@ use quire_error::sqlstate;
 use quire_types::{Digits, SqlType};
 
 use super::words::TENS;
-use super::{Column, Cut, Decimal, Exact, Short, Sign, ValueError, parse};
+use super::{Column, Decimal, Exact, RoundingMode, ShortNumeric, Sign, ValueError, parse};
 use crate::numeric::{parse_decimal, parse_float, parse_int};
 
 /// Converts a column of any number type to numerics, rounded to `digits` if given. Returns `None` if the column does not hold numbers.
 pub fn from_numbers(array: &ArrayRef, digits: Option<Digits>) -> Option<Result<ArrayRef, ValueError>> {
     let of_shorts =
-        |short: &dyn Fn(usize) -> Short| built(array, digits, &|row| Some(short(row)), &|row| Ok(Exact::from(short(row)).decimal()));
+        |short: &dyn Fn(usize) -> ShortNumeric| built(array, digits, &|row| Some(short(row)), &|row| Ok(Exact::from(short(row)).decimal()));
     Some(match array.data_type() {
         DataType::LargeBinary if digits.is_none() => Ok(array.clone()),
         DataType::LargeBinary => {
             let values = array.as_binary::<i64>();
-            built(array, digits, &|row| Short::read(values.value(row)), &|row| Ok(Decimal::read(values.value(row))))
+            built(array, digits, &|row| ShortNumeric::read(values.value(row)), &|row| Ok(Decimal::read(values.value(row))))
         }
         DataType::Decimal128(_, scale) => {
             let values = array.as_primitive::<Decimal128Type>().values();
-            of_shorts(&|row| Short { unscaled: values[row], scale: (*scale).max(0) as usize })
+            of_shorts(&|row| ShortNumeric { unscaled: values[row], scale: (*scale).max(0) as usize })
         }
         DataType::Decimal256(_, scale) => {
             let values = array.as_primitive::<Decimal256Type>().values();
@@ -43,7 +43,7 @@ pub fn from_numbers(array: &ArrayRef, digits: Option<Digits>) -> Option<Result<A
         ty if ty.is_integer() => {
             let integers = cast(array, &DataType::Int64).ok()?;
             let values = integers.as_primitive::<Int64Type>().values();
-            of_shorts(&|row| Short::whole(values[row]))
+            of_shorts(&|row| ShortNumeric::whole(values[row]))
         }
         _ => return None,
     })
@@ -66,10 +66,10 @@ fn of_float(value: f64, shown: String) -> Result<Decimal, ValueError> {
 fn built(
     array: &ArrayRef,
     digits: Option<Digits>,
-    short: &dyn Fn(usize) -> Option<Short>,
+    short: &dyn Fn(usize) -> Option<ShortNumeric>,
     long: &dyn Fn(usize) -> Result<Decimal, ValueError>,
 ) -> Result<ArrayRef, ValueError> {
-    let fitted = |value: Short| digits.map_or(Some(value), |digits| value.within(digits.precision.into(), digits.scale.into()));
+    let fitted = |value: ShortNumeric| digits.map_or(Some(value), |digits| value.within(digits.precision.into(), digits.scale.into()));
     let (mut column, nulls) = (Column::with_capacity(array.len()), array.nulls());
     for row in 0..array.len() {
         if nulls.is_some_and(|nulls| nulls.is_null(row)) {
@@ -97,7 +97,7 @@ pub(crate) fn to_numbers(values: &LargeBinaryArray, to: SqlType) -> Result<Array
             Arc::new(values.iter().map(|value| value.map(one).transpose()).collect::<Result<Float32Array, _>>()?)
         }
         SqlType::Float8 => {
-            let one = |bytes: &[u8]| match Short::read(bytes).and_then(nearest_float) {
+            let one = |bytes: &[u8]| match ShortNumeric::read(bytes).and_then(nearest_float) {
                 Some(float) => Ok(float),
                 None => parse_float(&text(&Decimal::read(bytes)), to, f64::NAN),
             };
@@ -105,7 +105,7 @@ pub(crate) fn to_numbers(values: &LargeBinaryArray, to: SqlType) -> Result<Array
         }
         SqlType::Numeric { precision, scale } => {
             let digits = Some(Digits { precision: precision.into(), scale: scale.into() });
-            let one = |bytes: &[u8]| match Short::read(bytes).and_then(|value| value.within(precision.into(), scale.into())) {
+            let one = |bytes: &[u8]| match ShortNumeric::read(bytes).and_then(|value| value.within(precision.into(), scale.into())) {
                 Some(value) => Ok(value.unscaled),
                 None => parse_decimal(text(&Decimal::read(bytes).within(digits)?).as_bytes(), precision, scale),
             };
@@ -124,14 +124,14 @@ fn text(value: &Decimal) -> String {
 
 /// Converts a decimal to the nearest float by one division. Returns `None` unless a float holds both operands exactly, which makes the
 /// rounding correct.
-pub fn nearest_float(value: Short) -> Option<f64> {
+pub fn nearest_float(value: ShortNumeric) -> Option<f64> {
     let (unscaled, power) = (value.unscaled, TENS.get(value.scale)?.value);
     let are_exact = unscaled.unsigned_abs().max(power) <= (1 << f64::MANTISSA_DIGITS);
     are_exact.then_some(unscaled as i64 as f64 / power as i64 as f64)
 }
 
 fn integer(bytes: &[u8], to: SqlType) -> Result<i64, ValueError> {
-    if let Some(rounded) = Short::read(bytes).and_then(|value| value.cut(0, Cut::Round)) {
+    if let Some(rounded) = ShortNumeric::read(bytes).and_then(|value| value.cut(0, RoundingMode::Round)) {
         return i64::try_from(rounded.unscaled).map_err(|_| ValueError::number_out_of_range(to));
     }
     let value = Decimal::read(bytes);

@@ -19,7 +19,7 @@ const FACTORIAL_MAX: i64 = 32_177;
 
 /// The rounding mode for reducing a number's scale.
 #[derive(Clone, Copy, PartialEq)]
-pub enum Cut {
+pub enum RoundingMode {
     /// Rounds half away from zero.
     Round,
     Truncate,
@@ -131,7 +131,7 @@ impl Finite {
     }
 
     /// Rounds the number to `scale` in the given mode. A negative scale rounds to tens, hundreds and so on.
-    pub fn cut(&self, scale: i64, cut: Cut) -> Finite {
+    pub fn cut(&self, scale: i64, cut: RoundingMode) -> Finite {
         let scale = scale.clamp(-(WHOLE_DIGITS_MAX as i64), SCALE_MAX as i64);
         let fewer = self.scale as i64 - scale;
         if fewer <= 0 {
@@ -139,12 +139,12 @@ impl Finite {
         }
         let size = ten(fewer as usize);
         let whole = match cut {
-            Cut::Round => super::arithmetic::rounded_quotient(self.unscaled.clone(), &size),
-            Cut::Truncate | Cut::Floor | Cut::Ceil => {
+            RoundingMode::Round => super::arithmetic::rounded_quotient(self.unscaled.clone(), &size),
+            RoundingMode::Truncate | RoundingMode::Floor | RoundingMode::Ceil => {
                 let (quotient, rest) = (&self.unscaled / &size, &self.unscaled % &size);
                 match cut {
-                    Cut::Floor if rest < IBig::ZERO => quotient - 1,
-                    Cut::Ceil if rest > IBig::ZERO => quotient + 1,
+                    RoundingMode::Floor if rest < IBig::ZERO => quotient - 1,
+                    RoundingMode::Ceil if rest > IBig::ZERO => quotient + 1,
                     _ => quotient,
                 }
             }
@@ -155,7 +155,7 @@ impl Finite {
 }
 
 impl Exact {
-    pub fn cut(&self, scale: i64, cut: Cut) -> Exact {
+    pub fn cut(&self, scale: i64, cut: RoundingMode) -> Exact {
         match self {
             Exact::Finite(number) => Exact::Finite(number.cut(scale, cut)),
             special => special.clone(),
@@ -172,7 +172,7 @@ impl Exact {
 
     pub fn trimmed(&self) -> Exact {
         match self {
-            Exact::Finite(number) => Exact::Finite(number.cut(number.needed_scale() as i64, Cut::Truncate)),
+            Exact::Finite(number) => Exact::Finite(number.cut(number.needed_scale() as i64, RoundingMode::Truncate)),
             special => special.clone(),
         }
     }
@@ -357,7 +357,7 @@ impl Exact {
     /// is rounded, so a number just below a boundary may fall above it.
     pub fn part_of(&self, low: &Exact, high: &Exact, count: i32) -> i64 {
         let part = self.subtract(low).multiply(&Exact::whole(count)).divide(&high.subtract(low));
-        match part.map(|part| part.cut(0, Cut::Floor)) {
+        match part.map(|part| part.cut(0, RoundingMode::Floor)) {
             Ok(Exact::Finite(part)) => i64::try_from(&part.unscaled).unwrap_or_default(),
             _ => 0,
         }

@@ -1,7 +1,7 @@
 //! Arbitrary-precision numerics: the values of `numeric` columns without a precision, and all values that do not fit into 128 bits.
 //!
 //! A value is stored as bytes that sort as the numbers do, followed by its scale ([`bytes`]). Parsing and formatting only move digits. For
-//! arithmetic, a value becomes an integer and a scale: [`Short`] if the integer fits into 128 bits, and otherwise [`Exact`].
+//! arithmetic, a value becomes an integer and a scale: [`ShortNumeric`] if the integer fits into 128 bits, and otherwise [`Exact`].
 
 mod bytes;
 pub(crate) use bytes::split_key;
@@ -18,7 +18,7 @@ pub use number::Exact;
 pub(crate) use number::Finite;
 
 mod short;
-pub use short::Short;
+pub use short::ShortNumeric;
 pub(crate) mod words;
 
 mod column;
@@ -28,7 +28,7 @@ pub use sum::Sum;
 
 mod arithmetic;
 mod functions;
-pub use functions::Cut;
+pub use functions::RoundingMode;
 
 mod convert;
 pub(crate) use convert::to_numbers;

@@ -3,7 +3,7 @@
 use dashu_int::{IBig, UBig};
 
 use super::words::{DIGITS_MAX, power_of_ten};
-use super::{Decimal, SCALE_MAX, Short, Sign, ValueError};
+use super::{Decimal, SCALE_MAX, ShortNumeric, Sign, ValueError};
 
 /// An arbitrary-precision numeric, which may be infinite or NaN.
 #[derive(Clone, Debug, PartialEq)]
@@ -42,7 +42,7 @@ impl Exact {
 
     /// Decodes a stored numeric.
     pub fn read(bytes: &[u8]) -> Exact {
-        Short::read(bytes).map_or_else(|| Exact::from(Decimal::read(bytes)), Exact::from)
+        ShortNumeric::read(bytes).map_or_else(|| Exact::from(Decimal::read(bytes)), Exact::from)
     }
 
     /// Encodes the numeric in its stored form. Fails with 22003 if it has too many digits.
@@ -95,8 +95,8 @@ impl Exact {
 }
 
 impl Finite {
-    fn short(&self) -> Option<Short> {
-        (self.scale <= SCALE_MAX).then_some(Short { unscaled: i128::try_from(&self.unscaled).ok()?, scale: self.scale })
+    fn short(&self) -> Option<ShortNumeric> {
+        (self.scale <= SCALE_MAX).then_some(ShortNumeric { unscaled: i128::try_from(&self.unscaled).ok()?, scale: self.scale })
     }
 
     pub fn signum(&self) -> i32 {
@@ -120,8 +120,8 @@ pub(super) fn digits(number: &IBig) -> Vec<u8> {
     text.into_bytes()
 }
 
-impl From<Short> for Exact {
-    fn from(short: Short) -> Exact {
+impl From<ShortNumeric> for Exact {
+    fn from(short: ShortNumeric) -> Exact {
         Exact::new(short.unscaled, short.scale)
     }
 }

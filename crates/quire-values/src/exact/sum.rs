@@ -1,11 +1,11 @@
 //! A running sum of numerics, which stays in 128 bits for as long as it can.
 
-use super::{Exact, Short};
+use super::{Exact, ShortNumeric};
 
 /// A running sum of numerics: a 128-bit part, plus an arbitrary-precision part for what overflows it.
 #[derive(Debug, Default)]
 pub struct Sum {
-    short: Short,
+    short: ShortNumeric,
     /// The sum of the values that did not fit into the 128-bit part.
     long: Option<Box<Exact>>,
 }
@@ -14,7 +14,7 @@ impl Sum {
     /// Adds a numeric, given in its stored form, to the sum.
     #[inline]
     pub fn add(&mut self, bytes: &[u8]) {
-        match Short::read(bytes).and_then(|value| self.short.add(value)) {
+        match ShortNumeric::read(bytes).and_then(|value| self.short.add(value)) {
             Some(sum) => self.short = sum,
             None => self.add_long(&Exact::read(bytes)),
         }
@@ -22,7 +22,7 @@ impl Sum {
 
     /// Adds the square of a numeric, given in its stored form, to the sum.
     pub fn add_square(&mut self, bytes: &[u8]) {
-        match Short::read(bytes).and_then(|value| self.short.add(value.multiply(value)?)) {
+        match ShortNumeric::read(bytes).and_then(|value| self.short.add(value.multiply(value)?)) {
             Some(sum) => self.short = sum,
             None => {
                 let value = Exact::read(bytes);
@@ -38,7 +38,7 @@ impl Sum {
 
     /// Returns the sum if all of it is in the 128-bit part.
     #[inline]
-    pub fn short(&self) -> Option<Short> {
+    pub fn short(&self) -> Option<ShortNumeric> {
         self.long.is_none().then_some(self.short)
     }
 

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use quire_types::Digits;
 
-use super::{Cut, Decimal, Exact, Short, Sum, canonical, key, parse, write_binary};
+use super::{Decimal, Exact, RoundingMode, ShortNumeric, Sum, canonical, key, parse, write_binary};
 use crate::binary::numeric_text;
 
 fn bytes(text: &str) -> Vec<u8> {
@@ -129,10 +129,10 @@ fn columns_round_and_refuse() {
 }
 
 /// Generates 128-bit numerics of every length, and some next to a power of ten.
-fn shorts() -> impl Strategy<Value = Short> {
+fn shorts() -> impl Strategy<Value = ShortNumeric> {
     let of_any_length = (any::<i128>(), 0..128u32).prop_map(|(bits, shift)| bits >> shift);
     let round = (-9..10i128, 0..38u32, -1..2i128).prop_map(|(first, zeros, off)| first * 10i128.pow(zeros) + off);
-    (prop_oneof![of_any_length, round], 0..24usize).prop_map(|(unscaled, scale)| Short { unscaled, scale })
+    (prop_oneof![of_any_length, round], 0..24usize).prop_map(|(unscaled, scale)| ShortNumeric { unscaled, scale })
 }
 
 proptest! {
@@ -144,7 +144,7 @@ proptest! {
         value.write(&mut written);
         prop_assert_eq!(&written, &bytes(&format!("{}e-{}", value.unscaled, value.scale)));
         prop_assert_eq!(Exact::read(&written), Exact::from(value));
-        prop_assert!(Short::read(&written).is_some() || value.unscaled.unsigned_abs() >= 10u128.pow(37));
+        prop_assert!(ShortNumeric::read(&written).is_some() || value.unscaled.unsigned_abs() >= 10u128.pow(37));
     }
 
     #[test]
@@ -152,9 +152,9 @@ proptest! {
         let (x, y) = (Exact::from(a), Exact::from(b));
         let mut results = vec![(a.add(b), x.add(&y)), (a.subtract(b), x.subtract(&y)), (a.multiply(b), x.multiply(&y))];
         results.push((a.divide(b), x.divide(&y).unwrap_or(Exact::NaN)));
-        results.extend([Cut::Round, Cut::Truncate, Cut::Floor, Cut::Ceil].map(|cut| (a.cut(scale, cut), x.cut(scale, cut))));
+        results.extend([RoundingMode::Round, RoundingMode::Truncate, RoundingMode::Floor, RoundingMode::Ceil].map(|cut| (a.cut(scale, cut), x.cut(scale, cut))));
         for root in [false, true] {
-            results.push((Short::variance(count, count - 1, a, b, root), Exact::variance(count, count - 1, &x, &y, root)));
+            results.push((ShortNumeric::variance(count, count - 1, a, b, root), Exact::variance(count, count - 1, &x, &y, root)));
         }
         for (short, long) in results {
             prop_assert!(short.is_none_or(|short| Exact::from(short) == long), "{:?} {:?}", short, long);
@@ -168,8 +168,8 @@ proptest! {
 
 #[test]
 fn quotients_and_roots_stay_short_when_only_their_operands_outgrow_128_bits() {
-    let third = Short::whole(1).divide(Short::whole(3)).unwrap();
-    assert_eq!(third.divide(third), Some(Short { unscaled: 10i128.pow(20), scale: 20 }));
-    let deviation = Short::variance(2, 1, Short::whole(3), Short::whole(5), true);
-    assert_eq!(deviation, Some(Short { unscaled: 70_710_678_118_654_752_440, scale: 20 }));
+    let third = ShortNumeric::whole(1).divide(ShortNumeric::whole(3)).unwrap();
+    assert_eq!(third.divide(third), Some(ShortNumeric { unscaled: 10i128.pow(20), scale: 20 }));
+    let deviation = ShortNumeric::variance(2, 1, ShortNumeric::whole(3), ShortNumeric::whole(5), true);
+    assert_eq!(deviation, Some(ShortNumeric { unscaled: 70_710_678_118_654_752_440, scale: 20 }));
 }

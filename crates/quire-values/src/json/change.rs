@@ -7,7 +7,7 @@ use super::find::{Key, member};
 use super::parse::{DEPTH_MAX, stack_depth};
 use super::write::{array, key_order, object};
 
-type Changed = Result<String, SqlError>;
+type ChangeResult = Result<String, SqlError>;
 
 fn refused(message: impl Into<String>) -> SqlError {
     SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message)
@@ -19,7 +19,7 @@ fn within_depth(value: &str, levels: usize) -> Result<(), SqlError> {
 }
 
 /// Concatenates two `jsonb` values, as `one || other` does.
-pub fn concatenated(one: &str, other: &str) -> Changed {
+pub fn concatenated(one: &str, other: &str) -> ChangeResult {
     let values = |value| if kind(value) == Kind::Array { items(value).collect() } else { vec![value] };
     match (kind(one), kind(other)) {
         (Kind::Object, Kind::Object) => Ok(merged(one, other)),
@@ -50,7 +50,7 @@ fn merged(one: &str, other: &str) -> String {
 }
 
 /// Computes `value - keys`: removes these members from a `jsonb` object, or these strings from an array.
-pub fn delete_keys<'k>(value: &str, keys: impl IntoIterator<Item = &'k str>) -> Changed {
+pub fn delete_keys<'k>(value: &str, keys: impl IntoIterator<Item = &'k str>) -> ChangeResult {
     let deleted: std::collections::HashSet<&str> = keys.into_iter().collect();
     match kind(value) {
         Kind::Object => Ok(object(members(value).filter(|(key, _)| !deleted.contains(plain(key).as_ref())))),
@@ -60,7 +60,7 @@ pub fn delete_keys<'k>(value: &str, keys: impl IntoIterator<Item = &'k str>) -> 
 }
 
 /// Computes `value - place`: removes an element from a `jsonb` array. A negative index counts from the end.
-pub fn delete_at(value: &str, place: i32) -> Changed {
+pub fn delete_at(value: &str, place: i32) -> ChangeResult {
     match kind(value) {
         Kind::Object => Err(refused("cannot delete from object using integer index")),
         Kind::Array => {
@@ -73,7 +73,7 @@ pub fn delete_at(value: &str, place: i32) -> Changed {
 }
 
 /// Computes `value #- path`: removes the member or element at a path from a `jsonb` value.
-pub fn delete_path(value: &str, path: &[Option<String>]) -> Changed {
+pub fn delete_path(value: &str, path: &[Option<String>]) -> ChangeResult {
     if !matches!(kind(value), Kind::Object | Kind::Array) {
         return Err(refused("cannot delete path in scalar"));
     }
@@ -105,7 +105,7 @@ impl Change {
 }
 
 /// Returns a `jsonb` value with `new` replaced or inserted at a path, as `change` specifies.
-pub fn set(value: &str, path: &[Option<String>], new: &str, change: Change) -> Changed {
+pub fn set(value: &str, path: &[Option<String>], new: &str, change: Change) -> ChangeResult {
     let is_scalar = !matches!(kind(value), Kind::Object | Kind::Array);
     if is_scalar && change != Change::Assign {
         return Err(refused("cannot set path in scalar"));
@@ -124,7 +124,7 @@ struct Setting<'a> {
 }
 
 impl Setting<'_> {
-    fn at(&self, value: &str, level: usize) -> Changed {
+    fn at(&self, value: &str, level: usize) -> ChangeResult {
         quire_kit::cancel::checkpoint();
         let Some(step) = &self.path[level] else {
             return Err(SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, format!("path element at position {} is null", level + 1)));
@@ -144,7 +144,7 @@ impl Setting<'_> {
         level + 1 == self.path.len()
     }
 
-    fn in_object(&self, value: &str, step: &str, level: usize) -> Changed {
+    fn in_object(&self, value: &str, step: &str, level: usize) -> ChangeResult {
         let key = quoted(step);
         let mut held: Vec<(&str, &str)> = members(value).collect();
         let changed;
@@ -170,7 +170,7 @@ impl Setting<'_> {
         Ok(object(held))
     }
 
-    fn in_array(&self, value: &str, step: &str, level: usize) -> Changed {
+    fn in_array(&self, value: &str, step: &str, level: usize) -> ChangeResult {
         let mut held: Vec<&str> = items(value).collect();
         let count = held.len() as i64;
         let Some(place) = whole(step) else {
@@ -215,7 +215,7 @@ impl Setting<'_> {
 
     /// Builds the missing containers around the new value from `level` on: arrays for integer steps, and objects for others. A NULL step
     /// ends the path.
-    fn missing(&self, level: usize) -> Changed {
+    fn missing(&self, level: usize) -> ChangeResult {
         let steps: Vec<&str> = self.path[level..].iter().map_while(Option::as_deref).collect();
         steps.into_iter().rev().try_fold(self.new.to_string(), |inner, step| match whole(step) {
             Some(place) => {

@@ -51,7 +51,7 @@ enum Token {
 }
 
 /// An array or object that the JSON parser has opened and not yet closed.
-enum Open {
+enum OpenContainer {
     Array,
     Object {
         /// The offset in the output at which the object's members begin.
@@ -74,7 +74,7 @@ struct Parser<'a> {
     out: String,
 }
 
-type Parsed = Result<(), SqlError>;
+type ParseResult = Result<(), SqlError>;
 
 impl<'a> Parser<'a> {
     fn new(text: &'a str, writes: bool) -> Parser<'a> {
@@ -82,8 +82,8 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses the whole JSON text in one loop. Open containers are kept in a vector, so that deep nesting cannot overflow the stack.
-    fn whole(&mut self) -> Parsed {
-        let mut open: Vec<Open> = vec![];
+    fn whole(&mut self) -> ParseResult {
+        let mut open: Vec<OpenContainer> = vec![];
         self.advance()?;
         loop {
             let begins = matches!(self.token, Token::ObjectStart | Token::ArrayStart);
@@ -115,7 +115,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn begin_array(&mut self, open: &mut Vec<Open>) -> Result<bool, SqlError> {
+    fn begin_array(&mut self, open: &mut Vec<OpenContainer>) -> Result<bool, SqlError> {
         self.put("[");
         self.advance()?;
         if self.token == Token::ArrayEnd {
@@ -123,11 +123,11 @@ impl<'a> Parser<'a> {
             self.advance()?;
             return Ok(false);
         }
-        open.push(Open::Array);
+        open.push(OpenContainer::Array);
         Ok(true)
     }
 
-    fn begin_object(&mut self, open: &mut Vec<Open>) -> Result<bool, SqlError> {
+    fn begin_object(&mut self, open: &mut Vec<OpenContainer>) -> Result<bool, SqlError> {
         self.put("{");
         self.advance()?;
         match self.token {
@@ -139,7 +139,7 @@ impl<'a> Parser<'a> {
             Token::String => {
                 let begins = self.out.len();
                 let member = self.key()?;
-                open.push(Open::Object { begins, members: vec![], member });
+                open.push(OpenContainer::Object { begins, members: vec![], member });
                 Ok(true)
             }
             _ => Err(self.unexpected("string or \"}\"")),
@@ -147,19 +147,19 @@ impl<'a> Parser<'a> {
     }
 
     /// Continues a container after one of its values. Returns true if another value follows, and otherwise closes the container.
-    fn goes_on(&mut self, parent: Open, open: &mut Vec<Open>) -> Result<bool, SqlError> {
+    fn goes_on(&mut self, parent: OpenContainer, open: &mut Vec<OpenContainer>) -> Result<bool, SqlError> {
         let has_more = self.token == Token::Comma;
         match parent {
-            Open::Array if has_more => {
+            OpenContainer::Array if has_more => {
                 self.put(", ");
                 self.advance()?;
-                open.push(Open::Array);
+                open.push(OpenContainer::Array);
             }
-            Open::Array => {
+            OpenContainer::Array => {
                 self.expect(Token::ArrayEnd, "\",\" or \"]\"")?;
                 self.put("]");
             }
-            Open::Object { begins, mut members, member: (begin, key) } => {
+            OpenContainer::Object { begins, mut members, member: (begin, key) } => {
                 if self.writes {
                     members.push((begin, key, self.out.len()));
                 }
@@ -170,7 +170,7 @@ impl<'a> Parser<'a> {
                     }
                     self.put(", ");
                     let member = self.key()?;
-                    open.push(Open::Object { begins, members, member });
+                    open.push(OpenContainer::Object { begins, members, member });
                 } else {
                     self.expect(Token::ObjectEnd, "\",\" or \"}\"")?;
                     if self.writes {
@@ -193,7 +193,7 @@ impl<'a> Parser<'a> {
         Ok((begins, ends))
     }
 
-    fn scalar(&mut self) -> Parsed {
+    fn scalar(&mut self) -> ParseResult {
         match self.token {
             Token::String => return self.string(),
             Token::Number if self.writes => number::write(self.written(), &mut self.out)?,
@@ -204,7 +204,7 @@ impl<'a> Parser<'a> {
         self.advance()
     }
 
-    fn string(&mut self) -> Parsed {
+    fn string(&mut self) -> ParseResult {
         if self.writes {
             let string = self.written();
             if string.len() > STRING_BYTES_MAX {
@@ -232,7 +232,7 @@ impl<'a> Parser<'a> {
         &self.text[self.start..self.end]
     }
 
-    fn expect(&mut self, token: Token, expected: &str) -> Parsed {
+    fn expect(&mut self, token: Token, expected: &str) -> ParseResult {
         match self.token {
             found if found != token => Err(self.unexpected(expected)),
             Token::End => Ok(()),
@@ -248,7 +248,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Scans the next JSON token.
-    fn advance(&mut self) -> Parsed {
+    fn advance(&mut self) -> ParseResult {
         let bytes = self.text.as_bytes();
         let mut at = self.end;
         if at > UNCHECKED_BYTES_MAX {

@@ -8,7 +8,7 @@ use quire_types::{Comparison, page_checksum};
 
 use super::order::sort_key;
 use super::path::{Head, Node, Step};
-use crate::terms::Wanted;
+use crate::terms::RequiredTerms;
 
 /// A GIN index term of a `jsonb`: the hash of a key, or of a scalar with its key.
 #[derive(Clone, Copy)]
@@ -19,8 +19,8 @@ impl Term {
         Term(((hash >> 32) as u32).to_be_bytes())
     }
 
-    fn wanted(self) -> Wanted {
-        Wanted::Term(self.0.into())
+    fn wanted(self) -> RequiredTerms {
+        RequiredTerms::Term(self.0.into())
     }
 }
 
@@ -67,34 +67,34 @@ fn add_under(under: ParentKey, value: &str, terms: &mut Vec<Term>, bytes: &mut V
 }
 
 /// Returns the index terms that a document needs for `document @> part`.
-pub fn containing(part: &str) -> Wanted {
+pub fn containing(part: &str) -> RequiredTerms {
     let mut terms = vec![];
     add_terms(part, &mut terms, &mut vec![]);
-    Wanted::All(terms.into_iter().map(Term::wanted).collect())
+    RequiredTerms::All(terms.into_iter().map(Term::wanted).collect())
 }
 
 /// Returns the index terms that a document needs for `document ? key`, which also matches a string in a top-level array.
-pub fn having(key: &str) -> Wanted {
-    Wanted::Any(vec![Term::wanted(key_term(key)), Term::wanted(scalar_term(ParentKey::Top, &quoted(key), &mut vec![]))])
+pub fn having(key: &str) -> RequiredTerms {
+    RequiredTerms::Any(vec![Term::wanted(key_term(key)), Term::wanted(scalar_term(ParentKey::Top, &quoted(key), &mut vec![]))])
 }
 
 /// Returns the index terms that a document needs for `document @? path`.
-pub fn finding(path: &Node) -> Wanted {
+pub fn finding(path: &Node) -> RequiredTerms {
     reached(path, None).0
 }
 
 /// Returns the index terms that a document needs for `document @@ path`.
-pub fn matching(path: &Node) -> Wanted {
+pub fn matching(path: &Node) -> RequiredTerms {
     holding(path, None)
 }
 
 /// Returns the index terms that a document needs for a path to match, and the key above the matches if the path determines it. `current` is
 /// the key above a filter's `@`.
-fn reached(node: &Node, current: Option<ParentKey>) -> (Wanted, Option<ParentKey>) {
+fn reached(node: &Node, current: Option<ParentKey>) -> (RequiredTerms, Option<ParentKey>) {
     let mut under = match node.head {
         Head::Root => Some(ParentKey::Top),
         Head::Current => current,
-        _ => return (Wanted::ANYTHING, None),
+        _ => return (RequiredTerms::ANYTHING, None),
     };
     let mut wanted = vec![];
     for step in &node.steps {
@@ -107,33 +107,33 @@ fn reached(node: &Node, current: Option<ParentKey>) -> (Wanted, Option<ParentKey
             Step::AnyKey | Step::Depths(..) => under = None,
             Step::Filter(filter) => wanted.push(holding(filter, under)),
             // Later steps apply to computed values, which need not occur in the document.
-            Step::Method(_) | Step::Datetime(_) => return (Wanted::All(wanted), None),
+            Step::Method(_) | Step::Datetime(_) => return (RequiredTerms::All(wanted), None),
         }
     }
-    (Wanted::All(wanted), under)
+    (RequiredTerms::All(wanted), under)
 }
 
 /// Returns the index terms that a document needs for a `jsonpath` predicate to be true.
-fn holding(node: &Node, current: Option<ParentKey>) -> Wanted {
+fn holding(node: &Node, current: Option<ParentKey>) -> RequiredTerms {
     let found = |node: &Node| reached(node, current).0;
     if !node.steps.is_empty() {
         return found(node);
     }
     match &node.head {
-        Head::And(one, other) => Wanted::All(vec![holding(one, current), holding(other, current)]),
-        Head::Or(one, other) => Wanted::Any(vec![holding(one, current), holding(other, current)]),
-        Head::Comparison(Comparison::Equal, one, other) => Wanted::All(vec![equal(one, other, current), equal(other, one, current)]),
-        Head::Comparison(_, one, other) => Wanted::All(vec![found(one), found(other)]),
+        Head::And(one, other) => RequiredTerms::All(vec![holding(one, current), holding(other, current)]),
+        Head::Or(one, other) => RequiredTerms::Any(vec![holding(one, current), holding(other, current)]),
+        Head::Comparison(Comparison::Equal, one, other) => RequiredTerms::All(vec![equal(one, other, current), equal(other, one, current)]),
+        Head::Comparison(_, one, other) => RequiredTerms::All(vec![found(one), found(other)]),
         Head::Exists(path) | Head::StartsWith(path, _) | Head::LikeRegex(path, ..) => found(path),
-        _ => Wanted::ANYTHING,
+        _ => RequiredTerms::ANYTHING,
     }
 }
 
 /// Returns the index terms that a document needs for `path == other`, including the term of `other` if it is a literal.
-fn equal(path: &Node, other: &Node, current: Option<ParentKey>) -> Wanted {
+fn equal(path: &Node, other: &Node, current: Option<ParentKey>) -> RequiredTerms {
     match (reached(path, current), &other.head) {
         ((wanted, Some(under)), Head::Constant(scalar)) if other.steps.is_empty() => {
-            Wanted::All(vec![wanted, Term::wanted(scalar_term(under, scalar, &mut vec![]))])
+            RequiredTerms::All(vec![wanted, Term::wanted(scalar_term(under, scalar, &mut vec![]))])
         }
         ((wanted, _), _) => wanted,
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use quire_error::{SqlError, sqlstate};
 
 use super::sets::{contains, is_word, ranges_of};
-use super::syntax::Translated;
+use super::syntax::TranslatedPattern;
 use super::{invalid, too_complex};
 use crate::lower_letter;
 
@@ -82,7 +82,7 @@ struct Reader<'p> {
 }
 
 impl Program {
-    pub(super) fn new(translated: &Translated) -> Result<Program, SqlError> {
+    pub(super) fn new(translated: &TranslatedPattern) -> Result<Program, SqlError> {
         let groups = 1 + translated.pattern.matches('(').count();
         let mut reader = Reader { rest: &translated.pattern, steps: vec![], groups: 1, notes: 2 * groups, depth: 0 };
         reader.alternatives()?;

@@ -22,8 +22,8 @@ use regex_syntax::ast::parse::Parser;
 use regex_syntax::ast::{Ast, RepetitionKind, RepetitionRange};
 
 use super::backtracking::Program;
-use super::long_search::{LongSearch, Undecided};
-use super::syntax::{ANY, Translated};
+use super::long_search::{DfaGaveUp, LongSearch};
+use super::syntax::{ANY, TranslatedPattern};
 use super::too_complex;
 
 /// The memory limit for a compiled regular expression, so that a hostile pattern cannot exhaust the process.
@@ -79,12 +79,12 @@ struct Ends {
 }
 
 /// A match of a regular expression: the byte ranges of its groups, with the whole match first.
-pub struct Found<'e, 't> {
+pub struct RegexMatch<'e, 't> {
     text: &'t str,
     groups: &'e [Option<Range<usize>>],
 }
 
-impl<'t> Found<'_, 't> {
+impl<'t> RegexMatch<'_, 't> {
     pub fn whole(&self) -> Range<usize> {
         self.groups[0].clone().expect("a match has a beginning and an end")
     }
@@ -104,7 +104,7 @@ impl<'t> Found<'_, 't> {
 }
 
 impl Expression {
-    pub(super) fn new(translated: &Translated) -> Result<Expression, SqlError> {
+    pub(super) fn new(translated: &TranslatedPattern) -> Result<Expression, SqlError> {
         let automaton = if translated.needs_backtracking { None } else { Automaton::new(&translated.pattern)? };
         let engine = match automaton {
             Some(automaton) => Engine::Automaton(automaton),
@@ -146,13 +146,13 @@ impl Expression {
     }
 
     /// Finds the first match at or after the offset `at`, with its capture groups.
-    pub fn captures_at<'t>(&mut self, text: &'t str, at: usize) -> Result<Option<Found<'_, 't>>, SqlError> {
+    pub fn captures_at<'t>(&mut self, text: &'t str, at: usize) -> Result<Option<RegexMatch<'_, 't>>, SqlError> {
         quire_kit::cancel::checkpoint();
         match &mut self.engine {
             Engine::Automaton(automaton) => automaton.captures_at(text, at, &mut self.groups),
             Engine::Backtracking(program) => self.groups = program.find(text, at)?.unwrap_or_default(),
         }
-        Ok((!self.groups.is_empty()).then_some(Found { text, groups: &self.groups }))
+        Ok((!self.groups.is_empty()).then_some(RegexMatch { text, groups: &self.groups }))
     }
 }
 
@@ -192,7 +192,7 @@ impl Automaton {
     fn is_match(&self, text: &str) -> bool {
         match self.long_search(text.len()).map(|search| search.is_match(text)) {
             Some(Ok(is_found)) => is_found,
-            Some(Err(Undecided)) | None => self.regex.is_match(text),
+            Some(Err(DfaGaveUp)) | None => self.regex.is_match(text),
         }
     }
 
@@ -200,7 +200,7 @@ impl Automaton {
     fn before_match(&self, text: &str, at: usize) -> Option<usize> {
         match self.long_search(text.len().saturating_sub(at)).map(|search| search.start(text, at)) {
             Some(Ok(start)) => start,
-            Some(Err(Undecided)) | None => Some(at),
+            Some(Err(DfaGaveUp)) | None => Some(at),
         }
     }
 

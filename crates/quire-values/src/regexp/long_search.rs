@@ -19,7 +19,7 @@ pub(super) struct LongSearch {
 }
 
 /// The DFA gave up, as it does at a word boundary next to a non-ASCII character, so the regex crate must search.
-pub(super) struct Undecided;
+pub(super) struct DfaGaveUp;
 
 impl LongSearch {
     /// Builds the automata of a cancellable search. Returns `None` if one would need more than `bytes_max` bytes.
@@ -34,29 +34,29 @@ impl LongSearch {
     }
 
     /// Whether the pattern matches anywhere in the text.
-    pub(super) fn is_match(&self, text: &str) -> Result<bool, Undecided> {
+    pub(super) fn is_match(&self, text: &str) -> Result<bool, DfaGaveUp> {
         self.with_caches(|[forward, _]| Ok(self.end(forward, &Input::new(text).earliest(true))?.is_some()))
     }
 
     /// Returns the start of the first match at or after the offset `from`.
-    pub(super) fn start(&self, text: &str, from: usize) -> Result<Option<usize>, Undecided> {
+    pub(super) fn start(&self, text: &str, from: usize) -> Result<Option<usize>, DfaGaveUp> {
         self.with_caches(|[forward, backward]| {
             let Some(end) = self.end(forward, &Input::new(text).range(from..))? else { return Ok(None) };
             let input = Input::new(text).range(from..end).anchored(Anchored::Yes);
-            let first = self.backward.start_state_reverse(backward, &input).map_err(|_| Undecided)?;
+            let first = self.backward.start_state_reverse(backward, &input).map_err(|_| DfaGaveUp)?;
             // The byte before `from` is read too, as the match's left context.
             let steps = (from..=end).rev().map(|place| (place, place.checked_sub(1).map(|before| text.as_bytes()[before])));
             let start = last_match(&self.backward, backward, first, steps, false)?;
-            start.filter(|start| text.is_char_boundary(*start)).map(Some).ok_or(Undecided)
+            start.filter(|start| text.is_char_boundary(*start)).map(Some).ok_or(DfaGaveUp)
         })
     }
 
-    fn end(&self, cache: &mut Cache, input: &Input<'_>) -> Result<Option<usize>, Undecided> {
-        let first = self.forward.start_state_forward(cache, input).map_err(|_| Undecided)?;
+    fn end(&self, cache: &mut Cache, input: &Input<'_>) -> Result<Option<usize>, DfaGaveUp> {
+        let first = self.forward.start_state_forward(cache, input).map_err(|_| DfaGaveUp)?;
         let steps = (input.start()..=input.end()).map(|place| (place, input.haystack().get(place).copied()));
         match last_match(&self.forward, cache, first, steps, input.get_earliest())? {
             // An empty match inside a character does not count.
-            Some(end) if !input.is_char_boundary(end) => Err(Undecided),
+            Some(end) if !input.is_char_boundary(end) => Err(DfaGaveUp),
             end => Ok(end),
         }
     }
@@ -78,16 +78,16 @@ fn last_match(
     mut state: LazyStateID,
     steps: impl Iterator<Item = (usize, Option<u8>)>,
     stops_at_first: bool,
-) -> Result<Option<usize>, Undecided> {
+) -> Result<Option<usize>, DfaGaveUp> {
     let mut found = None;
     for (place, beyond) in with_checkpoints(steps) {
         let next = match beyond {
             Some(byte) => automaton.next_state(cache, state, byte),
             None => automaton.next_eoi_state(cache, state),
         };
-        state = next.map_err(|_| Undecided)?;
+        state = next.map_err(|_| DfaGaveUp)?;
         if state.is_quit() {
-            return Err(Undecided);
+            return Err(DfaGaveUp);
         }
         if state.is_match() {
             found = Some(place);

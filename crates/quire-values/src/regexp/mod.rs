@@ -4,7 +4,7 @@ use quire_error::{SqlError, sqlstate};
 
 mod backtracking;
 mod expression;
-pub use expression::{Expression, Found};
+pub use expression::{Expression, RegexMatch};
 mod long_search;
 mod released_syntax;
 mod sets;

@@ -8,7 +8,7 @@ use regex_syntax::hir::{Class, ClassUnicode, Hir, HirKind, Look};
 
 use super::Options;
 use super::sets::{NOTHING, escaped};
-use super::syntax::{TRANSLATED_BYTES_MAX, Translated};
+use super::syntax::{TRANSLATED_BYTES_MAX, TranslatedPattern};
 
 /// The maximum number of escapes and brackets in a pattern. The regex crate expands each class to some kilobytes before it checks any
 /// limit.
@@ -17,7 +17,7 @@ const CLASSES_MAX: usize = 1_000;
 const MARK: &str = "quire_mark_";
 
 /// Translates a pattern that is written in the regex crate's syntax. Returns `None` if the crate rejects it.
-pub(super) fn translate(pattern: &str, options: Options) -> Option<Translated> {
+pub(super) fn translate(pattern: &str, options: Options) -> Option<TranslatedPattern> {
     if pattern.matches(['\\', '[']).count() > CLASSES_MAX || pattern.contains(MARK) {
         return None;
     }
@@ -27,7 +27,7 @@ pub(super) fn translate(pattern: &str, options: Options) -> Option<Translated> {
     parser.multi_line(options.lines).ignore_whitespace(options.expanded);
     let mut out = String::new();
     write(&parser.build().parse(&spelled).ok()?, &marks, &mut out)?;
-    Some(Translated { pattern: out, is_insensitive: options.insensitive, needs_backtracking: !marks.is_empty() })
+    Some(TranslatedPattern { pattern: out, is_insensitive: options.insensitive, needs_backtracking: !marks.is_empty() })
 }
 
 /// Rewrites PostgreSQL's own escapes in the regex crate's syntax. Also returns the translation of each placeholder group, whose name begins

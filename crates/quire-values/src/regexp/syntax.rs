@@ -23,7 +23,7 @@ const PROPERTIES_MAX: usize = 5_000;
 pub(super) const ANY: &str = r"[\x{0}-\x{10FFFF}]";
 
 /// A pattern in the syntax of the regex crate.
-pub(super) struct Translated {
+pub(super) struct TranslatedPattern {
     pub(super) pattern: String,
     /// Whether back references ignore case. All other parts of the translation list both cases.
     pub(super) is_insensitive: bool,
@@ -32,10 +32,10 @@ pub(super) struct Translated {
 }
 
 /// Translates a PostgreSQL pattern to the regex crate's syntax. Fails with 2201B if PostgreSQL would reject it.
-pub(super) fn translate(pattern: &str, options: Options) -> Result<Translated, SqlError> {
+pub(super) fn translate(pattern: &str, options: Options) -> Result<TranslatedPattern, SqlError> {
     let mut lexer = Lexer { rest: pattern, options, groups: 0, open: vec![] };
     lexer.prefixes()?;
-    let mut writer = Writer { options: lexer.options, out: String::new(), last: Last::Start, needs_backtracking: false };
+    let mut writer = Writer { options: lexer.options, out: String::new(), last: PreviousToken::Start, needs_backtracking: false };
     while let Some(token) = lexer.token(writer.last)? {
         writer.write(token)?;
         if writer.out.len() > TRANSLATED_BYTES_MAX {
@@ -48,7 +48,7 @@ pub(super) fn translate(pattern: &str, options: Options) -> Result<Translated, S
     if writer.out.matches(r"\p").count() > PROPERTIES_MAX {
         return Err(too_complex());
     }
-    Ok(Translated { pattern: writer.out, is_insensitive: writer.options.insensitive, needs_backtracking: writer.needs_backtracking })
+    Ok(TranslatedPattern { pattern: writer.out, is_insensitive: writer.options.insensitive, needs_backtracking: writer.needs_backtracking })
 }
 
 fn unbalanced() -> SqlError {
@@ -88,7 +88,7 @@ pub(super) enum Group {
 
 /// The previous token, as far as the meaning of the next token depends on it.
 #[derive(Clone, Copy, PartialEq)]
-enum Last {
+enum PreviousToken {
     /// The lexer is at the start of the pattern or of a group.
     Start,
     Caret,
@@ -149,7 +149,7 @@ impl Lexer<'_> {
         }
     }
 
-    fn token(&mut self, last: Last) -> Result<Option<Token>, SqlError> {
+    fn token(&mut self, last: PreviousToken) -> Result<Option<Token>, SqlError> {
         let dialect = self.options.dialect;
         if dialect == Dialect::Literal {
             return Ok(self.next_char().map(plain));
@@ -187,10 +187,10 @@ impl Lexer<'_> {
     }
 
     /// Scans a token of POSIX's basic syntax, in which the position decides what `*`, `^` and `$` mean.
-    fn basic_token(&mut self, first: char, last: Last) -> Result<Token, SqlError> {
+    fn basic_token(&mut self, first: char, last: PreviousToken) -> Result<Token, SqlError> {
         Ok(match first {
-            '*' if !matches!(last, Last::Start | Last::Caret) => Token::Repeat("*".into()),
-            '^' if last == Last::Start => Token::Caret,
+            '*' if !matches!(last, PreviousToken::Start | PreviousToken::Caret) => Token::Repeat("*".into()),
+            '^' if last == PreviousToken::Start => Token::Caret,
             '$' => {
                 self.skip_blanks();
                 if self.rest.is_empty() || self.rest.starts_with(r"\)") { Token::Dollar } else { plain('$') }
@@ -346,23 +346,23 @@ fn plain(c: char) -> Token {
 struct Writer {
     options: Options,
     out: String,
-    last: Last,
+    last: PreviousToken,
     needs_backtracking: bool,
 }
 
 impl Writer {
     fn write(&mut self, token: Token) -> Result<(), SqlError> {
         let Options { insensitive, dot_stops, lines, .. } = self.options;
-        let (text, last): (String, Last) = match token {
-            Token::Item(item) => (item.translated(insensitive), Last::Atom),
-            Token::Set(set) => (set.translated(), Last::Atom),
-            Token::Any => (if dot_stops { r"[^\x{A}]" } else { ANY }.into(), Last::Atom),
-            Token::Caret => (if lines { "(?m:^)" } else { r"\A" }.into(), Last::Caret),
-            Token::Dollar => (if lines { "(?m:$)" } else { r"\z" }.into(), Last::Other),
-            Token::Assertion(text) => (text.into(), Last::Other),
-            Token::Or => ("|".into(), Last::Other),
-            Token::Repeat(_) if self.last != Last::Atom => return Err(invalid("quantifier operand invalid")),
-            Token::Repeat(text) => (text, Last::Other),
+        let (text, last): (String, PreviousToken) = match token {
+            Token::Item(item) => (item.translated(insensitive), PreviousToken::Atom),
+            Token::Set(set) => (set.translated(), PreviousToken::Atom),
+            Token::Any => (if dot_stops { r"[^\x{A}]" } else { ANY }.into(), PreviousToken::Atom),
+            Token::Caret => (if lines { "(?m:^)" } else { r"\A" }.into(), PreviousToken::Caret),
+            Token::Dollar => (if lines { "(?m:$)" } else { r"\z" }.into(), PreviousToken::Other),
+            Token::Assertion(text) => (text.into(), PreviousToken::Other),
+            Token::Or => ("|".into(), PreviousToken::Other),
+            Token::Repeat(_) if self.last != PreviousToken::Atom => return Err(invalid("quantifier operand invalid")),
+            Token::Repeat(text) => (text, PreviousToken::Other),
             Token::Open(group) => {
                 self.needs_backtracking |= matches!(group, Group::Look(_));
                 let opening = match group {
@@ -370,13 +370,13 @@ impl Writer {
                     Group::Plain => "(?:",
                     Group::Look(opening) => opening,
                 };
-                (opening.into(), Last::Start)
+                (opening.into(), PreviousToken::Start)
             }
-            Token::Close(Group::Look(_)) => (")".into(), Last::Other),
-            Token::Close(_) => (")".into(), Last::Atom),
+            Token::Close(Group::Look(_)) => (")".into(), PreviousToken::Other),
+            Token::Close(_) => (")".into(), PreviousToken::Atom),
             Token::BackReference(number) => {
                 self.needs_backtracking = true;
-                (format!(r"\k<{number}>"), Last::Atom)
+                (format!(r"\k<{number}>"), PreviousToken::Atom)
             }
         };
         self.out.push_str(&text);

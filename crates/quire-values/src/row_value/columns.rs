@@ -18,7 +18,7 @@ use quire_error::SqlError;
 use quire_types::{SqlType, TypeId, compact, concatenated};
 
 use super::{RowValue, Text};
-use crate::exact::Short;
+use crate::exact::ShortNumeric;
 use crate::{Arrays, ITEMS_MAX, Shape};
 
 /// The maximum size of a data buffer in a text array, which is Arrow's own limit.
@@ -145,7 +145,9 @@ fn rare(array: &ArrayRef, row: usize) -> RowValue {
         DataType::Utf8 => RowValue::text(array.as_string::<i32>().value(row)),
         DataType::UInt32 => RowValue::Int(array.as_primitive::<UInt32Type>().value(row).into()),
         DataType::UInt64 => RowValue::Int(array.as_primitive::<UInt64Type>().value(row) as i64),
-        DataType::LargeBinary if let Some(short) = Short::read(array.as_binary::<i64>().value(row)).and_then(RowValue::of_short) => short,
+        DataType::LargeBinary if let Some(short) = ShortNumeric::read(array.as_binary::<i64>().value(row)).and_then(RowValue::of_short) => {
+            short
+        }
         _ => RowValue::Other(array.clone(), row),
     }
 }

@@ -11,7 +11,7 @@ use quire_types::{Catalog, KeyKind, KeyRule, SqlType, range_bytes};
 
 use super::RowValue;
 use super::rows::type_of;
-use crate::exact::{self, Short};
+use crate::exact::{self, ShortNumeric};
 use crate::interval::comparison_key;
 use crate::invalid_enum_label;
 use crate::keys::{canonical_array, compared_keys, has_blanks};
@@ -132,7 +132,7 @@ impl RowValue {
             RowValue::Float(number) => state.write_u64(if number.is_nan() { u64::MAX } else { (number + 0.0).to_bits() }),
             RowValue::List(elements) => elements.iter().for_each(|element| element.hash(&mut state)),
             _ if let Some(digits) = self.as_short().and_then(fewest_digits) => state.write_i64(digits),
-            _ if let Some(bytes) = self.canonical_number() => match Short::read(&bytes).and_then(fewest_digits) {
+            _ if let Some(bytes) = self.canonical_number() => match ShortNumeric::read(&bytes).and_then(fewest_digits) {
                 Some(digits) => state.write_i64(digits),
                 None => state.write(&bytes),
             },
@@ -143,7 +143,7 @@ impl RowValue {
 }
 
 /// Returns a decimal's unscaled digits without trailing fractional zeros, if they fit into 64 bits.
-fn fewest_digits(number: Short) -> Option<i64> {
+fn fewest_digits(number: ShortNumeric) -> Option<i64> {
     let (mut digits, mut scale) = (i64::try_from(number.unscaled).ok()?, number.scale);
     while scale > 0 && digits != 0 && digits % 10 == 0 {
         (digits, scale) = (digits / 10, scale - 1);

@@ -7,7 +7,7 @@ use arrow::datatypes::{DataType, IntervalMonthDayNano, IntervalMonthDayNanoType}
 use quire_types::{SqlType, bytes_of};
 
 use super::Text;
-use crate::exact::{Cut, Short};
+use crate::exact::{RoundingMode, ShortNumeric};
 
 /// One SQL value, in the form that tables store. It does not know its SQL type, and it is cheap to clone.
 ///
@@ -120,7 +120,7 @@ impl RowValue {
         if own.scale == scale as usize {
             return Some(own.unscaled);
         }
-        let rescaled = own.cut(scale.into(), Cut::Truncate)?;
+        let rescaled = own.cut(scale.into(), RoundingMode::Truncate)?;
         (rescaled.subtract(own)?.unscaled == 0).then_some(rescaled.unscaled)
     }
 
@@ -153,17 +153,17 @@ impl RowValue {
     }
 
     #[inline]
-    pub fn as_short(&self) -> Option<Short> {
+    pub fn as_short(&self) -> Option<ShortNumeric> {
         match self {
-            RowValue::Decimal(unscaled, scale) => Some(Short { unscaled: *unscaled, scale: *scale as usize }),
-            RowValue::Int(number) => Some(Short::whole(*number)),
-            RowValue::Other(array, row) => Short::read(array.as_binary_opt::<i64>()?.value(*row)),
+            RowValue::Decimal(unscaled, scale) => Some(ShortNumeric { unscaled: *unscaled, scale: *scale as usize }),
+            RowValue::Int(number) => Some(ShortNumeric::whole(*number)),
+            RowValue::Other(array, row) => ShortNumeric::read(array.as_binary_opt::<i64>()?.value(*row)),
             _ => None,
         }
     }
 
     #[inline]
-    pub fn of_short(number: Short) -> Option<RowValue> {
+    pub fn of_short(number: ShortNumeric) -> Option<RowValue> {
         Some(RowValue::Decimal(number.unscaled, i8::try_from(number.scale).ok()?))
     }
 

@@ -6,7 +6,7 @@
 use super::lexemes::{Lexeme, Vector};
 use super::query::{Node, Query, Word};
 use crate::ValueError;
-use crate::terms::Wanted;
+use crate::terms::RequiredTerms;
 
 /// Whether a `tsvector` matches a `tsquery`.
 pub(crate) fn matches(vector: &Vector, query: &Query) -> bool {
@@ -22,8 +22,8 @@ impl Query {
     }
 
     /// Returns the index terms that every matching `tsvector` must contain.
-    pub fn wanted(&self) -> Wanted {
-        self.0.as_ref().map_or(Wanted::NOTHING, Node::wanted)
+    pub fn wanted(&self) -> RequiredTerms {
+        self.0.as_ref().map_or(RequiredTerms::NOTHING, Node::wanted)
     }
 }
 
@@ -38,14 +38,14 @@ impl Node {
         }
     }
 
-    fn wanted(&self) -> Wanted {
+    fn wanted(&self) -> RequiredTerms {
         match self {
-            Node::Word(word) if word.is_prefix => Wanted::Prefix(word.text.as_str().into()),
-            Node::Word(word) => Wanted::Term(word.text.as_str().into()),
-            Node::Not(_) => Wanted::ANYTHING,
-            Node::And(parts) => Wanted::All(parts.iter().map(Node::wanted).collect()),
-            Node::Or(parts) => Wanted::Any(parts.iter().map(Node::wanted).collect()),
-            Node::Phrase(first, rest) => Wanted::All(rest.iter().map(|(_, part)| part.wanted()).chain([first.wanted()]).collect()),
+            Node::Word(word) if word.is_prefix => RequiredTerms::Prefix(word.text.as_str().into()),
+            Node::Word(word) => RequiredTerms::Term(word.text.as_str().into()),
+            Node::Not(_) => RequiredTerms::ANYTHING,
+            Node::And(parts) => RequiredTerms::All(parts.iter().map(Node::wanted).collect()),
+            Node::Or(parts) => RequiredTerms::Any(parts.iter().map(Node::wanted).collect()),
+            Node::Phrase(first, rest) => RequiredTerms::All(rest.iter().map(|(_, part)| part.wanted()).chain([first.wanted()]).collect()),
         }
     }
 
@@ -79,30 +79,30 @@ impl Word {
 
 /// The matches of a phrase operand: their ascending end positions, and their width.
 #[derive(Clone, Debug, Default)]
-struct Found {
+struct PhraseMatches {
     at: Vec<i32>,
     /// Whether the operand matches at all positions except the listed ones.
     is_inverted: bool,
     width: i32,
 }
 
-impl Found {
+impl PhraseMatches {
     fn is_nowhere(&self) -> bool {
         self.at.is_empty() && !self.is_inverted
     }
 
-    fn inverted(self) -> Found {
-        Found { is_inverted: !self.is_inverted, ..self }
+    fn inverted(self) -> PhraseMatches {
+        PhraseMatches { is_inverted: !self.is_inverted, ..self }
     }
 
-    fn moved(mut self, by: i32) -> Found {
+    fn moved(mut self, by: i32) -> PhraseMatches {
         self.at.iter_mut().for_each(|at| *at += by);
         self
     }
 
     /// Intersects the positions of two phrase operands.
-    fn and(self, other: Found, width: i32) -> Found {
-        let has = |found: &Found, at: &i32| found.at.binary_search(at).is_ok();
+    fn and(self, other: PhraseMatches, width: i32) -> PhraseMatches {
+        let has = |found: &PhraseMatches, at: &i32| found.at.binary_search(at).is_ok();
         let (at, is_inverted) = match (self.is_inverted, other.is_inverted) {
             (false, false) => (self.at.iter().filter(|at| has(&other, at)).copied().collect(), false),
             (false, true) => (self.at.iter().filter(|at| !has(&other, at)).copied().collect(), false),
@@ -116,11 +116,11 @@ impl Found {
         };
         // Positions begin at 1.
         let at: Vec<i32> = at;
-        Found { at: at.into_iter().filter(|at| *at > 0).collect(), is_inverted, width }
+        PhraseMatches { at: at.into_iter().filter(|at| *at > 0).collect(), is_inverted, width }
     }
 
     /// Aligns the matches of two operands to the greater of their widths. Also returns that width.
-    fn aligned(self, other: Found) -> (Found, Found, i32) {
+    fn aligned(self, other: PhraseMatches) -> (PhraseMatches, PhraseMatches, i32) {
         let width = self.width.max(other.width);
         let (by, other_by) = (width - self.width, width - other.width);
         (self.moved(by), other.moved(other_by), width)
@@ -128,20 +128,24 @@ impl Found {
 }
 
 /// Combines the matches of two operands. The result is empty if either is empty, even if the other's positions are unknown.
-fn both_of(one: Option<Found>, other: Option<Found>, joined: impl FnOnce(Found, Found) -> Found) -> Option<Found> {
-    let is_nowhere = |found: &Option<Found>| found.as_ref().is_some_and(Found::is_nowhere);
+fn both_of(
+    one: Option<PhraseMatches>,
+    other: Option<PhraseMatches>,
+    joined: impl FnOnce(PhraseMatches, PhraseMatches) -> PhraseMatches,
+) -> Option<PhraseMatches> {
+    let is_nowhere = |found: &Option<PhraseMatches>| found.as_ref().is_some_and(PhraseMatches::is_nowhere);
     if is_nowhere(&one) || is_nowhere(&other) {
-        return Some(Found::default());
+        return Some(PhraseMatches::default());
     }
     Some(joined(one?, other?))
 }
 
 impl Node {
     /// Returns the positions at which a query node matches a vector, or `None` if a lexeme has no positions.
-    fn found(&self, vector: &Vector) -> Option<Found> {
+    fn found(&self, vector: &Vector) -> Option<PhraseMatches> {
         match self {
             Node::Word(word) => word.found(vector),
-            Node::Not(inner) => inner.found(vector).map(Found::inverted),
+            Node::Not(inner) => inner.found(vector).map(PhraseMatches::inverted),
             Node::And(parts) => {
                 let mut both = parts[0].found(vector);
                 for part in &parts[1..] {
@@ -153,11 +157,11 @@ impl Node {
                 both
             }
             Node::Or(parts) => {
-                let mut all: Option<Found> = None;
+                let mut all: Option<PhraseMatches> = None;
                 for part in parts {
                     let found = part.found(vector)?;
                     // The width of an operand without matches is irrelevant.
-                    let found = if found.is_nowhere() { Found::default() } else { found };
+                    let found = if found.is_nowhere() { PhraseMatches::default() } else { found };
                     all = Some(match all {
                         None => found,
                         Some(before) => {
@@ -184,7 +188,7 @@ impl Node {
 }
 
 impl Word {
-    fn found(&self, vector: &Vector) -> Option<Found> {
+    fn found(&self, vector: &Vector) -> Option<PhraseMatches> {
         let mut at = vec![];
         for lexeme in self.lexemes(vector) {
             if lexeme.places.is_empty() {
@@ -194,7 +198,7 @@ impl Word {
         }
         at.sort_unstable();
         at.dedup();
-        Some(Found { at, ..Found::default() })
+        Some(PhraseMatches { at, ..PhraseMatches::default() })
     }
 }
 

@@ -11,7 +11,7 @@ use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature, Volatility};
 use quire_error::{SqlError, sqlstate};
 use quire_kit::cancel;
-use quire_values::exact::{Column, Exact, Short, Sum};
+use quire_values::exact::{Column, Exact, ShortNumeric, Sum};
 
 use super::distinct_rows;
 use crate::functions::base::fold::{Fold, Rows, grouped, single};
@@ -121,11 +121,17 @@ fn overflow() -> DataFusionError {
 impl Measure {
     /// Appends the variance or standard deviation of `count` values. `short` has their sum and the sum of their squares if both fit;
     /// otherwise `long` computes them.
-    fn push(self, column: &mut Column, count: i64, short: Option<(Short, Short)>, long: &dyn Fn() -> (Exact, Exact)) -> Result<()> {
+    fn push(
+        self,
+        column: &mut Column,
+        count: i64,
+        short: Option<(ShortNumeric, ShortNumeric)>,
+        long: &dyn Fn() -> (Exact, Exact),
+    ) -> Result<()> {
         let degrees = count - i64::from(self.sample);
         if degrees <= 0 {
             column.push_null();
-        } else if let Some(result) = short.and_then(|(sum, squares)| Short::variance(count, degrees, sum, squares, self.root)) {
+        } else if let Some(result) = short.and_then(|(sum, squares)| ShortNumeric::variance(count, degrees, sum, squares, self.root)) {
             column.push_short(result);
         } else {
             cancel::check().map_err(|_| sql_error(SqlError::cancelled()))?;
@@ -189,7 +195,7 @@ impl Fold for OfDecimals {
     }
 
     fn results(&mut self, states: &[Self::State]) -> Result<ArrayRef> {
-        let short = |sum: i256, scale: usize| sum.to_i128().map(|unscaled| Short { unscaled, scale });
+        let short = |sum: i256, scale: usize| sum.to_i128().map(|unscaled| ShortNumeric { unscaled, scale });
         let long = |sum: i256, scale: usize| Exact::new(IBig::from_le_bytes(&sum.to_le_bytes()), scale);
         let (mut column, scale) = (Column::with_capacity(states.len()), self.scale.max(0) as usize);
         for &Moments { count, sum, squares } in states {

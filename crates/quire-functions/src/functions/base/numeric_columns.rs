@@ -6,7 +6,7 @@ use arrow::datatypes::Decimal128Type;
 use datafusion::common::Result;
 use quire_error::SqlError;
 use quire_kit::cancel;
-use quire_values::exact::{Column, Exact as Number, Short};
+use quire_values::exact::{Column, Exact as Number, ShortNumeric};
 
 use crate::functions::base::column_builders::{Row, wanted};
 use crate::functions::base::native::{Call, sql_error};
@@ -25,7 +25,7 @@ impl Call<'_> {
     /// Applies a binary operation to two numeric arguments: `short` in 128 bits where possible, otherwise `long`.
     pub(crate) fn short_pairs(
         &self,
-        short: fn(Short, Short) -> Option<Short>,
+        short: fn(ShortNumeric, ShortNumeric) -> Option<ShortNumeric>,
         long: fn(&Number, &Number) -> Result<Number, SqlError>,
     ) -> Result<ArrayRef> {
         let (left, right) = (Numerics::of(&self.arrays[0]), Numerics::of(&self.arrays[1]));
@@ -36,7 +36,7 @@ impl Call<'_> {
     /// `None`.
     pub(crate) fn short_or_long(
         &self,
-        short: &dyn Fn(usize) -> Option<Short>,
+        short: &dyn Fn(usize) -> Option<ShortNumeric>,
         long: &dyn Fn(usize) -> Result<Number, SqlError>,
     ) -> Result<ArrayRef> {
         let nulls = NullBuffer::union_many(self.arrays.iter().map(|array| array.nulls()));
@@ -92,16 +92,16 @@ impl Numerics<'_> {
     }
 
     #[inline]
-    pub(crate) fn short(&self, row: usize) -> Option<Short> {
+    pub(crate) fn short(&self, row: usize) -> Option<ShortNumeric> {
         match *self {
-            Numerics::Decimals(values, scale) => Some(Short { unscaled: values[row], scale }),
-            Numerics::Bytes(values) => Short::read(values.value(row)),
+            Numerics::Decimals(values, scale) => Some(ShortNumeric { unscaled: values[row], scale }),
+            Numerics::Bytes(values) => ShortNumeric::read(values.value(row)),
         }
     }
 
     pub(crate) fn long(&self, row: usize) -> Number {
         match *self {
-            Numerics::Decimals(values, scale) => Number::from(Short { unscaled: values[row], scale }),
+            Numerics::Decimals(values, scale) => Number::from(ShortNumeric { unscaled: values[row], scale }),
             Numerics::Bytes(values) => Number::read(values.value(row)),
         }
     }

@@ -8,7 +8,7 @@ use arrow::array::{Array, ArrayRef, AsArray, Decimal128Array};
 use arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, Date32Type, TimestampMicrosecondType};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
-use quire_values::exact::{Cut, Decimal, Sign};
+use quire_values::exact::{Decimal, RoundingMode, Sign};
 use quire_values::{DAY_MICROS, map_elements};
 
 use crate::functions::base::native::{Call, sql_error};
@@ -32,14 +32,14 @@ const NO_DATE: i32 = i32::MAX - 1;
 pub(super) fn udfs() -> Vec<ScalarUDF> {
     let udf = |name, run| Function::udf(name, vec![form(&[Kind::Any], PINNED, run)]);
     vec![
-        udf(FLOOR_BOUND, |call| bounds(&call.arrays[0], call.returns.data_type(), Some(Cut::Floor))),
-        udf(CEILING_BOUND, |call| bounds(&call.arrays[0], call.returns.data_type(), Some(Cut::Ceil))),
+        udf(FLOOR_BOUND, |call| bounds(&call.arrays[0], call.returns.data_type(), Some(RoundingMode::Floor))),
+        udf(CEILING_BOUND, |call| bounds(&call.arrays[0], call.returns.data_type(), Some(RoundingMode::Ceil))),
         udf(EXACT_BOUND, |call| bounds(&call.arrays[0], call.returns.data_type(), None)),
         Function::udf(DAYS_OFF, vec![form(&[Kind::Timestamptz, Kind::Int4], PINNED, days_off)]),
     ]
 }
 
-fn bounds(array: &ArrayRef, to: &DataType, cut: Option<Cut>) -> Result<ArrayRef> {
+fn bounds(array: &ArrayRef, to: &DataType, cut: Option<RoundingMode>) -> Result<ArrayRef> {
     match *to {
         DataType::List(ref element) => map_elements(array.as_list(), &|elements| bounds(elements, element.data_type(), cut)),
         DataType::Decimal128(precision, scale) => {
@@ -47,8 +47,12 @@ fn bounds(array: &ArrayRef, to: &DataType, cut: Option<Cut>) -> Result<ArrayRef>
             let beyond = if precision == DECIMAL128_MAX_PRECISION { i128::MAX } else { 10i128.pow(precision.into()) };
             let numbers = Numerics::of(array);
             let bound = |row: usize| -> Result<i128> {
-                let bound = unscaled(&numbers, row, scale, cut.unwrap_or(Cut::Floor))?;
-                Ok(if cut.is_some() || bound == unscaled(&numbers, row, scale, Cut::Ceil)? { bound.clamp(-beyond, beyond) } else { beyond })
+                let bound = unscaled(&numbers, row, scale, cut.unwrap_or(RoundingMode::Floor))?;
+                Ok(if cut.is_some() || bound == unscaled(&numbers, row, scale, RoundingMode::Ceil)? {
+                    bound.clamp(-beyond, beyond)
+                } else {
+                    beyond
+                })
             };
             let bounds = (0..array.len()).map(|row| array.is_valid(row).then(|| bound(row)).transpose());
             Ok(Arc::new(bounds.collect::<Result<Decimal128Array>>()?.with_data_type(to.clone())))
@@ -58,7 +62,7 @@ fn bounds(array: &ArrayRef, to: &DataType, cut: Option<Cut>) -> Result<ArrayRef>
 }
 
 /// Returns a row's numeric, rounded to `scale` by `cut`, as an unscaled integer. The result saturates, and NaN is greater than all numbers.
-fn unscaled(numbers: &Numerics<'_>, row: usize, scale: i8, cut: Cut) -> Result<i128> {
+fn unscaled(numbers: &Numerics<'_>, row: usize, scale: i8, cut: RoundingMode) -> Result<i128> {
     if let Some(short) = numbers.short(row).and_then(|short| short.cut(scale.into(), cut)) {
         return Ok(short.unscaled);
     }
@@ -72,14 +76,14 @@ fn unscaled(numbers: &Numerics<'_>, row: usize, scale: i8, cut: Cut) -> Result<i
     })
 }
 
-fn day(micros: i64, cut: Option<Cut>) -> i32 {
+fn day(micros: i64, cut: Option<RoundingMode>) -> i32 {
     let day = micros.div_euclid(DAY_MICROS) as i32;
     match (micros, cut) {
         (i64::MAX, _) => i32::MAX,
         (i64::MIN, _) => i32::MIN,
         _ if micros % DAY_MICROS == 0 => day,
         (_, None) => NO_DATE,
-        (_, Some(cut)) => day + i32::from(matches!(cut, Cut::Ceil)),
+        (_, Some(cut)) => day + i32::from(matches!(cut, RoundingMode::Ceil)),
     }
 }
 

@@ -10,7 +10,7 @@ use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use quire_error::SqlError;
 use quire_types::SqlType;
 use quire_values::datetime::Offsets;
-use quire_values::exact::{Column, Exact as Number, Short};
+use quire_values::exact::{Column, Exact as Number, ShortNumeric};
 use quire_values::timetz::ZonedTime;
 
 use super::calendar::{
@@ -185,7 +185,7 @@ fn few_whole_numbers(parts: &Decimal128Array) -> Option<ArrayRef> {
     let (least, greatest) = (whole(min(parts)?)?, whole(max(parts)?)?);
     let count = usize::try_from(greatest - least + 1).ok().filter(|count| *count < parts.len() / 2)?;
     let mut numbers = Column::with_capacity(count);
-    (least..=greatest).for_each(|number| numbers.push_short(Short { unscaled: number.into(), scale: 0 }));
+    (least..=greatest).for_each(|number| numbers.push_short(ShortNumeric { unscaled: number.into(), scale: 0 }));
     let places = parts.unary::<_, UInt32Type>(|part| ((part as i64 / 1_000_000).clamp(least, greatest) - least) as u32);
     take(&numbers.finish(), &places, None).ok()
 }
@@ -205,7 +205,7 @@ fn exact(call: &Call) -> Result<ArrayRef> {
             Some(part) if part == -INFINITE => column.push(&Number::NegativeInfinity).map_err(sql_error)?,
             Some(part) => {
                 let scale = *scales.at(row, |unit| Ok(digits(Unit::parse(unit), is_date))).map_err(sql_error)?;
-                column.push_short(Short { unscaled: with_scale(part, scale), scale: scale as usize });
+                column.push_short(ShortNumeric { unscaled: with_scale(part, scale), scale: scale as usize });
             }
         }
     }

@@ -21,7 +21,7 @@ use quire_kit::cancel;
 use quire_types::SqlType;
 use quire_values::TimeContext;
 use quire_values::datetime::Offsets;
-use quire_values::exact::{Cut, Exact as Number, is_exact};
+use quire_values::exact::{Exact as Number, RoundingMode, is_exact};
 
 use super::calendar::{add_interval, add_interval_in, out_of_range};
 use crate::functions::base::native::{Call, sql_error};
@@ -124,7 +124,7 @@ impl Series {
                 let mut column = LargeBinaryBuilder::with_capacity(values.len(), 0);
                 for value in values {
                     let digits = if value == self.start { self.digits.first } else { self.digits.later };
-                    let shown = Number::new(value, self.digits.counted).cut(digits as i64, Cut::Truncate);
+                    let shown = Number::new(value, self.digits.counted).cut(digits as i64, RoundingMode::Truncate);
                     column.append_value(shown.bytes().map_err(|e| sql_error(SqlError::from(e)))?);
                 }
                 Arc::new(column.finish())

@@ -7,7 +7,7 @@ use arrow::compute::binary;
 use arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, Decimal128Type, Int32Type};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::ScalarUDF;
-use quire_values::exact::{Cut, Short};
+use quire_values::exact::{RoundingMode, ShortNumeric};
 
 use crate::functions::base::native::{Call, plain};
 use crate::functions::base::numeric_columns::Numerics;
@@ -34,9 +34,9 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
 
 /// Converts a numeric constant to a Decimal128 of its own scale and the least precision; `None` if it does not fit.
 pub fn narrowest(value: &ScalarValue) -> Option<ScalarValue> {
-    let Short { unscaled, scale } = match value {
-        ScalarValue::LargeBinary(Some(bytes)) => Short::read(bytes)?,
-        ScalarValue::Decimal128(Some(unscaled), _, scale) => Short { unscaled: *unscaled, scale: *scale as usize },
+    let ShortNumeric { unscaled, scale } = match value {
+        ScalarValue::LargeBinary(Some(bytes)) => ShortNumeric::read(bytes)?,
+        ScalarValue::Decimal128(Some(unscaled), _, scale) => ShortNumeric { unscaled: *unscaled, scale: *scale as usize },
         _ => return None,
     };
     let precision = scale.max(unscaled.unsigned_abs().checked_ilog10().unwrap_or(0) as usize + 1);
@@ -46,12 +46,14 @@ pub fn narrowest(value: &ScalarValue) -> Option<ScalarValue> {
 fn with_scale(call: &Call) -> Result<ArrayRef> {
     let (values, scales) = (Numerics::of(&call.arrays[0]), call.int4(1));
     let scale = |row: usize| i64::from(scales.value(row));
-    call.short_or_long(&|row| values.short(row)?.cut(scale(row), Cut::Round), &|row| Ok(values.long(row).cut(scale(row), Cut::Round)))
+    call.short_or_long(&|row| values.short(row)?.cut(scale(row), RoundingMode::Round), &|row| {
+        Ok(values.long(row).cut(scale(row), RoundingMode::Round))
+    })
 }
 
 fn quotient_scale(call: &Call) -> Result<ArrayRef> {
     let [left, right] = [0, 1].map(|at| call.numeric(at).scale() as usize);
-    let scale = |a, b| Short { unscaled: a, scale: left }.quotient_scale(Short { unscaled: b, scale: right }) as i32;
+    let scale = |a, b| ShortNumeric { unscaled: a, scale: left }.quotient_scale(ShortNumeric { unscaled: b, scale: right }) as i32;
     Ok(Arc::new(binary::<_, _, _, Int32Type>(call.numeric(0), call.numeric(1), scale)?))
 }
 

@@ -3,7 +3,7 @@
 use arrow::array::{ArrayRef, AsArray};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
-use quire_values::exact::{Cut, Exact as Number, Short, from_numbers, key};
+use quire_values::exact::{Exact as Number, RoundingMode, ShortNumeric, from_numbers, key};
 
 use crate::functions::base::column_builders::int4s;
 use crate::functions::base::native::Call;
@@ -14,13 +14,13 @@ use Kind::{Exact, Int4, Int8};
 /// Returns the kernels of the arithmetic operators for arbitrary-precision numerics.
 pub(crate) fn operators() -> Vec<ScalarUDF> {
     vec![
-        operator("quire_exact_add", |call| call.short_pairs(Short::add, |a, b| Ok(a.add(b)))),
-        operator("quire_exact_subtract", |call| call.short_pairs(Short::subtract, |a, b| Ok(a.subtract(b)))),
-        operator("quire_exact_multiply", |call| call.short_pairs(Short::multiply, |a, b| Ok(a.multiply(b)))),
-        operator("quire_exact_divide", |call| call.short_pairs(Short::divide, Number::divide)),
-        operator("quire_exact_modulo", |call| call.short_pairs(Short::remainder, Number::remainder)),
+        operator("quire_exact_add", |call| call.short_pairs(ShortNumeric::add, |a, b| Ok(a.add(b)))),
+        operator("quire_exact_subtract", |call| call.short_pairs(ShortNumeric::subtract, |a, b| Ok(a.subtract(b)))),
+        operator("quire_exact_multiply", |call| call.short_pairs(ShortNumeric::multiply, |a, b| Ok(a.multiply(b)))),
+        operator("quire_exact_divide", |call| call.short_pairs(ShortNumeric::divide, Number::divide)),
+        operator("quire_exact_modulo", |call| call.short_pairs(ShortNumeric::remainder, Number::remainder)),
         // An average cannot fail as a quotient can: the sum of no values is NULL.
-        operator("quire_average", |call| call.short_pairs(Short::divide, Number::divide)),
+        operator("quire_average", |call| call.short_pairs(ShortNumeric::divide, Number::divide)),
     ]
 }
 
@@ -40,10 +40,10 @@ pub fn exact_array(array: &ArrayRef) -> Option<ArrayRef> {
 }
 
 /// Rounds the first argument to the scale in the second argument, or to a whole number if there is none.
-fn cut(call: &Call, how: Cut) -> Result<ArrayRef> {
+fn cut(call: &Call, how: RoundingMode) -> Result<ArrayRef> {
     let (values, scales) = (call.arrays[0].as_binary::<i64>(), (call.arrays.len() > 1).then(|| call.int4(1)));
     let scale = |row: usize| scales.map_or(0, |scales| i64::from(scales.value(row)));
-    let short = |row| Short::read(values.value(row))?.cut(scale(row), how);
+    let short = |row| ShortNumeric::read(values.value(row))?.cut(scale(row), how);
     call.short_or_long(&short, &|row| Ok(Number::read(values.value(row)).cut(scale(row), how)))
 }
 
@@ -64,19 +64,19 @@ pub(crate) fn sign() -> Form {
 }
 
 pub(crate) fn ceiling() -> Form {
-    of_one(|call| cut(call, Cut::Ceil))
+    of_one(|call| cut(call, RoundingMode::Ceil))
 }
 
 pub(crate) fn floor() -> Form {
-    of_one(|call| cut(call, Cut::Floor))
+    of_one(|call| cut(call, RoundingMode::Floor))
 }
 
 pub(crate) fn rounding() -> [Form; 2] {
-    [of_one(|call| cut(call, Cut::Round)), form(&[Exact, Int4], Gives::Is(Exact), |call| cut(call, Cut::Round))]
+    [of_one(|call| cut(call, RoundingMode::Round)), form(&[Exact, Int4], Gives::Is(Exact), |call| cut(call, RoundingMode::Round))]
 }
 
 pub(crate) fn truncation() -> [Form; 2] {
-    [of_one(|call| cut(call, Cut::Truncate)), form(&[Exact, Int4], Gives::Is(Exact), |call| cut(call, Cut::Truncate))]
+    [of_one(|call| cut(call, RoundingMode::Truncate)), form(&[Exact, Int4], Gives::Is(Exact), |call| cut(call, RoundingMode::Truncate))]
 }
 
 pub(crate) fn remainder() -> Form {

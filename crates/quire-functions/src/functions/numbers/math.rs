@@ -8,7 +8,7 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
-use quire_values::exact::{Cut, Exact as Number, is_exact};
+use quire_values::exact::{Exact as Number, RoundingMode, is_exact};
 
 use super::exact;
 use crate::functions::addresses::macaddr;
@@ -195,12 +195,12 @@ fn rounding() -> Vec<ScalarUDF> {
     let round = [
         form(&[Float8], Gives::Is(Float8), |call| float8s(each1(call.float8(0), |v| Ok(Some(v.round_ties_even()))))),
         form(&[Numeric], Gives::By(whole), |call| to_whole(call, round_half)),
-        form(&[Numeric, Int4], Gives::By(wanted_scale), |call| to_digits(call, round_half, Cut::Round)),
+        form(&[Numeric, Int4], Gives::By(wanted_scale), |call| to_digits(call, round_half, RoundingMode::Round)),
     ];
     let trunc = [
         form(&[Float8], Gives::Is(Float8), |call| float8s(each1(call.float8(0), |v| Ok(Some(v.trunc()))))),
         form(&[Numeric], Gives::By(whole), |call| to_whole(call, truncated)),
-        form(&[Numeric, Int4], Gives::By(wanted_scale), |call| to_digits(call, truncated, Cut::Truncate)),
+        form(&[Numeric, Int4], Gives::By(wanted_scale), |call| to_digits(call, truncated, RoundingMode::Truncate)),
     ];
     vec![
         ceiling("ceil"),
@@ -232,7 +232,7 @@ fn wanted_scale(args: &ReturnFieldArgs) -> Result<Field> {
     }
 }
 
-fn to_digits(call: &Call, cut: fn(i128, i128) -> i128, exactly: Cut) -> Result<ArrayRef> {
+fn to_digits(call: &Call, cut: fn(i128, i128) -> i128, exactly: RoundingMode) -> Result<ArrayRef> {
     if is_exact(call.returns.data_type()) {
         let scale = call.numeric(0).scale().max(0) as usize;
         let cut = |value: i128, digits: i32| Ok(Some(Number::new(value, scale).cut(digits.into(), exactly)));

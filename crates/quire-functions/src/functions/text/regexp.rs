@@ -11,7 +11,7 @@ use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use parking_lot::Mutex;
 use quire_error::{SqlError, sqlstate};
 use quire_values::characters::{self, prefix_bytes};
-use quire_values::regexp::{Expression, Found, Options, compile};
+use quire_values::regexp::{Expression, Options, RegexMatch, compile};
 
 use super::patterns::similar_pattern;
 use crate::functions::base::column_builders::{Row, bools, int4s, wanted};
@@ -196,13 +196,13 @@ fn like(call: &Call) -> Result<ArrayRef> {
 }
 
 /// Returns the capture groups of a match, or the whole match if the pattern has no groups.
-fn groups(found: &Found) -> Vec<Option<String>> {
+fn groups(found: &RegexMatch) -> Vec<Option<String>> {
     let text = |group| found.get(group).map(str::to_string);
     if found.count() == 1 { vec![text(0)] } else { (1..found.count()).map(text).collect() }
 }
 
 /// Finds the next match from the byte offset `at`, and advances `at` to where the following search starts.
-fn next_match<'e, 't>(regex: &'e mut Expression, text: &'t str, at: &mut usize) -> Row<Found<'e, 't>> {
+fn next_match<'e, 't>(regex: &'e mut Expression, text: &'t str, at: &mut usize) -> Row<RegexMatch<'e, 't>> {
     if *at > text.len() {
         return Ok(None);
     }
@@ -359,7 +359,7 @@ fn replace(call: &Call) -> Result<ArrayRef> {
 }
 
 /// Appends a replacement text to `out`, expanding `\1` to `\9` to capture groups and `\&` to the whole match.
-fn expand(replacement: &str, found: &Found, out: &mut TextBuffer) -> std::result::Result<(), SqlError> {
+fn expand(replacement: &str, found: &RegexMatch, out: &mut TextBuffer) -> std::result::Result<(), SqlError> {
     let mut rest = replacement;
     while let Some(at) = memchr::memchr(b'\\', rest.as_bytes()) {
         out.push(&rest[..at])?;

@@ -4,7 +4,7 @@
 //! patterns ask for the trigrams of the case-folded text. A text has both kinds, which are nearly always the same.
 
 use quire_values::regexp::structure;
-use quire_values::terms::Wanted;
+use quire_values::terms::RequiredTerms;
 use regex_syntax::hir::{Hir, HirKind};
 
 use super::trigrams::{each_place, reaches, trigram, trigram_bytes, trigrams};
@@ -19,16 +19,16 @@ pub(crate) fn each_term(text: &str, take: &mut dyn FnMut(&[u8])) {
 
 /// Returns the trigram terms that an indexed text must have to satisfy `operator` with `operand`. `threshold` applies to similarity
 /// operators.
-pub(crate) fn wanted(operator: &str, operand: &str, threshold: Option<f64>) -> Wanted {
+pub(crate) fn wanted(operator: &str, operand: &str, threshold: Option<f64>) -> RequiredTerms {
     match operator {
         // At a threshold of 0 the operator is true of texts that share no trigram.
         "%" | "<%" | "%>" | "<<%" | "%>>" => {
-            threshold.filter(|least| *least > 0.0).map_or(Wanted::ANYTHING, |least| similar(operand, least))
+            threshold.filter(|least| *least > 0.0).map_or(RequiredTerms::ANYTHING, |least| similar(operand, least))
         }
         "=" => containing(&format!(" {operand} ")),
         "~~" | "~~*" => like(operand),
-        "~" | "~*" => structure(operand).map_or(Wanted::ANYTHING, |pattern| matching(&pattern)),
-        _ => Wanted::ANYTHING,
+        "~" | "~*" => structure(operand).map_or(RequiredTerms::ANYTHING, |pattern| matching(&pattern)),
+        _ => RequiredTerms::ANYTHING,
     }
 }
 
@@ -40,14 +40,14 @@ fn folded(letter: char) -> char {
 
 /// Returns the trigram terms that a text needs to reach `threshold` against `text`. No similarity exceeds the fraction of the operand's
 /// trigrams that the indexed text has.
-fn similar(text: &str, threshold: f64) -> Wanted {
+fn similar(text: &str, threshold: f64) -> RequiredTerms {
     let terms: Vec<Vec<u8>> = trigrams(text).into_iter().map(|trigram| trigram_bytes(trigram).into()).collect();
     let least = (1..=terms.len()).find(|shared| reaches(*shared as f32 / terms.len() as f32, threshold));
-    least.map_or(Wanted::NOTHING, |least| Wanted::AtLeast(least, terms))
+    least.map_or(RequiredTerms::NOTHING, |least| RequiredTerms::AtLeast(least, terms))
 }
 
 /// Returns the trigram terms of any text that contains `piece`. A word at either end of the piece may continue, so it is not padded there.
-fn containing(piece: &str) -> Wanted {
+fn containing(piece: &str) -> RequiredTerms {
     let piece: String = piece.chars().map(folded).collect();
     let words: Vec<&str> = piece.split(|c: char| !c.is_alphanumeric()).collect();
     let mut found = vec![];
@@ -58,11 +58,11 @@ fn containing(piece: &str) -> Wanted {
     }
     found.sort_unstable();
     found.dedup();
-    Wanted::All(found.into_iter().map(|trigram| Wanted::Term(trigram_bytes(trigram).into())).collect())
+    RequiredTerms::All(found.into_iter().map(|trigram| RequiredTerms::Term(trigram_bytes(trigram).into())).collect())
 }
 
 /// Returns the trigram terms of any text that matches a LIKE pattern. The ends of the text end a word as a blank does.
-fn like(pattern: &str) -> Wanted {
+fn like(pattern: &str) -> RequiredTerms {
     let (mut wanted, mut piece, mut rest) = (vec![], String::from(" "), pattern.chars());
     while let Some(next) = rest.next() {
         match next {
@@ -72,18 +72,18 @@ fn like(pattern: &str) -> Wanted {
         }
     }
     wanted.push(containing(&(piece + " ")));
-    Wanted::All(wanted)
+    RequiredTerms::All(wanted)
 }
 
 /// Returns the trigram terms of any text that matches a parsed regular expression. The parser has bounded the recursion depth.
-fn matching(pattern: &Hir) -> Wanted {
+fn matching(pattern: &Hir) -> RequiredTerms {
     match pattern.kind() {
-        HirKind::Literal(literal) => str::from_utf8(&literal.0).map_or(Wanted::ANYTHING, containing),
+        HirKind::Literal(literal) => str::from_utf8(&literal.0).map_or(RequiredTerms::ANYTHING, containing),
         HirKind::Capture(group) => matching(&group.sub),
         HirKind::Repetition(repeated) if repeated.min > 0 => matching(&repeated.sub),
-        HirKind::Concat(parts) => Wanted::All(parts.iter().map(matching).collect()),
-        HirKind::Alternation(parts) => Wanted::Any(parts.iter().map(matching).collect()),
-        HirKind::Empty | HirKind::Class(_) | HirKind::Look(_) | HirKind::Repetition(_) => Wanted::ANYTHING,
+        HirKind::Concat(parts) => RequiredTerms::All(parts.iter().map(matching).collect()),
+        HirKind::Alternation(parts) => RequiredTerms::Any(parts.iter().map(matching).collect()),
+        HirKind::Empty | HirKind::Class(_) | HirKind::Look(_) | HirKind::Repetition(_) => RequiredTerms::ANYTHING,
     }
 }
 
@@ -91,12 +91,12 @@ fn matching(pattern: &Hir) -> Wanted {
 mod tests {
     use super::*;
 
-    fn holds(wanted: &Wanted, terms: &[Vec<u8>]) -> bool {
+    fn holds(wanted: &RequiredTerms, terms: &[Vec<u8>]) -> bool {
         match wanted {
-            Wanted::Term(term) | Wanted::Prefix(term) => terms.contains(term),
-            Wanted::AtLeast(count, among) => among.iter().filter(|term| terms.contains(term)).count() >= *count,
-            Wanted::All(parts) => parts.iter().all(|part| holds(part, terms)),
-            Wanted::Any(parts) => parts.iter().any(|part| holds(part, terms)),
+            RequiredTerms::Term(term) | RequiredTerms::Prefix(term) => terms.contains(term),
+            RequiredTerms::AtLeast(count, among) => among.iter().filter(|term| terms.contains(term)).count() >= *count,
+            RequiredTerms::All(parts) => parts.iter().all(|part| holds(part, terms)),
+            RequiredTerms::Any(parts) => parts.iter().any(|part| holds(part, terms)),
         }
     }
 

@@ -12,7 +12,7 @@ use quire_table::cursor::{Cursor, KeyRange, Step};
 use quire_table::partitions::Partitions;
 use quire_table::permits::{Permit, Purpose};
 use quire_types::TableId;
-use quire_values::terms::Wanted;
+use quire_values::terms::RequiredTerms;
 
 use super::{Flow, Machine, Result};
 use crate::base::row_value::RowValue;
@@ -131,7 +131,7 @@ impl Machine<'_> {
             let terms = code.terms.iter().map(|(test, slot, ty)| {
                 Ok(wanted_terms(test.scheme, test.operator, test.is_key_left, &slots[*slot].to_array(*ty)?, test.threshold))
             });
-            scan.cursor.seek_terms(Wanted::All(terms.collect::<Result<_>>()?));
+            scan.cursor.seek_terms(RequiredTerms::All(terms.collect::<Result<_>>()?));
         } else {
             let prefix = code.pattern.and_then(|slot| slots[slot].as_str()).map(prefix_range);
             let [lower, upper] = match &prefix {

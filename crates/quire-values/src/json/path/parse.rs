@@ -10,7 +10,7 @@ use crate::json::{canonical, quoted};
 /// The maximum nesting depth of a `jsonpath`. Each level takes about a dozen stack frames.
 const DEPTH_MAX: usize = 100;
 
-type Parsed = Result<Node, SqlError>;
+type ParseResult = Result<Node, SqlError>;
 
 pub(super) fn parse(text: &str) -> Result<Path, SqlError> {
     let mut parser = Parser { lexer: Lexer::new(text), token: Token::End, depth: 0, in_filter: 0, in_subscript: 0 };
@@ -71,7 +71,7 @@ impl Parser<'_> {
     }
 
     /// Parses a `jsonpath` expression, which may be a value or a predicate.
-    fn any(&mut self) -> Parsed {
+    fn any(&mut self) -> ParseResult {
         if self.depth == DEPTH_MAX {
             return Err(self.lexer.error("memory exhausted"));
         }
@@ -81,17 +81,17 @@ impl Parser<'_> {
         parsed
     }
 
-    fn condition(&mut self) -> Parsed {
+    fn condition(&mut self) -> ParseResult {
         let node = self.any()?;
         if node.is_condition() { Ok(node) } else { Err(self.unexpected()) }
     }
 
-    fn value(&mut self) -> Parsed {
+    fn value(&mut self) -> ParseResult {
         let node = self.any()?;
         if node.is_condition() { Err(self.unexpected()) } else { Ok(node) }
     }
 
-    fn or(&mut self) -> Parsed {
+    fn or(&mut self) -> ParseResult {
         let mut left = self.and()?;
         while left.is_condition() && self.takes("||")? {
             let right = self.and()?;
@@ -100,7 +100,7 @@ impl Parser<'_> {
         Ok(left)
     }
 
-    fn and(&mut self) -> Parsed {
+    fn and(&mut self) -> ParseResult {
         let mut left = self.comparison()?;
         while left.is_condition() && self.takes("&&")? {
             let right = self.comparison()?;
@@ -109,11 +109,11 @@ impl Parser<'_> {
         Ok(left)
     }
 
-    fn joined(&self, of: fn(Box<Node>, Box<Node>) -> Head, left: Node, right: Node) -> Parsed {
+    fn joined(&self, of: fn(Box<Node>, Box<Node>) -> Head, left: Node, right: Node) -> ParseResult {
         if right.is_condition() { Ok(plain(of(Box::new(left), Box::new(right)))) } else { Err(self.unexpected()) }
     }
 
-    fn comparison(&mut self) -> Parsed {
+    fn comparison(&mut self) -> ParseResult {
         let left = self.sum()?;
         if left.is_condition() {
             return Ok(left);
@@ -137,7 +137,7 @@ impl Parser<'_> {
         Ok(plain(Head::Comparison(op, Box::new(left), Box::new(right))))
     }
 
-    fn starts_with(&mut self, left: Node) -> Parsed {
+    fn starts_with(&mut self, left: Node) -> ParseResult {
         self.advance()?;
         if !self.takes_word("with")? {
             return Err(self.unexpected());
@@ -151,7 +151,7 @@ impl Parser<'_> {
         Ok(plain(Head::StartsWith(Box::new(left), Box::new(plain(initial)))))
     }
 
-    fn like_regex(&mut self, left: Node) -> Parsed {
+    fn like_regex(&mut self, left: Node) -> ParseResult {
         self.advance()?;
         let pattern = self.text()?;
         let given = if self.takes_word("flag")? { self.text()? } else { String::new() };
@@ -172,15 +172,15 @@ impl Parser<'_> {
         Ok(text)
     }
 
-    fn sum(&mut self) -> Parsed {
+    fn sum(&mut self) -> ParseResult {
         self.operations(&[("+", Arithmetic::Add), ("-", Arithmetic::Subtract)], Parser::product)
     }
 
-    fn product(&mut self) -> Parsed {
+    fn product(&mut self) -> ParseResult {
         self.operations(&[("*", Arithmetic::Multiply), ("/", Arithmetic::Divide), ("%", Arithmetic::Modulo)], Parser::signed)
     }
 
-    fn operations(&mut self, ops: &[(&str, Arithmetic)], operand: fn(&mut Self) -> Parsed) -> Parsed {
+    fn operations(&mut self, ops: &[(&str, Arithmetic)], operand: fn(&mut Self) -> ParseResult) -> ParseResult {
         let mut left = operand(self)?;
         // The stored text has parentheses around each operation, and must parse again within the depth limit.
         for depth in self.depth.. {
@@ -202,7 +202,7 @@ impl Parser<'_> {
         Ok(left)
     }
 
-    fn signed(&mut self) -> Parsed {
+    fn signed(&mut self) -> ParseResult {
         let sign = match self.token {
             Token::Symbol("+") => '+',
             Token::Symbol("-") => '-',
@@ -229,7 +229,7 @@ impl Parser<'_> {
         }
     }
 
-    fn accessed(&mut self) -> Parsed {
+    fn accessed(&mut self) -> ParseResult {
         let is_nested = matches!(self.token, Token::Symbol("("));
         let mut node = if is_nested { self.nested()? } else { self.primary()? };
         // Steps may follow a predicate only if it is in parentheses.
@@ -242,7 +242,7 @@ impl Parser<'_> {
         Ok(node)
     }
 
-    fn nested(&mut self) -> Parsed {
+    fn nested(&mut self) -> ParseResult {
         self.expect("(")?;
         let node = self.any()?;
         self.expect(")")?;
@@ -253,7 +253,7 @@ impl Parser<'_> {
         Ok(node)
     }
 
-    fn primary(&mut self) -> Parsed {
+    fn primary(&mut self) -> ParseResult {
         let head = match &self.token {
             Token::Symbol("$") => Head::Root,
             Token::Symbol("@") if self.in_filter > 0 => Head::Current,
