@@ -17,12 +17,14 @@ enum LegacyConversion {
     Text,
     /// Parses a string as an integer.
     Parsed,
+    /// Converts an oid to a `bigint`: `mod(an_oid, 10)`.
+    Oid,
 }
 
 /// The legacy conversions for stored text, in the order in which they are tried.
-const LEGACY_CONVERSIONS: [LegacyConversion; 6] = {
+const LEGACY_CONVERSIONS: [LegacyConversion; 7] = {
     use LegacyConversion::*;
-    [Number(Type::NUMERIC), Number(Type::INT8), Number(Type::INT4), Days, Text, Parsed]
+    [Number(Type::NUMERIC), Number(Type::INT8), Number(Type::INT4), Days, Text, Parsed, Oid]
 };
 
 impl Binder<'_> {
@@ -92,6 +94,7 @@ impl Binder<'_> {
             LegacyConversion::Text if ty.element(self.catalog).is_some() => Type::TEXT_ARRAY,
             LegacyConversion::Text => Type::TEXT,
             LegacyConversion::Parsed if ty.category(self.catalog) == b'S' => Type::INT4,
+            LegacyConversion::Oid if matches!(ty.sql_type(self.catalog), Some(SqlType::Oid | SqlType::Reg(_))) => Type::INT8,
             _ => return None,
         };
         if target == ty { None } else { self.cast(value.clone(), target).ok() }
