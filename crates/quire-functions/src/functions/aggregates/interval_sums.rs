@@ -14,9 +14,9 @@ use quire_types::SqlType;
 use quire_values::DAY_MICROS;
 use quire_values::interval::of_scaled_parts;
 
-use crate::functions::base::native::{Call, Native, plain, sql_error};
+use crate::functions::base::native::{Call, plain, sql_error};
+use crate::functions::base::overloads::{Function, Gives, Kind, form};
 use crate::functions::datetime::calendar::out_of_range;
-use crate::functions::datetime::intervals::INTERVAL;
 
 /// Name of the kernel that packs an interval into a 256-bit number for summing.
 pub const INTERVAL_ADDEND: &str = "quire_interval_addend";
@@ -32,9 +32,10 @@ const DAYS_BITS: u8 = 72;
 
 pub(crate) fn udfs() -> [ScalarUDF; 3] {
     [
-        Native::udf(INTERVAL_ADDEND, |given| (given.len() == 1).then(|| vec![INTERVAL]), |_| plain(WIDE), addends),
-        Native::udf(INTERVAL_SUM, |given| (given.len() == 1).then(|| vec![WIDE]), |_| plain(INTERVAL), sums),
-        Native::udf(INTERVAL_AVERAGE, |given| (given.len() == 2).then(|| vec![WIDE, DataType::Int64]), |_| plain(INTERVAL), averages),
+        Function::udf(INTERVAL_ADDEND, vec![form(&[Kind::Interval], Gives::By(|_| plain(WIDE)), addends)]),
+        // No SQL type has a sum's 256 bits.
+        Function::udf(INTERVAL_SUM, vec![form(&[Kind::Any], Gives::Is(Kind::Interval), sums)]),
+        Function::udf(INTERVAL_AVERAGE, vec![form(&[Kind::Any, Kind::Int8], Gives::Is(Kind::Interval), averages)]),
     ]
 }
 

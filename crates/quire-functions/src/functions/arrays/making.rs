@@ -23,10 +23,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     vec![
         Function::udf(
             "array_fill",
-            vec![
-                form(&[Any, Kind::Searched], Gives::By(filled), fill),
-                form(&[Any, Kind::Searched, Kind::Searched], Gives::By(filled), fill),
-            ],
+            vec![form(&[Any, Kind::Array], Gives::By(filled), fill), form(&[Any, Kind::Array, Kind::Array], Gives::By(filled), fill)],
         ),
         Function::udf("trim_array", vec![form(&[Kind::Array, Int4], Gives::By(same), trim)]),
     ]

@@ -26,16 +26,16 @@ use crate::functions::base::overloads::{Function, Gives, Kind, form};
 use crate::functions::numbers::math::bucket_forms;
 use crate::functions::text::regexp;
 
-use Kind::{Any, Int4, Searched};
+use Kind::{Any, Int4};
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     let int4 = Gives::Is(Int4);
     vec![
-        Function::udf("array_position", vec![form(&[Searched, Any], int4, position), form(&[Searched, Any, Int4], int4, position)]),
-        Function::udf("array_positions", vec![form(&[Searched, Any], Gives::List(Int4), positions)]),
-        Function::udf("array_remove", vec![form(&[Searched, Any], Gives::By(list_then_item), remove)]),
-        Function::udf("array_replace", vec![form(&[Searched, Any, Any], Gives::By(list_then_items), replace)]),
-        Function::udf("width_bucket", [form(&[Any, Searched], int4, reached)].into_iter().chain(bucket_forms()).collect()),
+        Function::udf("array_position", vec![form(&[Kind::Array, Any], int4, position), form(&[Kind::Array, Any, Int4], int4, position)]),
+        Function::udf("array_positions", vec![form(&[Kind::Array, Any], Gives::List(Int4), positions)]),
+        Function::udf("array_remove", vec![form(&[Kind::Array, Any], Gives::By(list_then_item), remove)]),
+        Function::udf("array_replace", vec![form(&[Kind::Array, Any, Any], Gives::By(list_then_items), replace)]),
+        Function::udf("width_bucket", [form(&[Any, Kind::Array], int4, reached)].into_iter().chain(bucket_forms()).collect()),
     ]
 }
 

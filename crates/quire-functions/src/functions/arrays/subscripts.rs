@@ -17,18 +17,18 @@ use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Kind, variadic};
 use crate::functions::casts::representations::PINNED;
 
-use Kind::{Int8, Text};
+use Kind::{Int4, Int8, Text};
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     vec![item(), slice()]
 }
 
 fn item() -> ScalarUDF {
-    Function::udf("quire_item", vec![variadic(&[Kind::Array, Int8], PINNED, items)])
+    Function::udf("quire_item", vec![variadic(&[Kind::Array, Int8], PINNED, items).also_serving(&[Kind::Array, Int4])])
 }
 
 fn slice() -> ScalarUDF {
-    Function::udf("quire_slice", vec![variadic(&[Kind::Array, Text, Int8], PINNED, slices)])
+    Function::udf("quire_slice", vec![variadic(&[Kind::Array, Text, Int8], PINNED, slices).also_serving(&[Kind::Array, Text, Int4])])
 }
 
 fn items(call: &Call) -> Result<ArrayRef> {

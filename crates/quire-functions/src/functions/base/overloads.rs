@@ -1,5 +1,7 @@
-//! Functions with several forms, as Postgres' catalog has them: which one a call means is decided by the types of its
-//! arguments, those are brought to the form's types by Postgres' casts, and the rest is a function of arrays.
+//! Scalar kernels that have one form for each list of argument types.
+//!
+//! The binder has chosen the overload and cast the arguments, so a kernel only looks up the form for their SQL types. The lookup needs
+//! nothing but the kernel's name and the arguments' fields, which is all that another compute node gets.
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -25,13 +27,13 @@ use quire_values::TimeContext;
 use super::call_name::call_name;
 use super::column_builders::Row;
 use super::distinct_texts::once_for_each;
-use super::native::{Call, invoke, is_decimal, is_float, is_int, no_function_of, plain, sql_error};
+use super::native::{Call, invoke, is_decimal, is_int, plain, sql_error};
 use super::session::time_context_of;
 
-/// What a number in text is read as where a form takes a numeric.
-const READ_AS: SqlType = SqlType::Numeric { precision: 38, scale: 9 };
+/// The type of an untyped NULL where a form takes a decimal.
+const NULL_DECIMAL: SqlType = SqlType::Numeric { precision: 38, scale: 9 };
 
-/// A type that a form takes or gives.
+/// The type of a form's parameter or result.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Kind {
     Bool,
@@ -40,10 +42,11 @@ pub(crate) enum Kind {
     Int8,
     Float4,
     Float8,
-    /// With the digits that the argument has, in 128 bits.
+    /// A `numeric` that is held as a Decimal128. A form that takes it is a fast path, and is listed before the form that takes `Exact`.
     Numeric,
-    /// With as many digits as each value has.
+    /// A `numeric` in either representation. The form gets it with any number of digits.
     Exact,
+    /// Any character type, which the form gets unchanged.
     Text,
     Bytea,
     Date,
@@ -58,7 +61,7 @@ pub(crate) enum Kind {
     Hstore,
     Tsvector,
     Tsquery,
-    /// Bits of any length.
+    /// A bit string of any length. As parameters, `Bits` and `Varbits` are the same.
     Bits,
     Varbits,
     Timetz,
@@ -66,19 +69,17 @@ pub(crate) enum Kind {
     Inet,
     Cidr,
     Macaddr,
-    /// One that nothing is cast to but a constant in quotes.
+    /// A type without a variant of its own.
     Of(SqlType),
-    /// A range over anything, as it is.
+    /// A range over any type.
     Range,
-    /// A multirange, likewise.
+    /// A multirange over any type.
     Multirange,
     Macaddr8,
-    /// Whatever it is, as it is.
+    /// A value of any type, which the form gets unchanged.
     Any,
-    /// An array of anything.
+    /// An array of any type.
     Array,
-    /// Likewise, or one in quotes, whose type is told by the value that is looked for in it, or by the function.
-    Searched,
 }
 
 impl Kind {
@@ -114,88 +115,37 @@ impl Kind {
             Kind::Macaddr8 => SqlType::Macaddr8,
             Kind::Exact => SqlType::NUMERIC,
             Kind::Of(ty) => ty,
-            Kind::Numeric | Kind::Range | Kind::Multirange | Kind::Any | Kind::Array | Kind::Searched => return None,
+            Kind::Numeric | Kind::Range | Kind::Multirange | Kind::Any | Kind::Array => return None,
         })
     }
 
-    /// How far an argument is from this type: nothing for the type itself, more where Postgres likes a cast less. `None` when there is
-    /// no implicit cast.
-    fn distance(self, field: &Field) -> Option<u32> {
-        let ty = field.data_type();
-        let list = matches!(ty, DataType::List(_) | DataType::LargeList(_) | DataType::FixedSizeList(_, _));
-        match (self, ty) {
-            (Kind::Any, _) => return Some(20),
-            (Kind::Array | Kind::Searched, DataType::Null) | (Kind::Searched, DataType::Utf8) => return Some(1),
-            (Kind::Array | Kind::Searched, _) => return list.then_some(0),
-            (_, DataType::Null) => return Some(1),
-            _ if list => return None,
-            (Kind::Exact, DataType::LargeBinary) => return Some(0),
-            (Kind::Float8, DataType::LargeBinary) => return Some(3),
-            (_, DataType::LargeBinary) => return None,
-            // A constant in quotes has no type yet; text is the first guess.
-            (Kind::Text, DataType::Utf8) => return Some(1),
-            (_, DataType::Utf8) if !field.metadata().contains_key(quire_types::FIELD_SQL_TYPE) => {
-                return Some(match self {
-                    // Preferred among their kind.
-                    Kind::Float8 | Kind::Inet => 4,
-                    // It would be rounded, and as a numeric of any length it is not.
-                    Kind::Numeric => 7,
-                    _ => 5,
-                });
-            }
-            _ => {}
-        }
-        let number = |whole: Option<u32>, float: Option<u32>, numeric: Option<u32>| {
-            if is_int(ty) {
-                whole
-            } else if is_float(ty) {
-                float
-            } else if is_decimal(ty) {
-                numeric
-            } else {
-                None
-            }
+    /// Whether an argument has this type. DataFusion's simplifier can leave an untyped NULL, which has every type.
+    fn matches(self, field: &Field) -> bool {
+        let given = match (self, field.data_type()) {
+            (Kind::Any, _) | (_, DataType::Null) => return true,
+            (_, DataType::List(_) | DataType::LargeList(_) | DataType::FixedSizeList(_, _)) => return self == Kind::Array,
+            (_, DataType::LargeBinary) => return self == Kind::Exact,
+            (_, ty) if is_decimal(ty) => return matches!(self, Kind::Numeric | Kind::Exact),
+            // This ignores the field's metadata, so an oid counts as the `bigint` that holds it.
+            (_, ty) if ty.is_numeric() => SqlType::of_arrow(ty),
+            _ => SqlType::of_field(field),
         };
-        let small = matches!(ty, DataType::Int8 | DataType::Int16 | DataType::Int32 | DataType::UInt8 | DataType::UInt16);
-        match self {
-            Kind::Int2 => number(matches!(ty, DataType::Int8 | DataType::Int16).then_some(0), None, None),
-            Kind::Float4 => number(None, (*ty == DataType::Float32).then_some(0), None),
-            Kind::Int4 => number(small.then_some(u32::from(*ty != DataType::Int32)), None, None),
-            Kind::Int8 => number(Some(if small { 2 } else { 0 }), None, None),
-            // Of the types that a number may become, double precision is preferred.
-            Kind::Float8 => number(Some(3), Some(u32::from(*ty != DataType::Float64)), Some(3)),
-            Kind::Numeric => number(Some(4), None, Some(0)),
-            Kind::Exact => number(Some(4), None, Some(1)),
-            _ => {
-                let given = SqlType::of_field(field)?;
-                match (self, given) {
-                    (Kind::Text, SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_)) => Some(0),
-                    (Kind::Text, SqlType::Citext | SqlType::Name | SqlType::QuotedChar | SqlType::Void) => Some(1),
-                    (Kind::Bits, SqlType::Bit(_)) | (Kind::Varbits, SqlType::Varbit(_)) => Some(0),
-                    (Kind::Bits, SqlType::Varbit(_)) | (Kind::Varbits, SqlType::Bit(_)) => Some(1),
-                    (Kind::Timestamptz, SqlType::Timestamp | SqlType::Date) => Some(2),
-                    (Kind::Timestamp, SqlType::Date) => Some(3),
-                    (Kind::Interval, SqlType::Time) => Some(2),
-                    (Kind::Timetz, SqlType::Time) => Some(3),
-                    (Kind::Inet, SqlType::Cidr) | (Kind::Macaddr8, SqlType::Macaddr) => Some(1),
-                    (Kind::Range, SqlType::Range(_)) | (Kind::Multirange, SqlType::Multirange(_)) => Some(0),
-                    (kind, given) => (kind.sql() == Some(given)).then_some(0),
-                }
-            }
-        }
+        given.is_some_and(|given| match self {
+            Kind::Text => given.is_read_as_text() || matches!(given, SqlType::Citext | SqlType::Void),
+            Kind::Bits | Kind::Varbits => given.is_bits(),
+            Kind::Range => matches!(given, SqlType::Range(_)),
+            Kind::Multirange => matches!(given, SqlType::Multirange(_)),
+            _ => self.sql() == Some(given),
+        })
     }
 
-    /// The argument in this type.
+    /// Returns an argument in the Arrow type that a form reads. The argument may be in another representation of the same type, such as a
+    /// dictionary, or of a type that the form names with [`Form::also_serving`].
     fn convert(self, array: &ArrayRef, field: &Field, time_context: &TimeContext<'_>) -> Result<ArrayRef> {
-        let to = match self {
-            Kind::Any | Kind::Array | Kind::Searched | Kind::Range | Kind::Multirange => return Ok(array.clone()),
-            Kind::Numeric => match array.data_type() {
-                DataType::Decimal128(_, _) => return Ok(array.clone()),
-                ty if is_int(ty) => SqlType::Numeric { precision: 38, scale: 0 },
-                ty if is_decimal(ty) => SqlType::of_arrow(ty).unwrap_or(READ_AS),
-                _ => READ_AS,
-            },
-            kind => kind.sql().unwrap_or(SqlType::Text),
+        let to = match (self.sql(), array.data_type()) {
+            (Some(to), _) => to,
+            (None, ty) if self != Kind::Numeric || matches!(ty, DataType::Decimal128(_, _)) => return Ok(array.clone()),
+            (None, ty) => SqlType::of_arrow(ty).filter(|_| is_decimal(ty)).unwrap_or(NULL_DECIMAL),
         };
         if *array.data_type() == to.arrow() {
             return Ok(array.clone());
@@ -229,9 +179,11 @@ impl Gives {
 
 type Run = fn(&Call) -> Result<ArrayRef>;
 
-/// One form.
+/// The implementation of a kernel for one list of parameter types.
 pub(crate) struct Form {
     takes: &'static [Kind],
+    /// The parameter types of further signatures that this form computes.
+    also_serves: Vec<&'static [Kind]>,
     /// The last type may come any number of times.
     many: bool,
     /// A row takes far longer than hashing its text.
@@ -240,9 +192,9 @@ pub(crate) struct Form {
     run: Run,
 }
 
-/// `name(takes …)` gives that, by `run`.
+/// Returns a form with these parameter types, this result type and this body.
 pub(crate) fn form(takes: &'static [Kind], gives: Gives, run: Run) -> Form {
-    Form { takes, many: false, is_costly: false, gives, run }
+    Form { takes, also_serves: vec![], many: false, is_costly: false, gives, run }
 }
 
 /// A form that takes hundreds of nanoseconds for a text, and therefore runs once for each distinct text of a batch. It must not be volatile,
@@ -257,20 +209,33 @@ pub(crate) fn variadic(takes: &'static [Kind], gives: Gives, run: Run) -> Form {
 }
 
 impl Form {
+    /// Lets the form also compute the signature with these narrower types. The body gets the arguments cast to the form's own types.
+    pub(crate) fn also_serving(mut self, types: &'static [Kind]) -> Form {
+        self.also_serves.push(types);
+        self
+    }
+
     fn kind(&self, position: usize) -> Option<Kind> {
         self.takes.get(position).or(if self.many { self.takes.last() } else { None }).copied()
     }
 
-    fn distance(&self, fields: &[FieldRef]) -> Option<u32> {
-        let enough = if self.many { fields.len() + 1 >= self.takes.len() } else { fields.len() == self.takes.len() };
-        if !enough {
-            return None;
-        }
-        fields.iter().enumerate().try_fold(0, |sum, (i, field)| Some(sum + self.kind(i)?.distance(field)?))
+    /// Whether the arguments have the types of a signature that this form computes.
+    fn matches(&self, fields: &[FieldRef]) -> bool {
+        let have_types = |types: &[Kind]| {
+            let has_count = if self.many { fields.len() + 1 >= types.len() } else { fields.len() == types.len() };
+            has_count && fields.iter().enumerate().all(|(i, field)| types.get(i).or(types.last()).is_some_and(|kind| kind.matches(field)))
+        };
+        have_types(self.takes) || self.also_serves.iter().copied().any(have_types)
     }
 }
 
-/// A function of several forms. Two with one name are the same.
+/// Counts the forms of a kernel that match arguments with these fields; `None` for a function that is not made of forms.
+pub fn matching_forms(function: &ScalarUDF, fields: &[FieldRef]) -> Option<usize> {
+    let function: &Function = function.inner().downcast_ref()?;
+    Some(function.forms.iter().filter(|form| form.matches(fields)).count())
+}
+
+/// A kernel that is made of forms. Two kernels with the same name are equal.
 pub(crate) struct Function {
     name: &'static str,
     forms: Vec<Form>,
@@ -309,11 +274,14 @@ impl Function {
         Function { name, forms, signature: Signature::one_of(any, volatility), simplify: None, shortcut: None }
     }
 
-    fn choose(&self, fields: &[FieldRef]) -> Result<&Form> {
-        let fitting = self.forms.iter().filter_map(|form| Some((form.distance(fields)?, form)));
-        // The first of those that are equally near.
-        let nearest = fitting.min_by_key(|(distance, _)| *distance);
-        nearest.map(|(_, form)| form).ok_or_else(|| no_function_of(self.name, fields))
+    /// Looks up the form for the arguments' types. A miss is a bug: the binder chose a signature that the kernel lacks, or lowering left
+    /// out a cast.
+    fn form_for(&self, fields: &[FieldRef]) -> Result<&Form> {
+        self.forms.iter().find(|form| form.matches(fields)).ok_or_else(|| {
+            let types: Vec<_> =
+                fields.iter().map(|field| SqlType::of_field(field).map_or_else(|| field.data_type().to_string(), SqlType::name)).collect();
+            DataFusionError::Internal(format!("the kernel {} has no form for ({})", self.name, types.join(", ")))
+        })
     }
 }
 
@@ -355,7 +323,7 @@ impl ScalarUDFImpl for Function {
     }
 
     fn return_field_from_args(&self, args: ReturnFieldArgs) -> Result<FieldRef> {
-        let form = self.choose(args.arg_fields)?;
+        let form = self.form_for(args.arg_fields)?;
         Ok(Arc::new(form.gives.field(&args)?.with_name(self.name)))
     }
 
@@ -365,7 +333,7 @@ impl ScalarUDFImpl for Function {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let form = self.choose(&args.arg_fields)?;
+        let form = self.form_for(&args.arg_fields)?;
         if let Some(value) = self.shortcut.map(|shortcut| shortcut(&args)).transpose()?.flatten() {
             return Ok(value);
         }
@@ -373,7 +341,8 @@ impl ScalarUDFImpl for Function {
         let run = |args: &ScalarFunctionArgs| {
             invoke(args, self.signature.volatility, |mut call| {
                 for (i, array) in call.arrays.iter_mut().enumerate() {
-                    let kind = form.kind(i).ok_or_else(|| DataFusionError::Internal("a form takes what it was chosen for".into()))?;
+                    let kind =
+                        form.kind(i).ok_or_else(|| DataFusionError::Internal("a form has a type for each of its arguments".into()))?;
                     *array = kind.convert(array, &call.fields[i], call.time_context)?;
                 }
                 (form.run)(&call)
@@ -388,9 +357,7 @@ fn with_constants_cast(form: &Form, mut args: ScalarFunctionArgs) -> Result<Scal
     let time_context = time_context_of(&args.config_options);
     for (i, (argument, field)) in args.args.iter_mut().zip(&args.arg_fields).enumerate() {
         let (ColumnarValue::Scalar(value), Some(ty)) = (&*argument, form.kind(i).and_then(Kind::sql)) else { continue };
-        // A long document would be repeated as a view, and then pass for one that is parsed already.
-        let is_quoted_document = matches!(value, ScalarValue::Utf8(Some(_))) && ty.is_document();
-        if is_quoted_document || args.number_rows > 1 && value.data_type() != ty.arrow() {
+        if args.number_rows > 1 && value.data_type() != ty.arrow() {
             let read = quire_values::cast_to(&value.to_array()?, field, ty, &time_context).map_err(|e| sql_error(SqlError::from(e)))?;
             *argument = ColumnarValue::Scalar(ScalarValue::try_from_array(&read, 0)?);
         }

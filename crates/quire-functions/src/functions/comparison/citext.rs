@@ -25,12 +25,15 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
         ),
         Function::udf(
             "quire_citext_split_part",
-            vec![form(&[Kind::Text, Kind::Text, Kind::Int8], text, |call| {
-                call.texts(each3(call.text(0), call.text(1), call.int8(2), |value, separator, place| {
-                    let Some(place) = usize::try_from(place).ok().and_then(|place| place.checked_sub(1)) else { return Ok(None) };
-                    Ok(anywhere(separator)?.split(value).nth(place).map(str::to_string))
-                }))
-            })],
+            vec![
+                form(&[Kind::Text, Kind::Text, Kind::Int8], text, |call| {
+                    call.texts(each3(call.text(0), call.text(1), call.int8(2), |value, separator, place| {
+                        let Some(place) = usize::try_from(place).ok().and_then(|place| place.checked_sub(1)) else { return Ok(None) };
+                        Ok(anywhere(separator)?.split(value).nth(place).map(str::to_string))
+                    }))
+                })
+                .also_serving(&[Kind::Text, Kind::Text, Kind::Int4]),
+            ],
         ),
     ]
 }

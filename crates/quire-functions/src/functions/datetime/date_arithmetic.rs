@@ -36,15 +36,19 @@ pub(crate) fn operators() -> [ScalarUDF; 4] {
         shifting::<true>("quire_moved_back"),
         Function::udf(
             LATER_DAY,
-            vec![form(&[Date, Int8], Gives::Is(Date), |call| {
-                dates(each2(call.date(0), call.int8(1), |day, count| moved(day, Some(count))))
-            })],
+            vec![
+                form(&[Date, Int8], Gives::Is(Date), |call| dates(each2(call.date(0), call.int8(1), |day, count| moved(day, Some(count)))))
+                    .also_serving(&[Date, Int4]),
+            ],
         ),
         Function::udf(
             EARLIER_DAY,
-            vec![form(&[Date, Int8], Gives::Is(Date), |call| {
-                dates(each2(call.date(0), call.int8(1), |day, count| moved(day, count.checked_neg())))
-            })],
+            vec![
+                form(&[Date, Int8], Gives::Is(Date), |call| {
+                    dates(each2(call.date(0), call.int8(1), |day, count| moved(day, count.checked_neg())))
+                })
+                .also_serving(&[Date, Int4]),
+            ],
         ),
     ]
 }
@@ -100,7 +104,8 @@ fn shifting<const BACK: bool>(name: &'static str) -> ScalarUDF {
                 let is_valid = |moved: &i64| *moved == micros || (FIRST * DAY..i64::MAX).contains(moved);
                 span.and_then(|span| add_interval(micros, span)).filter(is_valid).map(Some).ok_or_else(|| out_of_range(SqlType::Timestamp))
             }))
-        }),
+        })
+        .also_serving(&[Date, Interval]),
         form(&[Time, Interval], Gives::Is(Time), |call| {
             times(each2(call.time(0), call.interval(1), |time, span| {
                 Ok(Some((time + span.nanoseconds / if BACK { -1000 } else { 1000 }).rem_euclid(DAY)))

@@ -9,24 +9,27 @@ use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
 use quire_values::interval::{comparison_key, scale};
 
-use crate::functions::base::native::{Native, plain, sql_error};
+use crate::functions::base::native::sql_error;
+use crate::functions::base::overloads::{Function, Gives, Kind, form};
+
+use Kind::{Float8, Interval};
 
 pub(crate) const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
 
 pub(crate) fn udfs() -> [ScalarUDF; 3] {
-    let span_and_number = |given: &[DataType]| (given.len() == 2).then(|| vec![INTERVAL, DataType::Float64]);
-    let span = |given: &[DataType]| (given.len() == 1).then(|| vec![INTERVAL]);
+    let interval = Gives::Is(Interval);
     [
-        Native::udf("quire_interval_multiply", span_and_number, |_| plain(INTERVAL), |call| each(&call.arrays[0], &call.arrays[1], times)),
-        Native::udf("quire_interval_divide", span_and_number, |_| plain(INTERVAL), |call| divide(&call.arrays[0], &call.arrays[1])),
-        Native::udf(
+        Function::udf(
+            "quire_interval_multiply",
+            vec![form(&[Interval, Float8], interval, |call| each(&call.arrays[0], &call.arrays[1], times))],
+        ),
+        Function::udf("quire_interval_divide", vec![form(&[Interval, Float8], interval, |call| divide(&call.arrays[0], &call.arrays[1]))]),
+        Function::udf(
             "quire_interval_negate",
-            span,
-            |_| plain(INTERVAL),
-            |call| {
+            vec![form(&[Interval], interval, |call| {
                 let ones: ArrayRef = Arc::new(arrow::array::Float64Array::from(vec![-1.0; call.arrays[0].len()]));
                 each(&call.arrays[0], &ones, times)
-            },
+            })],
         ),
     ]
 }

@@ -25,7 +25,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     // `json` and `jsonb` share their code: the text is made canonical if the function returns `jsonb`.
     let stable = |name, forms| Function::of(name, Volatility::Stable, forms);
     let one = |name, takes, gives| stable(name, vec![form(takes, Gives::Is(gives), whole)]);
-    let built = |name, gives, run| stable(name, vec![form(&[], Gives::Is(gives), run), variadic(&[Any], Gives::Is(gives), run)]);
+    let built = |name, gives, run| stable(name, vec![variadic(&[Any], Gives::Is(gives), run)]);
     let gathered = |name, takes, gives, run| Function::udf(name, vec![form(takes, Gives::Is(gives), run)]);
     let object = |name, gives| {
         let (one, two) = (object_of_pairs as fn(&Call) -> Result<ArrayRef>, object_of_lists as fn(&Call) -> Result<ArrayRef>);

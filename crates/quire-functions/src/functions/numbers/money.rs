@@ -16,7 +16,7 @@ use crate::functions::base::fold::{Fold, Rows};
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, each2, form};
 
-use Kind::{Float8, Int8, Money};
+use Kind::{Float4, Float8, Int2, Int4, Int8, Money};
 
 /// Returns the kernels of `+`, `-`, `*` and `/` for money.
 pub(crate) fn operators() -> Vec<ScalarUDF> {
@@ -29,10 +29,13 @@ pub(crate) fn operators() -> Vec<ScalarUDF> {
             vec![
                 form(&[Money, Int8], amount, |call| {
                     collected(each2(cents(call, 0), call.int8(1), |cents, by| cents.checked_mul(by).map(Some).ok_or_else(range)))
-                }),
+                })
+                .also_serving(&[Money, Int2])
+                .also_serving(&[Money, Int4]),
                 form(&[Money, Float8], amount, |call| {
                     collected(each2(cents(call, 0), call.float8(1), |cents, by| rounded(cents as f64 * by)))
-                }),
+                })
+                .also_serving(&[Money, Float4]),
             ],
         ),
         Function::udf(
@@ -48,7 +51,9 @@ pub(crate) fn operators() -> Vec<ScalarUDF> {
                         0 => Err(by_zero()),
                         by => cents.checked_div(by).map(Some).ok_or_else(range),
                     }))
-                }),
+                })
+                .also_serving(&[Money, Int2])
+                .also_serving(&[Money, Int4]),
                 form(&[Money, Float8], amount, |call| {
                     collected(each2(
                         cents(call, 0),
@@ -57,7 +62,8 @@ pub(crate) fn operators() -> Vec<ScalarUDF> {
                             if by == 0.0 { Err(by_zero()) } else { rounded(cents as f64 / by) }
                         },
                     ))
-                }),
+                })
+                .also_serving(&[Money, Float4]),
             ],
         ),
     ]

@@ -141,7 +141,7 @@ fn split_part() -> ScalarUDF {
             field(texts.value(row), separator, places.value(row))
         }))
     };
-    Function::udf("split_part", vec![form(&[Text, Text, Int8], Gives::Is(Text), fields)])
+    Function::udf("split_part", vec![form(&[Text, Text, Int8], Gives::Is(Text), fields).also_serving(&[Text, Text, Int4])])
 }
 
 fn substrings() -> Vec<ScalarUDF> {
@@ -252,11 +252,7 @@ fn quotes() -> Vec<ScalarUDF> {
         Function::udf("quote_ident", vec![form(&[Text], Gives::Is(Text), |call| call.texts(each1(call.text(0), |t| Ok(Some(quoted(t))))))]),
         Function::udf("quote_literal", vec![form(&[Any], Gives::Is(Text), literal)]),
         Function::udf("quote_nullable", vec![form(&[Any], Gives::Is(Text), nullable)]),
-        Function::of(
-            "format",
-            Volatility::Stable,
-            vec![form(&[Text], Gives::Is(Text), format_rows), variadic(&[Text, Any], Gives::Is(Text), format_rows)],
-        ),
+        Function::of("format", Volatility::Stable, vec![variadic(&[Text, Any], Gives::Is(Text), format_rows)]),
     ]
 }
 

@@ -162,6 +162,7 @@ impl Lowering<'_> {
             };
             values.extend(lowered);
         }
+        let values = self.coerced_for(name, values)?;
         if ty != Type::TEXT {
             return self.kernel(name, values, ty);
         }

@@ -44,18 +44,23 @@ mod tests {
     use datafusion::prelude::SessionContext;
     use quire_binder::Type;
     use quire_binder::builtins::FunctionKind;
-    use quire_functions::functions::Functions;
-    use quire_types::Catalog;
+    use quire_functions::functions::{Functions, matching_forms};
     use quire_types::function_properties::{Property, listed_functions};
+    use quire_types::{Catalog, RangeOver, SqlType};
 
     use super::*;
     use crate::lower::kernels::aggregates::Aggregation;
     use crate::lower::kernels::row_forms::listed_forms;
+    use crate::lower::kernels::table::spelled;
 
     /// Kernels that each session registers, and that rows of the table name other than by [`Kernel::Session`].
     const SESSION_KERNELS: &str = "current_user pg_sleep quire_ordinals quire_option_name quire_option_value quire_acl_grantor \
         quire_acl_grantee quire_acl_privilege_type quire_acl_is_grantable quire_partition_ancestors quire_partition_tables \
         quire_partition_parents quire_partition_leaves quire_partition_levels";
+
+    /// Functions whose [`Kernel::Rust`] passes the arguments on to the kernel of the same name.
+    const FORWARDING: &str = "abs ceil ceiling floor round sign trunc extract array_append array_prepend array_cat array_remove \
+        array_replace array_fill";
 
     fn is_session_kernel(name: &str) -> bool {
         SESSION_KERNELS.split(' ').any(|known| known == name)
@@ -76,6 +81,19 @@ mod tests {
             Some(Arc::new(ty.sql_type(&catalog)?.computed_field("")))
         };
         signature.arguments.iter().map(field).collect()
+    }
+
+    /// Like [`argument_fields`], but with an example for each polymorphic type.
+    fn example_fields(signature: &Signature) -> Option<Vec<FieldRef>> {
+        let catalog = Catalog::default();
+        let example = |ty: &Type| match *ty {
+            Type::ANY | Type::ANYELEMENT | Type::ANYNONARRAY | Type::ANYENUM | Type::ANYCOMPATIBLE | Type::RECORD => Some(SqlType::Int4),
+            Type::ANYARRAY | Type::ANYCOMPATIBLEARRAY => Some(SqlType::Int4.array()),
+            Type::ANYRANGE => Some(SqlType::Range(RangeOver::Int4)),
+            Type::ANYMULTIRANGE => Some(SqlType::Multirange(RangeOver::Int4)),
+            ty => ty.sql_type(&catalog),
+        };
+        signature.arguments.iter().map(|ty| Some(Arc::new(example(ty)?.computed_field("")))).collect()
     }
 
     #[test]
@@ -122,13 +140,47 @@ mod tests {
                 _ => continue,
             };
             let function = &state.scalar_functions()[kernel];
-            let result = fields_with_udf(&fields, function.as_ref()).and_then(|fields| {
-                function.return_field_from_args(ReturnFieldArgs { arg_fields: &fields, scalar_arguments: &vec![None; fields.len()] })
-            });
+            let constants = vec![None; fields.len()];
+            let result = function.return_field_from_args(ReturnFieldArgs { arg_fields: &fields, scalar_arguments: &constants });
             assert!(result.is_ok(), "{signature:?}: {result:?}");
             checked += 1;
         }
         assert!(checked > 200, "only {checked} signatures were checked");
+    }
+
+    #[test]
+    fn exactly_one_form_matches_each_signature() {
+        let (state, mut checked, mut wrong) = (registry(), 0, vec![]);
+        for signature in builtins::functions() {
+            let Some(mut fields) = example_fields(signature) else { continue };
+            let kernels = match Builtin::of(signature).kernel {
+                Kernel::Same => vec![signature.name],
+                Kernel::Rust(_) if FORWARDING.split(' ').any(|name| name == signature.name) => vec![signature.name],
+                Kernel::Named(kernel) | Kernel::Searching(kernel) => vec![kernel],
+                Kernel::Columns(kernels) => kernels.to_vec(),
+                Kernel::Swapped(kernel) => {
+                    fields.reverse();
+                    vec![kernel]
+                }
+                Kernel::OfTexts(kernel) => {
+                    fields.fill(Arc::new(SqlType::Text.computed_field("")));
+                    vec![kernel]
+                }
+                _ => continue,
+            };
+            for kernel in kernels.into_iter().filter(|kernel| !is_session_kernel(kernel)) {
+                let function = state.scalar_functions()[kernel].as_ref();
+                // Lowering casts nothing for a kernel without forms either, so its own signature must ask for no cast.
+                let needs_no_cast = || fields_with_udf(&fields, function).is_ok_and(|wanted| wanted == fields);
+                let matches = matching_forms(function, &fields).unwrap_or_else(|| usize::from(needs_no_cast()));
+                if matches != 1 {
+                    wrong.push(format!("{} matches {matches} forms of {kernel}", spelled(signature)));
+                }
+                checked += 1;
+            }
+        }
+        assert!(wrong.is_empty(), "{wrong:#?}");
+        assert!(checked > 500, "only {checked} signatures were checked");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Calls of the functions in a session's registry: arguments get the Arrow types that a function takes, and its result gets a SQL type.
+//! Calls the functions in a session's registry, and gives each result a SQL type.
 
 use std::sync::Arc;
 
@@ -14,13 +14,10 @@ use quire_types::{FIELD_CATALOG_TYPE, SqlType};
 use crate::lower::{Lowering, Value};
 
 impl Lowering<'_> {
-    /// Calls the scalar function with a name.
+    /// Calls the scalar function with this name. The arguments must already have the types that the function takes. A numeric or a row
+    /// keeps the representation that the function returns.
     pub(crate) fn kernel(&self, name: &str, args: Vec<Value>, ty: Type) -> Result<Value> {
-        self.apply(self.function_named(name)?, args, ty)
-    }
-
-    /// Calls a scalar function. A numeric or a row keeps the representation that the function gives it.
-    pub(crate) fn apply(&self, function: Arc<ScalarUDF>, args: Vec<Value>, ty: Type) -> Result<Value> {
+        let function = self.function_named(name)?;
         let (args, fields, produced) = prepared(&function, args)?;
         match self.holding(ty, produced.data_type())? {
             Some(field) => Ok(Value::new(pinned_call(function, args, fields, field.clone()), ty, field)),
@@ -33,6 +30,13 @@ impl Lowering<'_> {
         let function = self.function_named(name)?;
         let (args, fields, produced) = prepared(&function, args)?;
         Ok(Value::new(pinned_call(function, args, fields, produced.clone()), ty, produced))
+    }
+
+    /// Casts the arguments of a [foreign](super::foreign) scalar function by the function's own signature.
+    pub(super) fn coerced_for(&self, name: &str, args: Vec<Value>) -> Result<Vec<Value>> {
+        let types: Vec<Type> = args.iter().map(|arg| arg.ty).collect();
+        let (exprs, fields) = coerced(self.function_named(name)?.as_ref(), args)?;
+        Ok(exprs.into_iter().zip(types).zip(fields).map(|((expr, ty), field)| Value::new(expr, ty, field)).collect())
     }
 
     fn function_named(&self, name: &str) -> Result<Arc<ScalarUDF>> {
@@ -86,7 +90,8 @@ pub(super) fn element_type(data_type: &DataType) -> &DataType {
     if let DataType::List(element) = data_type { element.data_type() } else { data_type }
 }
 
-/// The arguments and their fields, in the Arrow types that a function asks for.
+/// Returns the arguments and their fields in the Arrow types that DataFusion's coercion finds for a foreign function, or for an
+/// accumulator of an aggregate or a window function.
 pub(super) fn coerced(function: &impl UDFCoercionExt, args: Vec<Value>) -> Result<(Vec<Expr>, Vec<FieldRef>)> {
     let fields = fields_with_udf(&args.iter().map(argument_field).collect::<Vec<_>>(), function).map_err(datafusion_error)?;
     let exprs = args.into_iter().zip(&fields).map(|(Value { expr, field: given, .. }, field)| match expr {
@@ -111,7 +116,8 @@ fn argument_field(arg: &Value) -> FieldRef {
 
 /// The arguments, their fields, and the field that the function declares for its result.
 fn prepared(function: &ScalarUDF, args: Vec<Value>) -> Result<(Vec<Expr>, Vec<FieldRef>, FieldRef)> {
-    let (args, fields) = coerced(function, args)?;
+    let fields: Vec<FieldRef> = args.iter().map(argument_field).collect();
+    let args: Vec<Expr> = args.into_iter().map(|arg| arg.expr).collect();
     let constants: Vec<_> = args.iter().map(Expr::as_literal).collect();
     let produced = function.return_field_from_args(ReturnFieldArgs { arg_fields: &fields, scalar_arguments: &constants });
     Ok((args, fields, Arc::new(Arc::unwrap_or_clone(produced.map_err(datafusion_error)?).with_nullable(true))))

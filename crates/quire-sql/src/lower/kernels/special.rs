@@ -85,6 +85,13 @@ pub(super) fn extract(this: &mut Lowering<'_>, name: &str, args: Vec<Value>, ty:
     }
 }
 
+/// Lowers `left` or `right` of an `integer` count. DataFusion's kernels take the count as a `bigint`.
+pub(super) fn with_bigint_count(this: &mut Lowering<'_>, name: &str, mut args: Vec<Value>, ty: Type) -> Result<Value> {
+    let count = this.convert(args.remove(1), Type::INT8)?;
+    args.push(count);
+    this.kernel(name, args, ty)
+}
+
 /// Lowers the `regexp_` functions of `citext` by adding the flag `i`. The caller's flags come after it, and so can undo it.
 pub(super) fn ignoring_case(this: &mut Lowering<'_>, name: &str, args: Vec<Value>, ty: Type) -> Result<Value> {
     let rest = match (name, args.len()) {

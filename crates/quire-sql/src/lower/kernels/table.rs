@@ -115,6 +115,7 @@ const KERNELS: &[(&str, Kernel)] = &[
     ("translate(citext,citext,text)", Sql("translate(translate($1::text, lower($2::text), $3), upper($2::text), $3)")),
     // Text
     ("ascii btrim initcap left ltrim reverse right rtrim starts_with strpos", Same),
+    ("left(text,int4) right(text,int4)", Rust(special::with_bigint_count)),
     ("position", Named("strpos")),
     ("length(bpchar) char_length character_length textlen", OfTexts("length")),
     ("textcat textanycat anytextcat", OfTexts("quire_concatenate")),

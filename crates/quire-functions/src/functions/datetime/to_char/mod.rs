@@ -78,7 +78,8 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
                 form(&[Exact, Text], text, |call| call.texts(each2(call.exact(0), call.text(1), |v, p| number::of_exact(&v, p).map(Some)))),
                 form(&[Float8, Text], text, |call| {
                     call.texts(each2(call.float8(0), call.text(1), |v, p| number::of_float(v, p).map(Some)))
-                }),
+                })
+                .also_serving(&[Kind::Float4, Text]),
             ],
         ),
         Function::udf(
