@@ -24,7 +24,7 @@ use datafusion_proto::protobuf::physical_expr_node::ExprType;
 use datafusion_proto::protobuf::physical_plan_node::PhysicalPlanType;
 use datafusion_proto::protobuf::{self, PhysicalExprNode, PhysicalExtensionExprNode, PhysicalPlanNode};
 use prost::Message;
-use quire_functions::functions::Typed;
+use quire_functions::functions::TypedCall;
 use quire_optimizer::Marker;
 
 use crate::calls::is_partition_count;
@@ -50,7 +50,7 @@ struct TypedExpr {
     function: String,
     #[prost(uint32, tag = "3")]
     ordinal: u32,
-    /// The argument fields of the call, if it is of a [`Typed`] function.
+    /// The argument fields of the call, if it is of a [`TypedCall`] function.
     #[prost(message, optional, tag = "4")]
     pinned: Option<protobuf::Schema>,
 }
@@ -132,8 +132,10 @@ impl PhysicalProtoConverterExtension for Codec {
         if let Some(call) = expr.downcast_ref::<ScalarFunctionExpr>() {
             let ordinal = self.0.functions.scalar_ordinal(call.fun()).ok_or_else(|| unknown(call.name()))?;
             let arguments = call.args().iter().map(|argument| self.physical_expr_to_proto(argument, codec)).collect::<Result<_>>()?;
-            let pinned =
-                Typed::of(call.fun()).map(|typed| (&Schema::new(typed.arguments().to_vec())).try_into()).transpose().map_err(malformed)?;
+            let pinned = TypedCall::of(call.fun())
+                .map(|typed| (&Schema::new(typed.arguments().to_vec())).try_into())
+                .transpose()
+                .map_err(malformed)?;
             let call = TypedExpr { field: None, function: call.fun().name().to_string(), ordinal: ordinal as u32, pinned };
             return typed(own_field()?.as_ref(), call, arguments);
         }
@@ -167,7 +169,7 @@ impl PhysicalProtoConverterExtension for Codec {
         if !function.is_empty() {
             let mut called = self.0.functions.scalar(&function, ordinal as usize).ok_or_else(|| unknown(&function))?;
             if let Some(pinned) = pinned {
-                called = Arc::new(Typed::udf(called, Schema::try_from(&pinned).map_err(malformed)?.fields().to_vec(), field.clone()));
+                called = Arc::new(TypedCall::udf(called, Schema::try_from(&pinned).map_err(malformed)?.fields().to_vec(), field.clone()));
             }
             let options = context.task_ctx().session_config().options().clone();
             return Ok(Arc::new(ScalarFunctionExpr::new(&function, called, inputs, field, options)));

@@ -27,7 +27,9 @@ use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::union::{InterleaveExec, UnionExec};
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use datafusion_distributed::BroadcastExec;
-use quire_functions::functions::{Functions, Typed, array_agg_once, array_agg_unordered, distinct_count, extreme_by_key, float_extreme};
+use quire_functions::functions::{
+    Functions, TypedCall, array_agg_once, array_agg_unordered, distinct_count, extreme_by_key, float_extreme,
+};
 use quire_optimizer::{Marker, ordered_bytes};
 use quire_types::SqlType;
 
@@ -71,7 +73,7 @@ impl Registry {
     }
 
     pub(crate) fn scalar_ordinal(&self, function: &ScalarUDF) -> Option<usize> {
-        let function = Typed::of(function).map_or(function, |typed| typed.inner());
+        let function = TypedCall::of(function).map_or(function, |typed| typed.inner());
         self.scalar.get(function.name())?.iter().position(|known| known.as_ref() == function)
     }
 
@@ -136,7 +138,7 @@ impl Registry {
             Some(column) => is_argument && of_catalog.contains(column.name()),
             None => has_own_field && expr.return_field(&Schema::empty()).ok().is_none_or(|field| needs_catalog(&field)),
         };
-        let pinned = call.and_then(|call| Typed::of(call.fun())).map_or(&[][..], Typed::arguments);
+        let pinned = call.and_then(|call| TypedCall::of(call.fun())).map_or(&[][..], TypedCall::arguments);
         if is_of_catalog || pinned.iter().any(|field| needs_catalog(field)) {
             return Some("a function of rows or of a user's type".into());
         }

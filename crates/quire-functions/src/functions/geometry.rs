@@ -13,7 +13,7 @@ use quire_values::geometry::{
 
 use crate::functions::base::column_builders::{Row, bools, float8s, int4s};
 use crate::functions::base::native::Call;
-use crate::functions::base::overloads::{Form, Function, Gives, Kind, form};
+use crate::functions::base::overloads::{Form, Function, Kind, ResultType, form};
 
 /// An argument type of geometric functions, which can be read from a row of an Arrow array.
 trait FromColumn: Sized {
@@ -117,10 +117,10 @@ macro_rules! functions {
         vec![$((stringify!($name), functions!(@form $a: $A, $($b: $B,)? $R, $of))),*]
     };
     (@form $a:ident: $A:ty, $R:ty, $of:block) => {
-        form(const { &[<$A as FromColumn>::KIND] }, Gives::Is(<$R as ToColumn>::KIND), |call| <$R as ToColumn>::column(call, each(call, |$a: $A| $of)))
+        form(const { &[<$A as FromColumn>::KIND] }, ResultType::Is(<$R as ToColumn>::KIND), |call| <$R as ToColumn>::column(call, each(call, |$a: $A| $of)))
     };
     (@form $a:ident: $A:ty, $b:ident: $B:ty, $R:ty, $of:block) => {
-        form(const { &[<$A as FromColumn>::KIND, <$B as FromColumn>::KIND] }, Gives::Is(<$R as ToColumn>::KIND), |call| {
+        form(const { &[<$A as FromColumn>::KIND, <$B as FromColumn>::KIND] }, ResultType::Is(<$R as ToColumn>::KIND), |call| {
             <$R as ToColumn>::column(call, both(call, |$a: $A, $b: $B| $of))
         })
     };

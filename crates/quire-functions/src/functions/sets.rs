@@ -10,12 +10,12 @@ use datafusion::common::{Result, internal_err};
 use datafusion::logical_expr::ScalarUDF;
 
 use crate::functions::base::native::Call;
-use crate::functions::base::overloads::{Function, Gives, Kind, form, variadic};
+use crate::functions::base::overloads::{Function, Kind, ResultType, form, variadic};
 
 pub(super) fn udfs() -> [ScalarUDF; 2] {
     [
-        Function::udf("quire_zip", vec![variadic(&[Kind::Array], Gives::List(Kind::Any), zipped)]),
-        Function::udf("quire_array", vec![form(&[Kind::Array], Gives::By(|args| Ok(args.arg_fields[0].as_ref().clone())), or_empty)]),
+        Function::udf("quire_zip", vec![variadic(&[Kind::Array], ResultType::List(Kind::Any), zipped)]),
+        Function::udf("quire_array", vec![form(&[Kind::Array], ResultType::By(|args| Ok(args.arg_fields[0].as_ref().clone())), or_empty)]),
     ]
 }
 

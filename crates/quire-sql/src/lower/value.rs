@@ -10,7 +10,7 @@ use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, cast};
 use quire_binder::{Result, SqlError, Type};
-use quire_functions::functions::{Typed, registered};
+use quire_functions::functions::{TypedCall, registered};
 use quire_optimizer::USER_FUNCTION;
 use quire_table::execution::errors::datafusion_error;
 use quire_types::{FIELD_CATALOG_TYPE, FIELD_COLUMN_ID, SqlType};
@@ -111,13 +111,13 @@ pub(super) fn is_constant(expr: &Expr) -> bool {
 /// Builds a call of a function of quire-functions, with the fields of the arguments and of the result fixed.
 pub(super) fn pinned(name: &str, args: Vec<Value>, ty: Type, field: FieldRef) -> Value {
     let (exprs, fields) = args.into_iter().map(|arg| (arg.expr, arg.field)).unzip();
-    Value { expr: Typed::udf(registered(name), fields, field.clone()).call(exprs), ty, field }
+    Value { expr: TypedCall::udf(registered(name), fields, field.clone()).call(exprs), ty, field }
 }
 
 /// If a value is a [`pinned`] call of the function `name`, returns the arguments and the first argument's field.
 pub(super) fn arguments_of<'v>(name: &str, value: &'v Value) -> Option<(&'v [Expr], &'v FieldRef)> {
     match &value.expr {
-        Expr::ScalarFunction(call) if call.name() == name => Some((&call.args, Typed::of(&call.func)?.arguments().first()?)),
+        Expr::ScalarFunction(call) if call.name() == name => Some((&call.args, TypedCall::of(&call.func)?.arguments().first()?)),
         _ => None,
     }
 }

@@ -8,7 +8,7 @@ use datafusion::logical_expr::ScalarUDF;
 
 use crate::functions::base::column_builders::{Row, wanted};
 use crate::functions::base::native::{Call, sql_error};
-use crate::functions::base::overloads::{Form, Function, Gives, Kind, form};
+use crate::functions::base::overloads::{Form, Function, Kind, ResultType, form};
 
 use Kind::{Macaddr, Macaddr8};
 
@@ -44,28 +44,28 @@ fn paired(call: &Call, of: fn(u8, u8) -> u8) -> Result<ArrayRef> {
 /// Returns the overloads of bitwise NOT (`~`) for MAC addresses.
 pub(crate) fn opposites() -> [Form; 2] {
     let run = |call: &Call| changed(call, |_, byte| !byte);
-    [form(&[Macaddr], Gives::Is(Macaddr), run), form(&[Macaddr8], Gives::Is(Macaddr8), run)]
+    [form(&[Macaddr], ResultType::Is(Macaddr), run), form(&[Macaddr8], ResultType::Is(Macaddr8), run)]
 }
 
 /// Returns the overloads of bitwise AND (`&`) for MAC addresses.
 pub(crate) fn and() -> [Form; 2] {
     let run = |call: &Call| paired(call, |one, other| one & other);
-    [form(&[Macaddr, Macaddr], Gives::Is(Macaddr), run), form(&[Macaddr8, Macaddr8], Gives::Is(Macaddr8), run)]
+    [form(&[Macaddr, Macaddr], ResultType::Is(Macaddr), run), form(&[Macaddr8, Macaddr8], ResultType::Is(Macaddr8), run)]
 }
 
 /// Returns the overloads of bitwise OR (`|`) for MAC addresses.
 pub(crate) fn or() -> [Form; 2] {
     let run = |call: &Call| paired(call, |one, other| one | other);
-    [form(&[Macaddr, Macaddr], Gives::Is(Macaddr), run), form(&[Macaddr8, Macaddr8], Gives::Is(Macaddr8), run)]
+    [form(&[Macaddr, Macaddr], ResultType::Is(Macaddr), run), form(&[Macaddr8, Macaddr8], ResultType::Is(Macaddr8), run)]
 }
 
 /// Returns the overloads of `trunc` for MAC addresses, which keeps only the manufacturer's prefix.
 pub(crate) fn manufacturers() -> [Form; 2] {
     let run = |call: &Call| changed(call, |at, byte| if at < 3 { byte } else { 0 });
-    [form(&[Macaddr], Gives::Is(Macaddr), run), form(&[Macaddr8], Gives::Is(Macaddr8), run)]
+    [form(&[Macaddr], ResultType::Is(Macaddr), run), form(&[Macaddr8], ResultType::Is(Macaddr8), run)]
 }
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     let local = |call: &Call| changed(call, |at, byte| if at == 0 { byte | 2 } else { byte });
-    vec![Function::udf("macaddr8_set7bit", vec![form(&[Macaddr8], Gives::Is(Macaddr8), local)])]
+    vec![Function::udf("macaddr8_set7bit", vec![form(&[Macaddr8], ResultType::Is(Macaddr8), local)])]
 }

@@ -11,45 +11,48 @@ use quire_values::{Address, write_address, write_host};
 
 use crate::functions::base::column_builders::{Row, bools, int4s, int8s, wanted};
 use crate::functions::base::native::{Call, sql_error};
-use crate::functions::base::overloads::{Function, Gives, Kind, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, form};
 
 use Kind::{Cidr, Inet, Int4, Int8, Text};
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     vec![
-        Function::udf("host", vec![form(&[Inet], Gives::Is(Text), |call| texts(call, write_host))]),
+        Function::udf("host", vec![form(&[Inet], ResultType::Is(Text), |call| texts(call, write_host))]),
         Function::udf(
             "abbrev",
             vec![
-                form(&[Cidr], Gives::Is(Text), |call| texts(call, write_short)),
-                form(&[Inet], Gives::Is(Text), |call| texts(call, |a, out| write_address(a, false, out))),
+                form(&[Cidr], ResultType::Is(Text), |call| texts(call, write_short)),
+                form(&[Inet], ResultType::Is(Text), |call| texts(call, |a, out| write_address(a, false, out))),
             ],
         ),
         Function::udf(
             "family",
-            vec![form(&[Inet], Gives::Is(Int4), |call| int4s(each(call, 0, |a| Ok(Some(if a.is_6 { 6 } else { 4 })))))],
+            vec![form(&[Inet], ResultType::Is(Int4), |call| int4s(each(call, 0, |a| Ok(Some(if a.is_6 { 6 } else { 4 })))))],
         ),
-        Function::udf("masklen", vec![form(&[Inet], Gives::Is(Int4), |call| int4s(each(call, 0, |a| Ok(Some(a.prefix.into())))))]),
-        Function::udf("network", vec![form(&[Inet], Gives::Is(Cidr), |call| cidrs(each(call, 0, |a| Ok(Some(a.network())))))]),
+        Function::udf("masklen", vec![form(&[Inet], ResultType::Is(Int4), |call| int4s(each(call, 0, |a| Ok(Some(a.prefix.into())))))]),
+        Function::udf("network", vec![form(&[Inet], ResultType::Is(Cidr), |call| cidrs(each(call, 0, |a| Ok(Some(a.network())))))]),
         Function::udf(
             "broadcast",
-            vec![form(&[Inet], Gives::Is(Inet), |call| inets(each(call, 0, |a| Ok(Some(a.with(a.bits | !a.mask()))))))],
+            vec![form(&[Inet], ResultType::Is(Inet), |call| inets(each(call, 0, |a| Ok(Some(a.with(a.bits | !a.mask()))))))],
         ),
-        Function::udf("netmask", vec![form(&[Inet], Gives::Is(Inet), |call| inets(each(call, 0, |a| Ok(Some(a.with(a.mask()).alone())))))]),
+        Function::udf(
+            "netmask",
+            vec![form(&[Inet], ResultType::Is(Inet), |call| inets(each(call, 0, |a| Ok(Some(a.with(a.mask()).alone())))))],
+        ),
         Function::udf(
             "hostmask",
-            vec![form(&[Inet], Gives::Is(Inet), |call| inets(each(call, 0, |a| Ok(Some(a.with(!a.mask()).alone())))))],
+            vec![form(&[Inet], ResultType::Is(Inet), |call| inets(each(call, 0, |a| Ok(Some(a.with(!a.mask()).alone())))))],
         ),
         Function::udf(
             "inet_same_family",
-            vec![form(&[Inet, Inet], Gives::Is(Kind::Bool), |call| bools(both(call, |a, b| Ok(Some(a.is_6 == b.is_6)))))],
+            vec![form(&[Inet, Inet], ResultType::Is(Kind::Bool), |call| bools(both(call, |a, b| Ok(Some(a.is_6 == b.is_6)))))],
         ),
-        Function::udf("inet_merge", vec![form(&[Inet, Inet], Gives::Is(Cidr), |call| cidrs(both(call, merged)))]),
+        Function::udf("inet_merge", vec![form(&[Inet, Inet], ResultType::Is(Cidr), |call| cidrs(both(call, merged)))]),
         Function::udf(
             "set_masklen",
             vec![
-                form(&[Cidr, Int4], Gives::Is(Cidr), |call| cidrs(with_prefix(call).map(|row| row.map(|a| a.map(Address::network))))),
-                form(&[Inet, Int4], Gives::Is(Inet), |call| inets(with_prefix(call))),
+                form(&[Cidr, Int4], ResultType::Is(Cidr), |call| cidrs(with_prefix(call).map(|row| row.map(|a| a.map(Address::network))))),
+                form(&[Inet, Int4], ResultType::Is(Inet), |call| inets(with_prefix(call))),
             ],
         ),
     ]
@@ -57,7 +60,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
 
 /// Returns the kernels of the operators `<<`, `<<=`, `>>`, `>>=`, `&&`, `+`, `-`, `&` and `|` for network addresses.
 pub(crate) fn operators() -> Vec<ScalarUDF> {
-    let truth = Gives::Is(Kind::Bool);
+    let truth = ResultType::Is(Kind::Bool);
     vec![
         Function::udf(
             "quire_subnet",
@@ -68,21 +71,21 @@ pub(crate) fn operators() -> Vec<ScalarUDF> {
             "quire_networks_meet",
             vec![form(&[Inet, Inet], truth, |call| bools(both(call, |a, b| Ok(Some(a.holds(b) || b.holds(a))))))],
         ),
-        Function::udf("quire_address_plus", vec![form(&[Inet, Int8], Gives::Is(Inet), |call| moved(call, 1))]),
+        Function::udf("quire_address_plus", vec![form(&[Inet, Int8], ResultType::Is(Inet), |call| moved(call, 1))]),
         Function::udf(
             "quire_address_minus",
             vec![
-                form(&[Inet, Int8], Gives::Is(Inet), |call| moved(call, -1)),
-                form(&[Inet, Inet], Gives::Is(Int8), |call| int8s(both(call, difference))),
+                form(&[Inet, Int8], ResultType::Is(Inet), |call| moved(call, -1)),
+                form(&[Inet, Inet], ResultType::Is(Int8), |call| int8s(both(call, difference))),
             ],
         ),
         Function::udf(
             "quire_address_and",
-            vec![form(&[Inet, Inet], Gives::Is(Inet), |call| inets(both(call, |a, b| bitwise(a, b, a.bits & b.bits))))],
+            vec![form(&[Inet, Inet], ResultType::Is(Inet), |call| inets(both(call, |a, b| bitwise(a, b, a.bits & b.bits))))],
         ),
         Function::udf(
             "quire_address_or",
-            vec![form(&[Inet, Inet], Gives::Is(Inet), |call| inets(both(call, |a, b| bitwise(a, b, a.bits | b.bits))))],
+            vec![form(&[Inet, Inet], ResultType::Is(Inet), |call| inets(both(call, |a, b| bitwise(a, b, a.bits | b.bits))))],
         ),
     ]
 }

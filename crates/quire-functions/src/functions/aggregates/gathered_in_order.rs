@@ -38,7 +38,7 @@ pub(crate) fn state_of_rows(call: &str) -> Vec<FieldRef> {
 
 /// Which rows of a group an ordered aggregate retains.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Retained {
+enum RetainedRows {
     All,
     /// Retains one row for each distinct key.
     Once,
@@ -54,7 +54,7 @@ pub(crate) struct OrderedGroups {
     /// The number of the aggregate's arguments. The sort keys follow them in the input columns.
     arguments: usize,
     ignores_nulls: bool,
-    kept: Retained,
+    kept: RetainedRows,
     /// The delimiter with which `string_agg` joins the values; `None` if the result is a list.
     between: Option<String>,
     /// The encoded rows of each group. A row is its key and its value, each prefixed with its length.
@@ -64,20 +64,20 @@ pub(crate) struct OrderedGroups {
 
 impl OrderedGroups {
     pub(crate) fn new(args: &AccumulatorArgs, between: Option<String>) -> Result<OrderedGroups> {
-        OrderedGroups::of(args, between, Retained::All)
+        OrderedGroups::of(args, between, RetainedRows::All)
     }
 
     /// Creates an accumulator that returns sorted lists with one value for each distinct key.
     pub(crate) fn once(args: &AccumulatorArgs) -> Result<OrderedGroups> {
-        OrderedGroups::of(args, None, Retained::Once)
+        OrderedGroups::of(args, None, RetainedRows::Once)
     }
 
     /// Creates an accumulator that returns only the first value of each group in sort order.
     pub(crate) fn first(args: &AccumulatorArgs) -> Result<OrderedGroups> {
-        OrderedGroups::of(args, None, Retained::First)
+        OrderedGroups::of(args, None, RetainedRows::First)
     }
 
-    fn of(args: &AccumulatorArgs, between: Option<String>, kept: Retained) -> Result<OrderedGroups> {
+    fn of(args: &AccumulatorArgs, between: Option<String>, kept: RetainedRows) -> Result<OrderedGroups> {
         let keys = args.order_bys.iter().map(|key| {
             // The planner may reverse an aggregate to use the input's order.
             let options = if args.is_reversed { !key.options } else { key.options };
@@ -122,7 +122,7 @@ impl OrderedGroups {
             cancel::check().map_err(|_| sql_error(SqlError::cancelled()))?;
             sorted.extend(rows_of(group));
             sorted.sort_by_key(|[key, _]| *key);
-            if self.kept == Retained::Once {
+            if self.kept == RetainedRows::Once {
                 sorted.dedup_by_key(|[key, _]| *key);
             }
             lengths.push(sorted.len());
@@ -137,12 +137,12 @@ impl OrderedGroups {
 }
 
 /// Returns the sort keys, in canonical form if rows with equal keys are to be deduplicated.
-fn sorted_by(keys: &ArrayRef, kept: Retained) -> Result<ArrayRef> {
-    if kept == Retained::Once { as_compared(keys) } else { Ok(keys.clone()) }
+fn sorted_by(keys: &ArrayRef, kept: RetainedRows) -> Result<ArrayRef> {
+    if kept == RetainedRows::Once { as_compared(keys) } else { Ok(keys.clone()) }
 }
 
-fn write(group: &mut Vec<u8>, row: [&[u8]; 2], kept: Retained) {
-    if kept == Retained::First {
+fn write(group: &mut Vec<u8>, row: [&[u8]; 2], kept: RetainedRows) {
+    if kept == RetainedRows::First {
         if rows_of(group).next().is_some_and(|[key, _]| key <= row[0]) {
             return;
         }
@@ -196,7 +196,7 @@ impl GroupsAccumulator for OrderedGroups {
     fn evaluate(&mut self, emit: EmitTo) -> Result<ArrayRef> {
         let groups = self.taken(emit);
         let lists = self.lists(&groups)?;
-        if self.kept == Retained::First {
+        if self.kept == RetainedRows::First {
             let firsts: UInt32Array = (0..lists.len()).map(|row| lists.is_valid(row).then(|| lists.value_offsets()[row] as u32)).collect();
             return Ok(take(lists.values(), &firsts, None)?);
         }

@@ -11,10 +11,10 @@ use datafusion::logical_expr::ScalarUDF;
 
 use crate::functions::base::column_builders::{float8s, int8s};
 use crate::functions::base::native::{Call, sql_error};
-use crate::functions::base::overloads::{Function, Gives, Kind, variadic};
+use crate::functions::base::overloads::{Function, Kind, ResultType, variadic};
 
 pub(super) fn udfs() -> [ScalarUDF; 4] {
-    let udf = |name, gives, run| Function::udf(name, vec![variadic(&[Kind::Array, Kind::Any], Gives::Is(gives), run)]);
+    let udf = |name, gives, run| Function::udf(name, vec![variadic(&[Kind::Array, Kind::Any], ResultType::Is(gives), run)]);
     [
         udf("quire_rank", Kind::Int8, |call| int8s(counts(call, false)?.iter().map(|rows| Ok(Some(rows.before as i64 + 1))))),
         udf("quire_dense_rank", Kind::Int8, |call| int8s(counts(call, true)?.iter().map(|rows| Ok(Some(rows.before as i64 + 1))))),

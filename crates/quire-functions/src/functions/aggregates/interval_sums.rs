@@ -15,7 +15,7 @@ use quire_values::DAY_MICROS;
 use quire_values::interval::of_scaled_parts;
 
 use crate::functions::base::native::{Call, plain, sql_error};
-use crate::functions::base::overloads::{Function, Gives, Kind, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, form};
 use crate::functions::datetime::calendar::out_of_range;
 
 /// Name of the kernel that packs an interval into a 256-bit number for summing.
@@ -32,10 +32,10 @@ const DAYS_BITS: u8 = 72;
 
 pub(crate) fn udfs() -> [ScalarUDF; 3] {
     [
-        Function::udf(INTERVAL_ADDEND, vec![form(&[Kind::Interval], Gives::By(|_| plain(WIDE)), addends)]),
+        Function::udf(INTERVAL_ADDEND, vec![form(&[Kind::Interval], ResultType::By(|_| plain(WIDE)), addends)]),
         // No SQL type has a sum's 256 bits.
-        Function::udf(INTERVAL_SUM, vec![form(&[Kind::Any], Gives::Is(Kind::Interval), sums)]),
-        Function::udf(INTERVAL_AVERAGE, vec![form(&[Kind::Any, Kind::Int8], Gives::Is(Kind::Interval), averages)]),
+        Function::udf(INTERVAL_SUM, vec![form(&[Kind::Any], ResultType::Is(Kind::Interval), sums)]),
+        Function::udf(INTERVAL_AVERAGE, vec![form(&[Kind::Any, Kind::Int8], ResultType::Is(Kind::Interval), averages)]),
     ]
 }
 

@@ -26,18 +26,18 @@ const PIECES_MAX: usize = 32;
 
 /// Wraps an aggregate for use as a window function, so that sliding frames give exact results.
 pub fn over_frames(function: Arc<AggregateUDF>) -> Arc<AggregateUDF> {
-    match function.inner().is::<Sliding>() {
+    match function.inner().is::<SlidingAggregate>() {
         true => function,
-        false => Arc::new(AggregateUDF::from(Sliding { function })),
+        false => Arc::new(AggregateUDF::from(SlidingAggregate { function })),
     }
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Sliding {
+struct SlidingAggregate {
     function: Arc<AggregateUDF>,
 }
 
-impl AggregateUDFImpl for Sliding {
+impl AggregateUDFImpl for SlidingAggregate {
     fn name(&self) -> &str {
         self.function.name()
     }
@@ -81,7 +81,7 @@ impl AggregateUDFImpl for Sliding {
                 return Ok(subtracting);
             }
         }
-        Ok(Box::new(Recomputed { current: template.accumulator()?, template, frame: VecDeque::new(), is_current: true }))
+        Ok(Box::new(RecomputingAccumulator { current: template.accumulator()?, template, frame: VecDeque::new(), is_current: true }))
     }
 
     fn state_fields(&self, args: StateFieldsArgs) -> Result<Vec<FieldRef>> {
@@ -164,7 +164,7 @@ impl Template {
 
 /// A sliding-window accumulator that recomputes the aggregate from the whole frame after rows have left it.
 #[derive(Debug)]
-struct Recomputed {
+struct RecomputingAccumulator {
     template: Template,
     current: Box<dyn Accumulator>,
     /// The arguments of the rows in the window frame, in the chunks in which they arrived.
@@ -177,7 +177,7 @@ fn rows_of(piece: &[ArrayRef]) -> usize {
     piece.first().map_or(0, |array| array.len())
 }
 
-impl Recomputed {
+impl RecomputingAccumulator {
     fn recompute(&mut self) -> Result<()> {
         if self.frame.len() > PIECES_MAX {
             let pieces: Vec<Vec<ArrayRef>> = self.frame.drain(..).collect();
@@ -197,7 +197,7 @@ impl Recomputed {
     }
 }
 
-impl Accumulator for Recomputed {
+impl Accumulator for RecomputingAccumulator {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
         if rows_of(values) == 0 {
             return Ok(());

@@ -18,12 +18,12 @@ use quire_values::Arrays;
 use quire_values::interval::scale;
 use quire_values::keys::has_equal_variants;
 
-use super::selection::{Keys, Order, Ranked};
+use super::selection::{Keys, Order, RankedRows};
 use crate::functions::arrays::items::values_as;
 use crate::functions::base::array_arguments::{arrays_of, item_of};
 use crate::functions::base::column_builders::{float8s, intervals};
 use crate::functions::base::native::{Call, plain, sql_error};
-use crate::functions::base::overloads::{Function, Gives, Kind, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, form};
 use crate::functions::comparison::canonical::as_compared;
 use crate::functions::datetime::calendar::out_of_range;
 use crate::functions::datetime::intervals::INTERVAL;
@@ -34,13 +34,16 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     vec![
         Function::udf(
             "quire_percentile_cont",
-            vec![form(&[AnyArray, Float8], Gives::By(point), continuous), form(&[AnyArray, AnyArray], Gives::By(points), continuous)],
+            vec![
+                form(&[AnyArray, Float8], ResultType::By(point), continuous),
+                form(&[AnyArray, AnyArray], ResultType::By(points), continuous),
+            ],
         ),
         Function::udf(
             "quire_percentile_disc",
-            vec![form(&[AnyArray, Float8], Gives::By(item), discrete), form(&[AnyArray, AnyArray], Gives::By(items), discrete)],
+            vec![form(&[AnyArray, Float8], ResultType::By(item), discrete), form(&[AnyArray, AnyArray], ResultType::By(items), discrete)],
         ),
-        Function::udf("quire_mode", vec![form(&[AnyArray], Gives::By(item), mode)]),
+        Function::udf("quire_mode", vec![form(&[AnyArray], ResultType::By(item), mode)]),
     ]
 }
 
@@ -49,15 +52,18 @@ pub(crate) fn of_unsorted() -> [ScalarUDF; 3] {
         Function::udf(
             "quire_percentile_cont_unsorted",
             vec![
-                form(&[AnyArray, Float8, Bool], Gives::By(point), continuous),
-                form(&[AnyArray, AnyArray, Bool], Gives::By(points), continuous),
+                form(&[AnyArray, Float8, Bool], ResultType::By(point), continuous),
+                form(&[AnyArray, AnyArray, Bool], ResultType::By(points), continuous),
             ],
         ),
         Function::udf(
             "quire_percentile_disc_unsorted",
-            vec![form(&[AnyArray, Float8, Bool], Gives::By(item), discrete), form(&[AnyArray, AnyArray, Bool], Gives::By(items), discrete)],
+            vec![
+                form(&[AnyArray, Float8, Bool], ResultType::By(item), discrete),
+                form(&[AnyArray, AnyArray, Bool], ResultType::By(items), discrete),
+            ],
         ),
-        Function::udf("quire_mode_unsorted", vec![form(&[AnyArray, Bool], Gives::By(item), counted_mode)]),
+        Function::udf("quire_mode_unsorted", vec![form(&[AnyArray, Bool], ResultType::By(item), counted_mode)]),
     ]
 }
 
@@ -107,7 +113,7 @@ fn keys_of(call: &Call, values: &ArrayRef) -> Result<Keys> {
 
 /// Calls `answer` for each percentile fraction of each row; a row has one fraction or an array of them. The result is `None` for a NULL
 /// fraction and for a row without values.
-fn each_fraction<T>(call: &Call, lists: &ListArray, answer: impl Fn(&mut Ranked, f64) -> T) -> Result<Vec<Option<T>>> {
+fn each_fraction<T>(call: &Call, lists: &ListArray, answer: impl Fn(&mut RankedRows, f64) -> T) -> Result<Vec<Option<T>>> {
     let keys = (call.arrays.len() > 2).then(|| keys_of(call, lists.values())).transpose()?;
     let several = several(call)?;
     let fractions =
@@ -117,7 +123,7 @@ fn each_fraction<T>(call: &Call, lists: &ListArray, answer: impl Fn(&mut Ranked,
     for row in call.each_row() {
         let row = row?;
         let order = keys.as_ref().map(|keys| Order { keys, is_descending: call.truth(2).value(row) });
-        let mut ranked = Ranked::new(places(lists, row), order);
+        let mut ranked = RankedRows::new(places(lists, row), order);
         for at in several.as_ref().map_or(row..row + 1, |several| span(&several.lists, row)) {
             let fraction = fractions.is_valid(at).then(|| fractions.value(at));
             if let Some(fraction) = fraction.filter(|fraction| !(0.0..=1.0).contains(fraction)) {

@@ -109,7 +109,7 @@ impl Order<'_> {
 }
 
 /// Row indexes of a column, which are sorted lazily: only as far as the requested ranks require.
-pub(crate) struct Ranked<'a> {
+pub(crate) struct RankedRows<'a> {
     places: Vec<usize>,
     /// The order to sort by; `None` once the indexes are fully sorted.
     order: Option<Order<'a>>,
@@ -117,9 +117,9 @@ pub(crate) struct Ranked<'a> {
     settled: Vec<usize>,
 }
 
-impl<'a> Ranked<'a> {
-    pub(crate) fn new(places: Vec<usize>, order: Option<Order<'a>>) -> Ranked<'a> {
-        Ranked { places, order, settled: vec![] }
+impl<'a> RankedRows<'a> {
+    pub(crate) fn new(places: Vec<usize>, order: Option<Order<'a>>) -> RankedRows<'a> {
+        RankedRows { places, order, settled: vec![] }
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -160,7 +160,7 @@ mod tests {
             let keys = Keys::of(&values)?;
             for is_descending in [false, true] {
                 let sorted = sort(&values, Some(SortOptions { descending: is_descending, nulls_first: false }))?;
-                let mut ranked = Ranked::new((0..ROWS).collect(), Some(Order { keys: &keys, is_descending }));
+                let mut ranked = RankedRows::new((0..ROWS).collect(), Some(Order { keys: &keys, is_descending }));
                 for rank in (0..ROWS).map(|step| step / 2 * 37 % ROWS) {
                     assert_eq!(values.slice(ranked.at(rank), 1).to_data(), sorted.slice(rank, 1).to_data(), "{ty} {rank}");
                 }

@@ -19,21 +19,21 @@ use crate::functions::base::native::sql_error;
 use crate::functions::base::result_limits::requested;
 
 pub(crate) fn string_agg() -> AggregateUDF {
-    Bounded::of(string_agg_udaf())
+    BoundedStringAgg::of(string_agg_udaf())
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Bounded {
+struct BoundedStringAgg {
     function: Arc<AggregateUDF>,
 }
 
-impl Bounded {
+impl BoundedStringAgg {
     fn of(function: Arc<AggregateUDF>) -> AggregateUDF {
-        AggregateUDF::from(Bounded { function })
+        AggregateUDF::from(BoundedStringAgg { function })
     }
 }
 
-impl AggregateUDFImpl for Bounded {
+impl AggregateUDFImpl for BoundedStringAgg {
     fn name(&self) -> &str {
         self.function.name()
     }
@@ -79,7 +79,7 @@ impl AggregateUDFImpl for Bounded {
 
     fn reverse_expr(&self) -> ReversedUDAF {
         match self.function.reverse_udf() {
-            ReversedUDAF::Reversed(function) => ReversedUDAF::Reversed(Arc::new(Bounded::of(function))),
+            ReversedUDAF::Reversed(function) => ReversedUDAF::Reversed(Arc::new(BoundedStringAgg::of(function))),
             other => other,
         }
     }

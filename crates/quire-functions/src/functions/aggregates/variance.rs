@@ -269,13 +269,13 @@ impl Fold for OfNumerics {
 
 /// The state of a float variance by the Youngs-Cramer algorithm, as in PostgreSQL: count, sum, and sum of squared deviations.
 #[derive(Debug, Default)]
-struct Floating {
+struct FloatVariance {
     count: f64,
     sum: f64,
     deviations: f64,
 }
 
-impl Floating {
+impl FloatVariance {
     #[inline]
     fn add(&mut self, value: f64) {
         self.count += 1.0;
@@ -314,7 +314,7 @@ impl Floating {
 struct OfFloats(Measure);
 
 impl Fold for OfFloats {
-    type State = Floating;
+    type State = FloatVariance;
 
     fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
         let floats = values[0].as_primitive::<Float64Type>().values();
@@ -333,7 +333,7 @@ impl Fold for OfFloats {
     }
 
     fn partial(&self, states: &[Self::State]) -> Result<Vec<ArrayRef>> {
-        let column = |part: fn(&Floating) -> f64| -> ArrayRef { Arc::new(Float64Array::from_iter_values(states.iter().map(part))) };
+        let column = |part: fn(&FloatVariance) -> f64| -> ArrayRef { Arc::new(Float64Array::from_iter_values(states.iter().map(part))) };
         Ok(vec![column(|state| state.count), column(|state| state.sum), column(|state| state.deviations)])
     }
 

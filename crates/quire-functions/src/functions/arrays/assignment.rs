@@ -11,20 +11,20 @@ use quire_values::{Dimension, Shape};
 
 use super::items::{ArrayValue, gathered, item_bytes, list_as, result_item, same, values_as, whole};
 use crate::functions::base::native::{Call, sql_error};
-use crate::functions::base::overloads::{Function, Gives, Kind, variadic};
+use crate::functions::base::overloads::{Function, Kind, ResultType, variadic};
 
 use Kind::{Any, Int4, Text};
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     vec![
         // Arguments: the array, the new element, and its subscripts.
-        Function::udf("quire_set_item", vec![variadic(&[Kind::Array, Any, Int4], Gives::By(same), item)]),
+        Function::udf("quire_set_item", vec![variadic(&[Kind::Array, Any, Int4], ResultType::By(same), item)]),
         // Arguments: the array, the new elements, a text that says which bounds are given, and those bounds.
-        Function::udf("quire_set_slice", vec![variadic(&[Kind::Array, Any, Text, Int4], Gives::By(same), slice)]),
+        Function::udf("quire_set_slice", vec![variadic(&[Kind::Array, Any, Text, Int4], ResultType::By(same), slice)]),
     ]
 }
 
-type Checked<T> = std::result::Result<T, SqlError>;
+type SqlResult<T> = std::result::Result<T, SqlError>;
 
 fn wrong_subscripts() -> SqlError {
     SqlError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, "wrong number of array subscripts")
@@ -87,7 +87,7 @@ fn bounds(call: &Call, row: usize) -> Result<Vec<(Option<i64>, Option<i64>)>> {
 }
 
 /// Resolves slice bounds against an array's shape. Returns the half-open range of subscripts in each dimension.
-fn sliced(bounds: &[(Option<i64>, Option<i64>)], shape: &Shape) -> Checked<Vec<Range<i64>>> {
+fn sliced(bounds: &[(Option<i64>, Option<i64>)], shape: &Shape) -> SqlResult<Vec<Range<i64>>> {
     let dimensions = shape.dimensions();
     if dimensions.is_empty() && bounds.iter().any(|(lower, upper)| lower.is_none() || upper.is_none()) {
         let error = SqlError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, "array slice subscript must provide both boundaries");
@@ -144,7 +144,7 @@ fn placed(call: &Call, (shape, old): (Shape, &ArrayRef), places: &[Range<i64>], 
 
 /// Returns the array shape that covers the subscript ranges `places`. Only empty and one-dimensional arrays grow; others fail if a
 /// subscript is out of range.
-fn grown(shape: &Shape, places: &[Range<i64>]) -> Checked<Shape> {
+fn grown(shape: &Shape, places: &[Range<i64>]) -> SqlResult<Shape> {
     let dimension = |place: Range<i64>| {
         let length = i32::try_from(place.end - place.start).unwrap_or(i32::MAX);
         Dimension { first: place.start as i32, length }

@@ -9,21 +9,21 @@ use quire_values::{Arrays, Dimension, Shape};
 
 use super::items::{ArrayValue, gathered, item_then_list, list_as, list_then_item, listed, result_item, two_lists, values_as, whole};
 use crate::functions::base::native::{Call, sql_error};
-use crate::functions::base::overloads::{Function, Gives, Kind, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, form};
 
 use Kind::{Any, Text};
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     vec![
-        Function::udf("array_append", vec![form(&[Any, Any], Gives::By(list_then_item), append)]),
-        Function::udf("array_prepend", vec![form(&[Any, Any], Gives::By(item_then_list), prepend)]),
+        Function::udf("array_append", vec![form(&[Any, Any], ResultType::By(list_then_item), append)]),
+        Function::udf("array_prepend", vec![form(&[Any, Any], ResultType::By(item_then_list), prepend)]),
         // One of them may be written in quotes.
         Function::udf(
             "array_cat",
             vec![
-                form(&[Kind::Array, Kind::Array], Gives::By(two_lists), cat),
-                form(&[Kind::Array, Text], Gives::By(two_lists), cat),
-                form(&[Text, Kind::Array], Gives::By(two_lists), cat),
+                form(&[Kind::Array, Kind::Array], ResultType::By(two_lists), cat),
+                form(&[Kind::Array, Text], ResultType::By(two_lists), cat),
+                form(&[Text, Kind::Array], ResultType::By(two_lists), cat),
             ],
         ),
     ]

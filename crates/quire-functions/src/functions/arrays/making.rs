@@ -14,7 +14,7 @@ use quire_values::{Arrays, Dimension, Shape, too_many_dimensions};
 use super::items::{ArrayValue, gathered, item_bytes, list_as, listed, requested_items, result_item, same, values_as};
 use crate::functions::base::array_arguments::{arrays_of, list_of};
 use crate::functions::base::native::{Call, is_text, plain, sql_error};
-use crate::functions::base::overloads::{Function, Gives, Kind, form, variadic};
+use crate::functions::base::overloads::{Function, Kind, ResultType, form, variadic};
 use crate::functions::casts::representations::PINNED;
 
 use Kind::{Any, Int4};
@@ -23,9 +23,12 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     vec![
         Function::udf(
             "array_fill",
-            vec![form(&[Any, Kind::Array], Gives::By(filled), fill), form(&[Any, Kind::Array, Kind::Array], Gives::By(filled), fill)],
+            vec![
+                form(&[Any, Kind::Array], ResultType::By(filled), fill),
+                form(&[Any, Kind::Array, Kind::Array], ResultType::By(filled), fill),
+            ],
         ),
-        Function::udf("trim_array", vec![form(&[Kind::Array, Int4], Gives::By(same), trim)]),
+        Function::udf("trim_array", vec![form(&[Kind::Array, Int4], ResultType::By(same), trim)]),
     ]
 }
 
@@ -40,7 +43,7 @@ pub(crate) fn operators() -> Vec<ScalarUDF> {
     vec![
         Function::udf(STACKED, vec![variadic(&[Any], PINNED, stacked)]),
         Function::udf(ARRAY, vec![variadic(&[Any], PINNED, of_elements)]),
-        Function::udf(ELEMENTS, vec![form(&[Kind::Array], Gives::By(as_it_is), elements)]),
+        Function::udf(ELEMENTS, vec![form(&[Kind::Array], ResultType::By(as_it_is), elements)]),
     ]
 }
 

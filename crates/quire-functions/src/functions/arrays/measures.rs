@@ -12,24 +12,24 @@ use quire_values::{Dimension, Shape};
 use crate::functions::base::array_arguments::arrays_of;
 use crate::functions::base::column_builders::int4s;
 use crate::functions::base::native::Call;
-use crate::functions::base::overloads::{Function, Gives, Kind, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, form};
 
 use Kind::{Bool, Int4};
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
-    let int4 = Gives::Is(Int4);
+    let int4 = ResultType::Is(Int4);
     vec![
         Function::udf("array_length", vec![form(&[Kind::Array, Int4], int4, |call| each(call, |dimension| dimension.length))]),
         Function::udf("array_upper", vec![form(&[Kind::Array, Int4], int4, |call| each(call, Dimension::last))]),
         Function::udf("array_lower", vec![form(&[Kind::Array, Int4], int4, |call| each(call, |dimension| dimension.first))]),
         Function::udf("cardinality", vec![form(&[Kind::Array], int4, |call| whole(call, |shape| Some(shape.items() as i32)))]),
         Function::udf("array_ndims", vec![form(&[Kind::Array], int4, |call| whole(call, dimensions))]),
-        Function::udf("array_dims", vec![form(&[Kind::Array], Gives::Is(Kind::Text), bounds)]),
+        Function::udf("array_dims", vec![form(&[Kind::Array], ResultType::Is(Kind::Text), bounds)]),
         Function::udf(
             "quire_rows_of_generate_subscripts",
             vec![
-                form(&[Kind::Array, Int4], Gives::List(Int4), subscripts),
-                form(&[Kind::Array, Int4, Bool], Gives::List(Int4), subscripts),
+                form(&[Kind::Array, Int4], ResultType::List(Int4), subscripts),
+                form(&[Kind::Array, Int4, Bool], ResultType::List(Int4), subscripts),
             ],
         ),
     ]

@@ -11,7 +11,7 @@ use quire_values::{TimeContext, parse_text};
 
 use crate::functions::base::array_arguments::{arrays_of, item_field, list_of_texts};
 use crate::functions::base::native::{Call, no_function_of, plain};
-use crate::functions::base::overloads::{Function, Gives, Kind, each2, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, each2, form};
 use crate::functions::base::result_limits::{joined, requested};
 use crate::functions::text::basic::outputs;
 
@@ -22,14 +22,21 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
         Function::of(
             "array_to_string",
             Volatility::Stable,
-            vec![form(&[Kind::Array, Text], Gives::Is(Text), to_string), form(&[Kind::Array, Text, Text], Gives::Is(Text), to_string)],
+            vec![
+                form(&[Kind::Array, Text], ResultType::Is(Text), to_string),
+                form(&[Kind::Array, Text, Text], ResultType::Is(Text), to_string),
+            ],
         ),
         Function::of(
             "quire_joined",
             Volatility::Stable,
             vec![
-                form(&[Kind::Array, Text], Gives::By(of_items), |call| if gives_bytes(call) { join_bytes(call) } else { join_texts(call) }),
-                form(&[Kind::Array, Kind::Array], Gives::By(of_items), |call| {
+                form(
+                    &[Kind::Array, Text],
+                    ResultType::By(of_items),
+                    |call| if gives_bytes(call) { join_bytes(call) } else { join_texts(call) },
+                ),
+                form(&[Kind::Array, Kind::Array], ResultType::By(of_items), |call| {
                     if gives_bytes(call) { join_bytes(call) } else { join_gathered(call) }
                 }),
             ],

@@ -22,26 +22,26 @@ use super::pairs::{Order, Pairs};
 use crate::functions::base::array_arguments::item_of;
 use crate::functions::base::column_builders::{bools, int4s};
 use crate::functions::base::native::{Call, is_text, no_function_of, shown_type, sql_error};
-use crate::functions::base::overloads::{Function, Gives, Kind, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, form};
 use crate::functions::numbers::math::bucket_forms;
 use crate::functions::text::regexp;
 
 use Kind::{Any, Int4};
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
-    let int4 = Gives::Is(Int4);
+    let int4 = ResultType::Is(Int4);
     vec![
         Function::udf("array_position", vec![form(&[Kind::Array, Any], int4, position), form(&[Kind::Array, Any, Int4], int4, position)]),
-        Function::udf("array_positions", vec![form(&[Kind::Array, Any], Gives::List(Int4), positions)]),
-        Function::udf("array_remove", vec![form(&[Kind::Array, Any], Gives::By(list_then_item), remove)]),
-        Function::udf("array_replace", vec![form(&[Kind::Array, Any, Any], Gives::By(list_then_items), replace)]),
+        Function::udf("array_positions", vec![form(&[Kind::Array, Any], ResultType::List(Int4), positions)]),
+        Function::udf("array_remove", vec![form(&[Kind::Array, Any], ResultType::By(list_then_item), remove)]),
+        Function::udf("array_replace", vec![form(&[Kind::Array, Any, Any], ResultType::By(list_then_items), replace)]),
         Function::udf("width_bucket", [form(&[Any, Kind::Array], int4, reached)].into_iter().chain(bucket_forms()).collect()),
     ]
 }
 
 /// Returns the kernels of the array operators `&&`, `@>` and `<@`, and of ANY and ALL.
 pub(crate) fn operators() -> Vec<ScalarUDF> {
-    let truth = Gives::Is(Kind::Bool);
+    let truth = ResultType::Is(Kind::Bool);
     vec![
         Function::udf("quire_array_overlaps", vec![form(&[Kind::Array, Kind::Array], truth, |call| sets(call, true))]),
         Function::udf("quire_array_contains", vec![form(&[Kind::Array, Kind::Array], truth, |call| sets(call, false))]),
@@ -176,7 +176,7 @@ fn sets(call: &Call, any: bool) -> Result<ArrayRef> {
 
 /// Builds the function for `x op ANY (array)` or `x op ALL (array)`. A quoted array literal takes the value's type.
 fn quantifier<const ANY: bool>(name: &'static str) -> ScalarUDF {
-    let over = |takes| form(takes, Gives::Is(Kind::Bool), |call| quantified(call, ANY));
+    let over = |takes| form(takes, ResultType::Is(Kind::Bool), |call| quantified(call, ANY));
     let forms = vec![over(&[Kind::Text, Any, Kind::Array])];
     Function::simplified(name, forms, |args, info| with_constant(args, info, ANY), |args| with_one_array(args, ANY))
 }
@@ -202,7 +202,7 @@ fn quantified(call: &Call, any: bool) -> Result<ArrayRef> {
 
     let order = Order::of(call);
     let pairs = Pairs::new(order.values(&value)?, order.items(&lists)?)?;
-    let (mut out, mut compiled) = (vec![], regexp::Compiled::new(call));
+    let (mut out, mut compiled) = (vec![], regexp::RegexCache::new(call));
     for row in call.each_row() {
         let row = row?;
         if lists.is_null(row) {
@@ -244,7 +244,7 @@ fn comparison(op: &str) -> Option<fn(Ordering) -> bool> {
 }
 
 /// Matches one text against each of several patterns, with a LIKE or regular expression operator.
-fn by_patterns(text: ArrayRef, patterns: &ArrayRef, op: &str, compiled: &mut regexp::Compiled) -> Result<BooleanArray> {
+fn by_patterns(text: ArrayRef, patterns: &ArrayRef, op: &str, compiled: &mut regexp::RegexCache) -> Result<BooleanArray> {
     let kernel = match op {
         "~~" | "~~*" => like,
         "!~~" | "!~~*" => nlike,
@@ -258,7 +258,7 @@ fn by_patterns(text: ArrayRef, patterns: &ArrayRef, op: &str, compiled: &mut reg
 }
 
 /// Matches one text against each of several regular expressions, with `~`, `~*`, `!~` or `!~*`.
-fn matched(text: &ArrayRef, patterns: &ArrayRef, op: &str, compiled: &mut regexp::Compiled) -> Result<BooleanArray> {
+fn matched(text: &ArrayRef, patterns: &ArrayRef, op: &str, compiled: &mut regexp::RegexCache) -> Result<BooleanArray> {
     let (text, patterns) = (cast(text, &DataType::Utf8View)?, cast(patterns, &DataType::Utf8View)?);
     let text = text.as_string_view().iter().next().flatten();
     let mut is_match = |(text, pattern)| compiled.is_match(text, pattern, op.ends_with('*')).map(|found| found != op.starts_with('!'));

@@ -83,12 +83,12 @@ impl<F: Fold> Rows<'_, F> {
 
 /// Wraps a fold as DataFusion's accumulator for a single group or window frame.
 pub(crate) fn single<F: Fold + Debug + Sync>(fold: F) -> Box<dyn Accumulator> {
-    Box::new(Single { fold, state: F::State::default(), heap_bytes: 0 })
+    Box::new(FoldAccumulator { fold, state: F::State::default(), heap_bytes: 0 })
 }
 
 /// Wraps a fold as DataFusion's accumulator for the many groups of a GROUP BY.
 pub(crate) fn grouped<F: Fold>(fold: F) -> Box<dyn GroupsAccumulator> {
-    Box::new(Grouped { fold, states: vec![], heap_bytes: 0 })
+    Box::new(FoldGroupsAccumulator { fold, states: vec![], heap_bytes: 0 })
 }
 
 /// Builds a list column by splitting `items` into lists of these lengths.
@@ -122,20 +122,20 @@ impl OwnedValue {
 }
 
 #[derive(Debug)]
-struct Single<F: Fold> {
+struct FoldAccumulator<F: Fold> {
     fold: F,
     state: F::State,
     heap_bytes: usize,
 }
 
-impl<F: Fold> Single<F> {
+impl<F: Fold> FoldAccumulator<F> {
     fn apply(&mut self, columns: &[ArrayRef], step: fn(&F, &[ArrayRef], &mut Rows<F>) -> Result<()>) -> Result<()> {
         let (states, heap_bytes) = (slice::from_mut(&mut self.state), &mut self.heap_bytes);
         step(&self.fold, columns, &mut Rows { count: columns[0].len(), groups: None, filtered: None, states, heap_bytes })
     }
 }
 
-impl<F: Fold + Debug + Sync> Accumulator for Single<F> {
+impl<F: Fold + Debug + Sync> Accumulator for FoldAccumulator<F> {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
         self.apply(values, F::update)
     }
@@ -169,7 +169,7 @@ fn first_row(columns: &[ArrayRef]) -> Result<Vec<ScalarValue>> {
     columns.iter().map(|column| ScalarValue::try_from_array(column, 0)).collect()
 }
 
-struct Grouped<F: Fold> {
+struct FoldGroupsAccumulator<F: Fold> {
     fold: F,
     states: Vec<F::State>,
     heap_bytes: usize,
@@ -192,7 +192,7 @@ pub(crate) fn left_out(filter: &BooleanArray) -> Option<NullBuffer> {
     NullBuffer::union(Some(&filter.values().clone().into()), filter.nulls())
 }
 
-impl<F: Fold> Grouped<F> {
+impl<F: Fold> FoldGroupsAccumulator<F> {
     fn taken(&mut self, emit: EmitTo) -> Vec<F::State> {
         let states = emit.take_needed(&mut self.states);
         for state in &states {
@@ -202,7 +202,7 @@ impl<F: Fold> Grouped<F> {
     }
 }
 
-impl<F: Fold> GroupsAccumulator for Grouped<F> {
+impl<F: Fold> GroupsAccumulator for FoldGroupsAccumulator<F> {
     fn update_batch(&mut self, values: &[ArrayRef], groups: &[usize], filter: Option<&BooleanArray>, count: usize) -> Result<()> {
         self.fold.update(values, &mut rows_of::<F>(&mut self.states, &mut self.heap_bytes, groups, filter, count))
     }

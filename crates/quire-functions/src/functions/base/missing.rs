@@ -5,12 +5,12 @@ use datafusion::logical_expr::{ScalarUDF, Volatility};
 use quire_error::SqlError;
 
 use super::native::sql_error;
-use super::overloads::{Function, Gives, Kind, form};
+use super::overloads::{Function, Kind, ResultType, form};
 
 /// Returns the stand-in for an unsupported function, which fails for any row. Its argument names the missing feature, and the caller
 /// supplies the result's field.
 pub(crate) fn udf() -> ScalarUDF {
-    let refusal = form(&[Kind::Text], Gives::Is(Kind::Text), |call| match call.rows {
+    let refusal = form(&[Kind::Text], ResultType::Is(Kind::Text), |call| match call.rows {
         0 => Ok(new_empty_array(call.returns.data_type())),
         _ => Err(sql_error(SqlError::unsupported(call.text(0).value(0)))),
     });

@@ -21,4 +21,4 @@ pub use native::{shown_type, sql_error};
 pub use overloads::matching_forms;
 pub use result_limits::count_memory_in;
 pub use session::{SessionStyle, SessionTypes, StartTimes, time_context_of};
-pub use typed::Typed;
+pub use typed::TypedCall;

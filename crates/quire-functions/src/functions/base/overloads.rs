@@ -156,23 +156,23 @@ impl Kind {
 
 /// What a form gives.
 #[derive(Clone, Copy)]
-pub(crate) enum Gives {
+pub(crate) enum ResultType {
     Is(Kind),
     List(Kind),
     By(fn(&ReturnFieldArgs) -> Result<Field>),
 }
 
-impl Gives {
+impl ResultType {
     fn field(self, args: &ReturnFieldArgs) -> Result<Field> {
         let arrow = |kind: Kind| kind.sql().map_or(DataType::Decimal128(38, 0), SqlType::arrow);
         match self {
             // The Arrow type of these does not say what they are.
-            Gives::Is(kind) => match kind.sql() {
+            ResultType::Is(kind) => match kind.sql() {
                 Some(ty) if ty.is_noted_text() => Ok(ty.field("", true)),
                 _ => plain(arrow(kind)),
             },
-            Gives::List(kind) => plain(DataType::List(Arc::new(Field::new("item", arrow(kind), true)))),
-            Gives::By(of) => of(args),
+            ResultType::List(kind) => plain(DataType::List(Arc::new(Field::new("item", arrow(kind), true)))),
+            ResultType::By(of) => of(args),
         }
     }
 }
@@ -188,23 +188,23 @@ pub(crate) struct Form {
     many: bool,
     /// A row takes far longer than hashing its text.
     is_costly: bool,
-    gives: Gives,
+    gives: ResultType,
     run: Run,
 }
 
 /// Returns a form with these parameter types, this result type and this body.
-pub(crate) fn form(takes: &'static [Kind], gives: Gives, run: Run) -> Form {
+pub(crate) fn form(takes: &'static [Kind], gives: ResultType, run: Run) -> Form {
     Form { takes, also_serves: vec![], many: false, is_costly: false, gives, run }
 }
 
 /// A form that takes hundreds of nanoseconds for a text, and therefore runs once for each distinct text of a batch. It must not be volatile,
 /// nor give arrays, whose items would be copied to all rows before they are counted.
-pub(crate) fn costly(takes: &'static [Kind], gives: Gives, run: Run) -> Form {
+pub(crate) fn costly(takes: &'static [Kind], gives: ResultType, run: Run) -> Form {
     Form { is_costly: true, ..form(takes, gives, run) }
 }
 
 /// A form whose last type may come more often, or not at all.
-pub(crate) fn variadic(takes: &'static [Kind], gives: Gives, run: Run) -> Form {
+pub(crate) fn variadic(takes: &'static [Kind], gives: ResultType, run: Run) -> Form {
     Form { many: true, ..form(takes, gives, run) }
 }
 

@@ -4,16 +4,16 @@ use arrow::array::StringViewArray;
 use quire_error::SqlError;
 
 /// A column of texts, with a cache of the parsed or compiled form of the most recently used text.
-pub(crate) struct Prepared<'a, T> {
+pub(crate) struct PreparedTexts<'a, T> {
     texts: &'a StringViewArray,
     views: &'a [u128],
     /// The most recently used text: its Arrow view, the text itself, and its prepared form.
     last: Option<(u128, &'a str, T)>,
 }
 
-impl<'a, T> Prepared<'a, T> {
-    pub(crate) fn new(texts: &'a StringViewArray) -> Prepared<'a, T> {
-        Prepared { texts, views: texts.views(), last: None }
+impl<'a, T> PreparedTexts<'a, T> {
+    pub(crate) fn new(texts: &'a StringViewArray) -> PreparedTexts<'a, T> {
+        PreparedTexts { texts, views: texts.views(), last: None }
     }
 
     /// Returns the prepared form of the text in a non-null row. `prepare` runs only when the text changes.

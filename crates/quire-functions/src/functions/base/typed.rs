@@ -16,24 +16,24 @@ use super::call_name::call_name;
 /// A wrapper that fixes the argument and result fields of one function call. It has the inner function's name and volatility, and asks
 /// DataFusion for no cast.
 #[derive(Debug)]
-pub struct Typed {
+pub struct TypedCall {
     inner: Arc<ScalarUDF>,
     arguments: Vec<FieldRef>,
     result: FieldRef,
     signature: Signature,
 }
 
-impl Typed {
+impl TypedCall {
     /// Wraps a function so that it always sees these argument and result fields. A value of another Arrow type is cast to its field's type.
     pub fn udf(inner: Arc<ScalarUDF>, arguments: Vec<FieldRef>, result: FieldRef) -> ScalarUDF {
         // Kernels read their own name from the result's field.
         let result = if result.name() == inner.name() { result } else { Arc::new(Arc::unwrap_or_clone(result).with_name(inner.name())) };
         let signature = Signature::user_defined(inner.signature().volatility);
-        ScalarUDF::from(Typed { inner, arguments, result, signature })
+        ScalarUDF::from(TypedCall { inner, arguments, result, signature })
     }
 
-    /// Downcasts a scalar function to `Typed`; `None` if it is another function.
-    pub fn of(function: &ScalarUDF) -> Option<&Typed> {
+    /// Downcasts a scalar function to `TypedCall`; `None` if it is another function.
+    pub fn of(function: &ScalarUDF) -> Option<&TypedCall> {
         function.inner().downcast_ref()
     }
 
@@ -57,15 +57,15 @@ impl Typed {
     }
 }
 
-impl PartialEq for Typed {
-    fn eq(&self, other: &Typed) -> bool {
+impl PartialEq for TypedCall {
+    fn eq(&self, other: &TypedCall) -> bool {
         self.inner == other.inner && self.types().eq(other.types())
     }
 }
 
-impl Eq for Typed {}
+impl Eq for TypedCall {}
 
-impl Hash for Typed {
+impl Hash for TypedCall {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.inner.name().hash(state);
         // DataFusion takes calls of one name and hash for a common subexpression, and does not compare the functions.
@@ -75,7 +75,7 @@ impl Hash for Typed {
     }
 }
 
-impl ScalarUDFImpl for Typed {
+impl ScalarUDFImpl for TypedCall {
     fn name(&self) -> &str {
         self.inner.name()
     }

@@ -7,25 +7,25 @@ use quire_error::{SqlError, sqlstate};
 
 use crate::functions::base::column_builders::{Row, int4s, int8s};
 use crate::functions::base::native::Call;
-use crate::functions::base::overloads::{Form, Function, Gives, Kind, each1, each2, each3, form};
+use crate::functions::base::overloads::{Form, Function, Kind, ResultType, each1, each2, each3, form};
 
 use Kind::{Bits, Int4, Int8, Varbits};
 
 /// Returns the overload of `&` for bit strings. Integers have their overloads of `&`, `|`, `#` and `~` elsewhere.
 pub(crate) fn and() -> Form {
-    form(&[Bits, Bits], Gives::Is(Bits), |call| paired(call, "AND"))
+    form(&[Bits, Bits], ResultType::Is(Bits), |call| paired(call, "AND"))
 }
 
 pub(crate) fn or() -> Form {
-    form(&[Bits, Bits], Gives::Is(Bits), |call| paired(call, "OR"))
+    form(&[Bits, Bits], ResultType::Is(Bits), |call| paired(call, "OR"))
 }
 
 pub(crate) fn xor() -> Form {
-    form(&[Bits, Bits], Gives::Is(Bits), |call| paired(call, "XOR"))
+    form(&[Bits, Bits], ResultType::Is(Bits), |call| paired(call, "XOR"))
 }
 
 pub(crate) fn opposite() -> Form {
-    form(&[Bits], Gives::Is(Bits), |call| {
+    form(&[Bits], ResultType::Is(Bits), |call| {
         call.texts(each1(call.text(0), |bits| {
             Ok(Some(bits.bytes().map(|digit| if digit == b'0' { '1' } else { '0' }).collect::<String>()))
         }))
@@ -37,13 +37,13 @@ pub(crate) fn operators() -> Vec<ScalarUDF> {
     vec![
         Function::udf(
             "quire_shift_bits",
-            vec![form(&[Bits, Int4], Gives::Is(Bits), |call| {
+            vec![form(&[Bits, Int4], ResultType::Is(Bits), |call| {
                 call.texts(each2(call.text(0), call.int4(1), |bits, by| Ok(Some(shifted(bits, by)))))
             })],
         ),
         Function::udf(
             "quire_join_bits",
-            vec![form(&[Varbits, Varbits], Gives::Is(Varbits), |call| {
+            vec![form(&[Varbits, Varbits], ResultType::Is(Varbits), |call| {
                 call.texts(each2(call.text(0), call.text(1), |one, other| Ok(Some(format!("{one}{other}")))))
             })],
         ),
@@ -54,10 +54,10 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     vec![Function::udf(
         "bit_count",
         vec![
-            form(&[Bits], Gives::Is(Int8), |call| {
+            form(&[Bits], ResultType::Is(Int8), |call| {
                 int8s(each1(call.text(0), |bits| Ok(Some(bits.bytes().filter(|digit| *digit == b'1').count() as i64))))
             }),
-            form(&[Kind::Bytea], Gives::Is(Int8), |call| {
+            form(&[Kind::Bytea], ResultType::Is(Int8), |call| {
                 int8s(each1(call.bytes(0), |bytes| Ok(Some(bytes.iter().map(|byte| i64::from(byte.count_ones())).sum()))))
             }),
         ],
@@ -66,21 +66,21 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
 
 /// Returns the overload that computes a bit string's length in bits.
 pub(crate) fn length() -> Form {
-    form(&[Bits], Gives::Is(Int4), |call| int4s(each1(call.text(0), |bits| Ok(Some(bits.len() as i32)))))
+    form(&[Bits], ResultType::Is(Int4), |call| int4s(each1(call.text(0), |bits| Ok(Some(bits.len() as i32)))))
 }
 
 pub(crate) fn octets() -> Form {
-    form(&[Bits], Gives::Is(Int4), |call| int4s(each1(call.text(0), |bits| Ok(Some(bits.len().div_ceil(8) as i32)))))
+    form(&[Bits], ResultType::Is(Int4), |call| int4s(each1(call.text(0), |bits| Ok(Some(bits.len().div_ceil(8) as i32)))))
 }
 
 pub(crate) fn get_bit() -> Form {
-    form(&[Bits, Int4], Gives::Is(Int4), |call| {
+    form(&[Bits, Int4], ResultType::Is(Int4), |call| {
         int4s(each2(call.text(0), call.int4(1), |bits, at| Ok(Some(i32::from(bits.as_bytes()[place(bits, at)?] - b'0')))))
     })
 }
 
 pub(crate) fn set_bit() -> Form {
-    form(&[Bits, Int4, Int4], Gives::Is(Bits), |call| {
+    form(&[Bits, Int4, Int4], ResultType::Is(Bits), |call| {
         call.texts(each3(call.text(0), call.int4(1), call.int4(2), |bits, at, new| {
             let at = place(bits, at)?;
             if !(0..=1).contains(&new) {

@@ -12,7 +12,7 @@ use quire_types::SqlType;
 use super::bits;
 use crate::functions::base::column_builders::{Row, int4s};
 use crate::functions::base::native::Call;
-use crate::functions::base::overloads::{Function, Gives, Kind, costly, each1, each2, each3, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, costly, each1, each2, each3, form};
 use crate::functions::base::result_limits::VALUE_BYTES_MAX;
 
 use Kind::{Bytea, Int4, Int8, Text};
@@ -25,7 +25,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
         ($name:literal, $hasher:ty) => {
             Function::udf(
                 $name,
-                vec![form(&[Bytea], Gives::Is(Bytea), |call| {
+                vec![form(&[Bytea], ResultType::Is(Bytea), |call| {
                     call.blobs(each1(call.bytes(0), |bytes| Ok(Some(<$hasher>::digest(bytes).to_vec()))))
                 })],
             )
@@ -33,7 +33,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     }
     macro_rules! sends {
         ($name:literal, $kind:expr, $ty:ident) => {
-            Function::udf($name, vec![form(&[$kind], Gives::Is(Bytea), |call| sent(call, SqlType::$ty))])
+            Function::udf($name, vec![form(&[$kind], ResultType::Is(Bytea), |call| sent(call, SqlType::$ty))])
         };
     }
     vec![
@@ -45,23 +45,23 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
         sends!("textsend", Text, Text),
         Function::udf(
             "encode",
-            vec![form(&[Bytea, Text], Gives::Is(Text), |call| {
+            vec![form(&[Bytea, Text], ResultType::Is(Text), |call| {
                 call.texts(each2(call.bytes(0), call.text(1), |bytes, format| encoded(bytes, format).map(Some)))
             })],
         ),
         Function::udf(
             "decode",
-            vec![form(&[Text, Text], Gives::Is(Bytea), |call| {
+            vec![form(&[Text, Text], ResultType::Is(Bytea), |call| {
                 call.blobs(each2(call.text(0), call.text(1), |text, format| decoded(text, format).map(Some)))
             })],
         ),
         Function::udf(
             "md5",
             vec![
-                costly(&[Text], Gives::Is(Text), |call| {
+                costly(&[Text], ResultType::Is(Text), |call| {
                     call.texts(each1(call.text(0), |text| Ok(Some(hex::encode(md5::Md5::digest(text.as_bytes()))))))
                 }),
-                form(&[Bytea], Gives::Is(Text), |call| {
+                form(&[Bytea], ResultType::Is(Text), |call| {
                     call.texts(each1(call.bytes(0), |bytes| Ok(Some(hex::encode(md5::Md5::digest(bytes))))))
                 }),
             ],
@@ -73,10 +73,10 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
         Function::udf(
             "digest",
             vec![
-                form(&[Text, Text], Gives::Is(Bytea), |call| {
+                form(&[Text, Text], ResultType::Is(Bytea), |call| {
                     call.blobs(each2(call.text(0), call.text(1), |text, name| digest(text.as_bytes(), name).map(Some)))
                 }),
-                form(&[Bytea, Text], Gives::Is(Bytea), |call| {
+                form(&[Bytea, Text], ResultType::Is(Bytea), |call| {
                     call.blobs(each2(call.bytes(0), call.text(1), |bytes, name| digest(bytes, name).map(Some)))
                 }),
             ],
@@ -84,12 +84,12 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
         Function::udf(
             "hmac",
             vec![
-                form(&[Text, Text, Text], Gives::Is(Bytea), |call| {
+                form(&[Text, Text, Text], ResultType::Is(Bytea), |call| {
                     call.blobs(each3(call.text(0), call.text(1), call.text(2), |text, key, name| {
                         hmac(text.as_bytes(), key.as_bytes(), name).map(Some)
                     }))
                 }),
-                form(&[Bytea, Bytea, Text], Gives::Is(Bytea), |call| {
+                form(&[Bytea, Bytea, Text], ResultType::Is(Bytea), |call| {
                     call.blobs(each3(call.bytes(0), call.bytes(1), call.text(2), |bytes, key, name| hmac(bytes, key, name).map(Some)))
                 }),
             ],
@@ -97,11 +97,11 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
         Function::of(
             "gen_random_bytes",
             Volatility::Volatile,
-            vec![form(&[Int4], Gives::Is(Bytea), |call| call.blobs(each1(call.int4(0), random)))],
+            vec![form(&[Int4], ResultType::Is(Bytea), |call| call.blobs(each1(call.int4(0), random)))],
         ),
         Function::udf(
             "convert_from",
-            vec![form(&[Bytea, Text], Gives::Is(Text), |call| {
+            vec![form(&[Bytea, Text], ResultType::Is(Text), |call| {
                 call.texts(each2(call.bytes(0), call.text(1), |bytes, name| {
                     utf8(name)?;
                     std::str::from_utf8(bytes).map(|text| Some(text.to_string())).map_err(|e| {
@@ -116,7 +116,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
         ),
         Function::udf(
             "convert_to",
-            vec![form(&[Text, Text], Gives::Is(Bytea), |call| {
+            vec![form(&[Text, Text], ResultType::Is(Bytea), |call| {
                 call.blobs(each2(call.text(0), call.text(1), |text, name| {
                     utf8(name)?;
                     Ok(Some(text.as_bytes().to_vec()))
@@ -125,15 +125,15 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
         ),
         Function::udf(
             "get_byte",
-            vec![form(&[Bytea, Int4], Gives::Is(Int4), |call| {
+            vec![form(&[Bytea, Int4], ResultType::Is(Int4), |call| {
                 int4s(each2(call.bytes(0), call.int4(1), |bytes, at| Ok(Some(i32::from(bytes[index(at.into(), bytes.len())?])))))
             })],
         ),
-        Function::udf("set_byte", vec![form(&[Bytea, Int4, Int4], Gives::Is(Bytea), set_byte)]),
+        Function::udf("set_byte", vec![form(&[Bytea, Int4, Int4], ResultType::Is(Bytea), set_byte)]),
         Function::udf(
             "get_bit",
             vec![
-                form(&[Bytea, Int8], Gives::Is(Int4), |call| {
+                form(&[Bytea, Int8], ResultType::Is(Int4), |call| {
                     int4s(each2(call.bytes(0), call.int8(1), |bytes, at| {
                         let at = index(at, bytes.len() * 8)?;
                         Ok(Some(i32::from(bytes[at / 8] >> (at % 8) & 1)))
@@ -142,7 +142,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
                 bits::get_bit(),
             ],
         ),
-        Function::udf("set_bit", vec![form(&[Bytea, Int8, Int4], Gives::Is(Bytea), set_bit), bits::set_bit()]),
+        Function::udf("set_bit", vec![form(&[Bytea, Int8, Int4], ResultType::Is(Bytea), set_bit), bits::set_bit()]),
     ]
 }
 

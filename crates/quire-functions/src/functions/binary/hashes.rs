@@ -5,7 +5,7 @@ use quire_error::{SqlError, sqlstate};
 use quire_values::hash_bytes;
 
 use crate::functions::base::column_builders::{Row, bools, int4s, int8s};
-use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, each1, each2, form};
 
 use Kind::{Bool, Float8, Int4, Int8, Text};
 
@@ -13,17 +13,19 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     vec![
         Function::udf(
             "hashtext",
-            vec![form(&[Text], Gives::Is(Int4), |call| int4s(each1(call.text(0), |text| Ok(Some(hash_bytes(text.as_bytes(), 0) as i32)))))],
+            vec![form(&[Text], ResultType::Is(Int4), |call| {
+                int4s(each1(call.text(0), |text| Ok(Some(hash_bytes(text.as_bytes(), 0) as i32))))
+            })],
         ),
         Function::udf(
             "hashtextextended",
-            vec![form(&[Text, Int8], Gives::Is(Int8), |call| {
+            vec![form(&[Text, Int8], ResultType::Is(Int8), |call| {
                 int8s(each2(call.text(0), call.int8(1), |text, seed| Ok(Some(hash_bytes(text.as_bytes(), seed as u64) as i64))))
             })],
         ),
         Function::udf(
             IN_SAMPLE,
-            vec![form(&[Float8, Int8], Gives::Is(Bool), |call| bools(each2(call.float8(0), call.int8(1), in_sample)))],
+            vec![form(&[Float8, Int8], ResultType::Is(Bool), |call| bools(each2(call.float8(0), call.int8(1), in_sample)))],
         ),
     ]
 }

@@ -6,7 +6,7 @@ use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
 use datafusion::logical_expr::{ScalarUDF, Volatility};
 use quire_error::{SqlError, sqlstate};
 
-use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, each1, each2, form};
 
 const PREFIX: &str = "$2a$";
 /// The number of characters of a bcrypt salt, without its prefix and cost.
@@ -21,8 +21,8 @@ const BASE_64: GeneralPurpose = GeneralPurpose::new(&BCRYPT, NO_PAD.with_decode_
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     let salts = vec![
-        form(&[Kind::Text], Gives::Is(Kind::Text), |call| call.texts(each1(call.text(0), |name| new_salt(name, COST).map(Some)))),
-        form(&[Kind::Text, Kind::Int4], Gives::Is(Kind::Text), |call| {
+        form(&[Kind::Text], ResultType::Is(Kind::Text), |call| call.texts(each1(call.text(0), |name| new_salt(name, COST).map(Some)))),
+        form(&[Kind::Text, Kind::Int4], ResultType::Is(Kind::Text), |call| {
             call.texts(each2(call.text(0), call.int4(1), |name, cost| new_salt(name, cost).map(Some)))
         }),
     ];
@@ -30,7 +30,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
         Function::of("gen_salt", Volatility::Volatile, salts),
         Function::udf(
             "crypt",
-            vec![form(&[Kind::Text, Kind::Text], Gives::Is(Kind::Text), |call| {
+            vec![form(&[Kind::Text, Kind::Text], ResultType::Is(Kind::Text), |call| {
                 call.texts(each2(call.text(0), call.text(1), |password, salt| hashed(password, salt).map(Some)))
             })],
         ),

@@ -9,7 +9,7 @@ use sha1::Sha1;
 use uuid::{Builder, Bytes, Uuid};
 
 use crate::functions::base::native::Call;
-use crate::functions::base::overloads::{Function, Gives, Kind, each2, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, each2, form};
 
 /// From the first day of the Gregorian calendar to 1970, in steps of 100 ns.
 const STEPS_TO_1970: u64 = 0x01B2_1DD2_1381_4000;
@@ -17,8 +17,8 @@ const STEPS_TO_1970: u64 = 0x01B2_1DD2_1381_4000;
 type Run = fn(&Call) -> Result<ArrayRef>;
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
-    let function = |name, volatility, run: Run| Function::of(name, volatility, vec![form(&[], Gives::Is(Kind::Uuid), run)]);
-    let named = |name, run: Run| Function::udf(name, vec![form(&[Kind::Uuid, Kind::Text], Gives::Is(Kind::Uuid), run)]);
+    let function = |name, volatility, run: Run| Function::of(name, volatility, vec![form(&[], ResultType::Is(Kind::Uuid), run)]);
+    let named = |name, run: Run| Function::udf(name, vec![form(&[Kind::Uuid, Kind::Text], ResultType::Is(Kind::Uuid), run)]);
     vec![
         function("gen_random_uuid", Volatility::Volatile, |call| each(call, random)),
         function("uuid_generate_v4", Volatility::Volatile, |call| each(call, random)),

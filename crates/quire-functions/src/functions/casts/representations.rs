@@ -12,7 +12,7 @@ use quire_values::keys::{BPCHAR, has_blanks};
 use quire_values::{ValueError, map_elements};
 
 use crate::functions::base::native::{Call, sql_error};
-use crate::functions::base::overloads::{Function, Gives, Kind, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, form};
 
 /// Name of the kernel that converts a value to the representation that the result's field describes.
 pub const REPRESENT: &str = "quire_represent";
@@ -22,9 +22,9 @@ pub const WITH_MODIFIER: &str = "quire_with_modifier";
 pub const BYTES_AS_CHARACTERS: &str = "quire_bytes_as_characters";
 /// Name of the kernel that casts between `"char"` and `integer`.
 pub const CHAR_CODE: &str = "quire_char_code";
-/// The return type of an internal function, which is only called through [`Typed`](crate::functions::Typed): the caller supplies the
+/// The return type of an internal function, which is only called through [`Typed`](crate::functions::TypedCall): the caller supplies the
 /// result's field.
-pub(crate) const PINNED: Gives = Gives::By(|_| plan_err!("this function is internal"));
+pub(crate) const PINNED: ResultType = ResultType::By(|_| plan_err!("this function is internal"));
 
 pub(super) fn udfs() -> Vec<ScalarUDF> {
     let modified =
@@ -35,7 +35,7 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
     vec![
         Function::udf(REPRESENT, vec![form(&[Kind::Any], PINNED, |call| represent(&call.arrays[0], &call.fields[0], call.returns, call))]),
         Function::udf(WITH_MODIFIER, vec![form(&[Kind::Any, Kind::Int4], PINNED, modified)]),
-        Function::udf(BYTES_AS_CHARACTERS, vec![form(&[Kind::Bytea], Gives::Is(Kind::Text), characters)]),
+        Function::udf(BYTES_AS_CHARACTERS, vec![form(&[Kind::Bytea], ResultType::Is(Kind::Text), characters)]),
         Function::udf(CHAR_CODE, vec![form(&[Kind::Text], PINNED, codes_of_chars), form(&[Kind::Int4], PINNED, chars_of_codes)]),
     ]
 }

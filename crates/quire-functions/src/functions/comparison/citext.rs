@@ -5,11 +5,11 @@ use quire_error::{SqlError, sqlstate};
 use quire_values::{lower_letter, upper_letter};
 use regex::{NoExpand, Regex};
 
-use crate::functions::base::overloads::{Function, Gives, Kind, each3, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, each3, form};
 
 /// Returns the case-insensitive variants of `replace` and `split_part`.
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
-    let text = Gives::Is(Kind::Text);
+    let text = ResultType::Is(Kind::Text);
     vec![
         Function::udf(
             "quire_citext_replace",

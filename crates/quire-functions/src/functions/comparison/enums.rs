@@ -14,15 +14,15 @@ use quire_values::{TimeContext, invalid_enum_label};
 
 use crate::functions::base::column_builders::int4s;
 use crate::functions::base::native::{Call, sql_error};
-use crate::functions::base::overloads::{Function, Gives, Kind, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, form};
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     vec![
-        Function::udf("enum_first", vec![form(&[Kind::Any], Gives::By(same), |call| each_row(call, <[String]>::first))]),
-        Function::udf("enum_last", vec![form(&[Kind::Any], Gives::By(same), |call| each_row(call, <[String]>::last))]),
+        Function::udf("enum_first", vec![form(&[Kind::Any], ResultType::By(same), |call| each_row(call, <[String]>::first))]),
+        Function::udf("enum_last", vec![form(&[Kind::Any], ResultType::By(same), |call| each_row(call, <[String]>::last))]),
         Function::udf(
             "enum_range",
-            vec![form(&[Kind::Any], Gives::By(array), range), form(&[Kind::Any, Kind::Any], Gives::By(array), range)],
+            vec![form(&[Kind::Any], ResultType::By(array), range), form(&[Kind::Any, Kind::Any], ResultType::By(array), range)],
         ),
     ]
 }

@@ -17,7 +17,7 @@ use quire_values::timetz::ZonedTime;
 
 use super::calendar::{DAY, SECOND, to_local};
 use crate::functions::base::native::sql_error;
-use crate::functions::base::overloads::{Function, Gives, Kind, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, form};
 use crate::functions::base::result_limits::count_memory_in;
 use crate::functions::base::session::{SessionTypes, StartTimes, now};
 
@@ -26,7 +26,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
         Function::of(
             "clock_timestamp",
             Volatility::Volatile,
-            vec![form(&[], Gives::Is(Kind::Timestamptz), |call| {
+            vec![form(&[], ResultType::Is(Kind::Timestamptz), |call| {
                 let now = TimestampMicrosecondArray::from_iter_values((0..call.rows).map(|_| now()));
                 Ok(Arc::new(now.with_data_type(SqlType::Timestamptz.arrow())) as ArrayRef)
             })],
@@ -34,7 +34,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
         Function::of(
             "timeofday",
             Volatility::Volatile,
-            vec![form(&[], Gives::Is(Kind::Text), |call| {
+            vec![form(&[], ResultType::Is(Kind::Text), |call| {
                 let now = now();
                 let local = chrono::DateTime::from_timestamp_micros(to_local(now, call.zone).map_err(sql_error)?).unwrap_or_default();
                 let shown = format!("{} {}", local.format("%a %b %d %H:%M:%S%.6f %Y"), abbreviation_at(call.zone, now));

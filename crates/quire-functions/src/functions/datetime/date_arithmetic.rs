@@ -11,7 +11,7 @@ use quire_types::SqlType;
 
 use super::calendar::{DAY, JULIAN_EPOCH, add_interval, is_infinite_date, out_of_range};
 use crate::functions::base::column_builders::{Row, dates, int4s, intervals, times, timestamps};
-use crate::functions::base::overloads::{Form, Function, Gives, Kind, each2, form};
+use crate::functions::base::overloads::{Form, Function, Kind, ResultType, each2, form};
 
 use Kind::{Date, Int4, Int8, Interval, Time, Timestamp};
 
@@ -37,14 +37,16 @@ pub(crate) fn operators() -> [ScalarUDF; 4] {
         Function::udf(
             LATER_DAY,
             vec![
-                form(&[Date, Int8], Gives::Is(Date), |call| dates(each2(call.date(0), call.int8(1), |day, count| moved(day, Some(count)))))
-                    .also_serving(&[Date, Int4]),
+                form(&[Date, Int8], ResultType::Is(Date), |call| {
+                    dates(each2(call.date(0), call.int8(1), |day, count| moved(day, Some(count))))
+                })
+                .also_serving(&[Date, Int4]),
             ],
         ),
         Function::udf(
             EARLIER_DAY,
             vec![
-                form(&[Date, Int8], Gives::Is(Date), |call| {
+                form(&[Date, Int8], ResultType::Is(Date), |call| {
                     dates(each2(call.date(0), call.int8(1), |day, count| moved(day, count.checked_neg())))
                 })
                 .also_serving(&[Date, Int4]),
@@ -55,7 +57,7 @@ pub(crate) fn operators() -> [ScalarUDF; 4] {
 
 /// Returns the overload for `date - date`: the number of days between two dates.
 pub(crate) fn between() -> Form {
-    form(&[Date, Date], Gives::Is(Int4), |call| {
+    form(&[Date, Date], ResultType::Is(Int4), |call| {
         int4s(each2(call.date(0), call.date(1), |later, earlier| {
             if is_infinite_date(later) || is_infinite_date(earlier) {
                 return Err(SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "cannot subtract infinite dates"));
@@ -98,7 +100,7 @@ fn moved_timestamps(args: &[ColumnarValue], is_back: bool) -> Option<ArrayRef> {
 /// Builds the function that adds an interval to a value without a time zone, or subtracts it if `BACK`.
 fn shifting<const BACK: bool>(name: &'static str) -> ScalarUDF {
     let forms = vec![
-        form(&[Timestamp, Interval], Gives::Is(Timestamp), |call| {
+        form(&[Timestamp, Interval], ResultType::Is(Timestamp), |call| {
             timestamps(each2(call.micros(0), call.interval(1), |micros, span| {
                 let span = if BACK { span.checked_neg() } else { Some(span) };
                 let is_valid = |moved: &i64| *moved == micros || (FIRST * DAY..i64::MAX).contains(moved);
@@ -106,12 +108,12 @@ fn shifting<const BACK: bool>(name: &'static str) -> ScalarUDF {
             }))
         })
         .also_serving(&[Date, Interval]),
-        form(&[Time, Interval], Gives::Is(Time), |call| {
+        form(&[Time, Interval], ResultType::Is(Time), |call| {
             times(each2(call.time(0), call.interval(1), |time, span| {
                 Ok(Some((time + span.nanoseconds / if BACK { -1000 } else { 1000 }).rem_euclid(DAY)))
             }))
         }),
-        form(&[Interval, Interval], Gives::Is(Interval), |call| {
+        form(&[Interval, Interval], ResultType::Is(Interval), |call| {
             intervals(each2(call.interval(0), call.interval(1), |left, right| {
                 let result = if BACK { left.checked_sub(right) } else { left.checked_add(right) };
                 result.map(Some).ok_or_else(|| out_of_range(SqlType::Interval))

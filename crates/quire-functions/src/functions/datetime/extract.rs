@@ -19,8 +19,8 @@ use super::calendar::{
 };
 use crate::functions::base::column_builders::{Row, float8s, intervals, primitives, timestamps, timestamptzs};
 use crate::functions::base::native::{Call, plain, sql_error};
-use crate::functions::base::overloads::{Form, Function, Gives, Kind, constant_text, form, result_scale};
-use crate::functions::base::prepared::Prepared;
+use crate::functions::base::overloads::{Form, Function, Kind, ResultType, constant_text, form, result_scale};
+use crate::functions::base::prepared::PreparedTexts;
 
 const DATE: &str = "date";
 const TIME: &str = "time without time zone";
@@ -30,7 +30,7 @@ const TIMESTAMPTZ: &str = "timestamp with time zone";
 const INTERVAL: &str = "interval";
 
 /// Returns the overloads of `extract` or `date_part`, which differ only in their result type.
-fn part_forms(gives: Gives, run: fn(&Call) -> Result<ArrayRef>) -> Vec<Form> {
+fn part_forms(gives: ResultType, run: fn(&Call) -> Result<ArrayRef>) -> Vec<Form> {
     vec![
         form(&[Kind::Text, Kind::Date], gives, run),
         form(&[Kind::Text, Kind::Timestamp], gives, run),
@@ -45,31 +45,31 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     vec![
         Function::udf(
             "extract",
-            part_forms(Gives::By(numeric_part), |call| {
+            part_forms(ResultType::By(numeric_part), |call| {
                 if *call.returns.data_type() == DataType::LargeBinary { exact(call) } else { decimals(call) }
             }),
         ),
-        Function::udf(FINITE_PART, part_forms(Gives::By(|args| plain(DataType::Decimal128(31, constant_scale(args)))), decimals)),
-        Function::udf("date_part", part_forms(Gives::Is(Kind::Float8), float)),
+        Function::udf(FINITE_PART, part_forms(ResultType::By(|args| plain(DataType::Decimal128(31, constant_scale(args)))), decimals)),
+        Function::udf("date_part", part_forms(ResultType::Is(Kind::Float8), float)),
         Function::udf(
             "date_trunc",
             vec![
-                form(&[Kind::Text, Kind::Timestamp], Gives::Is(Kind::Timestamp), |call| {
+                form(&[Kind::Text, Kind::Timestamp], ResultType::Is(Kind::Timestamp), |call| {
                     let moments = call.micros(1);
                     timestamps(with_units(call, TIMESTAMP, |unit, row| truncate(unit, moments.value(row), TIMESTAMP).map(Some)))
                 }),
-                form(&[Kind::Text, Kind::Timestamptz], Gives::Is(Kind::Timestamptz), |call| {
+                form(&[Kind::Text, Kind::Timestamptz], ResultType::Is(Kind::Timestamptz), |call| {
                     let (moments, mut zone) = (call.micros(1), Offsets::of(call.zone));
                     timestamptzs(with_units(call, TIMESTAMPTZ, |unit, row| truncate_in(unit, moments.value(row), &mut zone).map(Some)))
                 }),
-                form(&[Kind::Text, Kind::Timestamptz, Kind::Text], Gives::Is(Kind::Timestamptz), |call| {
-                    let (moments, mut zones) = (call.micros(1), Prepared::<Offsets>::new(call.text(2)));
+                form(&[Kind::Text, Kind::Timestamptz, Kind::Text], ResultType::Is(Kind::Timestamptz), |call| {
+                    let (moments, mut zones) = (call.micros(1), PreparedTexts::<Offsets>::new(call.text(2)));
                     timestamptzs(with_units(call, TIMESTAMPTZ, |unit, row| {
                         let zone = zones.at(row, |name| Ok(Offsets::of(at_zone(name))))?;
                         truncate_in(unit, moments.value(row), zone).map(Some)
                     }))
                 }),
-                form(&[Kind::Text, Kind::Interval], Gives::Is(Kind::Interval), |call| {
+                form(&[Kind::Text, Kind::Interval], ResultType::Is(Kind::Interval), |call| {
                     let spans = call.interval(1);
                     intervals(with_units(call, INTERVAL, |unit, row| truncate_span(unit, spans.value(row)).map(Some)))
                 }),
@@ -197,7 +197,7 @@ fn exact(call: &Call) -> Result<ArrayRef> {
     if is_whole && let Some(numbers) = few_whole_numbers(&parts) {
         return Ok(numbers);
     }
-    let (mut column, mut scales) = (Column::with_capacity(call.rows), Prepared::<u32>::new(call.text(0)));
+    let (mut column, mut scales) = (Column::with_capacity(call.rows), PreparedTexts::<u32>::new(call.text(0)));
     for (row, part) in parts.iter().enumerate() {
         match part {
             None => column.push_null(),
@@ -257,7 +257,7 @@ pub(crate) struct NamedUnit<'a> {
 
 /// Computes the rows of a strict function whose first argument names a time unit for values of the type `ty`.
 fn with_units<T>(call: &Call, ty: &'static str, mut value: impl FnMut(NamedUnit, usize) -> Row<T>) -> impl Iterator<Item = Row<T>> {
-    let mut units = Prepared::<NamedUnit>::new(call.text(0));
+    let mut units = PreparedTexts::<NamedUnit>::new(call.text(0));
     call.strict(move |row| value(*units.at(row, |text| Ok(NamedUnit { unit: Unit::named(text, ty)?, text }))?, row))
 }
 

@@ -10,14 +10,14 @@ use quire_error::{SqlError, sqlstate};
 use quire_values::interval::{comparison_key, scale};
 
 use crate::functions::base::native::sql_error;
-use crate::functions::base::overloads::{Function, Gives, Kind, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, form};
 
 use Kind::{Float8, Interval};
 
 pub(crate) const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
 
 pub(crate) fn udfs() -> [ScalarUDF; 3] {
-    let interval = Gives::Is(Interval);
+    let interval = ResultType::Is(Interval);
     [
         Function::udf(
             "quire_interval_multiply",

@@ -25,7 +25,7 @@ use quire_values::exact::{Exact as Number, RoundingMode, is_exact};
 
 use super::calendar::{add_interval, add_interval_in, out_of_range};
 use crate::functions::base::native::{Call, sql_error};
-use crate::functions::base::overloads::{Form, Function, Gives, Kind, form};
+use crate::functions::base::overloads::{Form, Function, Kind, ResultType, form};
 use crate::functions::casts::cast::cast_scalar;
 
 use Kind::{Exact, Int4, Int8, Interval, Timestamp, Timestamptz};
@@ -150,7 +150,7 @@ pub(crate) fn udf() -> ScalarUDF {
 }
 
 fn listing(takes: &'static [Kind]) -> Form {
-    form(takes, Gives::List(takes[0]), lists)
+    form(takes, ResultType::List(takes[0]), lists)
 }
 
 fn lists(call: &Call) -> Result<ArrayRef> {

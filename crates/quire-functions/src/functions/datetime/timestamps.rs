@@ -16,8 +16,8 @@ use super::extract::age;
 use super::zoned_times;
 use crate::functions::base::column_builders::{Row, bools, dates, intervals, times, timestamps, timestamptzs};
 use crate::functions::base::native::Call;
-use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, each3, form};
-use crate::functions::base::prepared::Prepared;
+use crate::functions::base::overloads::{Function, Kind, ResultType, each1, each2, each3, form};
+use crate::functions::base::prepared::PreparedTexts;
 
 use Kind::{Date, Float8, Int4, Interval, Text, Time, Timestamp, Timestamptz};
 
@@ -35,14 +35,14 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
 
 /// Returns the kernels of `timestamp - timestamp`, `date + time` and `timestamptz ± interval`.
 pub(crate) fn operators() -> [ScalarUDF; 4] {
-    let moved = |name, run| Function::of(name, Volatility::Stable, vec![form(&[Timestamptz, Interval], Gives::Is(Timestamptz), run)]);
+    let moved = |name, run| Function::of(name, Volatility::Stable, vec![form(&[Timestamptz, Interval], ResultType::Is(Timestamptz), run)]);
     let plus = moved(MOMENT_PLUS, |call| moved_moments(call, false));
     let minus = moved(MOMENT_MINUS, |call| moved_moments(call, true));
     let subtract = Function::udf(
         SUBTRACT,
         vec![
-            form(&[Timestamp, Timestamp], Gives::Is(Interval), |call| intervals(each2(call.micros(0), call.micros(1), between))),
-            form(&[Timestamptz, Timestamptz], Gives::Is(Interval), |call| intervals(each2(call.micros(0), call.micros(1), between))),
+            form(&[Timestamp, Timestamp], ResultType::Is(Interval), |call| intervals(each2(call.micros(0), call.micros(1), between))),
+            form(&[Timestamptz, Timestamptz], ResultType::Is(Interval), |call| intervals(each2(call.micros(0), call.micros(1), between))),
             date_arithmetic::between(),
         ],
     );
@@ -50,7 +50,7 @@ pub(crate) fn operators() -> [ScalarUDF; 4] {
         "quire_at_time",
         vec![
             zoned_times::on_day(),
-            form(&[Date, Time], Gives::Is(Timestamp), |call| {
+            form(&[Date, Time], ResultType::Is(Timestamp), |call| {
                 timestamps(each2(call.date(0), call.time(1), |days, time| {
                     if is_infinite_date(days) {
                         return Ok(Some(if days > 0 { i64::MAX } else { i64::MIN }));
@@ -105,27 +105,27 @@ fn ages() -> Vec<ScalarUDF> {
             "age",
             Volatility::Stable,
             vec![
-                form(&[Timestamp, Timestamp], Gives::Is(Interval), |call| intervals(each2(call.micros(0), call.micros(1), counted))),
-                form(&[Timestamptz, Timestamptz], Gives::Is(Interval), |call| {
+                form(&[Timestamp, Timestamp], ResultType::Is(Interval), |call| intervals(each2(call.micros(0), call.micros(1), counted))),
+                form(&[Timestamptz, Timestamptz], ResultType::Is(Interval), |call| {
                     let local = |a, b| counted(to_local(a, call.zone)?, to_local(b, call.zone)?);
                     intervals(each2(call.micros(0), call.micros(1), local))
                 }),
-                form(&[Timestamp], Gives::Is(Interval), |call| intervals(each1(call.micros(0), |at| counted(today(call), at)))),
-                form(&[Timestamptz], Gives::Is(Interval), |call| {
+                form(&[Timestamp], ResultType::Is(Interval), |call| intervals(each1(call.micros(0), |at| counted(today(call), at)))),
+                form(&[Timestamptz], ResultType::Is(Interval), |call| {
                     intervals(each1(call.micros(0), |at| counted(today(call), to_local(at, call.zone)?)))
                 }),
             ],
         ),
-        Function::udf("justify_days", vec![form(&[Interval], Gives::Is(Interval), |call| justified(call, justify_days))]),
-        Function::udf("justify_hours", vec![form(&[Interval], Gives::Is(Interval), |call| justified(call, justify_hours))]),
-        Function::udf("justify_interval", vec![form(&[Interval], Gives::Is(Interval), |call| justified(call, justify_interval))]),
+        Function::udf("justify_days", vec![form(&[Interval], ResultType::Is(Interval), |call| justified(call, justify_days))]),
+        Function::udf("justify_hours", vec![form(&[Interval], ResultType::Is(Interval), |call| justified(call, justify_hours))]),
+        Function::udf("justify_interval", vec![form(&[Interval], ResultType::Is(Interval), |call| justified(call, justify_interval))]),
         Function::udf(
             "date_bin",
             vec![
-                form(&[Interval, Timestamp, Timestamp], Gives::Is(Timestamp), |call| {
+                form(&[Interval, Timestamp, Timestamp], ResultType::Is(Timestamp), |call| {
                     timestamps(each3(call.interval(0), call.micros(1), call.micros(2), bin))
                 }),
-                form(&[Interval, Timestamptz, Timestamptz], Gives::Is(Timestamptz), |call| {
+                form(&[Interval, Timestamptz, Timestamptz], ResultType::Is(Timestamptz), |call| {
                     timestamptzs(each3(call.interval(0), call.micros(1), call.micros(2), bin))
                 }),
             ],
@@ -245,34 +245,34 @@ fn makers() -> Vec<ScalarUDF> {
     vec![
         Function::udf(
             "make_date",
-            vec![form(&[Int4, Int4, Int4], Gives::Is(Date), |call| {
+            vec![form(&[Int4, Int4, Int4], ResultType::Is(Date), |call| {
                 dates(each3(call.int4(0), call.int4(1), call.int4(2), |y, m, d| Ok(Some(date_of(y, m, d)?.days() as i32))))
             })],
         ),
         Function::udf(
             "make_time",
-            vec![form(&[Int4, Int4, Float8], Gives::Is(Time), |call| {
+            vec![form(&[Int4, Int4, Float8], ResultType::Is(Time), |call| {
                 times(each3(call.int4(0), call.int4(1), call.float8(2), |h, m, s| time_of(h, m, s).map(Some)))
             })],
         ),
         Function::udf(
             "make_timestamp",
-            vec![form(&[Int4, Int4, Int4, Int4, Int4, Float8], Gives::Is(Timestamp), |call| timestamps(moments(call)))],
+            vec![form(&[Int4, Int4, Int4, Int4, Int4, Float8], ResultType::Is(Timestamp), |call| timestamps(moments(call)))],
         ),
         Function::of(
             "make_timestamptz",
             Volatility::Stable,
             vec![
-                form(&[Int4, Int4, Int4, Int4, Int4, Float8], Gives::Is(Timestamptz), |call| {
+                form(&[Int4, Int4, Int4, Int4, Int4, Float8], ResultType::Is(Timestamptz), |call| {
                     timestamptzs(moments(call).map(|row| row?.map(|local| to_utc(local, call.zone)).transpose()))
                 }),
-                form(&[Int4, Int4, Int4, Int4, Int4, Float8, Text], Gives::Is(Timestamptz), |call| {
+                form(&[Int4, Int4, Int4, Int4, Int4, Float8, Text], ResultType::Is(Timestamptz), |call| {
                     let zoned = moments(call).zip(call.text(6));
                     timestamptzs(zoned.map(|(row, zone)| row?.zip(zone).map(|(local, zone)| to_utc(local, zone)).transpose()))
                 }),
             ],
         ),
-        Function::udf("make_interval", vec![form(&[Int4, Int4, Int4, Int4, Int4, Int4, Float8], Gives::Is(Interval), make_interval)]),
+        Function::udf("make_interval", vec![form(&[Int4, Int4, Int4, Int4, Int4, Int4, Float8], ResultType::Is(Interval), make_interval)]),
     ]
 }
 
@@ -307,15 +307,15 @@ fn zones() -> Vec<ScalarUDF> {
     vec![Function::udf(
         "timezone",
         vec![
-            form(&[Text, Timestamptz], Gives::Is(Timestamp), |call| timestamps(at_time_zone(call, Offsets::checked_local))),
-            form(&[Text, Timestamp], Gives::Is(Timestamptz), |call| timestamptzs(at_time_zone(call, Offsets::checked_utc))),
-            form(&[Interval, Timestamptz], Gives::Is(Timestamp), |call| {
+            form(&[Text, Timestamptz], ResultType::Is(Timestamp), |call| timestamps(at_time_zone(call, Offsets::checked_local))),
+            form(&[Text, Timestamp], ResultType::Is(Timestamptz), |call| timestamptzs(at_time_zone(call, Offsets::checked_utc))),
+            form(&[Interval, Timestamptz], ResultType::Is(Timestamp), |call| {
                 timestamps(each2(call.interval(0), call.micros(1), |span, at| {
                     let moved = at.checked_add(span_zone(span)?);
                     moved.map(Some).ok_or_else(|| out_of_range(SqlType::Timestamp))
                 }))
             }),
-            form(&[Interval, Timestamp], Gives::Is(Timestamptz), |call| {
+            form(&[Interval, Timestamp], ResultType::Is(Timestamptz), |call| {
                 timestamptzs(each2(call.interval(0), call.micros(1), |span, at| {
                     let moved = at.checked_sub(span_zone(span)?);
                     moved.map(Some).ok_or_else(|| out_of_range(SqlType::Timestamp))
@@ -331,7 +331,7 @@ fn zones() -> Vec<ScalarUDF> {
 /// written.
 fn at_time_zone(call: &Call, convert: fn(&mut Offsets<'static>, i64) -> Option<i64>) -> impl Iterator<Item = Row<i64>> {
     let (names, moments) = (call.text(0), call.micros(1));
-    let mut zones = Prepared::<Offsets>::new(names);
+    let mut zones = PreparedTexts::<Offsets>::new(names);
     call.strict(move |row| {
         let zone = zones.at(row, |name| Ok(Offsets::of(at_zone(name))))?;
         convert(zone, moments.value(row)).map(Some).ok_or_else(|| unknown_zone(names.value(row)))
@@ -342,10 +342,10 @@ fn predicates() -> Vec<ScalarUDF> {
     vec![Function::udf(
         "isfinite",
         vec![
-            form(&[Date], Gives::Is(Kind::Bool), |call| bools(each1(call.date(0), |days| Ok(Some(!is_infinite_date(days)))))),
-            form(&[Timestamptz], Gives::Is(Kind::Bool), |call| bools(each1(call.micros(0), |at| Ok(Some(!is_infinite(at)))))),
-            form(&[Timestamp], Gives::Is(Kind::Bool), |call| bools(each1(call.micros(0), |at| Ok(Some(!is_infinite(at)))))),
-            form(&[Interval], Gives::Is(Kind::Bool), |call| bools(each1(call.interval(0), |_| Ok(Some(true))))),
+            form(&[Date], ResultType::Is(Kind::Bool), |call| bools(each1(call.date(0), |days| Ok(Some(!is_infinite_date(days)))))),
+            form(&[Timestamptz], ResultType::Is(Kind::Bool), |call| bools(each1(call.micros(0), |at| Ok(Some(!is_infinite(at)))))),
+            form(&[Timestamp], ResultType::Is(Kind::Bool), |call| bools(each1(call.micros(0), |at| Ok(Some(!is_infinite(at)))))),
+            form(&[Interval], ResultType::Is(Kind::Bool), |call| bools(each1(call.interval(0), |_| Ok(Some(true))))),
         ],
     )]
 }
@@ -372,15 +372,15 @@ fn overlaps() -> Vec<ScalarUDF> {
     macro_rules! all {
         ($kind:ident, $run:ident) => {
             [
-                form(&[$kind, $kind, $kind, $kind], Gives::Is(Kind::Bool), $run),
-                form(&[$kind, Interval, $kind, Interval], Gives::Is(Kind::Bool), $run),
-                form(&[$kind, $kind, $kind, Interval], Gives::Is(Kind::Bool), $run),
-                form(&[$kind, Interval, $kind, $kind], Gives::Is(Kind::Bool), $run),
+                form(&[$kind, $kind, $kind, $kind], ResultType::Is(Kind::Bool), $run),
+                form(&[$kind, Interval, $kind, Interval], ResultType::Is(Kind::Bool), $run),
+                form(&[$kind, $kind, $kind, Interval], ResultType::Is(Kind::Bool), $run),
+                form(&[$kind, Interval, $kind, $kind], ResultType::Is(Kind::Bool), $run),
             ]
         };
     }
     let moments = all!(Timestamp, moments_overlap).into_iter().chain(all!(Timestamptz, moments_overlap));
-    let times = [form(&[Time, Time, Time, Time], Gives::Is(Kind::Bool), |call| {
+    let times = [form(&[Time, Time, Time, Time], ResultType::Is(Kind::Bool), |call| {
         let at = |i: usize, row: usize| call.time(i).is_valid(row).then(|| call.time(i).value(row));
         bools((0..call.rows).map(|row| Ok(overlap((at(0, row), at(1, row)), (at(2, row), at(3, row))))))
     })];

@@ -10,7 +10,7 @@ use super::calendar::{DAY, SECOND, at_zone, is_infinite_date, out_of_range};
 use super::timestamps::{overlap, span_zone};
 use crate::functions::base::column_builders::{bools, timestamptzs};
 use crate::functions::base::native::{Call, sql_error};
-use crate::functions::base::overloads::{Form, Function, Gives, Kind, each2, form};
+use crate::functions::base::overloads::{Form, Function, Kind, ResultType, each2, form};
 
 use Kind::{Date, Interval, Text, Timestamptz, Timetz};
 
@@ -29,12 +29,12 @@ fn collected(
 /// Returns the kernel of `timetz + interval`. Only the interval's time part counts.
 pub(crate) fn plus() -> ScalarUDF {
     let later = |call: &Call| collected(each2(zoned(call, 0), call.interval(1), |at, span| Ok(Some(at.plus(span.nanoseconds / 1000)))));
-    Function::udf("quire_timetz_plus", vec![form(&[Timetz, Interval], Gives::Is(Timetz), later)])
+    Function::udf("quire_timetz_plus", vec![form(&[Timetz, Interval], ResultType::Is(Timetz), later)])
 }
 
 /// Returns the overload for `date + timetz`, which yields a `timestamptz`.
 pub(crate) fn on_day() -> Form {
-    form(&[Date, Timetz], Gives::Is(Timestamptz), |call| {
+    form(&[Date, Timetz], ResultType::Is(Timestamptz), |call| {
         timestamptzs(each2(call.date(0), zoned(call, 1), |days, at| {
             if is_infinite_date(days) {
                 return Ok(Some(if days > 0 { i64::MAX } else { i64::MIN }));
@@ -47,7 +47,7 @@ pub(crate) fn on_day() -> Form {
 
 /// Returns the overload for `timezone(zone, timetz)`, which uses the zone's offset on the current day.
 pub(crate) fn in_zone() -> Form {
-    form(&[Text, Timetz], Gives::Is(Timetz), |call| {
+    form(&[Text, Timetz], ResultType::Is(Timetz), |call| {
         let today = call.time_context.today() * DAY;
         collected(each2(call.text(0), zoned(call, 1), |zone, at| {
             let known = Zone::parse(&at_zone(zone)).ok_or_else(|| unknown_zone(zone))?;
@@ -57,13 +57,13 @@ pub(crate) fn in_zone() -> Form {
 }
 
 pub(crate) fn in_offset() -> Form {
-    form(&[Interval, Timetz], Gives::Is(Timetz), |call| {
+    form(&[Interval, Timetz], ResultType::Is(Timetz), |call| {
         collected(each2(call.interval(0), zoned(call, 1), |span, at| Ok(Some(at.in_zone(-((span_zone(span)? / SECOND) as i32))))))
     })
 }
 
 pub(crate) fn overlapping() -> Form {
-    form(&[Timetz, Timetz, Timetz, Timetz], Gives::Is(Kind::Bool), |call| {
+    form(&[Timetz, Timetz, Timetz, Timetz], ResultType::Is(Kind::Bool), |call| {
         let at = |argument: usize| zoned(call, argument).map(|at| at.map(ZonedTime::utc));
         let periods = at(0).zip(at(1)).zip(at(2).zip(at(3)));
         bools(periods.map(|(one, other)| Ok(overlap(one, other))))

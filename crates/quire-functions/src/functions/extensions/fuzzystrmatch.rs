@@ -10,7 +10,7 @@ use super::metaphone::metaphone;
 use crate::functions::base::column_builders::int4s;
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::Kind::{Int4, Text};
-use crate::functions::base::overloads::{Function, Gives, costly, each1, each2, form, variadic};
+use crate::functions::base::overloads::{Function, ResultType, costly, each1, each2, form, variadic};
 
 /// PostgreSQL's limit for an argument of `levenshtein`, whose work is the product of both lengths.
 const CHARACTERS_MAX: usize = 255;
@@ -18,8 +18,8 @@ const CHARACTERS_MAX: usize = 255;
 const CODE_LENGTH: usize = 4;
 
 pub(super) fn udfs() -> Vec<ScalarUDF> {
-    let code = |name, run| Function::udf(name, vec![costly(&[Text], Gives::Is(Text), run)]);
-    let distance = |name| Function::udf(name, vec![variadic(&[Text, Text, Int4], Gives::Is(Int4), distances)]);
+    let code = |name, run| Function::udf(name, vec![costly(&[Text], ResultType::Is(Text), run)]);
+    let distance = |name| Function::udf(name, vec![variadic(&[Text, Text, Int4], ResultType::Is(Int4), distances)]);
     vec![
         distance("levenshtein"),
         distance("levenshtein_less_equal"),
@@ -29,10 +29,10 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
         code("dmetaphone_alt", |call| {
             call.texts(each1(call.text(0), |text| Ok(Some(double_metaphone(text).alternate().replace(' ', "")))))
         }),
-        Function::udf("difference", vec![form(&[Text, Text], Gives::Is(Int4), differences)]),
+        Function::udf("difference", vec![form(&[Text, Text], ResultType::Is(Int4), differences)]),
         Function::udf(
             "metaphone",
-            vec![form(&[Text, Int4], Gives::Is(Text), |call| call.texts(each2(call.text(0), call.int4(1), metaphone)))],
+            vec![form(&[Text, Int4], ResultType::Is(Text), |call| call.texts(each2(call.text(0), call.int4(1), metaphone)))],
         ),
     ]
 }

@@ -13,13 +13,13 @@ use crate::functions::base::array_arguments::arrays_of;
 use crate::functions::base::column_builders::{Row, bools, int4s};
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::Kind::{Any, Bool, Int4};
-use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, each3, form, variadic};
+use crate::functions::base::overloads::{Function, Kind, ResultType, each1, each2, each3, form, variadic};
 
 const PATH: Kind = Kind::Of(SqlType::Ltree);
 
 pub(super) fn udfs() -> Vec<ScalarUDF> {
-    let (path, number) = (Gives::Is(PATH), Gives::Is(Int4));
-    let test = |name, run| Function::udf(name, vec![form(&[Any, Any], Gives::Is(Bool), run)]);
+    let (path, number) = (ResultType::Is(PATH), ResultType::Is(Int4));
+    let test = |name, run| Function::udf(name, vec![form(&[Any, Any], ResultType::Is(Bool), run)]);
     let first = |name, run| Function::udf(name, vec![form(&[Any, Any], path, run)]);
     vec![
         Function::udf(

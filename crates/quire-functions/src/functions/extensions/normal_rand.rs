@@ -11,11 +11,11 @@ use quire_kit::random;
 
 use crate::functions::base::column_builders::check_cancelled;
 use crate::functions::base::native::{Call, sql_error};
-use crate::functions::base::overloads::{Function, Gives, Kind, each3, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, each3, form};
 use crate::functions::base::result_limits::requested;
 
 pub(super) fn udf() -> ScalarUDF {
-    let forms = vec![form(&[Kind::Int4, Kind::Float8, Kind::Float8], Gives::List(Kind::Float8), samples)];
+    let forms = vec![form(&[Kind::Int4, Kind::Float8, Kind::Float8], ResultType::List(Kind::Float8), samples)];
     Function::of("quire_rows_of_normal_rand", Volatility::Volatile, forms)
 }
 

@@ -13,7 +13,7 @@ use crate::functions::arrays::items::whole as whole_array;
 use crate::functions::base::array_arguments::{arrays_of, item_field, list_of_texts};
 use crate::functions::base::column_builders::Row;
 use crate::functions::base::native::{Call, sql_error};
-use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, form, variadic};
+use crate::functions::base::overloads::{Function, Kind, ResultType, each1, each2, form, variadic};
 use crate::functions::text::basic::outputs;
 
 use Kind::{Any, Array, Json, Jsonb, Text};
@@ -24,29 +24,35 @@ const JSON_MEMBER: &str = "quire_json_member";
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     // `json` and `jsonb` share their code: the text is made canonical if the function returns `jsonb`.
     let stable = |name, forms| Function::of(name, Volatility::Stable, forms);
-    let one = |name, takes, gives| stable(name, vec![form(takes, Gives::Is(gives), whole)]);
-    let built = |name, gives, run| stable(name, vec![variadic(&[Any], Gives::Is(gives), run)]);
-    let gathered = |name, takes, gives, run| Function::udf(name, vec![form(takes, Gives::Is(gives), run)]);
+    let one = |name, takes, gives| stable(name, vec![form(takes, ResultType::Is(gives), whole)]);
+    let built = |name, gives, run| stable(name, vec![variadic(&[Any], ResultType::Is(gives), run)]);
+    let gathered = |name, takes, gives, run| Function::udf(name, vec![form(takes, ResultType::Is(gives), run)]);
     let object = |name, gives| {
         let (one, two) = (object_of_pairs as fn(&Call) -> Result<ArrayRef>, object_of_lists as fn(&Call) -> Result<ArrayRef>);
-        Function::udf(name, vec![form(&[Array], Gives::Is(gives), one), form(&[Array, Array], Gives::Is(gives), two)])
+        Function::udf(name, vec![form(&[Array], ResultType::Is(gives), one), form(&[Array, Array], ResultType::Is(gives), two)])
     };
     vec![
         one("to_json", &[Any], Json),
         one("to_jsonb", &[Any], Jsonb),
-        stable("row_to_json", vec![form(&[Any], Gives::Is(Json), whole), form(&[Any, Kind::Bool], Gives::Is(Json), row_in_lines)]),
-        stable("array_to_json", vec![form(&[Array], Gives::Is(Json), whole), form(&[Array, Kind::Bool], Gives::Is(Json), array_in_lines)]),
+        stable(
+            "row_to_json",
+            vec![form(&[Any], ResultType::Is(Json), whole), form(&[Any, Kind::Bool], ResultType::Is(Json), row_in_lines)],
+        ),
+        stable(
+            "array_to_json",
+            vec![form(&[Array], ResultType::Is(Json), whole), form(&[Array, Kind::Bool], ResultType::Is(Json), array_in_lines)],
+        ),
         built("json_build_array", Json, build_array),
         built("jsonb_build_array", Jsonb, build_array),
         built("json_build_object", Json, build_object),
         built("jsonb_build_object", Jsonb, build_object),
         object("json_object", Json),
         object("jsonb_object", Jsonb),
-        Function::udf("quire_json_as_object", vec![form(&[Any, Text], Gives::Is(Json), only_objects)]),
+        Function::udf("quire_json_as_object", vec![form(&[Any, Text], ResultType::Is(Json), only_objects)]),
         // What json_agg gathers.
-        stable("quire_json_item", vec![form(&[Any], Gives::Is(Json), item)]),
+        stable("quire_json_item", vec![form(&[Any], ResultType::Is(Json), item)]),
         // What json_object_agg gathers, of a key and the text of its value.
-        stable(JSON_MEMBER, vec![form(&[Any, Any], Gives::Is(Text), member)]),
+        stable(JSON_MEMBER, vec![form(&[Any, Any], ResultType::Is(Text), member)]),
         // What json_agg and json_object_agg make of the values that were gathered.
         gathered("quire_json_list", &[Array], Json, gathered_list as fn(&Call) -> Result<ArrayRef>),
         gathered("quire_jsonb_list", &[Array], Jsonb, gathered_list),
@@ -54,7 +60,9 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
         gathered("quire_jsonb_object", &[Array], Jsonb, gathered_object),
         Function::udf(
             "json_strip_nulls",
-            vec![form(&[Json], Gives::Is(Json), |call| call.texts(each1(call.text(0), |json| Ok(Some(without_nulls(trimmed(json)))))))],
+            vec![form(&[Json], ResultType::Is(Json), |call| {
+                call.texts(each1(call.text(0), |json| Ok(Some(without_nulls(trimmed(json))))))
+            })],
         ),
     ]
 }

@@ -14,13 +14,13 @@ use super::building::texts_of;
 use crate::functions::base::array_arguments::each_path;
 use crate::functions::base::column_builders::{Row, bools, wanted};
 use crate::functions::base::native::{Call, sql_error};
-use crate::functions::base::overloads::{Form, Function, Gives, Kind, each1, each2, form};
+use crate::functions::base::overloads::{Form, Function, Kind, ResultType, each1, each2, form};
 
 use Kind::{Bool, Hstore, Json, Jsonb, Text};
 
 fn fetch() -> ScalarUDF {
     let value = |call: &Call| call.texts(each2(call.text(0), call.text(1), |value, key| Ok(found(value, key).flatten())));
-    Function::udf("fetchval", vec![form(&[Hstore, Text], Gives::Is(Text), value)])
+    Function::udf("fetchval", vec![form(&[Hstore, Text], ResultType::Is(Text), value)])
 }
 
 /// Returns the functions of `hstore`. Its operators are planned as calls of the equivalent functions.
@@ -29,12 +29,12 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
 }
 
 /// Returns the overloads for an `hstore` and an array of keys, which may be a quoted literal.
-fn with_keys(gives: Gives, run: fn(&Call) -> Result<ArrayRef>) -> Vec<Form> {
+fn with_keys(gives: ResultType, run: fn(&Call) -> Result<ArrayRef>) -> Vec<Form> {
     vec![form(&[Hstore, Kind::Array], gives, run), form(&[Hstore, Text], gives, run)]
 }
 
 fn makers() -> Vec<ScalarUDF> {
-    let made = Gives::Is(Hstore);
+    let made = ResultType::Is(Hstore);
     let one = |call: &Call| {
         call.texts(
             call.text(0)
@@ -90,7 +90,7 @@ fn found(value: &str, key: &str) -> Option<Option<String>> {
 }
 
 fn parts() -> Vec<ScalarUDF> {
-    let texts = Gives::List(Text);
+    let texts = ResultType::List(Text);
     let of = |name, run| Function::udf(name, vec![form(&[Hstore], texts, run)]);
     vec![
         fetch(),
@@ -106,7 +106,7 @@ fn parts() -> Vec<ScalarUDF> {
         ),
         Function::udf(
             "slice",
-            with_keys(Gives::Is(Hstore), |call| {
+            with_keys(ResultType::Is(Hstore), |call| {
                 call.texts(each_path(call, 1, |_, value, keys| {
                     Ok(Some(write(kept(value, |key, _| keys.iter().flatten().any(|k| k == key)))))
                 })?)
@@ -148,7 +148,7 @@ fn matrix(call: &Call) -> Result<ArrayRef> {
 
 /// Returns the set-returning functions of `hstore`: `skeys`, `svals` and `each`.
 fn rows() -> Vec<ScalarUDF> {
-    let of = |name, run| Function::udf(name, vec![form(&[Hstore], Gives::List(Text), run)]);
+    let of = |name, run| Function::udf(name, vec![form(&[Hstore], ResultType::List(Text), run)]);
     vec![
         of("quire_rows_of_skeys", keys),
         of("quire_rows_of_svals", values),
@@ -162,7 +162,7 @@ fn has(value: &str, key: &str) -> bool {
 }
 
 fn tests() -> Vec<ScalarUDF> {
-    let truth = Gives::Is(Bool);
+    let truth = ResultType::Is(Bool);
     let of_key = |name, run| Function::udf(name, vec![form(&[Hstore, Text], truth, run)]);
     let exists = |call: &Call| bools(each2(call.text(0), call.text(1), |value, key| Ok(Some(has(value, key)))));
     let defined = |call: &Call| bools(each2(call.text(0), call.text(1), |value, key| Ok(Some(found(value, key).flatten().is_some()))));
@@ -204,7 +204,7 @@ fn joined(one: &str, other: &str) -> Row<String> {
 }
 
 fn changes() -> Vec<ScalarUDF> {
-    let made = Gives::Is(Hstore);
+    let made = ResultType::Is(Hstore);
     vec![
         Function::udf("hs_concat", vec![form(&[Hstore, Hstore], made, |call| call.texts(each2(call.text(0), call.text(1), joined)))]),
         Function::udf(
@@ -231,7 +231,7 @@ fn changes() -> Vec<ScalarUDF> {
 }
 
 fn documents() -> Vec<ScalarUDF> {
-    let of = |name, gives: Kind, run| Function::udf(name, vec![form(&[Hstore], Gives::Is(gives), run)]);
+    let of = |name, gives: Kind, run| Function::udf(name, vec![form(&[Hstore], ResultType::Is(gives), run)]);
     vec![
         of("hstore_to_json", Json, |call| document(call, false, false)),
         of("hstore_to_jsonb", Jsonb, |call| document(call, false, true)),

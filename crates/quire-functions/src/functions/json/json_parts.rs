@@ -14,7 +14,7 @@ use quire_values::json::{self, Key, at_path, items, kind, member, members, nth};
 use crate::functions::base::array_arguments::Paths;
 use crate::functions::base::column_builders::{Row, int4s};
 use crate::functions::base::native::Call;
-use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, each1, each2, form};
 
 use Kind::{Int4, Json, Jsonb, Text};
 
@@ -22,16 +22,16 @@ use Kind::{Int4, Json, Jsonb, Text};
 const ROWS_OF: &str = "quire_rows_of_";
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
-    let texts = Gives::List(Text);
+    let texts = ResultType::List(Text);
     let length = |call: &Call| int4s(each1(call.text(0), length));
     let type_of = |call: &Call| call.texts(each1(call.text(0), |value| Ok(Some(kind(quire_values::trimmed(value)).name()))));
     let of = |name, gives, run| Function::udf(name, vec![form(&[Json], gives, run)]);
     let of_jsonb = |name, gives, run| Function::udf(name, vec![form(&[Jsonb], gives, run)]);
     vec![
-        of("json_array_length", Gives::Is(Int4), length),
-        of_jsonb("jsonb_array_length", Gives::Is(Int4), length),
-        of("json_typeof", Gives::Is(Text), type_of),
-        of_jsonb("jsonb_typeof", Gives::Is(Text), type_of),
+        of("json_array_length", ResultType::Is(Int4), length),
+        of_jsonb("jsonb_array_length", ResultType::Is(Int4), length),
+        of("json_typeof", ResultType::Is(Text), type_of),
+        of_jsonb("jsonb_typeof", ResultType::Is(Text), type_of),
         of("quire_rows_of_json_array_elements", texts, |call| elements(call, false)),
         of("quire_rows_of_json_array_elements_text", texts, |call| elements(call, true)),
         of_jsonb("quire_rows_of_jsonb_array_elements", texts, |call| elements(call, false)),
@@ -57,24 +57,24 @@ pub(crate) fn operators() -> Vec<ScalarUDF> {
         Function::udf(
             "quire_json_get_text",
             vec![
-                form(&[Json, Text], Gives::Is(Text), |c| by_key(c, true)),
-                form(&[Json, Int4], Gives::Is(Text), |c| by_index(c, true)),
-                form(&[Jsonb, Text], Gives::Is(Text), |c| by_key(c, true)),
-                form(&[Jsonb, Int4], Gives::Is(Text), |c| by_index(c, true)),
+                form(&[Json, Text], ResultType::Is(Text), |c| by_key(c, true)),
+                form(&[Json, Int4], ResultType::Is(Text), |c| by_index(c, true)),
+                form(&[Jsonb, Text], ResultType::Is(Text), |c| by_key(c, true)),
+                form(&[Jsonb, Int4], ResultType::Is(Text), |c| by_index(c, true)),
             ],
         ),
         Function::udf(
             "quire_json_path",
             vec![
-                form(&[Json, Kind::Array], Gives::Is(Json), |c| by_path(c, false)),
-                form(&[Jsonb, Kind::Array], Gives::Is(Jsonb), |c| by_path(c, false)),
+                form(&[Json, Kind::Array], ResultType::Is(Json), |c| by_path(c, false)),
+                form(&[Jsonb, Kind::Array], ResultType::Is(Jsonb), |c| by_path(c, false)),
             ],
         ),
         Function::udf(
             "quire_json_path_text",
             vec![
-                form(&[Json, Kind::Array], Gives::Is(Text), |c| by_path(c, true)),
-                form(&[Jsonb, Kind::Array], Gives::Is(Text), |c| by_path(c, true)),
+                form(&[Json, Kind::Array], ResultType::Is(Text), |c| by_path(c, true)),
+                form(&[Jsonb, Kind::Array], ResultType::Is(Text), |c| by_path(c, true)),
             ],
         ),
         subscript(),
@@ -86,17 +86,17 @@ pub(crate) fn get() -> ScalarUDF {
     Function::udf(
         "quire_json_get",
         vec![
-            form(&[Json, Text], Gives::Is(Json), |c| by_key(c, false)),
-            form(&[Json, Int4], Gives::Is(Json), |c| by_index(c, false)),
-            form(&[Jsonb, Text], Gives::Is(Jsonb), |c| by_key(c, false)),
-            form(&[Jsonb, Int4], Gives::Is(Jsonb), |c| by_index(c, false)),
+            form(&[Json, Text], ResultType::Is(Json), |c| by_key(c, false)),
+            form(&[Json, Int4], ResultType::Is(Json), |c| by_index(c, false)),
+            form(&[Jsonb, Text], ResultType::Is(Jsonb), |c| by_key(c, false)),
+            form(&[Jsonb, Int4], ResultType::Is(Jsonb), |c| by_index(c, false)),
         ],
     )
 }
 
 /// Returns the kernel of the `jsonb` subscript `document[step]`.
 pub(crate) fn subscript() -> ScalarUDF {
-    Function::udf("quire_jsonb_item", vec![form(&[Jsonb, Text], Gives::Is(Jsonb), by_arguments)])
+    Function::udf("quire_jsonb_item", vec![form(&[Jsonb, Text], ResultType::Is(Jsonb), by_arguments)])
 }
 
 /// Whether a call's first argument is a `jsonb`.

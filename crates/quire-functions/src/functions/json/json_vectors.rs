@@ -9,13 +9,13 @@ use quire_error::{SqlError, sqlstate};
 use quire_values::json;
 
 use crate::functions::base::native::Call;
-use crate::functions::base::overloads::{Function, Gives, Kind, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, form};
 use crate::functions::text::text_search::configured;
 
 use Kind::{Any, Json, Jsonb, Tsvector};
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
-    let udf = |name, takes: &'static [Kind]| Function::udf(name, vec![form(takes, Gives::Is(Tsvector), vectors)]);
+    let udf = |name, takes: &'static [Kind]| Function::udf(name, vec![form(takes, ResultType::Is(Tsvector), vectors)]);
     vec![udf("json_to_tsvector", &[Any, Json, Jsonb]), udf("jsonb_to_tsvector", &[Any, Jsonb, Jsonb])]
 }
 

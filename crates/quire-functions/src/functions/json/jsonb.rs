@@ -11,7 +11,7 @@ use quire_values::keys::jsonb_keys;
 use crate::functions::base::array_arguments::{Paths, each_path};
 use crate::functions::base::column_builders::{Row, bools};
 use crate::functions::base::native::{Call, plain};
-use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, form, variadic};
+use crate::functions::base::overloads::{Function, Kind, ResultType, each1, each2, form, variadic};
 
 use Kind::{Bool, Int4, Jsonb, Text};
 
@@ -21,7 +21,7 @@ pub(crate) const JSONB_KEY: &str = "quire_jsonb_key";
 pub(crate) const CONTAINS: &str = "quire_jsonb_contains";
 
 pub(crate) fn key_function() -> ScalarUDF {
-    let bytes = Gives::By(|_| plain(DataType::BinaryView));
+    let bytes = ResultType::By(|_| plain(DataType::BinaryView));
     Function::udf(
         JSONB_KEY,
         vec![form(&[Jsonb], bytes, |call| Ok(jsonb_keys(call.text(0)))), form(&[Text], bytes, |call| Ok(jsonb_keys(call.text(0))))],
@@ -34,13 +34,13 @@ pub(crate) fn operators() -> Vec<ScalarUDF> {
         key_function(),
         Function::udf(
             CONTAINS,
-            vec![form(&[Jsonb, Jsonb], Gives::Is(Bool), |call| {
+            vec![form(&[Jsonb, Jsonb], ResultType::Is(Bool), |call| {
                 bools(each2(call.text(0), call.text(1), |value, part| Ok(Some(contains(value, part)))))
             })],
         ),
         Function::udf(
             "quire_jsonb_has",
-            vec![form(&[Jsonb, Text], Gives::Is(Bool), |call| {
+            vec![form(&[Jsonb, Text], ResultType::Is(Bool), |call| {
                 bools(each2(call.text(0), call.text(1), |value, key| Ok(Some(has(value, key)))))
             })],
         ),
@@ -48,20 +48,20 @@ pub(crate) fn operators() -> Vec<ScalarUDF> {
         Function::udf("quire_jsonb_has_all", of_keys(Bool, |call| has_each(call, false))),
         Function::udf(
             "quire_jsonb_concat",
-            vec![form(&[Jsonb, Jsonb], Gives::Is(Jsonb), |call| {
+            vec![form(&[Jsonb, Jsonb], ResultType::Is(Jsonb), |call| {
                 call.texts(each2(call.text(0), call.text(1), |one, other| json::concatenated(one, other).map(Some)))
             })],
         ),
         Function::udf(
             "quire_jsonb_delete",
             vec![
-                form(&[Jsonb, Text], Gives::Is(Jsonb), |call| {
+                form(&[Jsonb, Text], ResultType::Is(Jsonb), |call| {
                     call.texts(each2(call.text(0), call.text(1), |value, key| json::delete_keys(value, [key]).map(Some)))
                 }),
-                form(&[Jsonb, Int4], Gives::Is(Jsonb), |call| {
+                form(&[Jsonb, Int4], ResultType::Is(Jsonb), |call| {
                     call.texts(each2(call.text(0), call.int4(1), |value, place| json::delete_at(value, place).map(Some)))
                 }),
-                form(&[Jsonb, Kind::Array], Gives::Is(Jsonb), |call| {
+                form(&[Jsonb, Kind::Array], ResultType::Is(Jsonb), |call| {
                     call.texts(each_path(call, 1, |_, value, keys| {
                         json::delete_keys(value, keys.iter().flatten().map(String::as_str)).map(Some)
                     })?)
@@ -72,32 +72,34 @@ pub(crate) fn operators() -> Vec<ScalarUDF> {
             "quire_jsonb_delete_path",
             of_keys(Jsonb, |call| call.texts(each_path(call, 1, |_, value, path| json::delete_path(value, path).map(Some))?)),
         ),
-        Function::udf("quire_jsonb_assign", vec![variadic(&[Jsonb, Jsonb, Text], Gives::Is(Jsonb), assign)]),
+        Function::udf("quire_jsonb_assign", vec![variadic(&[Jsonb, Jsonb, Text], ResultType::Is(Jsonb), assign)]),
     ]
 }
 
 /// Returns the overloads for a `jsonb` and an array of texts, which may be a quoted literal.
 fn of_keys(gives: Kind, run: fn(&Call) -> Result<ArrayRef>) -> Vec<crate::functions::base::overloads::Form> {
-    vec![form(&[Jsonb, Kind::Array], Gives::Is(gives), run), form(&[Jsonb, Text], Gives::Is(gives), run)]
+    vec![form(&[Jsonb, Kind::Array], ResultType::Is(gives), run), form(&[Jsonb, Text], ResultType::Is(gives), run)]
 }
 
 /// Returns the `jsonb` functions that modify or format a value, such as `jsonb_set`.
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     let set = |name, run: fn(&Call) -> Result<ArrayRef>| {
-        let gives = Gives::Is(Jsonb);
+        let gives = ResultType::Is(Jsonb);
         Function::udf(name, vec![form(&[Jsonb, Kind::Array, Jsonb, Bool], gives, run)])
     };
     vec![
         set("jsonb_set", |call| changed(call, |create| if create { Change::Create } else { Change::Replace }, true)),
         set("jsonb_insert", |call| changed(call, |after| if after { Change::InsertAfter } else { Change::InsertBefore }, false)),
-        Function::udf("jsonb_set_lax", vec![form(&[Jsonb, Kind::Array, Jsonb, Bool, Text], Gives::Is(Jsonb), set_lax)]),
+        Function::udf("jsonb_set_lax", vec![form(&[Jsonb, Kind::Array, Jsonb, Bool, Text], ResultType::Is(Jsonb), set_lax)]),
         Function::udf(
             "jsonb_pretty",
-            vec![form(&[Jsonb], Gives::Is(Text), |call| call.texts(each1(call.text(0), |value| Ok(Some(json::pretty(value))))))],
+            vec![form(&[Jsonb], ResultType::Is(Text), |call| call.texts(each1(call.text(0), |value| Ok(Some(json::pretty(value))))))],
         ),
         Function::udf(
             "jsonb_strip_nulls",
-            vec![form(&[Jsonb], Gives::Is(Jsonb), |call| call.texts(each1(call.text(0), |value| Ok(Some(json::without_nulls(value))))))],
+            vec![form(&[Jsonb], ResultType::Is(Jsonb), |call| {
+                call.texts(each1(call.text(0), |value| Ok(Some(json::without_nulls(value)))))
+            })],
         ),
     ]
 }

@@ -18,13 +18,13 @@ use quire_values::json::{self, Head, Key, Node, Path, Step, kind, member};
 
 use super::jsonb::key_function;
 use crate::functions::base::native::Call;
-use crate::functions::base::overloads::{Function, Gives, Kind, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, form};
 
 /// Name of the kernel that extracts an object's member, and fails if the document or the member is an array.
 pub(crate) const PLAIN_MEMBER: &str = "quire_jsonb_plain_member";
 
 fn plain_member() -> ScalarUDF {
-    Function::udf(PLAIN_MEMBER, vec![form(&[Kind::Jsonb, Kind::Text], Gives::Is(Kind::Jsonb), plain_members)])
+    Function::udf(PLAIN_MEMBER, vec![form(&[Kind::Jsonb, Kind::Text], ResultType::Is(Kind::Jsonb), plain_members)])
 }
 
 fn plain_members(call: &Call) -> Result<ArrayRef> {

@@ -11,7 +11,7 @@ use quire_values::exact::{RoundingMode, ShortNumeric};
 
 use crate::functions::base::native::{Call, plain};
 use crate::functions::base::numeric_columns::Numerics;
-use crate::functions::base::overloads::{Function, Gives, Kind, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, form};
 
 /// Name of the kernel `quire_with_scale(decimal, scale)`, which converts a decimal to a numeric with that display scale.
 pub const WITH_SCALE: &str = "quire_with_scale";
@@ -23,10 +23,10 @@ pub const HALVES: [&str; 2] = ["quire_high_half", "quire_low_half"];
 pub const HALF_DIGITS: u8 = 19;
 
 pub(super) fn udfs() -> Vec<ScalarUDF> {
-    let half = Gives::By(|_| plain(DataType::Decimal128(HALF_DIGITS, 0)));
+    let half = ResultType::By(|_| plain(DataType::Decimal128(HALF_DIGITS, 0)));
     vec![
-        Function::udf(WITH_SCALE, vec![form(&[Kind::Numeric, Kind::Int4], Gives::Is(Kind::Exact), with_scale)]),
-        Function::udf(QUOTIENT_SCALE, vec![form(&[Kind::Numeric, Kind::Numeric], Gives::Is(Kind::Int4), quotient_scale)]),
+        Function::udf(WITH_SCALE, vec![form(&[Kind::Numeric, Kind::Int4], ResultType::Is(Kind::Exact), with_scale)]),
+        Function::udf(QUOTIENT_SCALE, vec![form(&[Kind::Numeric, Kind::Numeric], ResultType::Is(Kind::Int4), quotient_scale)]),
         Function::udf(HALVES[0], vec![form(&[Kind::Numeric], half, |call| halves(call, |value| (value >> 64) + ((value >> 63) & 1)))]),
         Function::udf(HALVES[1], vec![form(&[Kind::Numeric], half, |call| halves(call, |value| i128::from(value as i64)))]),
     ]

@@ -7,7 +7,7 @@ use quire_values::exact::{Exact as Number, RoundingMode, ShortNumeric, from_numb
 
 use crate::functions::base::column_builders::int4s;
 use crate::functions::base::native::Call;
-use crate::functions::base::overloads::{Form, Function, Gives, Kind, each1, form};
+use crate::functions::base::overloads::{Form, Function, Kind, ResultType, each1, form};
 
 use Kind::{Exact, Int4, Int8};
 
@@ -48,11 +48,11 @@ fn cut(call: &Call, how: RoundingMode) -> Result<ArrayRef> {
 }
 
 fn of_one(run: fn(&Call) -> Result<ArrayRef>) -> Form {
-    form(&[Exact], Gives::Is(Exact), run)
+    form(&[Exact], ResultType::Is(Exact), run)
 }
 
 fn of_two(run: fn(&Call) -> Result<ArrayRef>) -> Form {
-    form(&[Exact, Exact], Gives::Is(Exact), run)
+    form(&[Exact, Exact], ResultType::Is(Exact), run)
 }
 
 pub(crate) fn absolute() -> Form {
@@ -72,11 +72,14 @@ pub(crate) fn floor() -> Form {
 }
 
 pub(crate) fn rounding() -> [Form; 2] {
-    [of_one(|call| cut(call, RoundingMode::Round)), form(&[Exact, Int4], Gives::Is(Exact), |call| cut(call, RoundingMode::Round))]
+    [of_one(|call| cut(call, RoundingMode::Round)), form(&[Exact, Int4], ResultType::Is(Exact), |call| cut(call, RoundingMode::Round))]
 }
 
 pub(crate) fn truncation() -> [Form; 2] {
-    [of_one(|call| cut(call, RoundingMode::Truncate)), form(&[Exact, Int4], Gives::Is(Exact), |call| cut(call, RoundingMode::Truncate))]
+    [
+        of_one(|call| cut(call, RoundingMode::Truncate)),
+        form(&[Exact, Int4], ResultType::Is(Exact), |call| cut(call, RoundingMode::Truncate)),
+    ]
 }
 
 pub(crate) fn remainder() -> Form {
@@ -120,18 +123,18 @@ pub(crate) fn power() -> Form {
 }
 
 pub(crate) fn factorial() -> Form {
-    form(&[Int8], Gives::Is(Exact), |call| call.exacts(each1(call.int8(0), |n| Number::factorial(n).map(Some))))
+    form(&[Int8], ResultType::Is(Exact), |call| call.exacts(each1(call.int8(0), |n| Number::factorial(n).map(Some))))
 }
 
 /// Returns the overload of `scale`: the number of digits after the decimal point, or NULL for NaN and infinities.
 pub(crate) fn scale() -> Form {
-    form(&[Exact], Gives::Is(Int4), |call| {
+    form(&[Exact], ResultType::Is(Int4), |call| {
         int4s(each1(call.exact(0), |v| Ok(if let Number::Finite(number) = v { Some(number.scale as i32) } else { None })))
     })
 }
 
 pub(crate) fn needed_scale() -> Form {
-    form(&[Exact], Gives::Is(Int4), |call| {
+    form(&[Exact], ResultType::Is(Int4), |call| {
         int4s(each1(call.exact(0), |v| Ok(if let Number::Finite(number) = v { Some(number.needed_scale() as i32) } else { None })))
     })
 }
@@ -143,5 +146,5 @@ pub(crate) fn trimmed() -> Form {
 /// Builds a numeric operator that accepts each operand in either representation, Decimal128 or bytes, without a cast.
 fn operator(name: &'static str, run: fn(&Call) -> Result<ArrayRef>) -> ScalarUDF {
     const OPERANDS: [&[Kind]; 4] = [&[Kind::Numeric, Kind::Numeric], &[Exact, Kind::Numeric], &[Kind::Numeric, Exact], &[Exact, Exact]];
-    Function::udf(name, OPERANDS.map(|operands| form(operands, Gives::Is(Exact), run)).into())
+    Function::udf(name, OPERANDS.map(|operands| form(operands, ResultType::Is(Exact), run)).into())
 }

@@ -16,7 +16,7 @@ use crate::functions::addresses::network;
 use crate::functions::base::column_builders::{Row, float4s, float8s, int2s, int4s, int8s, numerics};
 use crate::functions::base::native::{Call, plain};
 use crate::functions::base::overloads::{
-    Form, Function, Gives, Kind, argument_scale, constant_int, each1, each2, form, numeric_field, result_scale, variadic,
+    Form, Function, Kind, ResultType, argument_scale, constant_int, each1, each2, form, numeric_field, result_scale, variadic,
 };
 use crate::functions::binary::bits;
 
@@ -31,9 +31,9 @@ macro_rules! bits {
         Function::udf(
             $name,
             vec![
-                form(&[Int4, Int4], Gives::Is(Int4), |call| int4s(each2(call.int4(0), call.int4(1), |a, b| Ok(Some($of(a, b)))))),
-                form(&[Int8, Int8], Gives::Is(Int8), |call| int8s(each2(call.int8(0), call.int8(1), |a, b| Ok(Some($of(a, b)))))),
-                form(&[Int2, Int2], Gives::Is(Int2), |call| int2s(each2(call.int2(0), call.int2(1), |a, b| Ok(Some($of(a, b)))))),
+                form(&[Int4, Int4], ResultType::Is(Int4), |call| int4s(each2(call.int4(0), call.int4(1), |a, b| Ok(Some($of(a, b)))))),
+                form(&[Int8, Int8], ResultType::Is(Int8), |call| int8s(each2(call.int8(0), call.int8(1), |a, b| Ok(Some($of(a, b)))))),
+                form(&[Int2, Int2], ResultType::Is(Int2), |call| int2s(each2(call.int2(0), call.int2(1), |a, b| Ok(Some($of(a, b)))))),
             ]
             .into_iter()
             .chain($more)
@@ -49,13 +49,13 @@ macro_rules! shift {
         Function::udf(
             $name,
             vec![
-                form(&[Int4, Int4], Gives::Is(Int4), |call| {
+                form(&[Int4, Int4], ResultType::Is(Int4), |call| {
                     int4s(each2(call.int4(0), call.int4(1), |a, by| Ok(Some($of_four(a, by as u32)))))
                 }),
-                form(&[Int8, Int4], Gives::Is(Int8), |call| {
+                form(&[Int8, Int4], ResultType::Is(Int8), |call| {
                     int8s(each2(call.int8(0), call.int4(1), |a, by| Ok(Some($of_eight(a, by as u32)))))
                 }),
-                form(&[Int2, Int4], Gives::Is(Int2), |call| {
+                form(&[Int2, Int4], ResultType::Is(Int2), |call| {
                     int2s(each2(call.int2(0), call.int4(1), |a, by| Ok(Some($of_four(a.into(), by as u32) as i16))))
                 }),
             ],
@@ -131,25 +131,25 @@ fn signs() -> Vec<ScalarUDF> {
         Function::udf(
             "abs",
             vec![
-                form(&[Int4], Gives::Is(Int4), |call| {
+                form(&[Int4], ResultType::Is(Int4), |call| {
                     int4s(each1(call.int4(0), |v| v.checked_abs().map(Some).ok_or_else(|| range("integer"))))
                 }),
-                form(&[Int8], Gives::Is(Int8), |call| {
+                form(&[Int8], ResultType::Is(Int8), |call| {
                     int8s(each1(call.int8(0), |v| v.checked_abs().map(Some).ok_or_else(|| range("bigint"))))
                 }),
-                form(&[Numeric], Gives::By(same_scale), |call| numerics(call, each1(call.numeric(0), |v| Ok(Some(v.abs()))))),
+                form(&[Numeric], ResultType::By(same_scale), |call| numerics(call, each1(call.numeric(0), |v| Ok(Some(v.abs()))))),
                 exact::absolute(),
-                form(&[Float8], Gives::Is(Float8), |call| float8s(each1(call.float8(0), |v| Ok(Some(v.abs()))))),
-                form(&[Int2], Gives::Is(Int2), |call| {
+                form(&[Float8], ResultType::Is(Float8), |call| float8s(each1(call.float8(0), |v| Ok(Some(v.abs()))))),
+                form(&[Int2], ResultType::Is(Int2), |call| {
                     int2s(each1(call.int2(0), |v| v.checked_abs().map(Some).ok_or_else(|| range("smallint"))))
                 }),
-                form(&[Float4], Gives::Is(Float4), |call| float4s(each1(call.float4(0), |v| Ok(Some(v.abs()))))),
+                form(&[Float4], ResultType::Is(Float4), |call| float4s(each1(call.float4(0), |v| Ok(Some(v.abs()))))),
             ],
         ),
         Function::udf(
             "sign",
             vec![
-                form(&[Float8], Gives::Is(Float8), |call| {
+                form(&[Float8], ResultType::Is(Float8), |call| {
                     float8s(each1(call.float8(0), |v| {
                         Ok(Some(if v > 0.0 {
                             1.0
@@ -160,7 +160,7 @@ fn signs() -> Vec<ScalarUDF> {
                         }))
                     }))
                 }),
-                form(&[Numeric], Gives::By(whole), |call| numerics(call, each1(call.numeric(0), |v| Ok(Some(v.signum()))))),
+                form(&[Numeric], ResultType::By(whole), |call| numerics(call, each1(call.numeric(0), |v| Ok(Some(v.signum()))))),
                 exact::sign(),
             ],
         ),
@@ -168,10 +168,10 @@ fn signs() -> Vec<ScalarUDF> {
         Function::udf(
             "quire_not_bits",
             vec![
-                form(&[Int4], Gives::Is(Int4), |call| int4s(each1(call.int4(0), |v| Ok(Some(!v))))),
-                form(&[Int8], Gives::Is(Int8), |call| int8s(each1(call.int8(0), |v| Ok(Some(!v))))),
-                form(&[Int2], Gives::Is(Int2), |call| int2s(each1(call.int2(0), |v| Ok(Some(!v))))),
-                form(&[Kind::Inet], Gives::Is(Kind::Inet), network::opposite),
+                form(&[Int4], ResultType::Is(Int4), |call| int4s(each1(call.int4(0), |v| Ok(Some(!v))))),
+                form(&[Int8], ResultType::Is(Int8), |call| int8s(each1(call.int8(0), |v| Ok(Some(!v))))),
+                form(&[Int2], ResultType::Is(Int2), |call| int2s(each1(call.int2(0), |v| Ok(Some(!v))))),
+                form(&[Kind::Inet], ResultType::Is(Kind::Inet), network::opposite),
                 bits::opposite(),
             ]
             .into_iter()
@@ -186,21 +186,21 @@ fn rounding() -> Vec<ScalarUDF> {
         Function::udf(
             name,
             vec![
-                form(&[Float8], Gives::Is(Float8), |call| float8s(each1(call.float8(0), |v| Ok(Some(v.ceil()))))),
-                form(&[Numeric], Gives::By(whole), |call| to_whole(call, |v, size| -(-v).div_euclid(size))),
+                form(&[Float8], ResultType::Is(Float8), |call| float8s(each1(call.float8(0), |v| Ok(Some(v.ceil()))))),
+                form(&[Numeric], ResultType::By(whole), |call| to_whole(call, |v, size| -(-v).div_euclid(size))),
                 exact::ceiling(),
             ],
         )
     };
     let round = [
-        form(&[Float8], Gives::Is(Float8), |call| float8s(each1(call.float8(0), |v| Ok(Some(v.round_ties_even()))))),
-        form(&[Numeric], Gives::By(whole), |call| to_whole(call, round_half)),
-        form(&[Numeric, Int4], Gives::By(wanted_scale), |call| to_digits(call, round_half, RoundingMode::Round)),
+        form(&[Float8], ResultType::Is(Float8), |call| float8s(each1(call.float8(0), |v| Ok(Some(v.round_ties_even()))))),
+        form(&[Numeric], ResultType::By(whole), |call| to_whole(call, round_half)),
+        form(&[Numeric, Int4], ResultType::By(wanted_scale), |call| to_digits(call, round_half, RoundingMode::Round)),
     ];
     let trunc = [
-        form(&[Float8], Gives::Is(Float8), |call| float8s(each1(call.float8(0), |v| Ok(Some(v.trunc()))))),
-        form(&[Numeric], Gives::By(whole), |call| to_whole(call, truncated)),
-        form(&[Numeric, Int4], Gives::By(wanted_scale), |call| to_digits(call, truncated, RoundingMode::Truncate)),
+        form(&[Float8], ResultType::Is(Float8), |call| float8s(each1(call.float8(0), |v| Ok(Some(v.trunc()))))),
+        form(&[Numeric], ResultType::By(whole), |call| to_whole(call, truncated)),
+        form(&[Numeric, Int4], ResultType::By(wanted_scale), |call| to_digits(call, truncated, RoundingMode::Truncate)),
     ];
     vec![
         ceiling("ceil"),
@@ -208,8 +208,8 @@ fn rounding() -> Vec<ScalarUDF> {
         Function::udf(
             "floor",
             vec![
-                form(&[Float8], Gives::Is(Float8), |call| float8s(each1(call.float8(0), |v| Ok(Some(v.floor()))))),
-                form(&[Numeric], Gives::By(whole), |call| to_whole(call, i128::div_euclid)),
+                form(&[Float8], ResultType::Is(Float8), |call| float8s(each1(call.float8(0), |v| Ok(Some(v.floor()))))),
+                form(&[Numeric], ResultType::By(whole), |call| to_whole(call, i128::div_euclid)),
                 exact::floor(),
             ],
         ),
@@ -255,14 +255,17 @@ fn to_digits(call: &Call, cut: fn(i128, i128) -> i128, exactly: RoundingMode) ->
 }
 
 fn roots() -> Vec<ScalarUDF> {
-    vec![Function::udf("cbrt", vec![form(&[Float8], Gives::Is(Float8), |call| float8s(each1(call.float8(0), |v| Ok(Some(v.cbrt())))))])]
+    vec![Function::udf(
+        "cbrt",
+        vec![form(&[Float8], ResultType::Is(Float8), |call| float8s(each1(call.float8(0), |v| Ok(Some(v.cbrt())))))],
+    )]
 }
 
 macro_rules! integers {
     ($int4:expr, $int8:expr) => {
         [
-            form(&[Int4, Int4], Gives::Is(Int4), |call| int4s(each2(call.int4(0), call.int4(1), $int4))),
-            form(&[Int8, Int8], Gives::Is(Int8), |call| int8s(each2(call.int8(0), call.int8(1), $int8))),
+            form(&[Int4, Int4], ResultType::Is(Int4), |call| int4s(each2(call.int4(0), call.int4(1), $int4))),
+            form(&[Int8, Int8], ResultType::Is(Int8), |call| int8s(each2(call.int8(0), call.int8(1), $int8))),
         ]
     };
 }
@@ -288,7 +291,7 @@ fn divisions() -> Vec<ScalarUDF> {
         |a: i32, b: i32| if b == 0 { Err(division_by_zero()) } else { Ok(Some(a.wrapping_rem(b))) },
         |a: i64, b: i64| if b == 0 { Err(division_by_zero()) } else { Ok(Some(a.wrapping_rem(b))) }
     );
-    let small_modulo = form(&[Int2, Int2], Gives::Is(Int2), |call| {
+    let small_modulo = form(&[Int2, Int2], ResultType::Is(Int2), |call| {
         int2s(each2(call.int2(0), call.int2(1), |a, b| if b == 0 { Err(division_by_zero()) } else { Ok(Some(a.wrapping_rem(b))) }))
     });
     let divisor = integers!(
@@ -309,16 +312,16 @@ fn divisions() -> Vec<ScalarUDF> {
             .map(Some)
             .map_err(|_| range("bigint"))
     );
-    let numeric_divisor = form(&[Numeric, Numeric], Gives::By(longer_scale), |call| {
+    let numeric_divisor = form(&[Numeric, Numeric], ResultType::By(longer_scale), |call| {
         aligned(call, |a, b| Ok(Some(greatest_divisor(a.unsigned_abs(), b.unsigned_abs()) as i128)))
     });
-    let numeric_multiple = form(&[Numeric, Numeric], Gives::By(longer_scale), |call| {
+    let numeric_multiple = form(&[Numeric, Numeric], ResultType::By(longer_scale), |call| {
         aligned(call, |a, b| least_multiple(a, b).map(Some).ok_or_else(overflow))
     });
-    let numeric_modulo = form(&[Numeric, Numeric], Gives::By(longer_scale), |call| {
+    let numeric_modulo = form(&[Numeric, Numeric], ResultType::By(longer_scale), |call| {
         aligned(call, |a, b| if b == 0 { Err(division_by_zero()) } else { Ok(Some(a % b)) })
     });
-    let numeric_quotient = form(&[Numeric, Numeric], Gives::By(whole), |call| {
+    let numeric_quotient = form(&[Numeric, Numeric], ResultType::By(whole), |call| {
         aligned(call, |a, b| if b == 0 { Err(division_by_zero()) } else { Ok(Some(a / b)) })
     });
     vec![
@@ -349,7 +352,7 @@ fn digits() -> Vec<ScalarUDF> {
 /// The overloads of `width_bucket` for buckets of equal width. `arrays` registers the function.
 pub(crate) fn bucket_forms() -> Vec<Form> {
     vec![
-        form(&[Float8, Float8, Float8, Int4], Gives::Is(Int4), |call| {
+        form(&[Float8, Float8, Float8, Int4], ResultType::Is(Int4), |call| {
             bucket_rows(call, |row, count| {
                 let [value, low, high] = [0, 1, 2].map(|i| call.float8(i).value(row));
                 if value.is_nan() || low.is_nan() || high.is_nan() {
@@ -368,7 +371,7 @@ pub(crate) fn bucket_forms() -> Vec<Form> {
                 place(low == high, sides, count, || (f64::from(count) * ((value - low) / (high - low))) as i64)
             })
         }),
-        form(&[Numeric, Numeric, Numeric, Int4], Gives::Is(Int4), |call| {
+        form(&[Numeric, Numeric, Numeric, Int4], ResultType::Is(Int4), |call| {
             let scales = [0, 1, 2].map(|i| call.numeric(i).scale());
             let scale = i64::from(scales[0].max(scales[1]).max(scales[2]));
             bucket_rows(call, |row, count| {
@@ -381,7 +384,7 @@ pub(crate) fn bucket_forms() -> Vec<Form> {
                 })
             })
         }),
-        form(&[Exact, Exact, Exact, Int4], Gives::Is(Int4), |call| {
+        form(&[Exact, Exact, Exact, Int4], ResultType::Is(Int4), |call| {
             let values = [0, 1, 2].map(|i| call.exact(i).collect::<Vec<_>>());
             bucket_rows(call, |row, count| {
                 let [Some(value), Some(low), Some(high)] = [0, 1, 2].map(|i: usize| values[i][row].as_ref()) else { return Ok(0) };
@@ -441,7 +444,7 @@ fn counts() -> Vec<ScalarUDF> {
         int4s((0..call.rows).map(|row| Ok(Some(call.arrays.iter().filter(|a| is_null(a, row) == wanted).count() as i32))))
     }
     vec![
-        Function::udf("num_nulls", vec![variadic(&[Kind::Any], Gives::Is(Int4), |call| nulls(call, true))]),
-        Function::udf("num_nonnulls", vec![variadic(&[Kind::Any], Gives::Is(Int4), |call| nulls(call, false))]),
+        Function::udf("num_nulls", vec![variadic(&[Kind::Any], ResultType::Is(Int4), |call| nulls(call, true))]),
+        Function::udf("num_nonnulls", vec![variadic(&[Kind::Any], ResultType::Is(Int4), |call| nulls(call, false))]),
     ]
 }

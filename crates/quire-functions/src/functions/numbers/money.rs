@@ -14,13 +14,13 @@ use quire_values::money::{amounts, of_bytes, out_of_range, to_bytes};
 use crate::functions::base::column_builders::{Row, float8s, wanted};
 use crate::functions::base::fold::{Fold, Rows};
 use crate::functions::base::native::{Call, sql_error};
-use crate::functions::base::overloads::{Function, Gives, Kind, each2, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, each2, form};
 
 use Kind::{Float4, Float8, Int2, Int4, Int8, Money};
 
 /// Returns the kernels of `+`, `-`, `*` and `/` for money.
 pub(crate) fn operators() -> Vec<ScalarUDF> {
-    let amount = Gives::Is(Money);
+    let amount = ResultType::Is(Money);
     vec![
         Function::udf("quire_money_add", vec![form(&[Money, Money], amount, |call| joined(call, i64::checked_add))]),
         Function::udf("quire_money_subtract", vec![form(&[Money, Money], amount, |call| joined(call, i64::checked_sub))]),
@@ -41,7 +41,7 @@ pub(crate) fn operators() -> Vec<ScalarUDF> {
         Function::udf(
             "quire_money_divide",
             vec![
-                form(&[Money, Money], Gives::Is(Float8), |call| {
+                form(&[Money, Money], ResultType::Is(Float8), |call| {
                     float8s(each2(cents(call, 0), cents(call, 1), |one, other| {
                         if other == 0 { Err(by_zero()) } else { Ok(Some(one as f64 / other as f64)) }
                     }))

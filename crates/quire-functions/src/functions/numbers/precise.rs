@@ -5,7 +5,7 @@ use quire_error::{SqlError, sqlstate};
 
 use super::exact;
 use crate::functions::base::column_builders::{Row, float8s};
-use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, each1, each2, form};
 
 use Kind::Float8;
 
@@ -14,7 +14,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
         Function::udf(
             "sqrt",
             vec![
-                form(&[Float8], Gives::Is(Float8), |call| {
+                form(&[Float8], ResultType::Is(Float8), |call| {
                     float8s(each1(call.float8(0), |v| if v < 0.0 { Err(no_root()) } else { Ok(Some(v.sqrt())) }))
                 }),
                 exact::square_root(),
@@ -23,14 +23,14 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
         Function::udf(
             "exp",
             vec![
-                form(&[Float8], Gives::Is(Float8), |call| float8s(each1(call.float8(0), |v| ranged(v.exp(), v.is_finite(), true)))),
+                form(&[Float8], ResultType::Is(Float8), |call| float8s(each1(call.float8(0), |v| ranged(v.exp(), v.is_finite(), true)))),
                 exact::exponential(),
             ],
         ),
         Function::udf(
             "ln",
             vec![
-                form(&[Float8], Gives::Is(Float8), |call| float8s(each1(call.float8(0), |v| logarithm(v, f64::ln)))),
+                form(&[Float8], ResultType::Is(Float8), |call| float8s(each1(call.float8(0), |v| logarithm(v, f64::ln)))),
                 exact::natural_logarithm(),
             ],
         ),
@@ -43,11 +43,11 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
 
 /// Returns the overload of the base-10 logarithm for floats.
 fn of_ten() -> crate::functions::base::overloads::Form {
-    form(&[Float8], Gives::Is(Float8), |call| float8s(each1(call.float8(0), |v| logarithm(v, f64::log10))))
+    form(&[Float8], ResultType::Is(Float8), |call| float8s(each1(call.float8(0), |v| logarithm(v, f64::log10))))
 }
 
 fn power_forms() -> Vec<crate::functions::base::overloads::Form> {
-    let of_floats = form(&[Float8, Float8], Gives::Is(Float8), |call| float8s(each2(call.float8(0), call.float8(1), power)));
+    let of_floats = form(&[Float8, Float8], ResultType::Is(Float8), |call| float8s(each2(call.float8(0), call.float8(1), power)));
     vec![of_floats, exact::power()]
 }
 

@@ -12,7 +12,7 @@ use quire_error::{SqlError, sqlstate};
 
 use crate::functions::base::column_builders::{Row, float8s};
 use crate::functions::base::native::Call;
-use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, each1, each2, form};
 
 use Kind::Float8;
 
@@ -20,7 +20,7 @@ const DEGREE: f64 = PI / 180.0;
 
 macro_rules! of_one {
     ($($name:literal: $function:expr,)*) => {
-        vec![$(Function::udf($name, vec![form(&[Float8], Gives::Is(Float8), |call| float8s(each1(call.float8(0), $function)))]),)*]
+        vec![$(Function::udf($name, vec![form(&[Float8], ResultType::Is(Float8), |call| float8s(each1(call.float8(0), $function)))]),)*]
     };
 }
 
@@ -56,7 +56,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
 }
 
 fn of_two(name: &'static str, run: fn(&Call) -> Result<ArrayRef>) -> ScalarUDF {
-    Function::udf(name, vec![form(&[Float8, Float8], Gives::Is(Float8), run)])
+    Function::udf(name, vec![form(&[Float8, Float8], ResultType::Is(Float8), run)])
 }
 
 fn out_of_range() -> SqlError {
@@ -84,13 +84,13 @@ fn finite(value: f64, product: f64) -> Row<f64> {
 }
 
 /// An angle reduced to 0 to 90 degrees, with the signs of the sine and cosine in its original quadrant.
-struct Folded {
+struct ReducedAngle {
     angle: f64,
     sine_sign: f64,
     cosine_sign: f64,
 }
 
-fn folded(degrees: f64) -> Folded {
+fn folded(degrees: f64) -> ReducedAngle {
     let (mut angle, mut sine_sign, mut cosine_sign) = (degrees % 360.0, 1.0, 1.0);
     if angle < 0.0 {
         (angle, sine_sign) = (-angle, -sine_sign);
@@ -101,10 +101,10 @@ fn folded(degrees: f64) -> Folded {
     if angle > 90.0 {
         (angle, cosine_sign) = (180.0 - angle, -cosine_sign);
     }
-    Folded { angle, sine_sign, cosine_sign }
+    ReducedAngle { angle, sine_sign, cosine_sign }
 }
 
-impl Folded {
+impl ReducedAngle {
     fn sine(&self) -> f64 {
         self.sine_sign * sine(self.angle)
     }

@@ -9,10 +9,13 @@ use quire_error::{SqlError, sqlstate};
 use quire_values::with_one_nan;
 
 use crate::functions::base::native::{Call, plain, shown_type, sql_error};
-use crate::functions::base::overloads::{Function, Gives, Kind, each1, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, each1, form};
 
 pub(crate) fn udfs() -> [ScalarUDF; 1] {
-    [Function::udf("quire_negative", vec![form(&[Kind::Any], Gives::By(|args| plain(args.arg_fields[0].data_type().clone())), negated)])]
+    [Function::udf(
+        "quire_negative",
+        vec![form(&[Kind::Any], ResultType::By(|args| plain(args.arg_fields[0].data_type().clone())), negated)],
+    )]
 }
 
 fn negated(call: &Call) -> Result<ArrayRef> {

@@ -11,14 +11,14 @@ use quire_values::ranges::{Bound, Span, merged, read};
 use super::{Points, Spans, collected, multirange, over_of, range};
 use crate::functions::base::column_builders::Row;
 use crate::functions::base::native::Call;
-use crate::functions::base::overloads::{Form, Function, Gives, Kind, form, variadic};
+use crate::functions::base::overloads::{Form, Function, Kind, ResultType, form, variadic};
 
 use Kind::{Date, Exact, Int4, Int8, Text, Timestamp, Timestamptz};
 
 pub(super) fn udfs() -> Vec<ScalarUDF> {
     let ranges = RangeOver::ALL.map(|over| Function::udf(over.range_name(), range_forms(over)));
     let multiranges = RangeOver::ALL.map(|over| Function::udf(over.multirange_name(), vec![multirange_form(over)]));
-    let of_one = form(&[Kind::Range], Gives::By(multirange), of_ranges);
+    let of_one = form(&[Kind::Range], ResultType::By(multirange), of_ranges);
     ranges.into_iter().chain(multiranges).chain([Function::udf("multirange", vec![of_one])]).collect()
 }
 
@@ -31,7 +31,7 @@ pub const MULTIRANGE_CONSTRUCTORS: [&str; 3] = ["multirange_constructor0", "mult
 pub fn range_constructor(name: &str) -> Option<ScalarUDF> {
     const ARGUMENTS: [&[Kind]; 3] = [&[], &[Kind::Any], &[Kind::Array]];
     const BOUNDS: [&[Kind]; 2] = [&[Kind::Any, Kind::Any], &[Kind::Any, Kind::Any, Text]];
-    let unknown = Gives::By(|_| Err(DataFusionError::Internal("who calls a constructor knows its type".into())));
+    let unknown = ResultType::By(|_| Err(DataFusionError::Internal("who calls a constructor knows its type".into())));
     let place = |names: &[&'static str]| names.iter().position(|known| *known == name).map(|at| (at, names[at]));
     if let Some((at, name)) = place(&RANGE_CONSTRUCTORS) {
         return Some(Function::udf(name, vec![form(BOUNDS[at], unknown, between)]));
@@ -47,7 +47,7 @@ pub(super) fn of_value() -> ScalarUDF {
         let points = Points::of(&call.arrays[1], &call.fields[1], over_of(call)?, call.time_context)?;
         collected(call, (0..call.rows).map(|row| Ok(points.at(row).map(|point| vec![Span::of(point)]))))
     };
-    Function::udf(RANGE_OF_VALUE, vec![form(&[Kind::Range, Kind::Any], Gives::By(range), run)])
+    Function::udf(RANGE_OF_VALUE, vec![form(&[Kind::Range, Kind::Any], ResultType::By(range), run)])
 }
 
 fn range_forms(over: RangeOver) -> Vec<Form> {
@@ -60,7 +60,7 @@ fn range_forms(over: RangeOver) -> Vec<Form> {
         RangeOver::Date => [&[Date, Date], &[Date, Date, Text]],
         RangeOver::User { .. } => [&[], &[]],
     };
-    takes.map(|takes| form(takes, Gives::Is(Kind::Of(SqlType::Range(over))), between)).into()
+    takes.map(|takes| form(takes, ResultType::Is(Kind::Of(SqlType::Range(over))), between)).into()
 }
 
 fn multirange_form(over: RangeOver) -> Form {
@@ -73,7 +73,7 @@ fn multirange_form(over: RangeOver) -> Form {
         RangeOver::Date => &[Kind::Of(SqlType::Range(RangeOver::Date))],
         RangeOver::User { .. } => &[],
     };
-    variadic(takes, Gives::Is(Kind::Of(SqlType::Multirange(over))), of_ranges)
+    variadic(takes, ResultType::Is(Kind::Of(SqlType::Multirange(over))), of_ranges)
 }
 
 /// Builds ranges from two bounds, where NULL means unbounded. Without a third argument, the lower bound is inclusive and the upper

@@ -10,7 +10,7 @@ use quire_values::ranges::{Span, are_adjacent, common, contains, difference, end
 use super::{Spans, collected, over_of, same};
 use crate::functions::base::column_builders::bools;
 use crate::functions::base::native::Call;
-use crate::functions::base::overloads::{Function, Gives, Kind, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, form};
 
 /// Name of the kernel for the range operator `@>` (contains).
 const RANGE_CONTAINS: &str = "quire_range_contains";
@@ -32,8 +32,8 @@ const RANGE_COMMON: &str = "quire_range_common";
 const RANGE_DIFFERENCE: &str = "quire_range_difference";
 
 pub(super) fn udfs() -> Vec<ScalarUDF> {
-    let truth = |name, run| Function::udf(name, vec![form(&[Kind::Any, Kind::Any], Gives::Is(Kind::Bool), run)]);
-    let made = |name, run| Function::udf(name, vec![form(&[Kind::Any, Kind::Any], Gives::By(same), run)]);
+    let truth = |name, run| Function::udf(name, vec![form(&[Kind::Any, Kind::Any], ResultType::Is(Kind::Bool), run)]);
+    let made = |name, run| Function::udf(name, vec![form(&[Kind::Any, Kind::Any], ResultType::By(same), run)]);
     vec![
         truth(RANGE_CONTAINS, |call| compared(call, contains)),
         truth(RANGE_OVERLAPS, |call| compared(call, meet)),

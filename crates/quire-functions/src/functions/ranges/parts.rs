@@ -14,7 +14,7 @@ use quire_values::ranges::{Point, Span, column_of, common, hull, merged, read};
 use super::{Spans, collected, given, over_of, range};
 use crate::functions::base::column_builders::bools;
 use crate::functions::base::native::{Call, no_function_of, sql_error};
-use crate::functions::base::overloads::{Function, Gives, Kind, each1, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, each1, form};
 use crate::functions::text::strings;
 
 use Kind::{Bool, Multirange, Range, Text};
@@ -33,30 +33,33 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
         question("upper_inc", |call| truths(call, |spans| spans.last().is_some_and(|span| span.upper.inclusive))),
         question("lower_inf", |call| truths(call, |spans| spans.first().is_some_and(|span| span.lower.point.is_none()))),
         question("upper_inf", |call| truths(call, |spans| spans.last().is_some_and(|span| span.upper.point.is_none()))),
-        Function::udf("range_merge", vec![form(&[Range, Range], Gives::By(range), merge), form(&[Multirange], Gives::By(range), merge)]),
+        Function::udf(
+            "range_merge",
+            vec![form(&[Range, Range], ResultType::By(range), merge), form(&[Multirange], ResultType::By(range), merge)],
+        ),
         // `range_agg` and `range_intersect_agg`, of all values as an array.
-        Function::udf("quire_range_agg", vec![form(&[Kind::Array], Gives::By(items_merged), gathered)]),
-        Function::udf("quire_range_intersect_agg", vec![form(&[Kind::Array], Gives::By(item), shared)]),
+        Function::udf("quire_range_agg", vec![form(&[Kind::Array], ResultType::By(items_merged), gathered)]),
+        Function::udf("quire_range_intersect_agg", vec![form(&[Kind::Array], ResultType::By(item), shared)]),
     ]
 }
 
 /// Returns the kernel that converts a multirange to an array of ranges, for `unnest`.
 pub(super) fn ranges_of() -> ScalarUDF {
-    let ranges = Gives::By(|args| given(args, |_, over| SqlType::Range(over).array()));
+    let ranges = ResultType::By(|args| given(args, |_, over| SqlType::Range(over).array()));
     Function::udf(RANGES_OF, vec![form(&[Multirange], ranges, apart)])
 }
 
 /// Builds the function `lower` or `upper`, with overloads for texts, ranges and multiranges.
 fn bound(name: &'static str, of_text: Run, of_range: Run) -> ScalarUDF {
-    let element = Gives::By(|args| given(args, |_, over| over.element()));
+    let element = ResultType::By(|args| given(args, |_, over| over.element()));
     Function::udf(
         name,
-        vec![form(&[Text], Gives::Is(Text), of_text), form(&[Range], element, of_range), form(&[Multirange], element, of_range)],
+        vec![form(&[Text], ResultType::Is(Text), of_text), form(&[Range], element, of_range), form(&[Multirange], element, of_range)],
     )
 }
 
 fn question(name: &'static str, run: Run) -> ScalarUDF {
-    Function::udf(name, vec![form(&[Range], Gives::Is(Bool), run), form(&[Multirange], Gives::Is(Bool), run)])
+    Function::udf(name, vec![form(&[Range], ResultType::Is(Bool), run), form(&[Multirange], ResultType::Is(Bool), run)])
 }
 
 /// Iterates over a range or multirange argument, yielding each row's contiguous spans.

@@ -15,7 +15,7 @@ use quire_values::{TimeContext, ValueError};
 
 use super::subqueries::present;
 use crate::functions::base::native::{Call, sql_error};
-use crate::functions::base::overloads::{Function, Gives, Kind, form, variadic};
+use crate::functions::base::overloads::{Function, Kind, ResultType, form, variadic};
 use crate::functions::casts::representations::PINNED;
 
 use Kind::{Any, Bool, Json, Jsonb, Text};
@@ -30,14 +30,14 @@ pub const ATTRIBUTE: &str = "quire_attribute";
 pub const SET_ATTRIBUTE: &str = "quire_set_attribute";
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
-    let populate = |name, document| Function::of(name, Volatility::Stable, vec![form(document, Gives::By(row_type), populated)]);
+    let populate = |name, document| Function::of(name, Volatility::Stable, vec![form(document, ResultType::By(row_type), populated)]);
     vec![
         Function::udf(RECORD, vec![variadic(&[Any], PINNED, of_fields)]),
         Function::of(ATTRIBUTE, Volatility::Stable, vec![form(&[Any, Kind::Int4], PINNED, one_field)]),
         Function::of(SET_ATTRIBUTE, Volatility::Stable, vec![form(&[Any, Any, Kind::Int4], PINNED, with_field)]),
-        Function::of("quire_is_null_row", Volatility::Stable, vec![form(&[Any], Gives::Is(Bool), is_null)]),
-        Function::of("quire_is_whole_row", Volatility::Stable, vec![form(&[Any], Gives::Is(Bool), is_not_null)]),
-        Function::of(PART_TEXT, Volatility::Stable, vec![form(&[Json, Any], Gives::Is(Text), part_text)]),
+        Function::of("quire_is_null_row", Volatility::Stable, vec![form(&[Any], ResultType::Is(Bool), is_null)]),
+        Function::of("quire_is_whole_row", Volatility::Stable, vec![form(&[Any], ResultType::Is(Bool), is_not_null)]),
+        Function::of(PART_TEXT, Volatility::Stable, vec![form(&[Json, Any], ResultType::Is(Text), part_text)]),
         populate("json_populate_record", &[Any, Json]),
         populate("jsonb_populate_record", &[Any, Jsonb]),
     ]

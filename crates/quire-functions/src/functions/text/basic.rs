@@ -15,8 +15,8 @@ use super::strings::occurrences;
 use super::text_search;
 use crate::functions::base::column_builders::{Row, int4s};
 use crate::functions::base::native::{Call, sql_error};
-use crate::functions::base::overloads::{Function, Gives, Kind, costly, each1, form, variadic};
-use crate::functions::base::prepared::Prepared;
+use crate::functions::base::overloads::{Function, Kind, ResultType, costly, each1, form, variadic};
+use crate::functions::base::prepared::PreparedTexts;
 use crate::functions::base::result_limits::{self, CallMemory, TextBuffer};
 use crate::functions::binary::bits;
 use crate::functions::geometry;
@@ -51,8 +51,8 @@ fn lengths() -> Vec<ScalarUDF> {
     let of_text = |call: &Call| int4s(each1(call.text(0), |text| length(characters::count(text))));
     let forms = || {
         vec![
-            form(&[Text], Gives::Is(Int4), of_text),
-            form(&[Bytea], Gives::Is(Int4), |call| int4s(each1(call.bytes(0), |bytes| length(bytes.len())))),
+            form(&[Text], ResultType::Is(Int4), of_text),
+            form(&[Bytea], ResultType::Is(Int4), |call| int4s(each1(call.bytes(0), |bytes| length(bytes.len())))),
             bits::length(),
         ]
     };
@@ -61,16 +61,16 @@ fn lengths() -> Vec<ScalarUDF> {
         Function::udf(
             "octet_length",
             vec![
-                form(&[Text], Gives::Is(Int4), |call| octets(call, 1)),
-                form(&[Bytea], Gives::Is(Int4), |call| int4s(each1(call.bytes(0), |bytes| length(bytes.len())))),
+                form(&[Text], ResultType::Is(Int4), |call| octets(call, 1)),
+                form(&[Bytea], ResultType::Is(Int4), |call| int4s(each1(call.bytes(0), |bytes| length(bytes.len())))),
                 bits::octets(),
             ],
         ),
         Function::udf(
             "bit_length",
             vec![
-                form(&[Text], Gives::Is(Int4), |call| octets(call, 8)),
-                form(&[Bytea], Gives::Is(Int4), |call| int4s(each1(call.bytes(0), |bytes| length(bytes.len() * 8)))),
+                form(&[Text], ResultType::Is(Int4), |call| octets(call, 8)),
+                form(&[Bytea], ResultType::Is(Int4), |call| int4s(each1(call.bytes(0), |bytes| length(bytes.len() * 8)))),
                 bits::length(),
             ],
         ),
@@ -135,37 +135,37 @@ fn field<'t>(text: &'t str, separator: &Finder, place: i64) -> Row<&'t str> {
 
 fn split_part() -> ScalarUDF {
     let fields = |call: &Call| {
-        let (texts, mut separators, places) = (call.text(0), Prepared::<Finder>::new(call.text(1)), call.int8(2));
+        let (texts, mut separators, places) = (call.text(0), PreparedTexts::<Finder>::new(call.text(1)), call.int8(2));
         call.texts(call.strict(|row| {
             let separator = separators.at(row, |separator| Ok(Finder::new(separator)))?;
             field(texts.value(row), separator, places.value(row))
         }))
     };
-    Function::udf("split_part", vec![form(&[Text, Text, Int8], Gives::Is(Text), fields).also_serving(&[Text, Text, Int4])])
+    Function::udf("split_part", vec![form(&[Text, Text, Int8], ResultType::Is(Text), fields).also_serving(&[Text, Text, Int4])])
 }
 
 fn substrings() -> Vec<ScalarUDF> {
     let forms = || {
         vec![
-            form(&[Text, Int4], Gives::Is(Text), substring),
-            form(&[Text, Int4, Int4], Gives::Is(Text), substring),
-            form(&[Bytea, Int4], Gives::Is(Bytea), bytes_part),
-            form(&[Bytea, Int4, Int4], Gives::Is(Bytea), bytes_part),
-            form(&[Bits, Int4], Gives::Is(Bits), substring),
-            form(&[Bits, Int4, Int4], Gives::Is(Bits), substring),
+            form(&[Text, Int4], ResultType::Is(Text), substring),
+            form(&[Text, Int4, Int4], ResultType::Is(Text), substring),
+            form(&[Bytea, Int4], ResultType::Is(Bytea), bytes_part),
+            form(&[Bytea, Int4, Int4], ResultType::Is(Bytea), bytes_part),
+            form(&[Bits, Int4], ResultType::Is(Bits), substring),
+            form(&[Bits, Int4, Int4], ResultType::Is(Bits), substring),
         ]
     };
     let mut with_patterns = forms();
-    with_patterns.push(costly(&[Text, Text], Gives::Is(Text), substring_by_pattern));
-    with_patterns.push(costly(&[Text, Text, Text], Gives::Is(Text), substring_by_similar));
+    with_patterns.push(costly(&[Text, Text], ResultType::Is(Text), substring_by_pattern));
+    with_patterns.push(costly(&[Text, Text, Text], ResultType::Is(Text), substring_by_similar));
     vec![Function::udf("substring", with_patterns), Function::udf("substr", forms()), overlay()]
 }
 
 /// Returns the function `overlay`, which replaces a part of a string with another string. By default it replaces as many characters or bits
 /// as it inserts.
 fn overlay() -> ScalarUDF {
-    let (text, bits) = (Gives::Is(Text), Gives::Is(Bits));
-    let of_bytes = Gives::Is(Bytea);
+    let (text, bits) = (ResultType::Is(Text), ResultType::Is(Bits));
+    let of_bytes = ResultType::Is(Bytea);
     Function::udf(
         "overlay",
         vec![
@@ -245,14 +245,17 @@ fn quotes() -> Vec<ScalarUDF> {
         Function::udf(
             "to_hex",
             vec![
-                form(&[Int4], Gives::Is(Text), |call| call.texts(each1(call.int4(0), |number| Ok(Some(format!("{number:x}")))))),
-                form(&[Int8], Gives::Is(Text), |call| call.texts(each1(call.int8(0), |number| Ok(Some(format!("{number:x}")))))),
+                form(&[Int4], ResultType::Is(Text), |call| call.texts(each1(call.int4(0), |number| Ok(Some(format!("{number:x}")))))),
+                form(&[Int8], ResultType::Is(Text), |call| call.texts(each1(call.int8(0), |number| Ok(Some(format!("{number:x}")))))),
             ],
         ),
-        Function::udf("quote_ident", vec![form(&[Text], Gives::Is(Text), |call| call.texts(each1(call.text(0), |t| Ok(Some(quoted(t))))))]),
-        Function::udf("quote_literal", vec![form(&[Any], Gives::Is(Text), literal)]),
-        Function::udf("quote_nullable", vec![form(&[Any], Gives::Is(Text), nullable)]),
-        Function::of("format", Volatility::Stable, vec![variadic(&[Text, Any], Gives::Is(Text), format_rows)]),
+        Function::udf(
+            "quote_ident",
+            vec![form(&[Text], ResultType::Is(Text), |call| call.texts(each1(call.text(0), |t| Ok(Some(quoted(t))))))],
+        ),
+        Function::udf("quote_literal", vec![form(&[Any], ResultType::Is(Text), literal)]),
+        Function::udf("quote_nullable", vec![form(&[Any], ResultType::Is(Text), nullable)]),
+        Function::of("format", Volatility::Stable, vec![variadic(&[Text, Any], ResultType::Is(Text), format_rows)]),
     ]
 }
 
@@ -376,15 +379,15 @@ pub(crate) fn formatted(template: &str, values: &[Option<&str>], room: &CallMemo
 
 fn joins() -> Vec<ScalarUDF> {
     vec![
-        Function::of("concat", Volatility::Stable, vec![variadic(&[Any], Gives::Is(Text), |call| joined(call, None))]),
+        Function::of("concat", Volatility::Stable, vec![variadic(&[Any], ResultType::Is(Text), |call| joined(call, None))]),
         Function::of(
             "concat_ws",
             Volatility::Stable,
-            vec![variadic(&[Text, Any], Gives::Is(Text), |call| joined(call, Some(call.text(0))))],
+            vec![variadic(&[Text, Any], ResultType::Is(Text), |call| joined(call, Some(call.text(0))))],
         ),
         Function::udf(
             "unistr",
-            vec![form(&[Text], Gives::Is(Text), |call| call.texts(each1(call.text(0), |text| unescaped(text).map(Some))))],
+            vec![form(&[Text], ResultType::Is(Text), |call| call.texts(each1(call.text(0), |text| unescaped(text).map(Some))))],
         ),
         Function::udf("quire_rows_of_string_to_table", split()),
         Function::udf("string_to_array", split()),
@@ -394,10 +397,10 @@ fn joins() -> Vec<ScalarUDF> {
 /// Returns the overloads of `string_to_array` and `string_to_table`. An optional third argument is the text that stands for NULL.
 fn split() -> Vec<crate::functions::base::overloads::Form> {
     vec![
-        form(&[Text, Text], Gives::List(Text), |call| {
+        form(&[Text, Text], ResultType::List(Text), |call| {
             call.text_lists(call.text(0).iter().zip(call.text(1)).map(|(text, separator)| Ok(text.map(|t| pieces(t, separator)))))
         }),
-        form(&[Text, Text, Text], Gives::List(Text), |call| {
+        form(&[Text, Text, Text], ResultType::List(Text), |call| {
             let rows = call.text(0).iter().zip(call.text(1)).zip(call.text(2));
             call.text_lists(rows.map(|((text, separator), null)| {
                 let but_null = |piece: Option<String>| piece.filter(|piece| Some(piece.as_str()) != null);

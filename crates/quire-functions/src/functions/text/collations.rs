@@ -14,7 +14,7 @@ use super::nested_collations::{self, extreme};
 use crate::functions::base::array_arguments::Paths;
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::Kind::{self, Bool, Bytea, Text};
-use crate::functions::base::overloads::{Function, Gives, costly, form, variadic};
+use crate::functions::base::overloads::{Function, ResultType, costly, form, variadic};
 use crate::functions::casts::representations::PINNED;
 
 pub(super) fn udfs() -> [ScalarUDF; 7] {
@@ -24,15 +24,15 @@ pub(super) fn udfs() -> [ScalarUDF; 7] {
         Function::udf(
             "quire_collation_key",
             vec![
-                costly(&[Text, Text, Bool], Gives::Is(Bytea), keys),
-                form(&[Kind::Array, Text, Bool], Gives::List(Bytea), element_keys),
-                form(&[Kind::Any, Text], Gives::Is(Bytea), nested_collations::value_keys),
+                costly(&[Text, Text, Bool], ResultType::Is(Bytea), keys),
+                form(&[Kind::Array, Text, Bool], ResultType::List(Bytea), element_keys),
+                form(&[Kind::Any, Text], ResultType::Is(Bytea), nested_collations::value_keys),
             ],
         ),
-        Function::udf("quire_collated_lower", vec![form(&[Text, Text], Gives::Is(Text), lower)]),
-        Function::udf("quire_collated_upper", vec![form(&[Text, Text], Gives::Is(Text), upper)]),
-        Function::udf("quire_collated_choice", vec![form(&[Kind::Array, Text, Bool, Bool], Gives::Is(Text), chosen)]),
-        Function::udf("quire_collation_keys", vec![form(&[Kind::Array, Text], Gives::List(Bytea), nested_collations::element_keys)]),
+        Function::udf("quire_collated_lower", vec![form(&[Text, Text], ResultType::Is(Text), lower)]),
+        Function::udf("quire_collated_upper", vec![form(&[Text, Text], ResultType::Is(Text), upper)]),
+        Function::udf("quire_collated_choice", vec![form(&[Kind::Array, Text, Bool, Bool], ResultType::Is(Text), chosen)]),
+        Function::udf("quire_collation_keys", vec![form(&[Kind::Array, Text], ResultType::List(Bytea), nested_collations::element_keys)]),
         Function::udf("quire_collated_greatest", vec![variadic(&[Text, Kind::Any], PINNED, |call| extreme(call, Ordering::is_ge))]),
         Function::udf("quire_collated_least", vec![variadic(&[Text, Kind::Any], PINNED, |call| extreme(call, Ordering::is_le))]),
     ]

@@ -11,13 +11,14 @@ use quire_values::text_search::{Dictionary, LookupResult};
 
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::Kind::{Int8, Text};
-use crate::functions::base::overloads::{Function, Gives, form};
+use crate::functions::base::overloads::{Function, ResultType, form};
 
 pub(super) fn udfs() -> [ScalarUDF; 5] {
-    let column = |name, run| Function::udf(name, vec![form(&[Int8], Gives::List(Text), run), form(&[Text], Gives::List(Text), run)]);
+    let column =
+        |name, run| Function::udf(name, vec![form(&[Int8], ResultType::List(Text), run), form(&[Text], ResultType::List(Text), run)]);
     [
-        Function::udf("ts_lexize", vec![form(&[Int8, Text], Gives::List(Text), |call| call.text_lists(lexemes(call)))]),
-        Function::udf("quire_unaccent_by", vec![form(&[Int8, Text], Gives::Is(Text), unaccented)]),
+        Function::udf("ts_lexize", vec![form(&[Int8, Text], ResultType::List(Text), |call| call.text_lists(lexemes(call)))]),
+        Function::udf("quire_unaccent_by", vec![form(&[Int8, Text], ResultType::Is(Text), unaccented)]),
         column("quire_token_numbers", |call| token_types(call, |(token, ..)| (token as u8).to_string())),
         column("quire_token_aliases", |call| token_types(call, |(_, alias, _)| alias.into())),
         column("quire_token_descriptions", |call| token_types(call, |(.., description)| description.into())),

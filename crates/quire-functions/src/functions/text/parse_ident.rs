@@ -7,10 +7,10 @@ use quire_error::{SqlError, sqlstate};
 use quire_values::is_blank;
 
 use crate::functions::base::native::Call;
-use crate::functions::base::overloads::{Function, Gives, Kind, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, form};
 
 pub(crate) fn udf() -> ScalarUDF {
-    let names = Gives::List(Kind::Text);
+    let names = ResultType::List(Kind::Text);
     Function::udf("parse_ident", vec![form(&[Kind::Text], names, parts_of), form(&[Kind::Text, Kind::Bool], names, parts_of)])
 }
 

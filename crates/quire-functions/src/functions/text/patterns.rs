@@ -7,7 +7,7 @@ use quire_error::{SqlError, sqlstate};
 
 use crate::functions::base::column_builders::bools;
 use crate::functions::base::native::Call;
-use crate::functions::base::overloads::{Form, Function, Gives, Kind, each2, form};
+use crate::functions::base::overloads::{Form, Function, Kind, ResultType, each2, form};
 
 /// Name of the kernel that translates a LIKE pattern. Its second argument is the escape character, or empty for none.
 const LIKE_PATTERN: &str = "quire_like_pattern";
@@ -21,7 +21,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
         Function::udf(SIMILAR_PATTERN, forms(|call| written(call, similar_pattern))),
         Function::udf(
             STEPWISE_LIKE,
-            vec![form(&[Kind::Text, Kind::Text], Gives::Is(Kind::Bool), |call| {
+            vec![form(&[Kind::Text, Kind::Text], ResultType::Is(Kind::Bool), |call| {
                 bools(each2(call.text(0), call.text(1), |text, pattern| Ok(Some(matches_like(text, pattern)))))
             })],
         ),
@@ -29,7 +29,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
 }
 
 fn forms(run: fn(&Call) -> Planned<ArrayRef>) -> Vec<Form> {
-    vec![form(&[Kind::Text, Kind::Text], Gives::Is(Kind::Text), run)]
+    vec![form(&[Kind::Text, Kind::Text], ResultType::Is(Kind::Text), run)]
 }
 
 fn written(call: &Call, in_words: fn(&str, Option<char>) -> Result<String, SqlError>) -> Planned<ArrayRef> {

@@ -16,7 +16,7 @@ use quire_values::regexp::{Expression, Options, RegexMatch, compile};
 use super::patterns::similar_pattern;
 use crate::functions::base::column_builders::{Row, bools, int4s, wanted};
 use crate::functions::base::native::{Call, plain, sql_error};
-use crate::functions::base::overloads::{Form, Function, Gives, Kind, costly, form};
+use crate::functions::base::overloads::{Form, Function, Kind, ResultType, costly, form};
 use crate::functions::base::result_limits::TextBuffer;
 
 use Kind::{Int4, Text};
@@ -35,23 +35,23 @@ const FEW_ROWS: usize = 64;
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     vec![
-        Function::udf("regexp_like", two_or_three(Gives::Is(Kind::Bool), like)),
-        Function::udf("regexp_match", two_or_three(Gives::List(Text), first_match)),
+        Function::udf("regexp_like", two_or_three(ResultType::Is(Kind::Bool), like)),
+        Function::udf("regexp_match", two_or_three(ResultType::List(Text), first_match)),
         // Set-returning functions return lists here, which the plan expands into rows.
-        Function::udf("quire_rows_of_regexp_matches", two_or_three(Gives::By(lists_of_texts), all_matches)),
-        Function::udf("regexp_split_to_array", two_or_three(Gives::List(Text), split)),
-        Function::udf("quire_rows_of_regexp_split_to_table", two_or_three(Gives::List(Text), split)),
-        Function::udf("regexp_count", starting(Gives::Is(Int4), &[], count)),
-        Function::udf("regexp_substr", starting(Gives::Is(Text), &[Int4], substring)),
-        Function::udf("regexp_instr", starting(Gives::Is(Int4), &[Int4, Int4], position)),
+        Function::udf("quire_rows_of_regexp_matches", two_or_three(ResultType::By(lists_of_texts), all_matches)),
+        Function::udf("regexp_split_to_array", two_or_three(ResultType::List(Text), split)),
+        Function::udf("quire_rows_of_regexp_split_to_table", two_or_three(ResultType::List(Text), split)),
+        Function::udf("regexp_count", starting(ResultType::Is(Int4), &[], count)),
+        Function::udf("regexp_substr", starting(ResultType::Is(Text), &[Int4], substring)),
+        Function::udf("regexp_instr", starting(ResultType::Is(Int4), &[Int4, Int4], position)),
         Function::udf(
             "regexp_replace",
             vec![
-                costly(&[Text, Text, Text], Gives::Is(Text), replace),
-                costly(&[Text, Text, Text, Text], Gives::Is(Text), replace),
-                costly(&[Text, Text, Text, Int4], Gives::Is(Text), replace),
-                costly(&[Text, Text, Text, Int4, Int4], Gives::Is(Text), replace),
-                costly(&[Text, Text, Text, Int4, Int4, Text], Gives::Is(Text), replace),
+                costly(&[Text, Text, Text], ResultType::Is(Text), replace),
+                costly(&[Text, Text, Text, Text], ResultType::Is(Text), replace),
+                costly(&[Text, Text, Text, Int4], ResultType::Is(Text), replace),
+                costly(&[Text, Text, Text, Int4, Int4], ResultType::Is(Text), replace),
+                costly(&[Text, Text, Text, Int4, Int4, Text], ResultType::Is(Text), replace),
             ],
         ),
     ]
@@ -59,12 +59,12 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
 
 type Run = fn(&Call) -> Result<ArrayRef>;
 
-fn two_or_three(gives: Gives, run: Run) -> Vec<Form> {
+fn two_or_three(gives: ResultType, run: Run) -> Vec<Form> {
     vec![form(&[Text, Text], gives, run), form(&[Text, Text, Text], gives, run)]
 }
 
 /// Returns the overloads of a regular expression function of the form `(string, pattern [, start [, more …] [, flags [, subexpression]]])`.
-fn starting(gives: Gives, more: &[Kind], run: Run) -> Vec<Form> {
+fn starting(gives: ResultType, more: &[Kind], run: Run) -> Vec<Form> {
     let mut forms = vec![costly(&[Text, Text], gives, run), costly(&[Text, Text, Int4], gives, run)];
     match more.len() {
         0 => forms.push(costly(&[Text, Text, Int4, Text], gives, run)),
@@ -110,17 +110,17 @@ fn for_call(call: &Call, pattern: &str, options: Options) -> std::result::Result
 }
 
 /// A cache of the regular expressions in `text ~ ANY (…)`, compiled once for the rows of a call.
-pub(crate) struct Compiled {
+pub(crate) struct RegexCache {
     known: HashMap<(String, bool), Expression>,
     is_lenient: bool,
 }
 
-impl Compiled {
+impl RegexCache {
     /// The most regular expressions that one call caches. Each may take megabytes.
     const KEPT_MAX: usize = 64;
 
-    pub(crate) fn new(call: &Call) -> Compiled {
-        Compiled { known: HashMap::new(), is_lenient: !call.time_context.style().strict_sql }
+    pub(crate) fn new(call: &Call) -> RegexCache {
+        RegexCache { known: HashMap::new(), is_lenient: !call.time_context.style().strict_sql }
     }
 
     pub(crate) fn is_match(&mut self, text: &str, pattern: &str, insensitive: bool) -> std::result::Result<bool, SqlError> {

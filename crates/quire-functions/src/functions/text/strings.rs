@@ -13,8 +13,8 @@ use quire_values::{lower_letter, upper_letter};
 
 use crate::functions::base::column_builders::Row;
 use crate::functions::base::native::Call;
-use crate::functions::base::overloads::{Function, Gives, Kind, costly, each1, each2, each3, form};
-use crate::functions::base::prepared::Prepared;
+use crate::functions::base::overloads::{Function, Kind, ResultType, costly, each1, each2, each3, form};
+use crate::functions::base::prepared::PreparedTexts;
 use crate::functions::base::result_limits::{VALUE_BYTES_MAX, cannot_enlarge, requested};
 
 use Kind::{Int4, Text};
@@ -25,7 +25,7 @@ const CHARACTER_BYTES_MAX: usize = 4;
 const UNMEASURED_BYTES_MAX: usize = 1 << 20;
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
-    let text = Gives::Is(Text);
+    let text = ResultType::Is(Text);
     vec![
         concatenation(),
         Function::udf("chr", vec![form(&[Int4], text, |call| call.texts(each1(call.int4(0), character)))]),
@@ -45,7 +45,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
 
 /// Returns the kernel of `text || text`.
 fn concatenation() -> ScalarUDF {
-    Function::udf("quire_concatenate", vec![form(&[Text, Text], Gives::Is(Text), concatenate)])
+    Function::udf("quire_concatenate", vec![form(&[Text, Text], ResultType::Is(Text), concatenate)])
 }
 
 fn concatenate(call: &Call) -> Result<ArrayRef> {
@@ -151,7 +151,7 @@ pub(crate) fn occurrences(needle: &Finder, text: &str) -> impl Iterator<Item = u
 }
 
 fn replace(call: &Call) -> Result<ArrayRef> {
-    let (texts, mut needles, replacements) = (call.text(0), Prepared::<Finder>::new(call.text(1)), call.text(2));
+    let (texts, mut needles, replacements) = (call.text(0), PreparedTexts::<Finder>::new(call.text(1)), call.text(2));
     call.written(&mut |row, out| {
         let from: &Finder = needles.at(row, |from| Ok(Finder::new(from)))?;
         let (text, to, width) = (texts.value(row), replacements.value(row), from.needle().len());

@@ -18,7 +18,7 @@ use quire_values::text_search::{
 use crate::functions::base::array_arguments::{Paths, each_path};
 use crate::functions::base::column_builders::{Row, bools, int4s, wanted};
 use crate::functions::base::native::{Call, plain, sql_error};
-use crate::functions::base::overloads::{Form, Function, Gives, Kind, costly, each1, each2, each3, form};
+use crate::functions::base::overloads::{Form, Function, Kind, ResultType, costly, each1, each2, each3, form};
 
 use Kind::{Any, Array, Int4, Json, Jsonb, Text, Tsquery, Tsvector};
 
@@ -72,7 +72,7 @@ pub(crate) fn configured(call: &Call, mut make: impl FnMut(&Config, &str, usize)
 }
 
 fn makers() -> Vec<ScalarUDF> {
-    let vector = Gives::Is(Tsvector);
+    let vector = ResultType::Is(Tsvector);
     let of_text = |call: &Call| configured(call, |config, text, _| Ok(config.vector([text])?.write()));
     let of_document = |call: &Call| {
         configured(call, |config, document, _| {
@@ -81,7 +81,7 @@ fn makers() -> Vec<ScalarUDF> {
             Ok(config.vector(strings.iter().map(AsRef::as_ref))?.write())
         })
     };
-    let query = |name, run| Function::udf(name, vec![form(&[Any, Text], Gives::Is(Tsquery), run)]);
+    let query = |name, run| Function::udf(name, vec![form(&[Any, Text], ResultType::Is(Tsquery), run)]);
     vec![
         Function::udf(
             "to_tsvector",
@@ -107,9 +107,9 @@ fn strings_of<'a>(value: &'a str, found: &mut Vec<std::borrow::Cow<'a, str>>) {
 
 /// Returns the kernels of the text search operators, under PostgreSQL's function names.
 fn operators() -> Vec<ScalarUDF> {
-    let (vector, query) = (Gives::Is(Tsvector), Gives::Is(Tsquery));
+    let (vector, query) = (ResultType::Is(Tsvector), ResultType::Is(Tsquery));
     vec![
-        Function::udf("ts_match_vq", vec![form(&[Tsvector, Tsquery], Gives::Is(Kind::Bool), matched)]),
+        Function::udf("ts_match_vq", vec![form(&[Tsvector, Tsquery], ResultType::Is(Kind::Bool), matched)]),
         Function::udf(
             "tsvector_concat",
             vec![form(&[Tsvector, Tsvector], vector, |call| {
@@ -169,11 +169,11 @@ fn at_distance(call: &Call) -> Result<ArrayRef> {
 
 /// Returns the overload of `length` for `tsvector`: the number of lexemes.
 pub(crate) fn length() -> Form {
-    form(&[Tsvector], Gives::Is(Int4), |call| int4s(each1(call.text(0), |vector| Ok(Some(Vector::read(vector)?.0.len() as i32)))))
+    form(&[Tsvector], ResultType::Is(Int4), |call| int4s(each1(call.text(0), |vector| Ok(Some(Vector::read(vector)?.0.len() as i32)))))
 }
 
 fn of_vectors() -> Vec<ScalarUDF> {
-    let vector = Gives::Is(Tsvector);
+    let vector = ResultType::Is(Tsvector);
     let words = |call: &Call| {
         call.text_lists(each1(call.text(0), |vector| {
             Ok(Some(Vector::read(vector)?.0.into_iter().map(|lexeme| Some(lexeme.word)).collect()))
@@ -184,7 +184,7 @@ fn of_vectors() -> Vec<ScalarUDF> {
     };
     vec![
         Function::udf("strip", vec![form(&[Tsvector], vector, without_places)]),
-        Function::udf("tsvector_to_array", vec![form(&[Tsvector], Gives::List(Text), words)]),
+        Function::udf("tsvector_to_array", vec![form(&[Tsvector], ResultType::List(Text), words)]),
         Function::udf("array_to_tsvector", vec![form(&[Array], vector, of_words), form(&[Text], vector, of_words)]),
         Function::udf(
             "setweight",
@@ -271,10 +271,10 @@ fn filtered(call: &Call) -> Result<ArrayRef> {
 }
 
 fn of_queries() -> Vec<ScalarUDF> {
-    let real = Gives::By(|_| plain(DataType::Float32));
+    let real = ResultType::By(|_| plain(DataType::Float32));
     let nodes = |call: &Call| int4s(each1(call.text(0), |query| Ok(Some(Query::read(query)?.0.map_or(0, |node| node.count()) as i32))));
     vec![
-        Function::udf("numnode", vec![form(&[Tsquery], Gives::Is(Int4), nodes)]),
+        Function::udf("numnode", vec![form(&[Tsquery], ResultType::Is(Int4), nodes)]),
         Function::udf(
             "ts_rank",
             vec![
@@ -295,7 +295,10 @@ fn of_queries() -> Vec<ScalarUDF> {
         ),
         Function::udf(
             "ts_headline",
-            vec![form(&[Any, Text, Tsquery], Gives::Is(Text), headlines), form(&[Any, Text, Tsquery, Text], Gives::Is(Text), headlines)],
+            vec![
+                form(&[Any, Text, Tsquery], ResultType::Is(Text), headlines),
+                form(&[Any, Text, Tsquery, Text], ResultType::Is(Text), headlines),
+            ],
         ),
     ]
 }

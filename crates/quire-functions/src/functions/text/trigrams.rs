@@ -12,7 +12,7 @@ use quire_values::without_case;
 
 use crate::functions::base::column_builders::{Row, bools, wanted};
 use crate::functions::base::native::{Call, plain, sql_error};
-use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, each3, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, each1, each2, each3, form};
 
 /// Name of the kernel for the pg_trgm similarity operator `%`.
 const SIMILAR: &str = "quire_similar";
@@ -33,7 +33,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
         real_udf("strict_word_similarity", |call| reals(call, |word, text| word_similarity(word, text, true))),
         Function::udf(
             "show_trgm",
-            vec![form(&[Kind::Text], Gives::List(Kind::Text), |call| {
+            vec![form(&[Kind::Text], ResultType::List(Kind::Text), |call| {
                 call.text_lists(each1(call.text(0), |text| Ok(Some(trigrams(text).into_iter().map(|t| Some(shown(t))).collect()))))
             })],
         ),
@@ -42,7 +42,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
 
 pub(crate) fn operators() -> Vec<ScalarUDF> {
     // The third argument is the session's threshold.
-    let says = |name, run| Function::udf(name, vec![form(&[Kind::Text, Kind::Text, Kind::Float8], Gives::Is(Kind::Bool), run)]);
+    let says = |name, run| Function::udf(name, vec![form(&[Kind::Text, Kind::Text, Kind::Float8], ResultType::Is(Kind::Bool), run)]);
     vec![
         says(SIMILAR, |call| alike(call, similarity)),
         says("quire_word_similar", |call| alike(call, |word, text| word_similarity(word, text, false))),
@@ -54,7 +54,7 @@ pub(crate) fn operators() -> Vec<ScalarUDF> {
 }
 
 fn real_udf(name: &'static str, run: fn(&Call) -> Result<ArrayRef>) -> ScalarUDF {
-    Function::udf(name, vec![form(&[Kind::Text, Kind::Text], Gives::By(real), run)])
+    Function::udf(name, vec![form(&[Kind::Text, Kind::Text], ResultType::By(real), run)])
 }
 
 fn alike(call: &Call, f: fn(&str, &str) -> f32) -> Result<ArrayRef> {

@@ -7,7 +7,7 @@ use quire_values::without_accents;
 use unicode_normalization::UnicodeNormalization;
 
 use crate::functions::base::column_builders::{Row, bools};
-use crate::functions::base::overloads::{Function, Gives, Kind, costly, each1, each2};
+use crate::functions::base::overloads::{Function, Kind, ResultType, costly, each1, each2};
 
 use Kind::{Bool, Text};
 
@@ -16,19 +16,19 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
         Function::udf(
             "normalize",
             vec![
-                costly(&[Text], Gives::Is(Text), |call| call.texts(each1(call.text(0), |text| normalized(text, "NFC").map(Some)))),
-                costly(&[Text, Text], Gives::Is(Text), |call| {
+                costly(&[Text], ResultType::Is(Text), |call| call.texts(each1(call.text(0), |text| normalized(text, "NFC").map(Some)))),
+                costly(&[Text, Text], ResultType::Is(Text), |call| {
                     call.texts(each2(call.text(0), call.text(1), |text, name| normalized(text, name).map(Some)))
                 }),
             ],
         ),
         Function::udf(
             "is_normalized",
-            vec![costly(&[Text, Text], Gives::Is(Bool), |call| {
+            vec![costly(&[Text, Text], ResultType::Is(Bool), |call| {
                 bools(each2(call.text(0), call.text(1), |text, name| normalized(text, name).map(|normal| Some(normal == text))))
             })],
         ),
-        Function::udf("unaccent", vec![costly(&[Text], Gives::Is(Text), |call| call.texts(each1(call.text(0), unaccent)))]),
+        Function::udf("unaccent", vec![costly(&[Text], ResultType::Is(Text), |call| call.texts(each1(call.text(0), unaccent)))]),
     ]
 }
 

@@ -7,7 +7,7 @@ use datafusion::logical_expr::type_coercion::functions::{UDFCoercionExt, fields_
 use datafusion::logical_expr::{Expr, ReturnFieldArgs, ScalarUDF, cast};
 use quire_binder::tree::CastContext;
 use quire_binder::{Result, SqlError, Type};
-use quire_functions::functions::Typed;
+use quire_functions::functions::TypedCall;
 use quire_table::execution::errors::datafusion_error;
 use quire_types::{FIELD_CATALOG_TYPE, SqlType};
 
@@ -123,7 +123,7 @@ fn prepared(function: &ScalarUDF, args: Vec<Value>) -> Result<(Vec<Expr>, Vec<Fi
     Ok((args, fields, Arc::new(Arc::unwrap_or_clone(produced.map_err(datafusion_error)?).with_nullable(true))))
 }
 
-/// DataFusion would not recognize an asynchronous function within a [`Typed`].
+/// DataFusion would not recognize an asynchronous function within a [`TypedCall`].
 fn pinned_call(function: Arc<ScalarUDF>, args: Vec<Expr>, fields: Vec<FieldRef>, result: FieldRef) -> Expr {
-    if function.as_async().is_some() { function.call(args) } else { Typed::udf(function, fields, result).call(args) }
+    if function.as_async().is_some() { function.call(args) } else { TypedCall::udf(function, fields, result).call(args) }
 }

@@ -11,7 +11,7 @@ use datafusion::logical_expr::{Expr, when};
 use quire_binder::tree::Constant;
 use quire_binder::{Result, SqlError, Type, builtins};
 use quire_error::sqlstate;
-use quire_functions::functions::{FIELD_UNIFORM_SCALE, FINITE_PART, MULTIRANGE_CONSTRUCTORS, Typed, range_constructor};
+use quire_functions::functions::{FIELD_UNIFORM_SCALE, FINITE_PART, MULTIRANGE_CONSTRUCTORS, TypedCall, range_constructor};
 use quire_table::execution::errors::datafusion_error;
 use quire_types::{RangeOver, SqlType};
 
@@ -32,7 +32,7 @@ impl Lowering<'_> {
     pub(crate) fn finite_part(&self, value: &Value) -> Result<Option<Value>> {
         let Expr::ScalarFunction(call) = &value.expr else { return Ok(None) };
         let is_part = call.name() == "extract" && value.field.metadata().contains_key(FIELD_UNIFORM_SCALE);
-        let Some(typed) = Typed::of(&call.func).filter(|_| is_part) else { return Ok(None) };
+        let Some(typed) = TypedCall::of(&call.func).filter(|_| is_part) else { return Ok(None) };
         let args = call.args.iter().zip(typed.arguments()).map(|(arg, field)| Value::new(arg.clone(), Type::ANY, field.clone()));
         self.kernel(FINITE_PART, args.collect(), value.ty).map(Some)
     }
@@ -131,7 +131,7 @@ pub(super) fn changed_array(this: &mut Lowering<'_>, name: &str, args: Vec<Value
 /// Lowers the constructor of a multirange from an array of ranges.
 pub(super) fn multirange(this: &mut Lowering<'_>, name: &str, mut args: Vec<Value>, ty: Type) -> Result<Value> {
     let (function, ranges) = (range_constructor(MULTIRANGE_CONSTRUCTORS[2]).ok_or_else(|| unregistered(name))?, args.remove(0));
-    this.value(Typed::udf(Arc::new(function), vec![ranges.field], this.field_of(ty)?).call(vec![ranges.expr]), ty)
+    this.value(TypedCall::udf(Arc::new(function), vec![ranges.field], this.field_of(ty)?).call(vec![ranges.expr]), ty)
 }
 
 /// Lowers the test whether a range contains an element. An element of a user-defined range type is passed as the range that contains only

@@ -9,7 +9,7 @@ use quire_values::datetime::is_day;
 
 use super::calendar::{to_local, to_utc};
 use crate::functions::base::column_builders::{Row, dates, timestamptzs};
-use crate::functions::base::overloads::{Function, Gives, Kind, each2, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, each2, form};
 
 mod pattern;
 
@@ -52,7 +52,7 @@ fn zoned(at: i64, pattern: &str, zone: &str) -> Row<String> {
 }
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
-    let text = Gives::Is(Text);
+    let text = ResultType::Is(Text);
     vec![
         Function::of(
             "to_char",
@@ -84,7 +84,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
         ),
         Function::udf(
             "to_date",
-            vec![form(&[Text, Text], Gives::Is(Date), |call| {
+            vec![form(&[Text, Text], ResultType::Is(Date), |call| {
                 dates(each2(call.text(0), call.text(1), |text, pattern| {
                     let days = read::moment(text, pattern)?.civil.days();
                     let day = i32::try_from(days).ok().filter(|_| is_day(days));
@@ -96,15 +96,15 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
             "to_timestamp",
             Volatility::Stable,
             vec![
-                form(&[Text, Text], Gives::Is(Timestamptz), |call| {
+                form(&[Text, Text], ResultType::Is(Timestamptz), |call| {
                     timestamptzs(each2(call.text(0), call.text(1), |text, pattern| timestamp(text, pattern, call.zone)))
                 }),
-                form(&[Float8], Gives::Is(Timestamptz), super::timestamps::from_epoch),
+                form(&[Float8], ResultType::Is(Timestamptz), super::timestamps::from_epoch),
             ],
         ),
         Function::udf(
             "to_number",
-            vec![form(&[Text, Text], Gives::Is(Exact), |call| {
+            vec![form(&[Text, Text], ResultType::Is(Exact), |call| {
                 let read =
                     |text: &str, pattern: &str| if pattern.is_empty() { Ok(None) } else { number_read::read(text, pattern).map(Some) };
                 call.exacts(each2(call.text(0), call.text(1), read))

@@ -16,7 +16,7 @@ use quire_values::json::{self, Path, array, kind};
 use self::run::{PathError, Patterns, Run};
 use crate::functions::base::column_builders::{Row, bools};
 use crate::functions::base::native::Call;
-use crate::functions::base::overloads::{Function, Gives, Kind, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, form};
 
 use Kind::{Bool, Jsonb, Jsonpath, Text};
 
@@ -24,7 +24,7 @@ type Function1 = fn(&Call) -> Result<ArrayRef>;
 
 /// Returns the `jsonb_path_*` functions. The variants with `_tz` may use the session's time zone.
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
-    let function = |name: &'static str, gives: Gives, run: Function1| {
+    let function = |name: &'static str, gives: ResultType, run: Function1| {
         let forms = vec![
             form(&[Jsonb, Jsonpath], gives, run),
             form(&[Jsonb, Jsonpath, Jsonb], gives, run),
@@ -32,12 +32,12 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
         ];
         Function::of(name, if name.ends_with("_tz") { Volatility::Stable } else { Volatility::Immutable }, forms)
     };
-    let (found, texts) = (Gives::Is(Jsonb), Gives::List(Text));
+    let (found, texts) = (ResultType::Is(Jsonb), ResultType::List(Text));
     vec![
-        function("jsonb_path_exists", Gives::Is(Bool), exists),
-        function("jsonb_path_exists_tz", Gives::Is(Bool), exists),
-        function("jsonb_path_match", Gives::Is(Bool), matches),
-        function("jsonb_path_match_tz", Gives::Is(Bool), matches),
+        function("jsonb_path_exists", ResultType::Is(Bool), exists),
+        function("jsonb_path_exists_tz", ResultType::Is(Bool), exists),
+        function("jsonb_path_match", ResultType::Is(Bool), matches),
+        function("jsonb_path_match_tz", ResultType::Is(Bool), matches),
         function("jsonb_path_query_array", found, query_array),
         function("jsonb_path_query_array_tz", found, query_array),
         function("jsonb_path_query_first", found, query_first),
@@ -49,7 +49,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
 
 /// Returns the kernels of the path operators `@?` and `@@`, which suppress non-fatal errors.
 pub(crate) fn operators() -> Vec<ScalarUDF> {
-    let operator = |name, run: Function1| Function::udf(name, vec![form(&[Jsonb, Jsonpath], Gives::Is(Bool), run)]);
+    let operator = |name, run: Function1| Function::udf(name, vec![form(&[Jsonb, Jsonpath], ResultType::Is(Bool), run)]);
     vec![operator("quire_jsonb_path_exists", exists), operator("quire_jsonb_path_match", matches)]
 }
 

@@ -7,7 +7,7 @@ use quire_error::{SqlError, sqlstate};
 use quire_types::Arithmetic;
 use quire_values::json::canonical;
 
-type Computed = Result<String, SqlError>;
+type NumberResult = Result<String, SqlError>;
 
 /// Guard digits that a division computes beyond those of its result.
 const GUARD: usize = 8;
@@ -22,11 +22,11 @@ fn scale(number: &str) -> usize {
     number.split_once('.').map_or(0, |(_, fraction)| fraction.len())
 }
 
-fn shown(value: &DBig, scale: usize) -> Computed {
+fn shown(value: &DBig, scale: usize) -> NumberResult {
     canonical(&format!("{value:.scale$}"))
 }
 
-pub(super) fn compute(op: Arithmetic, left: &str, right: &str) -> Computed {
+pub(super) fn compute(op: Arithmetic, left: &str, right: &str) -> NumberResult {
     let (one, other) = (exact(left), exact(right));
     let (left_scale, right_scale) = (scale(left), scale(right));
     let larger = left_scale.max(right_scale);
@@ -75,15 +75,15 @@ fn leading(number: &str) -> (i64, u32) {
     found.map_or((0, 0), |(at, group)| (groups - 1 - at as i64, group.iter().fold(0, |sum, b| sum * 10 + u32::from(b - b'0'))))
 }
 
-pub(super) fn negated(number: &str) -> Computed {
+pub(super) fn negated(number: &str) -> NumberResult {
     number.strip_prefix('-').map_or_else(|| canonical(&format!("-{number}")), |positive| Ok(positive.to_string()))
 }
 
-pub(super) fn floor(number: &str) -> Computed {
+pub(super) fn floor(number: &str) -> NumberResult {
     shown(&exact(number).floor(), 0)
 }
 
-pub(super) fn ceiling(number: &str) -> Computed {
+pub(super) fn ceiling(number: &str) -> NumberResult {
     shown(&exact(number).ceil(), 0)
 }
 
@@ -93,7 +93,7 @@ pub(super) fn place(number: &str) -> Option<i32> {
 }
 
 /// Formats a float as a JSON number with 15 significant digits.
-pub(super) fn of_float(value: f64) -> Computed {
+pub(super) fn of_float(value: f64) -> NumberResult {
     let shown = format!("{value:.14e}");
     let (mantissa, exponent) = shown.split_once('e').unwrap_or((&shown, "0"));
     canonical(&format!("{}e{exponent}", mantissa.trim_end_matches('0').trim_end_matches('.')))

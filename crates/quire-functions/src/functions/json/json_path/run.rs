@@ -92,7 +92,7 @@ fn fatal(error: SqlError) -> PathError {
 }
 
 /// Whether a JSON path selected any item, or the error that ended its evaluation.
-type Matched = Result<bool, PathError>;
+type MatchResult = Result<bool, PathError>;
 /// The result of a JSON path condition: true, false or unknown (`None`), or an error.
 type Truth = Result<Option<bool>, PathError>;
 /// The list that collects the items that a JSON path selects. With `None`, evaluation stops at the first item.
@@ -131,7 +131,7 @@ impl<'a> Run<'a> {
     }
 
     /// Whether the JSON path selects any item. A strict path is evaluated completely, so that any error is reported.
-    pub(super) fn any(&self) -> Matched {
+    pub(super) fn any(&self) -> MatchResult {
         if self.path.is_strict {
             return self.all().map(|found| !found.is_empty());
         }
@@ -146,7 +146,7 @@ impl<'a> Run<'a> {
         !self.path.is_strict
     }
 
-    fn node(&self, node: &Node, place: &StepContext<'a>, into: Sink<'_, 'a>) -> Matched {
+    fn node(&self, node: &Node, place: &StepContext<'a>, into: Sink<'_, 'a>) -> MatchResult {
         let steps = node.steps.as_slice();
         let value = match &node.head {
             Head::Root => Item::Json(Cow::Borrowed(self.root)),
@@ -196,7 +196,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    fn signed(&self, sign: char, operand: &Node, place: &StepContext<'a>, steps: &[Step], mut into: Sink<'_, 'a>) -> Matched {
+    fn signed(&self, sign: char, operand: &Node, place: &StepContext<'a>, steps: &[Step], mut into: Sink<'_, 'a>) -> MatchResult {
         let is_asked = into.is_none() && steps.is_empty();
         let mut is_found = false;
         for item in self.unwrapped(operand, place, true)? {
@@ -222,7 +222,7 @@ impl<'a> Run<'a> {
     }
 
     /// Applies the path's `steps` to a value. If `unwraps`, most steps apply to the elements of an array, as lax mode demands.
-    fn steps(&self, steps: &[Step], value: &Item<'a>, place: &StepContext<'a>, mut into: Sink<'_, 'a>, unwraps: bool) -> Matched {
+    fn steps(&self, steps: &[Step], value: &Item<'a>, place: &StepContext<'a>, mut into: Sink<'_, 'a>, unwraps: bool) -> MatchResult {
         if quire_kit::cancel::check().is_err() {
             return Err(fatal(SqlError::cancelled()));
         }
@@ -284,11 +284,11 @@ impl<'a> Run<'a> {
         }
     }
 
-    fn next(&self, rest: &[Step], value: &Item<'a>, place: &StepContext<'a>, into: Sink<'_, 'a>) -> Matched {
+    fn next(&self, rest: &[Step], value: &Item<'a>, place: &StepContext<'a>, into: Sink<'_, 'a>) -> MatchResult {
         self.steps(rest, value, place, into, self.is_lax())
     }
 
-    fn each(&self, parts: Vec<Item<'a>>, steps: &[Step], place: &StepContext<'a>, mut into: Sink<'_, 'a>, unwraps: bool) -> Matched {
+    fn each(&self, parts: Vec<Item<'a>>, steps: &[Step], place: &StepContext<'a>, mut into: Sink<'_, 'a>, unwraps: bool) -> MatchResult {
         let mut is_found = false;
         for part in parts {
             is_found |= self.steps(steps, &part, place, into.as_deref_mut(), unwraps)?;
@@ -306,7 +306,7 @@ impl<'a> Run<'a> {
         value: &Item<'a>,
         place: &StepContext<'a>,
         mut into: Sink<'_, 'a>,
-    ) -> Matched {
+    ) -> MatchResult {
         let parts = if value.is(Kind::Array) { value.parts() } else { vec![value.clone()] };
         let within = StepContext { length: parts.len() as i64, ..place.clone() };
         let mut is_found = false;
@@ -351,7 +351,7 @@ impl<'a> Run<'a> {
         rest: &[Step],
         place: &StepContext<'a>,
         mut into: Sink<'_, 'a>,
-    ) -> Matched {
+    ) -> MatchResult {
         if depth > last {
             return Ok(false);
         }
@@ -372,7 +372,7 @@ impl<'a> Run<'a> {
         Ok(is_found)
     }
 
-    fn method(&self, method: Method, rest: &[Step], value: &Item<'a>, place: &StepContext<'a>, into: Sink<'_, 'a>) -> Matched {
+    fn method(&self, method: Method, rest: &[Step], value: &Item<'a>, place: &StepContext<'a>, into: Sink<'_, 'a>) -> MatchResult {
         let name = method.name();
         let changed = match method {
             Method::Type => match value {
@@ -404,7 +404,7 @@ impl<'a> Run<'a> {
         self.next(rest, &Item::own(changed), place, into)
     }
 
-    fn key_values(&self, rest: &[Step], value: &Item<'a>, place: &StepContext<'a>, into: Sink<'_, 'a>) -> Matched {
+    fn key_values(&self, rest: &[Step], value: &Item<'a>, place: &StepContext<'a>, into: Sink<'_, 'a>) -> MatchResult {
         let Some(text) = value.json().filter(|text| kind(text) == Kind::Object) else {
             return fault(sqlstate::SQL_JSON_OBJECT_NOT_FOUND, "jsonpath item method .keyvalue() can only be applied to an object");
         };

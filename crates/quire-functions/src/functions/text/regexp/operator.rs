@@ -11,7 +11,7 @@ use super::for_call;
 use crate::functions::base::call_name::call_name;
 use crate::functions::base::column_builders::bools;
 use crate::functions::base::native::{Call, invoke};
-use crate::functions::base::prepared::Prepared;
+use crate::functions::base::prepared::PreparedTexts;
 
 /// Name of the kernel for `text ~ pattern`.
 const REGEX_MATCH: &str = "quire_regex_match";
@@ -62,7 +62,7 @@ impl ScalarUDFImpl for Matches {
 impl Matches {
     fn matches(&self, call: &Call) -> Result<ArrayRef> {
         let options = Options { insensitive: self.is_insensitive, ..Options::default() };
-        let (texts, mut patterns) = (call.text(0), Prepared::<Expression>::new(call.text(1)));
+        let (texts, mut patterns) = (call.text(0), PreparedTexts::<Expression>::new(call.text(1)));
         bools(call.strict(|row| patterns.at(row, |pattern| for_call(call, pattern, options))?.is_match(texts.value(row)).map(Some)))
     }
 }

@@ -11,7 +11,7 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::utils::{conjunction, merge_schema, split_conjunction};
 use datafusion::logical_expr::{Case, Expr, ExprSchemable, Filter, LogicalPlan, Projection, lit};
-use quire_functions::functions::{CAST, Typed};
+use quire_functions::functions::{CAST, TypedCall};
 use quire_optimizer::{USER_FUNCTION, checked_operands, is_once};
 use quire_types::SqlType;
 use quire_walk::Walk;
@@ -79,7 +79,7 @@ fn may_fail(expr: &Expr, schema: &DFSchema) -> bool {
         let Expr::ScalarFunction(call) = expr else { return has_checked_column() };
         match (call.name(), call.args.as_slice()) {
             (CAST, [value, Expr::Literal(to, _)]) => {
-                let from = Typed::of(&call.func).and_then(|typed| SqlType::of_field(&typed.arguments()[0]));
+                let from = TypedCall::of(&call.func).and_then(|typed| SqlType::of_field(&typed.arguments()[0]));
                 let to = to.try_as_str().flatten().and_then(SqlType::parse_name);
                 value.any_column_refs() && !from.zip(to).is_some_and(|(from, to)| is_safe_cast(from, to))
             }
