@@ -30,7 +30,7 @@ pub(crate) struct Call<'a> {
 }
 
 type Coerce = fn(&[DataType]) -> Option<Vec<DataType>>;
-type Returns = fn(&ReturnFieldArgs) -> Result<Field>;
+type ReturnField = fn(&ReturnFieldArgs) -> Result<Field>;
 type Run = fn(&Call) -> Result<ArrayRef>;
 
 /// A function of ours. Two with one name are the same.
@@ -40,17 +40,17 @@ pub(crate) struct Native {
     aliases: Vec<String>,
     signature: Signature,
     coerce: Coerce,
-    returns: Returns,
+    returns: ReturnField,
     run: Run,
 }
 
 impl Native {
     /// `coerce` says which types the function takes for the given ones; `None` for none.
-    pub(crate) fn udf(name: &'static str, coerce: Coerce, returns: Returns, run: Run) -> ScalarUDF {
+    pub(crate) fn udf(name: &'static str, coerce: Coerce, returns: ReturnField, run: Run) -> ScalarUDF {
         Native::with_volatility(name, Volatility::Immutable, coerce, returns, run)
     }
 
-    pub(crate) fn with_volatility(name: &'static str, volatility: Volatility, coerce: Coerce, returns: Returns, run: Run) -> ScalarUDF {
+    pub(crate) fn with_volatility(name: &'static str, volatility: Volatility, coerce: Coerce, returns: ReturnField, run: Run) -> ScalarUDF {
         ScalarUDF::from(Native { name, aliases: vec![], signature: Signature::user_defined(volatility), coerce, returns, run })
     }
 }
