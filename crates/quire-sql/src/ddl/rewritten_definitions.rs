@@ -13,14 +13,14 @@ use crate::ddl::tables::expressions::stored_texts_mut;
 use crate::lower::definitions::{bound_body, if_still_valid};
 
 /// An edit that is applied to every stored expression in the catalog.
-pub(crate) struct Rewriting<'a> {
+pub(crate) struct ExpressionRewrite<'a> {
     /// The binder's environment, with the catalog under which the texts were stored.
     pub(super) env: &'a dyn Environment,
     /// The function that edits each expression and returns whether it has changed it.
     pub(super) edit: &'a dyn Fn(&mut Expr) -> bool,
 }
 
-impl Rewriting<'_> {
+impl ExpressionRewrite<'_> {
     /// Applies the edit to all definitions. Returns the catalog changes for views, triggers, domains and functions, and the new definitions
     /// of the changed tables.
     pub(super) fn all(&self) -> Result<(Vec<CatalogChange>, Vec<TableDef>), SqlError> {

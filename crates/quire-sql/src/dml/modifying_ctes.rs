@@ -37,7 +37,7 @@ pub(crate) struct OutlinePart {
 }
 
 /// The parts of a statement that have not run yet.
-pub(crate) struct Remaining {
+pub(crate) struct RemainingParts {
     pub(super) parts: VecDeque<Cte>,
     pub(super) main: Statement,
 }
@@ -73,14 +73,14 @@ pub(crate) async fn run_change(cx: &mut WriteContext, statement: Statement, tran
     let (scope, parts) = (cx.cell.get(), begin_parts(cx));
     // Each part finds rows by their current ids, which must stay valid.
     let _pin = transaction.pin_ids(None);
-    let response = Box::pin(run_parts(cx, Remaining::of(statement), transaction)).await?;
+    let response = Box::pin(run_parts(cx, RemainingParts::of(statement), transaction)).await?;
     Box::pin(end_parts(cx, parts, transaction)).await?;
     // The response's rows are still to be computed.
     cx.cell.set(scope);
     Ok(response)
 }
 
-async fn run_parts(cx: &mut WriteContext, mut remaining: Remaining, transaction: &mut Transaction) -> Result<Response, SqlError> {
+async fn run_parts(cx: &mut WriteContext, mut remaining: RemainingParts, transaction: &mut Transaction) -> Result<Response, SqlError> {
     let (scope, mut plain, mut kept) = (cx.cell.get(), Vec::<Cte>::new(), vec![]);
     while let Some(part) = remaining.parts.pop_front() {
         let rows = match part.statement {
@@ -120,7 +120,7 @@ async fn run_parts(cx: &mut WriteContext, mut remaining: Remaining, transaction:
 
 /// Returns a statement's parts for EXPLAIN, in execution order. One row of NULLs stands in for the result of each change.
 pub(crate) fn outline(cx: &StatementContext, statement: Statement) -> Result<Vec<OutlinePart>, SqlError> {
-    let (mut remaining, mut plain, mut outline) = (Remaining::of(statement), Vec::<Cte>::new(), vec![]);
+    let (mut remaining, mut plain, mut outline) = (RemainingParts::of(statement), Vec::<Cte>::new(), vec![]);
     while let Some(part) = remaining.parts.pop_front() {
         let Statement::Change(change) = &part.statement else {
             plain.push(part);
@@ -182,13 +182,13 @@ pub(super) async fn change_found_rows(
     Ok(written)
 }
 
-impl Remaining {
-    pub(super) fn of(mut main: Statement) -> Remaining {
+impl RemainingParts {
+    pub(super) fn of(mut main: Statement) -> RemainingParts {
         let with = match &mut main {
             Statement::Query(query) => &mut query.with,
             Statement::Change(change) => &mut change.with,
         };
-        Remaining { parts: std::mem::take(with).into(), main }
+        RemainingParts { parts: std::mem::take(with).into(), main }
     }
 
     /// Replaces the references to a WITH query by `source` in all remaining parts.

@@ -16,7 +16,7 @@ use crate::base::row_value::RowValue;
 use crate::base::value_rows::ValueRows;
 use crate::base::wire_values::as_stored;
 use crate::dml::batches::found_rows::{QueryProgress, as_batch, stored_types};
-use crate::dml::modifying_ctes::{Remaining, change_found_rows, run_change};
+use crate::dml::modifying_ctes::{RemainingParts, change_found_rows, run_change};
 use crate::dml::own_queries::{batch_of, redirecting, stage};
 use crate::dml::response::{Response, change_result};
 use crate::dml::returning::ChangeOutcome;
@@ -39,13 +39,13 @@ pub(crate) struct PreparedChange {
     /// The changes in WITH, each with the types of its RETURNING. Later parts read the nth result as `Ephemeral(STAGED + n)`.
     parts: Vec<(RowChange, Vec<SqlType>)>,
     /// The main statement, prepared for the row writer; `None` if the statement can only run in batches.
-    main: Option<Main>,
+    main: Option<MainStatement>,
     writes_briefly: bool,
     reads_only_keys: bool,
     naming_mode: Option<LockMode>,
 }
 
-enum Main {
+enum MainStatement {
     Change(Box<RowChange>),
     Query(Box<PreparedQuery>),
 }
@@ -54,7 +54,7 @@ impl PreparedChange {
     pub(crate) fn new(cx: &WriteContext, statement: Statement) -> PreparedChange {
         let (parts, main) = match &statement {
             Statement::Change(change) if change.with.is_empty() => {
-                (vec![], RowChange::new(cx, change).map(|change| Main::Change(Box::new(change))))
+                (vec![], RowChange::new(cx, change).map(|change| MainStatement::Change(Box::new(change))))
             }
             _ => prepare_parts(cx, statement.clone()).map_or((vec![], None), |(parts, main)| (parts, Some(main))),
         };
@@ -76,7 +76,7 @@ impl PreparedChange {
 
     #[inline]
     fn main_change(&self) -> Option<&RowChange> {
-        if let Some(Main::Change(change)) = &self.main { Some(change) } else { None }
+        if let Some(MainStatement::Change(change)) = &self.main { Some(change) } else { None }
     }
 
     #[inline]
@@ -97,7 +97,7 @@ impl PreparedChange {
     pub(crate) fn is_brief(&self) -> bool {
         self.writes_briefly
             && self.changes().filter_map(RowChange::query).all(PreparedQuery::is_brief)
-            && !matches!(&self.main, Some(Main::Query(query)) if !query.is_brief())
+            && !matches!(&self.main, Some(MainStatement::Query(query)) if !query.is_brief())
     }
 
     /// Whether the statement may run in a [joint transaction](crate::transaction::joint), provided that it identifies its rows by key.
@@ -162,7 +162,7 @@ impl PreparedChange {
     /// Runs the changes in WITH and then the main statement. As in PostgreSQL, all parts see the tables as they were before the statement.
     async fn run_parts(
         &self,
-        main: &Main,
+        main: &MainStatement,
         cx: &mut WriteContext,
         transaction: &mut Transaction,
         parameters: &[RowValue],
@@ -184,8 +184,8 @@ impl PreparedChange {
         let staged: Vec<&[RecordBatch]> = returned.iter().map(Vec::as_slice).collect();
         let (inputs, columns) = (Inputs { parameters, rows_max: None, staged: &staged }, self.columns.clone());
         let response = match main {
-            Main::Change(change) => self.run_last(change, cx, transaction, inputs).await?,
-            Main::Query(query) => match query.run_with(cx, transaction, inputs).await? {
+            MainStatement::Change(change) => self.run_last(change, cx, transaction, inputs).await?,
+            MainStatement::Query(query) => match query.run_with(cx, transaction, inputs).await? {
                 QueryRows::Values(rows) => Response::Values(ValueResult { columns, rows, tag: "SELECT" }),
                 QueryRows::Stream(rows) => Response::Rows(cx.rows(columns, rows, "SELECT", true)),
             },
@@ -198,8 +198,8 @@ impl PreparedChange {
 }
 
 /// Prepares the parts of a statement with WITH for the row writer. Returns `None` if a part can only run in batches.
-fn prepare_parts(cx: &WriteContext, statement: Statement) -> Option<(Vec<(RowChange, Vec<SqlType>)>, Main)> {
-    let (mut remaining, mut plain, mut parts) = (Remaining::of(statement), vec![], vec![]);
+fn prepare_parts(cx: &WriteContext, statement: Statement) -> Option<(Vec<(RowChange, Vec<SqlType>)>, MainStatement)> {
+    let (mut remaining, mut plain, mut parts) = (RemainingParts::of(statement), vec![], vec![]);
     while let Some(part) = remaining.parts.pop_front() {
         match part.statement {
             Statement::Change(mut change) => {
@@ -212,8 +212,8 @@ fn prepare_parts(cx: &WriteContext, statement: Statement) -> Option<(Vec<(RowCha
         }
     }
     let main = match remaining.main {
-        Statement::Change(change) => Main::Change(Box::new(RowChange::new(cx, &Change { with: plain, ..*change })?)),
-        Statement::Query(query) => Main::Query(Box::new(PreparedQuery::new(cx, Query { with: plain, ..*query }))),
+        Statement::Change(change) => MainStatement::Change(Box::new(RowChange::new(cx, &Change { with: plain, ..*change })?)),
+        Statement::Query(query) => MainStatement::Query(Box::new(PreparedQuery::new(cx, Query { with: plain, ..*query }))),
     };
     Some((parts, main))
 }

@@ -21,7 +21,7 @@ const ENTRIES_MAX: usize = 128;
 type Key = (BindingContext, TableId, u64);
 
 /// Compiled objects of one kind, by name. A table has about one for each of its triggers or foreign keys.
-type Named<T> = Vec<(Box<str>, Arc<T>)>;
+type NamedEntries<T> = Vec<(Box<str>, Arc<T>)>;
 
 #[derive(Default)]
 pub(super) struct TableCache {
@@ -33,12 +33,12 @@ pub(super) struct TableCache {
 #[derive(Default)]
 pub(super) struct CachedTable {
     last_use: u64,
-    pub(super) definition: Named<PreparedTable>,
-    pub(super) trigger_expressions: Named<TriggerExpression>,
+    pub(super) definition: NamedEntries<PreparedTable>,
+    pub(super) trigger_expressions: NamedEntries<TriggerExpression>,
     /// The prepared queries for the rows that reference given keys.
-    pub(super) key_queries: Named<PreparedQuery>,
+    pub(super) key_queries: NamedEntries<PreparedQuery>,
     /// The actions of foreign keys; `None` for an action that runs in batches only.
-    pub(super) key_actions: Named<Option<RowChange>>,
+    pub(super) key_actions: NamedEntries<Option<RowChange>>,
 }
 
 impl TableCache {
@@ -59,7 +59,7 @@ impl TableCache {
 pub(super) fn prepared_for<T>(
     cx: &WriteContext,
     table: &TableDef,
-    kind: fn(&mut CachedTable) -> &mut Named<T>,
+    kind: fn(&mut CachedTable) -> &mut NamedEntries<T>,
     name: &str,
     prepare: impl FnOnce() -> Result<T, SqlError>,
 ) -> Result<Arc<T>, SqlError> {

@@ -15,7 +15,7 @@ use crate::lower::environment::SessionEnvironment;
 use crate::lower::row_expressions;
 use crate::transaction::scope::ScopeCell;
 
-type Compiled = Arc<dyn PhysicalExpr>;
+type CompiledExpr = Arc<dyn PhysicalExpr>;
 
 /// Bound expressions, with the columns of the row that they are evaluated on.
 pub(crate) struct BoundRow {
@@ -36,7 +36,7 @@ impl BoundRow {
     }
 
     /// Compiles the expressions for batches of `columns`.
-    pub(crate) fn compile(&self, state: &SessionState, cell: &ScopeCell) -> Result<Vec<Compiled>, SqlError> {
+    pub(crate) fn compile(&self, state: &SessionState, cell: &ScopeCell) -> Result<Vec<CompiledExpr>, SqlError> {
         self.exprs.iter().map(|expr| row_expressions::compile(state, cell, expr, &self.columns)).collect()
     }
 }
@@ -66,7 +66,7 @@ pub(crate) fn compile_stored(
     table: &TableDef,
     sql: &str,
     clause: Clause,
-) -> Result<Compiled, SqlError> {
+) -> Result<CompiledExpr, SqlError> {
     Ok(bind_over(cell, table, &[(sql, clause)])?.compile(state, cell)?.remove(0))
 }
 
@@ -77,7 +77,7 @@ pub(crate) fn compile_generated(
     table: &TableDef,
     column: &ColumnDef,
     sql: &str,
-) -> Result<Compiled, SqlError> {
+) -> Result<CompiledExpr, SqlError> {
     let bound = Site::Generated(table, &column.name, Type::of_column(column, &cell.catalog())).read(&SessionEnvironment::new(cell), sql)?;
     Ok(BoundRow::of(bound).compile(state, cell)?.remove(0))
 }
@@ -88,7 +88,7 @@ pub(crate) fn bind_default(cell: &ScopeCell, column: &ColumnDef) -> Result<Optio
 }
 
 /// Compiles a column's default (see [`bind_default`]) for batches without columns.
-pub(crate) fn compile_default(state: &SessionState, cell: &ScopeCell, column: &ColumnDef) -> Result<Option<Compiled>, SqlError> {
+pub(crate) fn compile_default(state: &SessionState, cell: &ScopeCell, column: &ColumnDef) -> Result<Option<CompiledExpr>, SqlError> {
     bind_default(cell, column)?.map(|default| row_expressions::compile(state, cell, &default, &[])).transpose()
 }
 

@@ -124,7 +124,7 @@ impl Lowering<'_> {
             for (name, sql) in &domain.checks {
                 let bound = domain_check(self.cell, base, sql)?;
                 let condition =
-                    Nested::enter().and_then(|_nested| compile_for_reuse(self.state, self.cell, &bound.exprs[0], &bound.columns))?;
+                    NestingGuard::enter().and_then(|_nested| compile_for_reuse(self.state, self.cell, &bound.exprs[0], &bound.columns))?;
                 let schema = Arc::new(Schema::new(vec![domain.ty.field(&bound.columns[0].name, true)]));
                 let is_volatile = bound.exprs[0].calls_user_function() && bound.exprs[0].is_volatile();
                 rules.push(Rule::Check { domain: def.stable_name(), name: name.clone(), condition, schema, is_volatile });
@@ -142,16 +142,16 @@ thread_local! {
 }
 
 /// A guard that counts the nested domain checks that this thread is compiling.
-struct Nested;
+struct NestingGuard;
 
-impl Nested {
-    fn enter() -> Result<Nested> {
-        let (depth, nested) = (NESTING.replace(NESTING.get() + 1), Nested);
+impl NestingGuard {
+    fn enter() -> Result<NestingGuard> {
+        let (depth, nested) = (NESTING.replace(NESTING.get() + 1), NestingGuard);
         if depth < NESTING_MAX { Ok(nested) } else { Err(SqlError::new(sqlstate::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")) }
     }
 }
 
-impl Drop for Nested {
+impl Drop for NestingGuard {
     fn drop(&mut self) {
         NESTING.set(NESTING.get() - 1);
     }

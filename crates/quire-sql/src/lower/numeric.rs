@@ -134,14 +134,14 @@ fn scale_of(decimal: &Value, own: Option<Expr>) -> Expr {
 }
 
 /// The alternatives of a choice (such as CASE) among numerics of different scales: decimals of one type, each with its display scale.
-pub(super) struct Scaled {
+pub(super) struct ScaledNumerics {
     pub(super) decimals: Vec<Expr>,
     pub(super) scales: Vec<Expr>,
     pub(super) data_type: DataType,
 }
 
-impl Scaled {
-    pub(super) fn of(values: &[Value], ty: Type) -> Option<Scaled> {
+impl ScaledNumerics {
+    pub(super) fn of(values: &[Value], ty: Type) -> Option<ScaledNumerics> {
         if ty != Type::NUMERIC || values.iter().any(has_long_scale) {
             return None;
         }
@@ -154,7 +154,7 @@ impl Scaled {
         let null = lit(ScalarValue::Decimal128(None, all.precision(), all.scale as i8));
         let aligned = |decimal: Value| if decimal.is_null() { null.clone() } else { widened(decimal, all.data_type()).expr };
         let (scales, decimals) = parts.into_iter().map(|(decimal, scale)| (scale_of(&decimal, scale), aligned(decimal))).unzip();
-        Some(Scaled { decimals, scales, data_type: all.data_type() })
+        Some(ScaledNumerics { decimals, scales, data_type: all.data_type() })
     }
 
     pub(super) fn chosen(&self, decimal: Expr, scale: Expr) -> Value {

@@ -29,7 +29,7 @@ pub(crate) struct FunctionCall {
 }
 
 /// A queued function call, with the channel for its result.
-pub(crate) struct Waiting {
+pub(crate) struct QueuedCall {
     pub(crate) call: FunctionCall,
     pub(crate) answer: oneshot::Sender<Result<ArrayRef, SqlError>>,
 }
@@ -44,7 +44,7 @@ pub(crate) trait ReadOnlyRunner: Send + Sync {
 /// Routes a session's calls of user-defined functions: to the running statement, or to a read-only runner.
 #[derive(Default)]
 pub(crate) struct Calls {
-    served: Mutex<Option<mpsc::UnboundedSender<Waiting>>>,
+    served: Mutex<Option<mpsc::UnboundedSender<QueuedCall>>>,
     read_only: Mutex<Option<Arc<dyn ReadOnlyRunner>>>,
 }
 
@@ -82,7 +82,7 @@ impl Calls {
         if let Some(served) = served {
             let (answer, answered) = oneshot::channel();
             let gone = || SqlError::new(sqlstate::QUERY_CANCELED, "canceling statement due to user request");
-            served.send(Waiting { call, answer }).map_err(|_| gone())?;
+            served.send(QueuedCall { call, answer }).map_err(|_| gone())?;
             return threads::wait(answered).unwrap_or_else(|_| Err(gone()));
         }
         let runner = self.read_only.lock().clone().ok_or_else(|| SqlError::unsupported("a call of this function here"))?;
@@ -92,9 +92,9 @@ impl Calls {
 
 /// The queue of function calls that a statement serves. Dropping it restores the previous queue.
 pub(crate) struct CallQueue {
-    pub(crate) calls: mpsc::UnboundedReceiver<Waiting>,
+    pub(crate) calls: mpsc::UnboundedReceiver<QueuedCall>,
     all: Arc<Calls>,
-    before: Option<mpsc::UnboundedSender<Waiting>>,
+    before: Option<mpsc::UnboundedSender<QueuedCall>>,
 }
 
 impl Drop for CallQueue {

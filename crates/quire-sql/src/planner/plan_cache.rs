@@ -46,7 +46,7 @@ use crate::planner::plan_cache::open::OpenPlan;
 use crate::planner::plan_cache::operators::Operators;
 use crate::planner::plan_cache::plan_tables::{table_of, with_tables};
 use crate::planner::plan_cache::statement_key::{COLUMN_BYTES, PlanKey, cacheable_bytes, is_in, shared_tables};
-use crate::planner::query::{self, Planned, Query};
+use crate::planner::query::{self, PlannedQuery, Query};
 use crate::planner::statement_context::StatementContext;
 use crate::planner::subqueries::per_row_subqueries::of_optimized;
 use crate::transaction::scope::ScopeCell;
@@ -123,8 +123,8 @@ pub(crate) enum Origin {
     Cached(CachedRun),
 }
 
-impl From<Planned> for Runnable {
-    fn from(Planned { query, physical, optimized }: Planned) -> Runnable {
+impl From<PlannedQuery> for Runnable {
+    fn from(PlannedQuery { query, physical, optimized }: PlannedQuery) -> Runnable {
         Runnable { query, physical, origin: Origin::New(optimized.map(Box::new)) }
     }
 }

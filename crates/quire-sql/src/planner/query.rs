@@ -20,7 +20,7 @@ use crate::SqlError;
 use crate::base::result::{OutputColumn, output_columns};
 use crate::base::wire_type::WireType;
 use crate::lower::Lowering;
-use crate::lower::query::Lowered;
+use crate::lower::query::LoweredQuery;
 use crate::lower::query::survey::Survey;
 use crate::planner::open_relations;
 use crate::planner::passes::pipeline;
@@ -80,7 +80,7 @@ async fn lower(
 ) -> Result<Query, SqlError> {
     let survey = Survey::of(&mut query);
     let relations = open_relations::open(state, cell, &survey).boxed().await?;
-    let Lowered { plan, schema, features } = Lowering::new(state, cell).statement(&query, survey.read, relations, is_cursor)?;
+    let LoweredQuery { plan, schema, features } = Lowering::new(state, cell).statement(&query, survey.read, relations, is_cursor)?;
     unless_cancelled(|| pipeline::check_types(&plan, state.config_options())).map_err(datafusion_error)?;
     let mut plan = unless_cancelled(|| pipeline::before_optimizer(plan, features, session)).map_err(datafusion_error)?;
     // A schema that DataFusion has computed may lack the metadata of SQL types.
@@ -143,7 +143,7 @@ pub(crate) fn apart(stream: SendableRecordBatchStream) -> SendableRecordBatchStr
 }
 
 /// A query with its logical, optimized and physical plans.
-pub(crate) struct Planned {
+pub(crate) struct PlannedQuery {
     pub(crate) query: Query,
     pub(crate) physical: Arc<dyn ExecutionPlan>,
     /// The optimized logical plan, if `physical` was built from one.
@@ -155,19 +155,19 @@ pub(crate) fn plan_and_optimize(
     context: &SessionContext,
     cell: &Arc<ScopeCell>,
     query: tree::Query,
-) -> WorkerTask<Result<Planned, SqlError>> {
+) -> WorkerTask<Result<PlannedQuery, SqlError>> {
     let (context, cell) = (context.clone(), cell.clone());
     threads::spawn_on_workers("plan", async move { planned(&context, &cell, query).await })
 }
 
 /// Lowers and optimizes a bound query and builds its physical plan. The caller must be on a worker thread; otherwise use
 /// [`plan_and_optimize`].
-pub(crate) async fn planned(context: &SessionContext, cell: &Arc<ScopeCell>, query: tree::Query) -> Result<Planned, SqlError> {
+pub(crate) async fn planned(context: &SessionContext, cell: &Arc<ScopeCell>, query: tree::Query) -> Result<PlannedQuery, SqlError> {
     // A copy of the state has all functions in it, so one copy serves the whole statement.
     let (state, session) = (context.state(), context.state_weak_ref());
     let query = lower(&state, &session, cell, query, false).await?;
     let (physical, optimized) = Box::pin(physical_plan(&state, &query.plan, &session)).await.map_err(datafusion_error)?;
-    Ok(Planned { query, physical, optimized })
+    Ok(PlannedQuery { query, physical, optimized })
 }
 
 /// Starts executing a query's physical plan.

@@ -59,7 +59,7 @@ impl Drop for RowRegistration {
 /// A statement's role in a joint transaction: host or guest.
 pub(crate) enum Part {
     Host(Host),
-    Guest(Guest),
+    Guest(WaitingStatement),
 }
 
 impl JointTransactions {
@@ -75,7 +75,7 @@ impl JointTransactions {
         let mut hosts = self.waiting.lock();
         let (guest, offer) = oneshot::channel();
         if hosts.get(rows).is_some_and(|host| host.try_send(guest).is_ok()) {
-            return Part::Guest(Guest(offer));
+            return Part::Guest(WaitingStatement(offer));
         }
         let (door, guests) = mpsc::channel(GUESTS_MAX);
         hosts.insert(rows.to_vec(), door);
@@ -137,9 +137,9 @@ impl Drop for Host {
 }
 
 /// A statement that waits for its turn in a joint transaction.
-pub(crate) struct Guest(oneshot::Receiver<Offer>);
+pub(crate) struct WaitingStatement(oneshot::Receiver<Offer>);
 
-impl Guest {
+impl WaitingStatement {
     /// Waits for this statement's turn in the joint transaction. Returns `None` if the host has given up or takes too long.
     pub(crate) async fn offer(self) -> Option<Offer> {
         clock::timeout(WAIT_MAX, self.0).await.ok()?.ok()
@@ -177,7 +177,7 @@ mod tests {
         host
     }
 
-    fn guest(hosts: &Arc<JointTransactions>) -> Guest {
+    fn guest(hosts: &Arc<JointTransactions>) -> WaitingStatement {
         let Part::Guest(guest) = hosts.join(&ROWS) else { panic!("a host") };
         guest
     }
@@ -187,7 +187,7 @@ mod tests {
     }
 
     /// Runs a guest that appends a digit to the transaction's start time. Returns whether the guest receives a commit outcome.
-    async fn adds(guest: Guest, digit: i64) -> bool {
+    async fn adds(guest: WaitingStatement, digit: i64) -> bool {
         let Some(mut offer) = guest.offer().await else { return false };
         offer.transaction.begin_at(10 * offer.transaction.began() + digit);
         offer.give_back().await.is_some()
@@ -233,7 +233,7 @@ mod tests {
         let mut first = host(&hosts);
         first.close();
         let full = host(&hosts);
-        let _guests: Vec<Guest> = (0..GUESTS_MAX).map(|_| guest(&hosts)).collect();
+        let _guests: Vec<WaitingStatement> = (0..GUESTS_MAX).map(|_| guest(&hosts)).collect();
         let last = host(&hosts);
         drop((first, full));
         guest(&hosts);

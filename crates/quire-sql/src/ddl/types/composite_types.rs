@@ -12,7 +12,7 @@ use sqlparser::ast::{DataType, Ident, UserDefinedTypeCompositeAttributeDef};
 
 use crate::SqlError;
 use crate::ddl::access::policies::record_table_version;
-use crate::ddl::rewritten_definitions::Rewriting;
+use crate::ddl::rewritten_definitions::ExpressionRewrite;
 use crate::ddl::tables::column_types::ColumnType;
 use crate::ddl::types::type_checks::{check_column_type, check_key_attributes, key_types};
 use crate::lower::environment::SessionEnvironment;
@@ -163,7 +163,7 @@ fn alter_attribute(
             }
             let catalog = transaction.catalog().clone();
             let edit = |expr: &mut Expr| field_named(expr, ty.id, &old, &catalog).map(|name| name.clone_from(&new)).is_some();
-            let (changes, tables) = Rewriting { env: &SessionEnvironment::new(&cx.cell), edit: &edit }.all()?;
+            let (changes, tables) = ExpressionRewrite { env: &SessionEnvironment::new(&cx.cell), edit: &edit }.all()?;
             changes.into_iter().try_for_each(|change| transaction.change("ALTER TYPE", change))?;
             tables.into_iter().try_for_each(|table| record_table_version("ALTER TYPE", table, transaction))?;
             attributes[place].name = new;
@@ -190,7 +190,7 @@ fn new_attribute(
 fn check_attribute_unused(cx: &mut StatementContext, ty: &TypeDef, attribute: &str, transaction: &Transaction) -> Result<(), SqlError> {
     let (catalog, path) = (transaction.catalog(), cx.search_path());
     let rewriting =
-        Rewriting { env: &SessionEnvironment::new(&cx.cell), edit: &|expr| field_named(expr, ty.id, attribute, catalog).is_some() };
+        ExpressionRewrite { env: &SessionEnvironment::new(&cx.cell), edit: &|expr| field_named(expr, ty.id, attribute, catalog).is_some() };
     let Some(view) = catalog.views.values().find_map(|view| rewriting.view(view).transpose()).transpose()? else {
         return Ok(());
     };

@@ -10,7 +10,7 @@ use quire_types::{Catalog, ColumnDef, SqlType, TypeId};
 use sqlparser::ast;
 
 use crate::SqlError;
-use crate::ddl::rewritten_definitions::Rewriting;
+use crate::ddl::rewritten_definitions::ExpressionRewrite;
 use crate::ddl::tables::altered_definition::Alteration;
 use crate::ddl::tables::apply_alteration::finish_alteration;
 use crate::lower::environment::SessionEnvironment;
@@ -35,7 +35,8 @@ pub(super) async fn rename_label(
         };
         renamed.map(|renamed| *text = renamed.into()).is_some()
     };
-    let (changes, tables) = Rewriting { env: &SessionEnvironment::new(&cx.cell).with_catalog(before.clone()), edit: &edit }.all()?;
+    let (changes, tables) =
+        ExpressionRewrite { env: &SessionEnvironment::new(&cx.cell).with_catalog(before.clone()), edit: &edit }.all()?;
     changes.into_iter().try_for_each(|change| transaction.change("ALTER TYPE", change))?;
     let (catalog, path) = (transaction.catalog().clone(), cx.search_path());
     let resolver = Resolver { catalog: &catalog, search_path: &path };

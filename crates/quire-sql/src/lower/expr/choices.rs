@@ -13,7 +13,7 @@ use quire_walk::Walk;
 
 use super::comparisons::comparison_of;
 use crate::lower::Lowering;
-use crate::lower::numeric::Scaled;
+use crate::lower::numeric::ScaledNumerics;
 use crate::lower::value::{Value, is_repeatable, pinned};
 
 /// The largest operand of `coalesce`, in expression nodes, that is duplicated in a CASE.
@@ -45,7 +45,7 @@ impl Lowering<'_> {
 
     /// Builds a CASE from lowered conditions and results. The last result, which has no condition, is the ELSE.
     fn chosen(&self, operand: Option<Expr>, conditions: Vec<Expr>, results: Vec<Value>, ty: Type) -> Result<Value> {
-        if let Some(scaled) = Scaled::of(&results, ty).filter(|_| can_choose_scale(operand.iter().chain(&conditions))) {
+        if let Some(scaled) = ScaledNumerics::of(&results, ty).filter(|_| can_choose_scale(operand.iter().chain(&conditions))) {
             let scale = case_of(operand.clone(), conditions.clone(), scaled.scales.clone(), &DataType::Int32)?;
             return Ok(scaled.chosen(case_of(operand, conditions, scaled.decimals.clone(), &scaled.data_type)?, scale));
         }
@@ -67,7 +67,7 @@ impl Lowering<'_> {
             Choice::Greatest => greatest().call(arguments),
             Choice::Least => least().call(arguments),
         };
-        if let Some(scaled) = Scaled::of(&values, ty).filter(|scaled| values.len() > 1 && can_choose_scale(&scaled.decimals)) {
+        if let Some(scaled) = ScaledNumerics::of(&values, ty).filter(|scaled| values.len() > 1 && can_choose_scale(&scaled.decimals)) {
             let (decimal, before_last) = (call(scaled.decimals.clone()), scaled.decimals[..values.len() - 1].to_vec());
             let (operand, conditions) = match choice {
                 Choice::Coalesce => (None, before_last.into_iter().map(Expr::is_not_null).collect()),

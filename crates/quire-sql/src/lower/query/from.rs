@@ -17,7 +17,7 @@ use crate::SqlError;
 use crate::lower::{Lowering, Result, Value};
 
 /// The plan of joined FROM items, with the relations that it contains.
-struct Joined<'t> {
+struct JoinedItems<'t> {
     plan: LogicalPlan,
     relations: Vec<&'t Relation>,
 }
@@ -36,7 +36,7 @@ fn has_lateral(item: &FromItem) -> bool {
     }
 }
 
-impl Joined<'_> {
+impl JoinedItems<'_> {
     fn is_read_by(&self, item: &FromItem) -> bool {
         let mut found = false;
         if has_lateral(item) {
@@ -59,9 +59,9 @@ impl Lowering<'_> {
 
     /// Lowers one FROM item. `is_nullable` says that an outer join may replace the item's row with NULLs.
     #[recursive::recursive]
-    fn item<'t>(&mut self, item: &'t FromItem, is_nullable: bool) -> Result<Joined<'t>> {
+    fn item<'t>(&mut self, item: &'t FromItem, is_nullable: bool) -> Result<JoinedItems<'t>> {
         match item {
-            FromItem::Relation(relation) => Ok(Joined { plan: self.relation(relation, is_nullable)?, relations: vec![&**relation] }),
+            FromItem::Relation(relation) => Ok(JoinedItems { plan: self.relation(relation, is_nullable)?, relations: vec![&**relation] }),
             FromItem::Join(join) => {
                 let left = self.item(&join.left, is_nullable || matches!(join.kind, JoinKind::Right | JoinKind::Full))?;
                 self.joined(left, &join.right, join.kind, join.condition.as_ref(), is_nullable)
@@ -72,19 +72,19 @@ impl Lowering<'_> {
     #[recursive::recursive]
     fn joined<'t>(
         &mut self,
-        mut left: Joined<'t>,
+        mut left: JoinedItems<'t>,
         right: &'t FromItem,
         kind: JoinKind,
         on: Option<&Expr>,
         is_nullable: bool,
-    ) -> Result<Joined<'t>> {
+    ) -> Result<JoinedItems<'t>> {
         let right = match (right, kind) {
             _ if !left.is_read_by(right) => self.item(right, is_nullable || matches!(kind, JoinKind::Left | JoinKind::Full))?,
             // `t, u JOIN LATERAL (… t …)` has the rows of `(t, u) JOIN LATERAL (…)`.
             (FromItem::Join(join), JoinKind::Inner) if matches!(join.kind, JoinKind::Inner | JoinKind::Left) => {
                 let left = self.joined(left, &join.left, JoinKind::Inner, None, is_nullable)?;
                 let all = self.joined(left, &join.right, join.kind, join.condition.as_ref(), is_nullable)?;
-                return Ok(Joined { plan: self.filtered(all.plan, on)?, relations: all.relations });
+                return Ok(JoinedItems { plan: self.filtered(all.plan, on)?, relations: all.relations });
             }
             // Functions are computed as further columns of the left side's rows.
             (FromItem::Relation(relation), JoinKind::Inner) if let Source::Functions { functions, with_ordinality } = &relation.source => {
@@ -92,12 +92,12 @@ impl Lowering<'_> {
                 let plan = self.define_columns(relation, rows)?;
                 let plan = self.with_fields_for(plan, relation)?;
                 left.relations.push(relation);
-                return Ok(Joined { plan: self.filtered(plan, on)?, relations: left.relations });
+                return Ok(JoinedItems { plan: self.filtered(plan, on)?, relations: left.relations });
             }
             _ => self.lateral(right)?,
         };
         left.relations.extend(right.relations);
-        Ok(Joined { plan: self.join_node([left.plan, right.plan], kind, on)?, relations: left.relations })
+        Ok(JoinedItems { plan: self.join_node([left.plan, right.plan], kind, on)?, relations: left.relations })
     }
 
     fn join_node(&mut self, [left, right]: [LogicalPlan; 2], kind: JoinKind, on: Option<&Expr>) -> Result<LogicalPlan> {
@@ -122,10 +122,10 @@ impl Lowering<'_> {
     }
 
     /// Lowers a LATERAL item, which reads the left side of its join, as a correlated subquery.
-    fn lateral<'t>(&mut self, item: &'t FromItem) -> Result<Joined<'t>> {
+    fn lateral<'t>(&mut self, item: &'t FromItem) -> Result<JoinedItems<'t>> {
         self.context.depth += 1;
-        let Joined { plan, relations } = match item {
-            FromItem::Relation(relation) => Joined { plan: self.source(relation)?, relations: vec![&**relation] },
+        let JoinedItems { plan, relations } = match item {
+            FromItem::Relation(relation) => JoinedItems { plan: self.source(relation)?, relations: vec![&**relation] },
             join => self.item(join, false)?,
         };
         let (ids, mut rows) = self.exported(plan, &relations)?;
@@ -135,7 +135,7 @@ impl Lowering<'_> {
         rows.plan =
             if subquery.outer_ref_columns.is_empty() { subquery.subquery.as_ref().clone() } else { LogicalPlan::Subquery(subquery) };
         self.context.features.subqueries = true;
-        Ok(Joined { plan: self.imported(rows, ids, &relations[0].name)?, relations })
+        Ok(JoinedItems { plan: self.imported(rows, ids, &relations[0].name)?, relations })
     }
 
     fn relation(&mut self, relation: &Relation, is_nullable: bool) -> Result<LogicalPlan> {

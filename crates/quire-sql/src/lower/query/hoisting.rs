@@ -33,7 +33,7 @@ const UNHOISTED_SIZE_MAX: usize = 200_000;
 /// The deepest nesting of duplicated operands in a key or an aggregate's argument, where nothing can be hoisted.
 const NESTED_COPIES_MAX: usize = 3;
 
-pub(super) struct Hoisted {
+pub(super) struct HoistedValue {
     column: Column,
     value: Value,
     /// The conditions under which no use of the hoisted value is evaluated, in evaluation order; `None` until a use is found.
@@ -63,7 +63,7 @@ impl Lowering<'_> {
         let column = Column::new_unqualified(self.unique_name("operand"));
         let reference = self.reference(column.clone(), &value);
         let hoisted = self.context.hoisted.as_mut().ok_or_else(|| SqlError::internal("a value is hoisted outside a query"))?;
-        hoisted.push(Hoisted { column, value, skipped_if: None });
+        hoisted.push(HoistedValue { column, value, skipped_if: None });
         Ok(reference)
     }
 
@@ -111,7 +111,7 @@ impl Lowering<'_> {
             return Ok(input);
         }
         let hoisted = self.context.hoisted.replace(vec![]).unwrap_or_default();
-        let mut uses = Uses { hoisted, skipped_if: vec![], label: self.unique_name("condition") };
+        let mut uses = UseFinder { hoisted, skipped_if: vec![], label: self.unique_name("condition") };
         uses.find_all(exprs).map_err(datafusion_error)?;
         computed(input, uses.hoisted)
     }
@@ -142,9 +142,9 @@ fn has_direct_arguments(call: &tree::Aggregate) -> bool {
 }
 
 /// Adds projections for the hoisted values that are used, each after the values that it reads.
-fn computed(mut plan: LogicalPlan, hoisted: Vec<Hoisted>) -> Result<LogicalPlan> {
+fn computed(mut plan: LogicalPlan, hoisted: Vec<HoistedValue>) -> Result<LogicalPlan> {
     let mut waiting = vec![];
-    for Hoisted { column, mut value, skipped_if } in hoisted {
+    for HoistedValue { column, mut value, skipped_if } in hoisted {
         let Some(conditions) = skipped_if else { continue };
         if !conditions.is_empty() {
             let null = Box::new(Value::null(value.ty, value.field.clone())?.expr);
@@ -176,14 +176,14 @@ fn reads(expr: &Expr, test: &dyn Fn(&Column) -> bool) -> bool {
 }
 
 /// A walk over expressions that finds the conditions under which hoisted values are used.
-struct Uses {
-    hoisted: Vec<Hoisted>,
+struct UseFinder {
+    hoisted: Vec<HoistedValue>,
     /// The conditions under which the subexpression being visited is not evaluated.
     skipped_if: Vec<Expr>,
     label: String,
 }
 
-impl Uses {
+impl UseFinder {
     fn find_all(&mut self, exprs: &mut [Expr]) -> datafusion::common::Result<()> {
         let count = self.hoisted.len();
         exprs.iter_mut().try_for_each(|expr| self.find(expr))?;
@@ -263,7 +263,7 @@ impl Uses {
         if varies(condition) && self.hoisted.len() < 2 * HOISTED_MAX {
             let column = Column::new_unqualified(format!("{}#{}", self.label, self.hoisted.len()));
             let value = Value::boolean(std::mem::replace(condition, Expr::Column(column.clone())));
-            self.hoisted.push(Hoisted { column, value, skipped_if: Some(self.skipped_if.clone()) });
+            self.hoisted.push(HoistedValue { column, value, skipped_if: Some(self.skipped_if.clone()) });
         }
         Ok(condition.clone())
     }

@@ -49,7 +49,7 @@ pub(crate) struct Features {
     pub(crate) aggregates: bool,
 }
 
-pub(crate) struct Lowered {
+pub(crate) struct LoweredQuery {
     pub(crate) plan: LogicalPlan,
     /// The plan's schema with the metadata of the SQL types.
     pub(crate) schema: DFSchemaRef,
@@ -101,7 +101,7 @@ pub(super) struct Context {
     /// other two.
     tested: HashMap<Id, bool>,
     /// The hoisted values that the next node's input must compute; `None` where hoisting is not possible.
-    hoisted: Option<Vec<hoisting::Hoisted>>,
+    hoisted: Option<Vec<hoisting::HoistedValue>>,
     /// The columns of row handles that projections must pass on, for locking.
     handles: Vec<lock_rows::LockTarget>,
     features: Features,
@@ -115,7 +115,7 @@ impl Lowering<'_> {
         read: HashSet<Id>,
         relations: HashMap<Id, OpenRelation>,
         is_cursor: bool,
-    ) -> Result<Lowered> {
+    ) -> Result<LoweredQuery> {
         (self.context.read, self.context.relations) = (read, relations);
         self.context.is_bare_select =
             query.with.is_empty() && matches!(&query.body, tree::Body::Select(select) if select.from.is_empty() && select.filter.is_none());
@@ -125,6 +125,6 @@ impl Lowering<'_> {
             self.append(&mut list, value, &column.name);
         }
         let projection = self.projection(list)?;
-        Ok(Lowered { schema: projection.schema.clone(), plan: nodes::unless_identity(projection), features: self.context.features })
+        Ok(LoweredQuery { schema: projection.schema.clone(), plan: nodes::unless_identity(projection), features: self.context.features })
     }
 }

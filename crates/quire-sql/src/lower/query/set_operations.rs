@@ -14,7 +14,7 @@ use quire_table::execution::errors::datafusion_error;
 use super::nodes::{self, List, from_scaled_parts, scaled_parts};
 use super::select::labels;
 use super::{Handles, Rows};
-use crate::lower::numeric::Scaled;
+use crate::lower::numeric::ScaledNumerics;
 use crate::lower::{Lowering, Result, Value};
 
 /// The most constant rows of VALUES that stay expressions. More rows become a batch, because each optimizer rule would visit every value.
@@ -40,7 +40,7 @@ impl Lowering<'_> {
         for (at, column) in columns.iter().enumerate() {
             let converted = |value: &Value| if value.ty.is(column.ty) { Ok(value.clone()) } else { self.convert(value.clone(), column.ty) };
             let values = branches.iter().map(|branch| converted(&branch.values[at])).collect::<Result<Vec<_>>>()?;
-            let values = match Scaled::of(&values, column.ty) {
+            let values = match ScaledNumerics::of(&values, column.ty) {
                 Some(all) => {
                     all.decimals.iter().zip(&all.scales).map(|(decimal, scale)| all.chosen(decimal.clone(), scale.clone())).collect()
                 }

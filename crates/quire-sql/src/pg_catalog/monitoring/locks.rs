@@ -31,7 +31,7 @@ pub(crate) fn register(context: &SessionContext, client: &StorageClient) {
         [(BlockingQuestion::Blockers, 1), (BlockingQuestion::SnapshotBlockers, 1), (BlockingQuestion::IsBlockedBy, 2)]
     {
         let signature = Signature::any(arguments, Volatility::Volatile);
-        context.register_udf(ScalarUDF::from(Blocking { question, signature, client: client.clone() }));
+        context.register_udf(ScalarUDF::from(BlockingPidsFunction { question, signature, client: client.clone() }));
     }
 }
 
@@ -149,28 +149,28 @@ enum BlockingQuestion {
 }
 
 #[derive(Debug)]
-struct Blocking {
+struct BlockingPidsFunction {
     question: BlockingQuestion,
     signature: Signature,
     client: StorageClient,
 }
 
 /// Ignores the storage client, since a node has only one.
-impl PartialEq for Blocking {
-    fn eq(&self, other: &Blocking) -> bool {
+impl PartialEq for BlockingPidsFunction {
+    fn eq(&self, other: &BlockingPidsFunction) -> bool {
         self.question == other.question
     }
 }
 
-impl Eq for Blocking {}
+impl Eq for BlockingPidsFunction {}
 
-impl Hash for Blocking {
+impl Hash for BlockingPidsFunction {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.question.hash(state);
     }
 }
 
-impl ScalarUDFImpl for Blocking {
+impl ScalarUDFImpl for BlockingPidsFunction {
     fn name(&self) -> &str {
         match self.question {
             BlockingQuestion::Blockers => "pg_blocking_pids",

@@ -69,20 +69,20 @@ fn operator(node: &dyn UserDefinedLogicalNode, inputs: &[Arc<dyn ExecutionPlan>]
     let place = |column: &String| node.place_of(column).ok_or_else(|| DataFusionError::Internal(format!("LockRows has lost {column}")));
     let targets = node.targets.iter().map(|target| place(&target.column).map(|at| (at, target.locker.clone()))).collect::<Result<_>>()?;
     let counts = node.counts.iter().map(place).collect::<Result<_>>()?;
-    let locking = Locking { targets, counts, enough: node.enough, uncut: node.uncut.clone() };
+    let locking = LockSettings { targets, counts, enough: node.enough, uncut: node.uncut.clone() };
     Ok(Some(Arc::new(LockRowsExec::new(input.clone(), Arc::new(locking)))))
 }
 
 /// The settings of a [`LockRows`] node, with column names resolved to indices.
 #[derive(Debug)]
-struct Locking {
+struct LockSettings {
     targets: Vec<(usize, RowLocker)>,
     counts: Vec<usize>,
     enough: Option<usize>,
     uncut: Option<(usize, LogicalPlan)>,
 }
 
-impl Locking {
+impl LockSettings {
     /// Returns how many rows to lock: the sum of LIMIT and OFFSET. Computed counts are read from `rows`, which must not be empty.
     fn enough(&self, rows: &RecordBatch) -> usize {
         let count = |place: &usize| {
@@ -150,7 +150,7 @@ async fn lock_each(locker: &RowLocker, handles: &[RowHandle<'_>], places: Vec<us
 
 /// The state of one pass of the row-locking operator over its input.
 struct Pass {
-    locking: Arc<Locking>,
+    locking: Arc<LockSettings>,
     input: SendableRecordBatchStream,
     read: usize,
     given: usize,
@@ -158,7 +158,7 @@ struct Pass {
 }
 
 impl Pass {
-    fn new(locking: Arc<Locking>, input: SendableRecordBatchStream) -> Pass {
+    fn new(locking: Arc<LockSettings>, input: SendableRecordBatchStream) -> Pass {
         Pass { locking, input, read: 0, given: 0, has_enough: false }
     }
 
@@ -214,12 +214,12 @@ impl Pass {
 #[derive(Debug)]
 struct LockRowsExec {
     input: Arc<dyn ExecutionPlan>,
-    locking: Arc<Locking>,
+    locking: Arc<LockSettings>,
     properties: Arc<PlanProperties>,
 }
 
 impl LockRowsExec {
-    fn new(input: Arc<dyn ExecutionPlan>, locking: Arc<Locking>) -> LockRowsExec {
+    fn new(input: Arc<dyn ExecutionPlan>, locking: Arc<LockSettings>) -> LockRowsExec {
         let known = input.equivalence_properties().clone();
         let properties = PlanProperties::new(known, Partitioning::UnknownPartitioning(1), input.pipeline_behavior(), input.boundedness());
         LockRowsExec { input, locking, properties: Arc::new(properties) }

@@ -18,7 +18,7 @@ use quire_walk::PlanWalk;
 use crate::lower::kernels::IN_ORDER;
 use crate::lower::query::correlation::subquery_of;
 use crate::lower::query::lock_rows::locks_rows;
-use crate::planner::passes::sorted_rows::{Keyed, carried, passes_rows_on, sorted};
+use crate::planner::passes::sorted_rows::{PlanWithSortKeys, carried, passes_rows_on, sorted};
 use crate::planner::plan_cache::plan_tables::table_of;
 
 /// Adds an explicit ORDER BY to each order-sensitive aggregate whose input has an order.
@@ -102,7 +102,7 @@ fn scans_part_of_table(plan: &LogicalPlan) -> bool {
 }
 
 /// Numbers the rows of a node, unless they have passed a subquery. A subquery becomes a join, which may change their order.
-fn numbered_before_subqueries(node: &LogicalPlan) -> Result<Keyed> {
+fn numbered_before_subqueries(node: &LogicalPlan) -> Result<PlanWithSortKeys> {
     let mut below = node;
     // Below a limit, all rows of an endless recursion could be numbered.
     while passes_rows_on(below) && !matches!(below, LogicalPlan::Limit(_)) {

@@ -13,11 +13,11 @@ use quire_walk::Walk;
 const KEY: &str = "quire:sorted_by_";
 
 /// A plan and the keys that give the order of its rows; `None` if there are no such keys.
-pub(crate) type Keyed = Option<(LogicalPlan, Vec<SortKey>)>;
+pub(crate) type PlanWithSortKeys = Option<(LogicalPlan, Vec<SortKey>)>;
 
 /// If a plan passes on the rows of a sort, returns the plan with the sort's keys in terms of its output columns. A key that the plan does
 /// not output is added as a column.
-pub(crate) fn sorted(plan: &LogicalPlan, added: &mut usize) -> Result<Keyed> {
+pub(crate) fn sorted(plan: &LogicalPlan, added: &mut usize) -> Result<PlanWithSortKeys> {
     carried(plan, added, |node| match node {
         LogicalPlan::Sort(sort) if !sort.expr.iter().any(|key| key.expr.is_volatile()) => Ok(Some((node.clone(), sort.expr.clone()))),
         _ => Ok(None),
@@ -25,7 +25,11 @@ pub(crate) fn sorted(plan: &LogicalPlan, added: &mut usize) -> Result<Keyed> {
 }
 
 /// Carries keys up to the top of a plan, from the first node for which `keys_of` has some.
-pub(super) fn carried(plan: &LogicalPlan, added: &mut usize, keys_of: fn(&LogicalPlan) -> Result<Keyed>) -> Result<Keyed> {
+pub(super) fn carried(
+    plan: &LogicalPlan,
+    added: &mut usize,
+    keys_of: fn(&LogicalPlan) -> Result<PlanWithSortKeys>,
+) -> Result<PlanWithSortKeys> {
     if let Some(found) = keys_of(plan)? {
         return Ok(Some(found));
     }

@@ -139,7 +139,7 @@ impl Compiler<'_> {
     fn quantified(&mut self, comparison: Comparison, quantifier: Quantifier, [value, array]: &[Expr; 2], element: Type) -> Result<Node> {
         let (value, array, decisive) = (self.key(value, kind_of(comparison))?, self.node(array)?, quantifier == Quantifier::Any);
         let is_membership = comparison == if decisive { Comparison::EQUAL } else { Comparison::NOT_EQUAL };
-        let test = Quantified {
+        let test = QuantifiedComparison {
             comparison,
             decisive,
             element: self.held(element)?,
@@ -152,7 +152,7 @@ impl Compiler<'_> {
 }
 
 /// The evaluator of `x op ANY (array)` or `x op ALL (array)`.
-struct Quantified {
+struct QuantifiedComparison {
     comparison: Comparison,
     /// The result for a single element that decides the whole comparison: true for ANY, false for ALL.
     decisive: bool,
@@ -163,7 +163,7 @@ struct Quantified {
     members: Option<Mutex<(RowValue, HashSet<RowValue>)>>,
 }
 
-impl Quantified {
+impl QuantifiedComparison {
     fn truth(&self, key: &RowValue, array: &RowValue, cell: &ScopeCell) -> Result<Option<bool>> {
         match (array, &self.members) {
             (RowValue::Null, _) => Ok(None),

@@ -35,14 +35,14 @@ enum Source {
     Single,
     Elements,
     Integers,
-    Timestamps(Box<Stepping>),
+    Timestamps(Box<SeriesArithmetic>),
     /// Unpacks the set returned by a user-defined function, whose call is the only argument. The field describes the set.
     Members(FieldRef),
     Kernel(Box<Kernel>),
 }
 
 /// The arithmetic of a series of timestamps. The parameters of each node are a timestamp and the step.
-struct Stepping {
+struct SeriesArithmetic {
     next: Node,
     ascends: Node,
     descends: Node,
@@ -117,13 +117,13 @@ impl Compiler<'_> {
         }
     }
 
-    fn stepping(&mut self, ty: Type) -> Result<Stepping> {
+    fn stepping(&mut self, ty: Type) -> Result<SeriesArithmetic> {
         let mut with_step = |left: Expr, name: &str, result: Type| {
             let operator = builtins::operator(name, &[left.ty, Type::INTERVAL]).expect("intervals are added and compared");
             self.node(&Expr::new(ExprKind::Operator(operator, vec![left, Expr::new(ExprKind::Parameter(1), Type::INTERVAL)]), result))
         };
         let zero = Expr::new(ExprKind::Constant(Constant::Text("00:00:00".into())), Type::INTERVAL);
-        Ok(Stepping {
+        Ok(SeriesArithmetic {
             next: with_step(Expr::new(ExprKind::Parameter(0), ty), "+", ty)?,
             ascends: with_step(zero.clone(), "<", Type::BOOL)?,
             descends: with_step(zero, ">", Type::BOOL)?,
@@ -131,7 +131,7 @@ impl Compiler<'_> {
     }
 }
 
-impl Stepping {
+impl SeriesArithmetic {
     fn series(&self, bounds: &[RowValue], rows_max: usize, cell: &ScopeCell) -> Result<Option<Vec<RowValue>>> {
         if bounds.iter().any(RowValue::is_null) {
             return Ok(Some(vec![]));

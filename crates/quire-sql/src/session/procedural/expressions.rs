@@ -27,10 +27,10 @@ pub(super) struct Compilation {
     context: BindingContext,
     /// The start time of the transaction in which a literal such as `'today'` was evaluated.
     began: Option<i64>,
-    compiled: Option<Arc<Compiled>>,
+    compiled: Option<Arc<CompiledExpression>>,
 }
 
-pub(super) struct Compiled {
+pub(super) struct CompiledExpression {
     expr: RowExpr,
     /// The single column of the expression's result.
     columns: Columns,
@@ -38,8 +38,8 @@ pub(super) struct Compiled {
     appended: Option<(usize, RowExpr, SqlType)>,
 }
 
-impl Compiled {
-    fn of(cell: &ScopeCell, expr: &Expr, catalog: &Catalog) -> Result<Compiled, SqlError> {
+impl CompiledExpression {
+    fn of(cell: &ScopeCell, expr: &Expr, catalog: &Catalog) -> Result<CompiledExpression, SqlError> {
         let held = |expr: &Expr| expr.ty.sql_type(catalog).unwrap_or(SqlType::Text);
         let operands: &[Expr] = match &expr.kind {
             ExprKind::Operator(operator, operands) if operator.function.name == "array_append" => operands,
@@ -52,7 +52,7 @@ impl Compiled {
             }
             _ => None,
         };
-        Ok(Compiled {
+        Ok(CompiledExpression {
             expr: RowExpr::over(cell, expr, &[])?,
             columns: Arc::new([Column { name: "?column?".into(), ty: held(expr), collation: None }]),
             appended,
@@ -92,7 +92,7 @@ impl Compilation {
             statement.allows_bound(&findings)?;
         }
         let began = env.has_timed_literal().then(|| cell.moments.transaction());
-        Ok(Compilation { context, began, compiled: Some(Arc::new(Compiled::of(cell, expr, &env.catalog)?)) })
+        Ok(Compilation { context, began, compiled: Some(Arc::new(CompiledExpression::of(cell, expr, &env.catalog)?)) })
     }
 }
 
@@ -104,7 +104,7 @@ impl Variant {
         statement: &StatementContext,
         context: BindingContext,
         bind: Bind<'_>,
-    ) -> Result<Option<MappedMutexGuard<'_, Arc<Compiled>>>, SqlError> {
+    ) -> Result<Option<MappedMutexGuard<'_, Arc<CompiledExpression>>>, SqlError> {
         let mut known = self.compilation.lock();
         let holds =
             |known: &Compilation| known.context == context && known.began.is_none_or(|then| then == statement.cell.moments.transaction());
@@ -128,7 +128,7 @@ impl SessionHost<'_> {
     /// Returns a compiled PL/pgSQL expression, or `None` if it must run as a query. That includes compile errors: the query may get a newer
     /// snapshot, and reports the error if it persists.
     #[inline]
-    fn compiled<'v>(&mut self, text: &Text, variant: &'v Variant) -> Option<MappedMutexGuard<'v, Arc<Compiled>>> {
+    fn compiled<'v>(&mut self, text: &Text, variant: &'v Variant) -> Option<MappedMutexGuard<'v, Arc<CompiledExpression>>> {
         let (query, context) = (text.expression()?, self.context().ok()?);
         variant.compiled(&self.session.statement, context, &mut |binder| binder.statement(query)).ok()?
     }
@@ -154,7 +154,7 @@ impl SessionHost<'_> {
 
     /// Returns the compiled form of an expression that calls user-defined functions or `nextval`, if it can run on the transaction's
     /// current read view.
-    pub(super) fn callable(&mut self, text: &Text, variant: &Variant) -> Option<Arc<Compiled>> {
+    pub(super) fn callable(&mut self, text: &Text, variant: &Variant) -> Option<Arc<CompiledExpression>> {
         // An expression that has needed a query once is not bound a second time for each new context.
         let may_compile = text.expression().is_some() && variant.compilation.lock().as_ref().is_none_or(|known| known.compiled.is_some());
         let has_view = matches!(&self.session.block, Block::Open(transaction) if transaction.is_within_statement);
@@ -167,7 +167,7 @@ impl SessionHost<'_> {
 
     /// Evaluates a compiled expression that calls user-defined functions or `nextval`, over the loaded parameters. An error fails the
     /// transaction, as a statement's error does.
-    pub(super) async fn called(&mut self, compiled: &Compiled) -> Result<Outcome, SqlError> {
+    pub(super) async fn called(&mut self, compiled: &CompiledExpression) -> Result<Outcome, SqlError> {
         self.context = None;
         let Block::Open(mut transaction) = std::mem::replace(&mut self.session.block, Block::Failed) else {
             return Err(SqlError::aborted_block());

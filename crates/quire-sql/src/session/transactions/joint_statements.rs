@@ -19,7 +19,7 @@ use crate::session::executable::Executable;
 use crate::session::prepared::Job;
 use crate::session::transactions::attempts::wanted_ahead;
 use crate::session::transactions::commit::send;
-use crate::transaction::joint::{Guest, Host, Part, SharedOutcome, WAIT_MAX};
+use crate::transaction::joint::{Host, Part, SharedOutcome, WAIT_MAX, WaitingStatement};
 use crate::transaction::state::Transaction;
 
 /// The time limit for all guest statements of a joint transaction together, because a cancel cannot undo what has already run.
@@ -85,7 +85,7 @@ impl Session {
         if_committed(verdict, response).await
     }
 
-    async fn as_guest(&mut self, guest: Guest, job: Job<'_>) -> Result<Option<Response>, SqlError> {
+    async fn as_guest(&mut self, guest: WaitingStatement, job: Job<'_>) -> Result<Option<Response>, SqlError> {
         metrics::counter!("quire_sql_turns_waited_total").increment(1);
         let waiting = self.listed.shared().waits_for(Wait::Row);
         let Some(mut offer) = guest.offer().await else { return Ok(None) };

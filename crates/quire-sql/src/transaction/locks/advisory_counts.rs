@@ -19,7 +19,7 @@ pub(crate) enum Level {
 
 /// Records when and where a transaction-level advisory lock was taken.
 #[derive(Debug)]
-struct Taken {
+struct Acquisition {
     /// The number of transaction-level advisory locks that the session had taken before this one.
     number: usize,
     /// The depth in function calls of the outermost statement that has taken the lock.
@@ -31,7 +31,7 @@ struct Taken {
 pub(crate) struct Counts {
     /// The hold count of each session-level advisory lock. A count of 0 means that only an undone attempt has taken the lock.
     session: BTreeMap<AdvisoryLock, u64>,
-    transaction: BTreeMap<AdvisoryLock, Taken>,
+    transaction: BTreeMap<AdvisoryLock, Acquisition>,
     next_number: usize,
     /// Each change that the current statement made to a session-level lock's count, with the previous count.
     journal: Vec<(AdvisoryLock, u64)>,
@@ -74,7 +74,7 @@ impl Counts {
                 *count += 1;
             }
             Level::Transaction => {
-                let taken = self.transaction.entry(lock).or_insert(Taken { number: self.next_number, depth });
+                let taken = self.transaction.entry(lock).or_insert(Acquisition { number: self.next_number, depth });
                 taken.depth = taken.depth.min(depth);
                 self.next_number += 1;
             }

@@ -33,7 +33,7 @@ pub(crate) struct KeyValues<'a> {
 }
 
 /// A key lock that the leader has skipped because of a conflicting bitmap lock, with its key and value.
-struct Skipped<'a> {
+struct SkippedKeyLock<'a> {
     lock: WantedLock,
     key: &'a UniqueKey,
     value: RecordBatch,
@@ -81,7 +81,7 @@ impl Scope {
         if !skipped.is_empty() {
             let skipped = skipped.into_iter().map(|place| {
                 let (keys, row) = origins[place];
-                Skipped { lock: wanted[place], key: keys.key, value: keys.values.slice(row, 1) }
+                SkippedKeyLock { lock: wanted[place], key: keys.key, value: keys.values.slice(row, 1) }
             });
             Box::pin(self.lock_with_rows(table, skipped.collect(), source)).await?;
         }
@@ -90,7 +90,7 @@ impl Scope {
 
     /// Requests skipped key locks together with their row ids. Repeats if a row has got a new id meanwhile, because the next bitmap may
     /// contain that id.
-    async fn lock_with_rows(&self, table: &Arc<TableDef>, mut left: Vec<Skipped<'_>>, source: &PageColumns) -> Result<(), SqlError> {
+    async fn lock_with_rows(&self, table: &Arc<TableDef>, mut left: Vec<SkippedKeyLock<'_>>, source: &PageColumns) -> Result<(), SqlError> {
         for (skipped, row) in self.rows_of(table, &left, source).await?.into_iter().enumerate() {
             left[skipped].lock.row = row;
         }
@@ -104,11 +104,16 @@ impl Scope {
     }
 
     /// Returns, for each key value, the id of the newest committed row that has the value.
-    async fn rows_of(&self, table: &Arc<TableDef>, values: &[Skipped<'_>], source: &PageColumns) -> Result<Vec<Option<RowId>>, SqlError> {
+    async fn rows_of(
+        &self,
+        table: &Arc<TableDef>,
+        values: &[SkippedKeyLock<'_>],
+        source: &PageColumns,
+    ) -> Result<Vec<Option<RowId>>, SqlError> {
         let view = self.newest_view([table.id])?;
         let committed = source.rows(&view, Permit::for_constraint(table)).await.map_err(scan_error)?;
         let mut rows = vec![];
-        for Skipped { key, value, .. } in values {
+        for SkippedKeyLock { key, value, .. } in values {
             rows.push(key.row_with(table, value, (&committed, view.lsn), source).await?);
         }
         Ok(rows)

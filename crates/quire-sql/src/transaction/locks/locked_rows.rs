@@ -25,7 +25,7 @@ pub(crate) struct LockedRows {
 }
 
 /// A group of rows of one table that were locked together.
-pub(crate) struct Locked<'a> {
+pub(crate) struct LockedRowGroup<'a> {
     /// The committed definition of the locked rows' table.
     pub(crate) table: &'a TableDef,
     pub(crate) rows: &'a [RowId],
@@ -47,7 +47,7 @@ impl LockedRows {
 
     /// Records newly locked rows. Returns whether an earlier lock now has this lock's later LSN, in which case the log cannot tell if the
     /// earlier lock was lost in between.
-    pub(crate) fn add(&mut self, Locked { table, rows, mode, is_set, mark, found_at, locked_at }: Locked<'_>) -> bool {
+    pub(crate) fn add(&mut self, LockedRowGroup { table, rows, mode, is_set, mark, found_at, locked_at }: LockedRowGroup<'_>) -> bool {
         let (id, is_shared) = (table.id, matches!(mode, LockMode::ForKeyShare | LockMode::ForShare));
         self.oldest = Some(self.oldest.map_or(found_at, |oldest| oldest.min(found_at)));
         let mut has_moved = !is_shared && self.upgrade(id, rows, locked_at);

@@ -54,7 +54,7 @@ pub(crate) struct PostponedRequest {
 
 /// The locks that the current statement has postponed, and what is needed to validate them or to run the statement again.
 #[derive(Default)]
-pub(crate) struct Postponed {
+pub(crate) struct PostponedLocks {
     /// The lock mark at the start of the statement. Set only while the statement may postpone locks.
     pub(crate) allowed_at: Option<u64>,
     /// Whether a postponed lock was contended, so that the statement must run again.
@@ -79,7 +79,7 @@ pub(crate) struct Postponed {
     pub(crate) sequences_before: Option<SequencesState>,
 }
 
-impl Postponed {
+impl PostponedLocks {
     pub(crate) fn has_room(&self) -> bool {
         self.allowed_at.is_some() && self.unasked() < UNASKED_MAX
     }
@@ -125,7 +125,7 @@ impl Postponed {
 
     /// Resets the postponed locks at the end of a statement's first run, and returns the mark of the locks taken out of order.
     pub(super) fn end_run(&mut self, runs_again: bool) -> Option<u64> {
-        let Postponed { first_mark, drawn, .. } = std::mem::take(self);
+        let PostponedLocks { first_mark, drawn, .. } = std::mem::take(self);
         if runs_again {
             self.redrawn = drawn;
         }
@@ -187,8 +187,8 @@ impl Postponed {
     }
 
     /// Returns the state of postponed locks that remains after the statement's locks are released.
-    pub(super) fn after_end(&self) -> Postponed {
-        Postponed { has_failed: self.has_failed, sequences_before: self.sequences_before.clone(), ..Postponed::default() }
+    pub(super) fn after_end(&self) -> PostponedLocks {
+        PostponedLocks { has_failed: self.has_failed, sequences_before: self.sequences_before.clone(), ..PostponedLocks::default() }
     }
 }
 
@@ -230,7 +230,7 @@ mod tests {
 
     #[test]
     fn each_lock_is_asked_for_once_unless_it_is_rolled_back() {
-        let mut postponed = Postponed { allowed_at: Some(1), ..Postponed::default() };
+        let mut postponed = PostponedLocks { allowed_at: Some(1), ..PostponedLocks::default() };
         [lock(1, 2), lock(1, 3), lock(2, 3)].into_iter().for_each(|lock| postponed.add(lock));
         assert_eq!(postponed.next_request().kept.len(), 2);
         postponed.forget_since(3);

@@ -25,7 +25,7 @@ use smallvec::SmallVec;
 use crate::SqlError;
 use crate::base::row_value::RowValue;
 use crate::transaction::locks::key_locks::{KEY_LOCKS_MAX, key_names};
-use crate::transaction::locks::locked_rows::Locked;
+use crate::transaction::locks::locked_rows::LockedRowGroup;
 use crate::transaction::locks::transaction_locks::Locks;
 use crate::transaction::row_keys::RowKey;
 use crate::transaction::scope::Scope;
@@ -300,7 +300,11 @@ impl Scope {
         let found_at = self.view.lsn;
         let locked_at = self.locks.newest(found_at).map_or(found_at, |newest| newest.lsn);
         let Some(table) = self.view.catalog.tables.get(&table) else { return };
-        if self.locks.state().is_some_and(|mut state| state.rows.add(Locked { table, rows, mode, is_set, mark, found_at, locked_at })) {
+        if self
+            .locks
+            .state()
+            .is_some_and(|mut state| state.rows.add(LockedRowGroup { table, rows, mode, is_set, mark, found_at, locked_at }))
+        {
             self.locks.need_at_commit();
         }
     }

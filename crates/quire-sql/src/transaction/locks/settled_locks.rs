@@ -9,7 +9,7 @@ use quire_table::page_reader::PageColumns;
 use quire_types::{LockMode, TableId};
 
 use crate::SqlError;
-use crate::transaction::locks::postponed_locks::{BackOff, Postponed, PostponedLock, rerun_error};
+use crate::transaction::locks::postponed_locks::{BackOff, PostponedLock, PostponedLocks, rerun_error};
 use crate::transaction::locks::row_locks::{FoundKeys, FoundRows};
 use crate::transaction::locks::transaction_locks::Locks;
 use crate::transaction::row_keys::{KeyValue, has_same_rows};
@@ -20,7 +20,7 @@ impl Locks {
     pub(crate) fn allow_postponing(&self) {
         let allowed_at = self.back_off().is_some_and(BackOff::allows).then(|| self.mark());
         if let Some(mut state) = self.state() {
-            state.postponed = Postponed::default();
+            state.postponed = PostponedLocks::default();
             state.postponed.allowed_at = allowed_at;
         }
     }

@@ -24,7 +24,7 @@ use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::transaction::locks::drawn_keys::DrawnKeys;
 use crate::transaction::locks::locked_rows::LockedRows;
-use crate::transaction::locks::postponed_locks::{BackOff, Postponed, PostponedRequest, rerun_error};
+use crate::transaction::locks::postponed_locks::{BackOff, PostponedLocks, PostponedRequest, rerun_error};
 use crate::transaction::referenced_keys::{ForeignKey, ReferencedKeys};
 use crate::transaction::row_keys::KeyParts;
 
@@ -119,7 +119,7 @@ pub(crate) struct State {
     /// Whether statements skip key locks, because the leader takes them at commit or the keys are being rechecked.
     pub(crate) skips_key_locks: bool,
     pub(crate) rows: LockedRows,
-    pub(crate) postponed: Postponed,
+    pub(crate) postponed: PostponedLocks,
     pub(crate) drawn_keys: DrawnKeys,
     referenced: ReferencedKeys,
     /// Whether the transaction must still hold its locks in order to commit.
