@@ -176,14 +176,14 @@ fn with_pins(plan: &Plan, is_ordered: bool) -> Result<Plan> {
 
 /// Returns the plan behind an operator that was needed only for cutting stages. Within a stage a broadcast has one reader, and would buffer
 /// its rows in vain.
-pub(crate) fn stands_for(operator: &Plan) -> Option<&Plan> {
+pub(crate) fn unwrap_cut_operator(operator: &Plan) -> Option<&Plan> {
     let is_passed = operator.is::<OrderedUnionExec>() || operator.is::<BroadcastExec>();
     operator.downcast_ref::<PartialJoinExec>().map(|partial| &partial.0).or_else(|| is_passed.then(|| operator.children()[0]))
 }
 
 /// Removes from a stage's plan the operators that were needed only for cutting stages.
 pub(crate) fn as_it_runs(plan: Plan) -> Result<Plan> {
-    Ok(plan.transform_up(|operator| Ok(stands_for(&operator).cloned().map_or(Transformed::no(operator), Transformed::yes)))?.data)
+    Ok(plan.transform_up(|operator| Ok(unwrap_cut_operator(&operator).cloned().map_or(Transformed::no(operator), Transformed::yes)))?.data)
 }
 
 /// A pass-through operator above an ordered UNION ALL. It is not on the allow-list, so its stage stays on the coordinator.

@@ -16,7 +16,7 @@ use datafusion_distributed::{DistributedExec, DistributedLeafExec, NetworkBounda
 use serde::Serialize;
 
 use crate::coordinator::{CoordinatorExec, Query};
-use crate::cut::stands_for;
+use crate::cut::unwrap_cut_operator;
 use crate::task::{OperatorReport, Report, kind};
 use crate::work::without_head;
 use crate::{Arc, Expr, Plan};
@@ -59,7 +59,7 @@ impl<'a> PlanAnnotator<'a> {
     /// Attaches the tasks' summed metrics to an operator and its inputs. The per-execution rules add and wrap operators, but those of one
     /// kind keep their order.
     fn operator(&self, plan: &Plan, unmatched: &mut UnmatchedReports<'a>) -> Result<Plan> {
-        if let Some(inner) = stands_for(plan).or_else(|| plan.is::<DistributedExec>().then(|| plan.children()[0])) {
+        if let Some(inner) = unwrap_cut_operator(plan).or_else(|| plan.is::<DistributedExec>().then(|| plan.children()[0])) {
             return self.operator(inner, unmatched);
         }
         if let Some(boundary) = plan.as_network_boundary() {

@@ -436,7 +436,7 @@ fn certify_trigger_change(catalog: &Catalog, change: &TriggerChange) -> Option<S
 /// concurrent changes cannot overwrite each other.
 fn certify_access_change(catalog: &Catalog, change: &AccessChange) -> Option<String> {
     let access = &catalog.access;
-    if !access.is_as_it_was(change) {
+    if !access.is_old_value_current(change) {
         return Some("roles or rights were changed by another transaction".to_string());
     }
     let is_role = |id: &RoleId| access.roles.contains_key(id);

@@ -36,7 +36,7 @@ impl OptimizerRule for PushedConditions {
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
         let filter = match plan {
             LogicalPlan::Filter(filter) => filter,
-            LogicalPlan::Join(join) => return apart(join, is_of_pairs, |plan| self.0.rewrite(plan, config)),
+            LogicalPlan::Join(join) => return without_conjuncts(join, is_of_pairs, |plan| self.0.rewrite(plan, config)),
             other => return self.0.rewrite(other, config),
         };
         let (mut filter, is_merged) = merged(filter);
@@ -120,7 +120,7 @@ fn is_of_pairs(part: &Expr) -> bool {
 }
 
 /// Applies `treat` to a join with the conjuncts that match `is_apart` removed, and adds them back afterwards.
-pub(crate) fn apart(
+pub(crate) fn without_conjuncts(
     mut join: Join,
     is_apart: fn(&Expr) -> bool,
     treat: impl FnOnce(LogicalPlan) -> Result<Transformed<LogicalPlan>>,

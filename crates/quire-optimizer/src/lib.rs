@@ -43,7 +43,7 @@ mod held_back;
 pub use held_back::{checked_operands, may_fail};
 
 mod nested_choices;
-pub use nested_choices::{in_turn, is_deep_choice, sealed, value_in_turn, with_sealed_choices};
+pub use nested_choices::{is_deep_choice, sealed, short_circuit_expr, short_circuit_plan, with_sealed_choices};
 
 mod enclosed;
 pub use enclosed::{enclosed_operands, is_enclosed, is_or_encloses};

@@ -191,13 +191,13 @@ fn as_enclosed(choice: Expr, schema: &DFSchema) -> Result<Expr> {
 }
 
 /// Prepares an optimized plan for the physical planner: AND, OR and `coalesce` short-circuit where needed, and no CASE is deeply nested.
-pub fn in_turn(plan: LogicalPlan) -> Result<LogicalPlan> {
+pub fn short_circuit_plan(plan: LogicalPlan) -> Result<LogicalPlan> {
     let plan = all_changed(plan, &is_sealed, &unsealed).and_then(crate::held_back::chains_in_turn)?;
     all_changed(plan, &needs_enclosing, &as_enclosed)
 }
 
-/// Prepares a single expression over `schema` for the physical planner, as [`in_turn`] does for a plan.
-pub fn value_in_turn(expr: Expr, schema: &DFSchema) -> Result<Expr> {
+/// Prepares a single expression over `schema` for the physical planner, as [`short_circuit_plan`] does for a plan.
+pub fn short_circuit_expr(expr: Expr, schema: &DFSchema) -> Result<Expr> {
     let expr = crate::held_back::chain_in_turn(changed(expr, schema, &is_sealed, &unsealed)?.data)?;
     Ok(changed(expr, schema, &needs_enclosing, &as_enclosed)?.data)
 }

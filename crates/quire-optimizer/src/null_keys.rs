@@ -13,7 +13,7 @@ use datafusion::optimizer::extract_equijoin_predicate::ExtractEquijoinPredicate;
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerContext, OptimizerRule};
 use quire_walk::Walk;
 
-use crate::conditions::apart;
+use crate::conditions::without_conjuncts;
 use crate::rule::{contains, everywhere};
 use crate::volatile_expressions::varies;
 
@@ -34,7 +34,7 @@ impl OptimizerRule for OrdinaryKeys {
         match plan {
             LogicalPlan::Join(join) if join.null_equality == NullEquality::NullEqualsNull => Ok(Transformed::no(LogicalPlan::Join(join))),
             // A volatile condition is evaluated for each pair, so it cannot be a key.
-            LogicalPlan::Join(join) => apart(join, varies, |plan| self.with_keys(plan, config)),
+            LogicalPlan::Join(join) => without_conjuncts(join, varies, |plan| self.with_keys(plan, config)),
             other => self.0.rewrite(other, config),
         }
     }

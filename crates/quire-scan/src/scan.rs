@@ -401,7 +401,7 @@ impl Reader {
                 return Ok(None);
             }
             if let Some(pending) = self.pending.pop_front() {
-                self.give_batch(pending)?;
+                self.emit_batch(pending)?;
                 continue;
             }
             if self.taken.is_empty() {
@@ -489,7 +489,7 @@ impl Reader {
             && !scan.expects_few_rows(segment, row_group)?
             && let Some(found) = scan.pushed_rows(&Morsel::RowGroup { segment: segment.clone(), row_group, first_row, part }).await
         {
-            return Box::pin(self.give_pushed((segment, row_group, first_row), found)).await;
+            return Box::pin(self.emit_pushed((segment, row_group, first_row), found)).await;
         }
         let mut columns = HashMap::with_capacity(scan.filter_columns.len() + scan.payload_columns.len());
         let wanted = scan.positions(segment, row_group, part, &mut columns).await?;
@@ -499,7 +499,7 @@ impl Reader {
         if let Some(mut positions) = scan.find_by_index(segment, row_group, &mut columns).await? {
             positions.retain(|position| wanted.contains(&(*position as usize)));
             let chosen = self.choose(segment, (row_group, first_row), positions, &mut columns).await?;
-            return self.give_chosen(segment, row_group, chosen, part.is_first(), &mut columns).await;
+            return self.emit_chosen(segment, row_group, chosen, part.is_first(), &mut columns).await;
         }
         if let Some(first) = &scan.spec.first
             && Box::pin(self.first_rows(first, segment, (row_group, first_row), &mut columns)).await?
@@ -526,7 +526,7 @@ impl Reader {
         if scan.pushed.is_some()
             && let Some(found) = Box::pin(scan.late_rows(segment, row_group, &mut survivors)).await
         {
-            return Box::pin(self.give_late((segment, row_group, first_row), found, &mut columns)).await;
+            return Box::pin(self.emit_late((segment, row_group, first_row), found, &mut columns)).await;
         }
         scan.read_results(segment, row_group, left, &mut columns).await?;
         scan.counters.touched(scan.payload_columns.iter().filter_map(|index| columns.get(index)), left, rows);

@@ -366,7 +366,7 @@ impl Settings {
     }
 
     /// Whether `client_min_messages` lets a message of this severity reach the client.
-    pub fn tells(&self, severity: &str) -> bool {
+    pub fn is_sent_to_client(&self, severity: &str) -> bool {
         const LEVELS: [&str; 4] = ["log", "notice", "warning", "error"];
         let rank = |level: &str| LEVELS.iter().position(|l| *l == level).unwrap_or(0);
         let least = self.get("client_min_messages").unwrap_or_default();
@@ -536,7 +536,7 @@ impl Settings {
 
     /// Queues a notice for the client, unless it is already queued: a statement may run again.
     pub fn queue_notice(&mut self, notice: Notice) {
-        if self.tells(notice.severity) && self.notices.iter().all(|told| told.message != notice.message) {
+        if self.is_sent_to_client(notice.severity) && self.notices.iter().all(|told| told.message != notice.message) {
             self.notices.push(notice);
         }
     }
@@ -554,7 +554,7 @@ impl Settings {
 
     /// Queues a warning for the client, unless `client_min_messages` suppresses it.
     pub fn warn(&mut self, message: String) {
-        if self.tells("WARNING") {
+        if self.is_sent_to_client("WARNING") {
             self.notices.push(Notice { severity: "WARNING", code: sqlstate::WARNING, message, detail: None, hint: None });
         }
     }

@@ -208,7 +208,7 @@ impl Publisher {
         for def in round.catalog.tables.values() {
             database.tables.entry(def.id).or_insert_with(|| Table::new(def.id));
         }
-        if !has_lost_table && database.tables.values().all(|table| table.is_as_in(round)) {
+        if !has_lost_table && database.tables.values().all(|table| table.is_unchanged_in(round)) {
             return database.tables.values_mut().for_each(|table| table.right_at = Some(round.view.lsn));
         }
         let work: Vec<_> = database.tables.values_mut().map(|table| table.publish(round).boxed()).collect();

@@ -21,7 +21,7 @@ pub struct DocumentParts;
 
 impl PhysicalOptimizerRule for DocumentParts {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
-        if !plan.exists(|node| Ok(node.downcast_ref::<ScanExec>().is_some_and(ScanExec::gives_documents)))? {
+        if !plan.exists(|node| Ok(node.downcast_ref::<ScanExec>().is_some_and(ScanExec::returns_documents)))? {
             return Ok(plan);
         }
         let changed = plan.transform_up(|node| {

@@ -222,7 +222,7 @@ impl ScanExec {
     }
 
     /// Whether the scan returns a document column, whose parts may be cached separately.
-    pub(crate) fn gives_documents(&self) -> bool {
+    pub(crate) fn returns_documents(&self) -> bool {
         let column = |position: &usize| self.spec.table.columns.get(*position);
         self.spec.projection.iter().filter_map(column).any(|column| column.ty.is_document())
     }

@@ -79,7 +79,7 @@ impl TableDef {
     }
 
     /// Whether the table is not partitioned and has no children, so that a scan reads only its own rows.
-    pub fn stands_alone(&self) -> bool {
+    pub fn has_only_own_rows(&self) -> bool {
         self.inheritance.children.is_empty() && !self.is_partitioned()
     }
 }

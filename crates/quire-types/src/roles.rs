@@ -252,7 +252,7 @@ impl Access {
     }
 
     /// Whether the old value recorded in an access change is still current.
-    pub fn is_as_it_was(&self, change: &AccessChange) -> bool {
+    pub fn is_old_value_current(&self, change: &AccessChange) -> bool {
         match change {
             AccessChange::Role { was, now } => {
                 let id = was.as_ref().or(now.as_ref()).map(|role| role.id);

@@ -432,13 +432,14 @@ impl SqlType {
     }
 
     /// Whether the type is represented as Arrow text but has operators of its own.
-    pub fn goes_by_note(self) -> bool {
+    pub fn is_text_with_own_operators(self) -> bool {
         self.is_document() || self == SqlType::Citext
     }
 
     /// Whether an array of this type looks like an array of text or bigint in Arrow, so that field metadata must name the element type.
     pub fn is_noted_in_arrays(self) -> bool {
-        self.goes_by_note() || matches!(self, SqlType::Uuid | SqlType::Enum(_) | SqlType::Composite(_) | SqlType::Oid | SqlType::Reg(_))
+        self.is_text_with_own_operators()
+            || matches!(self, SqlType::Uuid | SqlType::Enum(_) | SqlType::Composite(_) | SqlType::Oid | SqlType::Reg(_))
     }
 
     /// Whether the type is a character type that accepts any text as input, possibly after truncation or padding.

@@ -126,7 +126,7 @@ fn check_returned_columns(change: &Change) -> Result<()> {
     let mut unknown = vec![Ctid, Xmin, Cmin, Cmax];
     match table.def.is_partitioned() {
         true => unknown.extend(is_insert.then_some(Xmax)),
-        false => unknown.extend((!is_insert && !table.only && !table.def.stands_alone()).then_some(TableOid)),
+        false => unknown.extend((!is_insert && !table.only && !table.def.has_only_own_rows()).then_some(TableOid)),
     }
     match hidden_column_in(&returning.values, &change.target, &unknown) {
         Some(_) => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "cannot retrieve a system column in this context")),

@@ -242,7 +242,7 @@ impl Reader {
 
     /// Reads the remaining columns of the candidates that satisfy the predicates, and outputs them. Row group counters are updated only if
     /// `is_first_part`.
-    pub(super) async fn give_chosen(
+    pub(super) async fn emit_chosen(
         &mut self,
         segment: &Arc<SegmentMeta>,
         row_group: usize,

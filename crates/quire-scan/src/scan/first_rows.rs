@@ -171,7 +171,7 @@ impl Reader {
                 }
             }
             scan.index_used.get_or_init(|| first.index.clone());
-            self.give_chosen(segment, row_group, chosen, true, columns).await?;
+            self.emit_chosen(segment, row_group, chosen, true, columns).await?;
             return Ok(true);
         }
         Ok(false)

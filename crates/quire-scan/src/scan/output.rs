@@ -45,7 +45,7 @@ impl Reader {
     }
 
     /// Outputs the next batch of the pending rows. They are divided evenly, so that the last batch is not small.
-    pub(super) fn give_batch(&mut self, mut pending: PendingRows) -> Result<(), ScanError> {
+    pub(super) fn emit_batch(&mut self, mut pending: PendingRows) -> Result<(), ScanError> {
         let batch_rows = self.scan.spec.batch_rows;
         let rows = pending.rest.len().div_ceil(pending.rest.len().div_ceil(batch_rows));
         let is_small = rows < batch_rows / SMALL_BATCH_DIVISOR && !self.scan.spec.projection.is_empty();

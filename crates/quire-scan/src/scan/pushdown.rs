@@ -207,7 +207,7 @@ impl Scan {
 
 impl Reader {
     /// Outputs those rows returned by storage that are not deleted and satisfy all predicates.
-    pub(super) async fn give_pushed(&mut self, place: (&Arc<SegmentMeta>, usize, u64), mut found: StorageRows) -> Result<(), ScanError> {
+    pub(super) async fn emit_pushed(&mut self, place: (&Arc<SegmentMeta>, usize, u64), mut found: StorageRows) -> Result<(), ScanError> {
         let (scan, mut survivors) = (self.scan.clone(), Survivors::default());
         if !found.0.is_empty() {
             let wanted = [scan.filter_columns.as_slice(), &scan.payload_columns].concat();
@@ -225,7 +225,7 @@ impl Reader {
     }
 
     /// Completes and outputs the rows fetched by [`Scan::late_rows`].
-    pub(super) async fn give_late(
+    pub(super) async fn emit_late(
         &mut self,
         place: (&Arc<SegmentMeta>, usize, u64),
         mut found: StorageRows,

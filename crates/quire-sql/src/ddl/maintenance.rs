@@ -138,7 +138,7 @@ async fn lock_for_vacuum(
         }
         locked => locked?,
     }
-    if vacuum.analyzes && !table.stands_alone() {
+    if vacuum.analyzes && !table.has_only_own_rows() {
         // ANALYZE reads the tables below, and waits for them also with SKIP_LOCKED.
         for below in scope.catalog.descendants(table) {
             lock_in_turn(cx, scope, &below, LockMode::AccessShare, IfLocked::Wait).await?;

@@ -14,7 +14,7 @@ use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
 use quire_binder::Result;
 use quire_binder::tree::{self};
-use quire_optimizer::{simplified, value_in_turn};
+use quire_optimizer::{short_circuit_expr, simplified};
 use quire_table::execution::errors::datafusion_error;
 
 use crate::lower::Lowering;
@@ -77,7 +77,7 @@ pub(super) fn unsimplified(state: &SessionState, expr: Expr, schema: Schema) -> 
 fn planned(state: &SessionState, expr: Expr, schema: &DFSchema) -> datafusion::common::Result<Arc<dyn PhysicalExpr>> {
     let mut properties = state.execution_props().clone();
     properties.config_options = Some(state.config_options().clone());
-    create_physical_expr(&value_in_turn(expr, schema)?, schema, &properties, &PhysicalPlanningContext::default())
+    create_physical_expr(&short_circuit_expr(expr, schema)?, schema, &properties, &PhysicalPlanningContext::default())
 }
 
 impl Lowering<'_> {

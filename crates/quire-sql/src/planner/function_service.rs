@@ -172,7 +172,7 @@ impl StatementContext {
         transaction: &mut Transaction,
     ) -> Result<SendableRecordBatchStream, SqlError> {
         let schema = rows.schema();
-        let mut rows = query::apart(rows);
+        let mut rows = query::drive_on_workers(rows);
         let mut made: Vec<RecordBatch> = vec![];
         loop {
             let next = match select(pin!(served.calls.recv()), rows.next()).await {

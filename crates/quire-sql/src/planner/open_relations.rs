@@ -77,7 +77,7 @@ async fn with_descendants(cell: &ScopeCell, table: &Table, row_ids: RowIds) -> R
     // Only the rows to change are found in the scope's newer view.
     let keeps_snapshot = purpose == Purpose::Find && row_ids != RowIds::Changed && cell.with(|scope| scope.target_view.is_some());
     let mut providers: Providers = vec![];
-    let parts = if table.only || def.stands_alone() { vec![def.clone()] } else { catalog.with_rows(def) };
+    let parts = if table.only || def.has_only_own_rows() { vec![def.clone()] } else { catalog.with_rows(def) };
     for part in &parts {
         let rows =
             if keeps_snapshot { cell.table_as(part.as_ref().clone()).await.map(Some) } else { cell.new_table(part.id, purpose).await };

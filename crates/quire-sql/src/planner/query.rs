@@ -115,7 +115,7 @@ pub(crate) async fn start(
     query: &Query,
 ) -> Result<(Arc<dyn ExecutionPlan>, SendableRecordBatchStream), SqlError> {
     let (physical, stream) = start_result(context, query).await?;
-    Ok((physical, apart(with_metadata(stream, query))))
+    Ok((physical, drive_on_workers(with_metadata(stream, query))))
 }
 
 /// Optimizes and starts a plan whose rows are a statement's result.
@@ -138,7 +138,7 @@ pub(super) fn physical(
 }
 
 /// Drives a stream on the worker threads, so that a session can stop without waiting for the next batch.
-pub(crate) fn apart(stream: SendableRecordBatchStream) -> SendableRecordBatchStream {
+pub(crate) fn drive_on_workers(stream: SendableRecordBatchStream) -> SendableRecordBatchStream {
     Box::pin(RecordBatchStreamAdapter::new(stream.schema(), threads::stream_on_workers("query", stream)))
 }
 

@@ -87,14 +87,14 @@ impl StatementContext {
     }
 
     pub(crate) fn notice(&mut self, severity: &'static str, code: &'static str, message: impl Into<String>) {
-        if !self.settings.lock().tells(severity) {
+        if !self.settings.lock().is_sent_to_client(severity) {
             return;
         }
         self.notices.push(Notice { severity, code, message: message.into(), detail: None, hint: None });
     }
 
     pub(crate) fn notice_with_detail(&mut self, severity: &'static str, code: &'static str, message: String, detail: String) {
-        if self.settings.lock().tells(severity) {
+        if self.settings.lock().is_sent_to_client(severity) {
             self.notices.push(Notice { severity, code, message, detail: Some(detail), hint: None });
         }
     }

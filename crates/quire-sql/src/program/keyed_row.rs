@@ -43,7 +43,7 @@ impl KeyedRow {
             plan = &plan.inputs[0];
         };
         let path = scan.source.path.as_ref().filter(|path| path.keys.iter().all(|key| key.column.is_some()))?;
-        if !plan.estimate.is_single || !table.stands_alone() || Some(path.ordinal) != row_key(table) {
+        if !plan.estimate.is_single || !table.has_only_own_rows() || Some(path.ordinal) != row_key(table) {
             return None;
         }
         // The key is computed before the statement begins, perhaps on a thread that serves clients.

@@ -86,7 +86,7 @@ pub(super) async fn collect(
 ) -> Result<ValueRows, SqlError> {
     let (catalog, held) = (context.cell.catalog(), &context.engine.held_rows);
     let types: Vec<SqlType> = columns.iter().map(|column| column.ty.sql_type(&catalog).unwrap_or(SqlType::Text)).collect();
-    let (mut stream, mut rows, mut charge) = (query::apart(stream), ValueRows::new(types.len()), None);
+    let (mut stream, mut rows, mut charge) = (query::drive_on_workers(stream), ValueRows::new(types.len()), None);
     while rows.len() < rows_max
         && let Some(batch) = stream.try_next().await.map_err(datafusion_error)?
     {

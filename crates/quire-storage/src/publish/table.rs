@@ -70,7 +70,7 @@ impl Table {
         (def.clone(), round.view.tables[&def.id].clone(), table_omission(def, &round.catalog))
     }
 
-    pub(super) fn is_as_in(&self, round: &Round<'_>) -> bool {
+    pub(super) fn is_unchanged_in(&self, round: &Round<'_>) -> bool {
         let (def, rows, omission) = self.source_in(round);
         let is_same = |old: &(_, _, _)| Arc::ptr_eq(&old.0, &def) && Arc::ptr_eq(&old.1, &rows) && old.2 == omission;
         !self.publication.is_late && self.source.as_ref().is_some_and(is_same)
@@ -91,8 +91,8 @@ impl Table {
     async fn try_to_publish(&mut self, round: &Round<'_>) -> Result<(), PublishError> {
         let ((def, rows, omission), lsn, files) = (self.source_in(round), round.view.lsn, round.files);
         let contents = match omission {
-            _ if self.is_as_in(round) && self.publication.lsn == lsn => return Ok(()),
-            _ if self.is_as_in(round) => self.contents.clone(),
+            _ if self.is_unchanged_in(round) && self.publication.lsn == lsn => return Ok(()),
+            _ if self.is_unchanged_in(round) => self.contents.clone(),
             None => Arc::new(self.contents(round, &def, &rows).await?),
             Some(why) => {
                 self.segments.clear();

@@ -87,7 +87,7 @@ pub(crate) async fn begin_change(
     let triggers = triggers(cx, intent.table, intent.set, transaction)?;
     match whole {
         Some(mode) => Ok(StartedChange { triggers: triggers.map(Triggers::of_rows), mode }),
-        None if triggers.is_none() && intent.table.stands_alone() || transaction.catalog().triggers.is_empty() => {
+        None if triggers.is_none() && intent.table.has_only_own_rows() || transaction.catalog().triggers.is_empty() => {
             Ok(StartedChange::default())
         }
         None => Box::pin(begin_with_triggers(cx, intent, triggers, transaction)).await,

@@ -109,7 +109,7 @@ impl StatementContext {
         }
         let (local, optimized) = query::physical(&self.context, query).await?;
         let plan = Box::pin(self.distributed(query, &local, Origin::New(optimized.map(Box::new)))).await?.unwrap_or(local);
-        Ok((plan.clone(), query::apart(query::run(&self.context, query, plan)?)))
+        Ok((plan.clone(), query::drive_on_workers(query::run(&self.context, query, plan)?)))
     }
 }
 

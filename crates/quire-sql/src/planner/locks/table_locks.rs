@@ -70,7 +70,7 @@ pub(crate) fn add_relation(
         return;
     }
     match (catalog.tables.get(&id), catalog.views.get(&id)) {
-        (Some(table), _) if with_descendants && !table.stands_alone() => {
+        (Some(table), _) if with_descendants && !table.has_only_own_rows() => {
             tables.extend(catalog.descendants(table).iter().map(|below| (below.id, mode)))
         }
         (Some(_), _) => tables.push((id, mode)),

@@ -71,7 +71,7 @@ pub(crate) fn after_optimizer(plan: LogicalPlan, config: &ConfigOptions) -> Resu
         .and_then(repeated_keys::apply)
         .and_then(window_keys::apply)
         .and_then(long_literals::apply)
-        .and_then(quire_optimizer::in_turn)
+        .and_then(quire_optimizer::short_circuit_plan)
         .and_then(|plan| with_fences(plan, Rules::Physical))
 }
 

@@ -33,7 +33,7 @@ const UNPLANNED_RUNS_MIN: usize = 50;
 pub(super) const ROWS_PER_RUN: u64 = 10_000;
 
 /// Whether batching `runs` runs of a subquery is likely to be faster. `are_planned` says whether each separate run would need planning.
-pub(super) fn is_worth_it(subquery: &LogicalPlan, runs: usize, are_planned: bool) -> Result<bool> {
+pub(super) fn is_batching_faster(subquery: &LogicalPlan, runs: usize, are_planned: bool) -> Result<bool> {
     let has_query = |expr: &Expr| subquery_of(expr).is_some() || is_call(expr);
     Ok(runs >= if are_planned { RUNS_MIN } else { UNPLANNED_RUNS_MIN }
         && rows_of_tables(subquery)?.is_some_and(|rows| rows / ROWS_PER_RUN < runs as u64)

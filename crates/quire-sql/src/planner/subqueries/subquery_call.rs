@@ -325,7 +325,7 @@ impl Apply {
         }
         let mut at_once = None;
         let are_planned = kept.batches < FIRST_BATCHES || kept.plans.plans_each_run();
-        if !kept.is_one_by_one && many_runs::is_worth_it(&self.plan, runs.len(), are_planned)? {
+        if !kept.is_one_by_one && many_runs::is_batching_faster(&self.plan, runs.len(), are_planned)? {
             let outer = (0..self.columns.len()).map(|at| ScalarValue::iter_to_array(runs.iter().map(|run| self.outer(run[0])[at].clone())));
             let any_row = matches!(self.kind, Kind::Exists { .. });
             at_once = Box::pin(many_runs::rows(&kept.session, &self.plan, outer.collect::<Result<_>>()?, any_row)).await?;

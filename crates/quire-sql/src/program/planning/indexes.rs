@@ -56,8 +56,11 @@ impl Planner<'_> {
     pub(super) fn stored_relation(&mut self, mut relation: Relation) -> Option<StoredRelation> {
         let Source::Table(table) = &mut relation.source else { return None };
         let (def, purpose, lock, mut policy) = (table.def.0.clone(), table.purpose, table.lock, conjuncts(table.policy.take()));
-        let parts =
-            if table.only || def.stands_alone() { vec![self.catalog.tables.get(&def.id)?.clone()] } else { self.catalog.with_rows(&def) };
+        let parts = if table.only || def.has_only_own_rows() {
+            vec![self.catalog.tables.get(&def.id)?.clone()]
+        } else {
+            self.catalog.with_rows(&def)
+        };
         let reads_places = [HiddenColumn::Ctid, HiddenColumn::Xmin].iter().any(|column| self.survey.reads_hidden(relation.id, *column));
         if reads_places || parts.len() > TABLES_MAX {
             return None;

@@ -261,7 +261,7 @@ impl<'a> Planner<'a> {
 }
 
 pub(super) fn rows_with_descendants(scope: &Scope, table: &Arc<TableDef>) -> u64 {
-    if table.stands_alone() {
+    if table.has_only_own_rows() {
         table_rows(scope, table)
     } else {
         scope.catalog.with_rows(table).iter().map(|part| table_rows(scope, part)).sum()

@@ -211,7 +211,7 @@ impl Session {
             return Ok(parts);
         }
         let began = clock::now();
-        let mut rows = query::apart(query::run(&self.statement.context, &planned, physical.clone())?);
+        let mut rows = query::drive_on_workers(query::run(&self.statement.context, &planned, physical.clone())?);
         let mut count = 0;
         while let Some(batch) = rows.next().await {
             count += batch.map_err(datafusion_error)?.num_rows();

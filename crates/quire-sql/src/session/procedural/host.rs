@@ -269,7 +269,7 @@ impl Host for SessionHost<'_> {
         if notice.severity == Severity::Log {
             tracing::info!(message = notice.error.message, "a function says");
         }
-        if !self.session.statement.settings.lock().tells(severity) {
+        if !self.session.statement.settings.lock().is_sent_to_client(severity) {
             return Ok(());
         }
         let error = notice.error;
