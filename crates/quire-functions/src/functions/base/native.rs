@@ -1,4 +1,4 @@
-//! The base of our scalar functions: a name, how arguments are brought to types, what comes out, and the work.
+//! Invokes scalar kernels: turns DataFusion's arguments into a [`Call`] over arrays, and builds the errors that kernels return.
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -17,8 +17,8 @@ use super::long_constant::repeated;
 use super::result_limits::CallMemory;
 use super::session::time_context_of;
 
-/// What a function is called with: arrays of one length and their fields, the field that is wanted, the session's time, and the room that there
-/// is for the result.
+/// One invocation of a kernel: the argument arrays, all of one length, with their fields; the result's field; the session's time context;
+/// and the memory reservation for the result.
 pub(crate) struct Call<'a> {
     pub(crate) arrays: Vec<ArrayRef>,
     pub(crate) fields: &'a [FieldRef],
@@ -33,7 +33,8 @@ type Coerce = fn(&[DataType]) -> Option<Vec<DataType>>;
 type ReturnField = fn(&ReturnFieldArgs) -> Result<Field>;
 type Run = fn(&Call) -> Result<ArrayRef>;
 
-/// A function of ours. Two with one name are the same.
+/// A scalar function that is defined by three callbacks: argument coercion, result field and body. Two functions with the same name are
+/// equal.
 #[derive(Debug)]
 pub(crate) struct Native {
     name: &'static str,
@@ -45,7 +46,8 @@ pub(crate) struct Native {
 }
 
 impl Native {
-    /// `coerce` says which types the function takes for the given ones; `None` for none.
+    /// Creates an immutable scalar function. `coerce` maps the argument types to the types that the body takes, or to `None` to reject
+    /// them.
     pub(crate) fn udf(name: &'static str, coerce: Coerce, returns: ReturnField, run: Run) -> ScalarUDF {
         Native::with_volatility(name, Volatility::Immutable, coerce, returns, run)
     }
@@ -103,14 +105,15 @@ impl ScalarUDFImpl for Native {
     }
 }
 
-/// Constant arrays are written out for each row: of so many bytes at a time.
+/// The most bytes of constant array arguments that are expanded at once. Such a constant is copied for each row, so larger batches are
+/// split.
 const LISTS_BYTES_MAX: usize = 64 << 20;
 
-/// A constant result becomes a literal of the plan. DataFusion copies its bytes into the physical expression, again to evaluate that, and
-/// again to make an array of it.
+/// How often DataFusion copies a constant result, which becomes a literal of the plan: into the physical expression, to evaluate that, and
+/// to make an array of it.
 const CONSTANT_COPIES: usize = 3;
 
-/// Runs a function over its arguments as arrays: once when all are constant, unless it gives something else each time.
+/// Runs a kernel over its arguments as arrays. If all arguments are constants and the function is not volatile, it runs for one row only.
 pub(crate) fn invoke(
     args: &ScalarFunctionArgs,
     volatility: Volatility,
@@ -148,7 +151,7 @@ pub(crate) fn invoke(
     Ok(ColumnarValue::Array(concatenated(&parts)?))
 }
 
-/// Runs a kernel, which its [checkpoints](quire_kit::cancel::checkpoint) end with 57014 once the statement is cancelled.
+/// Runs a kernel that fails with 57014 at its next [checkpoint](quire_kit::cancel::checkpoint) once the statement is cancelled.
 pub(crate) fn until_cancelled(kernel: impl FnOnce() -> Result<ArrayRef>) -> Result<ArrayRef> {
     quire_kit::cancel::interruptible(kernel).unwrap_or_else(|_| Err(sql_error(SqlError::cancelled())))
 }
@@ -161,12 +164,12 @@ fn rows_at_once(args: &[ColumnarValue]) -> usize {
     (LISTS_BYTES_MAX / lists.sum::<usize>().max(1)).max(1)
 }
 
-/// 42883, with the types in Postgres' names.
+/// Returns the error 42883 (function does not exist) for these argument types, under PostgreSQL's type names.
 pub(crate) fn no_function(name: &str, given: &[DataType]) -> DataFusionError {
     missing(name, given.iter().map(shown_type).collect())
 }
 
-/// Likewise, where the fields are known.
+/// Returns the error 42883 (function does not exist) for these argument fields, whose metadata gives the exact SQL types.
 pub(crate) fn no_function_of(name: &str, given: &[FieldRef]) -> DataFusionError {
     let shown = |field: &FieldRef| match field.data_type() {
         DataType::Utf8 => "unknown".to_string(),
@@ -182,7 +185,7 @@ fn missing(name: &str, types: Vec<String>) -> DataFusionError {
     )
 }
 
-/// A type's name in messages.
+/// Returns PostgreSQL's name for an Arrow type, for error messages.
 pub fn shown_type(ty: &DataType) -> String {
     match ty {
         DataType::Null => "unknown".into(),
@@ -192,12 +195,12 @@ pub fn shown_type(ty: &DataType) -> String {
     }
 }
 
-/// An error with its SQLSTATE, as functions give it: whoever runs the plan gets it back by `downcast`.
+/// Wraps an SQL error as a DataFusion error. The code that runs the plan recovers it, with its SQLSTATE, by `downcast`.
 pub fn sql_error(error: impl Into<SqlError>) -> DataFusionError {
     DataFusionError::External(Box::new(error.into()))
 }
 
-/// The field of a plain type.
+/// Returns a nullable result field of this Arrow type, without metadata.
 pub(crate) fn plain(ty: DataType) -> Result<Field> {
     Ok(Field::new("", ty, true))
 }

@@ -30,10 +30,10 @@ use super::distinct_texts::once_for_each;
 use super::native::{Call, invoke, is_decimal, is_int, plain, sql_error};
 use super::session::time_context_of;
 
-/// The type of an untyped NULL where a form takes a decimal.
+/// The type given to an untyped NULL that is passed for a decimal parameter.
 const NULL_DECIMAL: SqlType = SqlType::Numeric { precision: 38, scale: 9 };
 
-/// The type of a form's parameter or result.
+/// The type of a parameter or of the result in one form (overload) of a kernel.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Kind {
     Bool,
@@ -69,7 +69,7 @@ pub(crate) enum Kind {
     Inet,
     Cidr,
     Macaddr,
-    /// A type without a variant of its own.
+    /// A parameter or result of exactly this SQL type, for types without their own variant.
     Of(SqlType),
     /// A range over any type.
     Range,
@@ -154,7 +154,7 @@ impl Kind {
     }
 }
 
-/// What a form gives.
+/// The result type of a kernel's form: a fixed type, a list of a fixed type, or a field that is computed from the arguments.
 #[derive(Clone, Copy)]
 pub(crate) enum ResultType {
     Is(Kind),
@@ -166,7 +166,7 @@ impl ResultType {
     fn field(self, args: &ReturnFieldArgs) -> Result<Field> {
         let arrow = |kind: Kind| kind.sql().map_or(DataType::Decimal128(38, 0), SqlType::arrow);
         match self {
-            // The Arrow type of these does not say what they are.
+            // These types are stored as text, so the field's metadata must name them.
             ResultType::Is(kind) => match kind.sql() {
                 Some(ty) if ty.is_noted_text() => Ok(ty.field("", true)),
                 _ => plain(arrow(kind)),
@@ -184,9 +184,9 @@ pub(crate) struct Form {
     takes: &'static [Kind],
     /// The parameter types of further signatures that this form computes.
     also_serves: Vec<&'static [Kind]>,
-    /// The last type may come any number of times.
+    /// Whether the last parameter may repeat any number of times.
     many: bool,
-    /// A row takes far longer than hashing its text.
+    /// Whether computing a row takes far longer than hashing its text, so that repeated texts are computed once.
     is_costly: bool,
     gives: ResultType,
     run: Run,
@@ -197,13 +197,13 @@ pub(crate) fn form(takes: &'static [Kind], gives: ResultType, run: Run) -> Form 
     Form { takes, also_serves: vec![], many: false, is_costly: false, gives, run }
 }
 
-/// A form that takes hundreds of nanoseconds for a text, and therefore runs once for each distinct text of a batch. It must not be volatile,
-/// nor give arrays, whose items would be copied to all rows before they are counted.
+/// Returns a form that runs once for each distinct text of a batch, for bodies that take hundreds of nanoseconds for a text. It must not be
+/// volatile, nor return arrays, whose elements would be copied to all rows before their memory is accounted for.
 pub(crate) fn costly(takes: &'static [Kind], gives: ResultType, run: Run) -> Form {
     Form { is_costly: true, ..form(takes, gives, run) }
 }
 
-/// A form whose last type may come more often, or not at all.
+/// Returns a form (overload) whose last parameter may repeat, or be omitted.
 pub(crate) fn variadic(takes: &'static [Kind], gives: ResultType, run: Run) -> Form {
     Form { many: true, ..form(takes, gives, run) }
 }
@@ -244,10 +244,10 @@ pub(crate) struct Function {
     shortcut: Option<Shortcut>,
 }
 
-/// What a call is where some of its arguments are constants, if that is anything else.
+/// A hook that rewrites a call with constant arguments at planning time; `None` keeps the call.
 type Simplify = fn(&[Expr], &SimplifyContext) -> Result<Option<Expr>>;
 
-/// What a call gives where some of its arguments are the same for all rows, if there is a shorter way to that.
+/// A hook that computes a call faster when some arguments are the same for all rows; `None` falls back to the kernel's form.
 type Shortcut = fn(&ScalarFunctionArgs) -> Result<Option<ColumnarValue>>;
 
 impl Function {
@@ -255,12 +255,12 @@ impl Function {
         Function::of(name, Volatility::Immutable, forms)
     }
 
-    /// A function that depends on the session, the clock or chance.
+    /// Creates a scalar function with an explicit volatility, for kernels that depend on the session, the clock or randomness.
     pub(crate) fn of(name: &'static str, volatility: Volatility, forms: Vec<Form>) -> ScalarUDF {
         ScalarUDF::from(Function::new(name, volatility, forms))
     }
 
-    /// A function that the optimizer asks what a call with constants is, and that looks for such again when it runs.
+    /// Creates an immutable scalar function with hooks for constant arguments: `simplify` at planning time, and `shortcut` at run time.
     pub(crate) fn simplified(name: &'static str, forms: Vec<Form>, simplify: Simplify, shortcut: Shortcut) -> ScalarUDF {
         ScalarUDF::from(Function {
             simplify: Some(simplify),
@@ -407,12 +407,12 @@ impl Call<'_> {
         self.arrays[i].as_primitive::<IntervalMonthDayNanoType>()
     }
 
-    /// Microseconds of a timestamp, with or without time zone.
+    /// Returns the argument `i` as timestamps in microseconds, with or without time zone.
     pub(crate) fn micros(&self, i: usize) -> &TimestampMicrosecondArray {
         self.arrays[i].as_primitive::<TimestampMicrosecondType>()
     }
 
-    /// Microseconds since midnight.
+    /// Returns the argument `i` as times of day, in microseconds since midnight.
     pub(crate) fn time(&self, i: usize) -> &arrow::array::Time64MicrosecondArray {
         self.arrays[i].as_primitive::<Time64MicrosecondType>()
     }
@@ -422,7 +422,7 @@ impl Call<'_> {
     }
 }
 
-/// Row by row; NULL where the argument is.
+/// Applies `f` to each row of one argument. A NULL argument yields NULL.
 pub(crate) fn each1<A, R>(a: impl IntoIterator<Item = Option<A>>, f: impl Fn(A) -> Row<R>) -> impl Iterator<Item = Row<R>> {
     a.into_iter().map(move |a| match a {
         Some(a) => f(a),
@@ -430,7 +430,7 @@ pub(crate) fn each1<A, R>(a: impl IntoIterator<Item = Option<A>>, f: impl Fn(A) 
     })
 }
 
-/// Row by row; NULL where an argument is.
+/// Applies `f` to each row of two arguments. A row is NULL if either argument is NULL.
 pub(crate) fn each2<A, B, R>(
     a: impl IntoIterator<Item = Option<A>>,
     b: impl IntoIterator<Item = Option<B>>,
@@ -442,7 +442,7 @@ pub(crate) fn each2<A, B, R>(
     })
 }
 
-/// Row by row; NULL where an argument is.
+/// Applies `f` to each row of three arguments. A row is NULL if any argument is NULL.
 pub(crate) fn each3<A, B, C, R>(
     a: impl IntoIterator<Item = Option<A>>,
     b: impl IntoIterator<Item = Option<B>>,
@@ -455,17 +455,17 @@ pub(crate) fn each3<A, B, C, R>(
     })
 }
 
-/// The digits after the point of the result.
+/// Returns the scale of the call's decimal result type, or 0 for other types.
 pub(crate) fn result_scale(call: &Call) -> i8 {
     if let DataType::Decimal128(_, scale) = call.returns.data_type() { *scale } else { 0 }
 }
 
-/// A constant text argument, known while planning.
+/// Returns the text of the argument at `position`, if that is a constant at planning time.
 pub(crate) fn constant_text<'a>(args: &'a ReturnFieldArgs, position: usize) -> Option<&'a str> {
     args.scalar_arguments.get(position).copied().flatten().and_then(|v: &ScalarValue| v.try_as_str().flatten())
 }
 
-/// A constant integer argument, known while planning.
+/// Returns the integer value of the argument at `position`, if that is a constant at planning time.
 pub(crate) fn constant_int(args: &ReturnFieldArgs, position: usize) -> Option<i64> {
     let value = args.scalar_arguments.get(position).copied().flatten()?;
     match value.cast_to(&DataType::Int64).ok()? {
@@ -474,7 +474,7 @@ pub(crate) fn constant_int(args: &ReturnFieldArgs, position: usize) -> Option<i6
     }
 }
 
-/// The digits after the point that an argument has: none for an integer.
+/// Returns the scale of the argument at `position`: a decimal's own, 0 for an integer, otherwise 9.
 pub(crate) fn argument_scale(args: &ReturnFieldArgs, position: usize) -> i8 {
     match args.arg_fields.get(position).map(|f| f.data_type()) {
         Some(DataType::Decimal128(_, scale)) => *scale,

@@ -1,4 +1,4 @@
-//! The record of a built-in function, which the signature that the binder chose leads to.
+//! The record that says how each signature of a built-in function is computed.
 
 use std::collections::HashMap;
 use std::sync::{LazyLock, OnceLock};
@@ -19,14 +19,14 @@ pub(crate) struct Builtin {
 }
 
 impl Builtin {
-    /// The record of a signature. It is assembled when a statement first uses the signature.
+    /// Returns the record of a built-in signature. It is assembled when a statement first uses the signature.
     pub(super) fn of(signature: &'static Signature) -> &'static Builtin {
         static RECORDS: LazyLock<HashMap<&Signature, OnceLock<Builtin>>> =
             LazyLock::new(|| builtins::functions().iter().map(|signature| (signature, OnceLock::new())).collect());
         RECORDS[signature].get_or_init(|| Builtin { signature, kernel: find_kernel(signature), row_form: row_form_named(signature.name) })
     }
 
-    /// How a row program computes a function without its kernel. Only built-in functions can have such a form.
+    /// Returns how a row program computes a function without its kernel. Only built-in functions can have such a form.
     pub(crate) fn row_form(function: &Function) -> Option<RowForm> {
         if let Function::Builtin(signature) = function { Builtin::of(signature).row_form } else { None }
     }
@@ -66,7 +66,7 @@ mod tests {
         SESSION_KERNELS.split(' ').any(|known| known == name)
     }
 
-    /// The functions that exist without a session.
+    /// Returns a session state with the functions that need no Quire session.
     fn registry() -> SessionState {
         let context = SessionContext::new();
         Functions::default().register(&context);

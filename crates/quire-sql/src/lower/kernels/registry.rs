@@ -25,7 +25,7 @@ impl Lowering<'_> {
         }
     }
 
-    /// Calls the scalar function with a name, and keeps the field that the function declares.
+    /// Builds a call of the scalar function `name`, whose result keeps the field that the function declares.
     pub(super) fn unconverted(&self, name: &str, args: Vec<Value>, ty: Type) -> Result<Value> {
         let function = self.function_named(name)?;
         let (args, fields, produced) = prepared(&function, args)?;
@@ -43,7 +43,7 @@ impl Lowering<'_> {
         self.state.scalar_functions().get(name).cloned().ok_or_else(|| unregistered(name))
     }
 
-    /// Converts what a function has produced to a representation of a type.
+    /// Converts a function's result, of the Arrow type `produced`, to a representation of the SQL type `ty`.
     pub(super) fn produced_value(&self, expr: Expr, produced: &DataType, ty: Type) -> Result<Value> {
         if let Some(field) = self.holding(ty, produced)? {
             return Ok(Value::new(expr, ty, field));
@@ -57,7 +57,7 @@ impl Lowering<'_> {
         self.cast(self.value(expr, Type::of(nearest))?, ty, CastContext::Explicit)
     }
 
-    /// The field of a type with this Arrow type, if that is one of the type's representations.
+    /// Returns the field of the SQL type `ty` with this Arrow type, if that is one of the type's representations.
     fn holding(&self, ty: Type, data_type: &DataType) -> Result<Option<FieldRef>> {
         let field = self.field_of(ty)?;
         if field.data_type() == data_type {
@@ -71,7 +71,8 @@ impl Lowering<'_> {
         Ok(holds.then(|| Arc::new(Arc::unwrap_or_clone(field).with_data_type(data_type.clone()))))
     }
 
-    /// Gives a `char(n)`, or an array of them, its blanks: the result of a function has no length to restore them by.
+    /// Pads a `char(n)` value, or an array of them, with its trailing blanks: a function's result has no declared length to restore them
+    /// from.
     pub(super) fn with_blanks(&self, value: Value) -> Result<Value> {
         match value.sql_type() {
             SqlType::Char(_) => self.convert(value, Type::BPCHAR),
@@ -85,7 +86,7 @@ pub(super) fn unregistered(name: &str) -> SqlError {
     SqlError::internal(format!("the kernel {name} is not registered"))
 }
 
-/// The type of a list's elements; any other type stays.
+/// Returns the element type of an Arrow list type, or any other type unchanged.
 pub(super) fn element_type(data_type: &DataType) -> &DataType {
     if let DataType::List(element) = data_type { element.data_type() } else { data_type }
 }
@@ -102,7 +103,7 @@ pub(super) fn coerced(function: &impl UDFCoercionExt, args: Vec<Value>) -> Resul
     Ok((exprs.collect::<Result<_>>()?, fields))
 }
 
-/// The subscripts of a vector count from 0, which functions of arrays learn from its field.
+/// Returns an argument's field, marked if it is a catalog vector, so that array functions count its subscripts from 0.
 fn argument_field(arg: &Value) -> FieldRef {
     let name = match arg.ty {
         Type::INT2VECTOR => "int2vector",
@@ -114,7 +115,7 @@ fn argument_field(arg: &Value) -> FieldRef {
     Arc::new(field)
 }
 
-/// The arguments, their fields, and the field that the function declares for its result.
+/// Returns a call's argument expressions, their fields, and the field that the function declares for its result.
 fn prepared(function: &ScalarUDF, args: Vec<Value>) -> Result<(Vec<Expr>, Vec<FieldRef>, FieldRef)> {
     let fields: Vec<FieldRef> = args.iter().map(argument_field).collect();
     let args: Vec<Expr> = args.into_iter().map(|arg| arg.expr).collect();
@@ -123,7 +124,8 @@ fn prepared(function: &ScalarUDF, args: Vec<Value>) -> Result<(Vec<Expr>, Vec<Fi
     Ok((args, fields, Arc::new(Arc::unwrap_or_clone(produced.map_err(datafusion_error)?).with_nullable(true))))
 }
 
-/// DataFusion would not recognize an asynchronous function within a [`TypedCall`].
+/// Builds a call whose argument and result fields are fixed. An asynchronous function stays unwrapped, because DataFusion would not
+/// recognize it within a [`TypedCall`].
 fn pinned_call(function: Arc<ScalarUDF>, args: Vec<Expr>, fields: Vec<FieldRef>, result: FieldRef) -> Expr {
     if function.as_async().is_some() { function.call(args) } else { TypedCall::udf(function, fields, result).call(args) }
 }
