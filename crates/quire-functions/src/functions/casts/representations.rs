@@ -22,8 +22,8 @@ pub const WITH_MODIFIER: &str = "quire_with_modifier";
 pub const BYTES_AS_CHARACTERS: &str = "quire_bytes_as_characters";
 /// Name of the kernel that casts between `"char"` and `integer`.
 pub const CHAR_CODE: &str = "quire_char_code";
-/// The return type of an internal function, which is only called through [`Typed`](crate::functions::TypedCall): the caller supplies the
-/// result's field.
+/// The return type of an internal function, which is only called through [`TypedCall`](crate::functions::TypedCall): the caller supplies
+/// the result's field.
 pub(crate) const PINNED: ResultType = ResultType::By(|_| plan_err!("this function is internal"));
 
 pub(super) fn udfs() -> Vec<ScalarUDF> {
