@@ -3,6 +3,5 @@
 mod dependencies;
 mod documents;
 mod modules;
-mod profile;
 mod repository;
 mod source;

@@ -17,7 +17,7 @@ pub(crate) fn root() -> PathBuf {
     tests.parent().unwrap_or(&tests).to_path_buf()
 }
 
-pub(crate) fn output(command: &mut Command) -> Result<String> {
+fn output(command: &mut Command) -> Result<String> {
     let shown = format!("{command:?}");
     let output = command.output().with_context(|| shown.clone())?;
     ensure!(output.status.success(), "{shown}: {}", String::from_utf8_lossy(&output.stderr));
