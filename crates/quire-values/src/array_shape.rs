@@ -25,11 +25,12 @@ pub const ITEMS_MAX: usize = 134_217_727;
 /// which an array is unlikely to end with by chance.
 const MARK: u64 = 0x9e37_79b9;
 const MARK_BITS: usize = 32;
-/// The width of the trailer's field, just before the marker, that holds the bit length of the encoded shape.
+/// The width in bits of the length field in a stored array's shape trailer. The field precedes the end marker, and holds the bit length of
+/// the encoded shape.
 const COUNT_BITS: usize = 9;
-/// The width of the length prefix of a number in an encoded shape.
+/// The width in bits of the length prefix of each number in an array's encoded dimensions.
 const LENGTH_BITS: usize = 5;
-/// The minimum length of a list that can end with a shape trailer.
+/// The minimum length of a stored array's list that can end with a trailer that records the array's shape.
 pub const MARKED_MIN: usize = MARK_BITS + COUNT_BITS;
 
 /// One dimension of an array: its lower bound and its length.
@@ -64,7 +65,8 @@ impl Shape {
         shape
     }
 
-    /// Creates a shape. Fails with 54000 if there are too many dimensions or elements, or if an upper bound overflows.
+    /// Creates an array shape from its dimensions. Fails with 54000 if there are too many dimensions or elements, or if an upper bound
+    /// overflows.
     pub fn new(dimensions: &[Dimension]) -> Result<Shape, ValueError> {
         if dimensions.len() > DIMENSIONS_MAX {
             return Err(too_many_dimensions(dimensions.len()));
@@ -98,7 +100,8 @@ impl Shape {
         if self.count == 0 { 0 } else { lengths.product() }
     }
 
-    /// Whether the array is empty, or has one dimension with lower bound 1. Such a shape needs no trailer.
+    /// Whether the array is empty, or has one dimension with lower bound 1. Such an array is stored as a bare list, without a trailer that
+    /// records its shape.
     #[inline]
     pub fn is_plain(&self) -> bool {
         self.count == 0 || self.count == 1 && self.dimensions[0].first == 1
@@ -124,8 +127,8 @@ impl Shape {
         }
     }
 
-    /// Decodes the shape trailer of the list at `from` in `items`. Returns the shape and the number of items in the trailer, or `None` if
-    /// the list has no trailer.
+    /// Decodes the trailer of NULL and non-NULL items that records an array's shape, for the list at `from` in `items`. Returns the shape
+    /// and the number of items in the trailer, or `None` if the list has no trailer.
     fn read(items: &ArrayRef, from: usize, length: usize) -> Option<(Shape, usize)> {
         if !is_marked(items, from, length) {
             return None;
@@ -138,7 +141,8 @@ impl Shape {
         (elements > 0 && shape.items() == elements).then_some((shape, length - elements))
     }
 
-    /// Builds the trailer that encodes this shape after the elements `items`. Returns `None` if no trailer is needed.
+    /// Builds the extra list items that are stored after an array's elements `items` to record its shape. Returns `None` if the shape needs
+    /// no such trailer.
     fn after(&self, items: &ArrayRef) -> Option<ArrayRef> {
         if self.is_plain() && !is_marked(items, 0, items.len()) {
             return None;
@@ -233,7 +237,7 @@ fn sized(bits: &mut impl Iterator<Item = bool>, is_reversed: bool) -> Option<u64
     Some(1 << below | number(&mut bits, below)?)
 }
 
-/// A column of arrays in decoded form: the lists of their elements without trailers, and their shapes.
+/// A column of SQL arrays in decoded form: flat lists of their elements, and their dimensions.
 #[derive(Clone, Debug)]
 pub struct Arrays {
     /// The flat elements of each array.
@@ -243,7 +247,7 @@ pub struct Arrays {
 }
 
 impl Arrays {
-    /// Decodes a column of stored arrays. If all are plain, this only inspects null flags and copies nothing.
+    /// Decodes a column of stored arrays. If all have one dimension with lower bound 1, this only inspects null flags and copies nothing.
     pub fn of(lists: &ListArray) -> Arrays {
         if !has_marks(lists) {
             return Arrays { lists: lists.clone(), shapes: None };
@@ -286,7 +290,7 @@ impl Arrays {
         self.shapes.is_none()
     }
 
-    /// Encodes the arrays in their stored form, with shape trailers where needed.
+    /// Encodes SQL arrays in their stored form: flat lists, which end with a trailer that records the dimensions where needed.
     pub fn into_stored(self) -> ListArray {
         if self.shapes.is_none() && !has_marks(&self.lists) {
             return self.lists;
@@ -316,7 +320,7 @@ fn listed(lists: &ListArray, lengths: Vec<usize>, items: ArrayRef) -> ListArray 
     ListArray::new(field.clone(), OffsetBuffer::from_lengths(lengths), items, lists.nulls().cloned())
 }
 
-/// Whether any list in the column ends with the marker of a shape trailer.
+/// Whether any list in a column of stored arrays ends with the marker of a trailer that records the array's dimensions.
 fn has_marks(lists: &ListArray) -> bool {
     let items = lists.values();
     let is_marked =

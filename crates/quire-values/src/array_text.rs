@@ -53,7 +53,7 @@ struct Levels {
     depth: usize,
     counts: [i32; DIMENSIONS_MAX],
     lengths: [Option<i32>; DIMENSIONS_MAX],
-    /// The nesting depth of the elements, once the first has been read.
+    /// The nesting depth of an array literal's elements, once the first has been read.
     deepest: Option<usize>,
 }
 
@@ -208,7 +208,8 @@ impl Levels {
         Ok(())
     }
 
-    /// Closes the innermost list. Returns `None` if its length differs from that of the other lists in its dimension.
+    /// Closes the innermost open list of an array literal. Returns `None` if its length differs from that of the other lists in its
+    /// dimension.
     fn close(&mut self) -> Option<()> {
         self.depth -= 1;
         let count = self.counts[self.depth];
@@ -221,7 +222,7 @@ impl Levels {
         Some(())
     }
 
-    /// Counts an element. Returns `None` if earlier elements were at a different depth.
+    /// Counts an element of an array literal. Returns `None` if earlier elements were at a different nesting depth.
     fn add_item(&mut self) -> Option<()> {
         self.counts[self.depth - 1] += 1;
         (*self.deepest.get_or_insert(self.depth) == self.depth).then_some(())

@@ -22,7 +22,7 @@ pub(crate) struct ArraysBuilder {
     delimiter: u8,
     lengths: Vec<usize>,
     valid: Vec<bool>,
-    /// The shape of each row. `None` until an array has several dimensions or a lower bound other than 1.
+    /// The dimensions of each row's array. `None` until an array has several dimensions or a lower bound other than 1.
     shapes: Option<Vec<Shape>>,
     count: usize,
 }

@@ -123,7 +123,7 @@ impl ColumnBuilder {
         ColumnBuilder { ty, inner, long_bytes: 0 }
     }
 
-    /// Appends NULL.
+    /// Appends NULL to the column.
     pub fn append_null(&mut self) {
         match &mut self.inner {
             Inner::Bool(b) => b.append_null(),

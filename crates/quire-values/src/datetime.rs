@@ -51,7 +51,7 @@ pub struct TimeContext<'a> {
     objects: Option<Arc<dyn ObjectNames>>,
     /// Whether the text being parsed is a stored form that Quire wrote, and not user input.
     is_stored_form: bool,
-    /// A counter of the reads of the current time and of object names, which make a result unfit for caching.
+    /// A counter of the reads of the current time and of object names, which make a parsed or formatted value unfit for caching.
     asked: Option<&'a AtomicU64>,
 }
 
@@ -89,7 +89,7 @@ impl<'a> TimeContext<'a> {
         self.catalog.as_deref()
     }
 
-    /// Returns the context for the stored form of nested values: UTC and the default style.
+    /// Returns the parsing and formatting settings for the stored text of values inside composites and arrays: UTC and the default style.
     pub fn for_stored_form(self) -> TimeContext<'a> {
         TimeContext { zone: "UTC".into(), style: Style::default(), is_stored_form: true, ..self }
     }

@@ -23,7 +23,7 @@ enum Form {
     Bytes(Box<[Option<char>; 128]>),
     /// A multibyte encoding, which encoding_rs converts.
     Words(&'static encoding_rs::Encoding),
-    /// An encoding that PostgreSQL converts and Quire does not.
+    /// A character encoding that PostgreSQL converts and Quire does not.
     Other,
 }
 
@@ -113,7 +113,7 @@ impl Encoding {
 pub struct Decoder {
     encoding: Encoding,
     words: Option<encoding_rs::Decoder>,
-    /// The last bytes of earlier chunks, for the error message about an invalid sequence that began there.
+    /// The last bytes of earlier chunks of input, for the error message about an invalid byte sequence that began there.
     tail: Vec<u8>,
 }
 

@@ -106,7 +106,7 @@ impl From<ValueError> for SqlError {
     }
 }
 
-/// Drops the position and the object, which an error about a value does not have.
+/// Converts an SQL error to an input or cast error. Drops the position in the statement and the names of the database objects concerned.
 impl From<SqlError> for ValueError {
     fn from(error: SqlError) -> ValueError {
         let quire_error::ErrorFields { code, message, detail, hint, context, .. } = error.into_fields();

@@ -97,7 +97,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Creates a syntax error at the character that was read last.
+    /// Creates an `hstore` syntax error at the character that was read last.
     fn unexpected(&self) -> ValueError {
         let (at, last) = self.text[..self.at].char_indices().next_back().unwrap_or_default();
         invalid(format_args!(", near \"{last}\" at position {at}"))

@@ -9,15 +9,15 @@ use quire_types::SqlType;
 /// The way in which a GIN index extracts terms from its values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scheme {
-    /// The terms are the elements of an array, which have this type.
+    /// The GIN index terms are the elements of an array, which have this type.
     Items(SqlType),
-    /// The terms are the keys and scalars of a `jsonb`.
+    /// The GIN index terms are the keys and scalars of a `jsonb`.
     Document,
-    /// The terms are the keys and key-value pairs of an `hstore`.
+    /// The GIN index terms are the keys and key-value pairs of an `hstore`.
     Pairs,
-    /// The terms are the lexemes of a `tsvector`.
+    /// The GIN index terms are the lexemes of a `tsvector`.
     Lexemes,
-    /// The terms are the trigrams of a text.
+    /// The GIN index terms are the trigrams of a text.
     Trigrams,
 }
 
@@ -56,22 +56,22 @@ impl Scheme {
 /// The index terms that a value must contain for a condition to be true.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RequiredTerms {
-    /// The value must contain this term.
+    /// The indexed value must contain this GIN index term.
     Term(Vec<u8>),
-    /// The value must contain a term with this prefix.
+    /// The indexed value must contain a GIN index term with this prefix.
     Prefix(Vec<u8>),
-    /// The value must contain at least this many of these terms, and always at least one.
+    /// The indexed value must contain at least this many of these GIN index terms, and always at least one.
     AtLeast(usize, Vec<Vec<u8>>),
-    /// The value must meet all of these term requirements.
+    /// The indexed value must meet all of these requirements on its GIN index terms.
     All(Vec<RequiredTerms>),
-    /// The value must meet at least one of these term requirements.
+    /// The indexed value must meet at least one of these requirements on its GIN index terms.
     Any(Vec<RequiredTerms>),
 }
 
 impl RequiredTerms {
-    /// The empty requirement, for a condition that may be true of any value.
+    /// The requirement for no GIN index terms, for a condition that may be true of any value.
     pub const ANYTHING: RequiredTerms = RequiredTerms::All(vec![]);
-    /// The requirement that no value meets, for a condition that is never true.
+    /// The requirement on GIN index terms that no value meets, for a condition that is never true.
     pub const NOTHING: RequiredTerms = RequiredTerms::Any(vec![]);
 
     /// Whether the requirement excludes some values, so that an index search helps.

@@ -6,7 +6,7 @@ use super::words::{Word, word};
 use super::{DateTimeError, civil_from_days, days_from_civil, days_in_month};
 use crate::style::DateOrder;
 
-/// The flag for the year in the bit set of parsed fields. No field may occur twice.
+/// The flag for the year in the bit set of the parsed fields of a date literal. No field may occur twice.
 pub(super) const YEAR: u32 = 1;
 pub(super) const MONTH: u32 = 1 << 1;
 pub(super) const DAY: u32 = 1 << 2;
@@ -39,7 +39,7 @@ pub(super) struct Fields {
     /// Whether the year was written with one or two digits.
     pub(super) short_year: bool,
     pub(super) named_month: bool,
-    /// Whether the date was computed from a day number, so that its year needs no adjustment.
+    /// Whether the parsed date was computed from a Julian day number, so that its year needs no adjustment.
     pub(super) julian: bool,
     pub(super) before_christ: bool,
 }
@@ -61,7 +61,7 @@ fn fraction(text: &str) -> Result<i64, DateTimeError> {
 }
 
 impl Fields {
-    /// Marks fields as parsed. Fails if one of them was already seen.
+    /// Records that these date or time fields have been parsed. Fails if one of them was already seen.
     pub(super) fn see(&mut self, parts: u32) -> Result<(), DateTimeError> {
         if self.seen & parts != 0 {
             return Err(DateTimeError::Format);
@@ -106,7 +106,8 @@ impl Fields {
         Ok(said)
     }
 
-    /// Assigns a lone number to a date field, depending on the fields already seen. Returns the flags of the fields that it set.
+    /// Assigns a lone number to the year, month or day of a date being parsed, depending on the fields already seen. Returns the flags of
+    /// the fields that it set.
     pub(super) fn read_number(&mut self, text: &str) -> Result<u32, DateTimeError> {
         let (value, rest) = leading(text)?;
         let digits = text.len() - rest.len();

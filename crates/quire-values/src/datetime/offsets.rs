@@ -72,7 +72,7 @@ pub fn unknown_zone(zone: &str) -> SqlError {
 #[derive(Clone, Copy)]
 enum LastDay {
     Unknown,
-    /// Only one value has fallen on this day so far, so the offsets at the day's start and end have not been looked up.
+    /// Only one converted timestamp has fallen on this day so far, so the UTC offsets at the day's start and end have not been looked up.
     Seen(i64),
     /// A day and its UTC offset in seconds. The offset is `None` if it changes during that day.
     Checked(i64, Option<i64>),

@@ -76,7 +76,7 @@ impl Scanner<'_> {
         }
     }
 
-    /// Scans a token that begins with a digit, and returns its kind.
+    /// Scans a token of a date or time literal that begins with a digit, and returns its kind.
     fn number(&mut self) -> Kind {
         self.run(|b| b.is_ascii_digit());
         let separator = match self.next() {
@@ -102,7 +102,7 @@ impl Scanner<'_> {
         if separator == b'.' { Kind::Number } else { Kind::Date }
     }
 
-    /// Scans a token that begins with a letter, and returns its kind.
+    /// Scans a token of a date or time literal that begins with a letter, and returns its kind.
     fn word(&mut self, text: &str) -> Kind {
         let start = self.at;
         self.run(|b| b.is_ascii_alphabetic());
@@ -119,7 +119,7 @@ impl Scanner<'_> {
         Kind::Word
     }
 
-    /// Scans a token that begins with a sign. Returns its kind, and its offset after the sign and any blanks.
+    /// Scans a token of a date or time literal that begins with a sign. Returns its kind, and its offset after the sign and any blanks.
     fn signed(&mut self) -> Option<(Kind, usize)> {
         self.at += 1;
         self.run(is_blank);

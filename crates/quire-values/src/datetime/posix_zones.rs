@@ -88,7 +88,7 @@ impl DstRules {
 }
 
 impl Change {
-    /// Returns the local time of the transition in a year, in seconds since 1970.
+    /// Returns the local time of a daylight saving transition in a year, in seconds since 1970.
     fn local(self, year: i64) -> i64 {
         let day = match self.day {
             Day::Julian(day @ 60..) => days_from_civil(year, 3, 1) + day - 60,

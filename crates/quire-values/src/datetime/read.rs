@@ -73,7 +73,7 @@ struct Reader<'a, 'b> {
     /// Whether only a time of day is being parsed, so that numbers are times and not dates.
     time_only: bool,
     fields: Fields,
-    /// The field that the next number belongs to, if a letter such as `y` or `T` has announced it.
+    /// The date or time field that the literal's next number belongs to, if a letter such as `y` or `T` has announced it.
     label: Option<Label>,
     afternoon: Option<bool>,
     zone: Option<Zone>,

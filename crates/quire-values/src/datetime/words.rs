@@ -17,11 +17,11 @@ pub(super) enum Word {
     Epoch,
     Infinity,
     MinusInfinity,
-    /// `dst`: adds an hour to the offset of the accompanying zone.
+    /// The keyword `dst` in a time literal, which adds an hour to the offset of the accompanying zone.
     Summer,
-    /// A letter that names the field of the following number.
+    /// A letter in a date or time literal that names the field of the following number.
     Label(Label),
-    /// A noise word that is ignored: `at` or `on`.
+    /// A noise word that is ignored in a date or time literal: `at` or `on`.
     Filler,
 }
 

@@ -40,7 +40,7 @@ pub struct Circle {
 pub struct Extent {
     from: f64,
     to: f64,
-    /// Whether comparisons are exact, as for polygons, or have PostgreSQL's tolerance of 1e-6.
+    /// Whether geometric comparisons are exact, as for polygons, or have PostgreSQL's tolerance of 1e-6.
     is_exact: bool,
 }
 
@@ -61,12 +61,12 @@ impl Extent {
         self.at_most(self.to, other.from)
     }
 
-    /// Whether this extent does not go beyond the end of `other`.
+    /// Whether this shape's interval along one axis does not go beyond the end of `other`.
     pub fn ends_within(self, other: Extent) -> bool {
         self.at_most(self.to, other.to)
     }
 
-    /// Whether this extent does not begin before `other` begins.
+    /// Whether this shape's interval along one axis does not begin before `other` begins.
     pub fn begins_within(self, other: Extent) -> bool {
         self.at_most(other.from, self.from)
     }

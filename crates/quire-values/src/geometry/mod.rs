@@ -26,7 +26,7 @@ pub trait Shape: Sized {
 
     fn read(text: &str) -> Result<Self, ValueError>;
 
-    /// Appends the shape in PostgreSQL's text format, which is also its stored form.
+    /// Appends a geometric value in PostgreSQL's text format, which is also its stored form.
     fn write(&self, out: &mut Vec<u8>);
 
     fn receive(bytes: &[u8]) -> Result<Self, ValueError>;

@@ -68,8 +68,8 @@ struct Parts {
 }
 
 impl Parts {
-    /// Adds a quantity of a unit. Fractions of months become days, fractions of days become time, and fractions of years are rounded to
-    /// months.
+    /// Adds a quantity of a unit to the interval being parsed. Fractions of months become days, fractions of days become time, and
+    /// fractions of years are rounded to months.
     fn add(&mut self, whole: i64, fraction: f64, unit: Unit) -> Read<()> {
         match unit {
             Unit::Micros(size) => {
@@ -109,7 +109,7 @@ impl Parts {
         Some(Parts { years: small(self.years)?, months: small(self.months)?, days: small(self.days)?, micros: change(self.micros)? })
     }
 
-    /// Converts the accumulated parts to an interval. Returns `None` on overflow.
+    /// Converts the years, months, days and microseconds parsed so far to an interval. Returns `None` on overflow.
     fn finish(self) -> Option<IntervalMonthDayNano> {
         let months = self.years.checked_mul(12)?.checked_add(self.months)?;
         Some(IntervalMonthDayNano::new(months, self.days, self.micros.checked_mul(1000)?))

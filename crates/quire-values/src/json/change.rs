@@ -84,13 +84,13 @@ pub fn delete_path(value: &str, path: &[Option<String>]) -> ChangeResult {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Change {
     Delete,
-    /// Replaces the value at the path only if one exists.
+    /// Replaces the value at a `jsonb` path only if one exists.
     Replace,
-    /// Replaces the value at the path, or adds it if only the last step is missing.
+    /// Replaces the value at a `jsonb` path, or adds it if only the path's last key or index is missing.
     Create,
     InsertBefore,
     InsertAfter,
-    /// Assigns by subscript, `value[…] = new`, and creates all missing containers along the path.
+    /// Assigns to a `jsonb` by subscript, `value[…] = new`, and creates all missing objects and arrays along the path.
     Assign,
 }
 
@@ -213,8 +213,8 @@ impl Setting<'_> {
         Ok(array(held))
     }
 
-    /// Builds the missing containers around the new value from `level` on: arrays for integer steps, and objects for others. A NULL step
-    /// ends the path.
+    /// Builds the missing JSON containers around the new value, for the path from `level` on: arrays for integer path elements, and objects
+    /// for others. A NULL element ends the path.
     fn missing(&self, level: usize) -> ChangeResult {
         let steps: Vec<&str> = self.path[level..].iter().map_while(Option::as_deref).collect();
         steps.into_iter().rev().try_fold(self.new.to_string(), |inner, step| match whole(step) {
@@ -246,7 +246,7 @@ fn pad(held: &mut Vec<&str>, place: i64) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// Parses a path step as an array index. Like C's `strtol`, it skips leading white space.
+/// Parses an element of a JSON path as an array index. Like C's `strtol`, it skips leading white space.
 fn whole(step: &str) -> Option<i32> {
     step.trim_start_matches(crate::is_blank).parse().ok()
 }

@@ -8,16 +8,16 @@ use memchr::memmem::Finder;
 
 use quire_types::json::{after_value, members, plain, quoted};
 
-/// The number of leading members that are compared one by one before a text search starts. A search costs as much as reading several
-/// members.
+/// The number of a JSON object's leading members that a key lookup compares one by one before it starts a substring search. A search costs
+/// as much as reading several members.
 const FIRST_MEMBERS: usize = 4;
 
 /// An object key that is prepared for repeated lookup in JSON texts.
 pub struct Key {
     text: String,
-    /// Whether the key needs escapes when it is quoted.
+    /// Whether the JSON object key needs escapes when it is quoted.
     is_escaped: bool,
-    /// A searcher for the quoted key followed by `: `.
+    /// A substring searcher for a quoted JSON object key followed by `: `.
     finder: Finder<'static>,
 }
 
@@ -73,10 +73,10 @@ pub fn member<'a>(object: &'a str, key: &Key, ordered: bool) -> Option<&'a str> 
     search(object, key, end).unwrap_or_else(|AmbiguousEscape| members(object).find(|(name, _)| key.is(name)).map(|(_, value)| value))
 }
 
-/// The text search for a key met an ambiguous backslash, so the object must be parsed.
+/// The substring search for a key in a JSON object met an ambiguous backslash, so the object must be parsed.
 struct AmbiguousEscape;
 
-/// Searches an object's text for a top-level key, from the offset `end` just after a member.
+/// Searches a JSON object's text for a top-level key, from the offset `end` just after a member.
 fn search<'a>(object: &'a str, key: &Key, end: usize) -> Result<Option<&'a str>, AmbiguousEscape> {
     let bytes = object.as_bytes();
     // The text between `outside` and `from` is at the object's top level, or in its strings.
@@ -100,7 +100,7 @@ fn search<'a>(object: &'a str, key: &Key, end: usize) -> Result<Option<&'a str>,
     Ok(None)
 }
 
-/// Whether the bracket at `opens` begins a member's value, that is, follows a key. Fails if the preceding quote may be an escaped one
+/// Whether the bracket at `opens` begins a JSON member's value, that is, follows a key. Fails if the preceding quote may be an escaped one
 /// inside a string.
 fn is_value(bytes: &[u8], opens: usize) -> Result<bool, AmbiguousEscape> {
     match bytes[..opens].strip_suffix(b"\": ") {

@@ -54,11 +54,11 @@ enum Token {
 enum OpenContainer {
     Array,
     Object {
-        /// The offset in the output at which the object's members begin.
+        /// The offset in the parser's `jsonb` output at which the open object's members begin.
         begins: usize,
-        /// The output offsets of each finished member: its start, the end of its key, and its end.
+        /// The offsets of each finished object member in the parser's `jsonb` output: its start, the end of its key, and its end.
         members: Vec<(usize, usize, usize)>,
-        /// The output offsets of the current member: its start, and the end of its key.
+        /// The offsets of the current object member in the parser's `jsonb` output: its start, and the end of its key.
         member: (usize, usize),
     },
 }
@@ -146,7 +146,8 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Continues a container after one of its values. Returns true if another value follows, and otherwise closes the container.
+    /// Continues parsing a JSON array or object after one of its values. Returns true if another value follows, and otherwise closes the
+    /// container.
     fn goes_on(&mut self, parent: OpenContainer, open: &mut Vec<OpenContainer>) -> Result<bool, SqlError> {
         let has_more = self.token == Token::Comma;
         match parent {

@@ -24,12 +24,12 @@ impl Term {
     }
 }
 
-/// The nearest object key above a value in a document.
+/// The nearest object key above a value in a `jsonb` document.
 #[derive(Clone, Copy)]
 enum ParentKey {
-    /// No key: the value is the document itself, or lies in its top-level arrays.
+    /// No parent key: the value is the `jsonb` document itself, or lies in its top-level arrays.
     Top,
-    /// The value lies under the key that has this index term.
+    /// The `jsonb` value lies under the object key that has this GIN index term.
     Key(Term),
 }
 

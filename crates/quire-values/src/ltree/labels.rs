@@ -109,7 +109,7 @@ impl<'a> Reader<'a> {
 /// A label in an `lquery` or `ltxtquery`, with its modifiers.
 pub struct Word<'a> {
     label: &'a str,
-    /// The modifier `%`: each underscore-separated part of the word must match some part of the label.
+    /// The `ltree` query modifier `%`: each underscore-separated part of the word must match some part of the label.
     by_parts: bool,
     /// The modifier `@`: the word matches regardless of case.
     ignores_case: bool,

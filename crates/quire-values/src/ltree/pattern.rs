@@ -11,10 +11,10 @@ use super::labels::{LABELS_MAX, Reader, Word, check_count, labels};
 pub struct Pattern<'a>(Vec<Item<'a>>);
 
 struct Item<'a> {
-    /// The alternative words that a label may match. Empty for `*`, which matches any label.
+    /// The alternative words of an `lquery` item that a path's label may match. Empty for `*`, which matches any label.
     words: Vec<Word<'a>>,
     is_negated: bool,
-    /// The minimum and maximum number of labels that the item matches. `None` means exactly one.
+    /// The minimum and maximum number of path labels that an `lquery` item matches. `None` means exactly one.
     counts: Option<(usize, usize)>,
 }
 

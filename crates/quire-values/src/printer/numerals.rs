@@ -15,7 +15,7 @@ pub(super) type Room = [u8; ROOM_BYTES];
 const COMMON_DAYS: Range<i64> = -719_162..2_932_897;
 /// The exclusive limit for a number whose ASCII digits fit into one 64-bit word.
 const WORD_END: u64 = 100_000_000;
-/// The largest scale that the fast decimal formatter supports. The fraction and one digit before it must fit into a word.
+/// The largest scale that the fast decimal formatter supports. The fraction and one digit before it must fit into a 64-bit word as ASCII.
 pub(super) const SCALE_MAX: i8 = 7;
 const ZEROS: u64 = u64::from_le_bytes([b'0'; 8]);
 

@@ -11,7 +11,7 @@ use crate::ValueError;
 /// The size at which an output buffer is sent. It fits the processor's cache, and handing it to the sending thread costs little compared
 /// with filling it.
 const FULL_BYTES: usize = 256 << 10;
-/// Extra capacity for the last row, which passes [`FULL_BYTES`]. Few rows pass it by more, and so cause a reallocation.
+/// Extra capacity of an output buffer for the last row, which passes [`FULL_BYTES`]. Few rows pass it by more, and so cause a reallocation.
 const OVERRUN_BYTES: usize = 16 << 10;
 /// A generous estimate of the size of one output value, used for the initial allocation.
 const VALUE_BYTES: usize = 32;
@@ -33,7 +33,7 @@ impl Output {
     /// The size of a protocol message's header: its type byte and its length.
     pub const HEADER_BYTES: usize = 5;
 
-    /// Creates a buffer for `count` values, but no larger than a full buffer.
+    /// Creates an output buffer sized for `count` column values, but no larger than the size at which a buffer is sent.
     pub fn for_values(count: usize) -> Output {
         Output::with_capacity((count * VALUE_BYTES).min(FULL_BYTES + OVERRUN_BYTES))
     }
@@ -83,7 +83,7 @@ impl Output {
         self.bytes.resize(self.end + STEP_BYTES, 0);
     }
 
-    /// Marks the first `length` bytes of the spare space as written.
+    /// Counts the first `length` bytes after the output buffer's written data as written.
     #[inline]
     pub(super) fn advance(&mut self, length: usize) {
         self.end += length;
@@ -171,8 +171,8 @@ impl Output {
         }
     }
 
-    /// Reads eight bytes at an offset before the end. Also returns a mask with the high bit of each byte that is written data and not spare
-    /// space.
+    /// Reads eight bytes of the output buffer at an offset before the end of its data. Also returns a mask with the high bit of each byte
+    /// that is written data and not spare space.
     #[inline]
     fn word(&self, at: usize) -> (u64, u64) {
         let word = u64::from_le_bytes(*self.bytes[at..].first_chunk().expect("the caller has made room"));

@@ -58,7 +58,7 @@ fn send_span(over: RangeOver, span: &Span, out: &mut Vec<u8>) {
     }
 }
 
-/// Decodes a binary range or multirange into its spans.
+/// Decodes a range or multirange from PostgreSQL's binary format into a list of non-empty ranges.
 pub(crate) fn receive(ty: SqlType, over: RangeOver, mut bytes: &[u8]) -> Result<Vec<Span>, ValueError> {
     let spans = match ty {
         SqlType::Multirange(_) => {

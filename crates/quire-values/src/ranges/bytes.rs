@@ -21,10 +21,10 @@ use super::points::{is_whole, read_escaped, write_escaped};
 use super::{Bound, Point, Span};
 use crate::exact;
 
-/// The lower of the two tag bytes before a stored bound. The tag alone orders infinite bounds against finite ones.
+/// The lower of the two values of the tag byte before a stored range bound. The tag alone orders infinite bounds against finite ones.
 const FIRST: u8 = 1;
 const SECOND: u8 = 2;
-/// The byte that separates the spans of a stored range from the scales or binary forms that follow.
+/// The byte that separates the sortable part of a stored range from the scales or binary forms of its bounds, which follow.
 const END: u8 = 0;
 
 /// Whether a range type is over numerics, whose equal bounds may differ in scale.

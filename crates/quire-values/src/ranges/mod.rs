@@ -30,15 +30,15 @@ pub use sets::{are_adjacent, common, contains, difference, ends_no_later, hull, 
 /// The value of a finite range bound.
 #[derive(Clone, Debug)]
 pub enum Point {
-    /// A bound that is held as an integer: a number, days or microseconds.
+    /// A range bound that is held as an integer: a number, days or microseconds.
     Whole(i64),
-    /// A numeric bound, in its stored form.
+    /// A range bound of type `numeric`, in its stored form.
     Number(Vec<u8>),
-    /// A bound of any other type: a sort key, and the value's binary format.
+    /// A range bound that is held neither as an integer nor as a numeric: a sort key, and the value's binary format.
     Value {
-        /// Bytes that sort as the bound values do, and are equal for equal values.
+        /// Bytes that sort as the values of range bounds do, and are equal for equal values.
         key: Vec<u8>,
-        /// The bound's value in PostgreSQL's binary format.
+        /// The range bound's value in PostgreSQL's binary format.
         form: Vec<u8>,
     },
 }
@@ -74,7 +74,7 @@ impl Eq for Point {}
 /// The lower or upper bound of a range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bound {
-    /// The bound's value. `None` for an infinite bound.
+    /// The range bound's value. `None` for an infinite bound.
     pub point: Option<Point>,
     /// Whether the bound's value belongs to the range.
     pub inclusive: bool,

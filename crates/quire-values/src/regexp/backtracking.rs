@@ -23,14 +23,16 @@ const DEPTH_MAX: usize = 100;
 
 #[derive(Clone)]
 enum Step {
-    /// Matches one character within these ranges.
+    /// A regular expression instruction that matches one character within these ranges.
     One(Arc<[(char, char)]>),
-    /// Continues at the first instruction, and backtracks to the second if that fails.
+    /// A regular expression instruction that continues at the first address, and backtracks to the second if that fails.
     Fork(usize, usize),
     Jump(usize),
-    /// Saves the current position in a slot: the start or end of a group, or the start of a repetition.
+    /// A regular expression instruction that saves the current text position in a slot: the start or end of a group, or the start of a
+    /// repetition.
     Note(usize),
-    /// Succeeds only if the position differs from the one in this slot, which prevents endless empty repetitions.
+    /// A regular expression instruction that succeeds only if the text position differs from the one saved in this slot, which prevents
+    /// endless empty repetitions.
     Moved(usize),
     Holds(Assertion),
     /// A back reference: matches the text that this group captured.
@@ -70,7 +72,7 @@ enum Backtrack {
     Note { note: usize, was: usize },
 }
 
-/// The value of a position slot that has not been set.
+/// The value of a saved text position, such as the start of a capture group, that the regular expression matcher has not set.
 const NOWHERE: usize = usize::MAX;
 
 struct Reader<'p> {
@@ -105,8 +107,8 @@ impl Program {
         Ok(None)
     }
 
-    /// Runs the program from an instruction and an offset, and returns the end of the match. For a look-behind, only a match that ends at
-    /// `must_end` counts.
+    /// Runs a compiled regular expression from an instruction and a text offset, and returns the end of the match. For a look-behind, only
+    /// a match that ends at `must_end` counts.
     fn run(
         &self,
         text: &str,
@@ -273,7 +275,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Appends a copy of instructions that were compiled at the address `first`, and relocates their jumps.
+    /// Appends a copy of regular expression instructions that were compiled at the address `first`, and relocates their jumps.
     fn copy(&mut self, steps: &[Step], first: usize) -> Result<(), SqlError> {
         let here = self.steps.len();
         let moved = |to: usize| to - first + here;
@@ -360,7 +362,7 @@ impl Reader<'_> {
     }
 }
 
-/// Returns the length of the character or set at the start of a translated pattern: `a`, `\x{2E}` or `[^[0-9]a]`.
+/// Returns the length of the character or set at the start of a pattern in the regex crate's syntax: `a`, `\x{2E}` or `[^[0-9]a]`.
 fn set_length(pattern: &str) -> usize {
     if pattern.starts_with('\\') {
         return pattern.find('}').map_or(pattern.len(), |at| at + 1);

@@ -53,7 +53,7 @@ struct Automaton {
     end: End,
     /// The length of the longest text that is searched without cancellation checks.
     short_bytes_max: usize,
-    /// The cancellable search for long texts, which is built on first use.
+    /// The cancellable regular expression search for long texts, which is built on first use.
     long: Arc<OnceLock<Option<LongSearch>>>,
 }
 
@@ -178,7 +178,7 @@ impl Automaton {
         Ok(Some(Automaton { slots: regex.capture_locations(), regex: Arc::new(regex), end, short_bytes_max, long: Arc::default() }))
     }
 
-    /// Returns the cancellable search if a text of this many bytes needs it.
+    /// Returns the cancellable regular expression search, if a text of this many bytes is too long to search without cancellation checks.
     #[inline]
     fn long_search(&self, bytes: usize) -> Option<&LongSearch> {
         if bytes <= self.short_bytes_max {

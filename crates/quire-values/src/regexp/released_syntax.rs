@@ -68,7 +68,8 @@ fn spelled(pattern: &str) -> Option<(String, Vec<String>)> {
     Some((out, marks))
 }
 
-/// Appends a parsed pattern in the translated syntax. The regex crate's limit on nested groups bounds the recursion.
+/// Appends a parsed regular expression in the regex crate's syntax, with its look-around and back references restored from `marks`. The
+/// crate's limit on nested groups bounds the recursion.
 fn write(part: &Hir, marks: &[String], out: &mut String) -> Option<()> {
     let enclose = |opening: &str, parts: &[Hir], out: &mut String| -> Option<()> {
         for (place, inner) in parts.iter().enumerate() {

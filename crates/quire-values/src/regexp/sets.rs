@@ -90,7 +90,7 @@ pub(super) fn contains(ranges: &[(char, char)], c: char) -> bool {
     ranges.get(at).is_some_and(|(first, _)| *first <= c)
 }
 
-/// Returns the ascending character ranges of a translated character or set.
+/// Returns the ascending character ranges of a character or set that is written in the regex crate's syntax.
 pub(super) fn ranges_of(translated: &str) -> Vec<(char, char)> {
     match regex_syntax::parse(translated).expect("a translated set is valid").kind() {
         HirKind::Class(Class::Unicode(class)) => class.iter().map(|range| (range.start(), range.end())).collect(),

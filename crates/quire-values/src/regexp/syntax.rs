@@ -13,19 +13,20 @@ use super::{Dialect, Options, invalid, too_complex};
 const COUNT_MAX: u32 = 255;
 /// The maximum nesting depth of groups in a pattern, which is the regex crate's limit.
 const DEPTH_MAX: usize = 250;
-/// The maximum length of a translated pattern. A longer one would exceed the limit on compiled expressions anyway.
+/// The maximum length of a regular expression after translation to the regex crate's syntax. A longer one would exceed the limit on
+/// compiled expressions anyway.
 pub(super) const TRANSLATED_BYTES_MAX: usize = 8 << 20;
 /// The maximum number of Unicode properties in a translated pattern. The regex crate expands each to some kilobytes before it checks any
 /// limit.
 const PROPERTIES_MAX: usize = 5_000;
 
-/// The translation of a dot that also matches a line break.
+/// The regex crate's syntax for a dot that also matches a line break.
 pub(super) const ANY: &str = r"[\x{0}-\x{10FFFF}]";
 
 /// A pattern in the syntax of the regex crate.
 pub(super) struct TranslatedPattern {
     pub(super) pattern: String,
-    /// Whether back references ignore case. All other parts of the translation list both cases.
+    /// Whether a pattern's back references ignore case. The rest of a case-insensitive pattern is translated to list both cases.
     pub(super) is_insensitive: bool,
     /// Whether the pattern has look-around or a back reference.
     pub(super) needs_backtracking: bool,
@@ -103,7 +104,7 @@ pub(super) struct Lexer<'p> {
     pub(super) options: Options,
     /// The number of capturing groups that have been opened so far.
     groups: usize,
-    /// The groups that are not closed yet, from the outermost.
+    /// The regular expression's groups that are not closed yet, from the outermost.
     open: Vec<Group>,
 }
 

@@ -25,7 +25,8 @@ use crate::{Arrays, ITEMS_MAX, Shape};
 const BUFFER_BYTES_MAX: usize = 2 << 20;
 
 impl RowValue {
-    /// Reads one row of an Arrow array, which may be a packed page. `ty` is needed only for a packed numeric.
+    /// Reads one row of an Arrow array, which may be in the compact encoding of a stored page. `ty` is needed only for a numeric in that
+    /// encoding.
     pub fn from_array(array: &ArrayRef, row: usize, ty: SqlType) -> RowValue {
         let whole = |number: i64| match ty {
             SqlType::Numeric { scale, .. } => RowValue::Decimal(number.into(), scale),

@@ -4,13 +4,13 @@ use super::lexemes::{Lexeme, Place, Vector};
 use super::matching::matches;
 use super::query::{Query, Word};
 
-/// A position in a document at which some of the query's words occur.
+/// A position in a document at which some of a text search query's words occur.
 struct Hit<'a> {
     place: Place,
     words: Vec<&'a str>,
 }
 
-/// A cover: a shortest span of a document that matches the query, given by the indexes of its first and last hit.
+/// A cover: a shortest span of a document that matches a text search query, given by the indexes of its first and last matching position.
 struct Cover {
     first: usize,
     last: usize,
@@ -81,7 +81,7 @@ fn spots<'a>(vector: &'a Vector, query: &Query) -> Vec<Hit<'a>> {
     spots
 }
 
-/// Finds the next cover of the query that begins at or after the index `from`.
+/// Finds the next cover, a shortest span of a document that matches a text search query, that begins at or after the index `from`.
 fn cover(spots: &[Hit<'_>], query: &Query, from: usize) -> Option<Cover> {
     let last = (from..spots.len()).find(|last| is_match(&spots[from..=*last], query))?;
     let first = (from..=last).rev().find(|first| is_match(&spots[*first..=last], query))?;

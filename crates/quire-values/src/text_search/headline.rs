@@ -10,7 +10,7 @@ use super::matching::matches;
 use super::parser::{Token, tag, tokens};
 use super::query::{Query, Word};
 
-/// The number of tokens that are examined for one cover, for each word that a headline may show.
+/// The number of tokens that `ts_headline` examines for one span that matches the query, for each word that the headline may show.
 const COVER_PER_WORD: usize = 10;
 const COVER_MIN: usize = 100;
 
@@ -117,7 +117,7 @@ enum Kind {
 struct Part<'a> {
     text: &'a str,
     kind: Kind,
-    /// The token's lexeme, if it matches a word of the query.
+    /// The token's lexeme, if it matches a word of the text search query.
     wanted: Option<String>,
     at: u16,
     is_shown: bool,
@@ -291,7 +291,7 @@ impl Text<'_> {
         0..=words.nth(self.options.words_min - 1).unwrap_or(parts.len().saturating_sub(1))
     }
 
-    /// Returns the token range of the best headline among all covers of the query.
+    /// Returns the token range of the best headline among all spans of the document that match the text search query.
     fn best(&self, parts: &[Part<'_>]) -> Option<RangeInclusive<usize>> {
         let mut best: Option<((bool, usize, bool), RangeInclusive<usize>)> = None;
         let mut from = 0;
@@ -307,7 +307,8 @@ impl Text<'_> {
         best.map(|(_, range)| range)
     }
 
-    /// Extends or shortens a cover to the requested number of words. Returns its first and last token, and the number of query words in it.
+    /// Extends or shortens a span that matches the text search query to the headline's requested number of words. Returns its first and
+    /// last token, and the number of query words in it.
     fn around(&self, parts: &[Part<'_>], first: usize, last: usize) -> (usize, usize, usize) {
         let Options { words_max, words_min, short, .. } = *self.options;
         let (mut words, mut wanted) = (0, 0);
@@ -354,7 +355,7 @@ impl Text<'_> {
         (begin, end, wanted)
     }
 
-    /// Marks the best fragments of the covers for output. Returns false if there is none.
+    /// Selects the best fragments that match the text search query for the output of `ts_headline`. Returns false if there is none.
     fn show_fragments(&self, parts: &mut [Part<'_>]) -> bool {
         let mut fragments = vec![];
         let mut from = 0;
@@ -384,7 +385,8 @@ impl Text<'_> {
         is_any
     }
 
-    /// Cuts a fragment from a cover: from the first query word at or after `begin` to the last one within the word limit.
+    /// Cuts a headline fragment from a span that matches the text search query: from the first query word at or after `begin` to the last
+    /// one within the word limit.
     fn piece(&self, parts: &[Part<'_>], begin: usize, last: usize) -> Fragment {
         let first = (begin..=last).find(|at| parts[*at].is_wanted()).unwrap_or(last);
         let mut piece = Fragment { first, last: first, words: 0, wanted: 0 };
@@ -405,7 +407,7 @@ impl Text<'_> {
         piece
     }
 
-    /// Extends a fragment on both sides up to the word limit. Returns its first and last token.
+    /// Extends a `ts_headline` fragment on both sides up to the word limit. Returns its first and last token.
     fn stretched(&self, parts: &[Part<'_>], fragment: Fragment) -> (usize, usize) {
         let Options { words_max, short, .. } = *self.options;
         let Fragment { first, last, mut words, .. } = fragment;

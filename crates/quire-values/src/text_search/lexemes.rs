@@ -17,7 +17,7 @@ pub(super) const VECTOR_BYTES_MAX: usize = (1 << 20) - 1;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
     pub at: u16,
-    /// The position's weight, from 0 for D to 3 for A.
+    /// The weight of a position in a `tsvector`, from 0 for D to 3 for A.
     pub weight: u8,
 }
 

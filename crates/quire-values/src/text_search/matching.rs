@@ -77,11 +77,11 @@ impl Word {
     }
 }
 
-/// The matches of a phrase operand: their ascending end positions, and their width.
+/// The matches of an operand of a `tsquery` phrase: their ascending end positions in the document, and their width.
 #[derive(Clone, Debug, Default)]
 struct PhraseMatches {
     at: Vec<i32>,
-    /// Whether the operand matches at all positions except the listed ones.
+    /// Whether the `tsquery` operand matches at all document positions except the listed ones.
     is_inverted: bool,
     width: i32,
 }
@@ -100,7 +100,7 @@ impl PhraseMatches {
         self
     }
 
-    /// Intersects the positions of two phrase operands.
+    /// Intersects the document positions at which two operands of a `tsquery` phrase match.
     fn and(self, other: PhraseMatches, width: i32) -> PhraseMatches {
         let has = |found: &PhraseMatches, at: &i32| found.at.binary_search(at).is_ok();
         let (at, is_inverted) = match (self.is_inverted, other.is_inverted) {
@@ -119,7 +119,7 @@ impl PhraseMatches {
         PhraseMatches { at: at.into_iter().filter(|at| *at > 0).collect(), is_inverted, width }
     }
 
-    /// Aligns the matches of two operands to the greater of their widths. Also returns that width.
+    /// Aligns the matches of two `tsquery` operands to the greater of their widths in word positions. Also returns that width.
     fn aligned(self, other: PhraseMatches) -> (PhraseMatches, PhraseMatches, i32) {
         let width = self.width.max(other.width);
         let (by, other_by) = (width - self.width, width - other.width);
@@ -127,7 +127,7 @@ impl PhraseMatches {
     }
 }
 
-/// Combines the matches of two operands. The result is empty if either is empty, even if the other's positions are unknown.
+/// Combines the matches of two `tsquery` operands. The result is empty if either is empty, even if the other's positions are unknown.
 fn both_of(
     one: Option<PhraseMatches>,
     other: Option<PhraseMatches>,

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use quire_types::text_search::TokenType;
 use regex::Regex;
 
-/// The parser's maximum lookahead in bytes. No address or path is longer, and the limit keeps parsing linear.
+/// The text search parser's maximum lookahead in bytes. No address or path is longer, and the limit keeps parsing linear.
 const REACH: usize = 4096;
 
 /// A token of the text search parser, with its type.

@@ -17,7 +17,7 @@ pub struct Word {
     pub text: String,
     /// Whether the word has `:*`, and so matches all lexemes that begin with it.
     pub is_prefix: bool,
-    /// A bit mask of the weights that the word matches. 0 means any weight.
+    /// A bit mask of the `tsvector` weights (A to D) that a query word matches. 0 means any weight.
     pub weights: u8,
 }
 
@@ -44,7 +44,7 @@ const NOT: u8 = 4;
 /// The codes of the `tsquery` operators in the binary format, in order of precedence.
 const OPERATORS: [u8; 4] = [3, 2, 4, 1];
 
-/// Joins two nodes with AND or OR, and flattens operands that have the same operator.
+/// Joins two `tsquery` nodes with AND or OR, and flattens operands that have the same operator.
 fn row(one: Node, other: Node, make: fn(Vec<Node>) -> Node, parts: fn(Node) -> Result<Vec<Node>, Node>) -> Node {
     let of = |node| parts(node).unwrap_or_else(|node| vec![node]);
     let mut all = of(one);
@@ -82,7 +82,7 @@ impl Node {
         }
     }
 
-    /// Appends the node as text, in parentheses if it binds more loosely than the precedence `around`.
+    /// Appends a `tsquery` node as text, in parentheses if it binds more loosely than the precedence `around`.
     fn write(&self, around: u8, out: &mut String) {
         let in_parentheses = self.priority() < around;
         out.push_str(if in_parentheses { "( " } else { "" });
@@ -126,7 +126,7 @@ impl Node {
         }
     }
 
-    /// Collects all words of the query, from left to right.
+    /// Collects all words of a `tsquery`, from left to right.
     pub(crate) fn words<'a>(&'a self, found: &mut Vec<&'a Word>) {
         match self {
             Node::Word(word) => found.push(word),
@@ -139,7 +139,7 @@ impl Node {
         }
     }
 
-    /// Appends the node in binary format: the operator, then its right operand, then its left.
+    /// Appends a `tsquery` node in binary format: the operator, then its right operand, then its left.
     fn write_binary(&self, out: &mut Vec<u8>) {
         let operator = |priority: u8, out: &mut Vec<u8>| out.extend_from_slice(&[2, OPERATORS[usize::from(priority) - 1]]);
         match self {
@@ -297,7 +297,8 @@ impl Item {
     }
 }
 
-/// A subquery after stop words have been removed. The positions of removed words still count towards the distances of neighbouring phrases.
+/// A part of a `tsquery` after stop words have been removed. The positions of removed words still count towards the distances of
+/// neighbouring phrases.
 #[derive(Debug, Default)]
 pub(crate) struct Part {
     pub(crate) node: Option<Node>,
@@ -340,7 +341,7 @@ impl Part {
 struct Reader<'a, 'f> {
     words: Words<'a>,
     level: usize,
-    /// The function that normalizes each word of the query.
+    /// The function that normalizes each word of a `tsquery`.
     of: &'f mut dyn FnMut(Word) -> Part,
 }
 
@@ -350,7 +351,7 @@ impl Reader<'_, '_> {
         self.words.rest.chars().next()
     }
 
-    /// Parses operands joined by operators of at least this precedence.
+    /// Parses `tsquery` operands joined by operators of at least this precedence.
     fn operators(&mut self, priority: u8) -> Result<Part, ValueError> {
         if priority > PHRASE {
             return self.operand();

@@ -58,8 +58,8 @@ pub fn of_distinct(function: Arc<AggregateUDF>, order: SortOptions) -> Arc<Aggre
     }))
 }
 
-/// Returns a DISTINCT variant of an aggregate over [interval addends](crate::functions::INTERVAL_ADDEND). Intervals of equal length count
-/// as one.
+/// Returns a DISTINCT variant of an aggregate over [intervals packed into numbers](crate::functions::INTERVAL_ADDEND). Intervals of equal
+/// length count as one.
 pub fn of_distinct_intervals(function: Arc<AggregateUDF>) -> Arc<AggregateUDF> {
     let name = format!("quire_distinct_interval_{}", function.name());
     Arc::new(AggregateUDF::from(OfDistinct { name, function, order: SortOptions::default(), takes_intervals: true }))
@@ -172,7 +172,7 @@ struct DistinctRows {
     of_all: Box<dyn Accumulator>,
     format: Format,
     seen: DistinctSet,
-    /// The keys of the rows already passed to the inner accumulator. A window evaluates the accumulator repeatedly.
+    /// The keys of the distinct rows already passed to the wrapped aggregate's accumulator. A window evaluates the accumulator repeatedly.
     given: BTreeSet<Box<[u8]>>,
 }
 
@@ -217,7 +217,7 @@ impl Accumulator for DistinctRows {
 }
 
 struct DistinctGroups {
-    /// The inner accumulator. It holds groups only while their results are computed.
+    /// The accumulator of the aggregate that DISTINCT wraps. It holds groups only while their results are computed.
     of_all: Box<dyn GroupsAccumulator>,
     format: Format,
 }

@@ -75,7 +75,7 @@ struct ExtremeRow {
     /// The row's key in Arrow's row format. No key is empty, so an empty vector means that there is no row yet.
     key: Vec<u8>,
     arguments: Vec<OwnedValue>,
-    /// The row's index in the current batch, until its arguments are copied.
+    /// The index in the current batch of a group's least or greatest row, until the row's values are copied.
     row: Option<usize>,
 }
 

@@ -40,7 +40,7 @@ pub(crate) fn state_of_rows(call: &str) -> Vec<FieldRef> {
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum RetainedRows {
     All,
-    /// Retains one row for each distinct key.
+    /// The aggregate retains one row for each distinct ORDER BY key.
     Once,
     First,
 }

@@ -27,7 +27,8 @@ pub(super) fn udfs() -> [ScalarUDF; 4] {
     ]
 }
 
-/// How many rows of a group sort before the hypothetical row, how many tie with it, and how many there are.
+/// How many rows of a group sort before the hypothetical row of an aggregate such as `rank(…) WITHIN GROUP`, how many tie with it, and how
+/// many there are.
 struct Counts {
     before: usize,
     peers: usize,

@@ -159,7 +159,7 @@ fn incomplete(values: &[ArrayRef]) -> Option<NullBuffer> {
     NullBuffer::union(values[0].nulls(), values[1].nulls())
 }
 
-/// Adds `step` to the number of pairs, for each row that has both values.
+/// Adds `step` to the number of (y, x) pairs of `regr_count`, for each row that has both values.
 fn count(values: &[ArrayRef], rows: &mut Rows<Pairs>, step: f64) -> Result<()> {
     rows.each(incomplete(values).as_ref(), |sums, _| {
         sums.pairs += step;

@@ -111,9 +111,9 @@ impl Order<'_> {
 /// Row indexes of a column, which are sorted lazily: only as far as the requested ranks require.
 pub(crate) struct RankedRows<'a> {
     places: Vec<usize>,
-    /// The order to sort by; `None` once the indexes are fully sorted.
+    /// The order by which to sort the row indexes; `None` once they are fully sorted.
     order: Option<Order<'a>>,
-    /// The ranks at which `places` is partitioned, ascending.
+    /// The ranks at which quickselect has already partitioned the row indexes, ascending.
     settled: Vec<usize>,
 }
 

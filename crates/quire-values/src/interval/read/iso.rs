@@ -21,10 +21,10 @@ pub(super) fn parts(text: &str) -> Read<Parts> {
 /// The syntax of the date half or the time half of an ISO 8601 interval.
 struct Half {
     letters: &'static [(u8, Unit)],
-    /// The separator in the form without unit letters, whose numbers have the units `places`.
+    /// The separator in an ISO 8601 interval without unit letters, as in `P0001-02-03T04:05:06`.
     separator: u8,
     places: [Unit; 3],
-    /// The number of digits of the form without separators, such as `00010203`.
+    /// The number of digits of an ISO 8601 interval's date or time when it has no separators, such as `00010203`.
     width: usize,
 }
 

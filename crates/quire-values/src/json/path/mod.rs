@@ -10,7 +10,7 @@ use quire_types::{Arithmetic, Comparison};
 /// A parsed `jsonpath`: a path expression or a predicate.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Path {
-    /// Whether the path is in strict mode. In lax mode, missing parts are not errors, and arrays are wrapped and unwrapped as needed.
+    /// Whether the `jsonpath` is in strict mode. In lax mode, missing parts are not errors, and arrays are wrapped and unwrapped as needed.
     pub is_strict: bool,
     pub root: Node,
 }
@@ -30,9 +30,9 @@ pub struct Node {
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Head {
-    /// `$`, the whole document.
+    /// `$` in a `jsonpath`: the whole document.
     Root,
-    /// `@`, the item that a filter is testing.
+    /// `@` in a `jsonpath`: the item that a filter is testing.
     Current,
     /// `last`, the last index of the array that is being subscripted.
     Last,
@@ -101,7 +101,7 @@ impl Method {
 }
 
 impl Head {
-    /// Whether the expression is a predicate and not a value. A predicate that is followed by steps is used as a value.
+    /// Whether a `jsonpath` expression is a predicate and not a value. A predicate that is followed by accessors is used as a value.
     fn is_condition(&self) -> bool {
         matches!(
             self,

@@ -30,7 +30,7 @@ struct Parser<'a> {
     lexer: Lexer<'a>,
     token: Token,
     depth: usize,
-    /// The number of enclosing filters. `@` is valid only inside a filter.
+    /// The number of enclosing `jsonpath` filters. `@` is valid only inside a filter.
     in_filter: usize,
     in_subscript: usize,
 }
