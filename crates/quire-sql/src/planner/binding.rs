@@ -83,7 +83,7 @@ impl StatementContext {
         Ok(BoundStatement { statement: statement?, findings })
     }
 
-    /// Runs the binder. Returns its findings even after an error, to show which objects it had resolved by then.
+    /// Runs the binder. Returns the binder's findings even after an error, to show which objects it had resolved by then.
     fn try_binding(&self, parameters: &Parameters, bind: Bind<'_>) -> (Result<Statement, SqlError>, Findings) {
         let env = parameters.environment(&self.cell);
         let mut binder = parameters.binder(&env, Options { expands: true, ..Options::default() });
@@ -121,14 +121,15 @@ impl StatementContext {
         if self.allows(&privileges).is_ok() { self.lock_used_tables(&privileges).await } else { Ok(()) }
     }
 
-    /// Checks a statement's privileges, grants its permits and takes its table locks. Returns whether the statement locks rows.
+    /// Checks a statement's privileges, records them as its permits to access tables, and takes its table locks. Returns whether the
+    /// statement locks rows.
     pub(crate) async fn admit(&self, bound: &BoundStatement, transaction: &mut Transaction) -> Result<bool, SqlError> {
         self.authorize_bound(&bound.findings, transaction)?;
         self.lock_for(&bound.findings, transaction).await
     }
 
-    /// Checks the privileges and takes the table locks of a query nested in a statement that already has permits. Returns whether the query
-    /// locks rows.
+    /// Checks the privileges and takes the table locks of a query nested in a statement whose own privileges were checked already. Returns
+    /// whether the query locks rows.
     pub(crate) async fn admit_nested(&self, findings: &Findings, transaction: &mut Transaction) -> Result<bool, SqlError> {
         self.authorize_nested(findings, transaction)?;
         self.lock_for(findings, transaction).await

@@ -13,15 +13,15 @@ use crate::SqlError;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::scope::Scope;
 
-/// The number of binding contexts that a session remembers. A session switches between a few: by SET LOCAL ROLE, and in functions with
-/// their own role or search path.
+/// The number of binding contexts (role, settings and catalog under which statements are bound) that a session remembers. A session
+/// switches between a few: by SET LOCAL ROLE, and in functions with their own role or search path.
 const RECENT_MAX: usize = 8;
 
 /// Identifies all the state that binding and privilege checks depend on, except for the time and the positions of sequences.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct BindingContext(u64);
 
-/// A session's recent binding contexts, the latest first.
+/// The states (role, settings, catalog) under which a session has recently bound statements, the latest first.
 #[derive(Default)]
 pub(crate) struct RecentContexts(Mutex<Vec<(BindingContext, Inputs)>>);
 
@@ -68,7 +68,8 @@ fn define_same(then: &Arc<Catalog>, now: &Arc<Catalog>) -> bool {
 }
 
 impl StatementContext {
-    /// Returns the binding context of the current scope. Fails if the session's role has been dropped.
+    /// Returns the id of the session's current state, as far as binding and privilege checks depend on it. Fails if the session's role has
+    /// been dropped.
     pub(crate) fn binding_context(&self) -> Result<BindingContext, SqlError> {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let (newest, acting) = (self.cell.newest_catalog(), *self.cell.acting.lock());

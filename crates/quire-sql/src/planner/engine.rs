@@ -31,7 +31,7 @@ pub struct Engine {
     pub(crate) client: StorageClient,
     pub(crate) source: Arc<PageColumns>,
     pub(crate) sequences: Arc<Sequences>,
-    /// Tracks the autocommit statements that change rows by key, and which of them host a joint transaction.
+    /// Groups concurrent autocommit statements that change the same rows by key, so that one of them runs the others in its transaction.
     pub(crate) hosts: Arc<JointTransactions>,
     pub(crate) plans: Arc<PlanCache>,
     pub(crate) references: References,

@@ -204,7 +204,8 @@ impl StatementContext {
         Ok(given)
     }
 
-    /// Runs a function with one row of values. Only a volatile function gets the transaction: the others read the current scope.
+    /// Runs a user-defined function with one row of arguments. Only a volatile function gets the transaction: the others read the calling
+    /// statement's snapshot.
     pub(crate) async fn call_row(
         &mut self,
         call: &UserCall,

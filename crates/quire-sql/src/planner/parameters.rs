@@ -60,7 +60,7 @@ impl Parameters {
         }
     }
 
-    /// Creates a binder that knows these parameters.
+    /// Creates a binder that knows the statement's parameters.
     pub(crate) fn binder<'a>(&'a self, env: &'a dyn Environment, options: Options<'a>) -> Binder<'a> {
         let has_records = self.types.iter().any(|ty| is_anonymous(*ty));
         let has_names = matches!(self.sender, StatementOrigin::Function(_) | StatementOrigin::Procedural(..));
@@ -132,7 +132,7 @@ pub(crate) fn substitute_values_in(statement: &mut Statement, values: &[RowValue
     put_constants(&mut |visit| statement.walk_mut(visit), values.len(), &|place, ty| to_array(&values[place], ty, &env.catalog), &env)
 }
 
-/// Replaces the first `count` parameters in the tree that `walk` goes through.
+/// Replaces the first `count` parameters with constants, in the bound tree that `walk` traverses.
 fn put_constants(
     walk: &mut dyn FnMut(&mut VisitMut<'_>),
     count: usize,

@@ -61,7 +61,7 @@ const FEW_ROWS: u64 = 1000;
 
 /// A node's plan cache.
 pub(crate) struct PlanCache {
-    /// The cache entries, keyed by a hash of the statement's shape, or of its shape and literals if the shape has no generic plan.
+    /// The plan cache's entries, keyed by a hash of the statement without its literals, or with them if the statement has no generic plan.
     entries: Cache<u64, Entry>,
     hasher: RandomState,
 }
@@ -70,7 +70,7 @@ pub(crate) struct PlanCache {
 enum Entry {
     /// The statement has been seen, but has no cached plan yet.
     Seen,
-    /// No plan is valid for all statements of this shape, so each set of literals has its own entry.
+    /// No generic plan is valid for all literals of the statement, so each set of literals has its own entry in the plan cache.
     PerLiterals,
     Cached(Arc<CachedPlan>),
 }
@@ -79,9 +79,10 @@ struct CachedPlan {
     asked: PlanKey,
     /// The optimized logical plan, with the rows removed from its tables.
     plan: OpenPlan,
-    /// The cached physical operators; `None` if each run must plan its own.
+    /// The physical operators of a cached plan; `None` if each execution must plan its own.
     operators: Option<Operators>,
-    /// The operators for distributed runs, set by the first such run. They do not count toward the entry's size, since few plans have them.
+    /// The physical operators for distributed executions of a cached plan, set by the first such execution. They do not count toward the
+    /// cache entry's size, since few plans have them.
     to_cut: OnceLock<Option<Operators>>,
     columns: Arc<Vec<OutputColumn>>,
     tables: Vec<Arc<TableDef>>,
@@ -100,11 +101,11 @@ struct ScanEstimate {
 
 /// The result of looking up a statement in the plan cache.
 enum CacheLookup {
-    /// The cache has no entry for the statement.
+    /// The plan cache has no entry for the statement.
     Unseen,
     /// The statement has been seen before, but has no cached plan that is still valid.
     NoValidPlan,
-    /// The entry for the statement's shape has no plan that suits these literals.
+    /// The plan cache knows the statement, but has no plan that suits its current literals.
     ForOtherLiterals,
     Plan(Box<Query>, CachedRun),
 }
@@ -134,9 +135,9 @@ pub(crate) struct CachedRun {
     kept: Arc<CachedPlan>,
     /// The session's planner options. A copy of the planner's whole state would include all functions, and take as long as a small query.
     config: Arc<ConfigOptions>,
-    /// The values of the cached plan's open constants for this run.
+    /// The values of a cached generic plan's placeholders for one execution.
     values: Vec<Expr>,
-    /// The tables that the plan scans, at this run's snapshot.
+    /// The tables that a cached plan scans, at the snapshot of one execution.
     tables: Vec<Arc<QuireTable>>,
 }
 
@@ -149,8 +150,8 @@ impl CachedRun {
         Ok(run)
     }
 
-    /// Returns the physical plan that is to be cut into stages. `state` creates a planner state with the distributed configuration
-    /// `config`.
+    /// Returns the physical plan that is to be cut into the stages of a distributed query. `state` creates a planner state with the
+    /// distributed configuration `config`.
     pub(super) async fn operators_to_cut(
         &self,
         plan: &LogicalPlan,
@@ -168,7 +169,7 @@ impl CachedRun {
         }
     }
 
-    /// Copies cached operators for this run. Returns `None` if the operators have to be planned anew.
+    /// Copies a cached plan's physical operators for one execution. Returns `None` if the operators have to be planned anew.
     async fn copy_of(&self, operators: Option<&Operators>, config: &Arc<ConfigOptions>) -> Result<Option<Arc<dyn ExecutionPlan>>> {
         let Some(operators) = operators else { return Ok(None) };
         match operators.run(&self.values, &self.tables, config).await {

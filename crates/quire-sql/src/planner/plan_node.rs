@@ -23,15 +23,15 @@ pub(crate) struct PlanNode {
     pub(crate) output: Vec<String>,
     pub(crate) rows: usize,
     pub(crate) width: usize,
-    /// The estimated number of rows that the node examines but does not return.
+    /// The estimated number of rows that a plan node examines but does not return.
     pub(crate) rows_passed: usize,
-    /// Whether the node consumes all its input before it returns its first row.
+    /// Whether a plan node consumes all its input before it returns its first row.
     pub(crate) waits_for_all: bool,
-    /// The number of rows that the node returned, if it has run and its operator counts them.
+    /// The number of rows that a plan node returned, if it has run and its operator counts them.
     pub(crate) actual_rows: Option<usize>,
     /// How often a node of a row program was started. `actual_rows` is then the mean for each start.
     pub(crate) loops: Option<u64>,
-    /// The processor time of this node over all threads, excluding its children.
+    /// The processor time of a plan node over all threads, excluding its children.
     pub(crate) time: Duration,
     /// The named counters of a scan that has run.
     pub(crate) counted: Vec<(&'static str, u64)>,
@@ -50,7 +50,7 @@ impl PlanNode {
         PlanNode { title: kind.to_string(), identity: vec![("Node Type", kind.to_string())], below, ..PlanNode::default() }
     }
 
-    /// Creates a node with one child, and copies the child's output, row counts and width.
+    /// Creates an EXPLAIN node with one child, and copies the child's output, row counts and width.
     pub(crate) fn over(kind: &str, below: PlanNode) -> PlanNode {
         let (output, rows, width, actual_rows) = (below.output.clone(), below.rows, below.width, below.actual_rows);
         PlanNode { output, rows, width, actual_rows, ..PlanNode::new(kind, vec![below]) }
@@ -89,7 +89,7 @@ impl PlanNode {
         self
     }
 
-    /// Removes the execution statistics from this node and its descendants.
+    /// Removes the execution statistics from an EXPLAIN node and its descendants.
     pub(crate) fn clear_run(&mut self) {
         (self.actual_rows, self.loops, self.time, self.counted, self.tasks) = Default::default();
         self.below.iter_mut().for_each(PlanNode::clear_run);

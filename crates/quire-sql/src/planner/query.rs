@@ -29,7 +29,7 @@ use crate::planner::subqueries::per_row_subqueries::{State, physical_plan};
 use crate::transaction::locks::row_handles::HANDLE_COLUMN;
 use crate::transaction::scope::ScopeCell;
 
-/// A planned query.
+/// A query with its logical plan.
 pub(crate) struct Query {
     pub(crate) plan: LogicalPlan,
     /// Whether the logical optimizer has already run on the plan.

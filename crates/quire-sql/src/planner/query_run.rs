@@ -37,11 +37,12 @@ use crate::planner::query_size::is_large;
 use crate::planner::subqueries::per_row_subqueries;
 use crate::transaction::scope::ScopeCell;
 
-/// The interval at which a retry polls the memory pool while it waits for memory to be released. After `STEADY_LOOKS` polls without a
-/// decrease, no more is expected.
+/// The interval at which the retry of a query that ran out of memory polls the memory pool, while it waits for memory to be released. After
+/// `STEADY_LOOKS` polls without a decrease, no more is expected.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 const STEADY_LOOKS: usize = 50;
-/// The maximum number of polls of the memory pool before a retry, since other queries may come and go indefinitely.
+/// The maximum number of polls of the memory pool before a query that ran out of memory is retried, since other queries may come and go
+/// indefinitely.
 const LOOKS_MAX: usize = 200;
 
 /// An extension of the session's configuration that gives its queries the node's admission queue and the session's scope.
@@ -262,8 +263,8 @@ fn has_hash_join(plan: &dyn ExecutionPlan) -> bool {
     plan.downcast_ref::<HashJoinExec>().is_some() || plan.children().into_iter().any(|child| has_hash_join(child.as_ref()))
 }
 
-/// Waits until the memory of a dropped attempt is released; its tasks end a moment after its stream. On a busy machine that memory can look
-/// like other queries' for a long time, so the wait goes on while most of the pool is reserved.
+/// Waits until the memory of a query's abandoned execution is released; its tasks end a moment after its stream. On a busy machine that
+/// memory can look like other queries' for a long time, so the wait goes on while most of the pool is reserved.
 async fn released(pool: &dyn MemoryPool) {
     let has_room = |held: usize| !matches!(pool.memory_limit(), MemoryLimit::Finite(limit) if held > limit / 2);
     let (mut held, mut steady) = (pool.reserved(), 0);

@@ -57,7 +57,7 @@ impl StatementContext {
         cell
     }
 
-    /// Takes over the notices, notifications and costs of an operation that has ended, whether it has succeeded or not.
+    /// Takes over the notices, notifications and costs of a security-restricted operation that has ended, whether it has succeeded or not.
     pub(crate) fn end_restricted(&mut self, operation: &mut StatementContext) {
         self.notices.append(&mut operation.notices);
         self.notices.extend(operation.settings.lock().take_notices());

@@ -47,11 +47,12 @@ struct Checker<'a> {
 struct ConfirmedPrivileges {
     /// The privileges that must still hold when the transaction commits.
     needs: Vec<RequiredPrivilege>,
-    /// The privileges that become the statement's permits.
+    /// The confirmed privileges that permit the statement to access its tables.
     checked: CheckedPrivileges,
 }
 
-/// The result of a statement's privilege check. It stays valid as long as the statement's binding context does.
+/// The result of a statement's privilege check. It stays valid as long as the role, settings and catalog under which the statement was
+/// bound.
 pub(crate) struct Authorization {
     role: RoleId,
     /// The privileges that must still hold when the transaction commits.
@@ -77,7 +78,7 @@ fn check_policies(cell: &ScopeCell, findings: &Findings) -> Result<(), SqlError>
 
 impl StatementContext {
     /// Whether privilege checks can be skipped, as they are for the bootstrap role. Within that role's SECURITY DEFINER function, the
-    /// caller may have chosen an earlier point or put its own view in a table's place: these cases are checked.
+    /// caller may have chosen an earlier point in history or put its own view in a table's place: these cases are checked.
     fn is_unchecked(&self, role: RoleId, catalog: &Catalog) -> Result<bool, SqlError> {
         if role != FIRST_ROLE.0 || self.cell.acting.lock().is_none() {
             return Ok(role == FIRST_ROLE.0);
@@ -138,7 +139,8 @@ impl StatementContext {
         Ok(())
     }
 
-    /// Grants a statement its permits, and records in the transaction the role and the privileges that the commit needs.
+    /// Permits a statement the table accesses that were authorized, and records in the transaction the role and the privileges that the
+    /// commit needs.
     pub(crate) fn grant_permits(&self, authorization: &Authorization, transaction: &mut Transaction) {
         transaction.set_role_and_needs(authorization.role, authorization.needs.iter().copied());
         self.cell.permits.replace(&authorization.checked);
@@ -212,7 +214,7 @@ impl StatementContext {
         Ok(())
     }
 
-    /// Checks a privilege that a statement turns out to need while it runs, and adds it to the permits.
+    /// Checks a privilege that a statement turns out to need while it runs, and adds it to the statement's confirmed privileges.
     fn require_also(&self, privilege: Privilege, transaction: &mut Transaction) -> Result<(), SqlError> {
         let role = self.cell.identity()?.current;
         let mut found = ConfirmedPrivileges::default();

@@ -17,7 +17,8 @@ pub(crate) struct StatementStats {
     pub(crate) plan: Option<Arc<dyn ExecutionPlan>>,
     /// The counts of rows, pages and bytes that row programs have read.
     pub(crate) scanned: Work,
-    /// Set while EXPLAIN ANALYZE runs a change. The first row program that uses an index adds its nodes.
+    /// The plan nodes for EXPLAIN ANALYZE of a DML statement; set only while that runs. The first row program that uses an index adds its
+    /// nodes.
     pub(crate) analyzed: Option<Vec<PlanNode>>,
 }
 

@@ -53,7 +53,7 @@ pub(crate) struct AggregateState {
     count: i64,
     value: RowValue,
     key: RowValue,
-    /// The buffered input values, row after row.
+    /// The input values that an aggregate has buffered, row after row.
     gathered: Vec<RowValue>,
 }
 
@@ -96,7 +96,7 @@ impl RowAggregate {
         AggregateState::default()
     }
 
-    /// Adds a row, and returns by how many bytes the state has grown.
+    /// Adds a row to an aggregate's state, and returns by how many bytes the state has grown.
     #[inline]
     pub(crate) fn add(&self, state: &mut AggregateState, frame: &Frame<'_>) -> Result<usize> {
         match (&self.filter, self.inputs.as_slice()) {

@@ -17,7 +17,7 @@ use crate::base::row_value::RowValue;
 
 /// The index of a value in a row program's frame.
 pub(super) type Slot = usize;
-/// A jump target: an index into [`Program::labels`].
+/// A jump target in a row program: an index into [`Program::labels`].
 pub(super) type Label = usize;
 
 #[derive(Default)]
@@ -27,7 +27,7 @@ pub(super) struct Program {
     pub(super) labels: Vec<usize>,
     pub(super) slots: usize,
     pub(super) outputs: Vec<Slot>,
-    /// The slots that each buffer saves and loads.
+    /// For each row buffer of a row program, the value slots that the buffer saves and loads.
     pub(super) buffers: Vec<Vec<Slot>>,
     pub(super) scans: Vec<ScanCode>,
     pub(super) subqueries: Vec<SubqueryCode>,
@@ -37,22 +37,22 @@ pub(super) struct Program {
     pub(super) is_cheap: bool,
     /// Whether the program reads a single row by the key that row locks use.
     pub(super) is_keyed: bool,
-    /// The amount of work after which a run gives up and falls back to DataFusion.
+    /// The amount of work after which a row program gives up, and the query falls back to DataFusion.
     pub(super) budget: u64,
 }
 
 /// An instruction of a row program. A `Label` operand is usually the jump target for when there is no row, or the row is rejected.
 pub(super) enum Instruction {
-    /// Ends the program, or a subquery.
+    /// The instruction that ends a row program or a subquery.
     Return,
-    /// Adds a row to the result.
+    /// The instruction that adds the current row to a row program's result.
     Yield,
-    /// Marks that a side effect follows, so the run can no longer fall back to DataFusion.
+    /// Marks that a side effect follows, so the row program can no longer give up and leave the query to DataFusion.
     Persist,
     Jump(Label),
-    /// Jumps to the label in a slot.
+    /// Continues a row program at the label that is stored in a slot.
     JumpVia(Slot),
-    /// Jumps if the slot is true.
+    /// Continues a row program at the label if the slot's value is true.
     JumpIf(Slot, Label),
     Set(Slot, RowValue),
     Evaluate(RowExpr, Slot),
@@ -105,7 +105,7 @@ pub(super) enum Instruction {
     Save(usize),
     /// Loads a buffer's next row into its slots, or jumps if there is none.
     Load(usize, Label),
-    /// Reloads the slots from a buffer's last saved row, at which the input was paused, and clears the buffer.
+    /// Reloads a row program's slots from a buffer's last saved row, at which the input was paused, and clears the buffer.
     Restore(usize),
     /// Evaluates an expression for all rows of a buffer. Stores the results in `column`, or without a column filters the rows.
     EvaluateAll {
@@ -115,7 +115,7 @@ pub(super) enum Instruction {
     },
     /// Sorts a buffer's rows by the given columns.
     Sort(usize, Vec<SortKey<usize>>),
-    /// Jumps if a buffer's last row has the same leading `columns` as its other rows. Otherwise the last row is held back for the next
+    /// Jumps if a sort buffer's last row has the same leading `columns` as its other rows. Otherwise the last row is held back for the next
     /// sort.
     JumpIfPeer {
         buffer: usize,
@@ -130,9 +130,10 @@ pub(super) enum Instruction {
     Probe(usize, Range<Slot>),
     /// Selects the group for a key in a buffer, and creates the group if it is new.
     Group(usize, Range<Slot>, Arc<[RowAggregate]>),
-    /// Adds the row to the selected group's aggregates. The flag says that all of them are pure.
+    /// Adds the current row to the aggregates of the selected GROUP BY group. The flag says that none of them has to await a subquery or a
+    /// function.
     Accumulate(usize, Arc<[RowAggregate]>, bool),
-    /// Sets slots to the aggregates of the group that was just loaded.
+    /// Stores in slots the aggregate results of the GROUP BY group that was just loaded.
     Finish(usize, Arc<[RowAggregate]>, Vec<Slot>),
     Window(Box<WindowCode>),
     /// Loads `slots` from the buffer row at `position`, and advances the position. Jumps to `empty` at `end`, or at the end of the buffer.
@@ -147,9 +148,9 @@ pub(super) enum Instruction {
     /// none.
     Iterate(usize, [Slot; 2], Label),
     Copy(Slot, Slot),
-    /// Jumps while the buffer has too few candidates for a lock request.
+    /// Jumps while a row program's buffer has too few candidate rows for a lock request.
     JumpIfFew(Arc<LockCode>, Label),
-    /// Locks rows of a buffer, and selects the locked rows for `Load`.
+    /// Takes row locks on the rows in a row program's buffer, and selects the locked rows for the `Load` instruction.
     Lock(Arc<LockCode>),
     Count(usize),
 }
@@ -208,9 +209,9 @@ pub(super) struct SubqueryCode {
 pub(super) struct LockCode {
     pub(super) buffer: usize,
     pub(super) targets: Vec<Arc<LockTarget>>,
-    /// The ids of the buffer's columns.
+    /// The column ids of the buffer that holds the rows to lock.
     pub(super) columns: Vec<Id>,
     pub(super) counters: Option<[Slot; 2]>,
-    /// With SKIP LOCKED: the slot with the number of candidates to offer beyond the rows that are needed.
+    /// With SKIP LOCKED: the slot with the number of candidate rows that a lock request offers beyond the rows that are needed.
     pub(super) spare: Option<Slot>,
 }

@@ -72,7 +72,7 @@ pub(super) fn integer_of(expr: &Expr, catalog: &Catalog) -> Option<i64> {
     if let Constant::Integer(number) = bare(expr, catalog).as_constant()? { Some(*number) } else { None }
 }
 
-/// Returns an operator's name if it is a comparison by its type's keys. Geometric types have no keys.
+/// Returns an operator's name if it compares values by their type's sort keys. Geometric types have no such keys.
 pub(super) fn comparison_name(operator: &builtins::Operator) -> Option<&'static str> {
     let has_keys = || builtins::type_info(operator.operands[0].oid).is_none_or(|info| info.category != b'G');
     (matches!(operator.name, "=" | "<>" | "<" | "<=" | ">" | ">=") && has_keys()).then_some(operator.name)
@@ -84,7 +84,7 @@ pub(super) fn comparison(condition: &Expr) -> Option<(&'static str, [&Expr; 2])>
     Some((comparison_name(operator)?, [left, right]))
 }
 
-/// Returns the operands of an `=` condition, if it is true exactly when their keys are equal.
+/// Returns the operands of an `=` condition, if it is true exactly when their comparison keys are equal.
 pub(super) fn equality(condition: &Expr) -> Option<[&Expr; 2]> {
     let ("=", [left, right]) = comparison(condition)? else { return None };
     let have_one_key = left.ty == right.ty || are_alike(left.ty, right.ty) && (left.ty.is_integer() || is_text(left.ty));

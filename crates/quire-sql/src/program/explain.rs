@@ -25,7 +25,7 @@ use crate::transaction::state::Transaction;
 
 /// A row program compiled for EXPLAIN, with counters for the rows of its operators.
 pub(crate) struct ExplainedProgram {
-    /// The program's plan. It is boxed because the probes identify its operators by address.
+    /// The plan of a row program under EXPLAIN. It is boxed because the row counters identify its operators by address.
     plan: Box<QueryPlan>,
     program: Program,
     probes: Probes,
@@ -59,7 +59,8 @@ impl ExplainedProgram {
         self.shown(context, &RunStatistics::default())
     }
 
-    /// Runs the program, and returns its rows and its EXPLAIN ANALYZE tree. Returns `None` if the run gives up.
+    /// Runs a row program, and returns its rows and its EXPLAIN ANALYZE tree. Returns `None` if the program gives up and leaves the query
+    /// to DataFusion.
     pub(crate) async fn run(
         &self,
         context: &mut StatementContext,

@@ -18,7 +18,7 @@ use crate::transaction::row_keys::RowKey;
 /// The cost of one index search, in rows read.
 pub(super) const SEEK_COST: u64 = 8;
 
-/// The plan of a whole query.
+/// The plan of a whole query that is to run as a row program.
 pub(super) struct QueryPlan {
     pub(super) root: Plan,
     pub(super) outputs: Vec<Id>,
@@ -58,7 +58,7 @@ pub(super) enum Operator {
     /// Yields one row without columns.
     Row,
     Scan(Box<Scan>),
-    /// Yields the distinct elements of an array in sorted order, as search keys for a scan.
+    /// Yields the distinct elements of an array in sorted order, as search keys for an index scan.
     Keys {
         id: Id,
         array: Expr,
@@ -93,7 +93,7 @@ pub(super) enum Operator {
         keys: Vec<Expr>,
         is_except: bool,
     },
-    /// Runs only the input for the partition that has the key.
+    /// Runs only the input for the table partition that holds a given value of the partition key.
     Route {
         partitions: Arc<Partitions>,
         key: Vec<Expr>,

@@ -23,7 +23,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::ephemeral_relations::EphemeralRelation;
 use crate::transaction::state::Transaction;
 
-/// The base number of staged relations: `Source::Ephemeral(STAGED + i)` reads the `i`th staged relation of a run's inputs.
+/// The base number of the in-memory relations passed to a prepared query: `Source::Ephemeral(STAGED + i)` reads the `i`th of them.
 pub(crate) const STAGED: u64 = 1 << 62;
 
 /// Plans and starts a query without parameters through DataFusion. Volatile user-defined functions have run when this returns.
@@ -45,7 +45,7 @@ pub(super) async fn start(
     Ok(query::with_metadata(stream, &query))
 }
 
-/// Registers staged rows as ephemeral relations, and points the query at them.
+/// Registers in-memory batches as ephemeral relations, and points the query at them.
 fn stage(context: &StatementContext, query: &mut Query, staged: &[&[RecordBatch]]) -> Result<Vec<EphemeralRelation>, SqlError> {
     let relations = staged.iter().map(|batches| Ok(context.cell.ephemeral.add(Arc::new(table_of(batches).map_err(datafusion_error)?))));
     let relations = relations.collect::<Result<Vec<_>, SqlError>>()?;

@@ -25,7 +25,7 @@ use crate::transaction::state::Transaction;
 
 /// The highest estimated cost, a few hundred microseconds, at which a row program may run on a thread that serves clients.
 const BRIEF_COST_MAX: f64 = 4_000.0;
-/// The maximum number of runs that go to DataFusion before a row program that gave up is tried again.
+/// The maximum number of executions of a query that go to DataFusion before a row program that gave up is tried again.
 const PAUSE_RUNS_MAX: u32 = 64;
 /// The amount of work, a few milliseconds, after which a program's tables are compared with the sizes that it was planned for.
 const REVIEW_WORK: u64 = 20_000;
@@ -52,18 +52,18 @@ pub(crate) enum QueryRows {
 #[derive(Default)]
 struct State {
     program: Option<Arc<Program>>,
-    /// The row limit that the program was planned for. It is ignored if the query returns at most one row anyway.
+    /// The row limit that a row program was planned for. It is ignored if the query returns at most one row anyway.
     rows_max: Option<usize>,
     is_single: bool,
     is_brief: bool,
-    /// Whether each run is planned with its parameters' values, which may prove the predicate of a partial index.
+    /// Whether each execution of the query is planned with its parameters' values, which may prove the predicate of a partial index.
     wants_values: bool,
     /// The binary logarithms of the tables' sizes at planning time.
     sizes: Vec<u32>,
-    /// The work done since the tables' sizes were last checked.
+    /// The work that a row program has done since its tables' sizes were last compared with those at planning time.
     work: u64,
-    /// The number of runs that go to DataFusion before the query is planned as a row program again. `next_pause` is that number after the
-    /// next failure.
+    /// The number of executions that go to DataFusion before the query is planned as a row program again. `next_pause` is that number after
+    /// the next failure.
     pause: u32,
     next_pause: u32,
 }
@@ -87,7 +87,7 @@ impl PreparedQuery {
         self.state.lock().program.is_some()
     }
 
-    /// Whether the next run may take place on a thread that serves clients.
+    /// Whether the query's next execution is cheap enough for a thread that serves client connections.
     #[inline]
     pub(crate) fn is_brief(&self) -> bool {
         self.state.lock().is_brief
@@ -103,7 +103,7 @@ impl PreparedQuery {
         self.keyed_row.as_ref()
     }
 
-    /// Runs the query in the context's scope, with the current statement's permits.
+    /// Runs a prepared query with the current statement's snapshot and checked privileges.
     pub(crate) async fn run(
         &self,
         context: &mut StatementContext,

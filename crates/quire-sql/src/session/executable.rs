@@ -29,7 +29,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::program::prepared_query::PreparedQuery;
 use crate::transaction::state::Transaction;
 
-/// A bound, authorized and prepared statement, shared by all its executions in one binding context.
+/// A bound, authorized and prepared statement, shared by all its executions under the same role, settings and catalog.
 pub(crate) struct Executable {
     context: BindingContext,
     validity: Validity,
@@ -52,7 +52,7 @@ pub(crate) enum Body {
     Change(Box<PreparedChange>),
 }
 
-/// How long a bound statement stays valid within its binding context.
+/// How long a bound statement stays valid, provided that role, settings and catalog do not change.
 enum Validity {
     Always,
     /// Valid only in the transaction that began at this time, because the statement has a literal such as `'today'`.

@@ -94,8 +94,8 @@ impl Session {
         })
     }
 
-    /// Sets the scope to the latest known catalog and table data, because row programs are chosen by table size. Returns `None` if they are
-    /// not known.
+    /// Makes the session use the latest known catalog and table data for preparing a statement, because row programs are chosen by table
+    /// size. Returns `None` if they are not known.
     pub(super) fn enter_scope_to_prepare(&mut self) -> Option<()> {
         self.apply_settings();
         match &self.block {
@@ -105,7 +105,7 @@ impl Session {
         self.enter_likely_scope()
     }
 
-    /// Sets the scope to the catalog that the next statement will most likely see. Returns `None` if that catalog is not known.
+    /// Makes the session use the catalog that the next statement will most likely see. Returns `None` if that catalog is not known.
     pub(super) fn enter_likely_scope(&mut self) -> Option<()> {
         let cell = &self.statement.cell;
         let is_current = |catalog: &Arc<Catalog>| cell.with(|scope| Arc::ptr_eq(&scope.catalog, catalog));

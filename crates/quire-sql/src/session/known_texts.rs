@@ -87,7 +87,8 @@ impl Session {
             && !text.contains(&format!("{database}."))
     }
 
-    /// Returns a request for a query string without parsing it, if the string or its template is cached.
+    /// Returns a request for a query string without parsing it, if the string is cached, verbatim or with parameters in place of its
+    /// constants.
     pub fn cached_request(&mut self, sql: &str) -> Option<Request> {
         if let Some(known) = self.texts.simple.get(sql) {
             return Some(Request::of(known.clone(), vec![]));
@@ -124,8 +125,8 @@ impl Session {
         prepared
     }
 
-    /// Prepares a statement template if it is cheap to run and binds to the same tree as the original text. Returns `None` for an invalid
-    /// text, whose error is reported when it runs.
+    /// Prepares a statement template (the text with parameters in place of its constants) if it is cheap to run and binds to the same tree
+    /// as the original text. Returns `None` for an invalid text, whose error is reported when it runs.
     fn try_template(&self, sql: &str, template: &Template<'_>, given: Vec<Type>) -> Option<Prepared> {
         if !is_short(sql) || long_names::cut(sql).is_some() {
             return None;
@@ -150,8 +151,8 @@ impl Session {
         Some(Prepared { statement: Arc::new(statement), parameters, columns: None, analysed: None })
     }
 
-    /// Parses a template's constants as values of its parameter types. Returns `None` to leave a constant to the binder, whose errors have
-    /// positions.
+    /// Parses the constants that were taken out of a statement's text as values of the parameters that replace them. Returns `None` to
+    /// leave a constant to the binder, whose errors have positions.
     fn read_constants(&self, template: &Template<'_>, types: &[WireType]) -> Option<Vec<RowValue>> {
         let read = |text: &str, ty: WireType| match ty.read_plain_text(text) {
             None if !is_transient(text, ty.stored()) => {

@@ -65,7 +65,7 @@ struct IdentityState {
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct StatementState {
-    /// The statement's text as the client sent it.
+    /// A prepared statement's text as the client sent it.
     text: String,
     /// The statement's text with its passwords masked, if it has any.
     shown: Option<String>,

@@ -31,8 +31,8 @@ pub(crate) struct ReusableStatement {
     pub(super) is_of_rows: bool,
     /// Whether the statement does not count as activity that keeps compute nodes running.
     pub(super) is_lightweight: bool,
-    /// Whether the statement stands for texts that have constants in place of its parameters. That holds only in the binding context of its
-    /// first executable.
+    /// Whether the statement stands for texts that have constants in place of its parameters. That holds only under the role, settings and
+    /// catalog with which it was first prepared.
     pub(super) is_template: bool,
     pub(super) shape: OnceLock<Option<Shape>>,
     executable: Mutex<Option<Arc<Executable>>>,
@@ -56,7 +56,7 @@ impl ReusableStatement {
         ReusableStatement::new(Arc::new(parsed), Parameters::default())
     }
 
-    /// Returns the statement's cached executable, if it is still valid in the current scope.
+    /// Returns the statement's cached bound and prepared form, if that is still valid for the session.
     #[inline]
     pub(super) fn executable(&self, cx: &StatementContext) -> Option<Arc<Executable>> {
         self.executable.lock().as_ref().filter(|executable| executable.holds(cx)).cloned()
@@ -74,11 +74,12 @@ pub struct Prepared {
     pub parameters: Vec<WireType>,
     /// The result columns; `None` if the statement returns no rows.
     pub columns: Option<Arc<Vec<OutputColumn>>>,
-    /// The inputs of the statement's analysis. Set if the analysis can be reused for the same text.
+    /// The state that the inferred parameter and result types of a prepared statement depend on. Set if those types can be reused for the
+    /// same text.
     pub(super) analysed: Option<AnalysisKey>,
 }
 
-/// Everything besides its text that the analysis of a statement depends on.
+/// Everything besides its text that the inferred parameter and result types of a statement depend on.
 #[derive(PartialEq)]
 pub(crate) struct AnalysisKey {
     pub(super) context: BindingContext,
@@ -102,7 +103,7 @@ pub struct Request {
     pub(super) values: Vec<RowValue>,
     /// The statement's text as the client sent it.
     pub(super) source: SourceText,
-    /// The executable that was prepared speculatively, before the statement's snapshot.
+    /// The statement as it was bound and prepared speculatively, before its snapshot was taken.
     pub(super) expected: Option<Arc<Executable>>,
 }
 

@@ -31,7 +31,7 @@ use crate::transaction::state::Transaction;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// With `quire.distribute = auto`, the minimum number of rows in a table for its stage to use other nodes.
+/// With `quire.distribute = auto`, the minimum number of rows in a table for the query stage that scans it to use other nodes.
 const TABLE_ROWS_MIN: u64 = 2 * ROW_GROUP_ROWS as u64;
 /// The maximum number of rows in a join side that is broadcast to all nodes. The other side then stays where it is, and its scans get the
 /// join's keys.
@@ -40,7 +40,7 @@ const BROADCAST_BYTES_MAX: usize = 128 << 20;
 
 /// Why a query runs on its session's node alone.
 pub(crate) enum Local {
-    /// Distribution is turned off, or the group has no other node.
+    /// Distribution of queries is turned off, or this compute node is the only one in its group.
     Alone,
     /// The query reads too few rows to be distributed. This is the usual case, which EXPLAIN mentions only with VERBOSE.
     Small,
@@ -59,7 +59,8 @@ impl Local {
 }
 
 impl StatementContext {
-    /// Plans a query for all nodes of the group, given its single-node plan. The inner `Err` says why the query stays on this node.
+    /// Plans a query for all compute nodes of this node's group, given its single-node plan. The inner `Err` says why the query stays on
+    /// this node.
     pub(crate) async fn distributed(&self, query: &Query, local: &Plan, origin: Origin) -> Result<Result<Plan, Local>, SqlError> {
         let mode = self.in_force().distribute;
         if mode == Distribute::Off || !self.engine.tasks.has_team() {

@@ -17,8 +17,8 @@ use quire_table::scan_exec::ScanExec;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// The fixed cost of planning a query again and starting its tasks. `STAGE` and `TASK` are added for each stage and task. More processors
-/// do not reduce these costs.
+/// The fixed cost of distributing a query: planning it again and starting its tasks. `STAGE` and `TASK` are added for each stage and task.
+/// More processors do not reduce these costs.
 const START: f64 = 1_500_000.0;
 const STAGE: f64 = 500_000.0;
 const TASK: f64 = 100_000.0;

@@ -27,8 +27,8 @@ use crate::SqlError;
 type Plan = Arc<dyn ExecutionPlan>;
 type Filter = Arc<dyn PhysicalExpr>;
 
-/// Whether a physical optimizer rule must run before the plan is cut into stages. Such rules add and remove exchanges, and a task no longer
-/// knows the properties of its inputs.
+/// Whether a physical optimizer rule must run before a distributed plan is cut into stages. Such rules add and remove exchanges, and a task
+/// no longer knows the properties of its inputs.
 fn runs_before_cut(rule: &PhysicalRule) -> bool {
     matches!(rule.name(), "SanityCheckPlan" | "OrderedGrouping")
 }
@@ -36,7 +36,7 @@ fn runs_before_cut(rule: &PhysicalRule) -> bool {
 extensions_options! {
     /// A planner option that marks a plan which will be cut into stages.
     pub(crate) struct Cutting {
-        /// Whether the plan will be cut into stages.
+        /// Whether the plan will be cut into the stages of a distributed query.
         pub(crate) follows: bool, default = true
     }
 }
@@ -77,7 +77,7 @@ pub(crate) struct TaskHost {
 }
 
 impl TaskHost {
-    /// Creates the host of this node's tasks. `template` is the initial state of sessions.
+    /// Creates the environment in which this node runs the tasks of distributed queries. `template` is the initial state of sessions.
     pub(crate) fn new(source: Arc<PageColumns>, client: StorageClient, template: &SessionState) -> TaskHost {
         let mut config = template.config().clone();
         count_memory_in(config.options_mut(), template.runtime_env().memory_pool.clone());

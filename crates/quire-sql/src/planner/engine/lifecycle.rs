@@ -58,7 +58,8 @@ impl Engine {
         self.tasks.has_no_guests().boxed()
     }
 
-    /// Fails the remaining tasks and flushes pending writes to the disk cache. Call it after the last session has ended.
+    /// Shuts the SQL engine down: fails the remaining tasks of distributed queries, and flushes pending writes to the disk cache. Call it
+    /// after the last session has ended.
     pub fn close(&self) -> BoxFuture<'_, ()> {
         async move {
             self.tasks.stop();

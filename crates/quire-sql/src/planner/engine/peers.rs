@@ -22,7 +22,7 @@ const CHECK_MICROSECONDS_MAX: i64 = 1_000_000;
 
 /// The registration of a session that this proxy relays. Dropping it unregisters the session.
 pub struct RelayedSession {
-    /// Triggered by `pg_terminate_backend`.
+    /// The signal that ends the session, triggered by `pg_terminate_backend`.
     pub terminate: Shutdown,
     pid: i32,
     all: Arc<OpenSessions>,
@@ -61,7 +61,7 @@ impl Engine {
         self.peers.keep_reporting(|| self.load(), inherit).boxed()
     }
 
-    /// Removes this node from the leader's directory, and hands its statement statistics to another node.
+    /// Removes this compute node from the storage leader's list of nodes, and hands its statement statistics to another node.
     pub fn leave(&self) -> BoxFuture<'_, ()> {
         async move {
             let totals = Some(self.open_sessions.statements.all()).filter(|totals| !totals.is_empty());

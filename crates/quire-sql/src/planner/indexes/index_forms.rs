@@ -36,23 +36,23 @@ pub(crate) struct IndexScopes(pub(crate) OnceLock<Box<OpenScope>>);
 type OpenScope = dyn Fn(Arc<Catalog>, &TableDef, SettingValues) -> Result<ScopeCell, SqlError> + Send + Sync;
 
 impl StatementContext {
-    /// Returns the compiled form of each index run that a table's segments store.
+    /// Returns the compiled definition of each index whose sorted entries (runs) a table's segments store.
     pub(crate) fn run_forms(&self, table: &TableDef) -> Result<Forms, SqlError> {
         run_forms(&self.context.state_ref().read(), &self.cell, &self.engine.source, table)
     }
 
-    /// Returns the compiled index forms of a table that this session's statements may search.
+    /// Returns the compiled definitions of a table's indexes that this session's statements may search.
     pub(crate) fn searched_forms(&self, table: &TableDef) -> Result<Vec<Arc<RunForm>>, SqlError> {
         searched_forms(&self.context.state_ref().read(), &self.cell, table)
     }
 }
 
-/// Returns the compiled form of each index run that a table's segments store.
+/// Returns the compiled definition of each index whose sorted entries (runs) a table's segments store.
 pub(crate) fn run_forms(state: &SessionState, cell: &ScopeCell, source: &PageColumns, table: &TableDef) -> Result<Forms, SqlError> {
     forms_for(state, source, &SettingSource::new(cell, table, Purpose::Storage))
 }
 
-/// Creates the callback through which a session's scans get the index forms that they may search.
+/// Creates the callback through which a session's scans get the compiled definitions of the indexes that they may search.
 pub(crate) fn forms_for_scans(cell: Weak<ScopeCell>) -> SearchedForms {
     SearchedForms(Box::new(SessionForms(cell)))
 }
@@ -68,7 +68,7 @@ impl FormSource for SessionForms {
     }
 }
 
-/// Returns the index forms of a table whose keys match what this session would compute under its own settings.
+/// Returns the compiled definitions of a table's indexes whose keys match what this session would compute under its own settings.
 fn searched_forms(state: &SessionState, cell: &ScopeCell, table: &TableDef) -> Result<Vec<Arc<RunForm>>, SqlError> {
     let given = SettingSource::new(cell, table, Purpose::Search);
     let (forms, path) = (forms_for(state, cell.source(), &given)?, cell.settings().lock().search_path());
@@ -76,8 +76,8 @@ fn searched_forms(state: &SessionState, cell: &ScopeCell, table: &TableDef) -> R
     Ok(forms.iter().filter(is_searchable).cloned().collect())
 }
 
-/// Returns the forms of all index runs of a table, and compiles them if they are not cached. An index whose SQL no longer binds is skipped,
-/// so that the table can still be read.
+/// Returns the compiled definitions of all indexes of a table, and compiles them if they are not cached. An index whose SQL no longer binds
+/// is skipped, so that the table can still be read.
 fn forms_for(state: &SessionState, source: &PageColumns, given: &SettingSource<'_>) -> Result<Forms, SqlError> {
     let table = given.table;
     source.runs.get(table, &given.catalog, &|read| given.agrees(read), &|| {
@@ -102,7 +102,7 @@ pub(crate) fn all_indexes(catalog: &Catalog, table: &TableDef) -> Vec<(u32, Inde
     declared_indexes(table).chain(collated).collect()
 }
 
-/// Returns the compiled form with which this session computes the keys of a unique index.
+/// Returns the compiled index definition with which this session computes the keys of a unique index.
 pub(crate) fn key_form(
     state: &SessionState,
     cell: &ScopeCell,
@@ -253,8 +253,8 @@ fn calls(text: &str, name: &str) -> bool {
     })
 }
 
-/// Builds a fingerprint of the functions' definitions and of the collation data. It contains no ids, so that a branch goes on using the
-/// index runs of the segments that it shares.
+/// Builds a fingerprint of the functions' definitions and of the collation data. It contains no ids, so that a database branch goes on
+/// using the index data of the segments that it shares.
 fn definitions(functions: &[Arc<FunctionDef>]) -> String {
     let mut all = BTreeSet::from([quire_values::collation::fingerprint().to_string()]);
     for function in functions {

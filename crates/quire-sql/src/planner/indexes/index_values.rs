@@ -17,7 +17,7 @@ use crate::transaction::scope::ScopeCell;
 /// What an index's keys are computed for, which decides whose settings apply.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// Keys for the index runs of segments, computed under the settings that a session of the table's owner starts with.
+    /// Index keys that are stored in segments, computed under the settings that a session of the table's owner starts with.
     Storage,
     /// Keys for an index search, computed under those of the session's settings that cached plans distinguish.
     Search,
@@ -38,7 +38,7 @@ impl<'a> SettingSource<'a> {
         SettingSource { cell, catalog: cell.catalog(), table, purpose }
     }
 
-    /// Whether an index form was compiled with the parameter values that this source supplies.
+    /// Whether an index was compiled with the values of run-time parameters that `self` supplies.
     pub(super) fn agrees(&self, read: &IndexSettings) -> bool {
         self.values(read).is_ok_and(|values| values == read.values)
     }

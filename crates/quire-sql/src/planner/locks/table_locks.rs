@@ -21,7 +21,7 @@ impl StatementContext {
     }
 
     /// Locks the tables that the statement has redefined, emptied or checked as a whole, as far as it does not hold them yet. If another
-    /// transaction has changed such a table since the statement's view, the statement is restarted.
+    /// transaction has changed such a table since the statement's snapshot, the statement is restarted.
     pub(crate) async fn lock_redefined_tables(&self, began_on: Arc<View>, transaction: &mut Transaction) -> Result<(), SqlError> {
         let scope = Scope { view: began_on, ..transaction.scope() };
         for (table, mode, reads_rows) in transaction.take_redefined(scope.view.lsn) {

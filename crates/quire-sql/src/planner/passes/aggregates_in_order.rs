@@ -101,7 +101,7 @@ fn scans_part_of_table(plan: &LogicalPlan) -> bool {
     }
 }
 
-/// Numbers the rows of a node, unless they have passed a subquery. A subquery becomes a join, which may change their order.
+/// Numbers the rows of a logical plan node, unless they have passed a subquery. A subquery becomes a join, which may change their order.
 fn numbered_before_subqueries(node: &LogicalPlan) -> Result<PlanWithSortKeys> {
     let mut below = node;
     // Below a limit, all rows of an endless recursion could be numbered.

@@ -44,7 +44,8 @@ pub(crate) fn before_optimizer(mut plan: LogicalPlan, has: Features, session: &S
     nested_calls::apply(plan).and_then(volatile_values::apply)
 }
 
-/// Prepares one run of a subquery, whose outer references have been replaced by values. No pass has seen its plan since it became a call.
+/// Prepares the plan for one execution of a correlated subquery, whose outer references have been replaced by values. No rewrite has seen
+/// the plan since the subquery became a per-row function call.
 pub(crate) fn before_run(plan: LogicalPlan, session: &State) -> Result<LogicalPlan> {
     let subqueries = contains_node(&plan, |node| Ok(matches!(node, LogicalPlan::Subquery(_))))?;
     before_optimizer(plan, Features { subqueries, ..Features::default() }, session)

@@ -24,7 +24,7 @@ pub(crate) fn sorted(plan: &LogicalPlan, added: &mut usize) -> Result<PlanWithSo
     })
 }
 
-/// Carries keys up to the top of a plan, from the first node for which `keys_of` has some.
+/// Propagates sort keys up to the top of a plan, from the first node for which `keys_of` has some.
 pub(super) fn carried(
     plan: &LogicalPlan,
     added: &mut usize,

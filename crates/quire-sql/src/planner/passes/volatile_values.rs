@@ -18,8 +18,8 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if plan_varies(&plan)? { held(plan, false).map(|held| held.data) } else { Ok(plan) }
 }
 
-/// Puts a `once` node above each projection whose volatile columns are read. `is_read` means that a node above uses the plan's columns and
-/// does not just pass them on.
+/// Puts an optimizer barrier (a `once` node) above each projection whose volatile columns are read. `is_read` means that a node above uses
+/// the plan's columns and does not just pass them on.
 fn held(plan: LogicalPlan, is_read: bool) -> Result<Transformed<LogicalPlan>> {
     let is_held = is_once(&plan);
     let reads = match &plan {
@@ -44,8 +44,8 @@ fn varying_columns(plan: &LogicalPlan) -> Vec<Column> {
     list.schema.columns().into_iter().zip(&list.expr).filter(|(_, expr)| varies(expr)).map(|(column, _)| column).collect()
 }
 
-/// Puts a projection on top of a subquery that ends in a `once` node, since DataFusion looks for the column of an IN subquery in a
-/// projection.
+/// Puts a projection on top of a subquery that ends in an optimizer barrier (a `once` node), since DataFusion looks for the column of an IN
+/// subquery in a projection.
 fn with_projection(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     match plan {
         LogicalPlan::Subquery(query) if ends_held(&query.subquery) => {
@@ -56,7 +56,7 @@ fn with_projection(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     }
 }
 
-/// Whether a plan has a `once` node with no projection above it.
+/// Whether a plan has an optimizer barrier (a `once` node) with no projection above it.
 fn ends_held(plan: &LogicalPlan) -> bool {
     match plan.inputs().as_slice() {
         _ if matches!(plan, LogicalPlan::Projection(_)) => false,

@@ -10,10 +10,10 @@ use quire_binder::tree::walk::{NodeMut, replacing};
 use quire_binder::tree::{Body, Constant, Expr, ExprKind, FromItem, Query};
 use quire_types::SqlType;
 
-/// The maximum number of stand-in literals. Stand-in dates come from one year, with 28 days in each month.
+/// The maximum number of dummy literals with which a generic plan is built. Dummy dates come from one year, with 28 days in each month.
 const STAND_INS_MAX: usize = 12 * 28;
 
-/// The first integer that is used as a stand-in literal. It fits a `smallint`.
+/// The first integer that is used as a dummy literal when a generic plan is built. It fits a `smallint`.
 const FIRST_NUMBER: usize = 20_011;
 
 /// The usage tag of a literal that occurs in an equality or an IN list.
@@ -30,7 +30,7 @@ pub(super) struct Literal {
 /// A class of literal values. Literals of the same type and class get the same plan.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Class {
-    /// A whole number above 0.
+    /// A literal that is a whole number above 0.
     Whole,
     /// A positive number with a decimal point. Holds its digit pattern: the leading zeros, then a nine for each other digit.
     Fraction(String),
@@ -84,8 +84,8 @@ impl Literal {
         Some(Literal { class: Class::of(&value, ty)?, value, ty })
     }
 
-    /// Returns a stand-in literal of the same type and class, a different one for each `number`. Stand-ins are unlikely to occur in real
-    /// statements.
+    /// Returns a dummy literal that gets the same plan as this literal, a different one for each `number`. Dummy literals are unlikely to
+    /// occur in real statements.
     fn stand_in(&self, number: usize) -> Option<Literal> {
         let date = format!("1971-{:02}-{:02}", 1 + number / 28, 1 + number % 28);
         let text = match &self.class {
@@ -126,7 +126,7 @@ pub(super) fn take(query: &mut Query, compute: Compute<'_>) -> Vec<Literal> {
     taken.literals
 }
 
-/// Returns a copy of a query shape with `literals` in place of its parameters.
+/// Returns a copy of a parameterized query with `literals` in place of its parameters.
 pub(super) fn put(shape: &Query, literals: &[Literal]) -> Query {
     let mut query = shape.clone();
     query.walk_mut(&mut replacing(|expr| {
@@ -136,7 +136,7 @@ pub(super) fn put(shape: &Query, literals: &[Literal]) -> Query {
     query
 }
 
-/// Returns a distinct stand-in of the same class for each literal, or `None` if any literal has none.
+/// Returns for each literal a distinct dummy literal that gets the same plan, or `None` if any literal has none.
 pub(super) fn stand_ins(literals: &[Literal]) -> Option<Vec<Literal>> {
     let mut used: Vec<Constant> = literals.iter().map(|literal| literal.value.clone()).collect();
     let other = |(number, literal): (usize, &Literal)| {

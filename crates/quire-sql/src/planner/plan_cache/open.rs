@@ -44,9 +44,9 @@ pub(super) struct OpenPlan {
 /// by their common items, and assumes that a placeholder differs from every other item, so no two of these values may be equal.
 #[derive(Default)]
 struct ComparedValues {
-    /// The placeholder numbers of the compared values that are open constants.
+    /// The numbers of a generic plan's placeholders that occur in IN lists and equalities.
     open: Vec<usize>,
-    /// The compared values that are fixed, cast to the types of the open constants.
+    /// The fixed values in a generic plan's IN lists and equalities, cast to the types of the plan's placeholders.
     others: Vec<ScalarValue>,
 }
 
@@ -58,7 +58,8 @@ struct QueryLiterals<'a> {
     time_context: &'a TimeContext<'a>,
 }
 
-/// An open constant of a generic plan: an expression over the statement's literals, which appear in it as placeholders.
+/// The definition of a placeholder in a generic plan: a constant expression over the statement's literals, which appear in it as
+/// parameters.
 #[derive(PartialEq)]
 pub(super) struct Constant {
     expr: Expr,
@@ -66,7 +67,7 @@ pub(super) struct Constant {
     data_type: DataType,
 }
 
-/// Returns a copy of the statement with stand-in literals, and the stand-ins. Returns `None` if the statement cannot have a generic plan.
+/// Returns a copy of the statement with dummy literals, and those literals. Returns `None` if the statement cannot have a generic plan.
 pub(super) fn stand_in(asked: &PlanKey) -> Option<(tree::Query, Vec<Literal>)> {
     if !(1..=LITERALS_MAX).contains(&asked.literals.len()) {
         return None;
@@ -75,8 +76,8 @@ pub(super) fn stand_in(asked: &PlanKey) -> Option<(tree::Query, Vec<Literal>)> {
     Some((literals::put(&asked.shape, &others), others))
 }
 
-/// Builds a generic plan from the plan of the statement's [`stand_in`], and checks it against the statement's own plan before (`resolved`)
-/// and after (`optimized`) optimization. Returns `None` if no generic plan is valid.
+/// Builds a generic plan from the plan of the statement with dummy literals ([`stand_in`]), and checks it against the statement's own plan
+/// before (`resolved`) and after (`optimized`) optimization. Returns `None` if no generic plan is valid.
 pub(super) fn opened(
     context: &SessionContext,
     asked: &PlanKey,
@@ -110,8 +111,8 @@ impl OpenPlan {
         OpenPlan { plan, constants: vec![], items: ComparedValues::default() }
     }
 
-    /// Computes the values of the plan's open constants from a statement's literals. Returns `None` if a value does not fit its type, or if
-    /// two equal values would need another plan.
+    /// Computes the values of a generic plan's placeholders from a statement's literals. Returns `None` if a value does not fit its type,
+    /// or if two equal values would need another plan.
     pub(super) fn values(&self, literals: &[Literal], config: &Arc<ConfigOptions>) -> Option<Vec<Expr>> {
         let time_context = TimeContext::new(config.execution.time_zone.as_deref().unwrap_or("UTC"), 0);
         let given = QueryLiterals { literals, time_context: &time_context };
@@ -213,8 +214,7 @@ fn read(literal: &Literal, data_type: &DataType, time_context: &TimeContext<'_>)
     value.filter(|value| !value.is_null() && value.data_type() == *data_type)
 }
 
-/// Replaces the stand-in literals `others` in an unoptimized plan with placeholders. Returns `None` if any stand-in is not found in the
-/// plan.
+/// Replaces the dummy literals `others` in an unoptimized plan with placeholders. Returns `None` if any of them is not found in the plan.
 fn with_literals_open(plan: LogicalPlan, others: &[Literal], given: QueryLiterals<'_>) -> Result<Option<LogicalPlan>> {
     let mut read_as: HashMap<DataType, Vec<Option<ScalarValue>>> = HashMap::new();
     let mut found = vec![false; others.len()];
@@ -233,8 +233,8 @@ fn with_literals_open(plan: LogicalPlan, others: &[Literal], given: QueryLiteral
     Ok(found.iter().all(|found| *found).then_some(plan.data))
 }
 
-/// A rewriter that replaces each whole constant expression over open literals, such as `CAST($1 AS numeric)` or `$1 + $2`, with a
-/// placeholder.
+/// A rewriter that replaces each whole constant expression over a statement's parameterized literals, such as `CAST($1 AS numeric)` or `$1
+/// + $2`, with a placeholder.
 struct ConstantRewriter<'a> {
     given: QueryLiterals<'a>,
     config: &'a Arc<ConfigOptions>,
@@ -301,7 +301,7 @@ impl ConstantRewriter<'_> {
     }
 }
 
-/// Whether an expression is computed of open literals and nothing else that could change.
+/// Whether an expression is computed from a statement's parameterized literals, and from nothing else that could change.
 fn is_constant(expr: &Expr) -> bool {
     let is_plain = |expr: &Expr| {
         matches!(

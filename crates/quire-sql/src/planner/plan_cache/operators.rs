@@ -53,19 +53,19 @@ use crate::planner::plan_cache::open;
 use crate::planner::plan_cache::operators::copies::Copies;
 use crate::planner::plan_cache::plan_tables::with_tables;
 
-/// The key of the field metadata that marks a literal with the number of its open constant.
+/// The key of the field metadata that tags a literal in a cached plan with the number of the placeholder that it fills.
 const NUMBER: &str = "quire:constant";
 
 /// The physical operators of a cached plan, with the rows removed from their scans.
 pub(super) struct Operators {
     plan: Arc<dyn ExecutionPlan>,
-    /// The optimizer rules that remain to be applied for each run.
+    /// The optimizer rules that remain to be applied for each execution of a cached plan.
     rules: Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>>,
 }
 
 impl Operators {
-    /// Plans reusable operators for a generic plan whose tables still have their rows, using `values` as sample constants. Returns `None`
-    /// if runs could not copy the operators.
+    /// Plans reusable physical operators for a generic plan whose tables still have their rows, using `values` as sample constants. Returns
+    /// `None` if later executions could not copy the operators.
     pub(super) async fn of(open: &LogicalPlan, values: &[Expr], state: &SessionState) -> Result<Option<Operators>> {
         let (kept, rules) = rules_of_run(state.physical_optimizers());
         let state = SessionStateBuilder::new_from_existing(state.clone()).with_physical_optimizer_rules(kept.to_vec()).build();
@@ -79,7 +79,8 @@ impl Operators {
         without_rows(&plan).map(|plan| Some(Operators { plan, rules: rules.to_vec() }))
     }
 
-    /// Copies the operators for a run over `tables`, and applies the per-run rules. Returns `None` if the scans must record what they read.
+    /// Copies a cached plan's operators for one execution over `tables`, and applies the remaining optimizer rules. Returns `None` if the
+    /// scans must record what they read.
     pub(super) async fn run(
         &self,
         values: &[Expr],
@@ -109,7 +110,7 @@ fn with_number(value: &Expr, number: usize) -> Expr {
     Expr::Literal(value.clone(), Some(FieldMetadata::from(number)))
 }
 
-/// Returns the number of the open constant that a physical literal stands for, if any.
+/// Returns the number of the generic plan's placeholder that a physical literal stands for, if any.
 fn number_of(expr: &Arc<dyn PhysicalExpr>) -> Option<usize> {
     let literal = expr.downcast_ref::<Literal>()?;
     literal.return_field(&Schema::empty()).ok()?.metadata().get(NUMBER)?.parse().ok()
@@ -182,14 +183,14 @@ fn evaluated(node: &Arc<dyn ExecutionPlan>) -> Result<Vec<OperatorExpr>> {
     Ok(found)
 }
 
-/// Whether a run can share a cached physical expression or needs its own copy.
+/// Whether an execution of a cached plan can share a physical expression or needs its own copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum ExprSharing {
-    /// All runs share the expression.
+    /// All executions of the cached plan share the expression.
     Shared,
-    /// The expression has a part that is specific to the run, so each run needs a copy.
+    /// The expression has a part that differs between executions of the cached plan, so each execution needs a copy.
     Own,
-    /// The expression has a run-specific part inside a node that is not known to be safe to rebuild.
+    /// The expression has a part that differs between executions of the cached plan, inside a node that is not known to be safe to rebuild.
     Unknown,
 }
 
@@ -224,7 +225,7 @@ fn is_plain(expr: &Arc<dyn PhysicalExpr>) -> bool {
         || expr.is::<NotExpr>()
 }
 
-/// Whether a plan's operators can be copied for other runs.
+/// Whether a physical plan's operators can be cached and copied for later executions.
 fn can_be_copied(plan: &Arc<dyn ExecutionPlan>, has_constants: bool) -> Result<bool> {
     let is_union = plan.is::<UnionExec>() || plan.is::<InterleaveExec>();
     let has_constant_column = |input: &Arc<dyn ExecutionPlan>| !input.equivalence_properties().constants().is_empty();
@@ -271,7 +272,7 @@ fn can_be_copied(plan: &Arc<dyn ExecutionPlan>, has_constants: bool) -> Result<b
 }
 
 /// Whether an operator is a filter that statistics prove to return no rows. No limit is planned above such a filter, though it may return
-/// rows in other runs.
+/// rows in later executions of a cached plan.
 fn is_never_true(plan: &Arc<dyn ExecutionPlan>) -> Result<bool> {
     if !plan.is::<FilterExec>() {
         return Ok(false);
@@ -280,7 +281,8 @@ fn is_never_true(plan: &Arc<dyn ExecutionPlan>) -> Result<bool> {
     Ok(statistics.num_rows == Precision::Exact(0))
 }
 
-/// Whether an operator aggregates whole tables without grouping, so that statistics may answer it, now or in a later run.
+/// Whether an operator aggregates whole tables without grouping, so that statistics may answer it, now or in a later execution of the
+/// cached plan.
 fn is_in_statistics(plan: &Arc<dyn ExecutionPlan>) -> bool {
     fn gives_whole_tables(plan: &Arc<dyn ExecutionPlan>) -> bool {
         let keeps_rows =
@@ -324,7 +326,8 @@ fn lacks_scans(operators: &Arc<dyn ExecutionPlan>, plan: &LogicalPlan) -> Result
     Ok(scans(operators) != wanted)
 }
 
-/// Whether an open constant has been built into an operator: it occurs less often in the operators' expressions than in the logical plan.
+/// Whether the value of a generic plan's placeholder has been built into an operator: it occurs less often in the operators' expressions
+/// than in the logical plan.
 fn lacks_constants(operators: &Arc<dyn ExecutionPlan>, plan: &LogicalPlan, constants: usize) -> Result<bool> {
     let (mut wanted, mut found) = (vec![0; constants], vec![0; constants]);
     let mut count = |expr: &Expr| {

@@ -16,8 +16,8 @@ pub(crate) fn table_of(scan: &TableScan) -> Option<&QuireTable> {
     scan.source.downcast_ref::<DefaultTableSource>()?.table_provider.downcast_ref::<QuireTable>()
 }
 
-/// Returns a copy of the plan with `values` for its open constants, and with each table replaced by the table that `other` returns for it,
-/// if any.
+/// Returns a copy of a generic plan with `values` for its placeholders, and with each table replaced by the table that `other` returns for
+/// it, if any.
 pub(super) fn with_tables(
     plan: &LogicalPlan,
     values: &[Expr],

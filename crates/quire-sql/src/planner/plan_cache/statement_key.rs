@@ -16,15 +16,15 @@ const EXPRESSION_BYTES: usize = 128;
 /// The maximum estimated size of a query that is cached, counting its expressions and their texts.
 const STATEMENT_BYTES_MAX: usize = 128 << 10;
 
-/// The key of a cached plan: the query's shape, its literals and the planner settings.
+/// The key of a cached plan: the parameterized query, its literals and the planner settings.
 pub(super) struct PlanKey {
     pub(super) shape: Query,
     pub(super) literals: Vec<Literal>,
     pub(super) bytes: usize,
     pub(super) planning: Arc<PlanSettings>,
-    /// The hash of the shape, the literals' classes and the settings.
+    /// The plan cache's hash of a parameterized query, the kinds of its literals and the planner settings.
     pub(super) shape_key: u64,
-    /// The hash of `shape_key` and the literals.
+    /// The plan cache's hash of a query together with the values of its literals.
     pub(super) own_key: u64,
 }
 

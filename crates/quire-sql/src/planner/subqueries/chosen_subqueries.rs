@@ -151,7 +151,8 @@ pub(super) fn in_coalesce(mut call: ScalarFunction) -> Result<Transformed<Expr>>
     Ok(Transformed::new_transformed(Expr::ScalarFunction(call), is_changed))
 }
 
-/// Restricts the subquery calls in an expression to fewer rows. `narrowed` maps a call's row selector to the new selector.
+/// Restricts the per-row subquery calls in an expression to fewer rows. `narrowed` maps the expression that selects a call's rows to the
+/// new one.
 fn restricted(value: Expr, narrowed: &dyn Fn(Expr) -> Expr) -> Result<Transformed<Expr>> {
     value.transform_up(|expr| match expr {
         Expr::ScalarFunction(mut function) if runs_subquery(function.func.name()) => {

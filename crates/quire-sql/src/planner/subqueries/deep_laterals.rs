@@ -10,7 +10,7 @@ use quire_walk::{PlanWalk, Walk};
 use crate::lower::query::correlation::expr_has_subquery;
 use crate::planner::subqueries::per_row_subqueries::{State, is_call, lateral_on_condition, lateral_subquery};
 
-/// Replaces the lateral joins that DataFusion cannot plan with per-row calls.
+/// Replaces the lateral joins that DataFusion cannot plan with function calls that run the subquery for each row.
 pub(crate) fn apply(plan: LogicalPlan, state: &State) -> Result<LogicalPlan> {
     let is_one = |node: &LogicalPlan| Ok(matches!(node, LogicalPlan::Join(join) if runs_for_each_row(join)?));
     if !contains_node(&plan, is_one)? {

@@ -10,8 +10,8 @@ use quire_table::provider::Manifests;
 
 use crate::planner::passes::node_expressions::keyed_value;
 
-/// The maximum average number of matching rows for each run of a batched subquery. This many pairs take less time than starting a separate
-/// run.
+/// The maximum average number of matching rows for each outer row, if a correlated subquery is computed for many outer rows at once. This
+/// many pairs take less time than a separate execution.
 const ROWS_PER_VALUE_MAX: f64 = 1000.0;
 
 /// Whether a correlated filter is expected to match few rows for each outer row. `outer` lists the outer query's columns. The size of a

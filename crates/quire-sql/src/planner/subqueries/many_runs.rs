@@ -24,9 +24,11 @@ use crate::planner::plan_cache::plan_tables::table_of;
 use crate::planner::subqueries::per_row_subqueries::{is_call, of_resolved};
 use crate::planner::subqueries::runs_at_once::{BatchedRuns, RUN, outer_name};
 
-/// The minimum number of subquery runs to batch. Fewer can be planned one by one in the time that the batched plan takes.
+/// The minimum number of executions of a correlated subquery that are batched into one plan. Fewer can be planned one by one in the time
+/// that the batched plan takes.
 const RUNS_MIN: usize = 5;
-/// The minimum number of subquery runs to batch if separate runs can reuse their operators.
+/// The minimum number of executions of a correlated subquery that are batched into one plan, if separate executions can reuse their
+/// operators.
 const UNPLANNED_RUNS_MIN: usize = 50;
 /// The number of rows that can be scanned in the time it takes to plan one subquery run. Batched runs scan whole tables, whereas a separate
 /// run may look its rows up.
@@ -53,8 +55,8 @@ pub(super) fn rows_of_tables(plan: &LogicalPlan) -> Result<Option<u64>> {
     Ok(rows)
 }
 
-/// Runs a correlated subquery for all rows of outer values in `outer` at once, and returns one batch for each. With `any_row` a batch only
-/// shows whether the run has a row. Returns `None` if the runs must be made separately.
+/// Runs a correlated subquery for all rows of outer values in `outer` at once, and returns one batch for each outer row. With `any_row` a
+/// batch only shows whether the subquery has a row. Returns `None` if the subquery must run separately for each outer row.
 pub(crate) async fn rows(
     session: &SessionState,
     subquery: &LogicalPlan,

@@ -85,11 +85,11 @@ fn has_any(plan: &LogicalPlan) -> Result<bool> {
 /// The position of a subexpression within a filter's condition.
 #[derive(Clone, Copy, PartialEq)]
 enum ConditionPosition {
-    /// A top-level conjunct of the condition.
+    /// The subexpression is a top-level conjunct of a filter's condition.
     Alone,
-    /// Below an OR, where false and NULL still have the same effect.
+    /// The subexpression is below an OR in a filter's condition, where false and NULL still have the same effect.
     Alternative,
-    /// Nested in another expression, where false and NULL differ.
+    /// The subexpression is nested in another expression of a filter's condition, where false and NULL differ.
     Within,
 }
 

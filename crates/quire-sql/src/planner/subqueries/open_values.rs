@@ -46,8 +46,8 @@ fn as_open(expr: &Expr) -> Option<(usize, &FieldRef)> {
     Some((id.strip_prefix(OPEN)?.parse().ok()?, field))
 }
 
-/// Turns the open values in a nested subquery into outer references. Returns the plan, and the placeholder that each new outer column
-/// stands for.
+/// Turns the placeholders for outer values in a nested subquery into outer references. Returns the plan, and the placeholder that each new
+/// outer column stands for.
 pub(super) fn as_columns(subquery: &Arc<LogicalPlan>) -> Result<(Arc<LogicalPlan>, Vec<(Column, Expr)>)> {
     let mut columns: Vec<(Column, Expr)> = vec![];
     if !contains_expression(subquery, |expr| as_open(expr).is_some())? {
@@ -76,7 +76,7 @@ impl OpenValues {
         values.clone_into(&mut self.0.write());
     }
 
-    /// Replaces the placeholders in an optimized plan with calls that read these slots.
+    /// Replaces the placeholders for outer values in a subquery's optimized plan with calls that read the current values from `self`.
     pub(super) fn read_by(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
         let read = |expr: Expr| {
             let Some((number, field)) = as_open(&expr) else { return Ok(Transformed::no(expr)) };
@@ -102,7 +102,8 @@ impl Hash for OpenValues {
     }
 }
 
-/// Replaces the outer values in a scan's filter with this run's constants, and folds the constant subexpressions.
+/// Replaces a correlated subquery's outer values in a scan's filter with the constants of the current execution, and folds the constant
+/// subexpressions.
 pub(super) fn with_constants(filter: &Arc<dyn PhysicalExpr>, schema: &SchemaRef) -> Result<Arc<dyn PhysicalExpr>> {
     let changed = filter.clone().transform_up(|expr| {
         let parts = expr.children();

@@ -116,8 +116,8 @@ fn is_read_past(plan: &LogicalPlan) -> bool {
     plan.exists(reads_past).unwrap_or(false)
 }
 
-/// Optimizes a plan, and returns its physical plan and its optimized form. If DataFusion finds no join for a subquery, all correlated
-/// subqueries become calls, and no optimized form is returned.
+/// Optimizes a plan, and returns its physical plan and its optimized form. If DataFusion cannot decorrelate a subquery, all correlated
+/// subqueries are run once for each row, and no optimized form is returned.
 pub(crate) async fn physical_plan(
     session: &SessionState,
     plan: &LogicalPlan,

@@ -20,14 +20,15 @@ use crate::lower::query::correlation::outer_references;
 use crate::planner::passes::sorted_rows::sorted;
 use crate::planner::subqueries::found_by_runs::{finds_few, folds};
 
-/// The name of the column that holds the number of a subquery run.
+/// The name of the column that numbers the executions of a correlated subquery, when they are batched into one plan.
 pub(super) const RUN: &str = "quire:run";
-/// The name of the run number column in an aggregate's output.
+/// The name of the column in an aggregate's output that numbers the batched executions of a correlated subquery.
 const GROUP: &str = "quire:group";
-/// The first number for the names of added columns. It is high enough to avoid the columns that were added to the subquery earlier.
+/// The first number for the names of the columns that batching adds to a correlated subquery. It is high enough to avoid the columns that
+/// were added to the subquery earlier.
 const ADDED_FIRST: usize = 1_000_000;
 
-/// Returns the name of an outer column in the table of subquery runs.
+/// Returns the name of a column in the table that holds a batched subquery's outer values.
 pub(super) fn outer_name(at: usize) -> String {
     format!("quire:outer{at}")
 }
@@ -38,7 +39,7 @@ pub(crate) struct BatchedRuns<'a> {
     runs: LogicalPlan,
     outer: &'a [Column],
     added: usize,
-    /// Whether the subquery only aggregates the rows of each run.
+    /// Whether the correlated subquery only aggregates the rows that it finds for each outer row.
     folds: bool,
 }
 
@@ -47,8 +48,8 @@ impl<'a> BatchedRuns<'a> {
         BatchedRuns { runs, outer, added: ADDED_FIRST, folds: false }
     }
 
-    /// Builds a plan for the rows of all runs, sorted by the run number in the last column. Returns `None` if the subquery has a node that
-    /// cannot be batched.
+    /// Builds a plan for a correlated subquery's rows for all outer rows, sorted by the outer row's number in the last column. Returns
+    /// `None` if the subquery has a node that cannot be batched.
     pub(crate) fn rows(mut self, plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
         self.folds = folds(plan);
         let Some(rows) = self.step(plan)? else { return Ok(None) };
@@ -57,13 +58,15 @@ impl<'a> BatchedRuns<'a> {
         rows.project(columns_of(plan).chain([named(RUN)]))?.build().map(Some)
     }
 
-    /// Builds a plan that returns the number of each run that has a row. Returns `None` if the subquery has a node that cannot be batched.
+    /// Builds a plan that returns the number of each outer row for which a correlated subquery has a row. Returns `None` if the subquery
+    /// has a node that cannot be batched.
     pub(super) fn any_row(mut self, plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
         let Some(rows) = self.step(plan)? else { return Ok(None) };
         LogicalPlanBuilder::from(rows).aggregate([named(RUN)], Vec::<Expr>::new())?.sort(by_run(vec![]))?.build().map(Some)
     }
 
-    /// Rewrites a node to compute its rows for all runs. The output has the node's columns, those of the table of runs, and perhaps others.
+    /// Rewrites a node of a correlated subquery to compute its rows for all outer rows at once. The output has the node's columns, those of
+    /// the table of outer values, and perhaps others.
     fn step(&mut self, plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
         match plan {
             LogicalPlan::EmptyRelation(row) if row.produce_one_row => return Ok(Some(self.runs.clone())),
@@ -113,7 +116,7 @@ impl<'a> BatchedRuns<'a> {
         made.build().map(Some)
     }
 
-    /// Replaces the outer references in an expression with columns of the table of runs.
+    /// Replaces the outer references in an expression with columns of the table that holds a batched subquery's outer values.
     fn of_run(&self, expr: &Expr) -> Result<Expr> {
         let changed = expr.clone().transform_up(|expr| {
             let at = if let Expr::OuterReferenceColumn(_, column) = &expr { self.outer.iter().position(|own| own == column) } else { None };
@@ -122,7 +125,8 @@ impl<'a> BatchedRuns<'a> {
         Ok(changed.data)
     }
 
-    /// Builds a select list of `values` under the given names, followed by the columns of the table of runs.
+    /// Builds a select list of `values` under the given names, followed by the columns of the table that holds a batched subquery's outer
+    /// values.
     fn items(&self, values: impl Iterator<Item = Expr>, names: Vec<Column>) -> Result<Vec<Expr>> {
         let items = values.zip(names).map(|(value, name)| Ok(self.of_run(&value)?.alias_qualified(name.relation, name.name)));
         items.chain(columns_of(&self.runs).map(Ok)).collect()
@@ -137,7 +141,8 @@ impl<'a> BatchedRuns<'a> {
         format!("quire:added{}", self.added)
     }
 
-    /// Returns a plan with sort keys for the order of its rows within a run: the keys of its sort, or else a row number.
+    /// Returns a batched subquery's plan with sort keys for the order of each outer row's results: the keys of its sort, or else a row
+    /// number.
     fn in_order(&mut self, rows: LogicalPlan) -> Result<(LogicalPlan, Vec<SortExpr>)> {
         if let Some(sorted) = sorted(&rows, &mut self.added)? {
             return Ok(sorted);
@@ -146,7 +151,7 @@ impl<'a> BatchedRuns<'a> {
         Ok((LogicalPlanBuilder::from(rows).window([row_number().alias(&number)])?.build()?, vec![named(number).sort(true, false)]))
     }
 
-    /// Adds a column `name` that numbers the rows within each run.
+    /// Adds a column `name` that numbers a batched subquery's rows separately for each outer row.
     fn numbered(&mut self, rows: LogicalPlan, name: &str) -> Result<LogicalPlanBuilder> {
         let (rows, order) = self.in_order(rows)?;
         LogicalPlanBuilder::from(rows).window([row_number().partition_by(vec![named(RUN)]).order_by(order).build()?.alias(name)])
@@ -175,7 +180,8 @@ impl<'a> BatchedRuns<'a> {
         Ok(Some(rows))
     }
 
-    /// Aggregates the rows of each run separately. Without GROUP BY, a run that has no rows still gets a result row.
+    /// Aggregates a batched subquery's rows separately for each outer row. Without GROUP BY, an outer row that has no matches still gets a
+    /// result row.
     fn grouped(&mut self, rows: LogicalPlan, groups: &Aggregate) -> Result<LogicalPlanBuilder> {
         let (mut parts, mut values) = (vec![], vec![]);
         for (part, field) in groups.group_expr.iter().chain(&groups.aggr_expr).zip(groups.schema.fields()) {
@@ -224,7 +230,8 @@ impl<'a> BatchedRuns<'a> {
         rows.project(self.items(own.into_iter().map(Expr::Column), names)?)?.build()
     }
 
-    /// Rewrites a join for all runs. Exactly one side must be correlated, and it must not be the nullable side of an outer join.
+    /// Rewrites a join in a correlated subquery to run for all outer rows at once. Exactly one side must be correlated, and it must not be
+    /// the nullable side of an outer join.
     fn joined(&mut self, join: &Join) -> Result<Option<LogicalPlan>> {
         let (own, other) = match (is_correlated(&join.left)?, is_correlated(&join.right)?, join.join_type) {
             (true, false, JoinType::Inner | JoinType::Left) => (&join.left, &join.right),

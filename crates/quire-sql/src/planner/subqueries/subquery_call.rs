@@ -116,7 +116,7 @@ pub(crate) fn call(kind: Kind, subquery: &Subquery, operand: Option<Expr>, state
 struct CallCache {
     session: SessionState,
     plans: SubqueryPlans,
-    /// The cached results, keyed by the call's arguments. Empty for a volatile subquery.
+    /// The cached results of a correlated subquery, keyed by the arguments of the call that runs it. Empty for a volatile subquery.
     answers: HashMap<Vec<ScalarValue>, ScalarValue>,
     bytes: usize,
     batches: usize,
@@ -167,7 +167,8 @@ struct Apply {
     returns: FieldRef,
     state: State,
     signature: Signature,
-    /// The idle caches of the call: one for each partition that has called it. A plan with subquery calls serves one statement only.
+    /// The idle result and plan caches of a per-row subquery call: one for each partition that has called it. A plan with subquery calls
+    /// serves one statement only.
     kept: Mutex<Vec<CallCache>>,
 }
 
@@ -309,12 +310,12 @@ impl Apply {
         Ok(ScalarValue::List(Arc::new(list)))
     }
 
-    /// Returns the outer values among a call's arguments, skipping the left operand of IN if there is one.
+    /// Returns the outer values among the arguments of a per-row subquery call, skipping the left operand of IN if there is one.
     fn outer<'v, Value>(&self, given: &'v [Value]) -> &'v [Value] {
         &given[given.len() - self.columns.len()..]
     }
 
-    /// Computes and caches the results that are not cached yet. The subquery must not be volatile.
+    /// Computes and caches a correlated subquery's results for the arguments that are not cached yet. The subquery must not be volatile.
     async fn find_answers(&self, asked: &[Option<Vec<ScalarValue>>], kept: &mut CallCache) -> Result<()> {
         // IN may look for several values among the rows of one run.
         let (mut runs, mut numbers): (Vec<Vec<&Vec<ScalarValue>>>, _) = (vec![], HashMap::new());
@@ -346,7 +347,7 @@ impl Apply {
         Ok(())
     }
 
-    /// Computes the call's result from the rows of one subquery run.
+    /// Computes the value of a subquery expression from the rows that one execution of the subquery returned.
     fn answer(&self, given: &[ScalarValue], batches: &[RecordBatch]) -> Result<ScalarValue> {
         let rows: usize = batches.iter().map(|b| b.num_rows()).sum();
         match self.kind {

@@ -24,7 +24,8 @@ pub(crate) struct SubqueryOperators {
 }
 
 impl SubqueryOperators {
-    /// Plans a subquery's reusable operators by calling `plan` with a copy of the session that supports open values.
+    /// Plans a correlated subquery's reusable operators by calling `plan` with a copy of the session that supports placeholders for the
+    /// outer values.
     pub(crate) async fn of<'a>(
         session: &SessionState,
         plan: impl FnOnce(SessionState) -> BoxFuture<'a, Result<Arc<dyn ExecutionPlan>>>,
@@ -38,7 +39,8 @@ impl SubqueryOperators {
         Ok(SubqueryOperators { operators: plan(open).await?, values })
     }
 
-    /// Returns a copy of the operators for a run with the values `outer`. The previous run must have ended.
+    /// Returns a copy of a correlated subquery's operators for an execution with the values `outer`. The previous execution must have
+    /// ended.
     pub(super) fn for_run(&mut self, outer: &[ScalarValue], session: &SessionState) -> Result<Arc<dyn ExecutionPlan>> {
         self.values.put(outer);
         let (_, rules) = rules_of_run(session.physical_optimizers());

@@ -87,7 +87,7 @@ impl SubqueryPlans {
         })
     }
 
-    /// Whether the generic operators have proved unusable or too slow, so that each run is planned separately.
+    /// Whether a correlated subquery's generic plan has proved unusable or too slow, so that each execution is planned separately.
     pub(super) fn plans_each_run(&self) -> bool {
         matches!(self.operators, Some(None)) || self.open.rows_per_run() > self.planned.rows_per_run() + ROWS_PER_RUN
     }

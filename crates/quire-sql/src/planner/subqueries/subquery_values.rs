@@ -14,7 +14,7 @@ use quire_types::{bytes_of, concatenated};
 
 pub(crate) struct SubqueryValues {
     values: ArrayRef,
-    /// The indices of the non-null values, in ascending order of value.
+    /// The indices of an IN subquery's non-null values, in ascending order of value.
     ascending: Vec<u32>,
     _memory: MemoryReservation,
 }

@@ -20,7 +20,7 @@ const SPARE_ROWS: usize = 16;
 /// A filter condition, or a computed value with the id of its column.
 type Step<'p> = (Option<Id>, &'p Expr);
 
-/// The columns of a buffer, for expressions that are evaluated over its rows.
+/// The columns of a row program's buffer, for expressions that are evaluated over its rows.
 struct Layout(Vec<Id>);
 
 impl Resolver for Layout {
@@ -40,8 +40,9 @@ struct Batches {
 }
 
 impl Compiler<'_> {
-    /// Compiles a Filter or Compute operator. If all rows are needed anyway, they are buffered before the first step that has an Arrow
-    /// kernel, which then runs once for many rows, or that has a side effect, so that the run can still give up if there are too many rows.
+    /// Compiles a Filter or Compute operator of a row program. If all rows are needed anyway, they are buffered before the first expression
+    /// that has an Arrow kernel, which then runs once for many rows, or that has a side effect, so that the program can still fall back to
+    /// DataFusion if there are too many rows.
     pub(super) fn steps(&mut self, plan: &Plan, steps: Vec<Step<'_>>, done: Label, demand: Demand) -> Option<Label> {
         let input = &plan.inputs[0];
         let mut steps = steps.into_iter().map(|step| Some((step, self.expr(step.1, None)?))).collect::<Option<Vec<_>>>()?;
@@ -226,8 +227,8 @@ impl Compiler<'_> {
         batches
     }
 
-    /// Emits the loop that processes a batch and yields its rows. The preceding code falls through with a full batch; `process` selects its
-    /// rows, and `refill` begins the next batch.
+    /// Emits a row program's loop that processes a batch and yields its rows. The preceding code falls through with a full batch; `process`
+    /// selects its rows, and `refill` begins the next batch.
     fn end_batches(&mut self, Batches { buffer, has_ended, ended }: Batches, process: Instruction, refill: Label, done: Label) -> Label {
         let (full, drained) = (self.label(), self.label());
         self.jump_then(full, drained);

@@ -20,8 +20,8 @@ use super::plan::{Plan, QueryPlan};
 use crate::base::row_value::RowValue;
 use crate::transaction::scope::ScopeCell;
 
-/// A run's work budget, as a multiple of the highest cost for which a row program is planned. A run that gives up then has lost little more
-/// than DataFusion's startup time.
+/// The work budget for one execution of a row program, as a multiple of the highest cost for which such a program is planned. An execution
+/// that gives up then has lost little more than DataFusion's startup time.
 const BUDGET_FACTOR: f64 = 3.0;
 
 /// Maps each operator, by its address, to its counters for EXPLAIN ANALYZE.
@@ -30,9 +30,9 @@ pub(super) struct Probes(HashMap<usize, Probe>);
 
 #[derive(Clone, Copy)]
 pub(super) struct Probe {
-    /// The index of the counter for the operator's starts. The next counter is for its rows.
+    /// The index of the EXPLAIN ANALYZE counter for an operator's starts. The next counter is for its rows.
     pub(super) counter: usize,
-    /// The index of the operator's first scan.
+    /// The index of an operator's first table scan among the scans of a row program.
     pub(super) scan: usize,
 }
 
@@ -48,7 +48,7 @@ struct Compiler<'a> {
     query: &'a QueryPlan,
     program: Program,
     slots: HashMap<Id, Slot>,
-    /// The subplans and WITH queries that the code refers to. Their own code follows the main program.
+    /// The subplans and WITH queries that a row program's code refers to. Their own code follows the main program.
     subplans: Vec<Id>,
     with: Vec<WithCode>,
     probes: Option<&'a mut Probes>,
@@ -64,7 +64,7 @@ struct WithCode {
     has_ended: Slot,
     /// The slot that holds the label at which the waiting reader of a WITH query resumes.
     reader: Slot,
-    /// The slots that hold the start and end of the working table within the buffer.
+    /// The slots that hold the start and end of a recursive query's working table within its row buffer.
     working: [Slot; 2],
 }
 
@@ -119,7 +119,7 @@ impl Compiler<'_> {
         self.program.code.push(instruction);
     }
 
-    /// Creates a label whose position is set later.
+    /// Creates a jump label in a row program, whose position is set later.
     fn label(&mut self) -> Label {
         self.program.labels.push(usize::MAX);
         self.program.labels.len() - 1
@@ -220,7 +220,7 @@ impl Compiler<'_> {
         self.expr(expr, key).map(|compiled| self.push(Instruction::Evaluate(compiled, slot)))
     }
 
-    /// Emits the evaluation of a search value into a slot. Trailing blanks of a `char(n)` are trimmed, as in stored values.
+    /// Emits code that evaluates a value for an index search into a slot. Trailing blanks of a `char(n)` are trimmed, as in stored values.
     fn evaluate_searched(&mut self, value: &Expr, slot: Slot) -> Option<()> {
         self.evaluate(value, value.ty.is(Type::BPCHAR).then_some(KeyKind::Equality), slot)
     }

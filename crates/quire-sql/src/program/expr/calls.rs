@@ -123,8 +123,8 @@ impl Compiler<'_> {
         Some((operands.iter().map(|operand| self.plain(operand.ty)).collect::<Option<_>>()?, self.plain(result)?))
     }
 
-    /// Compiles an operation that has a scalar form. `shell` builds the expression for the fallback kernel, in which constant operands stay
-    /// constants.
+    /// Compiles an operation that has an implementation for single values, `form`. `shell` builds the expression for the Arrow kernel that
+    /// is the fallback, in which constant operands stay constants.
     pub(super) fn form(&mut self, form: ScalarForm, operands: &[Expr], shell: &dyn Fn(Vec<Expr>) -> Expr, own: Traits) -> Result<Node> {
         let seen =
             |(place, operand): (usize, &Expr)| if operand.as_constant().is_some() { operand.clone() } else { input(place, operand.ty) };

@@ -42,7 +42,7 @@ impl Compiler<'_> {
         }
     }
 
-    /// Wraps a node with the constraint checks of the domains in its type.
+    /// Wraps a compiled expression with the constraint checks of the domains in its type.
     pub(super) fn checked(&self, node: Node, ty: Type) -> Result<Node> {
         if ty.is_builtin() || ty.is_enum(&self.catalog) {
             return Ok(node);

@@ -15,8 +15,8 @@ use crate::program::expr::kernel::Extent;
 use crate::program::expr::node::{Case, Kind, Node, Traits, truth};
 use crate::transaction::scope::ScopeCell;
 
-/// The maximum depth of a compiled expression, since nodes are evaluated recursively without a stack check. A deeper subtree becomes one
-/// kernel.
+/// The maximum depth of a compiled expression, since nodes are evaluated recursively without a stack check. A deeper subtree is evaluated
+/// as a whole by Arrow kernels.
 const DEPTH_MAX: usize = 64;
 
 pub(crate) struct Compiler<'a> {

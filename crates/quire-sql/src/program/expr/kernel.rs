@@ -19,15 +19,16 @@ use crate::program::expr::compiler::{Compiler, not_compiled};
 use crate::program::expr::node::{Node, Operation, Traits};
 use crate::transaction::scope::ScopeCell;
 
-/// The maximum size of a kernel's cached arguments and result. This memory is not accounted for.
+/// The maximum size of the arguments and result that an expression caches from its last call of an Arrow kernel. This memory is not
+/// accounted for.
 const REMEMBERED_BYTES_MAX: usize = 16 << 10;
 
-/// How much of an expression one kernel computes.
+/// How much of an expression tree one Arrow kernel computes.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Extent {
-    /// The kernel computes only the top node, with the constants and constructors that are its operands.
+    /// An Arrow kernel computes only the expression's top node, with the constants and constructors that are its operands.
     Node,
-    /// The kernel computes the whole subtree, except for the leaves and the calls that have to be awaited.
+    /// An Arrow kernel computes the expression's whole subtree, except for the leaves and the calls that have to be awaited.
     Subtree,
 }
 
@@ -64,7 +65,7 @@ impl Kernel {
         Ok(RowValue::all_of(&self.run(arrays.collect::<Result<_>>()?, rows, cell)?, self.result))
     }
 
-    /// Runs a set-returning kernel and returns its rows.
+    /// Runs a set-returning function through its Arrow kernel, and returns its rows.
     pub(super) fn members(&self, values: &[&RowValue], cell: &ScopeCell) -> Result<Vec<RowValue>> {
         Ok(RowValue::all_of(&self.run(self.arrays(values)?, 1, cell)?, self.result))
     }
@@ -116,8 +117,8 @@ impl Compiler<'_> {
         Ok(Node::apply(Operation::Kernel(Box::new(kernel)), arguments, traits))
     }
 
-    /// Builds a node that applies a scalar form, with a kernel for `expr` as its fallback. Constant arguments are folded at once, unless
-    /// the operation is volatile.
+    /// Builds an expression node that applies `form`, an operation's implementation for single values, with an Arrow kernel for `expr` as
+    /// its fallback. Constant arguments are folded at once, unless the operation is volatile.
     pub(super) fn form_over(&self, form: ScalarForm, expr: Expr, types: &[Type], arguments: Vec<Node>, own: Traits) -> Result<Node> {
         let constants = arguments.iter().map(Node::as_constant).collect::<Option<SmallVec<[_; 4]>>>();
         let folded = constants.filter(|_| !own.has(Traits::VARIES)).and_then(|constants| form.apply(&constants));
@@ -133,7 +134,7 @@ impl Compiler<'_> {
     }
 }
 
-/// Splits an expression into the part that a kernel computes and the subexpressions that are its inputs.
+/// Splits an expression into the part that an Arrow kernel computes and the subexpressions that are its inputs.
 fn split(expr: &Expr, extent: Extent) -> (Expr, Vec<Expr>) {
     let (mut shell, mut operands, mut case_operands, mut is_top) = (expr.clone(), vec![], vec![], true);
     shell.walk_mut(&mut |node| {
@@ -158,7 +159,7 @@ fn split(expr: &Expr, extent: Extent) -> (Expr, Vec<Expr>) {
     (shell, operands)
 }
 
-/// Whether an operand is a constant or a constructor, which lowering handles better as an expression than as a value.
+/// Whether an operand is a constant or a constructor, which the translation to DataFusion handles better as an expression than as a value.
 fn is_constructed(mut expr: &Expr) -> bool {
     while let ExprKind::Cast(value, _) | ExprKind::Collate(value, _) = &expr.kind {
         expr = value;

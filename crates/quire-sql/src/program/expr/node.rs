@@ -24,7 +24,7 @@ pub(crate) struct Traits(u8);
 
 impl Traits {
     pub(crate) const NONE: Traits = Traits(0);
-    /// The value may differ between two rows with the same parameters.
+    /// The flag of an expression whose value may differ between two rows with the same parameters.
     pub(crate) const VARIES: Traits = Traits(1);
     pub(crate) const AWAITS: Traits = Traits(2);
     pub(crate) const KERNEL: Traits = Traits(4);
@@ -78,9 +78,9 @@ pub(super) struct Case {
     pub(super) otherwise: Node,
 }
 
-/// What a node does with the values of all its arguments.
+/// What an expression node does with the values of all its arguments.
 pub(super) enum Operation {
-    /// Compares two keys.
+    /// Compares two operands that have been converted to their comparison keys.
     Compare(Comparison),
     Form(ScalarForm, Box<Kernel>),
     Kernel(Box<Kernel>),
@@ -113,7 +113,7 @@ impl Node {
         Node::apply(Operation::Direct(Box::new(run)), arguments, Traits::NONE)
     }
 
-    /// Builds a node whose value is the list of the values of `elements`.
+    /// Builds an expression node whose value is the list of the values of `elements`.
     pub(super) fn list(elements: Vec<Node>) -> Node {
         match elements.iter().map(|element| element.as_constant().cloned()).collect() {
             Some(constants) => Node::constant(RowValue::list(constants)),
@@ -165,7 +165,7 @@ impl Node {
         }
     }
 
-    /// Evaluates the node for a chunk of rows.
+    /// Evaluates an expression node for a chunk of rows.
     pub(super) fn values(&self, frames: &[Frame<'_>]) -> Result<Vec<RowValue>> {
         match (&self.kind, frames) {
             (_, [first, ..]) if !self.traits.has(Traits::VARIES) => Ok(vec![self.computed(first)?; frames.len()]),

@@ -22,7 +22,7 @@ use crate::transaction::state::Transaction;
 pub(crate) trait Runtime: Send {
     fn frame(&self) -> Frame<'_>;
 
-    /// Evaluates the subquery that the resolver numbered `index`.
+    /// Evaluates the subquery that was given the number `index` when its enclosing expression was compiled.
     fn subquery(&mut self, _index: usize) -> BoxFuture<'_, Result<RowValue>> {
         Box::pin(std::future::ready(Err(SqlError::internal("a subquery is evaluated without its program"))))
     }
@@ -30,7 +30,7 @@ pub(crate) trait Runtime: Send {
     fn call<'a>(&'a mut self, call: &'a UserCall, arguments: Vec<RowValue>) -> BoxFuture<'a, Result<RowValue>>;
 }
 
-/// The runtime of an expression without subqueries.
+/// The context in which a compiled expression without subqueries calls user-defined functions.
 struct InStatement<'a> {
     statement: &'a mut StatementContext,
     transaction: &'a mut Transaction,

@@ -25,7 +25,7 @@ pub(crate) struct RowFunction {
     arguments: Vec<Node>,
     /// The storage type of one result row.
     held: SqlType,
-    /// The number of columns into which each row is spread.
+    /// The number of columns into which each result row of a table function is spread.
     fields: Option<usize>,
     catalog: Arc<Catalog>,
 }
@@ -67,8 +67,8 @@ impl RowFunction {
         !matches!(self.source, Source::Kernel(_) | Source::Timestamps(_)) && !Traits::of(&self.arguments).has(Traits::COSTLY)
     }
 
-    /// Evaluates the function, and returns the values of all rows in row-major order. Returns `None` for a series of more than `rows_max`
-    /// values.
+    /// Evaluates a table function, and returns the values of all rows in row-major order. Returns `None` for a series of more than
+    /// `rows_max` values.
     pub(crate) async fn rows(&self, runtime: &mut dyn Runtime, rows_max: usize) -> Result<Option<Vec<RowValue>>> {
         let values = values_in(&self.arguments, runtime, &RowValue::Null).await?;
         self.rows_of(values, rows_max, runtime.frame().cell)

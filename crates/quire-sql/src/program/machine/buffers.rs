@@ -27,12 +27,12 @@ type Positions = SmallVec<[usize; 2]>;
 #[derive(Default)]
 pub(super) struct Buffer {
     pub(super) rows: ValueRows,
-    /// The indices of the rows that `Load` yields, in order.
+    /// The indices of the buffered rows that a row program's `Load` instruction yields, in order.
     pub(super) selected: Positions,
-    /// The index in `selected` of the next row to load.
+    /// The position of the next row to load, among the selected rows of a row program's buffer.
     next: usize,
     by_key: Option<HashMap<Key, Positions>>,
-    /// The aggregate states of all unfinished groups, group after group.
+    /// The aggregate states of all unfinished GROUP BY groups, group after group.
     states: VecDeque<AggregateState>,
     group: usize,
     bytes: usize,
@@ -44,7 +44,7 @@ impl Buffer {
         Buffer { rows: ValueRows::new(width), ..Buffer::default() }
     }
 
-    /// Appends a row to the buffer, selects it, and returns its size in bytes.
+    /// Appends a row to a row program's buffer, selects the row for loading, and returns its size in bytes.
     #[inline]
     pub(super) fn push(&mut self, row: impl IntoIterator<Item = RowValue>) -> usize {
         self.selected.push(self.rows.len());

@@ -30,15 +30,15 @@ use crate::transaction::state::Transaction;
 
 type Result<T> = std::result::Result<T, SqlError>;
 
-/// The amount of work, a fraction of a millisecond, after which a run checks its budget and yields to other tasks.
+/// The amount of work, a fraction of a millisecond, after which a row program checks its budget and yields to other tasks.
 const SLICE_WORK: u64 = 2_048;
-/// The work units charged for one call of an Arrow kernel.
+/// The work units that a row program is charged for one call of an Arrow kernel.
 const KERNEL_WORK: u64 = 4;
-/// The memory that a run may hold without a reservation. Beyond it the run gives up if it can, because DataFusion streams and spills;
-/// otherwise it reserves memory in steps of this size.
+/// The memory that a row program may hold without a reservation. Beyond it the program leaves the query to DataFusion if it can, because
+/// DataFusion streams and spills; otherwise it reserves memory in steps of this size.
 const UNCOUNTED_BYTES_MAX: usize = 4 << 20;
 
-/// The inputs of one run of a prepared query: parameter values, a row limit and staged rows.
+/// The inputs of one execution of a prepared query: parameter values, a row limit and in-memory relations.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Inputs<'a> {
     pub(crate) parameters: &'a [RowValue],
@@ -51,7 +51,7 @@ pub(crate) struct Inputs<'a> {
 /// The statistics of one run of a row program, for EXPLAIN ANALYZE.
 #[derive(Default)]
 pub(super) struct RunStatistics {
-    /// For each counter: how often it was reached, and the total time since the preceding counter.
+    /// For each EXPLAIN ANALYZE counter in a row program: how often it was reached, and the total time since the preceding counter.
     pub(super) counters: Vec<(u64, Duration)>,
     pub(super) scans: Vec<CursorCounts>,
 }
@@ -80,9 +80,9 @@ pub(super) struct Machine<'a> {
 enum Flow {
     Next,
     Jump(Label),
-    /// The instruction has done nothing, and needs [`Machine::wait`].
+    /// The row program's instruction has done nothing, and must run asynchronously in [`Machine::wait`].
     Wait,
-    /// The instruction runs again.
+    /// The row program's current instruction runs again.
     Again,
     Return,
 }
@@ -122,7 +122,8 @@ impl<'a> Machine<'a> {
         }
     }
 
-    /// Runs the program and returns its rows. Returns `None` if the run gave up, which happens only before any side effect.
+    /// Runs a row program and returns its rows. Returns `None` if the program gave up and leaves the query to DataFusion, which happens
+    /// only before any side effect.
     pub(super) async fn run(&mut self) -> Result<Option<ValueRows>> {
         let may_lack_rows = self.program.scans.iter().any(|scan| scan.source.may_lack_rows());
         let mut ended = if may_lack_rows { self.open_before_effects().boxed().await } else { Ok(()) };
@@ -242,7 +243,8 @@ impl<'a> Machine<'a> {
         Ok(Flow::Again)
     }
 
-    /// If a kernel is about to run, charges its work and checks for cancellation, since a kernel may take long for one value.
+    /// If an Arrow kernel is about to run, charges its work to the row program and checks for cancellation, since a kernel may take long
+    /// for one value.
     #[inline]
     fn note_kernel(&mut self, has_kernel: bool) -> Result<()> {
         if has_kernel {
@@ -252,19 +254,19 @@ impl<'a> Machine<'a> {
         Ok(())
     }
 
-    /// Gives up the run if `more` work would exceed its budget and giving up is still possible.
+    /// Stops a row program in favour of DataFusion if `more` work would exceed its budget and that fallback is still possible.
     #[inline]
     fn expect_work(&mut self, more: u64) -> Result<()> {
         if self.may_give_up && self.work.saturating_add(more) > self.program.budget { Err(self.give_up()) } else { Ok(()) }
     }
 
-    /// Marks the run as given up, and returns an error that only serves to unwind to [`Machine::run`].
+    /// Records that a row program leaves its query to DataFusion, and returns an error that only serves to unwind to [`Machine::run`].
     fn give_up(&mut self) -> SqlError {
         self.has_given_up = self.may_give_up;
         SqlError::internal("a row program cannot go on")
     }
 
-    /// Accounts for `bytes` more memory held by the run. Fails with 53200 if the memory limit is exceeded.
+    /// Accounts for `bytes` more memory held by a row program. Fails with 53200 if the memory limit is exceeded.
     #[inline]
     fn hold(&mut self, bytes: usize) -> Result<()> {
         self.held_bytes += bytes;
@@ -283,7 +285,7 @@ impl<'a> Machine<'a> {
         Ok(if self.inputs.rows_max.is_some_and(|rows| self.result.len() >= rows) { Flow::Return } else { Flow::Next })
     }
 
-    /// Reads the count, position or label in a slot.
+    /// Reads the count, position or jump label that a row program has stored in a slot.
     #[inline]
     fn number(&self, slot: Slot) -> usize {
         self.slots[slot].as_int().expect("the code sets a counter before it reads it") as usize

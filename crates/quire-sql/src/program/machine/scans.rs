@@ -27,11 +27,11 @@ pub(super) struct OpenScan {
     cursor: Cursor,
     /// Whether each search must be recorded in the read set, because the transaction is SERIALIZABLE.
     notes_reads: bool,
-    /// Whether the size of the search's range has yet to be checked against the run's budget.
+    /// Whether the size of an index search's range has yet to be checked against the row program's work budget.
     is_unchecked: bool,
 }
 
-/// Returns the read view for a scan: the scope's newer view for rows that the statement changes, and otherwise its snapshot.
+/// Returns the read view for a scan: the statement's newer view for rows that it changes, and otherwise its snapshot.
 pub(super) fn view_of<'s>(scope: &'s Scope, source: &ScanSource) -> &'s Arc<View> {
     scope.target_view.as_ref().filter(|_| source.is_target && source.purpose == tree::Purpose::Find).unwrap_or(&scope.view)
 }
@@ -71,8 +71,8 @@ impl Machine<'_> {
         self.search(number)
     }
 
-    /// Opens a table. The run gives up if the index lacks a row, because only the statement's own conditions can tell whether that row
-    /// is an error.
+    /// Opens a table for a row program's scan. The program leaves the query to DataFusion if the index lacks a row, because only the
+    /// statement's own conditions can tell whether that row is an error.
     async fn open(&mut self, number: usize, scope: &Scope, permit: Permit<'_>) -> Result<()> {
         let code = &self.program.scans[number];
         let ScanSource { access, path, .. } = &code.source;
@@ -88,7 +88,8 @@ impl Machine<'_> {
         Ok(())
     }
 
-    /// Opens the tables whose indexes may lack rows at once, if the run may be unable to give up when it reaches them.
+    /// Opens at once the tables whose indexes may lack rows, if the row program may be unable to fall back to DataFusion when it reaches
+    /// them.
     pub(super) async fn open_before_effects(&mut self) -> Result<()> {
         let program = self.program;
         if !program.code.iter().any(|instruction| matches!(instruction, Instruction::Persist | Instruction::Lock(_))) {

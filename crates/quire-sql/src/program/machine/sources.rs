@@ -12,7 +12,8 @@ use crate::program::expr::{RowFunction, ValueKey};
 use crate::program::plan::SEEK_COST;
 use crate::program::planned_run::{STAGED, stored_columns};
 
-/// A series with more rows than the budget divided by this number is left to DataFusion, since each row passes several operators.
+/// A generated series with more rows than a row program's work budget divided by this number is left to DataFusion, since each row passes
+/// several operators.
 const SERIES_BUDGET_DIVISOR: u64 = 3;
 
 impl Machine<'_> {

@@ -21,13 +21,13 @@ pub(super) struct FromList {
 
 pub(super) struct Item {
     pub(super) kind: ItemKind,
-    /// The ids of the item's columns, in ascending order.
+    /// The ids of a FROM item's columns, in ascending order.
     ids: Vec<Id>,
-    /// The columns of other items and of outer queries that this item depends on.
+    /// The columns of other FROM items and of outer queries that a FROM item depends on.
     pub(super) reads: Vec<Id>,
-    /// Whether the item is volatile, and so must not run more often than the statement says.
+    /// Whether a FROM item is volatile, and so must not run more often than the statement says.
     pub(super) is_volatile: bool,
-    /// The inner keys of a semi-join, on which duplicate rows are removed. Empty for other items.
+    /// The inner keys of a semi-join, on which duplicate rows are removed. Empty for other FROM items.
     pub(super) semi_keys: Vec<Expr>,
 }
 
@@ -171,8 +171,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Rewrites one `a = b` as `b = v`, where another condition says `a = v` for a value from outside the list. Returns whether it rewrote
-    /// a condition.
+    /// Rewrites one join condition `a = b` as `b = v`, where another condition says `a = v` for a value from outside the FROM list. Returns
+    /// whether it rewrote a condition.
     fn derive_equality(&self, list: &mut FromList) -> bool {
         let column = |operand: &Expr| bare(operand, self.catalog).as_column().filter(|id| list.has(*id));
         let is_fixed = |value: &Expr| !self.reads_any(value, &|id| list.has(id)) && !self.varies(value);

@@ -27,17 +27,17 @@ pub(super) struct IndexMatch<'i> {
     pub(super) search: Search,
     /// The IN lists of an index search. Each element is looked up separately.
     pub(super) lists: Vec<KeyList>,
-    /// The indices of the conditions that the search uses, each with whether the search makes it redundant.
+    /// The positions of the conditions that an index search uses, each with whether the search makes it redundant.
     pub(super) used: Vec<(usize, bool)>,
     pub(super) direction: Direction,
     pub(super) sorted: usize,
-    /// The estimated number of rows that one search returns.
+    /// The estimated number of rows that one index search returns.
     pub(super) rows: f64,
     pub(super) is_unique: bool,
 }
 
 pub(super) struct KeyList {
-    /// The position of the index key that the list is matched with.
+    /// The position of the index key that an IN list is matched with.
     place: usize,
     pub(super) id: Id,
     pub(super) array: Expr,
@@ -120,7 +120,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Chooses the search's direction so that it yields rows sorted by as many keys of `order` as the index allows.
+    /// Chooses an index search's direction so that it yields rows sorted by as many keys of `order` as the index allows.
     pub(super) fn match_order(&self, found: &mut IndexMatch<'_>, order: &[SortKey<Expr>], table: &StoredTable, conditions: &[Expr]) {
         let Some(index) = found.index.filter(|index| index.scheme.is_none()) else { return };
         let (fixed, mut lists_done, mut is_useful) = (found.search.equal.len(), 0, false);

@@ -36,7 +36,7 @@ pub(super) struct StoredRelation {
 
 pub(super) struct StoredTable {
     pub(super) access: Arc<TableAccess>,
-    /// The position in this table of each column of the relation.
+    /// For each column of a scanned relation, its position in one of the tables that store the relation's rows, and its id.
     pub(super) columns: Vec<(usize, Id)>,
     /// The table's usable indexes. The index of the key that row locks use comes first.
     pub(super) indexes: Vec<Index>,

@@ -19,11 +19,11 @@ const GATED_COST_MAX: f64 = 200.0;
 /// The state of the join order search for one FROM list. Sets of items are bit masks.
 struct JoinSearch<'l> {
     list: &'l FromList,
-    /// The join conditions, each with the bit mask of the items that it reads.
+    /// The join conditions, each with the bit mask of the FROM items that it reads.
     conditions: Vec<(u64, Expr)>,
     /// The estimated number of times that the whole FROM list runs.
     loops: f64,
-    /// The plans built so far, by item and placement.
+    /// The plans that the join order search has built so far, by FROM item and position in the order.
     planned: Vec<(Placement, Option<Plan>)>,
 }
 
@@ -31,9 +31,9 @@ struct JoinSearch<'l> {
 #[derive(Clone, Copy, PartialEq)]
 struct Placement {
     item: usize,
-    /// The bit mask of the earlier items that share a condition with this item.
+    /// The bit mask of the FROM items that come earlier in the join order and share a condition with this item.
     neighbours: u64,
-    /// The estimated number of times that the item runs, rounded up to a power of two.
+    /// The estimated number of times that a FROM item is scanned in a nested loop, rounded up to a power of two.
     loops: u64,
     has_goal: bool,
 }

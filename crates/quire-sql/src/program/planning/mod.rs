@@ -31,7 +31,7 @@ use super::unused_columns;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::scope::Scope;
 
-/// The cost, in cursor rows, for DataFusion to plan and start the scan of one relation.
+/// The cost for DataFusion to plan and start the scan of one relation, in units of one row read by a cursor.
 const RELATION_COST: f64 = 8_000.0;
 /// How many times faster DataFusion scans rows than a cursor does. For a join it may scan whole tables.
 const VECTORIZED_SPEEDUP: f64 = 16.0;
@@ -179,7 +179,7 @@ impl<'a> Planner<'a> {
         !self.subplans.is_empty() && expr.any(&mut |part| part.as_column().and_then(|id| self.subplans.get(&id)).is_some_and(test))
     }
 
-    /// Whether a second evaluation for the same row may give another value.
+    /// Whether a second evaluation of an expression for the same row may give another value.
     fn varies(&self, expr: &Expr) -> bool {
         self.survey.has_effects && expr.is_volatile() || self.has_subplan(expr, |subplan| subplan.is_volatile && !subplan.is_constant)
     }

@@ -16,9 +16,10 @@ pub(super) struct Restriction<'c> {
     /// The restricted expression over the table's columns, which may match an index key.
     pub(super) key: &'c Expr,
     pub(super) test: KeyTest<'c>,
-    /// The index of the condition that the restriction comes from.
+    /// The position of the query condition from which a restriction on an index key was derived.
     pub(super) condition: usize,
-    /// Whether the restriction is equivalent to its condition, so that the condition need not be rechecked.
+    /// Whether a restriction on an index key is equivalent to the condition that it was derived from, so that the condition need not be
+    /// rechecked.
     pub(super) is_exact: bool,
 }
 
@@ -26,7 +27,7 @@ pub(super) struct Restriction<'c> {
 pub(super) enum KeyTest<'c> {
     Equal(Cow<'c, Expr>),
     Null,
-    /// The key is an element of the array.
+    /// The index key must be an element of the array.
     Among(&'c Expr),
     /// A lower or upper bound: one key and value, or several for a row comparison.
     Bound {
@@ -34,7 +35,7 @@ pub(super) enum KeyTest<'c> {
         is_upper: bool,
         is_inclusive: bool,
     },
-    /// A test of the key by another operator, such as LIKE or containment.
+    /// A test of an index key by an operator other than a comparison, such as LIKE or containment.
     Other {
         operator: &'static str,
         is_key_left: bool,

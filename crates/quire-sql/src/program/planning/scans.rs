@@ -204,7 +204,7 @@ fn parses_text(value: &Expr) -> bool {
     value.any(&mut |part| matches!(&part.kind, ExprKind::Cast(from, _) if is_text(from.ty) && !is_text(part.ty)))
 }
 
-/// Estimates the rows and cost of one search.
+/// Estimates the rows and cost of one index search.
 fn estimate_of(found: &IndexMatch<'_>) -> Estimate {
     let row_cost = match found.index {
         _ if found.narrows() => 1.0,

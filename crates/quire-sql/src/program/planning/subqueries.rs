@@ -13,7 +13,7 @@ use crate::program::plan::{Fold, Operator, Plan, SubPlan};
 pub(super) struct SemiJoin {
     pub(super) relation: Relation,
     pub(super) conditions: Vec<Expr>,
-    /// The subquery's side of each condition.
+    /// The subquery's side of each condition of a semi-join.
     pub(super) keys: Vec<Expr>,
 }
 

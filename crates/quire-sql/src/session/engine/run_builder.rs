@@ -30,7 +30,7 @@ use crate::session::engine::contexts::session_context;
 use crate::transaction::scope::{Scope, ScopeCell};
 use crate::{Engine, Login, Session, SessionOptions, SqlError};
 
-/// How often a node looks for index runs to build.
+/// How often a node looks for segments that lack index data (runs), in order to build it.
 const TICK: Duration = Duration::from_millis(500);
 /// How long index runs are built for one table before the other tables get their turn. A segment that has been started is finished.
 const TURN: Duration = Duration::from_secs(2);
@@ -40,7 +40,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(3600);
 /// The timeout for one table's turn at building index runs, so that a function that never returns does not block the other tables.
 const BUILD_TIMEOUT: Duration = Duration::from_secs(1800);
 
-/// Starts the background task that builds index runs. The task ends with the engine.
+/// Starts the background task that builds the index data (runs) that segments lack. The task ends with the SQL engine.
 pub(crate) fn start(engine: &Arc<Engine>) {
     let (for_scopes, for_task) = (Arc::downgrade(engine), Arc::downgrade(engine));
     let open = move |catalog: Arc<Catalog>, table: &TableDef, parameters: SettingValues| {
@@ -52,7 +52,7 @@ pub(crate) fn start(engine: &Arc<Engine>) {
 
 /// The state of the background index build for one table.
 enum Progress {
-    /// These segments have all index runs that this table definition needs.
+    /// The listed segments of a table have all index data that this table definition needs.
     Done(Arc<TableDef>, Vec<SegmentId>),
     Failed(Instant, Backoff),
 }
@@ -108,17 +108,18 @@ fn failed(table: &TableDef, error: &SqlError, before: Option<Progress>) -> Progr
     Progress::Failed(clock::now() + backoff.next_delay(), backoff)
 }
 
-/// One turn at building the missing index runs of a table.
+/// One time slice of the background work that builds the index data that a table's segments lack.
 struct Job {
     engine: Arc<Engine>,
     table: TableId,
-    /// Whether a scan has found index runs of the table missing. Only then does a clone get its own copy of a shared segment.
+    /// Whether a scan has found segments of the table without their index data. Only then does a cloned table get its own copy of a shared
+    /// segment.
     is_missed: bool,
 }
 
 impl Job {
-    /// Builds a table's missing index runs on a worker thread, with a timeout. Returns whether none were missing. A panic fails only this
-    /// job.
+    /// Builds the index data that a table's segments lack, on a worker thread and with a timeout. Returns whether none was missing. A panic
+    /// fails only this build.
     async fn run_on_worker(self) -> Result<bool, SqlError> {
         let work = std::panic::AssertUnwindSafe(threads::spawn_on_workers("build a run", self.run().boxed())).catch_unwind();
         let ended = clock::timeout(BUILD_TIMEOUT, work).await.map_err(|_| SqlError::internal("the keys of a segment take too long"))?;

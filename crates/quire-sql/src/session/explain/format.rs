@@ -21,9 +21,9 @@ pub(crate) enum Part {
     Plan { plan: Arc<dyn ExecutionPlan>, ran: bool },
     /// The plan of a statement that runs as a row program, without DataFusion.
     Program(Box<PlanNode>),
-    /// The reason why the preceding plan runs on one node.
+    /// A line of EXPLAIN with the reason why the preceding plan is not distributed over several nodes.
     NotDistributed(String),
-    /// The text of the logical plan before optimization.
+    /// The text of the logical plan before optimization, as EXPLAIN shows it.
     Logical(String),
     /// A text that EXPLAIN shows in place of a plan.
     Remark(&'static str),

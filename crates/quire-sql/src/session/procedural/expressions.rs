@@ -32,9 +32,9 @@ pub(super) struct Compilation {
 
 pub(super) struct CompiledExpression {
     expr: RowExpr,
-    /// The single column of the expression's result.
+    /// The single result column of a compiled PL/pgSQL expression.
     columns: Columns,
-    /// If the expression is `array || element`: the array's position among the parameters, and the element with its type.
+    /// If a PL/pgSQL expression is `array || element`: the array's position among the parameters, and the element with its type.
     appended: Option<(usize, RowExpr, SqlType)>,
 }
 

@@ -38,14 +38,15 @@ const NOTICE_BYTES: usize = 200;
 /// Gives the PL/pgSQL interpreter access to the session during one call.
 pub(super) struct SessionHost<'a> {
     pub(super) session: &'a mut Session,
-    /// The cached binding context for expressions. It is cleared whenever SQL runs, which may change the context.
+    /// The cached id of the role, settings and catalog under which PL/pgSQL expressions are bound. It is cleared whenever SQL runs, which
+    /// may change them.
     pub(super) context: Option<BindingContext>,
     /// The parameter values of the SQL that is being run.
     pub(super) values: Vec<RowValue>,
     memory: Option<MemoryReservation>,
     /// The bytes of the notices that have not been sent to the client yet.
     noticed: usize,
-    /// For each active block with an exception handler, the number of savepoints that existed when the block began.
+    /// For each active PL/pgSQL block with an exception handler, the number of savepoints that existed when the block began.
     begun: Vec<usize>,
 }
 
@@ -72,7 +73,8 @@ impl<'a> SessionHost<'a> {
         text.error(self.session.with_type_names(error))
     }
 
-    /// Returns a PL/pgSQL query's parsed SQL and its variant for the argument types, and loads the arguments as parameter values.
+    /// Returns a PL/pgSQL query's parsed SQL and the form of it that is prepared for the argument types, and loads the arguments as
+    /// parameter values.
     fn load(&mut self, query: &Query<'_>) -> Result<(Arc<Text>, Arc<Variant>), Error> {
         let text = match query {
             Query::Prepared(prepared, _) => text_of(prepared).clone(),

@@ -18,8 +18,8 @@ use crate::session::transactions::transaction_block::Block;
 const SNAPSHOT_AGE_MAX: Duration = Duration::from_millis(10);
 
 impl Session {
-    /// Runs the body of a DO or CALL with its locks postponed. If a postponed lock was contended, runs the body again, taking each lock at
-    /// once.
+    /// Runs the body of a DO or CALL with its lock requests deferred. If a deferred lock was contended, runs the body again, taking each
+    /// lock at once.
     pub(super) async fn run_as_one_statement(&mut self, work: &Work<'_>) -> Result<Response, SqlError> {
         let Block::Open(transaction) = &self.block else { return work(self).await };
         let (before, locks, ended) = (transaction.clone(), transaction.locks().clone(), self.procedural.ended);

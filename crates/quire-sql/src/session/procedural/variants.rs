@@ -43,11 +43,12 @@ enum Shape {
 /// The prepared variants of one piece of SQL in a PL/pgSQL function, one for each shape of its arguments.
 #[derive(Default)]
 pub(super) struct Variants {
-    /// The parameter properties that all prepared variants share.
+    /// The parameter properties that a PL/pgSQL statement has for all types of its arguments.
     common: Parameters,
     /// The declared types of the variables whose type cannot be told from their value, such as `refcursor`.
     declared: Vec<Option<Type>>,
-    /// The first prepared variant. Most SQL has no other, and finds this one without taking a lock.
+    /// The form of a PL/pgSQL statement that was prepared for the first argument types seen. Most SQL has no other, and finds this one
+    /// without taking a lock.
     first: OnceLock<Arc<Variant>>,
     others: Mutex<Vec<Arc<Variant>>>,
 }
@@ -66,7 +67,8 @@ impl Variants {
         Variants { common, declared, ..Variants::default() }
     }
 
-    /// Returns the prepared variant that fits a query's arguments, creating it if needed, and fills `values` with the parameter values.
+    /// Returns the form of a PL/pgSQL query that is prepared for its argument types, creating it if needed, and fills `values` with the
+    /// parameter values.
     #[inline]
     pub(super) fn load(&self, query: &Query<'_>, values: &mut Vec<RowValue>) -> Result<Cow<'_, Arc<Variant>>, SqlError> {
         match self.first.get() {
@@ -120,7 +122,7 @@ fn samples(types: &[Type], values: &[RowValue]) -> Result<Vec<ArrayRef>, SqlErro
 }
 
 impl Variant {
-    /// Whether a query's arguments have the shapes that this variant was prepared for. If so, `values` now holds the parameter values.
+    /// Whether a PL/pgSQL query's arguments have the types that `self` was prepared for. If so, `values` now holds the parameter values.
     fn takes(&self, query: &Query<'_>, values: &mut Vec<RowValue>) -> bool {
         values.clear();
         values.resize_with(self.parameters.types.len(), RowValue::default);
@@ -145,8 +147,8 @@ impl Variant {
 }
 
 impl Shape {
-    /// Returns the shape of the argument at `place`, and records its type in `parameters`. The fields of a row are appended as further
-    /// parameters.
+    /// Returns the type structure of a PL/pgSQL query's argument at `place`, and records its type in `parameters`. The fields of a row are
+    /// appended as further parameters.
     fn of(ty: SqlType, datum: &Datum, (place, depth): (usize, usize), parameters: &mut Parameters) -> Result<Shape, SqlError> {
         parameters.types[place] = Type::of(ty);
         let row = match datum {

@@ -26,7 +26,7 @@ use quire_types::{RowId, TableId};
 
 use crate::planner::plan_cache::operators::{number_of, reads_moments};
 
-/// Copies cached operators for one run, with that run's constants, tables and configuration.
+/// Copies a cached plan's operators for one execution, with that execution's constants, tables and configuration.
 pub(super) struct Copies<'a> {
     constants: Vec<Arc<dyn PhysicalExpr>>,
     tables: HashMap<TableId, (&'a QuireTable, Vec<(RowId, RecordBatch)>)>,
@@ -34,7 +34,7 @@ pub(super) struct Copies<'a> {
     results: Vec<ResultSlots>,
 }
 
-/// The slots for the results of scalar subqueries: those of the cached plan, and their replacements for this run.
+/// The slots for the results of scalar subqueries: those of the cached plan, and their replacements for one execution.
 struct ResultSlots {
     cached_slots: ScalarSubqueryResults,
     of_run: ScalarSubqueryResults,
@@ -76,7 +76,7 @@ impl<'a> Copies<'a> {
         self.with_own(fresh_operators::over(node, inputs)?)
     }
 
-    /// Replaces the run-specific parts in the expressions of an operator whose inputs have been copied.
+    /// Replaces the parts that differ between executions of a cached plan, in the expressions of an operator whose inputs have been copied.
     fn with_own(&self, node: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
         if let Some(filter) = node.downcast_ref::<FilterExec>() {
             if let Some(predicate) = self.expr(filter.predicate(), &filter.input().schema())? {
@@ -126,7 +126,7 @@ impl<'a> Copies<'a> {
         Ok(copy.map(|expr| JoinFilter::new(expr, filter.column_indices().to_vec(), filter.schema().clone())))
     }
 
-    /// Returns this run's copy of an expression, or `None` if all runs can share the cached expression.
+    /// Returns a copy of a cached plan's expression for one execution, or `None` if all executions can share the expression.
     fn expr(&self, expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Result<Option<Arc<dyn PhysicalExpr>>> {
         if let Some(number) = number_of(expr) {
             return Ok(Some(self.constants[number].clone()));
@@ -155,7 +155,7 @@ impl<'a> Copies<'a> {
         expr.clone().with_new_children(parts.collect()).map(Some)
     }
 
-    /// Redirects a reference to a scalar subquery's result to this run's result slots.
+    /// Redirects a cached plan's reference to a scalar subquery's result to the result slots of the current execution.
     fn value(&self, value: &ScalarSubqueryExpr) -> Result<Arc<dyn PhysicalExpr>> {
         let field = value.return_field(&Schema::empty())?;
         let at = |index, results: &ScalarSubqueryResults| {

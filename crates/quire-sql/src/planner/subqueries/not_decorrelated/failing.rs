@@ -29,7 +29,7 @@ pub(super) enum SubqueryUse {
     In,
 }
 
-/// Whether a join would compute an expression that may fail for rows that the correlation does not select.
+/// Whether decorrelating a subquery into a join would compute an expression that may fail for rows that the correlation does not select.
 pub(super) fn fails_on_other_rows(subquery: &LogicalPlan, asked: SubqueryUse) -> bool {
     let read = if asked == SubqueryUse::Exists { HashSet::new() } else { subquery.schema().columns().into_iter().collect() };
     // Each run would compute a WITH query with volatile values anew.
