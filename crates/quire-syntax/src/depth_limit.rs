@@ -103,7 +103,7 @@ fn closes(token: &Token) -> bool {
     matches!(token, Token::RParen | Token::RBracket | Token::RBrace) || keyword(token) == Some(Keyword::END)
 }
 
-/// The counters for the tokens inside one pair of parentheses, with the stack bytes that they are estimated to need.
+/// The counters with which the nesting check estimates the stack bytes that the tokens inside one pair of parentheses need for planning.
 #[derive(Default)]
 struct NestingLevel {
     /// Whether a query inside these parentheses would be a subquery in an expression.
@@ -115,13 +115,13 @@ struct NestingLevel {
     /// Whether the tokens are inside a list of tables or of WITH queries.
     lists_relations: bool,
     operators: usize,
-    /// The stack bytes for the current chain of operators, including the deepest parentheses among its operands.
+    /// The estimated stack bytes for planning the current chain of operators, including the deepest parentheses among its operands.
     operand: usize,
-    /// The stack bytes for the current chain of AND and OR conditions.
+    /// The estimated stack bytes for planning the current chain of AND and OR conditions.
     conditions: usize,
-    /// The stack bytes for the deepest of the finished expressions.
+    /// The estimated stack bytes for planning the deepest of the expressions that have ended so far.
     expressions: usize,
-    /// The stack bytes for the tables and queries so far, excluding their expressions.
+    /// The estimated stack bytes for planning the tables and queries seen so far, excluding their expressions.
     relations: usize,
 }
 
@@ -140,7 +140,8 @@ impl NestingLevel {
         (self.operators, self.operand) = (0, 0);
     }
 
-    /// Finishes the current expression: the next expression is its sibling, so their depths do not add up.
+    /// Ends the current expression in the estimate of a statement's nesting depth: the next expression is its sibling, so their depths do
+    /// not add up.
     fn end_expression(&mut self) {
         self.expressions = self.expressions.max(self.conditions).max(self.operand);
         (self.operators, self.operand, self.conditions) = (0, 0, 0);

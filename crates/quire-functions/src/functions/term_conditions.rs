@@ -20,7 +20,7 @@ use crate::functions::base::native::sql_error;
 use crate::functions::json::jsonb::CONTAINS;
 use crate::functions::text::trigram_terms;
 
-/// The index term of an empty array, which every other array contains.
+/// The GIN index term of an empty array, which every other array contains.
 const NO_ITEMS: &[u8] = &[];
 
 /// Calls `take` with the row number and each index term of every value. A term may be reported more than once.
@@ -140,12 +140,12 @@ type Operand = Arc<dyn PhysicalExpr>;
 pub struct IndexedExpression<'a> {
     /// Tests whether an operand is the indexed expression.
     pub is_indexed: &'a dyn Fn(&Operand) -> bool,
-    /// How the indexed values become terms.
+    /// How the GIN index extracts terms from the indexed values.
     pub scheme: Scheme,
 }
 
 impl IndexedExpression<'_> {
-    /// Returns the terms that the indexed value must have in every row that satisfies `condition`.
+    /// Returns the GIN index terms that the indexed value must have in every row that satisfies `condition`.
     pub fn wanted(&self, condition: &Operand) -> RequiredTerms {
         if let Some(binary) = condition.downcast_ref::<BinaryExpr>().filter(|binary| binary.op().is_logic_operator()) {
             let sides = vec![self.wanted(binary.left()), self.wanted(binary.right())];
@@ -159,7 +159,7 @@ impl IndexedExpression<'_> {
         wanted.unwrap_or(RequiredTerms::ANYTHING)
     }
 
-    /// Whether the index has the terms of an operand. Trigrams have no case, and ILIKE arrives as LIKE over `lower()`.
+    /// Whether the GIN index has the terms of an operand. Trigrams have no case, and ILIKE arrives as LIKE over `lower()`.
     fn has_terms_of(&self, operand: &Operand) -> bool {
         let lowered = operand.downcast_ref::<ScalarFunctionExpr>().filter(|call| self.scheme == Scheme::Trigrams && call.name() == "lower");
         (self.is_indexed)(operand) || lowered.is_some_and(|call| self.has_terms_of(&call.args()[0]))

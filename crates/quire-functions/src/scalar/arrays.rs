@@ -7,11 +7,12 @@ use quire_values::{Dimension, RowValue};
 use super::form::{FormCall, MakeForm, ScalarForm, binary, lenient, strict, unary};
 use super::strings::RESULT_BYTES_MAX;
 
-/// The most pairs of elements that a scalar form compares one by one. Larger arrays go to the kernel, which uses a hash table.
+/// The most pairs of array elements that a single-row implementation compares one by one. Larger arrays go to the vectorized
+/// implementation, which uses a hash table.
 const PAIRS_MAX: usize = 512;
 
 impl ScalarForm {
-    /// Returns the scalar form of the subscript expression `array[i][j]`.
+    /// Returns the single-row implementation of the subscript expression `array[i][j]`.
     pub fn of_subscripts(element: SqlType) -> Option<ScalarForm> {
         strict(move |values| {
             let found = match values {
@@ -46,7 +47,7 @@ pub(super) fn operator(name: &str, operands: &[SqlType], result: SqlType) -> Opt
     }
 }
 
-/// The array functions that have scalar forms, by name.
+/// The array functions that have single-row implementations, by name.
 pub(super) const FUNCTIONS: &[(&str, MakeForm)] = &[
     ("array_append array_prepend array_cat", |call| operator("||", call.arguments, call.result)),
     ("cardinality", cardinality),
@@ -68,7 +69,7 @@ fn of_dimension(call: &FormCall<'_>, measure: fn(Dimension) -> i32) -> Option<Sc
     })
 }
 
-/// Returns the scalar form of array concatenation (`||`). Each operand is an array or an element.
+/// Returns the single-row implementation of array concatenation (`||`). Each operand is an array or an element.
 fn concatenation(operands: [SqlType; 2], element: SqlType) -> Option<ScalarForm> {
     let fits = |ty: &SqlType| RowValue::is_unchanged_by_cast(ty.element().unwrap_or(*ty), element);
     if element == SqlType::Composite(TypeId::RECORD) || !operands.iter().all(fits) {

@@ -11,12 +11,12 @@ use super::numbers::float;
 use super::strings::RESULT_BYTES_MAX;
 
 impl ScalarForm {
-    /// Returns the scalar form of the cast from `char(length)` to `bpchar`, which keeps the trailing blanks.
+    /// Returns the single-row implementation of the cast from `char(length)` to `bpchar`, which keeps the trailing blanks.
     pub fn padding(length: u32) -> Option<ScalarForm> {
         unary(move |value| printed(value, Char(length), "UTC", Style::default()))
     }
 
-    /// Returns the scalar form of the cast from `bpchar` to another string type, which drops the trailing blanks.
+    /// Returns the single-row implementation of the cast from `bpchar` to another string type, which drops the trailing blanks.
     pub fn trimming(to: SqlType) -> Option<ScalarForm> {
         matches!(to, Text | Varchar(_) | Char(_)).then(|| unary(move |value| fitted(value.without_blanks(), to)))?
     }

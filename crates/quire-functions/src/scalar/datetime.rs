@@ -15,8 +15,8 @@ use crate::functions::datetime::extract::{NamedUnit, of_day, truncate, truncate_
 use crate::functions::datetime::intervals::times;
 use crate::functions::datetime::timestamps::between;
 
-/// The furthest from 1970, in days (about 5,000 years), that scalar forms compute. The kernels handle infinities and the ends of the
-/// calendar.
+/// The furthest date from 1970, in days (about 5,000 years), that single-row implementations of functions compute. The vectorized ones
+/// handle infinities and the ends of the calendar.
 const ORDINARY_DAYS_MAX: i64 = 2_000_000;
 
 fn ordinary(micros: i64) -> Option<i64> {
@@ -43,13 +43,13 @@ fn converted(value: &RowValue, from: SqlType, to: SqlType, zone: &str) -> Option
     }))
 }
 
-/// Returns the scalar form of a cast between two different date or time types.
+/// Returns the single-row implementation of a cast between two different date or time types.
 pub(super) fn cast(from: SqlType, to: SqlType, time_context: LazyTimeContext<'_>) -> Option<ScalarForm> {
     let time_context = matches!((from, to), (Date | Timestamp | Timestamptz, Date | Time | Timestamp | Timestamptz)).then(time_context)?;
     unary(move |value| converted(value, from, to, time_context.zone()))
 }
 
-/// Wraps the scalar form of a cast to a time or timestamp so that the result is rounded to `digits` fractional digits.
+/// Wraps the single-row implementation of a cast to a time or timestamp so that the result is rounded to `digits` fractional digits.
 pub(super) fn rounded(cast: ScalarForm, ty: SqlType, digits: u8) -> Option<ScalarForm> {
     let round: fn(i64, i32) -> i64 = match ty {
         Time => rounded_time,
@@ -92,7 +92,7 @@ pub(super) fn operator(name: &str, operands: &[SqlType], time_context: LazyTimeC
     }
 }
 
-/// The date and time functions that have scalar forms, by name.
+/// The date and time functions that have single-row implementations, by name.
 pub(super) const FUNCTIONS: &[(&str, MakeForm)] = &[
     ("clock_timestamp", |_| lenient(|_| Some(RowValue::Int(now())))),
     ("timezone", timezone),

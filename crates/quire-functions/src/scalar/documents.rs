@@ -15,7 +15,8 @@ use crate::functions::json::building::iso_moment;
 use crate::functions::json::json_parts::leave;
 use crate::functions::{as_json, sql_error};
 
-/// The longest JSON object that a scalar form scans member by member. The kernel's search for a key is faster in longer documents.
+/// The longest JSON object that a single-row key lookup scans member by member. The vectorized implementation's search is faster in longer
+/// documents.
 const SCANNED_BYTES_MAX: usize = 4096;
 /// Bytes to reserve for each value and its key when a JSON document is built.
 const MEMBER_BYTES: usize = 48;
@@ -35,7 +36,7 @@ pub(super) fn operator(name: &str, operands: &[SqlType]) -> Option<ScalarForm> {
     }
 }
 
-/// The JSON functions that have scalar forms, by name.
+/// The JSON functions that have single-row implementations, by name.
 pub(super) const FUNCTIONS: &[(&str, MakeForm)] = &[
     ("json_typeof jsonb_typeof", |_| unary(|document| Some(RowValue::text(kind(trimmed(document.as_str()?)).name())))),
     ("json_array_length jsonb_array_length", |_| {
@@ -47,7 +48,8 @@ fn of_kind(document: &RowValue, wanted: Kind) -> Option<&str> {
     Some(trimmed(document.as_str()?)).filter(|text| text.len() <= RESULT_BYTES_MAX && kind(text) == wanted)
 }
 
-/// Looks up a key in a short JSON object. The outer `None` leaves the lookup to the kernel. In a `json`, the last of duplicate keys wins.
+/// Looks up a key in a short JSON object. The outer `None` leaves the lookup to the vectorized implementation. In a `json`, the last of
+/// duplicate keys wins.
 fn member<'d>(document: &'d RowValue, key: &str, ty: SqlType) -> Option<Option<&'d str>> {
     let object = of_kind(document, Kind::Object).filter(|object| object.len() <= SCANNED_BYTES_MAX)?;
     let mut found = members(object).filter(|(name, _)| plain(name) == key).map(|(_, value)| value);
@@ -56,7 +58,7 @@ fn member<'d>(document: &'d RowValue, key: &str, ty: SqlType) -> Option<Option<&
 
 /// A template for JSON documents whose keys are known in advance. The keys of a `jsonb` are sorted once, so the result is not parsed again.
 pub struct JsonTemplate {
-    /// For each value of the document: the text that precedes it, and its index among the arguments.
+    /// For each value of the JSON document to build: the text that precedes it, and its index among the function's arguments.
     parts: Vec<(String, usize)>,
     brackets: [&'static str; 2],
     types: Vec<SqlType>,
@@ -65,7 +67,7 @@ pub struct JsonTemplate {
 }
 
 impl JsonTemplate {
-    /// Creates the template for `to_json` or `to_jsonb` of one value. `result` is `json` or `jsonb`.
+    /// Creates a reusable JSON output template for `to_json` or `to_jsonb` of one value. `result` is `json` or `jsonb`.
     pub fn value(ty: SqlType, result: SqlType, time_context: TimeContext<'static>) -> JsonTemplate {
         JsonTemplate { brackets: ["", ""], ..JsonTemplate::array(vec![ty], result, time_context) }
     }
@@ -76,7 +78,7 @@ impl JsonTemplate {
         JsonTemplate { parts, brackets: ["[", "]"], types, is_jsonb: result == Jsonb, time_context }
     }
 
-    /// Turns an array template into an object template with these keys. `is_row` selects the spacing of a converted row;
+    /// Turns the output template of a JSON array into that of an object with these keys. `is_row` selects the spacing of a converted row;
     /// `json_build_object` has more blanks.
     pub fn with_keys(self, keys: &[&str], is_row: bool) -> JsonTemplate {
         let (comma, colon, places): (_, _, Vec<usize>) = match (self.is_jsonb, is_row) {

@@ -7,29 +7,32 @@ use quire_values::{LazyTimeContext, RowValue};
 
 use super::{arrays, casts, datetime, documents, numbers, strings};
 
-/// The call for which a scalar form is made.
+/// The argument and result types of a function call for which a single-row implementation is built.
 pub struct FormCall<'a> {
-    /// The types of the arguments.
+    /// The types of the function call's arguments.
     pub arguments: &'a [SqlType],
-    /// The type of the result.
+    /// The type of the function call's result.
     pub result: SqlType,
-    /// Creates the time context (time zone and output settings) for a scalar form that needs it.
+    /// Creates the time context (time zone and output settings) for a single-row implementation of a function that needs it.
     pub time_context: LazyTimeContext<'a>,
 }
 
-/// Makes the scalar form of one function; `None` if the function has no form for the call's types.
+/// Builds the single-row implementation of one function; `None` if the function has none for the call's types.
 pub type MakeForm = fn(&FormCall<'_>) -> Option<ScalarForm>;
 
-/// Returns the built-in functions that have scalar forms: a blank-separated list of names, with the constructor of the form.
+/// Returns the built-in functions that have single-row implementations: a blank-separated list of names, with the constructor of the
+/// implementation.
 pub fn function_forms() -> impl Iterator<Item = (&'static str, MakeForm)> {
     [numbers::FUNCTIONS, arrays::FUNCTIONS, strings::FUNCTIONS, datetime::FUNCTIONS, documents::FUNCTIONS].into_iter().flatten().copied()
 }
 
-/// A function that computes a kernel's result for one row. It captures the settings with which it was made, but never the current time.
+/// A single-row implementation of a function, operator or cast, which gives the same result as the vectorized one. It captures the settings
+/// with which it was made, but never the current time.
 pub struct ScalarForm(Box<dyn Fn(&[&RowValue]) -> Option<RowValue> + Send + Sync>);
 
 impl ScalarForm {
-    /// Returns the scalar form of a built-in operator, if there is one. Comparisons of values of one type use keys instead.
+    /// Returns the single-row implementation of a built-in operator, if there is one. Comparisons of values of one type use sort keys
+    /// instead.
     pub fn of_operator(name: &str, operands: &[SqlType], result: SqlType, time_context: LazyTimeContext<'_>) -> Option<ScalarForm> {
         numbers::operator(name, operands, result)
             .or_else(|| arrays::operator(name, operands, result))
@@ -38,7 +41,8 @@ impl ScalarForm {
             .or_else(|| documents::operator(name, operands))
     }
 
-    /// Returns the scalar form of an explicit, implicit or assignment cast. `second_digits` is the precision of a time or a timestamp.
+    /// Returns the single-row implementation of an explicit, implicit or assignment cast. `second_digits` is the precision of a time or a
+    /// timestamp.
     pub fn of_cast(from: SqlType, to: SqlType, second_digits: Option<u8>, time_context: LazyTimeContext<'_>) -> Option<ScalarForm> {
         match second_digits {
             None => casts::cast(from, to, time_context),
@@ -46,20 +50,20 @@ impl ScalarForm {
         }
     }
 
-    /// Computes the result for one row. Returns `None` if the row must be left to the Arrow kernel.
+    /// Computes a function's result for one row. Returns `None` if the row must be left to the vectorized implementation.
     #[inline]
     pub fn apply(&self, arguments: &[&RowValue]) -> Option<RowValue> {
         (self.0)(arguments)
     }
 }
 
-/// Makes a scalar form that is also called with NULL arguments. The result is always `Some`, so that lookups of forms can return it
-/// directly.
+/// Builds a single-row implementation of a function that is also called with NULL arguments. The result is always `Some`, so that lookups
+/// of implementations can return it directly.
 pub(super) fn lenient(run: impl Fn(&[&RowValue]) -> Option<RowValue> + Send + Sync + 'static) -> Option<ScalarForm> {
     Some(ScalarForm(Box::new(run)))
 }
 
-/// Makes a scalar form that returns NULL if any argument is NULL.
+/// Builds a single-row implementation of a function that returns NULL if any argument is NULL.
 pub(super) fn strict(run: impl Fn(&[&RowValue]) -> Option<RowValue> + Send + Sync + 'static) -> Option<ScalarForm> {
     lenient(move |values| if values.iter().any(|value| value.is_null()) { Some(RowValue::Null) } else { run(values) })
 }

@@ -70,7 +70,7 @@ fn of_numerics(name: &str) -> Option<ScalarForm> {
     binary(move |a, b| RowValue::of_short(step(a.as_short()?, b.as_short()?)?))
 }
 
-/// The numeric functions that have scalar forms, by name.
+/// The numeric functions that have single-row implementations, by name.
 pub(super) const FUNCTIONS: &[(&str, MakeForm)] = &[
     ("random", |_| lenient(|_| Some(random()))),
     ("mod", |call| operator("%", call.arguments, call.result)),
@@ -104,13 +104,13 @@ fn absolute(call: &FormCall<'_>) -> Option<ScalarForm> {
     }
 }
 
-/// Returns the scalar form of a function of one `double precision`. Unless `may_be_zero`, a result of zero is an underflow.
+/// Returns the single-row implementation of a function of one `double precision`. Unless `may_be_zero`, a result of zero is an underflow.
 fn of_float(call: &FormCall<'_>, step: fn(f64) -> f64, may_be_zero: bool) -> Option<ScalarForm> {
     let [Float8] = call.arguments else { return None };
     unary(move |x| float(step(x.as_float()?), Float8, may_be_zero))
 }
 
-/// Returns the scalar form of a function that rounds a float by `step` and a numeric by `cut`.
+/// Returns the single-row implementation of a function that rounds a float by `step` and a numeric by `cut`.
 fn rounding(call: &FormCall<'_>, step: fn(f64) -> f64, cut: RoundingMode) -> Option<ScalarForm> {
     let ([Numeric { .. } | Exact(_)] | [Numeric { .. } | Exact(_), Int4]) = call.arguments else { return of_float(call, step, true) };
     strict(move |values| RowValue::of_short(values[0].as_short()?.cut(values.get(1).map_or(Some(0), |scale| scale.as_int())?, cut)?))

@@ -18,7 +18,8 @@ use crate::functions::datetime::to_char;
 use crate::functions::text::basic::{cut, formatted, part, quoted_literal};
 use crate::functions::text::patterns::matches_like;
 
-/// The longest result of a scalar form. Longer results are left to the kernel, which accounts for their memory.
+/// The longest result of a string function's single-row implementation. Longer results are left to the vectorized implementation, which
+/// accounts for their memory.
 pub(super) const RESULT_BYTES_MAX: usize = 1 << 20;
 
 /// Concatenates strings. Fails with 54000 if the result exceeds the maximum size of a value.
@@ -59,9 +60,10 @@ fn concatenated(left: &RowValue, right: &RowValue) -> Option<RowValue> {
     (left.heap_bytes() + right.heap_bytes() <= RESULT_BYTES_MAX).then(|| RowValue::Text(left.followed_by(right)))
 }
 
-/// Evaluates LIKE. Returns `None`, which leaves the row to the kernel, if matching could take long.
+/// Evaluates LIKE. Returns `None`, which leaves the row to the vectorized implementation, if matching could take long.
 fn is_like(text: &str, pattern: &str) -> Option<bool> {
-    /// The most matching steps for LIKE. They take about as long as the kernel needs to compile a regular expression.
+    /// The most steps for matching LIKE on a single row. They take about as long as the vectorized implementation needs to compile a
+    /// regular expression.
     const STEPS_MAX: usize = 1 << 16;
     if pattern.ends_with('\\') || text.len().saturating_mul(pattern.len()) > STEPS_MAX {
         return None;
@@ -74,7 +76,7 @@ fn is_like_in_any_case(text: &str, pattern: &str) -> Option<bool> {
     (text.len().max(pattern.len()) <= RESULT_BYTES_MAX).then(|| is_like(&without_case(text), &without_case(pattern)))?
 }
 
-/// The string functions that have scalar forms, by name.
+/// The string functions that have single-row implementations, by name.
 pub(super) const FUNCTIONS: &[(&str, MakeForm)] = &[
     ("length char_length character_length", |call| of_text(call, |own| length(count(own)))),
     ("octet_length", |call| of_text(call, |own| length(own.len()))),
@@ -152,13 +154,13 @@ fn split_part(own: &str, separator: &str, rest: &[&RowValue]) -> Option<RowValue
     text(own.split(separator).nth(before).unwrap_or_default())
 }
 
-/// Returns the scalar form of a function with one text argument.
+/// Returns the single-row implementation of a function with one text argument.
 fn of_text(call: &FormCall<'_>, step: fn(&str) -> Option<RowValue>) -> Option<ScalarForm> {
     let [Text] = call.arguments else { return None };
     unary(move |value| step(short(value)?))
 }
 
-/// Returns the scalar form of a function with two text arguments, followed by arguments of the types `others`.
+/// Returns the single-row implementation of a function with two text arguments, followed by arguments of the types `others`.
 fn of_texts(call: &FormCall<'_>, others: &[SqlType], step: fn(&str, &str, &[&RowValue]) -> Option<RowValue>) -> Option<ScalarForm> {
     if !matches!(call.arguments, [Text, Text, rest @ ..] if rest == others) {
         return None;
@@ -166,7 +168,7 @@ fn of_texts(call: &FormCall<'_>, others: &[SqlType], step: fn(&str, &str, &[&Row
     strict(move |values| step(short(values[0])?, short(values[1])?, &values[2..]))
 }
 
-/// Returns the scalar form of a function that takes a text, an integer and an optional third argument.
+/// Returns the single-row implementation of a function that takes a text, an integer and an optional third argument.
 fn of_text_and_count(call: &FormCall<'_>, step: fn(&str, i32, Option<&RowValue>) -> Option<RowValue>) -> Option<ScalarForm> {
     let [Text, Int4, ..] = call.arguments else { return None };
     strict(move |values| step(short(values[0])?, values[1].as_int()? as i32, values.get(2).copied()))
@@ -179,7 +181,7 @@ fn padding<'t>(text: &'t str, length: i32, fill: Option<&RowValue>) -> Option<(&
     Some((kept, fill.map_or(Some(" "), RowValue::as_str)?.chars().cycle().take(length - count(kept)).collect()))
 }
 
-/// Returns the scalar form of a function such as `concat`, which works on the text output of arguments of any type.
+/// Returns the single-row implementation of a function such as `concat`, which works on the text output of arguments of any type.
 fn of_outputs(call: &FormCall<'_>, step: fn(&[Option<&str>]) -> Option<String>) -> Option<ScalarForm> {
     if call.arguments.is_empty() || !call.arguments.iter().all(|ty| is_printed(*ty)) {
         return None;

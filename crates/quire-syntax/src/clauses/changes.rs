@@ -131,8 +131,8 @@ fn changed_table(TableWithJoins { relation, joins }: &TableWithJoins) -> Result<
     }
 }
 
-/// Checks that the target of a change has only a name, an alias and ONLY. `queries::table_factor` checks the clauses that no table may
-/// have.
+/// Checks that the target table of a data-modifying statement has only a name, an alias and ONLY. `queries::table_factor` checks the
+/// clauses that no table may have.
 fn target(table: &TableFactor) -> Result<(), SqlError> {
     let TableFactor::Table {
         name: _,

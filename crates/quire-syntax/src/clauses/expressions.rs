@@ -13,8 +13,8 @@ use crate::clauses::{refuse, syntax_error};
 /// The window functions that take their value from one row. DataFusion implements IGNORE NULLS for these and for `array_agg`.
 const PICK_ROW: [&str; 5] = ["lag", "lead", "first_value", "last_value", "nth_value"];
 
-/// Rejects an expression node that is syntax of another database. The walk visits its operands, and the binder rejects unknown operators
-/// and kinds of constants.
+/// Rejects an expression node that is syntax of another database. The caller's tree traversal visits its operands, and the binder rejects
+/// unknown operators and kinds of constants.
 pub(super) fn expression(expr: &Expr) -> Result<(), SqlError> {
     match expr {
         Expr::Identifier(_)

@@ -166,7 +166,7 @@ fn wildcard(options: &WildcardAdditionalOptions) -> Result<(), SqlError> {
     ])
 }
 
-/// Rejects the join operators and constraints that Quire lacks. The walk visits the joined relations.
+/// Rejects the join operators and constraints that Quire lacks. The caller's tree traversal visits the joined relations.
 pub(super) fn joins(TableWithJoins { relation: _, joins }: &TableWithJoins) -> Result<(), SqlError> {
     for join in joins {
         let Join { relation: _, global, join_operator } = join;

@@ -8,7 +8,8 @@ use crate::clauses::syntax_error;
 use crate::errors::AtSpan;
 use crate::words::{is_word, keyword};
 
-/// Rejects the words in a statement that sqlparser would drop or that would be mistaken for a mark. Runs before the tokens are rewritten.
+/// Rejects the words in a statement that sqlparser would drop, or that would be mistaken for Quire's internal encoding of syntax that
+/// sqlparser lacks. Runs before the tokens are rewritten.
 pub(crate) fn check_tokens(tokens: &[TokenWithSpan]) -> Result<(), SqlError> {
     let first = keyword(tokens.first());
     let second_word = |words: &[Keyword]| tokens.get(1).filter(|token| words.contains(&keyword(Some(token))));
@@ -27,8 +28,8 @@ pub(crate) fn check_tokens(tokens: &[TokenWithSpan]) -> Result<(), SqlError> {
     refused.map_or(Ok(()), |token| Err(syntax_error(&token.token).at_span(token.span)))
 }
 
-/// Rejects WITH ORDINALITY after a table's name in a user's statement. There it is the mark for ONLY, which only stored definitions may
-/// contain.
+/// Rejects WITH ORDINALITY after a table's name in a user's statement. There it is Quire's internal encoding of ONLY, which only stored
+/// definitions may contain.
 pub(crate) fn check_ordinality(tokens: &[TokenWithSpan]) -> Result<(), SqlError> {
     let opens = |at: usize| tokens.get(at).is_some_and(|token| token.token == Token::LParen);
     let begins_a_query = |at: usize| opens(at) || matches!(keyword(tokens.get(at)), Keyword::MATERIALIZED | Keyword::NOT);

@@ -32,7 +32,8 @@ impl Kind {
         usize::from(self != Kind::Tile)
     }
 
-    /// Whether DataFusion's window function handles this constant count. Its `nth_value` counts a negative number from the frame's end.
+    /// Whether DataFusion's own window function is correct for this constant count or offset argument. Its `nth_value` counts a negative
+    /// number from the frame's end.
     fn is_plain(self, count: &ScalarValue) -> bool {
         let count = count.data_type().is_integer().then(|| count.cast_to(&DataType::Int64));
         let Some(Ok(ScalarValue::Int64(Some(count)))) = count else { return false };
@@ -44,8 +45,8 @@ impl Kind {
     }
 }
 
-/// Returns DataFusion's window function `plain` if it handles these arguments correctly, or else a wrapper that accepts any count and
-/// default.
+/// Returns DataFusion's window function `plain` if it handles these arguments correctly, or else a wrapper that accepts any count or offset
+/// argument and any default value.
 pub fn with_any_count(plain: Arc<WindowUDF>, args: &[Expr]) -> Arc<WindowUDF> {
     let kind = match plain.name() {
         "lag" => Kind::Lag,
@@ -105,11 +106,11 @@ impl WindowUDFImpl for AnyCountWindow {
     }
 }
 
-/// Evaluates a window function whose count may differ by row, over one whole partition.
+/// Evaluates a window function whose count or offset argument may differ by row, over one whole partition.
 #[derive(Debug)]
 struct ByRow {
     kind: Kind,
-    /// The index of the row whose frame is evaluated next.
+    /// The index of the row whose window frame is evaluated next.
     row: usize,
 }
 

@@ -73,8 +73,8 @@ fn slice(call: &Call) -> Result<ArrayRef> {
     gathered(call, &item, rows)
 }
 
-/// Returns the lower and upper bound of each slice in a row; `None` for an omitted bound. A text argument has one character for each bound,
-/// `-` if omitted.
+/// Returns the lower and upper bound of each array slice subscript in a row; `None` for an omitted bound. A text argument has one character
+/// for each bound, `-` if omitted.
 fn bounds(call: &Call, row: usize) -> Result<Vec<(Option<i64>, Option<i64>)>> {
     let mut given = 3..call.arrays.len();
     let mut bound = |is_given: u8| -> Result<Option<i64>> {

@@ -27,12 +27,12 @@ use crate::functions::base::session::time_context_of;
 /// Name of the set-membership function. Row estimates recognize this name, and read the set's size from the second argument.
 const AMONG: &str = "quire_among";
 const NOT_AMONG: &str = "quire_not_among";
-/// The largest set that is turned into an IN list, whose values scans look up one by one.
+/// The largest constant array of `= ANY` that is turned into an IN list, whose values scans look up one by one.
 const LISTED_MAX: usize = 1024;
 /// The fewest rows for which building a hash set is faster than comparing each row with all elements.
 const SET_ROWS_MIN: usize = 16;
 
-/// Simplifies `op ANY (array)` or `op ALL (array)` with a constant operator and array; `None` if the plain call is as good.
+/// Simplifies `op ANY (array)` or `op ALL (array)` with a constant operator and array; `None` if there is nothing to gain.
 ///
 /// `= ANY` and `<> ALL` become set lookups; other comparisons keep only the few elements that decide. `args` are the operator, the value
 /// and the array. An invalid array is reported when the function runs.
@@ -130,7 +130,8 @@ struct InSet {
 }
 
 impl InSet {
-    /// Builds the membership test of `items` for values of `field`; `None` if the plain call is as good.
+    /// Builds a function that tests whether values of `field` are among the constants `items`; `None` if it would be no better than
+    /// comparing with each element.
     fn of(items: &ArrayRef, field: &Field, negated: bool, time_context: &TimeContext<'_>) -> Result<Option<InSet>> {
         // With an empty array the result is false even for NULL.
         let ty = meet(items.data_type(), field.data_type()).filter(|_| !items.is_empty());
@@ -206,7 +207,7 @@ pub fn with_in_lists(condition: Arc<dyn PhysicalExpr>, schema: &Schema) -> Resul
     Ok(listed.data)
 }
 
-/// The elements of a constant array, if a set can hold them.
+/// The elements of a constant array, if they can be put into a hash set for `= ANY`.
 fn items_of(array: &ScalarValue) -> Option<ArrayRef> {
     let lists = arrays_of(&array.to_array().ok()?).ok()?.lists;
     (!lists.values().data_type().is_nested()).then(|| lists.value(0))

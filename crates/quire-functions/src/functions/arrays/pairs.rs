@@ -48,7 +48,7 @@ impl<'a> Order<'a> {
 pub(crate) struct Items<'a> {
     values: ArrayRef,
     nulls: Option<NullBuffer>,
-    /// The offsets of each row's elements; `None` if each row has exactly one value.
+    /// The offsets of each row's array elements; `None` if each row has exactly one value.
     offsets: Option<&'a [i32]>,
 }
 

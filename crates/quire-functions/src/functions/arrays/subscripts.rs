@@ -80,7 +80,7 @@ fn slices(call: &Call) -> Result<ArrayRef> {
     Ok(Arc::new(Arrays::new(lists, (!arrays.are_plain()).then_some(shapes)).into_stored()))
 }
 
-/// Returns the lower and upper bound of each slice in a row; `None` for an omitted bound.
+/// Returns the lower and upper bound of each array slice subscript in a row; `None` for an omitted bound.
 fn bounds(call: &Call, row: usize) -> Vec<(Option<i64>, Option<i64>)> {
     let mut given = 2..call.arrays.len();
     let mut bound = |is_given: u8| if is_given == b'-' { None } else { number(call, given.next()?, row) };

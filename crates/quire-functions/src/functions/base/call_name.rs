@@ -14,7 +14,7 @@ use datafusion::logical_expr::Expr;
 const LEVELS: u32 = 8;
 
 thread_local! {
-    /// The nesting depth of the call that is being named.
+    /// The nesting depth of the function call whose display name in a plan is being built.
     static LEVEL: Cell<u32> = const { Cell::new(0) };
 }
 
@@ -40,11 +40,11 @@ pub(crate) fn call_name(function: &str, args: &[Expr]) -> Result<String> {
     Ok(name)
 }
 
-/// A guard that counts one level of call nesting until it is dropped.
+/// A guard that counts one level of nested function calls while an expression's display name is built, until it is dropped.
 struct Level;
 
 impl Level {
-    /// Enters one more level of call nesting; `None` if the limit is reached.
+    /// Enters one more level of nested function calls in an expression's display name; `None` if the limit is reached.
     fn below() -> Option<Level> {
         let level = LEVEL.get();
         (level < LEVELS).then(|| {

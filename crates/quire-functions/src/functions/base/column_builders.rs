@@ -90,7 +90,7 @@ fn values_and_nulls<T: Default>(mut rows: impl Iterator<Item = Row<T>>) -> Resul
     Ok((values, nulls.finish()))
 }
 
-/// Collects rows into an array of a primitive type.
+/// Collects a function's per-row results into an Arrow array of a primitive type.
 pub(crate) fn primitives<T: ArrowPrimitiveType>(rows: impl Iterator<Item = Row<T::Native>>) -> Result<PrimitiveArray<T>> {
     let (values, nulls) = values_and_nulls(rows)?;
     Ok(PrimitiveArray::new(values.into(), nulls))
@@ -98,7 +98,7 @@ pub(crate) fn primitives<T: ArrowPrimitiveType>(rows: impl Iterator<Item = Row<T
 
 macro_rules! collectors {
     ($($name:ident, $item:ty, $arrow:ty;)*) => {$(
-        /// Collects rows into an array.
+        /// Collects a function's per-row results into an Arrow array.
         pub(crate) fn $name(rows: impl Iterator<Item = Row<$item>>) -> Result<ArrayRef> {
             Ok(Arc::new(primitives::<$arrow>(rows)?))
         }

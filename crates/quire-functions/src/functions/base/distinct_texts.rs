@@ -11,11 +11,12 @@ use super::column_builders::check_cancelled;
 use super::native::sql_error;
 use super::result_limits::CallMemory;
 
-/// How many rows lie between checks of the share of repeated texts; smaller batches are not deduplicated. A column without repeats has a
-/// sixteenth of a full batch hashed in vain, and a column of a thousand values shows enough repeats.
+/// How many rows lie between checks of the share of repeated texts, when a costly function is computed once per distinct text. Smaller
+/// batches are not deduplicated. A column without repeats has a sixteenth of a full batch hashed in vain, and a column of a thousand values
+/// shows enough repeats.
 const SAMPLE_ROWS: usize = 512;
-/// Deduplication continues only if at least one in this many rows is a repeat: a lookup takes about this fraction of a costly function's
-/// time.
+/// A costly function's text argument is deduplicated only while at least one in this many rows is a repeat: a lookup takes about this
+/// fraction of the function's time.
 const ROWS_PER_REPEAT_MAX: usize = 8;
 
 /// Calls `run` on the distinct texts of the only non-constant argument, and expands the results to all rows. The texts keep the order of
@@ -51,7 +52,7 @@ fn only_column(args: &ScalarFunctionArgs) -> Option<(usize, &StringViewArray)> {
 /// A dictionary encoding of a column, in which NULL is a value.
 struct Distinct {
     first_rows: UInt32Array,
-    /// For each row, an index into `first_rows`.
+    /// The dictionary code of each row: the index of its value among the column's distinct values.
     codes: UInt32Array,
 }
 

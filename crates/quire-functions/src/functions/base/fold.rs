@@ -14,7 +14,7 @@ use datafusion::logical_expr::{Accumulator, EmitTo, GroupsAccumulator};
 
 /// An aggregate defined as a fold of rows into a state for each group. The implementing value holds what all groups share.
 pub(crate) trait Fold: Sized + Send + 'static {
-    /// The state of one group. The default is that of a group without rows.
+    /// The aggregate's state for one group. The default is that of a group without rows.
     type State: Default + Debug + Send + Sync;
 
     /// Folds the arguments of rows into the states of their groups.
@@ -40,7 +40,7 @@ pub(crate) trait Fold: Sized + Send + 'static {
         0
     }
 
-    /// Whether [`Fold::retract`] may be called.
+    /// Whether the aggregate can remove rows that have left a window frame, with [`Fold::retract`].
     fn can_retract(&self) -> bool {
         false
     }
@@ -51,7 +51,7 @@ pub(crate) trait Fold: Sized + Send + 'static {
     }
 }
 
-/// The rows of a batch, each with the state of its group.
+/// The rows of an aggregate's input batch, each with the aggregate's state for its group.
 pub(crate) struct Rows<'a, F: Fold> {
     count: usize,
     /// The group index of each row; `None` if there is only one group.
@@ -81,12 +81,12 @@ impl<F: Fold> Rows<'_, F> {
     }
 }
 
-/// Wraps a fold as DataFusion's accumulator for a single group or window frame.
+/// Wraps an aggregate that implements `Fold` as DataFusion's accumulator for a single group or window frame.
 pub(crate) fn single<F: Fold + Debug + Sync>(fold: F) -> Box<dyn Accumulator> {
     Box::new(FoldAccumulator { fold, state: F::State::default(), heap_bytes: 0 })
 }
 
-/// Wraps a fold as DataFusion's accumulator for the many groups of a GROUP BY.
+/// Wraps an aggregate that implements `Fold` as DataFusion's accumulator for the many groups of a GROUP BY.
 pub(crate) fn grouped<F: Fold>(fold: F) -> Box<dyn GroupsAccumulator> {
     Box::new(FoldGroupsAccumulator { fold, states: vec![], heap_bytes: 0 })
 }
@@ -249,7 +249,8 @@ mod tests {
     const ROWS: usize = 60;
     const GROUPS: usize = 5;
 
-    /// Sends half of the rows through partial states, and the other half through `convert_to_state`. The filter leaves group 0 without rows.
+    /// Tests an aggregate by sending half of the rows through partial states, and the other half through `convert_to_state`. The filter
+    /// leaves group 0 without rows.
     fn check(function: Arc<AggregateUDF>, values: &ArrayRef, is_distinct: bool) -> Result<()> {
         let schema = Arc::new(Schema::new(vec![Field::new("x", values.data_type().clone(), true)]));
         let call = AggregateExprBuilder::new(function, vec![col("x", &schema)?])

@@ -17,8 +17,8 @@ use super::long_constant::repeated;
 use super::result_limits::CallMemory;
 use super::session::time_context_of;
 
-/// One invocation of a kernel: the argument arrays, all of one length, with their fields; the result's field; the session's time context;
-/// and the memory reservation for the result.
+/// One invocation of a scalar function on a batch: the argument arrays, all of one length, with their fields; the result's field; the
+/// session's time context; and the memory reservation for the result.
 pub(crate) struct Call<'a> {
     pub(crate) arrays: Vec<ArrayRef>,
     pub(crate) fields: &'a [FieldRef],
@@ -113,7 +113,8 @@ const LISTS_BYTES_MAX: usize = 64 << 20;
 /// to make an array of it.
 const CONSTANT_COPIES: usize = 3;
 
-/// Runs a kernel over its arguments as arrays. If all arguments are constants and the function is not volatile, it runs for one row only.
+/// Runs a scalar function's body over its arguments as arrays. If all arguments are constants and the function is not volatile, it runs for
+/// one row only.
 pub(crate) fn invoke(
     args: &ScalarFunctionArgs,
     volatility: Volatility,
@@ -151,7 +152,8 @@ pub(crate) fn invoke(
     Ok(ColumnarValue::Array(concatenated(&parts)?))
 }
 
-/// Runs a kernel that fails with 57014 at its next [checkpoint](quire_kit::cancel::checkpoint) once the statement is cancelled.
+/// Runs a scalar function's body, which fails with 57014 at its next [checkpoint](quire_kit::cancel::checkpoint) once the statement is
+/// cancelled.
 pub(crate) fn until_cancelled(kernel: impl FnOnce() -> Result<ArrayRef>) -> Result<ArrayRef> {
     quire_kit::cancel::interruptible(kernel).unwrap_or_else(|_| Err(sql_error(SqlError::cancelled())))
 }

@@ -33,7 +33,7 @@ use super::session::time_context_of;
 /// The type given to an untyped NULL that is passed for a decimal parameter.
 const NULL_DECIMAL: SqlType = SqlType::Numeric { precision: 38, scale: 9 };
 
-/// The type of a parameter or of the result in one form (overload) of a kernel.
+/// The type of a parameter or of the result in one overload of a scalar function.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Kind {
     Bool,
@@ -42,11 +42,12 @@ pub(crate) enum Kind {
     Int8,
     Float4,
     Float8,
-    /// A `numeric` that is held as a Decimal128. A form that takes it is a fast path, and is listed before the form that takes `Exact`.
+    /// A `numeric` that is held as a Decimal128. An overload that takes it is a fast path, and is listed before the overload that takes
+    /// `Exact`.
     Numeric,
-    /// A `numeric` in either representation. The form gets it with any number of digits.
+    /// A `numeric` held either as a Decimal128 or with arbitrary precision. The overload receives it with arbitrary precision.
     Exact,
-    /// Any character type, which the form gets unchanged.
+    /// A parameter of any character type, which the overload receives unchanged.
     Text,
     Bytea,
     Date,
@@ -76,7 +77,7 @@ pub(crate) enum Kind {
     /// A multirange over any type.
     Multirange,
     Macaddr8,
-    /// A value of any type, which the form gets unchanged.
+    /// A parameter of any type, which the overload receives unchanged.
     Any,
     /// An array of any type.
     Array,
@@ -139,8 +140,8 @@ impl Kind {
         })
     }
 
-    /// Returns an argument in the Arrow type that a form reads. The argument may be in another representation of the same type, such as a
-    /// dictionary, or of a type that the form names with [`Form::also_serving`].
+    /// Returns an argument in the Arrow type that a function's overload reads. The argument may be in another representation of the same
+    /// type, such as a dictionary, or of a type that the overload names with [`Form::also_serving`].
     fn convert(self, array: &ArrayRef, field: &Field, time_context: &TimeContext<'_>) -> Result<ArrayRef> {
         let to = match (self.sql(), array.data_type()) {
             (Some(to), _) => to,
@@ -154,7 +155,7 @@ impl Kind {
     }
 }
 
-/// The result type of a kernel's form: a fixed type, a list of a fixed type, or a field that is computed from the arguments.
+/// The result type of a scalar function's overload: a fixed type, a list of a fixed type, or a field that is computed from the arguments.
 #[derive(Clone, Copy)]
 pub(crate) enum ResultType {
     Is(Kind),
@@ -179,10 +180,10 @@ impl ResultType {
 
 type Run = fn(&Call) -> Result<ArrayRef>;
 
-/// The implementation of a kernel for one list of parameter types.
+/// An overload of a scalar function: its implementation for one list of parameter types.
 pub(crate) struct Form {
     takes: &'static [Kind],
-    /// The parameter types of further signatures that this form computes.
+    /// The parameter types of further signatures that this overload of a function computes.
     also_serves: Vec<&'static [Kind]>,
     /// Whether the last parameter may repeat any number of times.
     many: bool,
@@ -192,24 +193,25 @@ pub(crate) struct Form {
     run: Run,
 }
 
-/// Returns a form with these parameter types, this result type and this body.
+/// Returns a function overload with these parameter types, this result type and this body.
 pub(crate) fn form(takes: &'static [Kind], gives: ResultType, run: Run) -> Form {
     Form { takes, also_serves: vec![], many: false, is_costly: false, gives, run }
 }
 
-/// Returns a form that runs once for each distinct text of a batch, for bodies that take hundreds of nanoseconds for a text. It must not be
-/// volatile, nor return arrays, whose elements would be copied to all rows before their memory is accounted for.
+/// Returns a function overload that runs once for each distinct text of a batch, for bodies that take hundreds of nanoseconds for a text.
+/// It must not be volatile, nor return arrays, whose elements would be copied to all rows before their memory is accounted for.
 pub(crate) fn costly(takes: &'static [Kind], gives: ResultType, run: Run) -> Form {
     Form { is_costly: true, ..form(takes, gives, run) }
 }
 
-/// Returns a form (overload) whose last parameter may repeat, or be omitted.
+/// Returns a function overload whose last parameter may repeat, or be omitted.
 pub(crate) fn variadic(takes: &'static [Kind], gives: ResultType, run: Run) -> Form {
     Form { many: true, ..form(takes, gives, run) }
 }
 
 impl Form {
-    /// Lets the form also compute the signature with these narrower types. The body gets the arguments cast to the form's own types.
+    /// Lets a function overload also compute the signature with these narrower types. The body gets the arguments cast to the overload's
+    /// own types.
     pub(crate) fn also_serving(mut self, types: &'static [Kind]) -> Form {
         self.also_serves.push(types);
         self
@@ -219,7 +221,7 @@ impl Form {
         self.takes.get(position).or(if self.many { self.takes.last() } else { None }).copied()
     }
 
-    /// Whether the arguments have the types of a signature that this form computes.
+    /// Whether the arguments have the types of a signature that this function overload computes.
     fn matches(&self, fields: &[FieldRef]) -> bool {
         let have_types = |types: &[Kind]| {
             let has_count = if self.many { fields.len() + 1 >= types.len() } else { fields.len() == types.len() };
@@ -229,13 +231,14 @@ impl Form {
     }
 }
 
-/// Counts the forms of a kernel that match arguments with these fields; `None` for a function that is not made of forms.
+/// Counts the overloads of a scalar function that match arguments with these fields; `None` for a function that is not defined by a list of
+/// overloads.
 pub fn matching_forms(function: &ScalarUDF, fields: &[FieldRef]) -> Option<usize> {
     let function: &Function = function.inner().downcast_ref()?;
     Some(function.forms.iter().filter(|form| form.matches(fields)).count())
 }
 
-/// A kernel that is made of forms. Two kernels with the same name are equal.
+/// A scalar function that is defined by a list of overloads. Two functions with the same name are equal.
 pub(crate) struct Function {
     name: &'static str,
     forms: Vec<Form>,
@@ -247,7 +250,7 @@ pub(crate) struct Function {
 /// A hook that rewrites a call with constant arguments at planning time; `None` keeps the call.
 type Simplify = fn(&[Expr], &SimplifyContext) -> Result<Option<Expr>>;
 
-/// A hook that computes a call faster when some arguments are the same for all rows; `None` falls back to the kernel's form.
+/// A hook that computes a function call faster when some arguments are the same for all rows; `None` falls back to the ordinary overload.
 type Shortcut = fn(&ScalarFunctionArgs) -> Result<Option<ColumnarValue>>;
 
 impl Function {
@@ -274,8 +277,8 @@ impl Function {
         Function { name, forms, signature: Signature::one_of(any, volatility), simplify: None, shortcut: None }
     }
 
-    /// Looks up the form for the arguments' types. A miss is a bug: the binder chose a signature that the kernel lacks, or lowering left
-    /// out a cast.
+    /// Looks up a function's overload for the arguments' types. A miss is a bug: the binder chose a signature that is not implemented, or
+    /// the translation to a DataFusion plan left out a cast.
     fn form_for(&self, fields: &[FieldRef]) -> Result<&Form> {
         self.forms.iter().find(|form| form.matches(fields)).ok_or_else(|| {
             let types: Vec<_> =
@@ -352,7 +355,7 @@ impl ScalarUDFImpl for Function {
     }
 }
 
-/// Casts constants to the form's types once, before they are repeated for each row.
+/// Casts constant arguments to the overload's parameter types once, before they are repeated for each row.
 fn with_constants_cast(form: &Form, mut args: ScalarFunctionArgs) -> Result<ScalarFunctionArgs> {
     let time_context = time_context_of(&args.config_options);
     for (i, (argument, field)) in args.args.iter_mut().zip(&args.arg_fields).enumerate() {
@@ -365,7 +368,7 @@ fn with_constants_cast(form: &Form, mut args: ScalarFunctionArgs) -> Result<Scal
     Ok(args)
 }
 
-/// Arguments by position, in the type that the form says.
+/// Accessors for a function call's arguments by position, in the types that its overload declares.
 impl Call<'_> {
     pub(crate) fn text(&self, i: usize) -> &StringViewArray {
         self.arrays[i].as_string_view()

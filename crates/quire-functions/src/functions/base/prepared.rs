@@ -7,7 +7,7 @@ use quire_error::SqlError;
 pub(crate) struct PreparedTexts<'a, T> {
     texts: &'a StringViewArray,
     views: &'a [u128],
-    /// The most recently used text: its Arrow view, the text itself, and its prepared form.
+    /// The most recently used text of a column: its Arrow view, the text itself, and the result of parsing or compiling it.
     last: Option<(u128, &'a str, T)>,
 }
 
@@ -16,7 +16,7 @@ impl<'a, T> PreparedTexts<'a, T> {
         PreparedTexts { texts, views: texts.views(), last: None }
     }
 
-    /// Returns the prepared form of the text in a non-null row. `prepare` runs only when the text changes.
+    /// Returns the cached result of parsing or compiling the text in a non-null row. `prepare` runs only when the text changes.
     #[inline(always)]
     pub(crate) fn at(&mut self, row: usize, prepare: impl FnOnce(&'a str) -> Result<T, SqlError>) -> Result<&mut T, SqlError> {
         let (texts, view) = (self.texts, self.views[row]);

@@ -39,7 +39,7 @@ impl<'a> TextBuffer<'a> {
         TextBuffer { text: String::new(), room }
     }
 
-    /// Appends text.
+    /// Appends text to the buffer. Fails if that would exceed the maximum size of a value or the memory limit.
     #[inline]
     pub(crate) fn push(&mut self, more: &str) -> Result<(), SqlError> {
         self.reserve(more.len())?.push_str(more);
@@ -118,7 +118,7 @@ pub fn count_memory_in(options: &mut ConfigOptions, pool: Arc<dyn MemoryPool>) {
 pub(crate) struct CallMemory<'a> {
     memory: Option<&'a Memory>,
     reservation: OnceCell<MemoryReservation>,
-    /// The size of the reservation, which every row compares with.
+    /// The bytes reserved in the memory pool for a function's result, which every row compares with.
     reserved: Cell<usize>,
     taken: Cell<usize>,
 }
@@ -128,7 +128,7 @@ impl<'a> CallMemory<'a> {
         CallMemory { memory: config.extensions.get::<Memory>(), ..CallMemory::uncounted() }
     }
 
-    /// Creates a reservation that belongs to no pool, for a result that is known to be small.
+    /// Creates a memory reservation that belongs to no pool, for a function result that is known to be small.
     pub(crate) fn uncounted() -> CallMemory<'a> {
         CallMemory { memory: None, reservation: OnceCell::new(), reserved: Cell::new(0), taken: Cell::new(0) }
     }

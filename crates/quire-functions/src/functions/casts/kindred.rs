@@ -7,7 +7,7 @@ use quire_values::exact::is_exact;
 
 use crate::functions::base::array_arguments::item_of;
 
-/// Returns the common type of values that need one of these implicit casts, such as `cidr` with `inet`. NULL and quoted literals are
+/// Returns the common type of values of related types that need an implicit cast, such as `cidr` with `inet`. NULL and quoted literals are
 /// ignored.
 pub(crate) fn kindred(types: &[DataType]) -> Option<SqlType> {
     let known = || types.iter().filter(|ty| !matches!(ty, DataType::Utf8 | DataType::Null));

@@ -34,7 +34,7 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
     ]
 }
 
-/// Returns keys for a column that serve only for equality and need no catalog.
+/// Returns a column's comparison keys, which serve only for equality and need no catalog.
 pub fn equal_by(field: &Field, column: &ArrayRef) -> Result<ArrayRef> {
     keys(column, field, None)
 }

@@ -87,7 +87,7 @@ struct ListedRows {
     bytes: Vec<Rows>,
     /// For each row, a bit mask of its NULL columns.
     nulls: Vec<u64>,
-    /// Cached lookup sets, by the null mask of the row that is searched for. Each is built on first use.
+    /// Cached hash sets of the constant rows of an IN list, by the null mask of the row that is searched for. Each is built on first use.
     sets: Mutex<HashMap<u64, Arc<Sets>>>,
 }
 
@@ -136,7 +136,8 @@ impl ListedRows {
         Ok(found.collect())
     }
 
-    /// Returns the sets in which to look up a row with the null mask `nulls`. The set that compares all columns comes first.
+    /// Returns the hash sets of an IN list's constant rows in which to look up a row with the null mask `nulls`. The set that compares all
+    /// columns comes first.
     fn sets(&self, nulls: u64) -> Arc<Sets> {
         let make = || {
             let mut sets: Sets = vec![];

@@ -125,8 +125,8 @@ fn parts(call: &Call, ty: &'static str, part: impl FnMut(NamedUnit, usize) -> Ro
     primitives::<Decimal128Type>(with_units(call, ty, part))
 }
 
-/// Converts millionths to an unscaled numeric of `scale`. Nearly all fields are whole and fit a machine word, where the division compiles
-/// to a multiplication.
+/// Converts an `extract` result in millionths to an unscaled numeric of `scale`. Nearly all results are whole and fit a machine word, where
+/// the division compiles to a multiplication.
 #[inline]
 fn with_scale(part: i128, scale: u32) -> i128 {
     match (scale, i64::try_from(part)) {

@@ -4,7 +4,7 @@ use quire_error::{SqlError, sqlstate};
 
 use crate::functions::base::column_builders::Row;
 
-/// PostgreSQL's limit for a text and for its code.
+/// PostgreSQL's limit in bytes for the argument of `metaphone` and for the resulting code.
 const BYTES_MAX: usize = 255;
 
 /// Returns a text's Metaphone code, of at most `length` characters.

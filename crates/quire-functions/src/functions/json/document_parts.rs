@@ -37,9 +37,11 @@ const TAKING: [&str; 10] = [
     "jsonb_array_length",
 ];
 
-/// The longest name of a cached document part. Handwritten expressions have shorter names.
+/// The maximum length of the name that identifies a cached part of a column's JSON documents. The name is derived from the expression that
+/// extracts the part, and handwritten expressions have shorter names.
 const NAME_BYTES_MAX: usize = 1024;
-/// The most member conditions into which a containment test is split. With more, the test stays on the whole document.
+/// The most conditions on single object members into which a `jsonb` containment test is split. With more, the test stays on the whole
+/// document.
 const MEMBERS_MAX: usize = 8;
 
 /// Returns a name for the part that an expression extracts from a column's JSON documents; expressions with the same name have the same
@@ -53,17 +55,17 @@ pub fn part_of_document(expr: &Arc<dyn PhysicalExpr>) -> Option<String> {
 /// The member of a column's JSON documents that an expression reads, and how the expression uses that member.
 #[derive(Clone, Debug)]
 pub struct MemberOfDocument {
-    /// The object keys that lead to the member.
+    /// The object keys that lead to a member of a JSON document.
     pub path: Vec<String>,
-    /// How much of the member the expression needs: its presence, its text or its value.
+    /// How much of a JSON document's member an expression needs: its presence, its text or its value.
     pub needs: OperatorCoverage,
-    /// The expression or subexpression that yields the member itself, as text or `jsonb`. No other part of the expression reads the
-    /// document.
+    /// The expression or subexpression that yields the JSON document's member itself, as text or `jsonb`. No other part of the expression
+    /// reads the document.
     pub given_by: Arc<dyn PhysicalExpr>,
-    /// Whether the expression is only a cast of the member.
+    /// Whether the expression is only a cast of the JSON document's member that it reads.
     pub is_cast: bool,
-    /// Whether the expression never decreases as the member increases, provided that the members are of one JSON kind and the result is
-    /// ordered like them.
+    /// Whether the expression never decreases as the JSON member that it reads increases, provided that the members are of one JSON kind
+    /// and the result is ordered like them.
     pub ascends: bool,
 }
 
@@ -187,7 +189,7 @@ pub fn members_contained(condition: &Arc<dyn PhysicalExpr>, schema: &Schema) -> 
 
 struct Members<'a> {
     conditions: Vec<Arc<dyn PhysicalExpr>>,
-    /// Whether the member conditions together are equivalent to the original condition.
+    /// Whether the conditions on single JSON members together are equivalent to the `@>` test from which they were derived.
     is_whole: bool,
     schema: &'a Schema,
     config: Arc<ConfigOptions>,

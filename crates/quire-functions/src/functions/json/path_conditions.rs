@@ -43,8 +43,8 @@ fn plain_members(call: &Call) -> Result<ArrayRef> {
     }))
 }
 
-/// Rewrites a JSON path condition as a condition on members, which is true of the same rows wherever the members can be extracted; `None`
-/// for other conditions. The result may be false where the original is NULL.
+/// Rewrites a JSON path condition as a condition on a document's top-level members, which is true of the same rows wherever the members can
+/// be extracted; `None` for other conditions. The result may be false where the original is NULL.
 pub fn path_by_members(condition: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Result<Option<Arc<dyn PhysicalExpr>>> {
     let Some(call) = condition.downcast_ref::<ScalarFunctionExpr>() else { return Ok(None) };
     let [document, path] = call.args() else { return Ok(None) };

@@ -143,7 +143,7 @@ pub(crate) fn trimmed() -> Form {
     of_one(|call| call.exacts(each1(call.exact(0), |v| Ok(Some(v.trimmed())))))
 }
 
-/// Builds a numeric operator that accepts each operand in either representation, Decimal128 or bytes, without a cast.
+/// Builds a numeric operator that accepts each operand either as a Decimal128 or as arbitrary-precision bytes, without a cast.
 fn operator(name: &'static str, run: fn(&Call) -> Result<ArrayRef>) -> ScalarUDF {
     const OPERANDS: [&[Kind]; 4] = [&[Kind::Numeric, Kind::Numeric], &[Exact, Kind::Numeric], &[Kind::Numeric, Exact], &[Exact, Exact]];
     Function::udf(name, OPERANDS.map(|operands| form(operands, ResultType::Is(Exact), run)).into())

@@ -85,10 +85,10 @@ fn similarity(a: &str, b: &str) -> f32 {
     shared as f32 / (a.len() + b.len() - shared) as f32
 }
 
-/// Returns the greatest similarity between the trigrams of `text` and a contiguous run of trigrams in `among`; with `whole`, a run of whole
-/// words.
+/// Returns the greatest similarity between the trigrams of `text` and a contiguous sequence of trigrams in `among`; with `whole`, a
+/// sequence of whole words.
 ///
-/// For each possible end of a run, the best start is chosen. The next run starts no earlier.
+/// For each possible end of a sequence, the best start is chosen. The next sequence starts no earlier.
 fn word_similarity(text: &str, among: &str, whole: bool) -> f32 {
     let wanted = trigrams(text);
     let mut places = Vec::with_capacity(among.len() + 1);

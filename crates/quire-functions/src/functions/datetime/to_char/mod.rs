@@ -31,7 +31,7 @@ pub(crate) fn read_moment(text: &str, pattern: &str) -> std::result::Result<(i64
     Ok((micros, read.offset))
 }
 
-/// Computes `to_char` of one value; `None` if the row must be left to the kernel.
+/// Computes `to_char` of one value; `None` if the value must be left to the vectorized implementation.
 pub(crate) fn of_value(value: &RowValue, ty: SqlType, pattern: &str, zone: &str) -> Option<String> {
     match (value, ty) {
         (RowValue::Int(at), SqlType::Timestamp) => moment::shown(moment::Moment::local(*at), pattern).ok()?,

@@ -62,8 +62,8 @@ pub(super) enum SignPlace {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Format {
     pub(super) nodes: Vec<Node>,
-    /// The number of digit positions before the decimal point. `post` counts the positions after the point, and `multi` those that V
-    /// shifts.
+    /// The number of digit positions before the decimal point in a `to_char` pattern. `post` counts the positions after the point, and
+    /// `multi` those that V shifts.
     pub(super) pre: usize,
     pub(super) post: usize,
     pub(super) multi: usize,
@@ -346,14 +346,14 @@ struct NumberWriter<'a> {
     sign: SignPlace,
     bracket: bool,
     sign_written: bool,
-    /// How many digit positions of the pattern precede the number's first digit.
+    /// How many digit positions of the `to_char` pattern precede the number's first digit.
     spaces: usize,
     /// The index of the last digit that fill mode (FM) keeps.
     last: Option<usize>,
     zero_start: usize,
     places: usize,
     place: usize,
-    /// Whether a digit was just written. Commas before the first digit become blanks.
+    /// Whether `to_char` has just written a digit. Commas before the first digit become blanks.
     inside: bool,
     out: String,
 }
@@ -448,7 +448,7 @@ impl NumberWriter<'_> {
         }
     }
 
-    /// True where a zero before the point is not shown: 9.9 makes ` .1` of 0.1.
+    /// Whether `to_char` omits the zero before the decimal point: the pattern `9.9` formats 0.1 as ` .1`.
     fn hides_zero(&self) -> bool {
         !self.format.zero && self.at == 0 && self.digits.first() == Some(&b'0') && self.format.post != 0
     }

@@ -31,7 +31,7 @@ pub(super) fn read(text: &str, pattern: &str) -> Result<Exact, SqlError> {
 struct Reader<'a> {
     format: &'a Format,
     rest: &'a str,
-    /// The number's sign; a blank until one is read.
+    /// The sign of the number that `to_number` is parsing; a blank until one is read.
     sign: char,
     digits: String,
     /// The number of digits read before the decimal point. `after` counts the digits after the point.

@@ -57,7 +57,7 @@ impl Reader<'_> {
         (before - self.rest.chars().count()) as i64
     }
 
-    /// Whether the next pattern element cannot be mistaken for more digits of the current field.
+    /// Whether the next element of a `to_timestamp` pattern cannot be mistaken for more digits of the current date or time field.
     fn ends_field(&self) -> bool {
         match self.nodes.get(self.at + 1) {
             None => true,

@@ -17,7 +17,7 @@ fn exact(number: &str) -> DBig {
     DBig::from_str(number).unwrap_or(DBig::ZERO).with_precision(0).value()
 }
 
-/// Returns the number of digits after the decimal point.
+/// Returns the number of digits after the decimal point of a JSON number.
 fn scale(number: &str) -> usize {
     number.split_once('.').map_or(0, |(_, fraction)| fraction.len())
 }

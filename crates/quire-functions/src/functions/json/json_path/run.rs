@@ -106,7 +106,7 @@ pub(super) struct Run<'a> {
     pub(super) path: &'a Path,
     pub(super) root: &'a str,
     pub(super) variables: Option<&'a str>,
-    /// Whether comparisons may use the session's time zone to convert between values with and without a zone.
+    /// Whether a JSON path's comparisons may use the session's time zone to convert between values with and without a zone.
     pub(super) uses_zone: bool,
     pub(super) time_context: &'a TimeContext<'a>,
     pub(super) patterns: &'a Patterns,
@@ -118,7 +118,7 @@ struct StepContext<'a> {
     current: Item<'a>,
     /// The length of the innermost array that is being subscripted, for `last`.
     length: i64,
-    /// Whether missing keys and elements are skipped instead of being errors.
+    /// Whether a JSON path skips missing keys and elements instead of failing.
     skips: bool,
 }
 
@@ -221,7 +221,8 @@ impl<'a> Run<'a> {
         Ok(is_found)
     }
 
-    /// Applies the path's `steps` to a value. If `unwraps`, most steps apply to the elements of an array, as lax mode demands.
+    /// Applies the accessors `steps` of a JSON path to a value. If `unwraps`, most of them apply to the elements of an array, as lax mode
+    /// demands.
     fn steps(&self, steps: &[Step], value: &Item<'a>, place: &StepContext<'a>, mut into: Sink<'_, 'a>, unwraps: bool) -> MatchResult {
         if quire_kit::cancel::check().is_err() {
             return Err(fatal(SqlError::cancelled()));
