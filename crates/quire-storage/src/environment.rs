@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
+use quire_kit::clock;
 use quire_link::{Connection, Guard, Trust};
 use quire_objects::{ObjectError, Objects};
 use tokio::net::TcpListener;
@@ -74,11 +75,22 @@ impl Port {
                 .initial_connection_window_size(16 << 20)
                 .layer(Guard)
                 .add_routes(routes);
-            let connections = quire_link::incoming(listener, trust).map(after_first_byte).buffer_unordered(usize::MAX).boxed();
+            let accepted = quire_link::incoming(listener, trust).then(pause_after_error);
+            let connections = accepted.map(after_first_byte).buffer_unordered(usize::MAX).boxed();
             server.serve_with_incoming_shutdown(connections, leaving).boxed()
         };
         Ok(Port { address, serve: Box::new(serve) })
     }
+}
+
+/// Pauses after a failed accept. Without free file descriptors every accept fails at once, and the errors would fill the buffer of
+/// connections faster than the server empties it.
+async fn pause_after_error(connection: std::io::Result<Connection>) -> std::io::Result<Connection> {
+    const PAUSE: Duration = Duration::from_millis(100);
+    if connection.is_err() {
+        clock::sleep(PAUSE).await;
+    }
+    connection
 }
 
 /// Holds a connection back from the server until its client has sent something, as the TLS handshake does for encrypted connections.
