@@ -231,7 +231,7 @@ fn line_end(file: &mut File, from: u64) -> anyhow::Result<Option<u64>> {
     Ok(bytes[..read].iter().position(|byte| *byte == b'\n').map(|at| from + at as u64 + 1))
 }
 
-/// Loads one table over all connections. Each connection takes the next piece when it has sent one.
+/// Loads one table over all connections. Each connection runs a COPY of the next range of rows when it has finished one.
 async fn load_table(clients: &[Client], pieces: TableLoadPlan, progress: &Arc<Progress>) -> anyhow::Result<TableRecord> {
     let name = pieces.table.name();
     let sql = format!("COPY {name} FROM STDIN{}", pieces.copy_options);
@@ -256,7 +256,7 @@ async fn load_pieces(client: &Client, sql: &str, queue: &Mutex<VecDeque<Piece>>,
     }
 }
 
-/// Sends one piece by COPY while a blocking thread produces its chunks. Returns the number of rows and bytes.
+/// Sends one range of a table's rows by COPY while a blocking thread generates or reads them. Returns the number of rows and bytes.
 async fn load_piece(client: &Client, sql: &str, piece: Piece, progress: &Progress) -> anyhow::Result<(u64, u64)> {
     let (sender, mut chunks) = mpsc::channel(CHUNKS_AHEAD);
     let maker = quire_kit::task::spawn("make rows", quire_kit::task::blocking(move || make(piece, sender)));

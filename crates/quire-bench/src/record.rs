@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::machine::Machine;
 
-/// One measurement of one server.
+/// The results of one TPC-H load or query run against one server.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Record {
     /// The server's name in the report.
@@ -111,12 +111,13 @@ pub(crate) struct RunRecord {
 }
 
 impl RunRecord {
-    /// Sums the transfers of each query's first execution. Returns `None` if metrics were not read.
+    /// Sums the pages and bytes transferred from storage in each query's first execution. Returns `None` if metrics were not read.
     pub(crate) fn first_moved(&self) -> Option<MovedRecord> {
         self.queries.iter().filter_map(|query| query.first_moved).reduce(MovedRecord::plus)
     }
 
-    /// Sums the transfers of all executions after each query's first. Returns `None` if metrics were not read.
+    /// Sums the pages and bytes transferred from storage in all executions after each query's first. Returns `None` if metrics were not
+    /// read.
     pub(crate) fn later_moved(&self) -> Option<MovedRecord> {
         self.queries.iter().filter_map(|query| query.later_moved).reduce(MovedRecord::plus)
     }
@@ -166,7 +167,7 @@ impl MovedRecord {
     }
 }
 
-/// The outcome of a query in a measurement.
+/// Whether a TPC-H query's answer was right, wrong or unchecked, or the query failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum AnswerRecord {

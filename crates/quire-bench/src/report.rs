@@ -10,7 +10,7 @@ use anyhow::{Context, ensure};
 use crate::progress::rate;
 use crate::record::{AnswerRecord, MovedRecord, QueryRecord, Record};
 
-/// The most runs in one report: more bars side by side cannot be told apart.
+/// The most benchmark results in one HTML report: more bars side by side cannot be told apart.
 const RECORDS_MAX: usize = 8;
 
 /// The flags of `quire tpch report`.

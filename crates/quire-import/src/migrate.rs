@@ -113,7 +113,8 @@ struct Run {
     args: MigrateArgs,
     from: Server,
     to: Server,
-    /// The name of the migration's replication slot, once this run is responsible for it. Errors are retried only after it is set.
+    /// The name of the migration's replication slot, once this `quire migrate` process is responsible for it. Errors are retried only after
+    /// it is set.
     slot: Option<String>,
 }
 

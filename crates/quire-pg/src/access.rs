@@ -103,7 +103,7 @@ impl Access {
         self.tls.as_ref().map(WatchedFiles::current)
     }
 
-    /// Authenticates a client with the method of the matching rule. The password exchange does not reveal whether the role exists.
+    /// Authenticates a client with the method of the matching HBA rule. The password exchange does not reveal whether the role exists.
     pub(crate) async fn admit(
         &self,
         wire: &mut Wire,

@@ -38,7 +38,7 @@ pub(crate) struct Connection {
     pub(crate) wire: Wire,
     pub(crate) session: SessionSlot,
     pub(crate) extended: ExtendedQueryState,
-    /// The state reported to the proxy, if a proxy relays the session.
+    /// The session state that this connection has reported to the proxy, if a proxy relays the session.
     pub(crate) relayed: Option<RelayedState>,
     /// Whether the client has sent no request since the last ReadyForQuery.
     is_at_rest: bool,
@@ -414,8 +414,8 @@ impl Connection {
         SqlError::internal("the statement failed because of a bug; the server's log has more")
     }
 
-    /// Runs `work` with the session on the given threads. A panic fails the statement but not the connection. The work is dropped if the
-    /// client disconnects.
+    /// Runs `work` with the session, on the connection's thread or in the statement thread pool. A panic fails the statement but not the
+    /// connection. The work is dropped if the client disconnects.
     pub(crate) async fn guarded<T: Send + 'static>(
         &mut self,
         place: RunOn,

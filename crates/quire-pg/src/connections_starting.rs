@@ -18,7 +18,7 @@ pub(crate) enum Stage {
     Asked,
 }
 
-/// The set of connections that are still in startup, with a limit for each stage.
+/// The set of connections that are still in startup, with a limit on their number in each stage of startup.
 #[derive(Default)]
 pub(crate) struct ConnectionsStarting(Mutex<EvictionQueue>);
 

@@ -194,7 +194,7 @@ impl Server {
     }
 }
 
-/// Flushes the pipe's output, and collects the results up to ReadyForQuery.
+/// Sends the buffered query to a console session, and collects its results up to ReadyForQuery.
 async fn read(pipe: &mut Pipe, rows_max: usize) -> std::io::Result<Outcome> {
     let (mut outcome, mut result) = (Outcome::default(), ResultSet::default());
     let (mut row_room, mut label_room) = (ROW_BYTES_MAX, LABEL_BYTES_MAX);

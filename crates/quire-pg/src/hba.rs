@@ -40,7 +40,7 @@ pub(crate) struct Rules(Vec<Rule>);
 
 #[derive(Debug)]
 struct Rule {
-    /// Restricts the rule to encrypted (`true`) or unencrypted (`false`) connections.
+    /// Restricts the HBA rule to encrypted (`true`) or unencrypted (`false`) connections.
     encrypted: Option<bool>,
     databases: Vec<Name>,
     roles: Vec<Name>,

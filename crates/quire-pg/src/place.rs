@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use quire_kit::{clock, threads};
 
-/// The most time that work may spend on the connection's thread before it is moved. Longer work was misjudged as brief: its table has
-/// grown, or has a new trigger.
+/// The most time that a statement's work may spend on the connection's thread before it is moved to the statement thread pool. Longer work
+/// was misjudged as brief: its table has grown, or has a new trigger.
 const INLINE_TIME_MAX: Duration = Duration::from_millis(5);
 
 pub(crate) enum RunOn {
-    /// Runs on the connection's thread. Work that turns out not to be brief moves to the statement threads at its next await.
+    /// The statement's work runs on the connection's thread. Work that turns out not to be brief moves to the statement thread pool at its
+    /// next await.
     ConnectionThread,
-    /// Runs on the statement threads.
+    /// The statement's work runs in the thread pool for statements, not on the connection's thread.
     StatementThreads,
 }
 

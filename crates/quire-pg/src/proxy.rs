@@ -30,7 +30,7 @@ pub struct ProxyOptions {
     pub scaling: Option<ScalingConfig>,
 }
 
-/// The load balancer and scaler that all sessions of a proxy share.
+/// The state that all sessions of a proxy share: the load balancer, and the scaler that stops and starts compute groups.
 pub(crate) struct Proxy {
     balancer: Arc<Balancer>,
     scaler: Option<Arc<Scaler>>,

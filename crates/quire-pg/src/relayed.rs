@@ -28,14 +28,17 @@ pub(crate) const HELLO: u8 = b'H';
 pub(crate) const STATE: u8 = b'S';
 /// The control message by which a node confirms that the session is open.
 pub(crate) const ACCEPTED: u8 = b'A';
-/// The control message with the reason why the session is pinned to its node. An empty reason unpins it.
+/// The control message from node to proxy with the reason why the session cannot move to another node. An empty reason means that it can
+/// move again.
 pub(crate) const PIN: u8 = b'P';
-/// The control message before each ReadyForQuery, with the number of [counted](is_counted) messages that the node has read, in eight bytes.
+/// The control message from node to proxy before each ReadyForQuery. Its eight bytes hold the number of client messages that the node has
+/// read, without [Flush and COPY messages](is_counted).
 pub(crate) const ANSWERED: u8 = b'R';
 /// The control message by which a node announces that it ends the session deliberately, before it sends the client the reason.
 pub(crate) const ENDED: u8 = b'E';
 
-/// The size limit of a [`Hello`]. A startup packet has at most 10,000 bytes, and JSON takes up to six bytes for each.
+/// The size limit of the proxy's first message to a node ([`Hello`]). A startup packet has at most 10,000 bytes, and JSON takes up to six
+/// bytes for each.
 const HELLO_BYTES_MAX: usize = 128 << 10;
 /// The size limit of one session state entry. It is this large because a proxy of an earlier version does not limit the state.
 const ENTRY_BYTES_MAX: usize = i32::MAX as usize;
@@ -85,15 +88,15 @@ pub(crate) struct Hello {
     pub(crate) pid: i32,
     pub(crate) secret: Vec<u8>,
     pub(crate) is_monitor: bool,
-    /// The number of state entries that follow. If there are any, the session is resumed from another node and the client is not greeted
-    /// again.
+    /// The number of session state entries that the proxy sends after this message. If there are any, the session is resumed from another
+    /// node and the client is not greeted again.
     pub(crate) entries: usize,
     /// Set if the session lost a transaction block with its previous node. The value is whether the client has yet to be told.
     pub(crate) lost_block: Option<bool>,
 }
 
 impl Hello {
-    /// Builds the hello for the session of a client that this process has authenticated.
+    /// Builds the message with which a proxy opens a session on a node, for a client that this process has authenticated.
     pub(crate) fn of(shared: &ServerState, options: SessionOptions) -> Hello {
         let role = options.login.as_ref().and_then(Login::role_id);
         let SessionOptions { user, database, parameters, group, local, encryption, offers_tls, is_monitor, .. } = options;
@@ -210,7 +213,7 @@ fn check(shared: &ServerState, hello: &Hello) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// The pin and session state that a connection has reported to its proxy.
+/// The session state that a connection has reported to its proxy, and the reported reason why the session cannot move.
 pub(crate) struct RelayedState {
     pin: Option<&'static str>,
     state: StateAccount,
@@ -219,7 +222,7 @@ pub(crate) struct RelayedState {
 }
 
 impl Connection {
-    /// Sends the changes of the session's state and pin to the proxy, if the session is relayed.
+    /// Sends the proxy the changes of the session's state and of the reason why it cannot move, if the session is relayed.
     pub(crate) fn send_state_to_proxy(&mut self) {
         let Some(relayed) = &mut self.relayed else { return };
         let entries = relayed.state.entries_to_send(self.session.take_state_changes());

@@ -22,9 +22,9 @@ pub(crate) struct Results {
     /// The first word of the command tag, and whether a row count follows it.
     pub(crate) tag: (&'static str, bool),
     pub(crate) pieces: BoxStream<'static, Result<RowChunk, SqlError>>,
-    /// The unsent part of the chunk in which a row limit was reached.
+    /// The unsent rows of the chunk in which a portal's row limit was reached.
     pub(crate) left: Option<RowChunk>,
-    /// Whether the stream has no further chunks after the pending one.
+    /// Whether the result stream has no further chunks of rows after the pending one.
     pub(crate) is_complete: bool,
 }
 
@@ -61,7 +61,7 @@ pub(crate) struct RowChunk {
     bytes: Vec<u8>,
     /// The end offset of each row's message. Bytes after the last offset belong to a row that failed, and are never sent.
     ends: Vec<usize>,
-    /// The number of rows already consumed.
+    /// The number of the chunk's encoded rows that were already taken for sending.
     taken: usize,
 }
 

@@ -68,7 +68,7 @@ impl StateAccount {
         StateAccount { sent_bytes: sent.values().sum(), sent, ..StateAccount::default() }
     }
 
-    /// Whether the proxy lacks a part of the state.
+    /// Whether the proxy lacks a part of the session's state, because that part exceeds the size limit.
     pub(crate) fn withholds(&self) -> bool {
         !self.withheld.is_empty()
     }

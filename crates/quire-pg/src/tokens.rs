@@ -15,7 +15,7 @@ use ring::hmac;
 use crate::hba::Caller;
 use crate::{Browser, ConsoleUser, Failure, Server};
 
-/// The lifetime of a catalog token. A token also ends when the password changes or the whole cluster restarts.
+/// The lifetime of a bearer token for the Iceberg catalog. A token also ends when the password changes or the whole cluster restarts.
 pub const TOKEN_LIFETIME: Duration = Duration::from_secs(8 * 3600);
 
 impl ConsoleUser {

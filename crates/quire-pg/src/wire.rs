@@ -63,7 +63,8 @@ pub(crate) struct Wire {
     pub(crate) encoding: ClientEncoding,
     /// The bytes sent since the connection was opened.
     pub(crate) sent: u64,
-    /// The number of messages read that a proxy [counts](is_counted).
+    /// The number of client messages read, without [Flush and COPY messages](is_counted). A proxy uses it to tell which requests are
+    /// answered.
     pub(crate) taken: u64,
 }
 

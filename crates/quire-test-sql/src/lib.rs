@@ -41,7 +41,7 @@ impl TestSql for SessionContext {
 struct Scope<'a> {
     state: &'a SessionState,
     ctes: HashMap<String, LogicalPlan>,
-    /// The columns of the FROM clauses around this part, the innermost last.
+    /// The columns of the FROM clauses that enclose the expression being planned, the innermost last.
     schemas: Vec<DFSchemaRef>,
 }
 

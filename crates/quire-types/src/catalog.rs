@@ -82,7 +82,7 @@ pub struct TableDef {
     pub name: String,
     /// The table version, incremented by definition changes and truncations. A commit names the version that it was planned with.
     pub version: u64,
-    /// How many earlier table versions a commit may still name.
+    /// How many earlier versions of the table's definition a commit may have been planned with and still be accepted.
     pub earlier: crate::EarlierVersions,
     /// Columns in SQL order.
     pub columns: Vec<ColumnDef>,
@@ -90,7 +90,7 @@ pub struct TableDef {
     pub next_column_id: ColumnId,
     /// Constraints and indexes in the order they were declared (NOT NULL is a property of the column).
     pub constraints: Vec<ConstraintDef>,
-    /// The clustering key: segments are sorted by it. The primary key's columns unless said otherwise; may be empty.
+    /// The columns by which the table's segments are sorted. They default to the primary key's columns, and may be empty.
     pub clustering: Vec<ColumnId>,
     /// The table's row-level security flags and policies.
     pub row_security: RowSecurity,
@@ -215,7 +215,7 @@ pub enum ConstraintKind {
         columns: Vec<ColumnId>,
         /// CREATE UNIQUE INDEX: the index is enforced like a UNIQUE constraint.
         unique: bool,
-        /// The full index definition, if it has more than plain key columns; see [`ConstraintKind::index`].
+        /// The full index definition, if the index has more than plain key columns; see [`ConstraintKind::index`].
         form: Option<Box<IndexForm>>,
     },
 }
@@ -454,7 +454,7 @@ impl Catalog {
         })
     }
 
-    /// Applies a catalog change that certification or the originating session has already validated.
+    /// Applies a catalog change that the log's commit check or the originating session has already validated.
     pub fn apply(&mut self, change: &CatalogChange) {
         match change {
             CatalogChange::CreateSchema(def) | CatalogChange::RenameSchema { schema: def, .. } => {
@@ -602,8 +602,8 @@ impl ConstraintKind {
         }
     }
 
-    /// Returns the columns of a PRIMARY KEY, UNIQUE constraint or plain unique index. `None` for the unique indexes of
-    /// [`ConstraintKind::unique_form`].
+    /// Returns the columns of a PRIMARY KEY, UNIQUE constraint or plain unique index. `None` for a unique index with expressions, a
+    /// predicate or NULLS NOT DISTINCT; see [`ConstraintKind::unique_form`].
     pub fn unique_columns(&self) -> Option<&[ColumnId]> {
         match self {
             ConstraintKind::Index { unique: false, .. } => None,

@@ -5,25 +5,28 @@
 
 use crate::{ConstraintDef, ConstraintKind, Lsn, RowId, TableDef};
 
-/// The LSNs at which the parts of a [`TableWrite`](crate::TableWrite) were checked.
+/// The LSNs at which a transaction checked the keys and rows of a [`TableWrite`](crate::TableWrite) for conflicts. Only later commits can
+/// conflict with them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct WriteCheckedAt {
-    /// The LSN at which each of the write's `keys` was checked; empty if all use the snapshot.
+    /// The LSN at which each unique key that the transaction writes was checked for conflicts; empty if all were checked at the snapshot.
     pub keys: Vec<Lsn>,
-    /// The LSN at which each of the write's `key_reads` was checked; empty if all use the snapshot.
+    /// The LSN at which each key that the transaction's foreign keys reference was checked; empty if all were checked at the snapshot.
     pub key_reads: Vec<Lsn>,
-    /// The LSN from which the write's `all_keys` assertion is certified; `None` for the snapshot.
+    /// The LSN after which any insert into the table conflicts with a write that has too many unique keys to list; `None` for the snapshot.
     pub all_keys: Option<Lsn>,
-    /// The LSN from which the write's `all_key_reads` assertion is certified; `None` for the snapshot.
+    /// The LSN after which any write to the table conflicts with a transaction that references too many of its keys to list; `None` for the
+    /// snapshot.
     pub all_key_reads: Option<Lsn>,
-    /// The LSN from which the write's `truncate` and `unwritten` assertions are certified; `None` for the snapshot.
+    /// The LSN after which any write to the table conflicts with the transaction's TRUNCATE or its validation of a new constraint; `None`
+    /// for the snapshot.
     pub table: Option<Lsn>,
     /// The LSNs at which the deleted rows were locked.
     pub deletes: RowsCheckedAt,
 }
 
 impl WriteCheckedAt {
-    /// Returns every check LSN recorded for the write.
+    /// Returns every LSN at which a key or row of this table write was checked for conflicts.
     pub fn lsns(&self) -> impl Iterator<Item = Lsn> {
         let single = [self.all_keys, self.all_key_reads, self.table];
         self.keys.iter().chain(&self.key_reads).copied().chain(single.into_iter().flatten()).chain(self.deletes.lsns())
@@ -45,13 +48,13 @@ impl RowsCheckedAt {
         self.listed.binary_search_by_key(&row, |(row, _)| *row).ok().map(|at| self.listed[at].1).or(self.others)
     }
 
-    /// Returns every recorded lock LSN.
+    /// Returns every LSN at which the transaction locked one of these rows.
     pub fn lsns(&self) -> impl Iterator<Item = Lsn> {
         self.listed.iter().map(|(_, lsn)| *lsn).chain(self.others)
     }
 }
 
-/// How many table versions before the current version a commit may still name.
+/// How many versions of a table's definition before the current one a commit may have been planned with and still be accepted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct EarlierVersions {
     /// The number of earlier table versions accepted from a commit that changes the table's rows.

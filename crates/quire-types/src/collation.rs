@@ -71,7 +71,7 @@ impl Collation {
         all.binary_search_by_key(&self.oid, |(_, known)| known.oid).ok().map(|place| all[place].0.as_str())
     }
 
-    /// Returns the name under which the log stores an index key's collation below level 9.
+    /// Returns the name under which the log stores an index key's collation below feature level 9.
     pub fn legacy_name(&self) -> Option<&'static str> {
         BY_BYTES[1..].iter().find(|(_, oid)| *oid == self.oid).map(|(name, _)| *name)
     }
@@ -148,7 +148,7 @@ impl TableDef {
 mod tests {
     use super::*;
 
-    /// Definitions store these oids.
+    /// Built-in collations must keep their oids, because stored definitions contain them.
     #[test]
     fn builtin_collations_keep_their_oids() {
         let oid = |name| Collation::builtin(name).map(|collation| collation.oid);

@@ -17,16 +17,16 @@ pub enum Isolation {
     ReadCommitted,
     /// One snapshot for the transaction.
     RepeatableRead,
-    /// One snapshot, and reads are certified.
+    /// SERIALIZABLE: one snapshot for the transaction, and the commit fails if data that it read has changed since.
     Serializable,
 }
 
 /// One entry of the log, as the Raft group orders it.
 #[derive(Clone, Debug, PartialEq)]
 pub enum LogEntry {
-    /// A transaction to certify.
+    /// A transaction's commit, which is checked for conflicts with earlier commits when the entry is applied.
     Commit(Commit),
-    /// Records that delta rows were written as segments.
+    /// Records that committed rows were moved from a table's delta (its write buffer in the log) to segments.
     Seal(Seal),
     /// Records that segments were merged into new segments.
     Compact(Compact),
@@ -37,7 +37,7 @@ pub enum LogEntry {
 pub struct Commit {
     /// The transaction's id. A second commit with the same id gets the first commit's outcome.
     pub txn_id: TxnId,
-    /// The LSN of the transaction's reads, and of every check that has no LSN of its own.
+    /// The LSN of the transaction's snapshot. Conflict checks start from it, except for keys and rows that record a later LSN.
     pub snapshot: Lsn,
     pub isolation: Isolation,
     /// Catalog changes, in order; applied before the writes.
@@ -46,10 +46,10 @@ pub struct Commit {
     pub writes: Vec<TableWrite>,
     /// Reads that must be unchanged at commit, one entry per table: SERIALIZABLE read sets and locked rows.
     pub reads: Vec<TableRead>,
-    /// The privileges that the transaction's statements relied on, checked again at commit in case of a concurrent REVOKE. The first role
-    /// needs none.
+    /// The privileges that the transaction's statements relied on, checked again at commit in case of a concurrent REVOKE. The bootstrap
+    /// superuser needs none.
     pub needs: Vec<RequiredPrivilege>,
-    /// The transaction's NOTIFY messages, in order. They do not affect certification.
+    /// The transaction's NOTIFY messages, in order. They do not affect the commit's conflict checks.
     pub notifications: Vec<Notification>,
     /// Set by the leader if the transaction lacks a required lock. Such a commit only records that outcome under its id.
     pub lacks_locks: bool,
@@ -104,15 +104,17 @@ pub struct TableWrite {
     pub rows: Bytes,
     /// The number of inserted rows in `rows`.
     pub row_count: u64,
-    /// Bulk-loaded segments, already in the object store; `row_ids` is `Base` and its value is filled in by apply, in order, after `rows`.
+    /// Bulk-loaded segments, already in the object store. Their `row_ids` is `Base`; applying the commit assigns the ids, in order, after
+    /// those of `rows`.
     pub segments: Vec<SegmentMeta>,
     /// Ids of deleted rows, ascending. The first committer wins.
     pub deletes: Vec<RowId>,
     /// Bulk-loaded rows that the same transaction deleted again, as ascending positions across all of `segments`.
     pub segment_deletes: Vec<u64>,
-    /// Additional deleted rows as a bitmap, used when there are too many for a list. Requires level 7.
+    /// Additional deleted rows as a bitmap, used when there are too many for a list. Requires feature level 7.
     pub deleted_set: RowSet,
-    /// Additional `segment_deletes` as a bitmap, used when there are too many for a list. Requires level 7.
+    /// Additional positions of bulk-loaded rows that the same transaction deleted, as a bitmap, used when there are too many for a list.
+    /// Requires feature level 7.
     pub segment_deleted_set: RowSet,
     /// Unique keys that this transaction writes, and that no other transaction may have written since the snapshot.
     pub keys: Vec<KeyAssert>,
@@ -127,16 +129,17 @@ pub struct TableWrite {
     pub unwritten: bool,
     /// The LSNs that replace the snapshot in conflict checks, for the parts of the write that were checked later.
     pub checked_at: WriteCheckedAt,
-    /// The segments of another table that this new clone starts with. Requires level 8.
+    /// The segments of another table that this new table clone starts with. Requires feature level 8.
     pub share: Option<Box<Share>>,
 }
 
-/// The sealed rows of a table at one LSN, which a clone of the table starts with. The rows keep their ids.
+/// The segments of a table at one LSN, which a clone of the table starts with. The rows keep their ids.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Share {
     /// The clone's source table, which may have been dropped.
     pub from: TableId,
-    /// The LSN at which the source had these segments. They stay in the object store until the horizon has passed it.
+    /// The LSN at which the clone's source table had the shared segments. They stay in the object store until the garbage collection
+    /// horizon has passed this LSN.
     pub as_of: Lsn,
     /// The source table's segments.
     pub segments: Vec<SharedSegment>,
@@ -164,7 +167,8 @@ impl SharedSegment {
     }
 }
 
-/// A claim on one unique key value.
+/// One value of a unique key, by constraint and hash, which a commit lists so that concurrent writes of the value are detected as
+/// conflicts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyAssert {
     /// Ordinal of the unique constraint among the table's constraints.
@@ -173,19 +177,21 @@ pub struct KeyAssert {
     pub hash: u64,
 }
 
-/// A log entry that records that the delta rows `[first, end)` of a table were written as segments.
+/// A log entry that records that the rows `[first, end)` of a table's delta (its committed rows not yet in segments) were written as
+/// segments.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Seal {
     pub table: TableId,
-    /// The table version at the seal. The segments' column ids and types are from this version or an older one.
+    /// The table's version when its delta rows were written as segments. The segments' column ids and types are from this version or an
+    /// older one.
     pub version: u64,
-    /// First delta row id that was sealed.
+    /// The id of the first delta row that was written to segments.
     pub first: RowId,
-    /// The row id after the last sealed row.
+    /// The row id after the last delta row that was written to segments.
     pub end: RowId,
-    /// The new segments, which hold all sealed rows except those in `dropped`.
+    /// The new segments, which hold all rows flushed from the delta except the deleted rows in `dropped`.
     pub segments: Vec<SegmentMeta>,
-    /// Already deleted rows that the seal left out of the segments.
+    /// Already deleted rows that were left out when the delta was written as segments.
     pub dropped: RowSet,
 }
 
@@ -209,7 +215,8 @@ pub enum Outcome {
     Committed(Lsn),
     /// An earlier commit already deleted a row that the transaction deletes. SQLSTATE 40001.
     RowConflict { table: TableId, row: RowId },
-    /// A key that the transaction claims was written since its snapshot. SQLSTATE 40001; a retry finds the key and reports 23505.
+    /// A unique key that the transaction writes or references was written by another transaction since its snapshot. SQLSTATE 40001; a
+    /// retry of an insert finds the key and reports 23505.
     KeyConflict {
         table: TableId,
         /// Ordinal of the constraint; `None` when a bulk load wrote too many keys to name.
@@ -225,10 +232,10 @@ pub enum Outcome {
     SnapshotTooOld,
     /// The snapshot's LSN is ahead of this log, which indicates a bug or a client of another log.
     FutureSnapshot,
-    /// The entry is inconsistent with itself or with the state, and had no effect.
+    /// The log entry is inconsistent with itself or with the database's state, and had no effect.
     Refused(String),
-    /// A seal or compaction came too late: the table was dropped or truncated, or the input was already sealed or compacted. The entry's
-    /// objects are orphans.
+    /// A seal (a flush of delta rows to segments) or a compaction came too late: the table was dropped or truncated, or the input was
+    /// already sealed or compacted. The entry's objects are orphans.
     Stale,
     /// A role has lost a privilege that the transaction needs. Contains the error message. SQLSTATE 42501.
     Denied(String),

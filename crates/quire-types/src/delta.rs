@@ -4,7 +4,8 @@ use imbl::Vector;
 
 use crate::{Lsn, RowId};
 
-/// One batch of the delta: the rows of one commit, immutable, fetched by (table, first row id).
+/// The metadata of one batch of a table's delta (its committed rows not yet in segments). A batch holds the rows of one commit, is
+/// immutable, and is fetched by (table, first row id).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DeltaMeta {
     /// The row id of the batch's first row. The other rows have consecutive ids.
@@ -18,8 +19,8 @@ pub struct DeltaMeta {
     pub lsn: Lsn,
 }
 
-/// The batches of one table by ascending row id. A clone shares everything, and a change afterwards costs O(log n): every commit makes a
-/// new version of this list while readers hold older ones.
+/// A table's batches of committed rows that are not yet in segments, by ascending row id. A clone shares everything, and a change
+/// afterwards costs O(log n): every commit makes a new version of this list while readers hold older ones.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Delta {
     batches: Vector<DeltaMeta>,
@@ -37,7 +38,7 @@ impl Delta {
         self.batches.is_empty()
     }
 
-    /// Returns the total number of rows in the delta.
+    /// Returns the number of rows in the table's delta batches, which are committed but not yet in segments.
     pub fn rows(&self) -> u64 {
         self.rows
     }
@@ -47,22 +48,22 @@ impl Delta {
         self.bytes
     }
 
-    /// The oldest batch.
+    /// Returns the oldest batch of committed rows that is not yet in a segment.
     pub fn first(&self) -> Option<&DeltaMeta> {
         self.batches.front()
     }
 
-    /// The batch at a position, the oldest first.
+    /// Returns the delta batch at a position in commit order.
     pub fn get(&self, position: usize) -> Option<&DeltaMeta> {
         self.batches.get(position)
     }
 
-    /// The batches, oldest first.
+    /// Iterates over the table's delta batches, oldest first.
     pub fn iter(&self) -> impl Iterator<Item = &DeltaMeta> + '_ {
         self.batches.iter()
     }
 
-    /// The batches that begin at or after `first` and before `end`, oldest first.
+    /// Iterates over the delta batches whose first row id is in `first..end`, oldest first.
     pub fn within(&self, first: RowId, end: RowId) -> impl Iterator<Item = &DeltaMeta> + '_ {
         let from = self.position(first);
         self.batches.focus().narrow(from..self.position(end).max(from)).into_iter()
@@ -75,7 +76,7 @@ impl Delta {
         self.batches.push_back(batch);
     }
 
-    /// Removes the batches that begin at or after `first` and before `end`.
+    /// Removes the delta batches whose first row id is in `first..end`.
     pub(crate) fn remove(&mut self, first: RowId, end: RowId) {
         let from = self.position(first);
         let count = self.position(end).saturating_sub(from);
@@ -85,7 +86,7 @@ impl Delta {
         self.bytes -= gone.iter().map(|b| b.bytes).sum::<u64>();
     }
 
-    /// How many batches begin before `row`.
+    /// Returns the number of delta batches whose first row id is below `row`.
     fn position(&self, row: RowId) -> usize {
         self.batches.binary_search_by_key(&row, |b| b.first).unwrap_or_else(|at| at)
     }

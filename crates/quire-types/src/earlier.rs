@@ -6,7 +6,7 @@ use crate::{Catalog, TableDef, ViewDef};
 
 impl Catalog {
     /// Returns this historical catalog with the privileges and policies of the current catalog `now`, for time travel queries. Objects
-    /// dropped since have no grants and belong to the first role.
+    /// dropped since have no grants and belong to the bootstrap superuser.
     pub fn with_rights_of(&self, now: &Catalog) -> Catalog {
         let mut earlier = self.clone();
         earlier.access = now.access.clone();

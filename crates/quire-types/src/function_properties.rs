@@ -12,11 +12,11 @@ use Property::*;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Property {
     /// Each call may return another value or has an effect, so a plan must call the function exactly once for each row. DataFusion's
-    /// volatility cannot tell this: every kernel that holds a session is volatile there.
+    /// volatility cannot tell this: every function implementation that holds a session is volatile there.
     Varies,
     /// No two calls return the same value.
     Unique,
-    /// A NULL argument makes the result NULL, although the kernel does not declare that to DataFusion.
+    /// A NULL argument makes the function's result NULL, although its implementation does not declare that to DataFusion.
     Strict,
     /// The function casts its arguments to `text`, so it depends on the same settings as those casts.
     CastsToText,
@@ -40,7 +40,7 @@ pub enum Property {
     ChangesSetting,
     /// The function returns a run-time parameter.
     ReadsSetting,
-    /// The function lets time pass.
+    /// The function sleeps, like `pg_sleep`.
     Sleeps,
     /// The function returns the time of the call itself.
     ReadsClock,
@@ -57,19 +57,21 @@ pub enum Property {
     /// The function takes an advisory lock, or tries to.
     TakesAdvisoryLock,
 
-    /// The kernel may block its thread for a long time, so it must not run in a session's task.
+    /// The function may block its thread for a long time, so it must not run in a session's task.
     BlocksThread,
     /// Unless the function is immutable, it reads the catalog or the state of the server.
     AsksServer,
-    /// The function is volatile or asks the server, but needs no snapshot and leaves no work for the end of a statement.
+    /// The function is volatile or reads the server's state, but needs no snapshot and leaves no work for the end of a statement.
     SelfContained,
-    /// The kernel never waits, and its time is proportional to the size of its arguments. This counts where no scalar form applies.
+    /// The function's vectorized implementation never waits, and its time is proportional to the size of its arguments. This counts only
+    /// where no single-value implementation applies.
     Cheap,
-    /// The result of the function's scalar form can be much longer than the arguments.
+    /// The result of the function's single-value implementation can be much longer than the arguments.
     Grows,
 }
 
-/// Each row has the names of functions or kernels, separated by blanks, and all their properties. A name is in at most one row.
+/// The properties of built-in functions. Each row has the names of SQL functions or of their internal implementations, separated by blanks,
+/// and all their properties. A name is in at most one row.
 #[rustfmt::skip]
 const TABLE: &[(&str, &[Property])] = &[
     // Sequences
@@ -135,7 +137,8 @@ const TABLE: &[(&str, &[Property])] = &[
     ("quire_floor_bound quire_ceiling_bound quire_exact_bound", &[Strict]),
 ];
 
-/// PostgreSQL gives the functions that ask the server these prefixes, so they have [`AsksServer`] without a row in the table.
+/// The name prefixes that PostgreSQL gives to functions that read the catalog or the server's state. Such functions have [`AsksServer`]
+/// without being listed.
 const SERVER_PREFIXES: [&str; 3] = ["has_", "pg_", "txid_"];
 
 /// The set of the properties that one function has.
@@ -143,7 +146,7 @@ const SERVER_PREFIXES: [&str; 3] = ["has_", "pg_", "txid_"];
 pub struct Properties(u32);
 
 impl Properties {
-    /// The properties of the built-in function or the kernel with this name. The set is empty for most names.
+    /// Looks up the properties of a built-in SQL function or internal function by name. The set is empty for most names.
     pub fn of(name: &str) -> Properties {
         static BY_NAME: LazyLock<BTreeMap<&str, Properties>> = LazyLock::new(|| listed_functions().collect());
         let listed = BY_NAME.get(name).copied().unwrap_or_default();
@@ -165,7 +168,7 @@ impl Properties {
     }
 }
 
-/// Each name in the table, with the properties of its row.
+/// Iterates over all functions that have listed properties, each with its properties.
 pub fn listed_functions() -> impl Iterator<Item = (&'static str, Properties)> {
     TABLE.iter().flat_map(|(names, properties)| {
         let set = properties.iter().copied().fold(Properties::default(), Properties::with);

@@ -6,42 +6,42 @@
 
 use crate::{SqlType, TypeId};
 
-/// What a key is used for.
+/// The purpose for which values are compared: equality or ordering.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyKind {
-    /// Tests for equality, as in joins, groups and DISTINCT.
+    /// Values are tested for equality, as in joins, groups and DISTINCT.
     Equality,
-    /// Sorts, and comparisons such as `<`.
+    /// Values are ordered, for sorts and for comparisons such as `<`.
     Order,
     /// The last key of a sort, which may put equal values in any order.
     LastOrder,
 }
 
-/// What the key of a value is.
+/// How a value is turned into its comparison key, whose bytes compare as the SQL type requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyRule {
-    /// The value itself. A text that is held with the trailing blanks of a `bpchar` loses them first.
+    /// A value is its own comparison key. A text that is held with the trailing blanks of a `bpchar` loses them first.
     Value,
-    /// The number in canonical form: floats have one zero and one NaN, and numerics have no trailing zeros.
+    /// Numbers are compared in canonical form: floats have one zero and one NaN, and numerics have no trailing zeros.
     Number,
-    /// The length of the interval.
+    /// Intervals are compared by their total length.
     Interval,
-    /// The position of the label in this enum.
+    /// Values of this enum type are compared by the positions of their labels.
     Label(TypeId),
-    /// Bytes that a function of the type derives from the value, such as the lower case of a `citext`.
+    /// Values are compared by bytes that a function of the type derives from them, such as the lower case of a `citext`.
     Derived,
-    /// The bounds of the range or multirange, with numerics in canonical form.
+    /// Ranges and multiranges are compared by their bounds, with numerics in canonical form.
     Bounds,
-    /// The keys of the array's elements, which have this type, and then the array's dimensions.
+    /// Arrays are compared by their elements, which have this type, and then by their dimensions.
     Elements(SqlType),
-    /// The keys of the fields of this composite type, in order.
+    /// Values of this composite type are compared field by field, in order.
     Fields(TypeId),
     /// PostgreSQL defines no order for the type.
     Incomparable,
 }
 
 impl SqlType {
-    /// The key by which values of the type are compared for one purpose.
+    /// Returns how values of the type are normalized before they are compared for equality or order.
     #[inline]
     pub fn key_rule(self, kind: KeyKind) -> KeyRule {
         use SqlType::*;
@@ -63,12 +63,13 @@ impl SqlType {
         }
     }
 
-    /// Whether values are compared by [derived](KeyRule::Derived) keys.
+    /// Whether values are compared by [bytes derived from them](KeyRule::Derived), such as the lower case of a `citext`.
     pub fn has_keys(self) -> bool {
         matches!(self.key_rule(KeyKind::Order), KeyRule::Derived)
     }
 
-    /// Whether values are stored as text but not compared as that text: they have derived keys, or no order at all.
+    /// Whether values are stored as text but not compared as that text: they are compared by bytes derived from the text, or have no order
+    /// at all.
     pub fn has_own_order(self) -> bool {
         matches!(self.key_rule(KeyKind::Order), KeyRule::Derived | KeyRule::Incomparable)
     }

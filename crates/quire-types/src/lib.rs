@@ -143,7 +143,7 @@ pub use publication::Publication;
 mod page_source;
 pub use page_source::{PageError, PageRead, PageSource};
 
-/// The maximum page bytes in one reply: 13 ms of a 10 Gbit/s link, so a small scan never waits long behind a big one.
+/// The maximum page bytes in one reply of a storage node: 13 ms of a 10 Gbit/s link, so a small scan never waits long behind a big one.
 pub const READ_BYTES_MAX: usize = 16 << 20;
 /// The maximum size of a page. The encoder closes a row group early to stay below this limit.
 pub const PAGE_BYTES_MAX: usize = 8 << 20;

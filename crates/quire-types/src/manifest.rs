@@ -9,8 +9,8 @@ use crate::{ColumnId, Datum, PageId, RowId, SegmentId, TableId, Term, page_sourc
 pub enum RowIds {
     /// Row `i` of the segment has the row id `base + i`. Used by bulk loads; the base is filled in when the commit is applied.
     Base(RowId),
-    /// Row ids are stored in the hidden column [`crate::ROW_ID_COLUMN`]. Used for sealed or compacted rows, which are reordered by the
-    /// clustering key.
+    /// Row ids are stored in the hidden column [`crate::ROW_ID_COLUMN`]. Used for rows flushed from the delta or compacted, which are
+    /// reordered by the clustering key.
     Column,
 }
 
@@ -27,7 +27,7 @@ pub struct SegmentMeta {
     pub rows: u64,
     /// Length of the object in bytes.
     pub bytes: u64,
-    /// Where row ids come from.
+    /// How the ids of the segment's rows are determined: consecutive from a base, or stored in a hidden column.
     pub row_ids: RowIds,
     /// The smallest row id in the segment, once the log knows it. Meaningless if `rows == 0`.
     pub row_id_min: RowId,
@@ -62,9 +62,9 @@ pub struct RowGroupMeta {
 pub struct PageMeta {
     /// The page's byte offset within the segment object.
     pub offset: u64,
-    /// Encoded length in bytes.
+    /// The page's encoded length in bytes.
     pub length: u32,
-    /// XXH3-64 of the encoded bytes.
+    /// The XXH3-64 checksum of the page's encoded bytes.
     pub checksum: u64,
     /// The number of NULLs in the page.
     pub nulls: u32,

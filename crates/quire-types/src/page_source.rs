@@ -12,15 +12,15 @@ use crate::{PageId, TableId};
 pub struct PageRead {
     /// The page's id, which is also its key in every cache.
     pub page: PageId,
-    /// The table, which is part of the object's name.
+    /// The table for which the page's segment was written, which is part of the segment's key in the object store.
     pub table: TableId,
-    /// The Raft term in the object's name.
+    /// The Raft term in the segment's key in the object store.
     pub term: crate::Term,
     /// The page's byte offset within the segment object.
     pub offset: u64,
-    /// Encoded length in bytes, at most [`crate::PAGE_BYTES_MAX`] unless one value alone is larger.
+    /// The page's encoded length in bytes, at most [`crate::PAGE_BYTES_MAX`] unless one value alone is larger.
     pub length: u32,
-    /// XXH3-64 of the encoded bytes.
+    /// The XXH3-64 checksum of the page's encoded bytes.
     pub checksum: u64,
 }
 
@@ -40,7 +40,7 @@ pub enum PageError {
     /// The segment's object is missing from the object store.
     #[error("segment object {object} is missing from the object store")]
     Missing {
-        /// The object's key.
+        /// The missing segment's key in the object store.
         object: String,
     },
     /// No storage node could be reached in time. The caller may retry.

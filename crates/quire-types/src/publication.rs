@@ -18,6 +18,6 @@ pub struct Publication {
     pub is_late: bool,
     /// The size of the converted data files that are published in place of segments.
     pub copied_bytes: u64,
-    /// A message for each item that is missing from the publication or lags behind.
+    /// A message for each item that is missing from the table's Iceberg snapshot or lags behind.
     pub omissions: Vec<String>,
 }

@@ -79,8 +79,8 @@ pub struct DefaultsFor {
     pub owner: RoleId,
     /// The schema that the default privileges are limited to; `None` for all schemas.
     pub schema: Option<SchemaId>,
-    /// The database of default privileges that name no schema. Entries from below level 6 have `None`, and apply in every database that has
-    /// no entry of its own.
+    /// The database of default privileges that name no schema. Entries written below feature level 6 have `None`, and apply in every
+    /// database that has no entry of its own.
     pub database: Option<DatabaseId>,
     /// The kind of object that gets the default privileges.
     pub kind: ObjectKind,
@@ -92,7 +92,7 @@ pub struct Access {
     pub roles: BTreeMap<RoleId, Arc<RoleDef>>,
     /// Role memberships, keyed by (group, member).
     pub members: BTreeMap<(RoleId, RoleId), Membership>,
-    /// The owner of each object. An object without an entry belongs to the first role.
+    /// The owner of each object. An object without an entry belongs to the bootstrap superuser.
     pub owners: GroupedMap<RightsTarget, RoleId>,
     /// The access control lists changed by GRANT or REVOKE. An object without an entry has the default grants of its kind.
     pub grants: GroupedMap<RightsTarget, Arc<[Grant]>>,
@@ -185,7 +185,7 @@ impl RoleDef {
 }
 
 impl Access {
-    /// Returns the access control state of a new cluster: the first role and the predefined roles.
+    /// Returns the access control state of a new cluster: the bootstrap superuser and the predefined roles.
     pub fn initial() -> Access {
         let mut access = Access::default();
         let (id, name) = FIRST_ROLE;

@@ -12,11 +12,11 @@ pub const CONDITIONS_MAX: usize = 64;
 pub struct RowFilter {
     pub table: TableId,
     pub segment: SegmentId,
-    /// The row group's ordinal.
+    /// The ordinal of the row group within its segment.
     pub row_group: u32,
-    /// The columns to send. A selection names them by their positions in this list.
+    /// The columns that the storage node returns. The request's conditions and order refer to them by their positions in this list.
     pub columns: Vec<(ColumnId, SqlType)>,
-    /// The rows to return.
+    /// Which rows of the row group the storage node returns: by position or by conditions.
     pub selection: Selection,
     /// The maximum number of rows to return. Beyond this limit, sending whole pages is cheaper.
     pub rows_max: u32,

@@ -13,11 +13,12 @@ use crate::RowId;
 use crate::row_bitmaps::{CHUNK_BITS, by_chunks, put};
 
 const CHUNK_MASK: u64 = (1 << CHUNK_BITS) - 1;
-/// The number of ids above which a chunk caches a plain bit array for bulk lookups.
+/// The number of row ids above which a chunk of a row id set caches a plain bit array for bulk lookups.
 const DENSE_ABOVE: u64 = 256;
-/// The number of single-row lookups in a chunk before its bit array is built. A commit looks up one or two rows and then changes the chunk.
+/// The number of single-row lookups in a chunk of a row id set before its cached bit array is built. A commit looks up one or two rows and
+/// then changes the chunk.
 const LOOKS_MAX: u32 = 64;
-/// The maximum number of ids that are inserted into a chunk one by one. For more ids a merge is faster.
+/// The maximum number of row ids that are inserted into a chunk of a row id set one by one. For more ids a merge is faster.
 const INSERTED_MAX: u64 = 16;
 
 /// A set of row ids. A clone shares everything; a change afterwards copies one chunk (8 KiB at most) and a path of a shallow tree.
@@ -113,7 +114,7 @@ fn split(row: u64) -> (u64, u32) {
     (row >> CHUNK_BITS, (row & CHUNK_MASK) as u32)
 }
 
-/// Splits row ids into runs that lie in the same chunk, each with the chunk's number.
+/// Splits row ids into runs that share their high bits, and so lie in the same chunk of the set. Yields each run with the chunk's number.
 fn together(rows: &[RowId]) -> impl Iterator<Item = (u64, &[RowId])> {
     rows.chunk_by(|a, b| split(a.0).0 == split(b.0).0).map(|rows| (split(rows[0].0).0, rows))
 }
@@ -273,12 +274,12 @@ impl RowSet {
         })
     }
 
-    /// Returns the numbers of the non-empty chunks. A delete set is persisted chunk by chunk.
+    /// Returns the numbers of the set's non-empty chunks, each a range of 65,536 row ids. A delete set is persisted chunk by chunk.
     pub fn chunks(&self) -> impl Iterator<Item = u64> + '_ {
         self.chunks.keys().copied()
     }
 
-    /// Returns the ids of one chunk as a separate set, which may be empty.
+    /// Returns the ids in one chunk (a range of 65,536 row ids) as a separate set, which may be empty.
     pub fn chunk(&self, chunk: u64) -> RowSet {
         match self.chunks.get(&chunk) {
             Some(found) => RowSet { len: found.ids.len(), chunks: OrdMap::unit(chunk, found.clone()) },

@@ -8,15 +8,16 @@ use crate::{Catalog, Collation, DatabaseId, RoleId, SchemaId};
 /// A user-defined collation, text search configuration or text search dictionary. Such objects have no privileges.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TextObject {
-    /// The object's oid, unique in its database. A branch keeps the oid, so stored `regconfig` values keep their meaning.
+    /// The oid of the collation or text search object, unique in its database. A branch keeps the oid, so stored `regconfig` values keep
+    /// their meaning.
     pub oid: u32,
     pub database: DatabaseId,
     pub schema: SchemaId,
-    /// The object's name, unique among the schema's objects of the same kind.
+    /// The name of the collation or text search object, unique among the schema's objects of the same kind.
     pub name: String,
     /// The role that may alter and drop the object.
     pub owner: RoleId,
-    /// The object's COMMENT ON text.
+    /// The COMMENT ON text of the collation or text search object.
     pub comment: Option<String>,
     pub def: TextObjectDef,
 }
@@ -50,7 +51,7 @@ pub struct TextObjectChange {
 }
 
 impl TextObjectKind {
-    /// The kind's name in messages.
+    /// Returns the name of this kind of object (collation, text search configuration or dictionary) for messages.
     pub fn name(self) -> &'static str {
         match self {
             TextObjectKind::Collation => "collation",
@@ -69,7 +70,7 @@ impl TextObject {
         }
     }
 
-    /// The dictionaries that a configuration uses.
+    /// Returns the oids of the dictionaries that a text search configuration uses.
     pub fn dictionaries(&self) -> impl Iterator<Item = u32> {
         let mappings = if let TextObjectDef::Configuration(mappings) = &self.def { Some(mappings) } else { None };
         mappings.into_iter().flat_map(Mappings::values).flatten().copied()
@@ -77,7 +78,7 @@ impl TextObject {
 }
 
 impl TextObjectChange {
-    /// The object's key in the catalog.
+    /// Returns the database and oid of the changed collation or text search object, which are its key in the catalog.
     pub fn key(&self) -> Option<(DatabaseId, u32)> {
         self.now.as_ref().or(self.was.as_ref()).map(|object| (object.database, object.oid))
     }

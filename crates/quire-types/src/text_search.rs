@@ -110,7 +110,7 @@ pub enum Template {
 }
 
 impl Template {
-    /// All templates, with their names.
+    /// All text search dictionary templates, with their names.
     pub const ALL: [(Template, &str); 3] =
         [(Template::Simple, "simple"), (Template::Snowball, "snowball"), (Template::Unaccent, "unaccent")];
 }
@@ -119,7 +119,7 @@ impl Template {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DictionaryDef {
     pub template: Template,
-    /// The template's options, with their values.
+    /// The options that the text search dictionary passes to its template, as names and values.
     pub options: Vec<(String, String)>,
 }
 
@@ -127,12 +127,12 @@ fn stemmers() -> impl Iterator<Item = (u32, &'static str)> {
     (FIRST_STEMMER..).step_by(2).zip(LANGUAGES.split(' '))
 }
 
-/// The oids and names of the configurations in `pg_catalog`.
+/// Returns the oids and names of the text search configurations in `pg_catalog`.
 pub fn builtin_configurations() -> impl Iterator<Item = (u32, &'static str)> {
     std::iter::once((SIMPLE_CONFIGURATION, "simple")).chain(stemmers().map(|(oid, language)| (oid + 1, language)))
 }
 
-/// The oids and names of the dictionaries in `pg_catalog`.
+/// Returns the oids and names of the text search dictionaries in `pg_catalog`.
 pub fn builtin_dictionaries() -> impl Iterator<Item = (u32, String)> {
     std::iter::once((SIMPLE_DICTIONARY, "simple".to_string())).chain(stemmers().map(|(oid, language)| (oid, format!("{language}_stem"))))
 }

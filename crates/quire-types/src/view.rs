@@ -11,21 +11,21 @@ use crate::{
 };
 
 /// One effect of a log entry, which the state machine persists and sends to compute nodes. Applying the same changes in order to the same
-/// [`View`] gives the same view everywhere.
+/// snapshot ([`View`]) gives the same snapshot everywhere.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Change {
     /// The catalog changed. A created table starts empty; dropping a table drops its rows.
     Catalog(CatalogChange),
     /// All rows of the table were removed. Row ids are not reset.
     Truncated(TableId),
-    /// A batch of committed rows was added to a table's delta.
+    /// A batch of committed rows was added to a table's delta, where rows stay until they are written as segments.
     DeltaAdded { table: TableId, delta: DeltaMeta },
     /// Delta batches with `first <= row id < end` are now in segments (whole batches only).
     DeltaSealed {
         table: TableId,
-        /// The first sealed row id.
+        /// The id of the first delta row that is now in a segment.
         first: RowId,
-        /// The row id after the last sealed row.
+        /// The row id after the last delta row that is now in a segment.
         end: RowId,
     },
     /// A segment was added to its table's manifest.
@@ -48,7 +48,7 @@ pub enum Change {
     SegmentRemoved { table: TableId, segment: SegmentId },
     /// Rows were deleted.
     RowsDeleted { table: TableId, rows: RowSet },
-    /// A seal or compaction physically removed deleted rows, which are now in no segment or delta batch.
+    /// Deleted rows were left out when the delta was written as segments or segments were compacted, and are now stored nowhere.
     RowsPurged { table: TableId, rows: RowSet },
     /// Sets the next row id that a table will assign. Every visible row has a lower id.
     RowLimit {
@@ -99,25 +99,25 @@ impl Manifest for Segments {
     }
 }
 
-/// Everything a reader may see at one LSN. Immutable and cheap to clone; an old view stays readable.
+/// A snapshot of the catalog and of all tables' stored rows at one LSN. Immutable and cheap to clone; an old snapshot stays readable.
 #[derive(Clone, Debug, PartialEq)]
 pub struct View<M = Segments> {
-    /// The view's LSN. The view contains exactly the commits up to and including this LSN.
+    /// The snapshot's LSN. The snapshot contains exactly the commits up to and including this LSN.
     pub lsn: Lsn,
     pub catalog: Arc<Catalog>,
     /// The stored rows of each table in the catalog.
     pub tables: OrdMap<TableId, Arc<TableView<M>>>,
 }
 
-/// One table's rows: segments and delta, less the deleted ones. Cheap to clone, and cheap to change after that: each commit makes a
-/// new one while readers keep the old.
+/// One table's rows in a snapshot: its segments and the committed batches not yet in segments, less the deleted rows. Cheap to clone, and
+/// cheap to change after that: each commit makes a new version while readers keep the old one.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TableView<M = Segments> {
     /// The next row id that the table will assign.
     pub next_row_id: RowId,
-    /// The table's manifest.
+    /// The list of the table's segments (its manifest).
     pub segments: Arc<M>,
-    /// Delta batches by ascending row id.
+    /// The batches of committed rows that are not yet in segments, by ascending row id.
     pub delta: Delta,
     /// Deleted rows that are still in segments or delta.
     pub deleted: RowSet,
@@ -136,19 +136,19 @@ impl<M: Manifest> TableView<M> {
         stored.saturating_sub(self.deleted.len())
     }
 
-    /// Rows in the delta.
+    /// Returns the number of the table's committed rows that are not yet in segments.
     pub fn delta_rows(&self) -> u64 {
         self.delta.rows()
     }
 
-    /// Bytes of encoded rows in the delta.
+    /// Returns the encoded size of the table's committed rows that are not yet in segments.
     pub fn delta_bytes(&self) -> u64 {
         self.delta.bytes()
     }
 }
 
 impl<M: Manifest> View<M> {
-    /// Applies the changes of one or more log entries, and advances the view to `lsn`.
+    /// Applies the changes of one or more log entries, and advances this snapshot of the catalog and tables to `lsn`.
     pub fn apply(&mut self, lsn: Lsn, changes: &[Change]) {
         for change in changes {
             self.apply_one(change);
@@ -197,7 +197,7 @@ impl<M: Manifest> View<M> {
 }
 
 impl View {
-    /// The changes that make this view out of [`View::default`].
+    /// Returns the changes that rebuild this snapshot of the catalog and tables from an empty one ([`View::default`]).
     pub fn dump(&self) -> Vec<Change> {
         let mut changes = self.outline();
         let mut first_tables = HashMap::new();
@@ -221,7 +221,7 @@ impl View {
 }
 
 impl<M: Manifest> View<M> {
-    /// Returns the changes that rebuild this view from an empty one, except those that add segments.
+    /// Returns the changes that rebuild this snapshot of the catalog and tables from an empty one, except those that add segments.
     pub fn outline(&self) -> Vec<Change> {
         let initial = Catalog::initial();
         let mut changes = Vec::new();

@@ -142,7 +142,7 @@ impl Columns {
     }
 }
 
-/// The decimal mark and date order that the unambiguous columns agree on. Ambiguous columns adopt them.
+/// The decimal mark and date order that the loaded columns with unambiguous values agree on. Ambiguous columns adopt them.
 struct SharedFormats {
     mark: Option<(usize, Spellings)>,
     order: Option<(usize, Spellings)>,
@@ -179,7 +179,7 @@ impl Column {
         })
     }
 
-    /// Returns notes for the user about decisions on this column that may be surprising.
+    /// Returns notes for the user about how `quire load` has named, typed or converted this column, where that may be surprising.
     fn notes(&self, target: &Target, args: &LoadArgs) -> Vec<String> {
         let (Target { sql_type, conversion, .. }, profile, mut notes) = (target, &self.profile, vec![]);
         if self.declared.is_none() && conversion.family == Family::Text {

@@ -22,8 +22,8 @@ use crate::connect::explained;
 /// file is read.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// Loads all files of the plan in one transaction and returns the number of rows. After an error the transaction ends when the connection
-/// closes.
+/// Loads all input files into the target table in one transaction and returns the number of rows. After an error the transaction ends when
+/// the connection closes.
 pub(super) fn load(client: &Client, plan: &Plan, progress: &Progress) -> Result<u64> {
     let loader = Loader { client, plan, progress };
     loader.begin("loading")?;

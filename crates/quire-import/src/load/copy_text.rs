@@ -46,7 +46,7 @@ impl Family {
         }
     }
 
-    /// Returns the class of values whose format (decimal mark or date order) must be decided for this type family, or `Class::Text` if
+    /// Returns the kind of value (number or date) whose decimal mark or date order must be decided for these SQL types, or `Class::Text` if
     /// there is none.
     pub(super) fn class(self) -> Class {
         match self {

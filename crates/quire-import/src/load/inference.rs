@@ -44,11 +44,12 @@ impl Origin<'_> {
 /// The evidence for `N` competing interpretations of a column's values: decimal marks or date orders. The strings are example values for
 /// messages.
 pub(super) struct Interpretations<const N: usize> {
-    /// For each interpretation, the first value that it cannot parse but another interpretation can.
+    /// For each candidate decimal mark or date order, the first value that it cannot parse but another candidate can.
     refuted_by: [Option<String>; N],
-    /// The first value that two interpretations parse to different results.
+    /// The first value that two candidate decimal marks or date orders parse to different results.
     ambiguous: Option<String>,
-    /// The date separators seen in ambiguous values. `proven` has those seen in values that distinguish the first two interpretations.
+    /// The date separators seen in values whose date order is ambiguous. `proven` has those seen in values that distinguish the first two
+    /// date orders.
     doubted: Spellings,
     proven: Spellings,
 }
@@ -63,7 +64,8 @@ impl<const N: usize> Default for Interpretations<N> {
 }
 
 impl<const N: usize> Interpretations<N> {
-    /// Records the results of parsing one value under each interpretation. Returns whether any interpretation could parse the value.
+    /// Records the results of parsing one value with each candidate decimal mark or date order. Returns whether any candidate could parse
+    /// the value.
     fn observe<T: PartialEq>(&mut self, values: &[Option<T>; N], spelling: Spellings, example: &impl Fn() -> String) -> bool {
         let Some(first) = values.iter().flatten().next() else { return false };
         if values[..2].iter().any(Option::is_none) {
@@ -86,15 +88,16 @@ impl<const N: usize> Interpretations<N> {
         (0..N).filter(|reading| self.refuted_by[*reading].is_none()).collect()
     }
 
-    /// Returns the interpretation that all unambiguous columns agree on, if any, with the date separators for which it is proven.
+    /// Returns the index of the decimal mark or date order that all unambiguous columns agree on, if any, with the date separators for
+    /// which it is proven.
     pub(super) fn common<'a>(columns: impl Iterator<Item = &'a Self>) -> Option<(usize, Spellings)> {
         let mut proven = columns.filter_map(|column| if let [only] = column.possible()[..] { Some((only, column.proven)) } else { None });
         let first = proven.next()?;
         proven.try_fold(first, |(reading, all), (other, spellings)| (reading == other).then_some((reading, all | spellings)))
     }
 
-    /// Chooses the index of a column's interpretation: the one given by `option`, the only one that fits the values, or the other columns'
-    /// `common` one. Fails if the column stays ambiguous.
+    /// Chooses the index of a column's decimal mark or date order: the one given by `option`, the only one that fits the values, or the
+    /// other columns' `common` one. Fails if the column stays ambiguous.
     pub(super) fn choose(&self, given: Option<usize>, common: Option<(usize, Spellings)>, option: &str, names: [&str; N]) -> Result<usize> {
         if let Some(given) = given {
             let Some(example) = &self.refuted_by[given] else { return Ok(given) };
@@ -175,7 +178,7 @@ impl Digits {
 /// Statistics about a column's values, from which its type is inferred. The strings are first examples, for messages.
 #[derive(Default)]
 pub(super) struct Profile {
-    /// The number of values of each class, with the first example.
+    /// The number of the column's values of each kind (text, number, date and so on), with the first example.
     classes: BTreeMap<Class, (u64, String)>,
     pub(super) marks: Interpretations<2>,
     pub(super) orders: Interpretations<3>,
@@ -338,7 +341,7 @@ impl Profile {
         Ok(())
     }
 
-    /// Returns the class that can hold all of the column's values.
+    /// Returns the kind of value (text, number, date and so on) that can represent all of the column's values.
     pub(super) fn class(&self) -> Class {
         match self.classes.keys().next() {
             _ if self.classes.contains_key(&Class::Nested) => Class::Nested,

@@ -21,7 +21,7 @@ impl DecimalMark {
 #[derive(Clone, Copy, PartialEq)]
 pub(super) struct Number<'a> {
     is_negative: bool,
-    /// The digits before the mark with their group separators, or the word of a value that is not finite.
+    /// The digits before the decimal mark with their group separators, or the word of a value that is not finite.
     whole: &'a str,
     pub(super) fraction: &'a str,
     pub(super) exponent: Option<i16>,

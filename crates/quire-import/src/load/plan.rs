@@ -20,7 +20,7 @@ pub(super) struct Plan<'a> {
     /// The CREATE TABLE statement, or `None` if the table exists.
     pub(super) create: Option<String>,
     pub(super) inputs: Vec<Input<'a>>,
-    /// Notes for the user about decisions that the load has made.
+    /// Notes for the user about the decisions that `quire load` has made for the files and columns.
     pub(super) notes: Vec<String>,
     targets: Vec<Target>,
 }
@@ -36,7 +36,8 @@ pub(super) struct Input<'a> {
 }
 
 impl Input<'_> {
-    /// Returns the table index of each column that is sent: the file's columns, then its folder columns.
+    /// Returns the position in the target table of each column that is sent: the file's columns, then those from `key=value` folders in its
+    /// path.
     pub(super) fn all_indexes(&self) -> Vec<usize> {
         self.indexes.iter().copied().chain(self.folders.iter().map(|(index, _)| *index)).collect()
     }
@@ -97,7 +98,7 @@ impl<'a> Plan<'a> {
         format!("COPY {} ({}) FROM STDIN (FORMAT {format})", self.table, column_list(&self.targets, &input.all_indexes()))
     }
 
-    /// Returns the bytes of a Parquet file as they are sent to COPY, with its folder columns appended.
+    /// Returns the bytes of a Parquet file as they are sent to COPY, with the columns from `key=value` folders in its path appended.
     pub(super) fn parquet(&self, input: &Input) -> Result<Extent> {
         let (stored, mut constants) = (input.source.stored()?, vec![]);
         for (index, folder) in &input.folders {

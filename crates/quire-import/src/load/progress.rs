@@ -32,7 +32,7 @@ impl Progress {
         self.0.wrap_read(reader)
     }
 
-    /// Removes the bar until the next phase begins.
+    /// Removes the progress bar until the next phase of the load begins.
     pub(super) fn clear(&self) {
         self.0.finish_and_clear();
     }

@@ -9,7 +9,8 @@ use super::delimited::{Dialect, Record};
 use super::lines::Lines;
 use super::value::is_typed;
 
-/// The maximum number of records in a sample. One sample for each candidate separator is held in memory.
+/// The maximum number of records that are sampled from the start of a delimited file. One sample for each candidate separator is held in
+/// memory.
 const SAMPLE_RECORDS_MAX: usize = 200;
 const SAMPLE_BYTES_MAX: usize = 4 << 20;
 
@@ -62,7 +63,7 @@ pub(super) struct Sample {
     pub(super) width: usize,
     /// Whether all records with the most frequent number of fields end with an empty field.
     pub(super) ends_empty: bool,
-    /// The parse error that ended the sample early. It is reported only if this sample's separator is chosen.
+    /// The parse error that ended the sampling of a delimited file early. It is reported only if this sample's separator is chosen.
     error: Option<anyhow::Error>,
 }
 

@@ -42,7 +42,8 @@ pub(super) fn survey<'a>(
     Ok(input)
 }
 
-/// Reads a text file and feeds its values to the columns' profiles. Returns the file's column names, and the table index of each.
+/// Reads a text file and adds its values to the statistics from which column types are inferred. Returns the file's column names, and the
+/// position of each in the target table.
 fn survey_text(
     source: &Source,
     text: &TextFile,

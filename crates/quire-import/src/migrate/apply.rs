@@ -54,7 +54,7 @@ impl Writer {
             && (sent.iter().all(ColumnInfo::is_key) || self.columns.iter().zip(sent).all(|(ours, sent)| ours.is_key == sent.is_key()))
     }
 
-    /// Adds a change to the table's batch. Returns an upper bound on the bytes by which the batch has grown.
+    /// Buffers a replicated row change for the target table. Returns an upper bound on the bytes by which the buffer has grown.
     pub(super) async fn add(&mut self, target: &Session, change: &Change) -> Result<usize> {
         let (old, new) = match change {
             Change::Insert(new) => (None, Some(new)),

@@ -37,8 +37,8 @@ const POLL_MAX: Duration = Duration::from_secs(120);
 /// The interval between progress messages while changes are applied, long enough to suit a log file.
 const REPORT_EVERY: Duration = Duration::from_secs(10);
 
-/// Applies the source's changes to the target: exactly the transactions before `until`, or without `until`, all until another run takes
-/// over. Returns the labels of the changed tables.
+/// Applies the source's changes to the target: exactly the transactions before `until`, or without `until`, all until another `quire
+/// migrate` process takes over. Returns the names of the changed tables.
 pub(super) async fn follow(source: &Source, state: &mut State, until: Option<Position>) -> Result<BTreeSet<String>> {
     let position = state.position.expect("the slot exists");
     let (receiver, sender) = Replication::open(&source.server).await?.start(&state.slot, &publications(&state.slot), position).await?;

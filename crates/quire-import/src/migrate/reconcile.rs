@@ -32,7 +32,7 @@ pub(super) async fn choose(state: &mut State, tables: &Tables, args: &MigrateArg
     Ok(())
 }
 
-/// Returns the label of the first non-excluded table that the source has created, altered or dropped since the state was stored.
+/// Returns the name of the first non-excluded table that the source has created, altered or dropped since the migration's state was stored.
 pub(super) fn changed<'a>(state: &'a State, tables: &'a Tables) -> Option<&'a String> {
     tables.keys().chain(state.tables.keys()).find(|label| match state.tables.get(*label) {
         Some((_, Progress::Excluded)) => false,

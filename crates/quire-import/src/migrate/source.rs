@@ -100,8 +100,8 @@ impl Source {
         Ok(Snapshot { session, position })
     }
 
-    /// Creates a replication slot, first dropping one of the same name that a killed run may have left. Returns the slot's connection, its
-    /// WAL position and its snapshot's name.
+    /// Creates a replication slot, first dropping one of the same name that a killed `quire migrate` process may have left. Returns the
+    /// slot's connection, its WAL position and its snapshot's name.
     async fn replace_slot(&self, slot: &str, kind: &str) -> Result<(Replication, Position, String)> {
         self.drop_slot(slot).await?;
         let mut connection = Replication::open(&self.server).await?;

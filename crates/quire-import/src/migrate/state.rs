@@ -20,11 +20,11 @@ const SCHEMA: &str = "
     CREATE TABLE quire_migrate.statements (statement text NOT NULL)";
 const DATABASE_OID: &str = "SELECT oid FROM pg_database WHERE datname = current_database()";
 
-/// The key of the advisory lock that the active run holds.
+/// The key of the advisory lock that the active `quire migrate` process holds.
 const RUN_LOCK: i64 = i64::from_be_bytes(*b"quiremig");
-/// The key of the advisory lock that a run holds to ask the run that follows changes to exit.
+/// The key of the advisory lock that a new `quire migrate` process holds to ask the process that is replicating changes to exit.
 const TAKE_OVER_LOCK: i64 = RUN_LOCK + 1;
-/// How long to wait for an advisory lock, since the session of a killed run may need a moment to end.
+/// How long to wait for an advisory lock, since the session of a killed `quire migrate` process may need a moment to end.
 const LOCK_WAIT_MAX: Duration = Duration::from_secs(5);
 const LOCK_POLL: Duration = Duration::from_millis(100);
 
@@ -32,7 +32,7 @@ const LOCK_POLL: Duration = Duration::from_millis(100);
 pub(super) enum Phase {
     Copying,
     Following,
-    /// The tables have been verified equal. Only the cleanup is left, as after `Aborted`.
+    /// The migration has verified that the source and target tables are equal. Only the cleanup is left, as after `Aborted`.
     Finished,
     Aborted,
 }
@@ -74,7 +74,7 @@ pub(super) struct State {
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Claim {
     Follow,
-    /// Takes over from a run that is following changes, which then exits.
+    /// Takes the migration over from a `quire migrate` process that is replicating changes, which then exits.
     TakeOver,
 }
 
@@ -103,8 +103,8 @@ pub(super) async fn exists(target: &Session) -> Result<bool> {
     target.has_relation("quire_migrate.state").await
 }
 
-/// Creates the tables of the migration's state, in the caller's transaction. The slot's name is stored before the slot is created, so that
-/// no run leaves an unknown slot behind.
+/// Creates the tables of the migration's state, in the caller's transaction. The replication slot's name is stored before the slot is
+/// created, so that an interrupted migration leaves no unknown slot behind.
 pub(super) async fn create(target: &Session, source_identity: &str, statements: &[&str]) -> Result<()> {
     target.run(SCHEMA).await?;
     let slot = format!("quire_migrate_{:016x}", random::u64());
@@ -125,7 +125,7 @@ pub(super) async fn store(target: &Session, table: &Table, progress: Progress) -
 }
 
 impl State {
-    /// Reads the migration's state and claims it for this run, so that no earlier run can commit afterwards.
+    /// Reads the migration's state and makes this process its owner, so that no earlier `quire migrate` process can commit afterwards.
     pub(super) async fn take(target: Session, source_identity: &str) -> Result<State> {
         let run = random::u64().cast_signed();
         let row = target.row("UPDATE quire_migrate.state SET run = $1 RETURNING slot, source, target, phase, lsn", &[&run]).await?;
@@ -158,7 +158,8 @@ impl State {
         self.target.run("BEGIN; SET CONSTRAINTS ALL DEFERRED").await
     }
 
-    /// Stores the migration's phase and WAL position, and commits the open transaction. Fails if another run has taken over.
+    /// Stores the migration's phase and WAL position, and commits the open transaction. Fails if another `quire migrate` process has taken
+    /// over.
     pub(super) async fn commit(&self) -> Result<()> {
         let update = "UPDATE quire_migrate.state SET phase = $1, lsn = $2 WHERE slot = $3 AND run = $4";
         let position = self.position.map(|position| position.to_string());
@@ -201,7 +202,7 @@ impl State {
         self.target.values("SELECT statement FROM quire_migrate.statements", &[]).await
     }
 
-    /// Whether another run is waiting to take over the migration. Must be called outside a transaction.
+    /// Whether another `quire migrate` process is waiting to take over the migration. Must be called outside a transaction.
     pub(super) async fn is_asked_to_hand_over(&self) -> Result<bool> {
         self.target.value("SELECT NOT pg_try_advisory_xact_lock($1::bigint)", &[&TAKE_OVER_LOCK]).await
     }

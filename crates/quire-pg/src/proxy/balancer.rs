@@ -48,11 +48,12 @@ pub(crate) struct NodeAssignment {
     is_counted: bool,
 }
 
-/// The balancer's decision on whether an idle session stays, moves or is parked.
+/// The load balancer's decision on whether an idle session stays on its compute node, moves to another, or is held in the proxy without a
+/// node.
 pub(crate) enum MoveDecision {
     Stay,
     MoveTo(Box<NodeAssignment>),
-    /// Park the session in the proxy: its node is draining, and the group has no other.
+    /// The proxy holds the session without a compute node: its node is draining, and the group has no other.
     Park,
 }
 

@@ -28,11 +28,11 @@ use crate::startup::shutting_down;
 /// The backpressure limit of a relay: one side is not read while this many bytes wait to be sent to the other.
 const BUFFERED_MAX: usize = 64 << 10;
 const _: () = assert!(HEAD_BYTES <= BUFFERED_MAX, "the beginning of a message fits the buffer");
-/// How much a parked session's state may grow before the session needs a compute node. A parked session costs the proxy many times the size
-/// of its state.
+/// How much the state of a parked session (one that the proxy holds without a compute node) may grow before the session needs a node. A
+/// parked session costs the proxy many times the size of its state.
 const PARKED_GROWTH_BYTES_MAX: usize = 256 << 10;
-/// The state size above which a parked session needs a compute node. It leaves room for what one request can add, so the state can still
-/// move.
+/// The state size above which a parked session (one that the proxy holds without a compute node) needs a node. It leaves room for what one
+/// request can add, so the state can still move.
 const PARKED_STATE_BYTES_MAX: usize = STATE_BYTES_MAX - 32 * HEAD_BYTES;
 
 /// The transaction status byte of ReadyForQuery outside a transaction block.
@@ -50,15 +50,15 @@ struct Relay<'a> {
     status: Option<u8>,
     /// Whether the client's messages are discarded up to its next Sync, after an error raised by the proxy itself.
     is_skipping: bool,
-    /// Whether to check, when the session is next idle, if it should move or end.
+    /// Whether the proxy must check, when the session is next idle, if it should move to another compute node or end.
     should_look: bool,
-    /// Whether the outstanding requests have already been resent to a second node.
+    /// Whether the client's unanswered requests have already been resent to a second compute node after the first was lost.
     has_repeated: bool,
     /// Triggered by `pg_terminate_backend`. The node ends the session, unless the session is just leaving that node.
     terminate: Shutdown,
 }
 
-/// The relay's state for the time that a session spends on one node.
+/// The proxy's relay state for the time that a session spends on one compute node.
 struct NodeSession {
     upstream: Upstream,
     requests: Requests,
@@ -78,7 +78,8 @@ struct NodeSession {
     takes_rest: bool,
     /// Whether the node is ending the session deliberately.
     is_ended: bool,
-    /// The bytes of a parked session's input that may be forwarded to the proxy's own engine.
+    /// For a session that the proxy holds without a compute node, the bytes of client input that may be forwarded to the proxy's own SQL
+    /// engine.
     allowance: usize,
 }
 
@@ -151,12 +152,12 @@ impl NodeSession {
         }
     }
 
-    /// Returns the reason why the session cannot leave its node, if it is pinned.
+    /// Returns the reason why the proxy cannot move the session off its compute node, if there is one.
     fn pin(&self) -> Option<&str> {
         self.pin.as_deref().or(self.has_lost_state.then_some(LARGE_STATE))
     }
 
-    /// Whether a parked session's state is still small enough to grow.
+    /// Whether a session that the proxy holds without a compute node has a small enough state to stay there.
     fn has_room(&self, state: &State) -> bool {
         self.pin().is_none() && state.bytes() <= PARKED_STATE_BYTES_MAX.min(self.first_state_bytes + PARKED_GROWTH_BYTES_MAX)
     }
@@ -209,7 +210,7 @@ impl Relay<'_> {
         }
     }
 
-    /// Opens the session on a node of its group, or parks it in the proxy if there is none.
+    /// Opens the session on a compute node of its group, or in the proxy's own engine if the group has no node.
     async fn open_anywhere(&mut self) -> Result<NodeSession, End> {
         let upstream = match self.proxy.open(self.shared, &self.hello, &self.state).await? {
             Some(upstream) => upstream,
@@ -236,7 +237,8 @@ impl Relay<'_> {
         NodeSession::new(upstream, &self.state)
     }
 
-    /// Waits for a compute node and moves a parked session to it. If no node becomes available, the pending request fails.
+    /// Waits for a compute node and moves a session that the proxy holds to that node. If no node becomes available, the pending request
+    /// fails.
     async fn wake(&mut self, parked: NodeSession) -> Result<NodeSession, End> {
         let woken = tokio::select! {
             woken = self.proxy.wake(self.shared, &self.hello, &self.state) => woken?,

@@ -27,11 +27,12 @@ pub(super) struct Requests {
 /// How to handle the requests that a lost node had not answered.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Loss {
-    /// For each lost request, its error and whether the client is in a transaction block afterwards.
+    /// For each request that a lost compute node had not answered, its error and whether the client is in a transaction block afterwards.
     pub(super) errors: Vec<(SqlError, bool)>,
     /// Whether the last request has not reached its Sync yet.
     pub(super) is_unfinished: bool,
-    /// Whether the requests can be resent, because they read and write nothing and at most begin a transaction.
+    /// Whether the requests that a lost compute node had not answered can be resent, because they read and write nothing and at most begin
+    /// a transaction.
     pub(super) is_harmless: bool,
 }
 
@@ -115,7 +116,7 @@ pub(super) fn is_one_request(mut input: &[u8]) -> bool {
     false
 }
 
-/// The classification of a parked session's next request.
+/// Whether the next request of a session that the proxy holds without a compute node is complete, and whether it needs a node.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum NextRequest {
     /// The request has not fully arrived yet.

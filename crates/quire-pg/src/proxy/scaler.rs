@@ -10,9 +10,10 @@ use quire_client::Peer;
 use quire_kit::clock::{self, Instant};
 use quire_kit::task;
 
-/// The interval after which a group that still has no node is woken again. Another proxy may have stopped it at the same moment.
+/// The interval after which the proxy asks again to start a compute group that still has no node. Another proxy may have stopped the group
+/// at the same moment.
 const WAKE_AGAIN: Duration = Duration::from_secs(10);
-/// The interval before a failed wake of a compute group is retried.
+/// The interval before a failed attempt to start a stopped compute group is retried.
 const WAKE_AGAIN_AFTER_FAILURE: Duration = Duration::from_secs(1);
 /// The interval after which nodes that should have stopped, and still run, are stopped again.
 const SLEEP_AGAIN: Duration = Duration::from_secs(60);
@@ -20,9 +21,9 @@ const SLEEP_AGAIN: Duration = Duration::from_secs(60);
 /// A scaling action on a compute group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scale {
-    /// Start a node for the group, unless it has one.
+    /// Starts a node for the compute group, unless it has one.
     Wake,
-    /// Stop all nodes of the group.
+    /// Stops all nodes of the compute group.
     Sleep,
 }
 
@@ -31,9 +32,9 @@ pub enum Scale {
 pub struct ScalingConfig {
     /// The compute groups that may be stopped and started.
     pub groups: Vec<String>,
-    /// The idle time after which a group is stopped, or `None` for never.
+    /// The idle time after which a compute group is stopped, or `None` for never.
     pub sleep_after: Option<Duration>,
-    /// The callback that wakes or stops the named group, or returns the reason for its failure.
+    /// The callback that starts or stops the named compute group, or returns the reason for its failure.
     pub scale: Arc<dyn Fn(String, Scale) -> BoxFuture<'static, Result<(), String>> + Send + Sync>,
 }
 
@@ -46,9 +47,9 @@ pub(super) struct Scaler {
 struct Group {
     woken: Option<Instant>,
     failure: Option<String>,
-    /// When the group was last stopped, and the ids of its nodes at that time.
+    /// When the compute group was last stopped, and the ids of its nodes at that time.
     stopped: Option<(Instant, Vec<u64>)>,
-    /// A lock held while the group is being stopped. A concurrent wake might otherwise find the old node and do nothing.
+    /// A lock held while the compute group is being stopped. A concurrent start might otherwise find the old node and do nothing.
     stopping: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -57,7 +58,7 @@ impl Scaler {
         Scaler { groups: Mutex::new(scaling.groups.iter().map(|name| (name.clone(), Group::default())).collect()), scaling }
     }
 
-    /// Stops each group whose nodes are all idle and have no pinned sessions.
+    /// Stops each compute group whose nodes are all idle and have no sessions that cannot leave them.
     pub(super) fn look(&self, peers: &[Peer]) {
         for (name, group) in self.groups.lock().iter_mut() {
             let nodes: Vec<&Peer> = peers.iter().filter(|peer| peer.group == *name && !peer.is_draining).collect();
@@ -88,7 +89,8 @@ impl Scaler {
         }
     }
 
-    /// Starts waking a group for a waiting statement, unless it was woken recently. Returns the reason if the last wake failed.
+    /// Begins to start a stopped compute group for a waiting statement, unless that was tried recently. Returns the reason if the last
+    /// attempt failed.
     pub(super) fn wake(self: &Arc<Self>, name: &str) -> Result<(), String> {
         let mut groups = self.groups.lock();
         let Some(group) = groups.get_mut(name) else { return Ok(()) };

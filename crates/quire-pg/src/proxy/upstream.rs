@@ -20,7 +20,7 @@ use crate::session_state::State;
 
 /// The timeout for connecting to a compute node. A live node on the same network answers in microseconds.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// How often a statement that waits for a node retries the nodes that refused it and checks the wake.
+/// How often a statement that waits for a compute node retries the nodes that refused it, and checks whether starting the group has failed.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The size limit of a node's first message. An error may quote the startup packet, which has up to 10,000 bytes.
 const FIRST_MESSAGE_BYTES_MAX: usize = 64 << 10;
@@ -143,8 +143,8 @@ impl Proxy {
         full.map_or(Ok(None), Err)
     }
 
-    /// Opens a session like [`Proxy::open`], but wakes the group and waits for a node. The inner error explains why no node became
-    /// available.
+    /// Opens a session like [`Proxy::open`], but starts the stopped compute group and waits for a node. The inner error explains why no
+    /// node became available.
     pub(crate) async fn wake(&self, shared: &ServerState, hello: &Hello, state: &State) -> Result<Result<Upstream, SqlError>, OpenError> {
         let (began, mut changes, group) = (clock::now(), self.balancer.changes(), &hello.group);
         loop {

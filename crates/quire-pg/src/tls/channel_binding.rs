@@ -4,8 +4,8 @@ use sha2::{Digest, Sha224, Sha256, Sha384, Sha512, Sha512_224, Sha512_256};
 
 use super::der::{FIELD_0, OBJECT_ID, SEQUENCE, take};
 
-/// The encoded prefix of the object identifiers of RSA signatures, 1.2.840.113549.1.1. The next two are 1.2.840.10045.4 and
-/// 2.16.840.1.101.3.4.2.
+/// The encoded prefix of the object identifiers of RSA signatures, 1.2.840.113549.1.1. The two constants below encode 1.2.840.10045.4
+/// (ECDSA) and 2.16.840.1.101.3.4.2 (NIST's hashes).
 const RSA_SIGNATURES: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01];
 const ECDSA_SIGNATURES: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 0x04];
 const NIST_HASHES: &[u8] = &[0x60, 0x86, 0x48, 0x01, 0x65, 0x03, 0x04, 0x02];

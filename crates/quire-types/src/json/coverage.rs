@@ -1,6 +1,7 @@
 //! Which JSON operators a shredded column can answer without its source documents.
 
-/// Which JSON operators a shredded column can answer without its source documents. Each level includes the levels before it.
+/// Which JSON operators can be answered from a shredded column (one key's values, extracted from JSON documents) without reading the
+/// documents. Each variant includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OperatorCoverage {
     /// The shredded column answers no operator, because some document has a value of another type.
