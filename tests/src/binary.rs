@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 
-/// `QUIRE_BIN`, else the binary that the same build left beside this test: `target/release/quire` for
-/// `target/release/deps/e2e-0123456789abcdef`.
+/// Returns the path of the binary under test: `QUIRE_BIN`, or else the binary from the same build as this test, such as
+/// `target/release/quire` for `target/release/deps/e2e-0123456789abcdef`.
 pub(crate) fn quire() -> Result<PathBuf> {
     let path = match std::env::var_os("QUIRE_BIN") {
         Some(path) => PathBuf::from(path),

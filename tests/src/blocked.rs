@@ -9,9 +9,9 @@ use tokio_postgres::Client;
 
 use crate::lines;
 
-/// A statement begins to wait, or ends after its wait, within this time, unless it hangs.
+/// The timeout for a statement to begin waiting for a lock, or to end after its wait.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// The pause between two looks at the locks.
+/// The interval at which `pg_blocking_pids` is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A statement that is waiting for a lock.
@@ -42,12 +42,12 @@ pub async fn blocked<'a>(waiter: &'a Client, sql: &str, holder: &Client) -> Resu
 }
 
 impl Blocked<'_> {
-    /// Awaits the statement's success, and gives its rows as [`lines`] does.
+    /// Waits for the blocked statement to succeed, and returns its rows as [`lines`] does.
     pub async fn rows(self) -> Result<Vec<String>> {
         tokio::time::timeout(PATIENCE, self.answer).await.with_context(|| format!("{}: still waits", self.sql))?
     }
 
-    /// Awaits the statement's failure, and gives its SQLSTATE.
+    /// Waits for the blocked statement to fail, and returns its SQLSTATE.
     pub async fn code(self) -> Result<String> {
         let sql = self.sql.clone();
         match self.rows().await {

@@ -12,16 +12,16 @@ use crate::dev::{connect, file_url, temporary_dir};
 use crate::ports::{self, Ports};
 use crate::{Link, Process};
 
-/// A storage service and its compute nodes.
+/// A test cluster whose storage nodes, compute nodes and proxies run as separate processes.
 pub struct Cluster {
     storage: Vec<StorageProcess>,
-    /// Storage nodes that never ran.
+    /// Storage nodes that are configured but not started yet.
     spare: VecDeque<StorageProcess>,
     compute: Vec<Process>,
     compute_listen: SocketAddr,
     proxies: Vec<Process>,
     proxy_listen: SocketAddr,
-    /// The highest number that a storage node had.
+    /// The highest node id that any storage node of the cluster has had.
     last_number: u64,
     // Dropped last: the processes have open files in one and open ports in the others.
     dir: TempDir,
@@ -32,18 +32,18 @@ struct StorageProcess {
     process: Process,
     number: u64,
     listen: SocketAddr,
-    /// The other storage nodes' way to it.
+    /// The TCP proxy through which the other storage nodes reach this node, if the test uses such proxies.
     link: Option<Link>,
 }
 
 impl StorageProcess {
-    /// As `--peers` and `quire admin members` have it.
+    /// Formats the storage node as `N=host:port`, for `--peers` and `quire admin members`.
     fn member(&self) -> String {
         format!("{}={}", self.number, self.link.as_ref().map_or(self.listen, Link::address))
     }
 }
 
-/// How a cluster is to be started. The defaults are small, for tests.
+/// The configuration of a test cluster. The defaults are small.
 pub struct ClusterBuilder {
     storage_nodes: u16,
     spare_nodes: u16,
@@ -61,61 +61,61 @@ pub struct ClusterBuilder {
 }
 
 impl ClusterBuilder {
-    /// Storage nodes reach each other only through a [`Link`], which carries so much.
+    /// Routes the traffic between storage nodes through TCP proxies ([`Link`]) with this bandwidth.
     pub fn linked(mut self, bytes_per_second: u64) -> Self {
         self.link_bytes_per_second = Some(bytes_per_second);
         self
     }
 
-    /// 1 or 3.
+    /// Sets the number of storage nodes: 1 or 3.
     pub fn storage_nodes(mut self, count: u16) -> Self {
         self.storage_nodes = count;
         self
     }
 
-    /// Storage nodes for [`Cluster::start_spare`].
+    /// Sets the number of additional storage nodes that [`Cluster::start_spare`] can start later.
     pub fn spare_nodes(mut self, count: u16) -> Self {
         self.spare_nodes = count;
         self
     }
 
-    /// Compute nodes.
+    /// Sets the number of compute nodes.
     pub fn compute_nodes(mut self, count: u16) -> Self {
         self.compute_nodes = count;
         self
     }
 
-    /// Proxies in front of the compute nodes.
+    /// Sets the number of proxies in front of the compute nodes.
     pub fn proxies(mut self, count: u16) -> Self {
         self.proxies = count;
         self
     }
 
-    /// The object store's URL; a directory beside the others when not given.
+    /// Sets the object store's URL. The default is a folder in the cluster's temporary directory.
     pub fn object_store(mut self, url: &str) -> Self {
         self.object_store = Some(url.to_string());
         self
     }
 
-    /// A flag of every storage node; `{node}` in its value is the node's number.
+    /// Adds a command-line flag for every storage node. `{node}` in the value is replaced by the node's number.
     pub fn storage_flag(mut self, name: &str, value: &str) -> Self {
         self.storage_flags.extend([name.to_string(), value.to_string()]);
         self
     }
 
-    /// A flag of every proxy.
+    /// Adds a command-line flag for every proxy.
     pub fn proxy_flag(mut self, name: &str, value: &str) -> Self {
         self.proxy_flags.extend([name.to_string(), value.to_string()]);
         self
     }
 
-    /// A flag of every compute node; `{node}` in its value is the node's number.
+    /// Adds a command-line flag for every compute node. `{node}` in the value is replaced by the node's number.
     pub fn compute_flag(mut self, name: &str, value: &str) -> Self {
         self.compute_flags.extend([name.to_string(), value.to_string()]);
         self
     }
 
-    /// A variable of every process's environment.
+    /// Sets an environment variable for every process of the cluster.
     pub fn env(mut self, name: &str, value: &str) -> Self {
         self.environment.push((name.to_string(), value.to_string()));
         self
@@ -127,13 +127,13 @@ impl ClusterBuilder {
         self
     }
 
-    /// Begins with another program, until [`Process::set_program`]; `None` is the one that is tested.
+    /// Sets the binary that all processes run until [`Process::set_program`] is called. `None` is the binary under test.
     pub fn program(mut self, program: Option<PathBuf>) -> Self {
         self.program = program;
         self
     }
 
-    /// Log lines that contain this text are expected in this test.
+    /// Allows warnings and errors that contain this text in the cluster's logs, which would otherwise fail the test.
     pub fn allow_log(mut self, text: &str) -> Self {
         self.allowed.push(text.to_string());
         self
@@ -238,7 +238,7 @@ fn arguments<const N: usize>(command: &str, ours: [(&str, String); N], given: &[
 }
 
 impl Cluster {
-    /// Three storage nodes and two compute nodes, unless told otherwise.
+    /// Returns a cluster configuration with the defaults: three storage nodes and two compute nodes.
     pub fn builder() -> ClusterBuilder {
         ClusterBuilder {
             storage_nodes: 3,
@@ -257,12 +257,12 @@ impl Cluster {
         }
     }
 
-    /// The way of the other storage nodes to one, from 0; see [`ClusterBuilder::linked`].
+    /// Returns the TCP proxy through which the other storage nodes reach the node at this index; see [`ClusterBuilder::linked`].
     pub fn link(&self, node: usize) -> Result<&Link> {
         self.storage[node].link.as_ref().context("the storage nodes have no links")
     }
 
-    /// Nothing passes between a storage node, from 0, and the others, until [`Cluster::mend`]. Clients reach all of them.
+    /// Partitions the storage node at this index from the other storage nodes, until [`Cluster::mend`]. Clients still reach all nodes.
     pub fn isolate(&self, node: usize) -> Result<()> {
         let process = self.storage[node].process.id()?;
         for other in (0..self.storage.len()).filter(|other| *other != node) {
@@ -272,13 +272,13 @@ impl Cluster {
         Ok(())
     }
 
-    /// All storage nodes reach each other again.
+    /// Heals all network partitions between storage nodes.
     pub fn mend(&self) {
         self.storage.iter().filter_map(|node| node.link.as_ref()).for_each(Link::mend);
     }
 
-    /// Takes a storage node, from 0, out of the cluster that was removed from the group. In its place [`Cluster::start_spare`] starts another one,
-    /// under a new number. Those that are there are told of each other when they start again.
+    /// Forgets the storage node at this index after it was removed from the Raft group, and prepares a replacement with a new node id for
+    /// [`Cluster::start_spare`]. The remaining nodes get the new list of members at their next start.
     pub fn retire(&mut self, node: usize) -> Result<()> {
         let mut new = self.storage.remove(node);
         self.last_number += 1;
@@ -293,8 +293,8 @@ impl Cluster {
         self.compute.iter_mut().try_for_each(|node| node.set_flag("--storage", &addresses))
     }
 
-    /// Starts a storage node on an empty directory, which nobody has added to the group yet. `N=host:port`; N is one more than its place among
-    /// the others.
+    /// Starts a spare storage node on an empty directory, without adding it to the Raft group. Returns `N=host:port`, where N is its node
+    /// id.
     pub async fn start_spare(&mut self) -> Result<String> {
         let mut node = self.spare.pop_front().context("there is no spare node left")?;
         node.process.start()?;
@@ -304,27 +304,27 @@ impl Cluster {
         Ok(member)
     }
 
-    /// A storage node, from 0, as `quire admin members` takes it.
+    /// Formats the storage node at this index as `N=host:port`, for `quire admin members`.
     pub fn member(&self, node: usize) -> String {
         self.storage[node].member()
     }
 
-    /// A storage node, from 0.
+    /// Returns the process of the storage node at this zero-based index.
     pub fn storage(&mut self, node: usize) -> &mut Process {
         &mut self.storage[node].process
     }
 
-    /// A compute node, from 0.
+    /// Returns the process of the compute node at this zero-based index.
     pub fn compute(&mut self, node: usize) -> &mut Process {
         &mut self.compute[node]
     }
 
-    /// A proxy, from 0.
+    /// Returns the process of the proxy at this zero-based index.
     pub fn proxy(&mut self, proxy: usize) -> &mut Process {
         &mut self.proxies[proxy]
     }
 
-    /// A proxy's `host:port`, from 0.
+    /// Returns the `host:port` of the proxy at this zero-based index.
     pub fn proxy_address(&self, proxy: u16) -> String {
         ports::nth(self.proxy_listen, proxy).to_string()
     }
@@ -339,33 +339,33 @@ impl Cluster {
         self.storage.iter().map(|node| node.listen.to_string()).collect()
     }
 
-    /// A client of a compute node, from 0.
+    /// Connects to the compute node at this zero-based index.
     pub async fn connect(&self, node: usize) -> Result<Client> {
         connect(self.addresses().get(node).context("there is no such compute node")?).await
     }
 
-    /// A compute node's cache directory, from 0.
+    /// Returns the cache directory of the compute node at this zero-based index.
     pub fn cache_dir(&self, node: usize) -> PathBuf {
         self.dir.path().join(format!("compute-{}", node + 1))
     }
 
-    /// A storage node's data directory, from 0.
+    /// Returns the data directory of the storage node at this zero-based index.
     pub fn data_dir(&self, node: usize) -> PathBuf {
         self.dir.path().join(format!("storage-{}", self.storage[node].number))
     }
 
-    /// The directory that is the object store, unless the test named another.
+    /// Returns the directory that serves as the object store, unless the test has configured another store.
     pub fn object_dir(&self) -> PathBuf {
         self.dir.path().join("objects")
     }
 
-    /// Log lines of any process that contain this text are expected in this test.
+    /// Allows warnings and errors that contain this text in the log of any process, which would otherwise fail the test.
     pub fn allow_log(&mut self, text: &str) {
         self.spare.iter_mut().for_each(|node| node.process.allow_log(text));
         self.processes().for_each(|p| p.allow_log(text));
     }
 
-    /// `kill -9` of every process that runs.
+    /// Kills every running process of the cluster with SIGKILL.
     pub fn kill9_all(&mut self) -> Result<()> {
         self.processes().filter_map(|p| p.is_running().then(|| p.kill9())).collect()
     }
@@ -383,7 +383,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// SIGTERM to every process that runs, storage last; each must end with 0 and have nothing untoward in its log.
+    /// Stops every running process with SIGTERM, storage nodes last. Fails unless each exits with 0 and has no unexpected warning or error
+    /// in its log.
     pub async fn stop(&mut self) -> Result<()> {
         for process in self.proxies.iter_mut().chain(&mut self.compute).chain(self.storage.iter_mut().map(|node| &mut node.process)) {
             if process.is_running() {

@@ -12,10 +12,10 @@ use tokio_postgres::{Client, NoTls};
 use crate::ports::{self, Ports};
 use crate::{Process, workers};
 
-/// One `quire dev` in a temporary directory.
+/// A `quire dev` server for one test, with its data in a temporary directory.
 pub struct Quire {
     process: Process,
-    /// See [`workers`].
+    /// The additional compute processes that `QUIRE_TEST_WORKERS` asks for, with their ports; see [`workers`].
     workers: Option<(Vec<Process>, Ports)>,
     compute: Vec<String>,
     storage: Vec<String>,
@@ -24,7 +24,7 @@ pub struct Quire {
     _ports: Ports,
 }
 
-/// How a `quire dev` is to be started. The defaults are small, for tests.
+/// The configuration of a `quire dev` server for a test. The defaults are small.
 pub struct QuireBuilder {
     archive: Option<PathBuf>,
     storage_nodes: u16,
@@ -36,59 +36,59 @@ pub struct QuireBuilder {
 }
 
 impl QuireBuilder {
-    /// What is to be in the data directory: a `tar.gz`.
+    /// Sets a `tar.gz` archive that is unpacked into the data directory before the server starts.
     pub fn data(mut self, archive: &Path) -> Self {
         self.archive = Some(archive.to_path_buf());
         self
     }
 
-    /// 1 or 3.
+    /// Sets the number of storage nodes: 1 or 3.
     pub fn storage_nodes(mut self, count: u16) -> Self {
         self.storage_nodes = count;
         self
     }
 
-    /// Ports for more storage nodes, which a later start may have.
+    /// Reserves ports for additional storage nodes, so that the server can be restarted with more nodes.
     pub fn spare_storage_nodes(mut self, count: u16) -> Self {
         self.spare_storage_nodes = count;
         self
     }
 
-    /// Compute nodes, each on a port of its own.
+    /// Sets the number of compute nodes. Each listens on its own port.
     pub fn compute_nodes(mut self, count: u16) -> Self {
         self.compute_nodes = count;
         self
     }
 
-    /// Time after which rows become a segment.
+    /// Sets `--seal-age`: the time after which committed rows are written as a segment.
     pub fn seal_age(self, age: Duration) -> Self {
         self.flag("--seal-age", format!("{}ms", age.as_millis()))
     }
 
-    /// Rows of a table after which they become a segment.
+    /// Sets `--seal-rows`: the number of a table's committed rows at which they are written as a segment.
     pub fn seal_rows(self, rows: u64) -> Self {
         self.flag("--seal-rows", rows.to_string())
     }
 
-    /// Any other flag.
+    /// Adds a command-line flag for `quire dev`, replacing the test default of the same name.
     pub fn flag(mut self, name: &str, value: impl Into<String>) -> Self {
         self.flags.extend([name.to_string(), value.into()]);
         self
     }
 
-    /// A variable of the process's environment.
+    /// Sets an environment variable for the server process.
     pub fn env(mut self, name: &str, value: &str) -> Self {
         self.environment.push((name.to_string(), value.to_string()));
         self
     }
 
-    /// Log lines that contain this text are expected in this test.
+    /// Allows warnings and errors that contain this text in the server's log, which would otherwise fail the test.
     pub fn allow_log(mut self, text: &str) -> Self {
         self.allowed.push(text.to_string());
         self
     }
 
-    /// Starts it and waits until it is ready.
+    /// Starts `quire dev` and waits until it is ready.
     pub async fn start(mut self) -> Result<Quire> {
         for (name, value) in workers::FLAGS.into_iter().filter(|_| workers::count() > 0) {
             if let Some(at) = self.flags.iter().position(|flag| flag == name) {
@@ -134,12 +134,12 @@ impl QuireBuilder {
 }
 
 impl Quire {
-    /// One storage node, one compute node.
+    /// Starts `quire dev` with one storage node and one compute node.
     pub async fn dev() -> Result<Quire> {
         Quire::builder().start().await
     }
 
-    /// For anything else.
+    /// Returns a configuration of `quire dev` with the test defaults, for tests that need other settings.
     pub fn builder() -> QuireBuilder {
         QuireBuilder {
             archive: None,
@@ -167,53 +167,53 @@ impl Quire {
         &self.storage
     }
 
-    /// The HTTP port.
+    /// Returns the address of the server's HTTP port.
     pub fn http(&self) -> SocketAddr {
         self.process.http()
     }
 
-    /// What `--data-dir` names.
+    /// Returns the server's data directory (`--data-dir`).
     pub fn data_dir(&self) -> PathBuf {
         self.dir.path().join("data")
     }
 
-    /// A client of the first compute node.
+    /// Connects to the first compute node.
     pub async fn connect(&self) -> Result<Client> {
         connect(self.address()).await
     }
 
-    /// A client of another compute node, from 0.
+    /// Connects to the compute node at this zero-based index.
     pub async fn connect_to(&self, node: usize) -> Result<Client> {
         connect(self.compute.get(node).context("there is no such compute node")?).await
     }
 
-    /// A client of another database.
+    /// Connects to the named database on the compute node at this zero-based index.
     pub async fn connect_in(&self, node: usize, database: &str) -> Result<Client> {
         connect_with(self.compute.get(node).context("there is no such compute node")?, &format!("dbname={database}")).await
     }
 
-    /// The process, for its log and its metrics.
+    /// Returns the server's process, which gives access to its log and metrics.
     pub fn process(&mut self) -> &mut Process {
         &mut self.process
     }
 
-    /// Log lines that contain this text are expected in this test.
+    /// Allows warnings and errors that contain this text in the server's log, which would otherwise fail the test.
     pub fn allow_log(&mut self, text: &str) {
         self.process.allow_log(text);
     }
 
-    /// `kill -9`.
+    /// Kills the server with SIGKILL.
     pub fn kill9(&mut self) -> Result<()> {
         self.process.kill9()
     }
 
-    /// SIGTERM; it must end with 0 and have nothing untoward in its log.
+    /// Stops the server with SIGTERM. Fails unless it exits with 0 and has no unexpected warning or error in its log.
     pub async fn stop(&mut self) -> Result<()> {
         self.process.stop().await?;
         self.process.check_log()
     }
 
-    /// Starts again on the same directories and ports.
+    /// Starts the stopped server again on the same directories and ports.
     pub async fn restart(&mut self) -> Result<()> {
         self.process.restart().await
     }
@@ -233,12 +233,12 @@ fn unpack(archive: &Path, into: &Path) -> Result<()> {
     Ok(())
 }
 
-/// A client of the superuser in the first database.
+/// Connects as the superuser to the database `quire`.
 pub async fn connect(address: &str) -> Result<Client> {
     connect_with(address, "").await
 }
 
-/// A client with further settings, such as `user=guest`. Its connection has a task of its own.
+/// Connects with additional connection parameters, such as `user=guest`. A background task drives the connection.
 pub async fn connect_with(address: &str, settings: &str) -> Result<Client> {
     let (host, port) = address.rsplit_once(':').context("an address is host:port")?;
     let config = format!("host={host} port={port} user=quire dbname=quire {settings}");
@@ -257,7 +257,7 @@ pub(crate) fn file_url(dir: &Path) -> String {
     format!("file://{}", dir.display())
 }
 
-/// Where a test's processes keep everything. `QUIRE_TEST_KEEP=1` leaves it behind, logs included.
+/// Creates the temporary directory for the data and logs of a test's processes. With `QUIRE_TEST_KEEP=1` it is not deleted.
 pub(crate) fn temporary_dir() -> Result<TempDir> {
     let keep = std::env::var_os("QUIRE_TEST_KEEP").is_some();
     let dir = tempfile::Builder::new().prefix("quire-test-").disable_cleanup(keep).tempdir()?;

@@ -8,54 +8,54 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
 
-/// What one transaction did to a list.
+/// One operation of a transaction in the list-append workload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Op {
-    /// It appended a number that nobody else appends.
+    /// The transaction appended to a list (first field) a number (second field) that no other transaction appends.
     Append(u64, u64),
-    /// It read the list.
+    /// The transaction read a list (first field) and saw these numbers.
     Read(u64, Vec<u64>),
 }
 
-/// What its client was told.
+/// The outcome of a transaction, as reported to its client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Told {
-    /// It committed.
+    /// The transaction's commit was acknowledged.
     Committed,
-    /// It did not.
+    /// The transaction certainly did not commit.
     Failed,
-    /// Nothing: it may have committed.
+    /// The client does not know whether the transaction committed.
     Nothing,
 }
 
 /// One transaction, as its client saw it.
 #[derive(Clone, Debug)]
 pub struct Transaction {
-    /// What it did, in order. A read that was never answered is not here.
+    /// The transaction's reads and appends, in order. A read that was never answered is omitted.
     pub ops: Vec<Op>,
-    /// What its client was told.
+    /// The transaction's outcome, as reported to its client.
     pub told: Told,
-    /// When its client began, and when it had the answer; any clock that all clients share.
+    /// When the client began the transaction, by any clock that all clients share.
     pub began: u64,
-    /// See `began`.
+    /// When the client received the transaction's outcome, by the same clock as `began`.
     pub ended: u64,
 }
 
-/// What the transactions were promised.
+/// The isolation level that a history of transactions is checked against.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Promise {
-    /// Snapshot isolation: a cycle has two rw dependencies in a row.
+    /// Snapshot isolation: every dependency cycle must have two consecutive read-write dependencies.
     Snapshot,
-    /// No cycles.
+    /// Serializability: the dependency graph must have no cycle.
     Serializable,
 }
 
-/// What cannot be explained.
+/// A violation of the isolation level, found in a history of transactions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Anomaly {
-    /// What kind it is.
+    /// The name of the anomaly, such as "an aborted read (G1a)".
     pub kind: &'static str,
-    /// The evidence.
+    /// A description of the transactions and values that show the anomaly.
     pub evidence: String,
 }
 
@@ -71,17 +71,17 @@ fn anomaly<T>(kind: &'static str, evidence: String) -> Result<T, Anomaly> {
     Err(Anomaly { kind, evidence })
 }
 
-/// Who depends on whom, and how.
+/// The kind of a dependency between two transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Edge {
     Ww,
     Wr,
     Rw,
-    /// One had been answered before the other began.
+    /// Real-time order: one transaction was acknowledged before the other began.
     Time,
 }
 
-/// Looks for an anomaly that the promise excludes.
+/// Checks a history of transactions for anomalies that the isolation level forbids.
 pub fn check(history: &[Transaction], promise: Promise) -> Result<(), Anomaly> {
     let writers = writers(history)?;
     let orders = orders(history, &writers)?;
@@ -106,7 +106,7 @@ pub fn check(history: &[Transaction], promise: Promise) -> Result<(), Anomaly> {
     }
 }
 
-/// The transaction that appended each number to each list.
+/// Maps each (list, number) to the index of the transaction that appended the number.
 fn writers(history: &[Transaction]) -> Result<HashMap<(u64, u64), usize>, Anomaly> {
     let mut writers = HashMap::new();
     for (at, transaction) in history.iter().enumerate() {
@@ -121,7 +121,8 @@ fn writers(history: &[Transaction]) -> Result<HashMap<(u64, u64), usize>, Anomal
     Ok(writers)
 }
 
-/// The order in which each list was written, as far as it was read. Reads must agree, and see whole transactions that committed.
+/// Derives from the reads the order in which numbers were appended to each list. Fails if reads disagree, or see failed transactions or
+/// parts of transactions.
 fn orders(history: &[Transaction], writers: &HashMap<(u64, u64), usize>) -> Result<BTreeMap<u64, Vec<u64>>, Anomaly> {
     let mut orders: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
     let counts = |transaction: &Transaction| transaction.told != Told::Failed;
@@ -182,7 +183,8 @@ fn appended(ops: &[Op], to: u64) -> Vec<u64> {
     ops.iter().filter_map(number).collect()
 }
 
-/// A transaction sees what it has written, at the end, and the same of others each time: it has one snapshot.
+/// Checks that a transaction sees its own appends at the end of each list, and the same appends of other transactions in every read, as one
+/// snapshot requires.
 fn own_writes(at: usize, transaction: &Transaction) -> Result<(), Anomaly> {
     let mut first: HashMap<u64, Vec<u64>> = HashMap::new();
     for (nth, op) in transaction.ops.iter().enumerate() {
@@ -200,7 +202,7 @@ fn own_writes(at: usize, transaction: &Transaction) -> Result<(), Anomaly> {
     Ok(())
 }
 
-/// Who read last, and began after a write was acknowledged, saw it.
+/// Checks that the last read of each list contains every append that was acknowledged before the reading transaction began.
 fn nothing_lost(history: &[Transaction]) -> Result<(), Anomaly> {
     let mut last: HashMap<u64, (u64, &[u64])> = HashMap::new();
     for transaction in history.iter().filter(|t| t.told == Told::Committed) {
@@ -230,7 +232,8 @@ fn nothing_lost(history: &[Transaction]) -> Result<(), Anomaly> {
     Ok(())
 }
 
-/// The graph: transactions first, then a moment for each answer, which stand for time.
+/// Builds the dependency graph as adjacency lists. The first nodes are the transactions; one more node for each acknowledged commit
+/// represents real time.
 fn dependencies(
     history: &[Transaction],
     writers: &HashMap<(u64, u64), usize>,
@@ -284,7 +287,8 @@ fn dependencies(
     edges
 }
 
-/// Each answer is a moment; moments follow each other; a transaction follows the last moment before it began.
+/// Adds real-time order to the dependency graph: a chain of nodes, one for each acknowledged commit. Each transaction follows the last such
+/// node before it began.
 fn add_time(history: &[Transaction], edges: &mut Vec<Vec<(usize, Edge)>>) {
     let mut answered: Vec<usize> = (0..history.len()).filter(|&at| history[at].told == Told::Committed).collect();
     answered.sort_by_key(|&at| history[at].ended);
@@ -304,7 +308,7 @@ fn add_time(history: &[Transaction], edges: &mut Vec<Vec<(usize, Edge)>>) {
     }
 }
 
-/// Depth first, without recursion: histories are long.
+/// Fails if the dependency graph has a cycle. Searches depth first without recursion, because histories are long.
 fn no_cycle(edges: &[Vec<(usize, Edge)>], history: &[Transaction], kind: &'static str) -> Result<(), Anomaly> {
     #[derive(Clone, Copy, PartialEq)]
     enum Seen {

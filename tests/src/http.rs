@@ -7,15 +7,16 @@ use anyhow::{Context, Result};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// A server that has not answered by then will not.
+/// The timeout of an HTTP request.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Status and body.
+/// Sends an HTTP GET request, and returns the response's status and body.
 pub(crate) async fn get(address: SocketAddr, path: &str) -> Result<(u16, String)> {
     request(address, &format!("GET {path}"), "", "").await
 }
 
-/// Status and body of the answer to a method and a path. Each of the headers ends with a line break.
+/// Sends an HTTP request, and returns the response's status and body. `target` is the method and the path. Each of the `headers` ends with
+/// a line break.
 pub async fn request(address: SocketAddr, target: &str, headers: &str, body: &str) -> Result<(u16, String)> {
     let exchange = async {
         let mut stream = TcpStream::connect(address).await?;

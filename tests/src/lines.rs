@@ -3,7 +3,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use tokio_postgres::{Client, SimpleQueryMessage};
 
-/// A cluster comes to the state that a test waits for within this time, unless it hangs.
+/// The timeout for a query to return the rows that a test waits for.
 const PATIENCE: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -17,7 +17,7 @@ pub async fn lines(client: &Client, sql: &str) -> Result<Vec<String>> {
     Ok(messages.iter().filter_map(line).collect())
 }
 
-/// Runs a query again and again until it gives these [`lines`].
+/// Repeats a query until it returns the expected rows, formatted as by [`lines`].
 pub async fn until_lines(client: &Client, sql: &str, expected: &[&str]) -> Result<()> {
     let began = Instant::now();
     loop {

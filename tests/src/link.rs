@@ -9,12 +9,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-/// A millisecond at 60 MB/s: what is small passes between the parts of what is large.
+/// The most bytes that the test's TCP proxy forwards at once: a millisecond at 60 MB/s, so that small messages pass between the parts of
+/// large ones.
 const PIECE_BYTES: usize = 64 << 10;
-/// Between two looks whether the way is free again.
+/// The interval at which a blocked connection of the test's TCP proxy checks whether it may forward again.
 const LOOK: Duration = Duration::from_millis(5);
 
-/// The way to one node. It closes when dropped.
+/// A TCP proxy in front of one server, which limits bandwidth and injects network faults. It closes when dropped.
 pub struct Link {
     address: SocketAddr,
     state: Arc<State>,
@@ -23,7 +24,7 @@ pub struct Link {
 struct State {
     to: SocketAddr,
     bytes_per_second: u64,
-    /// When the line is free again, by direction.
+    /// For each direction, the time at which the bytes queued so far will have been sent at the simulated bandwidth.
     free_at: [Mutex<Instant>; 2],
     open: Mutex<Open>,
     is_closed: AtomicBool,
@@ -32,23 +33,23 @@ struct State {
 #[derive(Default)]
 struct Open {
     connections: Vec<Arc<Connection>>,
-    /// Processes whose connections are held up.
+    /// The ids of the processes whose connections the TCP proxy blocks.
     cut_off: Vec<u32>,
-    /// Everybody's connections are held up.
+    /// Whether the TCP proxy blocks all connections.
     holds_all: bool,
 }
 
 struct Connection {
-    /// Of who opened it.
+    /// The client's port, which identifies the process that opened the connection.
     port: u16,
-    /// It delivers nothing more.
+    /// Whether the connection discards all further data while it stays open.
     is_silent: AtomicBool,
-    /// It delivers nothing until it is not held up any more.
+    /// Whether the connection's data is held back until the simulated partition ends.
     is_held: AtomicBool,
 }
 
 impl Link {
-    /// Takes connections at `address` and passes them on.
+    /// Starts a TCP proxy that accepts connections at `address` and forwards them to `to` with limited bandwidth.
     pub(crate) fn open(address: SocketAddr, to: SocketAddr, bytes_per_second: u64) -> Result<Link> {
         let listener = TcpListener::bind(address)?;
         let now = Instant::now();
@@ -72,22 +73,22 @@ impl Link {
         self.address
     }
 
-    /// The connections that there are stay open, and nothing comes through them any more. New ones are as good as ever.
+    /// Makes the existing connections discard all data while they stay open. New connections work normally.
     pub fn fall_silent(&self) {
         for connection in self.state.open().connections.drain(..) {
             connection.is_silent.store(true, Ordering::Relaxed);
         }
     }
 
-    /// Nothing gets through from now on, over new connections either; or everything does again.
+    /// Blocks or unblocks all traffic through the TCP proxy, including that of new connections.
     pub fn hold(&self, is_held: bool) {
         let mut open = self.state.open();
         open.holds_all = is_held;
         open.connections.iter().for_each(|connection| connection.is_held.store(is_held, Ordering::Relaxed));
     }
 
-    /// Nothing gets through between the node and this process, in either direction, until [`Link::mend`], and everything afterwards, as when a
-    /// network is cut.
+    /// Holds back all traffic between the proxied node and this process, as in a network partition. The data is delivered after
+    /// [`Link::mend`].
     pub(crate) fn cut_off(&self, process: u32) -> Result<()> {
         let mut open = self.state.open();
         open.cut_off.push(process);
@@ -97,7 +98,7 @@ impl Link {
         Ok(())
     }
 
-    /// Everything gets through again.
+    /// Ends the simulated network partition, and delivers the data that was held back.
     pub(crate) fn mend(&self) {
         let mut open = self.state.open();
         open.cut_off.clear();
@@ -113,7 +114,7 @@ impl Drop for Link {
     }
 }
 
-/// The ports from which a process has connections.
+/// Returns the local ports of a process's TCP sockets, read from /proc.
 fn ports_of(process: u32) -> std::io::Result<HashSet<u16>> {
     let files = std::fs::read_dir(format!("/proc/{process}/fd"))?.filter_map(|file| std::fs::read_link(file.ok()?.path()).ok());
     let sockets: HashSet<String> =
@@ -173,7 +174,7 @@ impl State {
         }
     }
 
-    /// How long until so many bytes have left, behind everybody else's.
+    /// Reserves bandwidth for `length` bytes behind those already queued, and returns the time until they are sent.
     fn line_time(&self, direction: usize, length: usize) -> Duration {
         let now = Instant::now();
         let mut free_at = self.free_at[direction].lock().unwrap_or_else(PoisonError::into_inner);

@@ -4,10 +4,10 @@ use std::path::Path;
 
 use anyhow::{Result, bail};
 
-/// Lines shown when there are many.
+/// The most log lines that the message of a test failure shows.
 const SHOWN_MAX: usize = 20;
 
-/// What libraries warn of in the course of a normal start.
+/// Warnings that libraries log during a normal start, and that do not fail a test.
 const NOISE: &[&str] = &[
     // foyer: a storage node's cache has no memory tier, on purpose
     "The in-memory cache capacity(0) < shards",

@@ -16,17 +16,18 @@ use crate::ports::{self, Ports};
 use crate::program::{self, Ran};
 use crate::{Process, S3, binary, paths};
 
-/// The directories of the package and of its units.
+/// The directories that the Debian package and its systemd units use.
 const DIRECTORIES: [&str; 3] = ["/etc/quire", "/var/lib/quire", "/var/cache/quire"];
 const MACHINES: u16 = 3;
 
-/// One of three machines. Each has a storage node's files and a compute node's.
+/// One of three simulated machines with the Debian package installed under a temporary root. Each has the files of a storage node and of a
+/// compute node.
 pub struct Machine {
     number: u16,
     storage_http: SocketAddr,
     compute_http: SocketAddr,
     postgres: SocketAddr,
-    /// By the unit's name, with its instance.
+    /// The processes of the simulated systemd units, by unit name including the instance.
     units: BTreeMap<String, Process>,
     allowed: Vec<String>,
     // Dropped last: the processes have open files in one and open ports in the other.
@@ -35,7 +36,7 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// Three machines, set up as the package's README says, on which nothing runs yet.
+    /// Creates three simulated machines, configured as the Debian package's README says. No process runs on them yet.
     pub async fn three(s3: &S3) -> Result<Vec<Machine>> {
         let mut ports = Ports::claim()?;
         let (listen, storage_http) = (ports.take(MACHINES)?, ports.take(MACHINES)?);
@@ -86,22 +87,22 @@ impl Machine {
         Ok(machines)
     }
 
-    /// Where a path of the package is on this machine.
+    /// Maps an absolute path of the Debian package to its place under this machine's temporary root.
     pub fn path(&self, path: &str) -> PathBuf {
         self.root.path().join(path.trim_start_matches('/'))
     }
 
-    /// The `host:port` of its compute node.
+    /// Returns the `host:port` of the machine's compute node.
     pub fn postgres(&self) -> String {
         self.postgres.to_string()
     }
 
-    /// Log lines that contain this text are expected of the units that are started from now on.
+    /// Allows warnings and errors that contain this text in the logs of the systemd units that are started from now on.
     pub fn allow_log(&mut self, text: &str) {
         self.allowed.push(text.to_string());
     }
 
-    /// The process of a unit that was started, such as `quire-storage@1`.
+    /// Returns the process of a systemd unit that was started, such as `quire-storage@1`.
     pub fn unit(&mut self, name: &str) -> Result<&mut Process> {
         self.units.get_mut(name).with_context(|| format!("{name} was never started"))
     }
@@ -122,7 +123,7 @@ impl Machine {
         Ok(ran)
     }
 
-    /// Stops every unit, and fails on an unexpected line in a log.
+    /// Stops the processes of all simulated systemd units, and fails on an unexpected warning or error in a log.
     pub async fn stop(&mut self) -> Result<()> {
         for process in self.units.values_mut() {
             if process.is_running() {

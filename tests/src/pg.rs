@@ -7,23 +7,23 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
-/// No statement of a test takes longer, unless it hangs.
+/// The timeout for the server's next message, after which a statement counts as hung.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// A message that is larger is a framing error.
+/// The size limit of a message from the server. A larger length is a framing error.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 const PROTOCOL_3_0: i32 = 196_608;
 
-/// How statements are sent.
+/// The PostgreSQL query protocol by which statements are sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
-    /// One Query message.
+    /// The simple query protocol: one Query message.
     Simple,
-    /// Parse, Bind, Describe, Execute, Sync, with results in text.
+    /// The extended query protocol: Parse, Bind, Describe, Execute and Sync, with results in text format.
     Extended,
 }
 
 impl Protocol {
-    /// Its name in labels.
+    /// Returns the query protocol's name for labels: `simple` or `extended`.
     pub fn label(self) -> &'static str {
         match self {
             Protocol::Simple => "simple",
@@ -35,50 +35,50 @@ impl Protocol {
 /// A column of a result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Column {
-    /// Its name.
+    /// The result column's name.
     pub name: String,
-    /// Its type's oid.
+    /// The oid of the result column's type.
     pub oid: u32,
-    /// Its type's modifier, -1 for none.
+    /// The result column's type modifier, or -1 if it has none.
     pub modifier: i32,
 }
 
-/// An error or a notice.
+/// The fields of an ErrorResponse or NoticeResponse from the server.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Report {
-    /// `ERROR`, `NOTICE`, ….
+    /// The severity of the error or notice, such as `ERROR` or `NOTICE`.
     pub severity: String,
-    /// SQLSTATE.
+    /// The SQLSTATE of the error or notice.
     pub code: String,
-    /// The message.
+    /// The primary message of the error or notice.
     pub message: String,
 }
 
-/// What a statement gave.
+/// The result of a statement: columns, rows, command tag and notices.
 #[derive(Clone, Debug, Default)]
 pub struct Answer {
-    /// Its columns; `None` when it has no rows to give.
+    /// The result's columns; `None` for a statement that has no result set.
     pub columns: Option<Vec<Column>>,
-    /// Its rows; `None` is NULL.
+    /// The result's rows as text; `None` is NULL.
     pub rows: Vec<Vec<Option<String>>>,
-    /// Its command tag.
+    /// The statement's command tag.
     pub tag: String,
-    /// What else the server said.
+    /// The notices that the server sent during the statement.
     pub notices: Vec<Report>,
 }
 
-/// Why there is no answer.
+/// The reason that a statement has no result: a server error or a failed connection.
 #[derive(Debug, thiserror::Error)]
 pub enum PgError {
-    /// The server said no; the session goes on.
+    /// The server returned an error. The session remains usable.
     #[error("{}: {} ({})", .0.severity, .0.message, .0.code)]
     Server(Report),
-    /// The connection is of no more use.
+    /// The connection failed, timed out or broke the protocol, and is unusable.
     #[error("connection: {0}")]
     Connection(#[from] std::io::Error),
 }
 
-/// A session.
+/// A PostgreSQL protocol client for tests, which exposes types, command tags and notices.
 pub struct Session {
     stream: BufReader<TcpStream>,
 }
@@ -86,17 +86,17 @@ pub struct Session {
 type Message = (u8, Vec<u8>);
 
 impl Session {
-    /// Opens a session of the superuser in the one database.
+    /// Connects as the superuser to the database `quire`.
     pub async fn open(address: &str) -> Result<Session, PgError> {
         Session::open_in(address, "quire").await
     }
 
-    /// Connects to another database than the first.
+    /// Connects as the superuser to the named database.
     pub async fn open_in(address: &str, database: &str) -> Result<Session, PgError> {
         Session::open_with(address, database, &[]).await
     }
 
-    /// A session whose start-up message has these settings.
+    /// Connects as the superuser to the named database, with these settings in the startup message.
     pub async fn open_with(address: &str, database: &str, settings: &[(&str, &str)]) -> Result<Session, PgError> {
         let settings: String = settings.iter().map(|(name, value)| format!("{name}\0{value}\0")).collect();
         let stream = TcpStream::connect(address).await?;
@@ -142,7 +142,7 @@ impl Session {
         self.answer().await
     }
 
-    /// The columns that a statement would have.
+    /// Returns the result columns of a statement without executing it.
     pub async fn describe(&mut self, sql: &str) -> Result<Vec<Column>, PgError> {
         let parse = [&b"\0"[..], sql.as_bytes(), b"\0\0\0"].concat();
         self.send(&[message(b'P', &parse), message(b'D', b"S\0"), message(b'S', b"")].concat()).await?;
@@ -153,7 +153,7 @@ impl Session {
         Ok(self.stream.get_mut().write_all(bytes).await?)
     }
 
-    /// Reads up to ReadyForQuery.
+    /// Reads the server's messages up to ReadyForQuery, and returns the statement's result or first error.
     async fn answer(&mut self) -> Result<Answer, PgError> {
         let mut answer = Answer::default();
         let mut failed = None;
@@ -200,7 +200,7 @@ fn message(kind: u8, body: &[u8]) -> Vec<u8> {
     [&[kind][..], &(body.len() as u32 + 4).to_be_bytes(), body].concat()
 }
 
-/// Takes a message apart, piece by piece.
+/// A cursor that parses the fields of a protocol message.
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {

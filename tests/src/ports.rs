@@ -4,17 +4,17 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
 use anyhow::{Result, bail};
 
-/// Ports of one test. A `quire dev` of 3 storage and 8 compute nodes fits.
+/// The number of consecutive ports that a test reserves at once. A `quire dev` of 3 storage and 8 compute nodes fits.
 const BLOCK: u16 = 16;
-/// Below where systems take the ports of outgoing connections from, so that none of those is in the way.
+/// The lowest port that tests use. Their range lies below the ephemeral ports, so that outgoing connections do not occupy it.
 const FIRST: u16 = 20_000;
 const BLOCKS: u16 = (32_000 - FIRST) / BLOCK;
-/// Ports of storage nodes whose data is kept in `golden/released`: their log remembers them.
+/// The ports that the logs of the data directories in `golden/released` record for their storage nodes. No other test may use them.
 const RELEASED: std::ops::RangeInclusive<u16> = 27_101..=27_103;
 
-/// A block of consecutive ports that no other test uses while this lives.
+/// A block of consecutive ports, reserved for one test until dropped.
 pub(crate) struct Ports {
-    /// Holds the block's first port, and so the block, against other test processes.
+    /// A listener on the block's first port, which reserves the block of ports against other test processes.
     _claim: TcpListener,
     first: u16,
     taken: u16,
@@ -37,7 +37,7 @@ impl Ports {
         bail!("no free block of {BLOCK} ports from {FIRST}")
     }
 
-    /// The first of so many consecutive ports.
+    /// Takes `count` consecutive ports from the reserved block, and returns the loopback address of the first.
     pub(crate) fn take(&mut self, count: u16) -> Result<SocketAddr> {
         if self.taken + count > BLOCK {
             bail!("a test has {} ports, this one wants more", BLOCK - 1);
@@ -48,7 +48,7 @@ impl Ports {
     }
 }
 
-/// The address `i` ports on.
+/// Returns the address whose port is `i` above that of `first`.
 pub(crate) fn nth(first: SocketAddr, i: u16) -> SocketAddr {
     SocketAddr::new(first.ip(), first.port() + i)
 }

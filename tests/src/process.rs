@@ -11,17 +11,17 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::{binary, http, logs};
 
-/// A cold start on a busy machine, elections included.
+/// The timeout for a process to become ready. It allows for a cold start on a busy machine, including elections.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
-/// A clean stop: what is under way is finished, not begun.
+/// The timeout for a process to finish its running work and exit after SIGTERM.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(20);
 
-/// A process of the product. Killed when dropped; its log goes to a file.
+/// A `quire` process that a test has started. It is killed when dropped, and its log goes to a file.
 pub struct Process {
     name: String,
     arguments: Vec<OsString>,
-    /// Another program than the one that is tested.
+    /// The binary to run instead of the binary under test, if any.
     program: Option<PathBuf>,
     environment: Vec<(String, String)>,
     http: SocketAddr,
@@ -44,7 +44,7 @@ impl Process {
         }
     }
 
-    /// Starts it; [`Process::ready`] waits for it. The arguments are the same each time.
+    /// Spawns the process with its stored arguments, without waiting; see [`Process::ready`].
     pub fn start(&mut self) -> Result<()> {
         ensure!(!self.is_running(), "{} runs already", self.name);
         let log = OpenOptions::new().create(true).append(true).open(&self.log)?;
@@ -63,24 +63,24 @@ impl Process {
         Ok(())
     }
 
-    /// From its next start on it is this program; `None` is the one that is tested.
+    /// Sets the binary for the process's next starts. `None` is the binary under test.
     pub fn set_program(&mut self, program: Option<PathBuf>) {
         self.program = program;
     }
 
-    /// From its next start on, the flag has this value.
+    /// Changes the value of an existing command-line flag for the process's next starts.
     pub fn set_flag(&mut self, name: &str, value: &str) -> Result<()> {
         let at = self.arguments.iter().position(|argument| argument == name).with_context(|| format!("{} has no {name}", self.name))?;
         self.arguments[at + 1] = value.into();
         Ok(())
     }
 
-    /// From its next start on, the variable of its environment has this value.
+    /// Sets an environment variable for the process's next starts.
     pub fn set_env(&mut self, name: &str, value: &str) {
         self.environment.push((name.to_string(), value.to_string()));
     }
 
-    /// Returns once its log has this text after the first `bytes` bytes.
+    /// Waits until the process's log contains this text after its first `bytes` bytes.
     pub async fn logs_after(&self, bytes: usize, text: &str) -> Result<()> {
         let deadline = Instant::now() + READY_TIMEOUT;
         while !self.log()?.get(bytes..).is_some_and(|new| new.contains(text)) {
@@ -90,7 +90,7 @@ impl Process {
         Ok(())
     }
 
-    /// Returns once it has ended by itself, with its exit code.
+    /// Waits until the process exits by itself, and returns its exit code.
     pub async fn ended(&mut self) -> Result<Option<i32>> {
         let deadline = Instant::now() + READY_TIMEOUT;
         loop {
@@ -103,7 +103,7 @@ impl Process {
         }
     }
 
-    /// Returns once its HTTP port answers, whether or not it is ready.
+    /// Waits until the process's HTTP port answers, whether or not the process is ready.
     pub async fn answers(&self) -> Result<()> {
         let deadline = Instant::now() + READY_TIMEOUT;
         while let Err(error) = self.readiness().await {
@@ -113,7 +113,7 @@ impl Process {
         Ok(())
     }
 
-    /// Returns once `/readyz` says 200.
+    /// Waits until the process's `/readyz` returns the status 200.
     pub async fn ready(&mut self) -> Result<()> {
         let deadline = Instant::now() + READY_TIMEOUT;
         loop {
@@ -133,18 +133,18 @@ impl Process {
         }
     }
 
-    /// What `/readyz` answers now, once it does.
+    /// Requests the process's `/readyz` once, and returns the status and body.
     pub async fn readiness(&self) -> Result<(u16, String)> {
         http::get(self.http, "/readyz").await
     }
 
-    /// Starts it and waits until it is ready.
+    /// Starts the process and waits until it is ready.
     pub async fn restart(&mut self) -> Result<()> {
         self.start()?;
         self.ready().await
     }
 
-    /// `kill -9`: no goodbye. Returns when it is gone.
+    /// Kills the process with SIGKILL, and waits until it has exited.
     pub fn kill9(&mut self) -> Result<()> {
         let mut child = self.child.take().with_context(|| format!("{} does not run", self.name))?;
         child.kill()?;
@@ -152,29 +152,29 @@ impl Process {
         Ok(())
     }
 
-    /// SIGTERM. Fails when it does not end in time, or not with 0.
+    /// Stops the process with SIGTERM. Fails unless it exits in time with the code 0.
     pub async fn stop(&mut self) -> Result<()> {
         let status = self.terminate().await?;
         ensure!(status.success(), "{} ended with {status}\n{}", self.name, logs::tail(&self.log));
         Ok(())
     }
 
-    /// SIGTERM, without a wait; [`Process::ended`] waits.
+    /// Sends the process SIGTERM without waiting for its exit; see [`Process::ended`].
     pub fn drain(&self) -> Result<()> {
         self.signal("TERM")
     }
 
-    /// It hangs, with all its connections open, until [`Process::resume`].
+    /// Suspends the process with SIGSTOP until [`Process::resume`]. Its connections stay open.
     pub fn pause(&self) -> Result<()> {
         self.signal("STOP")
     }
 
-    /// Goes on after [`Process::pause`].
+    /// Continues the process with SIGCONT after [`Process::pause`].
     pub fn resume(&self) -> Result<()> {
         self.signal("CONT")
     }
 
-    /// Its number, while it runs.
+    /// Returns the operating system's id of the running process.
     pub fn id(&self) -> Result<u32> {
         Ok(self.child.as_ref().with_context(|| format!("{} does not run", self.name))?.id())
     }
@@ -203,22 +203,22 @@ impl Process {
         }
     }
 
-    /// True while it has not ended.
+    /// Whether the process was started and has not exited.
     pub fn is_running(&mut self) -> bool {
         self.child.as_mut().is_some_and(|c| matches!(c.try_wait(), Ok(None)))
     }
 
-    /// Its HTTP port.
+    /// Returns the address of the process's HTTP port.
     pub fn http(&self) -> SocketAddr {
         self.http
     }
 
-    /// Everything that it has logged.
+    /// Returns the process's whole log.
     pub fn log(&self) -> Result<String> {
         Ok(String::from_utf8_lossy(&std::fs::read(&self.log)?).into_owned())
     }
 
-    /// The processor time that it has used, all its threads together.
+    /// Returns the CPU time that all threads of the process have used.
     pub fn processor_time(&self) -> Result<Duration> {
         let child = self.child.as_ref().with_context(|| format!("{} does not run", self.name))?;
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", child.id()))?;
@@ -229,12 +229,12 @@ impl Process {
         Ok(Duration::from_millis(10 * ticks))
     }
 
-    /// The memory that it has of its own, in bytes: without the pages of files.
+    /// Returns the process's anonymous resident memory in bytes, which excludes mapped files.
     pub fn resident_bytes(&self) -> Result<u64> {
         self.status_bytes("RssAnon:")
     }
 
-    /// The most memory that it has had, with the pages of files.
+    /// Returns the process's peak resident memory in bytes, including mapped files.
     pub fn most_resident_bytes(&self) -> Result<u64> {
         self.status_bytes("VmHWM:")
     }
@@ -245,24 +245,24 @@ impl Process {
         Ok(kib.trim().parse::<u64>()? << 10)
     }
 
-    /// What `/metrics` says.
+    /// Returns the text of the process's `/metrics` endpoint.
     pub async fn metrics(&self) -> Result<String> {
         let (status, body) = http::get(self.http, "/metrics").await?;
         ensure!(status == 200, "/metrics: {status}");
         Ok(body)
     }
 
-    /// Log lines that contain this text are expected in this test.
+    /// Allows warnings and errors that contain this text in the process's log, which would otherwise fail the test.
     pub fn allow_log(&mut self, text: &str) {
         self.allowed.push(text.to_string());
     }
 
-    /// Fails when there is an unexpected line in the log.
+    /// Fails if the process's log has an unexpected warning, error or panic.
     pub fn check_log(&self) -> Result<()> {
         logs::check(&self.log, &self.allowed)
     }
 
-    /// At the end of a test that did not stop it: kills it, and fails the test when the log says so.
+    /// Kills the process at the end of a test if it still runs, and fails the test if its log has an unexpected warning, error or panic.
     pub(crate) fn finish(&mut self) {
         if self.child.is_some() {
             self.kill9().unwrap_or_else(|e| eprintln!("{}: {e:#}", self.name));

@@ -8,22 +8,22 @@ use tokio::process::{Child, Command};
 
 use crate::binary;
 
-/// No command of a test takes longer, unless it hangs.
+/// The timeout for a command that a test runs.
 const TIMEOUT: Duration = Duration::from_secs(240);
 
-/// What a command said and how it ended.
+/// The exit code and output of a finished command.
 #[derive(Clone, Debug)]
 pub struct Ran {
     /// The exit code; `None` when a signal ended it.
     pub code: Option<i32>,
-    /// Standard output.
+    /// The command's standard output.
     pub out: String,
-    /// Standard error.
+    /// The command's standard error.
     pub err: String,
 }
 
 impl Ran {
-    /// Fails unless it ended with 0.
+    /// Fails unless the command exited with the code 0.
     pub fn ok(self) -> Result<Ran> {
         ensure!(self.code == Some(0), "ended with {:?}\n{}{}", self.code, self.out, self.err);
         Ok(self)
@@ -50,7 +50,7 @@ pub fn command(arguments: &[&str]) -> Result<Command> {
     Ok(command)
 }
 
-/// Waits for the end of what [`spawn`] started.
+/// Waits for a command from [`spawn`] to exit, and returns its exit code and output.
 pub async fn finish(child: Child) -> Result<Ran> {
     let output = tokio::time::timeout(TIMEOUT, child.wait_with_output()).await.context("quire does not end")??;
     let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();

@@ -13,13 +13,13 @@ use crate::dev::temporary_dir;
 use crate::ports::Ports;
 use crate::{ClusterBuilder, Link};
 
-/// The first start may install it.
+/// The timeout for the S3 server to start. It is long because the first start may install the server.
 const READY_TIMEOUT: Duration = Duration::from_secs(180);
 const POLL: Duration = Duration::from_millis(20);
-/// What it prints once its bucket is there.
+/// The text that the S3 server prints once its bucket exists.
 const READY: &str = "running and ready to use";
 
-/// Loopback is faster; it does not matter here.
+/// The bandwidth of the TCP proxy in front of the S3 server. Loopback is faster, which does not matter to these tests.
 const LINK_BYTES_PER_SECOND: u64 = 1_000_000_000;
 
 const BUCKET: &str = "quire";
@@ -29,7 +29,7 @@ const SECRET: &str = "quirequire";
 /// A running S3 server with one bucket. Killed when dropped.
 pub struct S3 {
     port: u16,
-    /// Where clusters find it.
+    /// The port at which clusters reach the S3 server: its own, or that of a TCP proxy in front of it.
     endpoint: u16,
     child: Option<Child>,
     starts: usize,
@@ -38,7 +38,7 @@ pub struct S3 {
 }
 
 impl S3 {
-    /// Starts it and waits until the bucket is there.
+    /// Starts an S3 server and waits until its bucket exists.
     pub async fn start() -> Result<S3> {
         let mut ports = Ports::claim()?;
         let port = ports.take(1)?.port();
@@ -47,7 +47,7 @@ impl S3 {
         Ok(server)
     }
 
-    /// Starts it again with the objects that it has.
+    /// Starts the S3 server again with its existing objects.
     pub async fn restart(&mut self) -> Result<()> {
         self.starts += 1;
         let log = self.log();
@@ -73,12 +73,12 @@ impl S3 {
         tokio::time::timeout(READY_TIMEOUT, ready).await.context("the S3 server is not ready")?
     }
 
-    /// Its port on 127.0.0.1.
+    /// Returns the S3 server's port on 127.0.0.1.
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// Ends it at once.
+    /// Kills the S3 server.
     pub fn kill(&mut self) -> Result<()> {
         if let Some(mut child) = self.child.take() {
             child.kill()?;
@@ -87,24 +87,24 @@ impl S3 {
         Ok(())
     }
 
-    /// The way that clusters take to it from now on. It can fall silent.
+    /// Puts a TCP proxy for network faults in front of the S3 server. Clusters that are configured afterwards connect through it.
     pub fn link(&mut self) -> Result<Link> {
         let (server, link) = (SocketAddr::from((Ipv4Addr::LOCALHOST, self.port)), self.ports.take(1)?);
         self.endpoint = link.port();
         Link::open(link, server, LINK_BYTES_PER_SECOND)
     }
 
-    /// A cluster that keeps its segments here, under a prefix of its own.
+    /// Configures a cluster to use this S3 server as its object store, under a key prefix.
     pub fn holds(&self, cluster: ClusterBuilder) -> ClusterBuilder {
         self.environment().iter().fold(cluster.object_store(&self.url()), |cluster, (name, value)| cluster.env(name, value))
     }
 
-    /// The URL of the prefix that clusters use.
+    /// Returns the `s3://` URL of the bucket and key prefix that clusters use.
     pub fn url(&self) -> String {
         format!("s3://{BUCKET}/tests/prefix")
     }
 
-    /// The variables by which a process finds the server and is let in.
+    /// Returns the environment variables with the S3 server's endpoint and credentials.
     pub fn environment(&self) -> [(&'static str, String); 5] {
         [
             ("AWS_ENDPOINT", format!("http://127.0.0.1:{}", self.endpoint)),
@@ -115,7 +115,8 @@ impl S3 {
         ]
     }
 
-    /// One log a start, so that what one said is not taken for another's.
+    /// Returns the path of the S3 server's current log. Each start has its own file, so that an earlier start's output is not mistaken for
+    /// readiness.
     fn log(&self) -> PathBuf {
         self.dir.path().join(format!("s3-{}.log", self.starts))
     }

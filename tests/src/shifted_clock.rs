@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-/// Adds the length of the file `OFFSET`, as seconds, to the clock `SHIFTED`. A length can be read without opening the file.
+/// The C source of a library that adds the length of the file `OFFSET`, as seconds, to the clock `SHIFTED`. A length can be read without
+/// opening the file.
 const SOURCE: &str = "#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <time.h>
@@ -36,7 +37,7 @@ impl ShiftedClock {
         ShiftedClock::compile(dir, "CLOCK_MONOTONIC")
     }
 
-    /// The value for `LD_PRELOAD`.
+    /// Returns the path of the library that shifts the clock, for `LD_PRELOAD`.
     pub fn library(&self) -> &str {
         &self.library
     }

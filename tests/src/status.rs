@@ -7,29 +7,29 @@ use serde_json::Value;
 
 use crate::{Cluster, program};
 
-/// Elections and seals are over by then, also on a busy machine.
+/// The timeout for a cluster to reach a wanted status. It allows for elections and segment writes on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
 
-/// One storage node, by its own account.
+/// The status of one storage node, as `quire admin status` reports it.
 #[derive(Clone, Debug)]
 pub struct NodeStatus {
-    /// "leader", "follower", …, "unreachable".
+    /// The storage node's Raft role, such as "leader" or "follower", or "unreachable".
     pub role: String,
     /// Log entries that the leader has and this node has not applied.
     pub lag: Option<u64>,
-    /// The last LSN it has applied.
+    /// The last LSN that the storage node has applied.
     pub applied_lsn: u64,
-    /// Everything up to this LSN is in the archive; exact from the leader.
+    /// The LSN up to which the log is archived in the object store. Only the leader's value is exact.
     pub archived_lsn: u64,
-    /// Segments in all manifests.
+    /// The number of segments of all tables.
     pub segments: u64,
-    /// Rows in deltas.
+    /// The number of committed rows that are not yet in segments.
     pub delta_rows: u64,
 }
 
 impl Cluster {
-    /// Every storage node in order, as `quire admin status --format json` has it.
+    /// Returns the status of every storage node in order, from `quire admin status --format json`.
     pub async fn status(&self) -> Result<Vec<NodeStatus>> {
         let ran = program::run(&["admin", "status", "--format", "json", "--storage", &self.storage_addresses().join(",")]).await?;
         let status: Value = serde_json::from_str(&ran.out).with_context(|| format!("not JSON: {} {}", ran.out, ran.err))?;
@@ -50,7 +50,7 @@ impl Cluster {
         nodes.iter().zip(self.storage_addresses()).map(node).collect()
     }
 
-    /// Waits until the status is as wanted.
+    /// Polls the storage nodes' status until it satisfies `wanted`. `what` names the condition in the timeout error.
     pub async fn status_until(&self, what: &str, wanted: impl Fn(&[NodeStatus]) -> bool) -> Result<Vec<NodeStatus>> {
         let mut last = None;
         let polling = async {
@@ -69,7 +69,7 @@ impl Cluster {
         }
     }
 
-    /// The storage node that leads, from 0, and one that follows.
+    /// Waits for a Raft leader, and returns the indexes of the leader and of one follower among the storage nodes.
     pub async fn leader_and_follower(&self) -> Result<(usize, usize)> {
         let status = self.status_until("led", |nodes| nodes.iter().any(|n| n.role == "leader")).await?;
         let leader = status.iter().position(|n| n.role == "leader").context("no leader")?;
@@ -77,13 +77,13 @@ impl Cluster {
         Ok((leader, follower))
     }
 
-    /// Waits until every storage node runs and has all that the leader has.
+    /// Waits until every storage node is running and has applied all of the leader's log.
     pub async fn healed(&self) -> Result<Vec<NodeStatus>> {
         let same = |nodes: &[NodeStatus]| nodes.iter().all(|n| n.lag == Some(0) && n.applied_lsn == nodes[0].applied_lsn);
         self.status_until("healed", same).await
     }
 
-    /// Waits until every storage node runs and has all that the leader has now, whatever is committed meanwhile.
+    /// Waits until every storage node is running and has applied the leader's log as of this call. Later commits are not awaited.
     pub async fn caught_up(&self) -> Result<()> {
         let led = self.status_until("led", |nodes| nodes.iter().any(|n| n.role == "leader")).await?;
         let goal = led.iter().map(|n| n.applied_lsn).max();
@@ -91,7 +91,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until the archive has everything that was committed.
+    /// Waits until all commits are archived in the object store.
     pub async fn archived(&self) -> Result<Vec<NodeStatus>> {
         self.status_until("archived", |nodes| nodes.iter().any(|n| n.role == "leader" && n.archived_lsn == n.applied_lsn)).await
     }

@@ -10,20 +10,21 @@ use anyhow::Result;
 use crate::ports::Ports;
 use crate::{Process, connect, until_lines};
 
-/// Rows are in segments by then, unless the machine is busy. Answers do not depend on it, only how many queries are distributed.
+/// The time after which committed rows are in segments, unless the machine is busy. It affects only how many queries are distributed, not
+/// their results.
 const SEALED_AFTER: Duration = Duration::from_millis(30);
 
-/// The flags of `quire dev` for such a run.
+/// The flags of `quire dev` when `QUIRE_TEST_WORKERS` is set. They write committed rows at once as several segments.
 pub(crate) const FLAGS: [(&str, &str); 3] = [("--seal-rows", "1"), ("--seal-age", "3ms"), ("--seal-parts", "3")];
-/// What a session's startup message says in such a run.
+/// The startup options of a session when `QUIRE_TEST_WORKERS` is set. They force distributed execution and pushdown.
 pub(crate) const OPTIONS: &str = "options\0-c quire.distribute=always -c quire.pushdown=always\0";
 
-/// How many compute processes are added; 0 in a usual run.
+/// Returns the number of additional compute processes that `QUIRE_TEST_WORKERS` asks for; 0 by default.
 pub fn count() -> u16 {
     std::env::var("QUIRE_TEST_WORKERS").map_or(0, |count| count.parse().expect("QUIRE_TEST_WORKERS is a number"))
 }
 
-/// Starts them, and waits until the compute node at `first` knows them.
+/// Starts the additional compute processes that `QUIRE_TEST_WORKERS` asks for, and waits until the compute node at `first` lists them.
 pub(crate) async fn start(storage: SocketAddr, first: SocketAddr, dir: &Path, allowed: &[String]) -> Result<(Vec<Process>, Ports)> {
     let (mut workers, mut ports) = (vec![], Ports::claim()?);
     for number in 1..=count() {
@@ -38,7 +39,7 @@ pub(crate) async fn start(storage: SocketAddr, first: SocketAddr, dir: &Path, al
     Ok((workers, ports))
 }
 
-/// How many queries a node has distributed, and how many of them have then run on that node alone.
+/// Returns how many queries a compute node has distributed, and how many of those fell back to running on that node alone.
 pub async fn distributed(node: &Process) -> Result<(u64, u64)> {
     let metrics = node.metrics().await?;
     let total = |name: &str| {
@@ -47,7 +48,7 @@ pub async fn distributed(node: &Process) -> Result<(u64, u64)> {
     Ok((total("quire_distributed_queries_total"), total("quire_distributed_fallbacks_total")))
 }
 
-/// After a write, and before the queries that are to be distributed.
+/// Sleeps until recently committed rows should be in segments, so that the following queries can be distributed.
 pub async fn wait_for_seals() {
     tokio::time::sleep(SEALED_AFTER).await;
 }

@@ -15,56 +15,58 @@ use crate::random::Random;
 mod tickets;
 pub use tickets::{Drawn, make_tickets, tickets};
 
-/// Errors that transactions may get when they meet: a serialization failure, and a deadlock.
+/// The SQLSTATEs of conflicts between concurrent transactions: serialization failure and deadlock.
 const CONFLICTS: &[&str] = &["40001", "40P01"];
-/// Clients lock rows in any order, so deadlocks are frequent. The default of a second for each would take most of a test's time.
+/// The statement that shortens `deadlock_timeout`. Clients lock rows in any order, so deadlocks are frequent, and the default of a second
+/// for each would take most of a test's time.
 const FIND_DEADLOCKS_SOON: &str = "SET deadlock_timeout = '20ms'";
-/// A node that was killed is back by then.
+/// The timeout for a killed compute node to accept connections again.
 const BACK_WITHIN: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(20);
-/// Transactions of all clients after which new lists are used: so keys that are not there yet are read all the time.
+/// The number of transactions, over all clients, after which a workload moves on to new keys, so that absent keys are read throughout the
+/// test.
 const ERA: u64 = 40;
-/// Lists that are used at a time.
+/// The number of lists that the list-append workload uses at a time.
 const LISTS: u64 = 4;
-/// Accounts of the bank, and what is in all of them together.
+/// The number of accounts in the bank workload. `MONEY` is their total balance.
 const ACCOUNTS: u64 = 6;
 const MONEY: i64 = 600;
 
-/// Who does what, where.
+/// The configuration of a workload's concurrent clients.
 #[derive(Clone, Debug)]
 pub struct Clients {
     /// `host:port` of every compute node.
     pub addresses: Vec<String>,
-    /// How many there are.
+    /// The number of concurrent clients.
     pub count: u64,
-    /// What they do is the same for the same seed; when, is not.
+    /// The seed of the clients' random choices. It does not determine their timing.
     pub seed: u64,
-    /// `BEGIN ISOLATION LEVEL …`.
+    /// The isolation level of the clients' transactions, as written after `BEGIN ISOLATION LEVEL`.
     pub isolation: &'static str,
-    /// Errors that clients go on after, beside 40001 and 40P01.
+    /// The SQLSTATEs that clients tolerate in addition to 40001 and 40P01.
     pub expected: &'static [&'static str],
 }
 
-/// Tells clients that it is enough.
+/// A flag that tells a workload's clients to stop.
 pub type Stop = Arc<AtomicBool>;
 
-/// One client's sessions, a node each, opened when they are needed.
+/// A workload client with one session for each compute node, opened on first use.
 struct Client {
     addresses: Vec<String>,
     sessions: Vec<Option<Session>>,
     expected: &'static [&'static str],
-    /// Violations of constraints that the transaction under way may run into.
+    /// The SQLSTATEs of the constraint violations that the current transaction may get.
     violations: &'static [&'static str],
-    /// The errors that the client has got, by SQLSTATE.
+    /// The number of errors that the client has received, by SQLSTATE.
     errors: BTreeMap<String, u64>,
     random: Random,
 }
 
-/// Why a statement gave no answer, as far as it matters.
+/// A failure of a statement that a workload tolerates.
 enum Trouble {
-    /// The server said no: SQLSTATE.
+    /// The server returned an error with this SQLSTATE.
     Refused(String),
-    /// The connection is gone.
+    /// The connection to the compute node was lost.
     Lost,
 }
 
@@ -80,7 +82,7 @@ impl Client {
         }
     }
 
-    /// Some node.
+    /// Returns the index of a random compute node.
     fn hop(&mut self) -> usize {
         self.random.between(0, self.addresses.len() as u64 - 1) as usize
     }
@@ -102,7 +104,7 @@ impl Client {
         self.sessions[node].as_mut().context("just opened")
     }
 
-    /// Runs a statement. Errors that nothing explains end the test.
+    /// Runs a statement on a compute node. A tolerated failure is the inner error; any other failure ends the test.
     async fn run(&mut self, node: usize, sql: &str) -> Result<std::result::Result<Answer, Trouble>> {
         match self.session(node).await?.run(Protocol::Simple, sql).await {
             Ok(answer) => Ok(Ok(answer)),
@@ -126,7 +128,7 @@ impl Client {
         Ok(())
     }
 
-    /// Commits; asks what became of it, on any node, when there was no answer.
+    /// Commits the open transaction. If its outcome is unknown and its `id` is given, asks a random compute node for the outcome.
     async fn commit(&mut self, node: usize, id: Option<&str>) -> Result<Told> {
         let in_doubt = match self.run(node, "COMMIT").await? {
             Ok(answer) => return Ok(if answer.tag == "COMMIT" { Told::Committed } else { Told::Failed }),
@@ -162,7 +164,7 @@ fn number(answer: &Answer) -> Result<i64> {
     text.parse().with_context(|| text.clone())
 }
 
-/// Numbers in a list as it is kept: each after a comma.
+/// Parses the stored text of a list, in which each number follows a comma.
 fn numbers(text: &str) -> Result<Vec<u64>> {
     text.split(',').filter(|n| !n.is_empty()).map(|n| n.parse().with_context(|| text.to_string())).collect()
 }
@@ -172,7 +174,7 @@ async fn once(address: &str, sql: &str) -> Result<Answer> {
     session.run(Protocol::Simple, sql).await.with_context(|| sql.to_string())
 }
 
-/// Runs clients until they are told to stop; what each of them gives.
+/// Runs `work` concurrently for each client of a workload, and returns all their results.
 async fn all<T: Send + 'static, F>(clients: &Clients, work: impl Fn(Client, u64) -> F) -> Result<Vec<T>>
 where
     F: Future<Output = Result<T>> + Send + 'static,
@@ -188,12 +190,12 @@ where
     Ok(given)
 }
 
-/// Makes the table for [`lists`].
+/// Creates the table for the list-append workload, [`lists`].
 pub async fn make_lists(address: &str) -> Result<()> {
     once(address, "CREATE TABLE lists (k bigint PRIMARY KEY, v text NOT NULL)").await.map(drop)
 }
 
-/// Appends to lists and reads them, several in a transaction; the history, which ends with a look at all of them.
+/// Runs transactions that append to lists and read them, until `stop` is set. Returns their history, which ends with a read of all lists.
 pub async fn lists(clients: &Clients, stop: Stop) -> Result<Vec<Transaction>> {
     let epoch = Instant::now();
     let done = Arc::new(AtomicU64::new(0));
@@ -225,7 +227,7 @@ pub async fn lists(clients: &Clients, stop: Stop) -> Result<Vec<Transaction>> {
     Ok(history)
 }
 
-/// One transaction on lists; notes what it did.
+/// Runs one random transaction of the list-append workload, and records its operations in `ops`.
 async fn on_lists(client: &mut Client, node: usize, isolation: &str, turn: u64, number: u64, ops: &mut Vec<Op>) -> Result<Told> {
     if client.run(node, &format!("BEGIN ISOLATION LEVEL {isolation}")).await?.is_err() {
         return Ok(Told::Failed);
@@ -260,7 +262,7 @@ async fn on_lists(client: &mut Client, node: usize, isolation: &str, turn: u64, 
 
 type Done<T = ()> = Result<std::result::Result<T, Trouble>>;
 
-/// Whether the list is there.
+/// Reads one list and records the read in `ops`. Returns whether the list exists.
 async fn read_one(client: &mut Client, node: usize, list: u64, ops: &mut Vec<Op>) -> Done<bool> {
     let answer = match client.run(node, &format!("SELECT v FROM lists WHERE k = {list}")).await? {
         Ok(answer) => answer,
@@ -304,7 +306,7 @@ async fn append(client: &mut Client, node: usize, list: u64, number: u64, ops: &
     Ok(done)
 }
 
-/// Makes the tables for [`bank`].
+/// Creates and fills the table of accounts for the workload [`bank`].
 pub async fn make_bank(address: &str) -> Result<()> {
     let share = MONEY / ACCOUNTS as i64;
     once(address, "CREATE TABLE accounts (id int PRIMARY KEY, money bigint NOT NULL)").await?;
@@ -312,7 +314,8 @@ pub async fn make_bank(address: &str) -> Result<()> {
     once(address, &format!("INSERT INTO accounts VALUES {}", rows.join(", "))).await.map(drop)
 }
 
-/// Moves money between accounts. Every look at all of them finds the same sum, and no account below nothing; the number of transfers.
+/// Transfers money between accounts until `stop` is set, and checks that the total stays constant and no balance is negative. Returns the
+/// number of committed transfers.
 pub async fn bank(clients: &Clients, stop: Stop) -> Result<u64> {
     let isolation = clients.isolation;
     let done = all(clients, |mut client, _| {
@@ -359,14 +362,14 @@ async fn transfer(client: &mut Client, node: usize, isolation: &str) -> Result<T
     client.commit(node, None).await
 }
 
-/// Makes the table for [`counter`].
+/// Creates the table for the workload [`counter`].
 pub async fn make_counter(address: &str) -> Result<()> {
     once(address, "CREATE TABLE counters (id int PRIMARY KEY, n bigint NOT NULL)").await?;
     once(address, "INSERT INTO counters VALUES (1, 0)").await.map(drop)
 }
 
-/// Counts, a statement at a time: nobody gets a number twice, none is skipped, and no client sees the counter go back, whatever node it
-/// asks. How far it came.
+/// Increments and reads a counter on random compute nodes until `stop` is set, and returns its final value. Checks that no value is
+/// returned twice or skipped, and that no client sees the counter decrease.
 pub async fn counter(clients: &Clients, stop: Stop) -> Result<u64> {
     let given = all(clients, |mut client, _| {
         let stop = stop.clone();
@@ -396,13 +399,14 @@ pub async fn counter(clients: &Clients, stop: Stop) -> Result<u64> {
     Ok(last as u64)
 }
 
-/// Makes the table for [`queue`], with so many jobs.
+/// Creates the table for the workload [`queue`], with `jobs` rows.
 pub async fn make_queue(address: &str, jobs: u64) -> Result<()> {
     once(address, "CREATE TABLE jobs (id bigint PRIMARY KEY)").await?;
     once(address, &format!("INSERT INTO jobs SELECT * FROM generate_series(1, {jobs})")).await.map(drop)
 }
 
-/// Takes jobs off a queue until there are none, in the two ways that applications do it. Nobody gets one that another got.
+/// Empties a job queue with FOR UPDATE SKIP LOCKED, both in single statements and in transaction blocks. Checks that each job is taken
+/// exactly once.
 pub async fn queue(clients: &Clients, jobs: u64) -> Result<()> {
     const NEXT: &str = "SELECT id FROM jobs ORDER BY id FOR UPDATE SKIP LOCKED LIMIT 1";
     let isolation = clients.isolation;

@@ -23,18 +23,18 @@ const TABLES: &[&str] = &[
 ];
 const ORPHANS: &str = "SELECT count(*) FROM children c WHERE NOT EXISTS (SELECT FROM parents p WHERE p.id = c.parent)";
 
-/// What a transaction relies on.
+/// The locking pattern or constraint on which a transaction of the ticket workload relies for correctness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Way {
-    /// It reads a row FOR UPDATE, and writes the value that the client has computed.
+    /// The transaction reads a row FOR UPDATE, and writes back a value that the client has computed.
     ReadModifyWrite,
     Update,
     Upsert,
-    /// It counts the tickets while it holds a row that nobody changes: without that lock there would be write skew.
+    /// The transaction counts the ticket rows while it locks a row that never changes. Without that lock there would be write skew.
     RowMutex,
-    /// It counts the tickets while it holds an empty table.
+    /// The transaction counts the ticket rows while it holds an exclusive lock on an empty table.
     TableMutex,
-    /// It inserts the next number, and a unique key refuses the second transaction that does.
+    /// The transaction inserts the next number, and a unique key rejects a second transaction that inserts the same number.
     UniqueKey,
     AddChild,
     DeleteParent,
@@ -43,16 +43,16 @@ enum Way {
 const WAYS: [Way; 8] =
     [Way::ReadModifyWrite, Way::Update, Way::Upsert, Way::RowMutex, Way::TableMutex, Way::UniqueKey, Way::AddChild, Way::DeleteParent];
 
-/// How the transactions of a run have ended.
+/// The numbers of commits and errors in one run of the ticket workload.
 #[derive(Debug, Default)]
 pub struct Drawn {
-    /// Transactions whose commit was acknowledged.
+    /// The number of transactions whose commit was acknowledged.
     pub committed: usize,
-    /// Errors by SQLSTATE.
+    /// The number of errors by SQLSTATE.
     pub errors: BTreeMap<String, u64>,
 }
 
-/// Makes the tables for [`tickets`].
+/// Creates the tables for the workload [`tickets`].
 pub async fn make_tickets(address: &str) -> Result<()> {
     for sql in TABLES {
         once(address, sql).await?;
@@ -60,7 +60,8 @@ pub async fn make_tickets(address: &str) -> Result<()> {
     Ok(())
 }
 
-/// Draws tickets until the clients are told to stop. Fails on an anomaly, a lost commit, or a failed transaction that has left a ticket.
+/// Runs transactions that each take the next number of a series and record it in a ticket row, until `stop` is set. Fails on an anomaly, a
+/// lost commit, or a failed transaction that has left a ticket.
 pub async fn tickets(clients: &Clients, stop: Stop) -> Result<Drawn> {
     let turns = Arc::new(AtomicU64::new(0));
     let given = all(clients, |mut client, _| {
@@ -108,7 +109,7 @@ async fn transaction(client: &mut Client, turn: u64) -> Result<Told> {
     Ok(told)
 }
 
-/// Runs a transaction up to its commit.
+/// Runs the statements of one transaction of the ticket workload, without committing.
 async fn draw(client: &mut Client, node: usize, way: Way, series: u64, turn: u64) -> Done {
     let own = format!("way = '{way:?}' AND series = {series}");
     let (lock_tally, count_tickets) =
