@@ -14,7 +14,7 @@ use tonic::Status;
 use tonic::body::Body;
 use uuid::Uuid;
 
-/// The size limit of a message with a task's plan, most of which is the deleted rows of its tables.
+/// The size limit of a message with the plan of a distributed query's task, most of which is the deleted rows of its tables.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 256 << 20;
 /// The largest allowed `quire.target_partitions`.
 pub(crate) const PARTITIONS_MAX: usize = 1024;
@@ -22,7 +22,7 @@ pub(crate) const NODES_MAX: usize = 256;
 /// The size of a gRPC message header: a flag and the length.
 const HEAD_BYTES: usize = 5;
 
-/// The fields of the library's coordinator message that are validated.
+/// The fields that are validated in the message that a query's coordinator sends through `datafusion-distributed`.
 #[derive(Clone, PartialEq, Message)]
 struct FromCoordinator {
     #[prost(message, optional, tag = "1")]
@@ -75,8 +75,8 @@ struct Shuffle {
     partitioning: Bytes,
 }
 
-/// Validates a request's first message and returns the request intact, with the key of the task that it carries, if any. The message must
-/// be a task that [our codec](crate::codec) decodes, or a call for rows within the limits.
+/// Validates the first message of another node's request and returns the request intact, with the key of the distributed query's task that
+/// it carries, if any. The message must be a task that [our codec](crate::codec) decodes, or a call for rows within the limits.
 pub(crate) async fn checked(request: Request<Body>, brings_task: bool) -> Result<(Request<Body>, Option<TaskKey>), Status> {
     let malformed = || Status::invalid_argument("a malformed call of a task");
     let (head, mut body) = request.into_parts();

@@ -108,7 +108,8 @@ impl Channel {
 
 #[async_trait]
 impl WorkerChannel for Channel {
-    /// Starts a task on the node. Errors go to the coordinator at once, because the library would check them only after the last row.
+    /// Starts a distributed query's task on the node. Errors go to the coordinator at once, because `datafusion-distributed` would check
+    /// them only after the last row.
     async fn coordinator_channel(
         &mut self,
         _: HeaderMap,

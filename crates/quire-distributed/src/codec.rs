@@ -32,7 +32,7 @@ use crate::semi_joins::{AgreedExec, NumberedExec, PartialJoinExec};
 use crate::task::TaskExec;
 use crate::{Arc, Expr, Node, Plan};
 
-/// The tag byte of an encoded task. Each operator that DataFusion does not know starts with such a tag.
+/// The tag byte of a distributed query's serialized task. Each operator that DataFusion does not know starts with such a tag.
 const TASK: u8 = 0;
 const OF_LIBRARY: u8 = 1;
 const MARKER: u8 = 2;

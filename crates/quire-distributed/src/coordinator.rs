@@ -38,9 +38,9 @@ pub(crate) struct Query {
     /// The nodes that run the query, the coordinator first. A stage's tasks are in this order.
     pub(crate) team: Vec<Peer>,
     pub(crate) stages: Plan,
-    /// The ids under which the library knows the query and its scalar subqueries.
+    /// The ids under which `datafusion-distributed` knows the query and its scalar subqueries.
     pub(crate) ids: Vec<u128>,
-    /// The numbers of the stages whose consumer takes rows from all partitions as they arrive.
+    /// The numbers of the distributed plan's stages whose consumer takes rows from all partitions as they arrive.
     pub(crate) coalesced: Vec<usize>,
     pub(crate) local: Plan,
     pub(crate) progress: Arc<Progress>,
@@ -87,7 +87,7 @@ struct Run {
     query: Arc<Query>,
     context: Arc<TaskContext>,
     rows: SendableRecordBatchStream,
-    /// The lease that keeps the query's tasks running, or `None` once the single-node plan has taken over.
+    /// The guard that keeps a distributed query's tasks running, or `None` once the query has fallen back to its single-node plan.
     lease: Option<Lease>,
     has_given_rows: bool,
 }

@@ -98,7 +98,7 @@ impl Node {
 struct Cutter<'a> {
     node: &'a Node,
     config: SessionConfig,
-    /// The number of stages numbered so far.
+    /// The number of stages that the distributed plan has been given so far.
     stages: usize,
     /// The ids of the query's plans that use other nodes.
     ids: Vec<u128>,
@@ -126,8 +126,8 @@ impl Cutter<'_> {
         .boxed()
     }
 
-    /// Cuts one plan into numbered stages. The last stage is a task too, so that all operators pass the per-execution rules in the same
-    /// way.
+    /// Cuts one plan into numbered stages for distributed execution. The last stage is a task too, so that the optimizer rules that run
+    /// before each execution treat all operators alike.
     async fn staged(&mut self, plan: Plan) -> Result<Plan> {
         let plan = with_partial_joins(with_pins(&plan, true)?)?;
         let plan = if plan.output_partitioning().partition_count() > 1 { Arc::new(CoalescePartitionsExec::new(plan)) } else { plan };
@@ -186,7 +186,8 @@ pub(crate) fn as_it_runs(plan: Plan) -> Result<Plan> {
     Ok(plan.transform_up(|operator| Ok(unwrap_cut_operator(&operator).cloned().map_or(Transformed::no(operator), Transformed::yes)))?.data)
 }
 
-/// A pass-through operator above an ordered UNION ALL. It is not on the allow-list, so its stage stays on the coordinator.
+/// A pass-through operator above a UNION ALL whose row order matters. It may not run on other nodes, so its stage of a distributed query
+/// stays on the coordinator.
 #[derive(Debug)]
 struct OrderedUnionExec {
     input: Plan,
@@ -222,7 +223,8 @@ impl ExecutionPlan for OrderedUnionExec {
     }
 }
 
-/// A query planner that returns a prebuilt physical plan, because the library cuts only plans that come from a planner.
+/// A query planner that returns a prebuilt physical plan, because `datafusion-distributed` cuts only plans that come from a planner into
+/// stages.
 #[derive(Debug)]
 struct PrebuiltPlanner(Plan);
 
@@ -233,7 +235,7 @@ impl QueryPlanner for PrebuiltPlanner {
     }
 }
 
-/// The handler that tells the library how many tasks an operator may have, and which row groups each reads.
+/// The handler that tells `datafusion-distributed` how many tasks an operator may have, and which row groups each reads.
 #[derive(Clone)]
 struct Tasks {
     node: Arc<Node>,

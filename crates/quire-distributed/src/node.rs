@@ -32,7 +32,7 @@ pub struct Node {
     pub(crate) functions: Registry,
     /// The running tasks of each query on this node, by query id.
     pub(crate) works: Mutex<HashMap<u128, Weak<Work>>>,
-    /// The number of open calls by which other coordinators run tasks on this node.
+    /// The number of open calls by which other nodes run tasks of their distributed queries on this node.
     pub(crate) guests: watch::Sender<usize>,
     pub(crate) stopped: Shutdown,
     known: watch::Receiver<Arc<[Peer]>>,
@@ -87,8 +87,8 @@ impl Node {
         self.guests.subscribe().wait_for(|guests| *guests == 0).await.expect("the sender is a part of the node");
     }
 
-    /// Fails the remaining tasks. It must be called before the node's threads end, or the output of an interrupted task would look
-    /// complete.
+    /// Fails the tasks of distributed queries that still run on this node. It must be called before the node's threads end, or the output
+    /// of an interrupted task would look complete.
     pub fn stop(&self) {
         self.stopped.trigger();
     }

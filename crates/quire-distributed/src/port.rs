@@ -60,8 +60,8 @@ impl TaskPort {
     }
 }
 
-/// Passes a validated request to the library on the statement threads. Once the query is over or the node stops, the response fails instead
-/// of just ending.
+/// Passes another node's validated request to `datafusion-distributed`, on the threads that run statements. Once the query is over or the
+/// node stops, the response fails instead of just ending.
 async fn answer(work: Arc<Work>, request: Request<Body>) -> Result<Response<Body>, Infallible> {
     let lease = (request.uri().path() == COORDINATOR_CALL).then(|| work.lease(true));
     let (request, task) = match checked(request, lease.is_some()).await {

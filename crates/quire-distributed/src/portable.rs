@@ -65,7 +65,8 @@ impl Registry {
         registry
     }
 
-    /// Returns a hash of the registry, which differs between two builds that would map an ordinal to different functions.
+    /// Returns a hash of the registered SQL functions. It differs between two builds that would resolve a function sent by another node
+    /// differently.
     pub(crate) fn fingerprint(&self) -> u64 {
         let scalar = self.scalar.iter().map(|(name, all)| (name, all.len()));
         let all = scalar.chain(self.aggregate.iter().map(|(name, all)| (name, all.len())));
@@ -182,8 +183,8 @@ fn is_deeper_than(expr: &Expr, depth: usize) -> bool {
     depth.checked_sub(1).is_none_or(|below| expr.children().into_iter().any(|part| is_deeper_than(part, below)))
 }
 
-/// Whether the operator is a hash exchange of sorted rows or on computed keys. A shuffle keeps no order, and the library encodes its keys
-/// without our functions.
+/// Whether the operator is a hash exchange of sorted rows or on computed keys. A shuffle between nodes keeps no order, and
+/// `datafusion-distributed` encodes its keys without Quire's functions.
 fn is_special_exchange(plan: &Plan) -> bool {
     match plan.downcast_ref::<RepartitionExec>().map(RepartitionExec::partitioning) {
         Some(Partitioning::Hash(keys, _)) => plan.output_ordering().is_some() || !keys.iter().all(|key| key.is::<Column>()),

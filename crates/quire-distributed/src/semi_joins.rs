@@ -34,7 +34,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Arc, Expr, Plan, expected_rows};
 
 const NUMBER: &str = "quire_row_number";
-/// The bit position of the task's index within a row's number.
+/// The bit position at which a task's index is stored in a row number, which makes row numbers unique across a distributed query's tasks.
 const TASK_SHIFT: u32 = 48;
 /// The least ratio of a semi join's large side to its small side for a broadcast to pay off, since each task builds the whole small side.
 const LARGER_TIMES: usize = 4;
@@ -86,7 +86,7 @@ fn plain_properties(schema: SchemaRef, input: &Plan) -> Arc<PlanProperties> {
     Arc::new(PlanProperties::new(EquivalenceProperties::new(schema), partitions, input.pipeline_behavior(), input.boundedness()))
 }
 
-/// An operator that appends a column with a row number that is unique within its stage.
+/// An operator that appends a column with a row number that is unique across the tasks of one stage of a distributed query.
 #[derive(Debug)]
 pub(crate) struct NumberedExec {
     input: Plan,
@@ -140,7 +140,7 @@ impl ExecutionPlan for NumberedExec {
     }
 }
 
-/// A wrapper that hides a join from the library's stage planner. Tasks run the wrapped join itself.
+/// A wrapper that hides a join from the stage planner of `datafusion-distributed`. Tasks run the wrapped join itself.
 #[derive(Debug)]
 pub(crate) struct PartialJoinExec(pub(crate) Plan);
 

@@ -47,7 +47,8 @@ pub struct TaskFigures {
     pub bytes: u64,
 }
 
-/// The operator reports of a stage that are not yet matched to an operator, by operator kind and then by task. The next report is last.
+/// The operator metrics that a distributed stage's tasks reported and that are not yet matched to an operator of the plan, by operator kind
+/// and then by task. The next report is last.
 type UnmatchedReports<'a> = HashMap<&'a str, Vec<Vec<&'a OperatorReport>>>;
 
 struct PlanAnnotator<'a> {

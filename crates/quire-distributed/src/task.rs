@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use crate::errors::Failure;
 use crate::{Arc, Expr, Node, Plan};
 
-/// The label of a task's only metric, whose value is the task's report.
+/// The label of the only metric of a distributed query's task. The metric's value is the task's report to the coordinator.
 const REPORT: &str = "quire_report";
 
 /// The metrics that a task reports to its coordinator.
@@ -47,13 +47,13 @@ pub(crate) struct OperatorReport {
     pub(crate) counts: Vec<(String, usize)>,
 }
 
-/// Returns an operator's name as it was before the per-execution rules replaced it.
+/// Returns an operator's name as it was before the optimizer rules that run for each execution replaced the operator.
 pub(crate) fn kind(plan: &dyn ExecutionPlan) -> &str {
     aggregate_of(plan).map_or(plan.name(), |aggregate| aggregate.name())
 }
 
 impl Report {
-    /// Extracts a task's report from the metrics that the library delivered.
+    /// Extracts a task's report for the coordinator from the metrics that `datafusion-distributed` delivered.
     pub(crate) fn among(metrics: &TaskMetrics) -> Option<Report> {
         let mut labels = metrics.pre_order_plan_metrics.iter().flat_map(MetricsSet::iter).flat_map(|metric| metric.labels());
         serde_json::from_str(labels.find(|label| label.name() == REPORT)?.value()).ok()
@@ -99,8 +99,8 @@ impl TaskExec {
     }
 }
 
-/// Compacts a batch for a broadcast and checks that it fits in memory. The library keeps a broadcast's batches until the query ends, counts
-/// their whole buffers, and ignores the memory limit.
+/// Compacts a batch for a broadcast and checks that it fits in memory. `datafusion-distributed` keeps a broadcast's batches until the query
+/// ends, counts their whole buffers, and ignores the memory limit.
 fn to_broadcast(mut batch: RecordBatch, room: &MemoryReservation) -> Result<RecordBatch> {
     // A slice of a page, or of all groups of an aggregate.
     if batch.get_array_memory_size() > 2 * bytes_of_rows(&batch) {

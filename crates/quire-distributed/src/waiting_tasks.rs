@@ -13,10 +13,11 @@ use url::Url;
 
 use crate::work::Work;
 
-/// The interval at which a waiting task is renewed: a tenth of the library's ten-minute expiry, which leaves room for a busy node.
+/// The interval at which a distributed query's waiting task is renewed: a tenth of the ten minutes after which `datafusion-distributed`
+/// forgets it, which leaves room for a busy node.
 const RENEW_EVERY: Duration = Duration::from_secs(60);
 
-/// Renews a newly accepted task periodically until the query is over, so that the library does not forget it.
+/// Renews a newly accepted task periodically until its query is over, so that `datafusion-distributed` does not let the task expire.
 pub(crate) fn keep(work: &Work, task: TaskKey) {
     let (worker, over) = (work.worker.clone(), work.over.clone());
     threads::serve("renew a task", async move {
@@ -26,8 +27,9 @@ pub(crate) fn keep(work: &Work, task: TaskKey) {
     });
 }
 
-/// Offers the worker a second plan for the task. The worker looks the task up, which restarts its ten minutes, and keeps the first plan.
-/// A call for rows would not do, because the first such call decides how the task's rows are partitioned.
+/// Keeps a distributed query's task from expiring by offering the worker a second plan for it. The worker looks the task up, which restarts
+/// its ten-minute expiry, and keeps the first plan. A call for rows would not do, because the first such call decides how the task's rows
+/// are partitioned.
 async fn renew(worker: &Worker, task: TaskKey) {
     let request = SetPlanRequest {
         task_key: task,

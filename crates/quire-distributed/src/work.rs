@@ -127,8 +127,8 @@ struct Sessions {
 
 #[async_trait::async_trait]
 impl WorkerSessionBuilder for Sessions {
-    /// Builds a task's session state. The library's own state is not used, because it refers to its worker, which would then never be
-    /// dropped.
+    /// Builds the session state for a distributed query's task. The state from `datafusion-distributed` is not used, because it refers to
+    /// its worker, which would then never be dropped.
     async fn build_session_state(&self, WorkerQueryContext { mut builder, headers }: WorkerQueryContext) -> Result<SessionState> {
         let mut config = match &self.session {
             Some(session) => session.session_config().clone(),
@@ -164,8 +164,8 @@ impl WorkerPlanRewriteHandler for TaskPlanRules {
     }
 }
 
-/// Returns a stage's plan without its top shuffle or broadcast operator. The library adds a new one to each task when rows are first
-/// requested.
+/// Returns a distributed stage's plan without its top shuffle or broadcast operator. `datafusion-distributed` adds a new one to each task
+/// when rows are first requested.
 pub(crate) fn without_head(stage: &Plan) -> &Plan {
     let shuffles = stage.downcast_ref::<RepartitionExec>().is_some_and(|head| matches!(head.partitioning(), Partitioning::Hash(..)));
     if shuffles || stage.is::<BroadcastExec>() { stage.children()[0] } else { stage }

@@ -160,7 +160,7 @@ impl Values<'_> {
         self.batch.num_rows()
     }
 
-    /// Returns a node's values, possibly in packed form.
+    /// Returns the values of an expression node for the current batch, possibly still bit-packed or dictionary-encoded.
     pub(crate) fn packed(&self, node: NodeId) -> Result<&ArrayRef> {
         let Node { call: Some(call), data_type, .. } = &self.nodes[node.0] else { return Ok(self.batch.column(node.0)) };
         once(&self.forms[node.0].packed, || {
@@ -176,7 +176,7 @@ impl Values<'_> {
         })
     }
 
-    /// Returns a node's values, unpacked to its declared type.
+    /// Returns the values of an expression node for the current batch, unpacked to its declared type.
     pub(crate) fn array(&self, node: NodeId) -> Result<&ArrayRef> {
         once(&self.forms[node.0].unpacked, || Ok(unpack(self.packed(node)?, &self.nodes[node.0].data_type)?))
     }
@@ -185,7 +185,7 @@ impl Values<'_> {
         nodes.iter().map(|node| self.array(*node).cloned()).collect()
     }
 
-    /// Returns a node's values as 64-bit integers, if they are numbers that fit.
+    /// Returns the values of an expression node as 64-bit integers, if they are numbers that fit.
     pub(crate) fn numbers(&self, node: NodeId) -> Result<Option<&Numbers>> {
         match self.calculated(node)? {
             None => once(&self.forms[node.0].narrowed, || Ok(Numbers::of(self.packed(node)?))).map(Option::as_ref),

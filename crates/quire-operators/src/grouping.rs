@@ -122,8 +122,8 @@ struct GroupingExec {
     /// The DataFusion aggregation that this operator replaces.
     aggregate: Arc<dyn ExecutionPlan>,
     metrics: ExecutionPlanMetricsSet,
-    /// For a final step that runs its partial step itself: the output streams of the partitions not yet executed, created when the first
-    /// is.
+    /// The output streams of the partitions not yet executed, created when the first is executed. Only a final aggregation that runs its
+    /// partial aggregation itself has them.
     outputs: Mutex<Vec<Option<Batches>>>,
 }
 
@@ -148,7 +148,7 @@ impl GroupingExec {
         Aggregation::new(self.definition().clone(), self.options, self.metrics.clone(), context.clone()).map(Arc::new)
     }
 
-    /// Returns the partial step below this final step, if only a hash exchange on all keys lies between them.
+    /// Returns the partial aggregation below this final aggregation, if only a hash exchange on all keys lies between them.
     fn first_step(&self) -> Option<&GroupingExec> {
         let unmarked = |plan| aggregation::unmarked(plan, self.options);
         let (last, keys) = (self.definition(), self.definition().group_expr().input_exprs());

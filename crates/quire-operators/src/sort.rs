@@ -103,7 +103,7 @@ struct BufferedRows {
     batches: Vec<RecordBatch>,
     /// The encoded sort keys of the batches. A long batch has several chunks.
     pieces: Vec<Keys>,
-    /// The batch and row at which each chunk of keys begins.
+    /// The batch and row at which each chunk of encoded sort keys begins.
     origins: Vec<(usize, usize)>,
     buffers: RecordBatchMemoryCounter,
     reserved: MemoryReservation,

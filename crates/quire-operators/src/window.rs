@@ -41,9 +41,10 @@ use partitions::ByPartition;
 use spill::Spill;
 pub use top::TopRowsFilter;
 
-/// The bytes of rows that a window keeps in memory whenever the pool grants them: a few batches, which is all that short frames need.
+/// The bytes of rows that a window operator keeps in memory whenever the memory pool grants them: a few batches, which is all that short
+/// frames need.
 const SHORT_BACKLOG_BYTES: usize = 16 << 20;
-/// The divisor of the memory pool's size that caps a window's short backlog in a small pool.
+/// The divisor of the memory pool's size that caps, in a small pool, the rows that a window operator buffers for short frames.
 const SHORT_BACKLOG_ONE_IN: usize = 8;
 
 /// Quire's window operator, which runs in place of a `WindowAggExec` or a `BoundedWindowAggExec`.
@@ -154,8 +155,8 @@ impl WindowRun {
         }
     }
 
-    /// Reserves memory for the buffered rows, or spills them. A long backlog leaves half of the pool to other operators, some of which
-    /// cannot spill. After a spill the backlog stays short.
+    /// Reserves memory for a window operator's buffered rows, or spills them. A large buffer leaves half of the pool to other operators,
+    /// some of which cannot spill. After a spill the buffer stays small.
     fn reserve_or_spill(&mut self) -> Result<()> {
         let states = self.states.iter().map(|state| state.accumulator.size() + state.growing.size() + state.by_partition.size());
         let fixed = self.boundaries.size() + states.sum::<usize>();
@@ -188,7 +189,7 @@ impl WindowRun {
         Ok(())
     }
 
-    /// Takes the next buffered rows whose frames are complete.
+    /// Takes the next buffered rows whose window frames are complete.
     fn take_ready(&mut self) -> Result<Option<RecordBatch>> {
         let complete = self.window.calls.iter().map(|call| self.boundaries.complete_rows(call.frame)).min();
         let Some((complete, batch_end)) = complete.zip(self.waiting.first_end()) else { return Ok(None) };

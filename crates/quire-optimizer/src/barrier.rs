@@ -75,7 +75,7 @@ impl PhysicalOptimizerRule for RemoveBarriers {
     }
 }
 
-/// Applies `treat` to the plan while a barrier stands above each OFFSET.
+/// Applies `treat` to the plan while a barrier operator above each OFFSET keeps filters and sorts from being pushed below the OFFSET.
 pub(crate) fn before_offsets(
     plan: Arc<dyn ExecutionPlan>,
     treat: impl FnOnce(Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>>,
@@ -83,7 +83,7 @@ pub(crate) fn before_offsets(
     if plan.exists(|node| Ok(skips(node)))? { with_barriers(plan, skips, treat) } else { treat(plan) }
 }
 
-/// Applies `treat` to the plan with its limits separated from their sorts and a barrier above each limit.
+/// Applies `treat` to the plan with its limits separated from their sorts, and with an operator above each limit that blocks pushdown.
 pub(crate) fn before_limits(
     plan: Arc<dyn ExecutionPlan>,
     treat: impl FnOnce(Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>>,

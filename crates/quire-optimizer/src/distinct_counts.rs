@@ -18,7 +18,7 @@ use crate::eager_aggregation::split::{self, DeferredCalls, Split, as_states, cal
 use crate::rule::{contains, enabled, everywhere};
 use crate::{Estimator, TableStatistics, with_true_dependencies};
 
-/// The name prefix of the computed keys of the first grouping.
+/// The name prefix of the computed keys in the first of the two groupings that replace a DISTINCT aggregate.
 const KEY: &str = "quire:distinct_";
 
 /// The rule that computes DISTINCT aggregates as two groupings. `SET quire.eager_aggregation` switches it.
@@ -99,7 +99,8 @@ fn in_two_steps(aggregate: &Aggregate, value: &Expr) -> Result<Option<LogicalPla
     split.finished(split.grouped(LogicalPlan::Aggregate(first), final_keys)?, aggregate).map(Some)
 }
 
-/// Names a key of the first grouping. A column keeps its name, so that runtime filters can pass it, and an alias keeps its metadata.
+/// Names a key of the first of the two groupings that replace a DISTINCT aggregate. A column keeps its name, so that runtime filters can
+/// pass it, and an alias keeps its metadata.
 fn named(number: usize, key: Expr) -> Expr {
     let name = format!("{KEY}{number}");
     match key {

@@ -34,7 +34,7 @@ use cost::{CostAbove, EstimatedPlan};
 use partial::Partial;
 use split::{DeferredCalls, Split};
 
-/// The fewest input batches for which planning and starting a second grouping pays off.
+/// The fewest input batches for which splitting an aggregate into two groupings repays planning and starting the second.
 const BATCHES_MIN: f64 = 4.0;
 
 /// Returns the smallest estimated row count for which an aggregate is split into two steps.
@@ -142,12 +142,12 @@ fn reaches_join(plan: &LogicalPlan) -> bool {
 
 /// A candidate position for a partial aggregate: an input of a join, with the estimated gain.
 struct Candidate<'a> {
-    /// Estimated nanoseconds saved.
+    /// The estimated nanoseconds saved by placing a partial aggregate at this position in the plan.
     gain: f64,
     input: &'a LogicalPlan,
     partial: Partial,
-    /// The nodes above the position, lowest first. Each comes with the index of the input that leads there, and the partial aggregate in
-    /// terms of its columns.
+    /// The plan nodes above a partial aggregate's candidate position, lowest first. Each comes with the index of the input that leads
+    /// there, and the partial aggregate in terms of its columns.
     path: Vec<(&'a LogicalPlan, usize, Partial)>,
 }
 

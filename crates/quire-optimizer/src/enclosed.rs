@@ -68,19 +68,20 @@ fn stays_outside(part: &Expr) -> bool {
     }
 }
 
-/// Whether a call is the opaque function that [`enclosed`] builds.
+/// Whether a call is of the function, built by [`enclosed`], that hides its operands from the optimizer and evaluates them itself.
 pub fn is_enclosed(call: &ScalarFunctionExpr) -> bool {
     call.fun().inner().is::<EnclosedOperands>()
 }
 
-/// Whether a function has a property, or encloses a call of such a function.
+/// Whether a function has a property, or is an opaque wrapper around expressions that call such a function.
 pub fn is_or_encloses(function: &ScalarUDF, property: Property) -> bool {
     let Some(enclosing) = function.inner().downcast_ref::<EnclosedOperands>() else { return Properties::of(function.name()).has(property) };
     let is_call = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if is_or_encloses(&call.func, property));
     enclosing.operands.iter().any(|operand| operand.exists(|part| Ok(is_call(part))).unwrap_or(true))
 }
 
-/// Returns the operands inside an enclosed call, rewritten over the call's arguments. Returns `None` for any other function.
+/// Returns the expressions that the opaque wrapper function of [`enclosed`] hides, rewritten over the call's arguments. Returns `None` for
+/// any other function.
 pub fn enclosed_operands(call: &ScalarFunctionExpr) -> Result<Option<Vec<Arc<dyn PhysicalExpr>>>> {
     let Some(function) = call.fun().inner().downcast_ref::<EnclosedOperands>() else { return Ok(None) };
     let fields = function.parameters.iter().enumerate().map(|(place, data_type)| Field::new(place.to_string(), data_type.clone(), true));
@@ -104,7 +105,8 @@ fn planned(operand: &Expr, schema: &DFSchema, config: &Arc<ConfigOptions>) -> Re
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct EnclosedOperands {
-    /// The enclosed expressions. Each column in them is named after the position of a call argument.
+    /// The expressions that an opaque wrapper function hides from the optimizer. Each column in them is named after the position of a call
+    /// argument.
     operands: Vec<Expr>,
     parameters: Vec<DataType>,
     result: FieldRef,
@@ -132,8 +134,8 @@ impl ScalarUDFImpl for EnclosedOperands {
         Ok(self.result.clone())
     }
 
-    /// Evaluates the enclosed operands. They are planned for each batch, because a cached plan gets other constants and another time with
-    /// each run.
+    /// Evaluates the expressions that this wrapper function hides from the optimizer. They are planned for each batch, because a cached
+    /// plan gets other constants and another time with each run.
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let batch = batch_of_arrays(&args)?;
         let schema = DFSchema::try_from(batch.schema())?;

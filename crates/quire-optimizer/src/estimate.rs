@@ -279,7 +279,7 @@ fn bound(value: &Precision<ScalarValue>) -> Option<ScalarValue> {
     value.get_value().filter(|value| !value.is_null()).cloned()
 }
 
-/// Returns the outer of two bounds in the direction `side`, or `None` if either is unknown.
+/// Returns the smaller or the larger of two column bounds, as `side` selects, or `None` if either is unknown.
 fn outer(a: Option<ScalarValue>, b: Option<ScalarValue>, side: std::cmp::Ordering) -> Option<ScalarValue> {
     let (a, b) = (a?, b?);
     match a.partial_cmp(&b)? {

@@ -28,7 +28,7 @@ pub(crate) const PROBE: usize = 1;
 #[derive(Clone)]
 pub(crate) struct KeyFilter<'a> {
     pub(crate) join: &'a HashJoinExec,
-    /// The operator's columns that hold the join's keys.
+    /// The indexes of the columns that hold a join's keys, in an operator that the join's runtime filter reaches.
     pub(crate) columns: Vec<usize>,
 }
 
@@ -41,7 +41,7 @@ impl<'a> KeyFilter<'a> {
         Some(KeyFilter { join, columns: join.on().iter().map(|(_, key)| position(key)).collect::<Option<_>>()? })
     }
 
-    /// Pushes the filter through `node` to one of its inputs, if that is possible.
+    /// Pushes a join's runtime filter through `node` to one of its inputs, if that is possible.
     pub(crate) fn below(&self, node: &Arc<dyn ExecutionPlan>, number: usize, input: &Arc<dyn ExecutionPlan>) -> Option<KeyFilter<'a>> {
         if node.fetch().is_some() {
             return None;

@@ -21,7 +21,7 @@ const INHERITED_MAX: usize = 1000;
 /// The most expression nodes that a predicate may gain in one pushdown step, beyond one copy of each definition.
 const REPEATED_MAX: usize = 10_000;
 
-/// The optimizer phase that a plan's inlining fences are meant for.
+/// The optimizer phase, logical or physical, that must be kept from inlining large column definitions.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Rules {
     /// The optimizer of logical plans.
@@ -30,7 +30,7 @@ pub enum Rules {
     Physical,
 }
 
-/// Inserts a fence above each column whose definition would become too large if rules inlined it.
+/// Inserts a fence, a node that blocks inlining, above each column whose definition would become too large if rules inlined it.
 pub fn with_fences(plan: LogicalPlan, rules: Rules) -> Result<LogicalPlan> {
     // By name: lowering gives each computed column a name of its own.
     let mut sizes: HashMap<String, usize> = HashMap::new();
@@ -76,7 +76,8 @@ fn inherited_size(expr: &Expr, sizes: &HashMap<String, usize>, rules: Rules) -> 
     inherited
 }
 
-/// Returns the filter's input wrapped in a fence, if the predicate uses computed columns so often that inlining would make it too large.
+/// Returns the filter's input wrapped in a node that blocks inlining, if the predicate uses computed columns so often that inlining would
+/// make it too large.
 pub(crate) fn fence_below(filter: &Filter) -> Option<LogicalPlan> {
     let input = filter.input.as_ref();
     let computed = match input {

@@ -82,7 +82,7 @@ impl JoinOrder {
         Ok(Transformed::no(Arc::unwrap_or_clone(plan)))
     }
 
-    /// Builds the cluster's plan in a clearly better join order, if there is one.
+    /// Rebuilds a cluster of adjacent joins in a clearly cheaper join order, if there is one.
     fn reordered(&self, cluster: Cluster, plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
         if cluster.leaves.len() + cluster.semis.len() < 3 {
             return Ok(None);
@@ -118,7 +118,7 @@ impl JoinOrder {
         Ok(visited?.data)
     }
 
-    /// Reorders the joins within a cluster's leaves, without revisiting the cluster itself.
+    /// Reorders the joins inside the relations that a cluster of joins combines, without revisiting the cluster itself.
     fn visit_leaves(&self, plan: LogicalPlan, through_aliases: bool) -> Result<Transformed<LogicalPlan>> {
         let kind = member(&plan, through_aliases);
         if matches!(kind, Member::Leaf) {

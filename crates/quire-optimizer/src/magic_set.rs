@@ -34,16 +34,16 @@ use crate::rule::{GROUP_WORK, SCAN_WORK, contains, enabled, everywhere};
 use crate::shape::{Input, Origin, equalities, input_of, is_plain, name_of, node_at, origins};
 use crate::{Estimate, Estimator, TableStatistics};
 
-/// The prefix of a magic set's alias. A later pass recognizes by it that an aggregate already has a set, although the plans below have
-/// changed.
+/// The prefix of the alias of a magic set, the subplan that limits an aggregate to the groups that a join needs. A later pass recognizes by
+/// it that an aggregate already has a set, although the plans below have changed.
 const MAGIC: &str = "__quire_magic";
 
-/// The fraction of groups kept above which a magic set is not worth its copy. A scan with a runtime filter then reads most pages, and the
-/// estimate is easily off by a factor of three.
+/// The fraction of an aggregate's groups kept above which a magic set (a semi join with a copy of the needed keys) does not pay off. A scan
+/// with a runtime filter then reads most pages, and the estimate is easily off by a factor of three.
 const KEPT_MAX: f64 = 0.3;
 
-/// The fewest input rows of an aggregate that gets a magic set. A smaller one takes under a millisecond, about as long as planning and
-/// starting the copy.
+/// The fewest input rows for which an aggregate gets a magic set (a semi join with a copy of the needed keys). A smaller aggregate takes
+/// under a millisecond, about as long as planning and starting the copy.
 const ROWS_MIN: f64 = 10_000.0;
 
 #[derive(Debug)]
@@ -74,7 +74,8 @@ impl MagicSet {
         MagicSet { estimator: Estimator::new(tables.clone()), tables }
     }
 
-    /// Adds a magic set below an aggregate in one of the join's inputs, if that pays off.
+    /// Restricts an aggregate in one of a join's inputs to the groups that the join needs, by a semi join below it (a magic set), if that
+    /// pays off.
     fn restricted(&self, plan: &LogicalPlan, config: &dyn OptimizerConfig) -> Result<Option<LogicalPlan>> {
         let LogicalPlan::Join(join) = plan else { return Ok(None) };
         for side in restrictable(join) {

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use crate::physical_rules::known_order::{HiddenProperty, hidden_by, hiding};
 use crate::security_barrier::GuardExec;
 
-/// A pass-through operator that constrains optimizer rules, without its input: one that hides plan properties, or with `None` a security
-/// barrier.
+/// A pass-through operator that constrains optimizer rules, stored without its input. It hides the given plan property, or is a security
+/// barrier for `None`.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Marker(Option<HiddenProperty>);
 
@@ -20,7 +20,7 @@ impl Marker {
         hidden_by(plan).map(Some).or(plan.is::<GuardExec>().then_some(None)).map(Marker)
     }
 
-    /// Rebuilds the marker's operator over `input`.
+    /// Rebuilds the pass-through operator that this value describes, over `input`.
     pub fn over(self, input: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
         match self.0 {
             Some(hidden) => hiding(input, hidden),

@@ -144,7 +144,7 @@ fn changed(expr: Expr, schema: &DFSchema, test: Test<'_>, change: Change<'_>) ->
     expr.transform_up(|part| if test(&part) { change(part, schema).map(Transformed::yes) } else { Ok(Transformed::no(part)) })
 }
 
-/// Applies [`changed`] to the expressions of one node.
+/// Applies `change` to the subexpressions of one plan node that pass `test`, bottom-up.
 fn each_changed(node: LogicalPlan, test: Test<'_>, change: Change<'_>) -> Result<Transformed<LogicalPlan>> {
     if !has_expression(&node, test)? {
         return Ok(Transformed::no(node));
@@ -153,7 +153,7 @@ fn each_changed(node: LogicalPlan, test: Test<'_>, change: Change<'_>) -> Result
     with_names(node, |expr| changed(expr, &schema, test, change))
 }
 
-/// Applies [`changed`] to all expressions of a plan.
+/// Applies `change` to the subexpressions that pass `test` in all nodes of a plan.
 fn all_changed(plan: LogicalPlan, test: Test<'_>, change: Change<'_>) -> Result<LogicalPlan> {
     if !contains_expression(&plan, test)? {
         return Ok(plan);
@@ -170,8 +170,8 @@ fn unsealed(expr: Expr, _: &DFSchema) -> Result<Expr> {
     })
 }
 
-/// Whether an expression must be wrapped in an enclosed call: a deep CASE, or a `coalesce` that computes something after its first operand,
-/// since a plain call evaluates all operands for all rows.
+/// Whether an expression must be hidden in an opaque function that evaluates it lazily: a deep CASE, or a `coalesce` that computes
+/// something after its first operand, since a plain call evaluates all operands for all rows.
 fn needs_enclosing(expr: &Expr) -> bool {
     match expr {
         Expr::ScalarFunction(call) if call.name() == COALESCE => {

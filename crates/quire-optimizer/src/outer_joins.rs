@@ -57,7 +57,8 @@ fn reduced(mut plan: LogicalPlan, mut rejected: Vec<usize>) -> Result<Transforme
         .transform_data(|plan| plan.map_children(|input| reduced(input, of_inputs.next().unwrap_or_default())))
 }
 
-/// Changes the join's type, and returns the rejected columns of its inputs.
+/// Narrows an outer join's type, given the output columns in which NULLs are `rejected` above it. Returns the columns of each input in
+/// which NULLs are rejected.
 fn reduce(join: &mut Join, rejected: &[usize]) -> Vec<Vec<usize>> {
     // The mark is a column of neither input, whatever its name.
     if matches!(join.join_type, JoinType::LeftMark | JoinType::RightMark) {

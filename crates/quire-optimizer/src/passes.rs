@@ -29,7 +29,7 @@ use crate::{
 
 type Rule = Arc<dyn OptimizerRule + Send + Sync>;
 
-/// The names of DataFusion's rules that run again in the second pass, in order. Predicates are simplified before them.
+/// The names of DataFusion's rules that run again in the logical optimizer's second pass, in order. Predicates are simplified before them.
 const AGAIN: [&str; 6] = [
     "extract_equijoin_predicate",
     "eliminate_filter",

@@ -40,7 +40,8 @@ use written_order::WrittenOrder;
 /// A shared physical optimizer rule.
 pub type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
 
-/// The name of the first physical rule that runs for each execution. From this rule on, the plan's operators stay the same.
+/// The name of the first physical optimizer rule that runs again for each execution of a plan. From this rule on, the plan's operators stay
+/// the same.
 const FIRST_OF_RUN: &str = "SharedSubplans";
 
 /// Splits the result of [`physical_rules`] into the rules that build a plan's operators and those that prepare them for one execution, by

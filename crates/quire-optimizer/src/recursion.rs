@@ -61,12 +61,12 @@ impl PhysicalOptimizerRule for Recursion {
     }
 }
 
-/// Whether the operator is a recursive query, whose recursive term runs on different rows in each step.
+/// Whether the operator is a recursive query, whose recursive term runs on different rows in each iteration.
 pub fn is_recursion(plan: &dyn ExecutionPlan) -> bool {
     plan.is::<RecursionExec>() || plan.is::<RecursiveQueryExec>()
 }
 
-/// The columns of the previous step's rows that a work table scan reads.
+/// The columns that a recursive query's work table scan reads from the previous iteration's rows.
 #[derive(Clone, Debug)]
 struct WorkColumns {
     columns: Vec<usize>,
@@ -74,8 +74,8 @@ struct WorkColumns {
 }
 
 impl WorkColumns {
-    /// Matches a work table scan's columns to the step's schema by name. Returns `None` if a name is ambiguous or missing, or a type
-    /// differs.
+    /// Matches the columns of a recursive query's work table scan to the schema `rows` by name. Returns `None` if a name is ambiguous or
+    /// missing, or a type differs.
     fn of(work: &WorkTableExec, rows: &Schema) -> Option<WorkColumns> {
         let schema = work.schema();
         let column = |name: &String| {
@@ -99,7 +99,7 @@ fn with_rows(schema: &SchemaRef, columns: Vec<arrow::array::ArrayRef>, rows: usi
     Ok(RecordBatch::try_new_with_options(schema.clone(), columns, &options)?)
 }
 
-/// Collects the operators of a plan that read the work table `name`, which holds the previous step's rows.
+/// Collects the operators of a plan that read the work table `name`, which holds the rows of a recursive query's previous iteration.
 fn readers<'a>(plan: &'a Arc<dyn ExecutionPlan>, name: &str, found: &mut Vec<&'a WorkTableExec>) {
     found.extend(plan.downcast_ref::<WorkTableExec>().filter(|work| work.name() == name));
     plan.children().into_iter().for_each(|child| readers(child, name, found));

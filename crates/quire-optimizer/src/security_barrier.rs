@@ -91,7 +91,8 @@ impl UserDefinedLogicalNodeCore for Guard {
         vec![]
     }
 
-    /// Blocks no columns here, because only leakproof predicates are offered to this node: see [`crate::conditions`].
+    /// Blocks predicate pushdown on no column, because only leakproof predicates are offered to a security barrier: see
+    /// [`crate::conditions`].
     fn prevent_predicate_push_down_columns(&self) -> HashSet<String> {
         HashSet::new()
     }
@@ -164,7 +165,8 @@ impl ExecutionPlan for GuardExec {
         Ok(TreeNodeRecursion::Continue)
     }
 
-    /// Claims not to preserve order, although it does. A sort by any expression would otherwise be pushed below the policy's predicate.
+    /// Claims that the security barrier does not preserve order, although it does. A sort by any expression would otherwise be pushed below
+    /// the policy's predicate.
     fn maintains_input_order(&self) -> Vec<bool> {
         vec![false]
     }

@@ -72,7 +72,7 @@ fn is_semi_join(plan: &LogicalPlan) -> bool {
 #[derive(Debug)]
 struct SemiJoin {
     join: Join,
-    /// The preserved input's columns that the keys and the filter read, under the names used there.
+    /// The columns of a semi join's preserved input that its keys and filter read, under the names used there.
     names: Vec<Column>,
     columns: Vec<usize>,
     /// The columns of the non-preserved input that the join's filter reads.
@@ -157,11 +157,11 @@ fn mirrored(join: &Join, join_type: JoinType) -> Join {
 struct Search<'a> {
     estimator: &'a Estimator,
     semi: &'a SemiJoin,
-    /// The estimated row count of the preserved input at the join's current position.
+    /// The estimated row count of a semi join's preserved input, before the join is moved.
     kept_rows: f64,
     other_rows: f64,
     path: Vec<Input>,
-    /// The work saved at the best position found so far.
+    /// The work saved by moving a semi join to the best position in the plan found so far.
     saving: f64,
     best: Option<(Vec<Input>, Join)>,
 }
@@ -169,13 +169,13 @@ struct Search<'a> {
 /// The estimated rows and work of the nodes above a candidate position of a semi join.
 #[derive(Clone, Copy)]
 struct CostAbove {
-    /// The estimated row count of the node directly above the position.
+    /// The estimated row count of the plan node directly above a candidate position for a semi join.
     rows: f64,
-    /// The cap on the row count assumed for any join above the position.
+    /// The cap on the row count assumed for any join above a candidate position for a semi join.
     rows_max: f64,
-    /// The total rows that the nodes above the position return or group.
+    /// The total rows that the plan nodes above a candidate position for a semi join return or group.
     work: f64,
-    /// The rows that the nearest join above reads from this side.
+    /// The rows that the nearest join above a candidate position for a semi join reads from the input that contains the position.
     read: f64,
 }
 

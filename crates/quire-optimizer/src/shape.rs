@@ -148,7 +148,7 @@ pub(crate) fn is_plain(expr: &Expr) -> bool {
         .expect("the test cannot fail")
 }
 
-/// Returns the given input of a node of a kind that [`origins`] passes through.
+/// Returns the given input of a plan node, if the node is of a kind that [`origins`] can trace columns through.
 pub(crate) fn input_of(plan: &LogicalPlan, which: Input) -> Option<&Arc<LogicalPlan>> {
     match (plan, which) {
         (

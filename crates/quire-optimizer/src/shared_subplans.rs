@@ -155,7 +155,7 @@ fn arranged_as(copy: &Arc<dyn ExecutionPlan>, rows: Arc<dyn ExecutionPlan>) -> R
 /// The candidate subplans of a plan, grouped into classes of equal subplans.
 #[derive(Default)]
 struct Parts {
-    /// Maps each candidate's address to the index of its class in `alike`.
+    /// Maps the address of each subplan that may be shared to the index of its class of equal subplans in `alike`.
     of: HashMap<*const (), usize>,
     alike: Vec<EqualSubplans>,
 }
@@ -163,9 +163,9 @@ struct Parts {
 /// A class of equal subplans.
 struct EqualSubplans {
     first: Arc<dyn ExecutionPlan>,
-    /// The number of subplans in the class. After [`Parts::choose`], the number that read the shared result.
+    /// The number of equal subplans in this class. After [`Parts::choose`], the number that read the shared result.
     uses: usize,
-    /// The shared state and the subplan that computes it, set when the first member of the class is rewritten.
+    /// The shared state and the subplan that computes it, set when the first of several equal subplans is rewritten.
     shared: Option<(Arc<Shared>, Arc<dyn ExecutionPlan>)>,
 }
 
@@ -224,7 +224,7 @@ impl Parts {
         }
     }
 
-    /// Returns the index of the subplan's class, if that class has several uses.
+    /// Returns the index of the class of subplans equal to this one, if that class has several uses.
     fn repeated(&self, plan: &Arc<dyn ExecutionPlan>) -> Option<usize> {
         self.of.get(&address(plan)).copied().filter(|&part| self.alike[part].uses > 1)
     }

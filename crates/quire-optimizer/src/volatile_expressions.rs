@@ -166,7 +166,8 @@ fn shown(copy_of: Option<u64>, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     }
 }
 
-/// The extension planner that turns the compute-once node into its physical operator.
+/// The extension planner for the logical node that keeps volatile expressions from being computed twice. It creates the node's physical
+/// operator.
 #[derive(Debug)]
 pub struct OncePlanner;
 

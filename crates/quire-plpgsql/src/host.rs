@@ -72,17 +72,19 @@ pub struct Outcome {
     pub is_select: bool,
 }
 
-/// The result of the host's attempt to evaluate an expression synchronously.
+/// The result of the SQL engine's attempt to evaluate a PL/pgSQL expression synchronously, without running a query.
 pub enum SyncEvaluation {
     /// The expression's value.
     Value(Value),
-    /// The expression appends this element to the array variable that the interpreter named. The interpreter does the append in place.
+    /// The expression appends this element to an array variable. The PL/pgSQL interpreter, which named the variable, does the append in
+    /// place.
     Appended(Value),
     /// The expression was not evaluated, because it must run as a query.
     NeedsQuery,
 }
 
-/// A name in embedded SQL that matches a variable. The host decides whether the name refers to the variable at that position.
+/// A name in a PL/pgSQL function's SQL that matches a variable. The SQL engine decides whether the name refers to the variable at that
+/// position.
 pub struct Mention {
     /// The parts of the dotted name.
     pub name: Vec<String>,

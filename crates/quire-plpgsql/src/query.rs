@@ -10,7 +10,7 @@ use crate::scope::{Reference, VariableId};
 use crate::tree::{Function, PreparedSql};
 use crate::value::{Datum, RowType, Type, Value};
 
-/// An SQL statement or expression for the host to execute, with its arguments.
+/// An SQL statement or expression that a PL/pgSQL function asks the SQL engine to execute, with its arguments.
 #[derive(Clone, Copy)]
 pub enum Query<'a> {
     /// Prepared SQL from the function body. Its arguments are the variables that it references.

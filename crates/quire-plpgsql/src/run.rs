@@ -129,7 +129,7 @@ struct Frame<'f, 'h> {
     steps: u32,
     /// The bytes of memory that variables and result rows use.
     held_bytes: usize,
-    /// The memory use, in bytes, that was last reported to the host.
+    /// The memory use of a PL/pgSQL call, in bytes, that was last reported to the SQL engine.
     reported_bytes: usize,
     /// Whether the error being propagated already has this function's CONTEXT line.
     is_located: bool,

@@ -12,7 +12,6 @@ pub struct VariableId(pub(crate) usize);
 /// A reference from embedded SQL to a variable, or to a field of a row variable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reference {
-    /// The referenced variable.
     pub variable: VariableId,
     /// The referenced field, if the variable is a row and the name selects a field.
     pub field: Option<Arc<str>>,

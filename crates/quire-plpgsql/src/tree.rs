@@ -183,15 +183,15 @@ impl Expression {
     }
 }
 
-/// Embedded SQL that the host has prepared for execution.
+/// SQL from a PL/pgSQL function that the SQL engine has prepared for execution.
 pub struct PreparedSql {
     /// The variables that the SQL references, in parameter order.
     pub references: Vec<Reference>,
-    /// The host's prepared statement, which is opaque to the interpreter.
+    /// The SQL engine's prepared statement, which is opaque to the PL/pgSQL interpreter.
     pub plan: Box<dyn Any + Send + Sync>,
     /// Whether the whole expression is a single variable reference.
     pub(crate) is_variable: bool,
-    /// Set once the host could not evaluate the expression synchronously, so that it is not tried again.
+    /// Set once the SQL engine could not evaluate the expression without running a query, so that this is not tried again.
     pub(crate) needs_query: AtomicBool,
 }
 

@@ -43,7 +43,7 @@ pub struct Scalar {
     pub collation: CollationSource,
 }
 
-/// The source of a variable's collation. The host resolves it to a collation.
+/// The source of a PL/pgSQL variable's collation. The SQL engine resolves it to a collation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum CollationSource {
     /// The collation comes from the variable's declared type.

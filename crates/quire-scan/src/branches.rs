@@ -56,7 +56,7 @@ mod tests {
         Arc::new(Column::new(name, 0))
     }
 
-    /// CASE h WHEN 0 THEN first WHEN 1 THEN second ELSE other END
+    /// Builds the expression `CASE h WHEN 0 THEN first WHEN 1 THEN second ELSE other END`.
     fn case(first: Arc<dyn PhysicalExpr>, second: Arc<dyn PhysicalExpr>, other: bool) -> Arc<dyn PhysicalExpr> {
         Arc::new(CaseExpr::try_new(Some(column("h")), vec![(lit(0), first), (lit(1), second)], Some(lit(other))).unwrap())
     }

@@ -17,7 +17,7 @@ use crate::morsel::Keys;
 
 /// The widest key range for which a bitmap is built: 32 MiB of bits.
 const NUMBERS_MAX: u64 = 256 << 20;
-/// The number of build keys that is always accepted, however narrow the key range is.
+/// The number of a join's build keys that is always accepted for a key bitmap, however narrow the key range is.
 const KEYS_FREE: usize = 1 << 20;
 /// The most build keys for which no bitmap is built if the range exceeds `NUMBERS_FREE`. The join's filter lists so few keys, and scans
 /// look each one up.
@@ -31,7 +31,7 @@ pub struct BuildKeys {
     numbers: usize,
     /// The words of the key bitmap. The bits beyond the range are set, at least one whole word, and stand for all out-of-range values.
     words: OnceLock<Vec<AtomicU64>>,
-    /// The build keys collected while they are too few for a bitmap.
+    /// The keys of a join's build side, collected while they are too few for a bitmap.
     few: Mutex<Vec<i64>>,
     /// The number of build keys inserted so far, including duplicates.
     keys: AtomicUsize,

@@ -28,18 +28,18 @@ use crate::{ColumnSource, Predicate, ScanError, ScanSpec};
 pub struct Part {
     /// The position of the document column in the table.
     pub(crate) column: usize,
-    /// The column id under which the part's pages are cached.
+    /// The column id under which the pages of a value extracted from JSON documents are cached.
     pub(crate) id: ColumnId,
-    /// The extracting expression, over a `schema` that has only the document column.
+    /// The expression that extracts a value from JSON documents, over a `schema` that has only the document column.
     expr: Arc<dyn PhysicalExpr>,
     schema: SchemaRef,
     pub(crate) field: Field,
-    /// How to compute the part from a segment's separate column for the document member, if it has one.
+    /// How to compute an extracted JSON value from a segment's separate column for the document member, if it has one.
     pub(crate) of_member: Option<OfMember>,
 }
 
 impl Part {
-    /// Evaluates the part's expression on each of the documents.
+    /// Evaluates the expression of this virtual column on each of the JSON documents.
     pub(crate) fn values(&self, documents: &ArrayRef) -> Result<ArrayRef, ScanError> {
         let documents = unpack(documents, self.schema.field(0).data_type())?;
         let rows = documents.len();
@@ -57,7 +57,7 @@ impl Part {
     }
 }
 
-/// Whether a page is the marker that a document part could not be computed.
+/// Whether a cached page is the marker that values could not be extracted from a row group's JSON documents.
 pub(crate) fn has_none(page: &ArrayRef) -> bool {
     *page.data_type() == DataType::Null
 }
@@ -67,17 +67,17 @@ impl ScanSpec {
         self.table.columns.len() + 1
     }
 
-    /// Returns the document part at a position, or `None` if the position is a real column.
+    /// Returns the virtual column, extracted from JSON documents, at a column position, or `None` if the position is a real column.
     pub(crate) fn part(&self, position: usize) -> Option<&Part> {
         self.parts.get(position.checked_sub(self.first_part())?)
     }
 
-    /// Returns the Arrow field of the column or document part at a position.
+    /// Returns the Arrow field of the table column or virtual JSON column at a position.
     pub(crate) fn field(&self, position: usize) -> &Field {
         self.part(position).map_or_else(|| self.schema.field(position), |part| &part.field)
     }
 
-    /// Returns the name that EXPLAIN shows for the column or document part at a position.
+    /// Returns the name that EXPLAIN shows for the table column or virtual JSON column at a position.
     pub fn shown(&self, position: usize) -> String {
         self.part(position).map_or_else(|| self.schema.field(position).name().clone(), |part| part.expr.to_string())
     }
@@ -89,7 +89,7 @@ impl ScanSpec {
         }
     }
 
-    /// Replaces the subexpressions that extract values from documents by references to document parts.
+    /// Replaces the subexpressions that extract values from JSON documents by references to cached virtual columns.
     fn with_parts(&mut self, expr: &Arc<dyn PhysicalExpr>, source: &dyn ColumnSource) -> Result<Transformed<Arc<dyn PhysicalExpr>>> {
         expr.clone().transform_down(|node| {
             Ok(match self.part_of(&node, source)? {
@@ -102,8 +102,8 @@ impl ScanSpec {
         })
     }
 
-    /// Returns the position of the document part for an expression, registering it if it is new. Returns `None` if the expression is not a
-    /// part.
+    /// Returns the position of the virtual column for an expression that extracts a value from JSON documents, registering it if it is new.
+    /// Returns `None` if the expression cannot be such a column.
     fn part_of(&mut self, expr: &Arc<dyn PhysicalExpr>, source: &dyn ColumnSource) -> Result<Option<usize>> {
         if expr.children().is_empty() {
             return Ok(None);
@@ -129,7 +129,8 @@ impl ScanSpec {
         Ok(Some(self.first_part() + place))
     }
 
-    /// Rewrites a predicate to read document parts instead of documents. Returns `None` if it has no parts.
+    /// Rewrites a predicate to read cached virtual columns instead of extracting values from JSON documents. Returns `None` if it can use
+    /// no such column.
     pub(crate) fn by_parts(&mut self, predicate: &Predicate, source: &dyn ColumnSource) -> Result<Option<Predicate>> {
         let table = self.table.clone();
         let is_document = |position: &usize| table.columns.get(*position).is_some_and(|column| column.ty.is_document());
@@ -154,8 +155,8 @@ impl ScanSpec {
         Ok(Some(predicate.over(expr, columns, schema)))
     }
 
-    /// Rewrites the scan to return document parts for a consumer that evaluates only `exprs`, and rewrites `exprs` over the new output.
-    /// Returns `None` if they extract nothing from documents.
+    /// Rewrites the scan to return values extracted from JSON documents, for a consumer that evaluates only `exprs`, and rewrites `exprs`
+    /// over the new output. Returns `None` if they extract nothing from documents.
     #[allow(clippy::type_complexity)]
     pub fn giving_parts(
         &self,

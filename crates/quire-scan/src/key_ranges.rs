@@ -131,7 +131,8 @@ impl KeyRanges {
         self.begins.len() * 2 >= self.row_groups
     }
 
-    /// Returns the first row group of each key range that any node can read, because all its rows are in segments.
+    /// Returns the first row group of each key range of an ordered scan that any compute node can read, because all its rows are in
+    /// segments.
     pub fn portable(&self) -> HashSet<(SegmentId, usize)> {
         (0..self.begins.len()).filter_map(|number| self.portable_as(&self.range(number))).collect()
     }
@@ -282,7 +283,7 @@ impl<'a> SortedBatch<'a> {
         Some(SortedBatch { rows, first, keys })
     }
 
-    /// Adds the batch's rows to the key ranges that they belong to, as strays.
+    /// Adds the batch's rows to the key ranges of an ordered scan that they belong to, as out-of-order rows.
     fn add_to(&self, ranges: &mut [KeyRange]) {
         let (Some((min, _)), Some((max, _))) = (self.keys.first(), self.keys.last()) else { return };
         let of = between(ranges, *min, *max);

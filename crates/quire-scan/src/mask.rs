@@ -70,7 +70,7 @@ impl PredicateStatistics {
     }
 }
 
-/// The selection of rows in a range that have passed the predicates so far.
+/// The selection of rows, within a range of a scan's rows, that have passed the predicates so far.
 #[derive(Default)]
 pub(crate) struct Survivors {
     pub(crate) range: Range<usize>,
@@ -122,7 +122,7 @@ impl Survivors {
     }
 }
 
-/// A predicate with its packed columns.
+/// One predicate of a scan, ready to be applied, with the encoded columns that it reads and its cost.
 struct Step<'a> {
     ordinal: usize,
     predicate: &'a Predicate,

@@ -22,22 +22,23 @@ use crate::{ScanError, TakenMember};
 /// The bound below which integers convert to floats exactly.
 const EXACT_FLOATS_BELOW: i128 = 1 << 53;
 
-/// The recipe for computing a document part from the column that stores its member.
+/// The recipe for computing a value extracted from JSON documents from the separate column that stores the document member.
 #[derive(Clone, Debug)]
 pub(crate) struct OfMember {
-    /// The id of the document column.
+    /// The id of the column that holds the JSON documents.
     pub(crate) of: ColumnId,
     pub(crate) path: Vec<String>,
     pub(crate) needs: OperatorCoverage,
     is_cast: bool,
     pub(crate) ascends: bool,
-    /// The part's expression, over a `schema` that has only the member's values.
+    /// The expression that computes an extracted JSON value, over a `schema` that has only the values of the document member.
     expr: Arc<dyn PhysicalExpr>,
     schema: SchemaRef,
 }
 
 impl OfMember {
-    /// Builds the recipe from a part's expression over the document column `of`. `documents` is the schema of that column alone.
+    /// Rewrites an expression over the JSON column `of` to read the separately stored member instead. `documents` is the schema of the JSON
+    /// column alone.
     pub(crate) fn new(expr: &Arc<dyn PhysicalExpr>, of: ColumnId, taken: TakenMember, documents: &Schema) -> Result<OfMember> {
         let given = reassign_expr_columns(taken.given_by.clone(), documents)?;
         let field = given.return_field(documents)?.as_ref().clone().with_name("member").with_nullable(true);
@@ -52,7 +53,8 @@ impl OfMember {
         Ok(OfMember { of, path, needs, is_cast, ascends, expr: expr.data, schema: Arc::new(Schema::new(vec![field])) })
     }
 
-    /// Computes the part's packed page from a row group's page of the member. Returns `None` if that is not possible.
+    /// Computes the packed page of an extracted JSON value from a row group's page of the document member. Returns `None` if that is not
+    /// possible.
     pub(crate) fn values(&self, member: &Member, page: &ArrayRef, field: &Field) -> Result<Option<ArrayRef>, ScanError> {
         if self.schema.field(0).data_type() == &DataType::Boolean {
             // The expression only tests whether the member exists.
@@ -83,7 +85,7 @@ impl OfMember {
         Ok(self.expr.evaluate(&batch)?.into_array(members.len())?)
     }
 
-    /// Converts a member's stored values to the text that `->>` or `->` returns.
+    /// Converts the stored values of a JSON member to the text that `->>` or `->` returns.
     fn as_given(&self, members: &ArrayRef, member: &Member) -> ArrayRef {
         let mut given = StringViewBuilder::with_capacity(members.len());
         let mut text = String::new();
@@ -106,7 +108,8 @@ impl OfMember {
         Arc::new(given.finish())
     }
 
-    /// Returns the lower and upper bound of the part in a row group, derived from the member's bounds, if that is possible.
+    /// Returns the lower and upper bound of an extracted JSON value in a row group, derived from the bounds of the member's column, if that
+    /// is possible.
     pub(crate) fn bounds(&self, member: &Member, page: &PageMeta, field: &Field) -> Option<[ScalarValue; 2]> {
         let is_ordered_alike = match (member.kind, field.data_type()) {
             (_, DataType::BinaryView) => true,

@@ -15,7 +15,8 @@ use quire_vector::{Integers, rows_of_entries};
 
 use crate::mask::truth;
 
-/// The maximum nesting depth of AND and OR in a packed predicate. Each level is a recursive call.
+/// The maximum nesting depth of AND and OR in a predicate that is evaluated on bit-packed or dictionary pages. Each level is a recursive
+/// call.
 const DEPTH_MAX: usize = 32;
 
 /// A predicate that can be evaluated on packed pages without unpacking them. Columns are given as indexes into the predicate's columns.

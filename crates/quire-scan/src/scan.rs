@@ -83,7 +83,7 @@ pub struct Scan {
     pruned: Mutex<PruningCache>,
     /// Whether a predicate reads the leading column of an index.
     indexed: bool,
-    /// The cached index searches derived from the predicates, with the generation of `pruning` that they reflect.
+    /// The cached index searches derived from the scan's predicates, with the version number of the runtime filters that they reflect.
     seeks: Mutex<Option<(u64, Arc<Vec<Seek>>)>>,
     /// The searches in expression indexes and term indexes that can find the scan's rows.
     finders: Vec<Arc<dyn RowFinder>>,
@@ -97,11 +97,11 @@ pub struct Scan {
     last_wanted: Mutex<Option<ScalarValue>>,
     /// The runtime statistics of each predicate.
     tallies: Vec<PredicateStatistics>,
-    /// For each predicate, its equivalent over document parts, if it has one.
+    /// For each predicate of the scan, its equivalent over cached values extracted from JSON documents, if it has one.
     by_parts: Vec<Option<ByParts>>,
-    /// The document columns that need not be read if the listed parts are available.
+    /// The JSON columns that need not be read if the listed values extracted from them are available.
     spared: HashMap<usize, Vec<crate::Part>>,
-    /// The pruning of row groups by the bounds of document members.
+    /// The pruning of row groups by the bounds of JSON members that are stored in separate columns.
     member_bounds: Option<MemberBounds>,
     rows_given: AtomicUsize,
     /// The number of partition streams that have been created.
@@ -120,7 +120,7 @@ impl Drop for Scan {
 /// The cached results of pruning, valid until a runtime filter changes.
 #[derive(Default)]
 struct PruningCache {
-    /// The generation of the filter and its pruning predicate, or `None` before the first use.
+    /// The version number of the scan's runtime filters and the pruning predicate built for that version, or `None` before the first use.
     predicate: Option<(u64, Option<Pruning>)>,
     /// For each segment, which of its row groups survive pruning.
     verdicts: HashMap<SegmentId, Arc<Vec<bool>>>,

@@ -36,7 +36,7 @@ pub(crate) struct Seek {
     pub(crate) index: String,
     wanted: SeekCondition,
 
-    /// Whether the search is used only in row groups that are sorted by the column.
+    /// Whether an index search is used only in row groups that are sorted by the searched column.
     pub(crate) only_where_sorted: bool,
 }
 
@@ -64,12 +64,12 @@ struct Bound {
 }
 
 impl Seek {
-    /// Whether the search is for a list of values rather than a range.
+    /// Whether an index search is for a list of values rather than a range.
     pub(crate) fn is_for_values(&self) -> bool {
         matches!(self.wanted, SeekCondition::Values(_))
     }
 
-    /// Whether the search is for a few values, or for a range with both bounds.
+    /// Whether an index search is for a few values, or for a range with both bounds.
     pub(crate) fn is_narrow(&self) -> bool {
         match &self.wanted {
             SeekCondition::Values(values) => values.len() <= FEW_VALUES_MAX,
@@ -114,9 +114,9 @@ impl Seek {
         seeks
     }
 
-    /// Chooses among the searches `now`, which include the current runtime filters, given the searches `fixed` without them. A runtime
-    /// filter is only as selective as the join's other side happens to be. So its ranges are left to pruning, and its long lists are used
-    /// only where rows are sorted by the column.
+    /// Chooses among the index searches `now`, which include the current runtime filters, given the searches `fixed` without them. A
+    /// runtime filter is only as selective as the join's other side happens to be. So its ranges are left to pruning, and its long lists
+    /// are used only where rows are sorted by the column.
     pub(crate) fn with_dynamic(now: Vec<Seek>, fixed: &[Seek]) -> Vec<Seek> {
         let seeks = now.into_iter().filter_map(|mut seek| {
             if fixed.iter().any(|fixed| fixed.column == seek.column) {
@@ -129,7 +129,7 @@ impl Seek {
         seeks.collect()
     }
 
-    /// Whether the search is selective enough in a page with these bounds, assuming evenly distributed values.
+    /// Whether an index search is selective enough in a page with these bounds, assuming evenly distributed values.
     pub(crate) fn may_be_few(&self, page: &PageMeta, data_type: &DataType) -> bool {
         let SeekCondition::Range { low, high } = &self.wanted else { return true };
         let place = |datum: &Datum| datum_scalar(Some(datum), data_type).as_ref().and_then(number);

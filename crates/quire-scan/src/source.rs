@@ -26,7 +26,7 @@ pub enum Tier {
     Remote,
 }
 
-/// How a node has used a page so far, which decides between pushdown and reading the page.
+/// How a compute node has used a page so far, which decides between letting storage filter its rows and reading the page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PageUse {
     /// The node has not read any of the page.
@@ -63,7 +63,7 @@ pub enum ScanError {
     /// The table's delta rows could not be read.
     #[error("cannot read delta rows of table {table}: {reason}")]
     Delta {
-        /// The table's name.
+        /// The name of the table whose delta rows could not be read.
         table: String,
         /// The reason why the delta rows could not be read.
         reason: String,
@@ -71,15 +71,15 @@ pub enum ScanError {
     /// The descriptions of the table's segments could not be read.
     #[error("cannot read the manifest of table {table}: {reason}")]
     Manifest {
-        /// The table's name.
+        /// The name of the table whose manifest could not be read.
         table: String,
         /// The reason why the manifest could not be read.
         reason: String,
     },
-    /// The snapshot's delta rows have been sealed, truncated or dropped, and are no longer retained.
+    /// The snapshot is too old: its delta rows have since been written to segments, truncated or dropped, and are no longer retained.
     #[error("rows of table {table} as of this snapshot are kept no longer")]
     SnapshotTooOld {
-        /// The table's name.
+        /// The name of the table for which the snapshot is too old.
         table: String,
     },
     /// A page or batch could not be decoded.
@@ -122,7 +122,7 @@ pub struct IndexSearch<'a> {
     pub row_group: usize,
     /// The most rows that the search may return. For more, scanning the row group is faster.
     pub most: usize,
-    /// The counters that record the pages and strips read for the search.
+    /// The scan's counters, which record the pages and partial pages read for an index search.
     pub counters: &'a ScanCounters,
 }
 
@@ -131,13 +131,15 @@ pub struct IndexSearch<'a> {
 pub struct TakenMember {
     /// The keys that lead from the document's root to the member.
     pub path: Vec<String>,
-    /// How completely a segment's member column must represent the member for the expression to use it.
+    /// How completely a segment's separate column for a JSON member must represent the member for an expression to use that column.
     pub needs: OperatorCoverage,
-    /// The subexpression that extracts the member, as text or as `jsonb`. Nothing else in the expression reads the document.
+    /// The subexpression that extracts a member from a JSON document, as text or as `jsonb`. Nothing else in the expression reads the
+    /// document.
     pub given_by: Arc<dyn PhysicalExpr>,
-    /// Whether the expression is just a cast of the extracted member to another type.
+    /// Whether the expression is just a cast of the extracted JSON member to another type.
     pub is_cast: bool,
-    /// Whether the expression is monotonic in the member, provided that the members are of one kind and its result type orders like them.
+    /// Whether the expression is monotonic in the JSON member that it reads, provided that the members are of one kind and its result type
+    /// orders like them.
     pub ascends: bool,
 }
 
@@ -197,7 +199,7 @@ pub trait ColumnSource: Send + Sync + 'static {
         None
     }
 
-    /// Rewrites a predicate on documents as an equivalent one on their members, valid wherever those members can be extracted.
+    /// Rewrites a predicate on JSON documents as an equivalent one on their members, valid wherever those members can be extracted.
     fn by_members(&self, _condition: &Arc<dyn PhysicalExpr>, _schema: &Schema) -> Result<Option<Arc<dyn PhysicalExpr>>, DataFusionError> {
         Ok(None)
     }
@@ -207,12 +209,12 @@ pub trait ColumnSource: Send + Sync + 'static {
         Ok(None)
     }
 
-    /// Returns the cached page of a document part for a row group, if there is one.
+    /// Returns a row group's cached page of a value extracted from JSON documents, if there is one.
     fn kept(&self, _segment: &SegmentMeta, _row_group: usize, _part: ColumnId) -> Option<ArrayRef> {
         None
     }
 
-    /// Caches the page of a document part for as long as there is room.
+    /// Caches a row group's page of a value extracted from JSON documents, for as long as there is room.
     fn keep(&self, _segment: &SegmentMeta, _row_group: usize, _part: ColumnId, _page: ArrayRef) {}
 
     /// Reports the counters of a finished scan. `index` is the first index that found rows for it.

@@ -33,13 +33,13 @@ const NUMBERS_FREE: u64 = 65_536;
 /// The most IN lists of a partitioned join's filter that are searched one after the other.
 const LISTS_MAX: usize = 8;
 
-/// A cache of the current form in which a scan evaluates one predicate.
+/// A cache of one scan predicate as it is currently evaluated, valid until its runtime filter changes.
 #[derive(Debug, Default)]
 pub(crate) struct PredicateCache {
     current: Mutex<Option<Arc<CurrentPredicate>>>,
 }
 
-/// A predicate in its current generation, with its lookup table and its test on packed columns, if it has them.
+/// A scan predicate with the current value of its runtime filter, and with its lookup table and its test on packed columns, if it has them.
 #[derive(Debug)]
 pub(crate) struct CurrentPredicate {
     generation: u64,
@@ -60,7 +60,8 @@ struct Table {
 }
 
 impl PredicateCache {
-    /// Returns the predicate's current form, which is cached until its runtime filter changes.
+    /// Returns the predicate prepared for evaluation with its runtime filter's current value. The result is cached until that filter
+    /// changes.
     pub(crate) fn current(&self, predicate: &Predicate, spec: &ScanSpec) -> Result<Arc<CurrentPredicate>, ScanError> {
         let generation = if predicate.is_optional() { snapshot_generation(&predicate.expr) } else { 0 };
         let mut held = self.current.lock();

@@ -19,7 +19,7 @@ pub enum Integers<'a> {
     Int64(&'a [i64]),
 }
 
-/// Evaluates an expression over the values, whatever their width.
+/// Evaluates an expression over a column's integer values, whatever their width.
 macro_rules! of_any_width {
     ($integers:expr, $values:ident => $work:expr) => {
         match $integers {

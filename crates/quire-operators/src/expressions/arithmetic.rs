@@ -11,14 +11,15 @@ use quire_vector::{Numbers, Operation};
 use super::{Expr, Expressions, NodeId, Values, once};
 use crate::decimals::binary_of;
 
-/// The most levels of an expression that are decomposed into terms. Each level holds a copy of the levels below it.
+/// The most levels of an expression that are translated to 64-bit arithmetic. Each level holds a copy of the levels below it.
 pub(super) const DEPTH_MAX: usize = 10;
 
 pub(super) enum Term {
     Constant(Option<i64>),
     Cast(ScaledOperand),
     Apply(ScaledOperand, Operation, ScaledOperand),
-    /// `CASE WHEN condition THEN one ELSE other END`. Both results are calculated for all rows, so they consist of terms and columns alone.
+    /// `CASE WHEN condition THEN one ELSE other END`. Both results are calculated for all rows, so they consist only of columns and 64-bit
+    /// arithmetic.
     Choice(NodeId, NodeId, Option<NodeId>),
 }
 
@@ -58,7 +59,8 @@ fn constant(value: &ScalarValue) -> Option<Term> {
 }
 
 impl Expressions {
-    /// Translates a literal, cast, arithmetic operation or simple CASE into a 64-bit term. Returns `None` for any other expression.
+    /// Translates a literal, cast, arithmetic operation or simple CASE into an operation on 64-bit integers. Returns `None` for any other
+    /// expression.
     pub(super) fn term(&mut self, expr: &Expr, data_type: &DataType, depth: usize) -> Result<Option<Term>> {
         let Some((scale, _)) = scale_and_max(data_type) else { return Ok(None) };
         if let Some(literal) = expr.downcast_ref::<Literal>() {
@@ -78,7 +80,7 @@ impl Expressions {
         Ok(self.at_scale(scale, operation, &nodes))
     }
 
-    /// Builds the term of a cast or an operation at the result's `scale`. Returns `None` if it would need rounding.
+    /// Translates a cast or an arithmetic operation to 64-bit integers at the result's `scale`. Returns `None` if it would need rounding.
     fn at_scale(&self, scale: i8, operation: Option<Operation>, nodes: &[NodeId]) -> Option<Term> {
         let scale_of = |node: NodeId| Some(i32::from(scale_and_max(self.data_type(node))?.0));
         let scaled = |node: NodeId, scale: i32| Some(ScaledOperand(node, 10_i64.checked_pow((scale - scale_of(node)?).try_into().ok()?)?));
@@ -93,7 +95,7 @@ impl Expressions {
         })
     }
 
-    /// Whether an expression consists only of columns and 64-bit terms, without any function call.
+    /// Whether an expression consists only of columns and operations that were translated to 64-bit integers, without any function call.
     fn cannot_fail(&self, expr: &Expr) -> bool {
         let has_term = self.known.get(expr).is_some_and(|node| self.nodes[node.0].term.is_some());
         expr.is::<Column>() || has_term && expr.children().into_iter().all(|operand| self.cannot_fail(operand))
@@ -101,7 +103,8 @@ impl Expressions {
 }
 
 impl Values<'_> {
-    /// Evaluates a node's 64-bit term. Returns `None` if it has none, or if a value may exceed 64 bits or the node's type.
+    /// Evaluates an expression node in 64-bit integers. Returns `None` if it has no such translation, or if a value may exceed 64 bits or
+    /// the node's type.
     pub(super) fn calculated(&self, node: NodeId) -> Result<Option<&Numbers>> {
         let Some(term) = &self.nodes[node.0].term else { return Ok(None) };
         let calculate = || {
@@ -123,8 +126,8 @@ impl Values<'_> {
         once(&self.forms[node.0].calculated, calculate).map(Option::as_ref)
     }
 
-    /// Returns an operand's 64-bit values. If its term does not fit, it is not evaluated by itself, because a CASE may guard the rows on
-    /// which it fails.
+    /// Returns an operand's values as 64-bit integers. If its result does not fit, it is not evaluated by itself, because a CASE may guard
+    /// the rows on which it fails.
     fn operand(&self, node: NodeId) -> Result<Option<Numbers>> {
         Ok(if self.nodes[node.0].term.is_some() { self.calculated(node)? } else { self.numbers(node)? }.cloned())
     }

@@ -136,7 +136,7 @@ impl Merger {
         self.table.len()
     }
 
-    /// Takes all groups out of the merger, as their key columns followed by their states or final values.
+    /// Takes all merged groups out of an aggregation, as their key columns followed by their states or final values.
     pub(super) fn take(&mut self, mode: AggregateOutputMode) -> Result<Vec<ArrayRef>> {
         Ok([self.table.take()?.0, self.accumulators.functions.take(EmitTo::All, mode)?].concat())
     }

@@ -23,9 +23,10 @@ use super::partial::{GroupStream, Groups, Reason};
 use crate::sort::check_cancelled;
 use spill::Spill;
 
-/// The number of hash buckets over all partitions. Ten million groups are merged 40,000 at a time.
+/// The number of hash buckets into which a final aggregation divides its groups, over all partitions. Ten million groups are merged 40,000
+/// at a time.
 const BUCKETS: usize = 256;
-/// The fewest batches of groups that are merged at once. Smaller buckets are merged together.
+/// The fewest batches of groups that a final aggregation merges at once. Smaller hash buckets are merged together.
 const MERGED_BATCHES_MIN: usize = 2;
 
 /// Yields to other tasks, and fails if the statement was cancelled.
@@ -86,11 +87,11 @@ struct Partition {
     spill: Option<Spill>,
 }
 
-/// The groups of one flushed table that belong to one output partition, sorted by bucket.
+/// The groups that a partial aggregation flushed at once for one output partition, sorted by hash bucket.
 struct Piece {
     batch: RecordBatch,
     hashes: Vec<u64>,
-    /// The first row of each bucket, and the end of the last.
+    /// The index of the first row of each hash bucket, and the end of the last bucket.
     starts: Vec<usize>,
 }
 

@@ -14,26 +14,29 @@ use quire_vector::Numbers;
 use super::table::{Table, hashes};
 use crate::expressions::{NodeId, Values};
 
-/// The most entries of the array that maps codes to groups: 8 MiB.
+/// The most entries of the array that maps group keys, combined into small integer codes, to groups: 8 MiB.
 const CODES_MAX: u128 = 1 << 21;
-/// The most entries of the code array if a key has a dictionary. The array then serves only the 131,072 rows of one row group.
+/// The most entries of the array that maps key codes to groups, if a group key has a dictionary. The array then serves only the 131,072
+/// rows of one row group.
 const DICTIONARY_CODES_MAX: u128 = 1 << 16;
-/// The most code array entries per input row. Clearing this many entries costs about as much as one hash table lookup.
+/// The most entries per input row in the array that maps key codes to groups. Clearing this many entries costs about as much as one hash
+/// table lookup.
 const CODES_PER_ROW: u128 = 32;
-/// The marker for a code whose group is about to be looked up in the hash table.
+/// The marker, in the array that maps key codes to groups, for a code whose group is about to be looked up in the hash table.
 const ASKED: u32 = u32::MAX;
 
 #[derive(Default)]
 pub(super) struct Codes {
     digits: Vec<Digit>,
-    /// For each code, its group number plus one, or 0 if the group is unknown.
+    /// For each combination of group keys, indexed by its integer code: its group number plus one, or 0 if the group is unknown.
     groups: Vec<u32>,
     rows: usize,
-    /// Whether grouping by codes is abandoned, because the integer keys alone have too many combinations or memory is short.
+    /// Whether finding groups by array index instead of by hashing is abandoned, because the integer keys alone have too many combinations
+    /// or memory is short.
     is_hopeless: bool,
 }
 
-/// The value range of one key within the combined group code, not counting NULL.
+/// The value range of one group key, not counting NULL. The key is one digit of the mixed-radix code that identifies a group.
 struct Digit {
     min: i64,
     max: i64,
@@ -65,7 +68,8 @@ impl Digit {
 }
 
 impl Codes {
-    /// Returns the group of each row, found through its code. Returns `None` if the batch's keys do not form small codes.
+    /// Returns the group of each row, found in an array indexed by the row's keys combined into one integer. Returns `None` if the batch's
+    /// keys do not form small integers.
     pub(super) fn find_or_insert(&mut self, values: &Values<'_>, keys: &[NodeId], table: &mut Table) -> Result<Option<Vec<usize>>> {
         let Some(codes) = self.codes(values, keys)? else { return Ok(None) };
         let (known, mut groups, mut missed) = (self.groups.as_mut_slice(), vec![0; codes.len()], vec![]);
@@ -126,17 +130,17 @@ impl Codes {
         Ok(Some(codes))
     }
 
-    /// Returns the number of entries in the code array.
+    /// Returns the number of entries in the array that maps key codes to groups.
     pub(super) fn capacity(&self) -> usize {
         self.groups.len()
     }
 
-    /// Clears the code array. It must be called when the hash table's groups are taken.
+    /// Clears the array that maps key codes to groups. It must be called when the hash table's groups are taken.
     pub(super) fn forget(&mut self) {
         self.groups = vec![];
     }
 
-    /// Frees the code array and stops grouping by codes.
+    /// Frees the array that maps key codes to groups, so that groups are found only by hashing from now on.
     pub(super) fn give_up(&mut self) {
         self.is_hopeless = true;
         self.forget();

@@ -18,18 +18,19 @@ use super::codes::Codes;
 use super::sets;
 use super::table::{Table, hashes};
 
-/// The number of batches of groups at which a partial table is full. With one batch more, its slots fill a cache of 1 MiB.
+/// The number of batches of groups at which a partial aggregation's hash table is full. With one batch more, its slots fill a cache of 1
+/// MiB.
 const TABLE_BATCHES: usize = 15;
-/// The ratio of groups to rows above which a full table counts as not reducing. The next few tables then make each row a group without a
-/// lookup.
+/// The ratio of groups to rows above which a partial aggregation's full hash table counts as not reducing its input. The next few tables
+/// then make each row a group without a lookup.
 const UNREDUCED_SHARE: f64 = 0.8;
 const UNSEARCHED_TABLES: usize = 7;
-/// The average number of times that a group may be flushed before the table grows to hold all groups. Memory then grows with the groups,
-/// not with the rows.
+/// The average number of times that a partial aggregation may flush a group before its hash table grows to hold all groups. Memory then
+/// grows with the groups, not with the rows.
 const REPEATS_MAX: usize = 4;
 /// The sampling rate for counting repeated groups: one in this many hashes.
 const HASHES_PER_SAMPLE: usize = 256;
-/// The most groups in a partial table. A larger table would keep too few bits of each hash.
+/// The most groups in a partial aggregation's hash table. A larger table would keep too few bits of each hash.
 const GROUPS_MAX: usize = 1 << 24;
 
 /// A batch of partial groups with their hashes. Other batches may have more states for the same groups.
@@ -45,7 +46,8 @@ pub(super) enum Reason {
     FullTable,
     NoMemory,
     EndOfInput,
-    /// The input has ended, the batch has all its groups, and no final step follows. The batch has final values instead of states.
+    /// The input of an aggregation has ended, the flushed batch has all its groups, and no final aggregation follows. The batch has final
+    /// values instead of states.
     Finished,
 }
 
@@ -87,10 +89,10 @@ struct Partial {
     table: Table,
     codes: Codes,
     memory: MemoryReservation,
-    /// The number of rows added since the table was last flushed.
+    /// The number of rows added since a partial aggregation last flushed its hash table.
     rows: usize,
     groups_max: usize,
-    /// The number of tables still to be filled without looking up existing groups.
+    /// How many more times a partial aggregation fills its hash table without looking up existing groups.
     unsearched: usize,
     /// The distinct sampled hashes of the flushed groups. `sampled` counts them with repeats.
     sample: HashSet<u64>,
@@ -145,7 +147,7 @@ impl Partial {
         Ok(Groups { batch: RecordBatch::try_new(schema, columns)?, hashes, reason })
     }
 
-    /// Adapts to a full table's hashes: decides whether the next table skips lookups or grows.
+    /// Decides, from the hashes in a partial aggregation's full hash table, whether the next table skips lookups or grows.
     fn adapt(&mut self, hashes: &[u64]) {
         let is_unreduced = hashes.len() as f64 > UNREDUCED_SHARE * self.rows as f64;
         self.unsearched = self.unsearched.checked_sub(1).unwrap_or(if is_unreduced { UNSEARCHED_TABLES } else { 0 });

@@ -80,7 +80,8 @@ impl Table {
         Ok(groups)
     }
 
-    /// Assigns each row the first group with its tag, or a new group. Returns the rows that got a new group, and the other rows.
+    /// Assigns each row the first group whose slot has the same hash bits, or a new group. Returns the rows that got a new group, and the
+    /// other rows.
     fn candidates(&mut self, hashes: &[u64], groups: &mut [usize]) -> (Vec<u32>, Vec<u32>) {
         let (slots, first) = (self.slots.as_mut_slice(), self.hashes.len());
         let mask = slots.len() - 1;

@@ -22,7 +22,7 @@ pub(super) fn is_total(function: &AggregateFunctionExpr) -> bool {
 /// The count or sum of each group, held as a 64-bit part plus a 128-bit part.
 pub(super) struct Totals {
     narrow: Vec<i64>,
-    /// An upper bound on the absolute value of every 64-bit part.
+    /// An upper bound on the absolute value of the 64-bit part of every group's sum or count.
     reach: u128,
     /// The 128-bit part of each group's total. Empty until it is needed.
     wide: Vec<i128>,
@@ -91,7 +91,7 @@ impl Totals {
         self.narrow.resize(count, 0);
     }
 
-    /// Adds each group's 64-bit part to its 128-bit part, and resets it.
+    /// Adds the 64-bit part of each group's sum or count to its 128-bit part, and resets the 64-bit part.
     fn carry(&mut self) -> Result<()> {
         self.wide.resize(self.narrow.len(), 0);
         for (wide, narrow) in self.wide.iter_mut().zip(&mut self.narrow) {

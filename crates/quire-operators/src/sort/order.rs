@@ -40,11 +40,12 @@ fn word(entry: Entry) -> u128 {
 
 /// The next step for a range of sort entries.
 enum Task {
-    /// Load the next key word of entries that are in input order and agree in their first `depth` bytes, and sort by it.
+    /// A sort step that loads the next bytes of the keys of entries that are in input order and agree in their first `depth` bytes, and
+    /// sorts by them.
     Refine { depth: usize },
-    /// Sort entries that have their key words loaded and are in any order.
+    /// A sort step for entries that have their next key bytes loaded and are in any order.
     Sort,
-    /// Find the runs of equal words among entries sorted up to byte `depth`. Each run needs refining.
+    /// A sort step that finds the runs of ties among entries sorted up to key byte `depth`. Each run must then be sorted by later bytes.
     FindTies { depth: usize },
 }
 
@@ -161,7 +162,8 @@ impl Sorter {
         Ok(())
     }
 
-    /// Schedules the refinement of the first run of equal words in a range. Only one run is found at a time, so that few tasks are pending.
+    /// Schedules the first run of tied sort entries in a range to be sorted by later key bytes. Only one run is found at a time, so that
+    /// few tasks are pending.
     fn find_ties(&mut self, range: Range<usize>, depth: usize) {
         let (entries, mut end) = (&self.entries[..range.end], range.start + 1);
         while end < entries.len() && word(entries[end - 1]) != word(entries[end]) {

@@ -34,11 +34,11 @@ pub(super) fn integer_width(ty: &DataType) -> Option<usize> {
 
 #[derive(Default)]
 pub(super) struct Accumulator {
-    /// The rows that are currently in the frame.
+    /// The rows that are currently in the window frame.
     rows: Range<usize>,
-    /// The number of non-null values in the frame.
+    /// The number of non-null values in the window frame.
     count: usize,
-    /// The sum of the frame's values, or their minimum or maximum if the frame's start is fixed.
+    /// The sum of the window frame's values, or their minimum or maximum if the frame's start is fixed.
     value: i128,
     /// The monotonic queue for a sliding `min` or `max`: each row, with its value, that beats all later rows. The first has the frame's
     /// extreme.
@@ -98,7 +98,7 @@ impl Accumulator {
         narrowed(results, valid, ty)
     }
 
-    /// Adds a value that enters the frame. Returns `None` if the sum overflows.
+    /// Adds a value that enters the window frame to the aggregate. Returns `None` if the sum overflows.
     #[inline]
     fn enter(&mut self, aggregate: Aggregate, slides: bool, row: usize, value: i128) -> Option<()> {
         let replaces = |other: i128| if aggregate == Aggregate::Min { value <= other } else { value >= other };
@@ -117,7 +117,7 @@ impl Accumulator {
         Some(())
     }
 
-    /// Removes a value that leaves the frame. Returns `None` if the sum overflows.
+    /// Removes a value that leaves the window frame from the aggregate. Returns `None` if the sum overflows.
     #[inline]
     fn leave(&mut self, aggregate: Aggregate, row: usize, value: i128) -> Option<()> {
         self.count -= 1;

@@ -41,7 +41,7 @@ impl Backlog {
         self.bytes_in_memory
     }
 
-    /// Returns the number of the row after the first buffered batch, or `None` if the backlog is empty.
+    /// Returns the number of the row after the first buffered batch, or `None` if no batch is buffered.
     pub(super) fn first_end(&self) -> Option<usize> {
         self.chunks.front().map(|chunk| chunk.rows.end)
     }

@@ -118,7 +118,7 @@ impl Boundaries {
         Ok(())
     }
 
-    /// Returns the number of rows whose frames no later batch can extend.
+    /// Returns the number of rows whose window frames no later batch can extend.
     pub(super) fn complete_rows(&self, frame: Frame) -> usize {
         match frame.end {
             Bound::Partition => self.partitions.last_start(),
@@ -153,7 +153,7 @@ struct Runs {
     keys: Vec<Arc<dyn PhysicalExpr>>,
     /// The keys of the last row that was received.
     last_keys: Vec<ArrayRef>,
-    /// The first row of the current run.
+    /// The first row of the current run of rows with equal keys.
     start: usize,
     later_starts: VecDeque<usize>,
 }
@@ -163,7 +163,7 @@ impl Runs {
         self.later_starts.back().copied().unwrap_or(self.start)
     }
 
-    /// Returns the run that contains `row`, which must be in the current run or begin the next.
+    /// Returns the run of equal keys that contains `row`, which must be in the current run or begin the next.
     #[inline]
     fn advance(&mut self, row: usize, received: usize) -> Range<usize> {
         if self.later_starts.front() == Some(&row) {

@@ -26,7 +26,7 @@ impl GrowingFrame {
         self.current.as_ref().map_or(0, |(accumulator, _)| accumulator.size())
     }
 
-    /// Computes the aggregate for each row in `places`. `reserved` grows with the accumulator if one frame spans many batches.
+    /// Computes a window aggregate for each row in `places`. `reserved` grows with the accumulator if one frame spans many batches.
     pub(super) fn evaluate(
         &mut self,
         aggregate: &AggregateFunctionExpr,

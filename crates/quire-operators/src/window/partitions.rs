@@ -18,7 +18,7 @@ const COPIES: usize = 2;
 
 #[derive(Default)]
 pub(super) struct ByPartition {
-    /// The results of all rows of the current partition.
+    /// A window function's results for all rows of the current partition.
     results: Option<ArrayRef>,
     bytes: usize,
 }
@@ -28,7 +28,7 @@ impl ByPartition {
         self.bytes
     }
 
-    /// Computes the call's results for the rows in `places`, whose partitions must be complete. `arguments` has the columns of the window's
+    /// Computes a window function for the rows in `places`, whose partitions must be complete. `arguments` has the columns of the window's
     /// input.
     pub(super) fn evaluate(
         &mut self,

@@ -100,7 +100,7 @@ struct Pruner {
     groups: HashMap<Vec<u8>, usize>,
     /// For each group, a heap of its `count` smallest sort keys.
     best: Vec<BinaryHeap<Vec<u8>>>,
-    /// The number of rows seen in the current trial of pruning.
+    /// The number of rows seen since it was last judged whether top-k pruning drops enough rows.
     tried: usize,
     dropped: usize,
     bytes_max: usize,

@@ -15,7 +15,7 @@ pub(super) enum Pick {
     Last,
 }
 
-/// Returns the picked value of each row's frame, or the single value of `default` if the frame has no such row.
+/// Returns the value that `pick` selects from each row's window frame, or the single value of `default` if the frame has no such row.
 pub(super) fn picked(pick: Pick, default: &ArrayRef, frame: Frame, places: &[RowPosition], arguments: &mut Backlog) -> Result<ArrayRef> {
     let mut sources = vec![default.clone()];
     let (mut picks, mut source_rows) = (Vec::with_capacity(places.len()), 0..0);

@@ -16,7 +16,7 @@ use crate::{ColumnEstimate, Estimate, Estimator};
 /// The cost of finding a row's group in an array, which is possible for one or two integer keys with a small range.
 const DENSE_ROW_NS: f64 = 4.0;
 const HASHED_ROW_NS: f64 = 12.0;
-/// The most slots of a group array. A larger array misses the cache like a hash table.
+/// The most slots of an array that maps integer keys to groups. A larger array misses the cache like a hash table.
 const DENSE_SLOTS_MAX: f64 = 1e6;
 /// The extra cost per row of hashing and comparing a text key.
 const TEXT_KEY_NS: f64 = 12.0;
@@ -62,7 +62,7 @@ impl<'a> EstimatedPlan<'a> {
 pub(super) struct CostAbove {
     /// The fewest input rows for which a partial aggregate is considered.
     pub(super) rows_min: f64,
-    /// The time of the operators above that is proportional to the node's row count.
+    /// The estimated time of the operators above a plan node, as far as it is proportional to that node's row count.
     time_ns: f64,
     filters: Vec<RunningFilter>,
 }
@@ -76,7 +76,7 @@ struct RunningFilter {
 }
 
 impl CostAbove {
-    /// Creates the cost context that consists of the final aggregate alone.
+    /// Creates the cost estimate for the operators above `input`, when the final aggregate is the only one.
     pub(super) fn new(keys: &[&Expr], calls: &[Expr], input: &EstimatedPlan<'_>, rows_min: f64) -> Result<CostAbove> {
         let mut columns = vec![];
         for key in keys {
@@ -85,8 +85,8 @@ impl CostAbove {
         Ok(CostAbove { rows_min, time_ns: input.estimate.rows * row_ns(&columns, calls)?, filters: vec![] })
     }
 
-    /// Extends the cost context by `join`, for its input number `side`. `node` is the join with its estimates, and `partial` determines its
-    /// output columns.
+    /// Adds `join` to the estimated cost of the operators above its input number `side`. `node` is the join with its estimates, and
+    /// `partial` determines its output columns.
     pub(super) fn with_join(&self, join: &Join, node: &EstimatedPlan<'_>, side: usize, partial: &Partial) -> CostAbove {
         let (own, other) = (&node.inputs[side], &node.inputs[1 - side]);
         let drops_unmatched = matches!(

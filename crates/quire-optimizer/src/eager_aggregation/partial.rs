@@ -107,8 +107,8 @@ impl Partial {
         Aggregate::try_new(Arc::new(input.clone()), keys, as_states(&self.calls)).map(LogicalPlan::Aggregate)
     }
 
-    /// Rebuilds a node that [`below`](Self::below) has passed, over the grouped `input`. The result has at least the keys and the partial
-    /// states.
+    /// Rebuilds a plan node below which a partial aggregate was [pushed](Self::below), over the grouped `input`. The result has at least
+    /// the group keys and the partial states.
     pub(super) fn rebuilt(&self, node: &LogicalPlan, side: usize, input: LogicalPlan) -> Result<LogicalPlan> {
         let input = Arc::new(input);
         match node {

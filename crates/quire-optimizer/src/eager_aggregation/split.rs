@@ -12,8 +12,8 @@ use quire_types::SqlType;
 use crate::shape::is_plain;
 use crate::varies;
 
-/// The name prefix of the results of partial calls. The names depend only on a number, so that equal subqueries still get equal plans and
-/// can be shared.
+/// The name prefix of a partial aggregate's result columns. The names depend only on a number, so that equal subqueries still get equal
+/// plans and can be shared.
 const STATE: &str = "quire:partial_";
 const MERGED: &str = "quire:merged_";
 
@@ -21,12 +21,12 @@ pub(super) fn is_state(name: &str) -> bool {
     name.starts_with(STATE)
 }
 
-/// Returns a reference to the result column of the partial call with this number.
+/// Returns a reference to the result column of the partial aggregate call with this number.
 pub(super) fn state(number: usize) -> Expr {
     Expr::Column(Column::from_name(format!("{STATE}{number}")))
 }
 
-/// Aliases each partial call with the name of its state column.
+/// Aliases each call of a partial aggregate with the name of the column that holds its state.
 pub(crate) fn as_states(calls: &[Expr]) -> Vec<Expr> {
     calls.iter().enumerate().map(|(number, call)| call.clone().alias(format!("{STATE}{number}"))).collect()
 }
@@ -92,7 +92,7 @@ pub(crate) struct DeferredCalls {
     /// Whether the conditions of FILTER and CASE are deferred: `sum(CASE WHEN c THEN x END)` becomes `sum(CASE WHEN c THEN state END)`
     /// above `sum(x)`.
     conditions: bool,
-    /// Whether `min`, `max`, `bool_and` and `bool_or`, which ignore duplicates, are deferred to the final step.
+    /// Whether `min`, `max`, `bool_and` and `bool_or`, which ignore duplicates, are deferred to the final step of a two-step aggregation.
     extremes: bool,
 }
 
@@ -110,9 +110,9 @@ impl DeferredCalls {
 pub(crate) struct Split {
     pub(crate) partials: Vec<Expr>,
     pub(crate) finals: Vec<Expr>,
-    /// For each original call, the index of its final call.
+    /// For each call of the original aggregate, the index of the call in the final aggregate that computes its result.
     results: Vec<usize>,
-    /// Whether some original call was left unsplit in the final step.
+    /// Whether some aggregate call was not split into a partial and a final call, and runs whole in the final aggregate.
     has_whole: bool,
 }
 
@@ -142,7 +142,8 @@ impl Split {
         Ok(split)
     }
 
-    /// Adds a partial call for each value that `argument` chooses from, and returns the same choice among their states.
+    /// Adds a partial aggregate call for each value that the conditional `argument` chooses from, and returns the same choice among their
+    /// states.
     fn chosen_state(&mut self, function: &Arc<AggregateUDF>, argument: Expr, schema: &DFSchema) -> Result<Expr> {
         let (inner, cast) = match &argument {
             Expr::Cast(cast) => (cast.expr.as_ref(), Some(&cast.field)),
@@ -167,7 +168,7 @@ impl Split {
         }
     }
 
-    /// Whether each final call, given a single row, returns its argument.
+    /// Whether each call of the final aggregate only merges partial states, so that for a single row it returns its argument.
     pub(super) fn only_merges(&self) -> bool {
         !self.has_whole
     }
@@ -185,7 +186,7 @@ impl Split {
         Projection::try_new(keys.iter().copied().cloned().chain(values).collect(), Arc::new(input)).map(LogicalPlan::Projection)
     }
 
-    /// Projects the output of the final step to the schema of the `original` aggregate.
+    /// Projects the output of a two-step aggregation to the schema of the `original` aggregate.
     pub(crate) fn finished(&self, merged: LogicalPlan, original: &Aggregate) -> Result<LogicalPlan> {
         let schema = merged.schema().as_ref();
         let keys = schema.fields().len() - self.finals.len();

@@ -6,7 +6,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 use super::split::{is_bytewise, unaliased};
 use crate::shape::{Input, equalities, input_of, origins, resolve};
 
-/// The most nested joins that the uniqueness proof descends through, since it may visit each input of a join twice.
+/// The most nested joins that are searched to prove that columns are a unique key. The search may visit each input of a join twice.
 const JOINS_MAX: usize = 4;
 
 /// Whether grouping by `keys` leaves each row of the plan in a group of its own.
@@ -39,7 +39,7 @@ fn is_unique(plan: &LogicalPlan, mut columns: Vec<usize>, joins_left: usize) -> 
     }
 }
 
-/// Whether a node that [`origins`] passes returns each row of this input at most once.
+/// Whether a plan node of a kind that [`origins`] looks through returns each row of this input at most once.
 fn repeats_no_row(plan: &LogicalPlan, input: Input, joins_left: usize) -> bool {
     match plan {
         LogicalPlan::Join(join) if matches!(join.join_type, JoinType::Inner | JoinType::Left | JoinType::Right) => {

@@ -10,7 +10,7 @@ use datafusion::logical_expr::{Expr, Filter, Join, LogicalPlan, Projection};
 use super::cluster::{Cluster, ColumnId, Mask, Tree};
 use super::graph::{Class, Graph, is_subset};
 
-/// Builds the plan of a join tree, projected to the cluster's original `schema`.
+/// Builds the plan of a join tree, projected to the `schema` that the joins had before reordering.
 pub(super) fn build(graph: &Graph, tree: &Tree, schema: &DFSchemaRef) -> Result<LogicalPlan> {
     let (mut plan, _) = node(graph, tree)?;
     // Conditions without columns belong to no join.

@@ -10,33 +10,34 @@ use datafusion::logical_expr::utils::{can_hash, split_conjunction};
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Join, LogicalPlan, Operator};
 use quire_walk::Walk;
 
-/// A bit set of a cluster's leaves. The bits of semi joins follow those of the leaves.
+/// A bit set of the relations whose join order is being chosen. The bits of semi joins follow those of the relations.
 pub(super) type Mask = u64;
 
-/// The most relations and semi joins in one cluster: the bits of a mask, less two spare.
+/// The most relations and semi joins that are reordered together: the bits of a 64-bit set, less two spare.
 const NODES_MAX: usize = 62;
 
-/// A column of a join cluster, identified by its leaf and its position in that leaf.
+/// A column in a tree of joins, identified by its leaf relation and its position in that relation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct ColumnId {
     pub(super) leaf: usize,
     pub(super) field: usize,
 }
 
-/// A join cluster, decomposed into relations and predicates. All expressions use the leaves' column names, regardless of renamings above.
+/// A cluster of adjacent joins that can be reordered, decomposed into its leaf relations and predicates. All expressions use the leaves'
+/// column names, regardless of renamings above.
 #[derive(Debug)]
 pub(super) struct Cluster {
     pub(super) leaves: Vec<Leaf>,
     pub(super) semis: Vec<Semi>,
-    /// The equalities between columns of two leaves that have the same type.
+    /// The equalities between columns of the same type in two of the joined relations.
     pub(super) equalities: Vec<(ColumnId, ColumnId)>,
-    /// The remaining equalities that can serve as hash join keys.
+    /// The equalities that can serve as hash join keys, other than those between two plain columns of one type.
     pub(super) pairs: Vec<Pair>,
     /// The conditions that are not join keys.
     pub(super) predicates: Vec<Predicate>,
     /// The join tree of the original plan.
     pub(super) original: Tree,
-    /// The leaf column behind each output field of the cluster.
+    /// For each output field of a tree of joins, the column of a joined relation that it comes from.
     pub(super) output: Vec<ColumnId>,
 }
 
@@ -46,7 +47,7 @@ pub(super) struct Leaf {
     pub(super) columns: Vec<Column>,
 }
 
-/// A semi or anti join in a cluster, treated as a filter on its left input.
+/// A semi or anti join among the joins being reordered, treated as a filter on its left input.
 #[derive(Debug)]
 pub(super) struct Semi {
     pub(super) right: Arc<LogicalPlan>,
@@ -55,7 +56,7 @@ pub(super) struct Semi {
     pub(super) join_type: JoinType,
     pub(super) null_equality: NullEquality,
     pub(super) null_aware: bool,
-    /// The set of leaves whose columns the semi join reads.
+    /// The set of joined relations whose columns the semi join reads.
     pub(super) needs: Mask,
 }
 
@@ -73,7 +74,7 @@ pub(super) struct Predicate {
     pub(super) needs: Mask,
 }
 
-/// A join order, as a tree over a cluster's leaves.
+/// A join order, as a tree whose leaves are the joined relations.
 #[derive(Clone, Debug)]
 pub(super) enum Tree {
     Leaf(usize),
@@ -82,16 +83,16 @@ pub(super) enum Tree {
     Semi(Box<Tree>, usize),
 }
 
-/// The role of a plan node in a join cluster.
+/// The role of a plan node in a cluster of adjacent joins that are reordered together.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Member {
     /// An inner or cross join.
     Inner,
-    /// A semi or anti join: its left input belongs to the cluster, its right one does not.
+    /// A semi or anti join: its left input takes part in join reordering, and its right input does not.
     Semi,
-    /// A filter or renaming above a node of the cluster.
+    /// A filter or a renaming of columns above a join, which join reordering looks through.
     Through,
-    /// One of the relations that the cluster joins, which is not decomposed further.
+    /// A relation that join reordering treats as a unit and does not decompose further.
     Leaf,
 }
 
@@ -124,7 +125,8 @@ fn renamed(expr: &Expr) -> Option<&Column> {
 }
 
 impl Cluster {
-    /// Decomposes `plan` into a join cluster. Returns `None` if it is not a cluster, or if its parts must not be moved.
+    /// Decomposes a tree of joins into relations and predicates, for reordering. Returns `None` if `plan` is no such tree, or if its parts
+    /// must not be moved.
     pub(super) fn collect(plan: &Arc<LogicalPlan>, through_aliases: bool) -> Option<Cluster> {
         let mut collector = Collector { through_aliases, ..Collector::default() };
         let (original, output) = collector.collect(plan)?;
@@ -141,7 +143,8 @@ impl Cluster {
     }
 }
 
-/// Whether every column name in a cluster is unambiguous. The schema part of a table's name is ignored, because a reference may omit it.
+/// Whether every column name among the joined relations is unambiguous. The schema part of a table's name is ignored, because a reference
+/// may omit it.
 fn has_unique_names(leaves: &[Leaf], semis: &[Semi]) -> bool {
     let table = |column: &Column| column.relation.as_ref().map(|relation| relation.table().to_owned());
     let columns = || leaves.iter().flat_map(|leaf| &leaf.columns);
@@ -169,11 +172,11 @@ struct Collector {
     predicates: Vec<Predicate>,
 }
 
-/// An expression rewritten over the leaves' columns, with the set of leaves that it reads.
+/// An expression rewritten over the columns of a join tree's leaf relations, with the set of relations that it reads.
 struct ResolvedExpr {
     expr: Expr,
     needs: Mask,
-    /// The leaf column, if the expression is a bare column.
+    /// The column of a joined relation, if the expression is a bare column.
     column: Option<ColumnId>,
 }
 
@@ -257,7 +260,7 @@ impl Collector {
         Some((Tree::Semi(Box::new(tree), self.semis.len() - 1), columns))
     }
 
-    /// Records each conjunct of a filter as an equality or a general predicate of the cluster.
+    /// Records each conjunct of a filter as a join equality or a general predicate, for join reordering.
     fn conditions(&mut self, filter: &Expr, schema: &DFSchema, columns: &[ColumnId]) -> Option<()> {
         for condition in split_conjunction(filter) {
             if let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = condition {
@@ -287,14 +290,14 @@ impl Collector {
         }
     }
 
-    /// Whether an equality is between columns of two different leaves, of one type whose equality is transitive.
+    /// Whether an equality is between columns of two different joined relations, of one type whose equality is transitive.
     fn is_closable(&self, left: &ResolvedExpr, right: &ResolvedExpr) -> bool {
         let (Some(l), Some(r)) = (left.column, right.column) else { return false };
         let data_type = |id: ColumnId| self.leaves[id.leaf].plan.schema().field(id.field).data_type().clone();
         l.leaf != r.leaf && data_type(l) == data_type(r) && is_transitive(&data_type(l))
     }
 
-    /// Rewrites `expr` over the leaves' columns. Returns `None` if it must not be moved.
+    /// Rewrites `expr` over the columns of a join tree's leaf relations. Returns `None` if the expression must not be moved.
     fn resolve(&self, expr: &Expr, schema: &DFSchema, columns: &[ColumnId]) -> Option<ResolvedExpr> {
         if !movable(expr) {
             return None;
@@ -313,7 +316,8 @@ impl Collector {
         Some(ResolvedExpr { expr: self.replace(expr, &replaced)?, needs, column })
     }
 
-    /// Rewrites a semi join's filter with the leaves' names for its left columns, and returns the leaves that it reads.
+    /// Rewrites a semi join's filter so that its left columns have their names in the join tree's leaf relations, and returns the relations
+    /// that it reads.
     fn resolve_left(&self, expr: &Expr, left: &DFSchema, right: &DFSchema, columns: &[ColumnId]) -> Option<(Expr, Mask)> {
         if !movable(expr) {
             return None;

@@ -21,14 +21,14 @@ const PROBE_COST: f64 = 0.1;
 pub(super) struct Graph {
     pub(super) cluster: Cluster,
     pub(super) classes: Vec<Class>,
-    /// For each leaf and then each semi join, the set of nodes that a join key connects it to.
+    /// For each relation and then each semi join of a join graph, the set of nodes that a join key connects it to.
     pub(super) neighbors: Vec<Mask>,
     rows: Vec<f64>,
     /// For each semi join, the row count of its right side and the fraction of left rows that pass.
     semis: Vec<(f64, f64)>,
-    /// For each semi join, the other leaves at which it may be applied.
+    /// For each semi join, the other joined relations to which it may be applied instead.
     semi_places: Vec<Places>,
-    /// The selectivity of each of the cluster's hashable expression equalities.
+    /// The selectivity of each equality between expressions that can serve as a hash join key.
     pairs: Vec<f64>,
     predicates: Vec<f64>,
     corrections: Vec<Correction>,
@@ -42,12 +42,12 @@ struct Places {
     leaves: Mask,
 }
 
-/// An equivalence class of join columns, with at most one column from each leaf.
+/// An equivalence class of join columns, with at most one column from each joined relation.
 #[derive(Debug)]
 pub(super) struct Class {
     pub(super) members: Vec<ClassMember>,
     pub(super) leaves: Mask,
-    /// The pairs of leaves between which the query states an equality explicitly.
+    /// The pairs of joined relations between which the query states an equality explicitly.
     stated: Vec<Mask>,
 }
 
@@ -58,8 +58,8 @@ pub(super) struct ClassMember {
     not_null: f64,
 }
 
-/// A correction factor for two leaves that share several equivalence classes, whose composite key has fewer values than the product of its
-/// columns' counts.
+/// A correction factor for the join size of two relations that share several equivalence classes, whose composite key has fewer values than
+/// the product of its columns' counts.
 #[derive(Debug)]
 struct Correction {
     leaves: Mask,
@@ -67,7 +67,7 @@ struct Correction {
 }
 
 impl Graph {
-    /// Builds the join graph of a cluster with its estimates. Predicates on a single leaf are pushed into that leaf.
+    /// Builds the join graph of a cluster of joins, with its estimates. Predicates on a single relation are pushed into that relation.
     pub(super) fn new(mut cluster: Cluster, estimator: &Estimator) -> Result<Graph> {
         let groups = equality_groups(&cluster.equalities);
         filter_leaves(&mut cluster, &groups)?;
@@ -91,7 +91,7 @@ impl Graph {
         1 << (self.cluster.leaves.len() + semi)
     }
 
-    /// Returns the leaves to which a semi join may be applied instead of those that it reads.
+    /// Returns the joined relations to which a semi join may be applied instead of those that it reads.
     pub(super) fn semi_places(&self, semi: usize) -> Mask {
         self.semi_places[semi].leaves
     }
@@ -151,7 +151,7 @@ impl Graph {
         rows + BUILD_COST * left.min(right) + PROBE_COST * left.max(right)
     }
 
-    /// Whether a join of the two sets has a key.
+    /// Whether an equality key connects the two sets of relations, so that their join is not a cross join.
     pub(super) fn is_keyed(&self, left: Mask, right: Mask) -> bool {
         bits(left).any(|bit| self.neighbors.get(bit).is_some_and(|n| n & right != 0)) || self.has_pair(left, right)
     }
@@ -213,8 +213,8 @@ impl Graph {
 }
 
 impl Class {
-    /// Returns the factor by which this class's equalities reduce the product of the leaves in `set`: the distinct counts of all members
-    /// but the smallest.
+    /// Returns the factor by which an equivalence class of join columns reduces the cross product of the relations in `set`: the distinct
+    /// counts of all members but the smallest.
     fn divisor(&self, set: Mask, closed: bool) -> f64 {
         let mut left = self.leaves & set;
         let mut divisor = 1.0;
@@ -226,7 +226,7 @@ impl Class {
         divisor
     }
 
-    /// Returns the leaves that the query's explicit equalities within `set` connect to `first`.
+    /// Returns the relations that the query's explicit equalities within `set` connect to `first`.
     fn stated_with(&self, first: Mask, set: Mask) -> Mask {
         let mut group = first;
         loop {
@@ -271,7 +271,7 @@ pub(super) fn bits(mut mask: Mask) -> impl Iterator<Item = usize> {
     })
 }
 
-/// Pushes single-leaf predicates into their leaves, including the equalities between a class's members within one leaf.
+/// Pushes each predicate on a single joined relation into that relation, including implied equalities between its own columns.
 fn filter_leaves(cluster: &mut Cluster, groups: &[Vec<ColumnId>]) -> Result<()> {
     let mut conditions: Vec<Vec<Expr>> = vec![vec![]; cluster.leaves.len()];
     let (single, others): (Vec<Predicate>, Vec<Predicate>) =
@@ -316,8 +316,8 @@ fn class(group: &[ColumnId], equalities: &[(ColumnId, ColumnId)], leaves: &[Esti
     Class { members, leaves: mask, stated }
 }
 
-/// Computes the correction factor for each pair of leaves that share several equivalence classes, where multiplying the classes' divisors
-/// underestimates the rows.
+/// Computes a correction factor for each pair of joined relations that share several equivalence classes, where treating the classes as
+/// independent underestimates the rows.
 fn corrections<'a>(classes: &[Class], leaves: &'a [Estimate]) -> Vec<Correction> {
     let mut corrections = vec![];
     for (left, left_estimate) in leaves.iter().enumerate() {
@@ -384,7 +384,7 @@ fn neighbors(cluster: &Cluster, classes: &[Class], semi_places: &[Places]) -> Ve
     neighbors
 }
 
-/// Estimates the distinct count of an expression over a cluster's leaves.
+/// Estimates the distinct count of an expression over the joined relations.
 fn distinct_of(expr: &Expr, cluster: &Cluster, leaves: &[Estimate]) -> f64 {
     let of_leaf = |(leaf, estimate): (&Leaf, &Estimate)| {
         let schema = leaf.plan.schema();
@@ -413,7 +413,7 @@ fn semi_share(semi: &Semi, cluster: &Cluster, leaves: &[Estimate], estimator: &E
     (right.rows.max(1.0), share)
 }
 
-/// Estimates the selectivity of a predicate on the product of the leaves that it reads.
+/// Estimates the selectivity of a predicate on the cross product of the relations that it reads.
 fn predicate_share(predicate: &Predicate, cluster: &Cluster, leaves: &[Estimate]) -> f64 {
     let mut schema = DFSchema::empty();
     let mut input = Estimate { rows: 1.0, columns: vec![] };

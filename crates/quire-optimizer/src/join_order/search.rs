@@ -42,7 +42,7 @@ fn product(graph: &Graph, mut parts: Vec<(Mask, Tree)>) -> Option<(Mask, Tree)> 
     Some((set, tree))
 }
 
-/// Returns the connected components of the join graph, each with the semi joins that read only its leaves.
+/// Returns the connected components of the join graph, each with the semi joins that read only its relations.
 fn components(graph: &Graph) -> Vec<Mask> {
     let leaves: Mask = (1 << graph.cluster.leaves.len()) - 1;
     let mut left = leaves;
@@ -75,7 +75,7 @@ fn connected(graph: &Graph, part: Mask) -> (Mask, Tree) {
     (part, tree.unwrap_or_else(|| greedy(graph, part)))
 }
 
-/// One of the trees that [`greedy`] still has to join.
+/// One of the join subtrees that the [`greedy`] join order search still has to combine.
 struct Part {
     set: Mask,
     rows: f64,
@@ -88,7 +88,7 @@ impl Part {
     }
 }
 
-/// A candidate step of [`greedy`]: a join of two parts, or a semi join on one, by their indexes.
+/// A candidate step of the [`greedy`] join order search: a join of two subtrees, or a semi join on one, by their indexes.
 enum GreedyStep {
     Join(usize, usize),
     Semi(usize, usize),
@@ -151,12 +151,14 @@ fn cheapest(graph: &Graph, parts: &[Part], semis: &[usize]) -> Option<GreedyStep
 /// by cost.
 struct Exhaustive<'a> {
     graph: &'a Graph,
-    /// The graph's bit index of each node in this component. The masks of the search are over positions in this list.
+    /// The join graph's bit index of each node in the connected component being ordered. The bit sets of the join order search are over
+    /// positions in this list.
     nodes: Vec<usize>,
     neighbors: Vec<u32>,
-    /// For each node that is a semi join: its index, the nodes that it reads, and the alternative nodes of which any one suffices.
+    /// For each node of the join graph that is a semi join: its index, the nodes that it reads, and the alternative nodes of which any one
+    /// suffices.
     semis: Vec<Option<(usize, u32, u32)>>,
-    /// The best plan found for each set of nodes, indexed by its mask.
+    /// The cheapest join plan found for each set of relations, indexed by the set's bit mask.
     plans: Vec<Option<Plan>>,
 }
 
@@ -171,7 +173,8 @@ struct Plan {
 enum Step {
     Leaf,
     Join(u32, u32),
-    /// The plan applies the semi join of this node last, to the given set.
+    /// A join plan whose last step applies a semi join. Holds the set of relations that it filters, and the semi join's node in the join
+    /// graph.
     Semi(u32, usize),
 }
 
@@ -262,7 +265,7 @@ impl<'a> Exhaustive<'a> {
         })
     }
 
-    /// Enumerates each pair of disjoint connected sets that are connected to each other, once.
+    /// Enumerates, once each, the pairs of disjoint connected subgraphs of the join graph that are adjacent to each other.
     fn connected_pairs(&self) -> Vec<(u32, u32)> {
         let mut sets = vec![];
         for node in (0..self.nodes.len()).rev() {
@@ -285,7 +288,7 @@ impl<'a> Exhaustive<'a> {
         pairs
     }
 
-    /// Appends to `found` all connected strict supersets of `set` that contain no `excluded` node.
+    /// Appends to `found` all strict supersets of `set` that are connected in the join graph and contain no `excluded` node.
     fn grow(&self, set: u32, excluded: u32, found: &mut Vec<u32>) {
         let around = self.around(set) & !excluded & !set;
         for more in subsets(around) {

@@ -146,7 +146,7 @@ fn with_inputs_hidden(node: Arc<dyn ExecutionPlan>, orders: Orders) -> Result<Tr
     replace_children_if_necessary(node, inputs).map(Transformed::yes)
 }
 
-/// Returns `hidden` if the input really has a property of that kind.
+/// Returns `hidden`, a kind of plan property to hide from optimizer rules, if the input really has a property of that kind.
 fn known_of(input: &Arc<dyn ExecutionPlan>, hidden: Option<HiddenProperty>) -> Option<HiddenProperty> {
     hidden.filter(|hidden| hidden.is_known(input.equivalence_properties()))
 }
@@ -254,20 +254,20 @@ fn is_sliding(function: &Arc<dyn WindowExpr>) -> bool {
 /// The kind of plan property that is hidden from optimizer rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) enum HiddenProperty {
-    /// Hides that columns are constant.
+    /// Hides from optimizer rules that columns are constant.
     Constants,
-    /// Hides that non-constant columns are equal.
+    /// Hides from optimizer rules that non-constant columns are equal.
     Equalities,
     ConstantsAndEqualities,
-    /// Hides the ordering of the columns from this index on.
+    /// Hides from optimizer rules the sort order of the columns from this index on.
     From(usize),
-    /// Hides which columns form a unique key.
+    /// Hides from optimizer rules which columns form a unique key.
     Keys,
     All,
 }
 
 impl HiddenProperty {
-    /// Whether `known` contains a property of the kind to hide.
+    /// Whether `known` contains a plan property of this kind, which is to be hidden from optimizer rules.
     fn is_known(self, known: &EquivalenceProperties) -> bool {
         match self {
             HiddenProperty::Constants => !known.constants().is_empty(),
@@ -285,7 +285,8 @@ impl HiddenProperty {
         }
     }
 
-    /// Returns the equivalence properties that remain after hiding. Unique keys are always removed.
+    /// Returns the equivalence properties that remain once this kind of property is hidden from optimizer rules. Unique keys are always
+    /// removed.
     fn rest(self, known: &EquivalenceProperties) -> Result<EquivalenceProperties> {
         let is_known = |sorted: &PhysicalSortExpr| match self {
             HiddenProperty::Constants | HiddenProperty::Equalities | HiddenProperty::ConstantsAndEqualities | HiddenProperty::Keys => true,

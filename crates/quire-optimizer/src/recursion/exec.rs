@@ -25,8 +25,8 @@ pub(super) struct RecursionExec {
 }
 
 impl RecursionExec {
-    /// Wraps DataFusion's recursive query operator. Returns `None` for other operators, and if the term's columns cannot be matched to the
-    /// step's.
+    /// Wraps DataFusion's recursive query operator. Returns `None` for other operators, and if the columns that the recursive term reads
+    /// from the work table cannot be matched to the query's.
     pub(super) fn of(node: &Arc<dyn ExecutionPlan>, equal_by: EqualBy) -> Option<RecursionExec> {
         let query = node.downcast_ref::<RecursiveQueryExec>()?;
         let mut found = vec![];

@@ -23,12 +23,12 @@ use super::{reads_steps, with_rows};
 
 pub(super) struct Join {
     pub(super) input: Box<Node>,
-    /// Input batches that were read ahead to collect their keys.
+    /// The probe batches of a join that were read ahead to collect their join keys.
     ahead: VecDeque<RecordBatch>,
-    /// The plan that produces the joined table.
+    /// The plan that produces the table that a recursive term joins with its work table.
     kept: Arc<dyn ExecutionPlan>,
     pub(super) table: Option<Table>,
-    /// The state for fetching only the table rows that a step needs, until the whole table is read.
+    /// The state for fetching only the rows of a joined table that one iteration of a recursive query needs, until the whole table is read.
     lookup: Option<Lookup>,
     keys_of_input: Vec<Arc<dyn PhysicalExpr>>,
     keys: Columns,
@@ -44,13 +44,13 @@ pub(super) struct Join {
 /// The type of a join in a recursive term, from the point of view of its recursive input.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    /// Each input row is returned with each matching table row.
+    /// An inner join: each probe row is returned with each matching row of the joined table.
     Inner,
-    /// Each input row is returned with each matching table row, or with NULLs if none matches.
+    /// An outer join: each probe row is returned with each matching row of the joined table, or with NULLs if none matches.
     Outer,
-    /// Each input row that has a match is returned once.
+    /// A semi join: each probe row that has a match is returned once.
     Semi,
-    /// Each input row that has no match is returned.
+    /// An anti join: each probe row that has no match is returned.
     Anti,
 }
 
@@ -66,11 +66,11 @@ impl Kind {
     }
 }
 
-/// An input batch that is being probed against the table, with the progress so far.
+/// A batch that a join is probing against its hash table, with the progress so far.
 struct ProbeBatch {
     batch: RecordBatch,
     keys: Option<Rows>,
-    /// For each input row, the next table row to compare it with.
+    /// For each probe row of a join, the next row of the joined table to compare it with.
     next: Vec<u32>,
     row: usize,
     met: Vec<bool>,
@@ -129,14 +129,15 @@ impl Join {
         }))
     }
 
-    /// Drops the joined table's rows if they were fetched for only one step.
+    /// Drops the joined table's rows if they were fetched for only one iteration of the recursive query.
     pub(super) fn forget_rows(&mut self) {
         if self.lookup.is_some() {
             self.table = None;
         }
     }
 
-    /// Reads the joined table, or the part that this step needs. The tables of the joins below must already be read.
+    /// Reads the table that a recursive term joins, or only the rows that the current iteration needs. The tables of the joins below must
+    /// already be read.
     pub(super) async fn read_table(&mut self, rows: &mut VecDeque<RecordBatch>, context: &Arc<TaskContext>) -> Result<()> {
         if let Some(mut lookup) = self.lookup.take() {
             while let Some(batch) = self.input.next(rows)? {
@@ -215,7 +216,7 @@ impl Join {
 }
 
 impl ProbeBatch {
-    /// Finds the next matching pairs, as row numbers in the input batch and in the table.
+    /// Finds a join's next matching pairs of rows, as row numbers in the probe batch and in the joined table.
     fn pairs(&mut self, table: &Table, once: bool) -> (UInt32Array, UInt32Array) {
         let (mut of_input, mut of_table) = (vec![], vec![]);
         let mut looks = 0;

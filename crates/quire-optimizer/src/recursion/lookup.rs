@@ -36,7 +36,8 @@ pub(super) struct Lookup {
 }
 
 impl Lookup {
-    /// Creates the lookup state for a joined table. Returns `None` if lookups cannot pay off.
+    /// Creates the state for fetching a joined table's rows by key in each iteration of a recursive query. Returns `None` if such lookups
+    /// cannot pay off.
     pub(super) fn of(table: &Arc<dyn ExecutionPlan>, keys: &[(Arc<dyn PhysicalExpr>, Arc<dyn PhysicalExpr>)]) -> Result<Option<Lookup>> {
         let column = |(of_input, of_table): &(Arc<dyn PhysicalExpr>, Arc<dyn PhysicalExpr>)| {
             Some((of_input.clone(), of_table.downcast_ref::<Column>()?.clone()))
@@ -66,7 +67,7 @@ impl Lookup {
         FilterPushdown::new().optimize(Arc::new(FilterExec::try_new(is_sought, table)?), config).map(Some)
     }
 
-    /// Adds the rows that an executed lookup plan scanned to the cost so far.
+    /// Adds the rows that an executed plan scanned to the total cost of the key lookups in a joined table.
     pub(super) fn count(&mut self, plan: &Arc<dyn ExecutionPlan>) {
         self.spent += looked_at(plan).unwrap_or(self.rows);
     }

@@ -26,13 +26,13 @@ type Rows = Arc<Mutex<VecDeque<RecordBatch>>>;
 pub(super) struct PlannedTerm {
     plan: Arc<dyn ExecutionPlan>,
     context: Arc<TaskContext>,
-    /// The previous step's rows, for the operator that reads the work table.
+    /// The rows of a recursive query's previous iteration, for the operator that reads the work table.
     rows: Rows,
     running: Option<SendableRecordBatchStream>,
 }
 
 impl Clone for PlannedTerm {
-    /// Returns a copy of the term that is not running.
+    /// Returns a copy of the recursive term that is not running.
     fn clone(&self) -> PlannedTerm {
         PlannedTerm { plan: self.plan.clone(), context: self.context.clone(), rows: self.rows.clone(), running: None }
     }
@@ -72,7 +72,7 @@ impl PlannedTerm {
     }
 }
 
-/// A batch generator that returns the previous recursion step's rows.
+/// A batch generator that returns the rows of a recursive query's previous iteration.
 #[derive(Clone, Debug)]
 struct Reader {
     columns: WorkColumns,

@@ -23,14 +23,14 @@ use super::{WorkColumns, with_rows};
 use crate::is_less_known;
 
 pub(super) struct RowTerm {
-    /// The previous step's batches that have not been read yet.
+    /// The unread batches of a recursive query's previous iteration.
     rows: VecDeque<RecordBatch>,
-    /// Whether a step has begun and not yet ended.
+    /// Whether an iteration of the recursive query has begun and not yet ended.
     is_running: bool,
     top: Node,
 }
 
-/// An operator of a directly evaluated recursive term.
+/// A node of a recursive query's term that is evaluated directly, without DataFusion's operators.
 pub(super) enum Node {
     Rows(WorkColumns),
     Project { input: Box<Node>, exprs: Vec<Arc<dyn PhysicalExpr>>, schema: SchemaRef },
@@ -39,12 +39,13 @@ pub(super) enum Node {
 }
 
 impl RowTerm {
-    /// Compiles a recursive term for direct evaluation. Returns `None` if it contains an unsupported operator.
+    /// Compiles a recursive query's term for evaluation without DataFusion's operators. Returns `None` if it contains an unsupported
+    /// operator.
     pub(super) fn of(term: &Arc<dyn ExecutionPlan>, name: &str, rows: &Schema) -> Result<Option<RowTerm>> {
         Ok(Node::of(term, name, rows)?.map(|top| RowTerm { rows: VecDeque::new(), is_running: false, top }))
     }
 
-    /// Begins a recursion step over `rows`. Joined tables are read now, unless they are cached for all steps.
+    /// Begins an iteration of a recursive query over `rows`. Joined tables are read now, unless they are cached for all iterations.
     pub(super) async fn begin(&mut self, rows: Vec<RecordBatch>, context: &Arc<TaskContext>) -> Result<()> {
         self.rows = rows.into();
         self.top.forget_rows();
@@ -55,7 +56,8 @@ impl RowTerm {
         Ok(())
     }
 
-    /// Returns the step's next batch, which may be empty, or `None` at the end of the step. Each call does a bounded amount of work.
+    /// Returns the next batch, which may be empty, of a recursive query's current iteration, or `None` at its end. Each call does a bounded
+    /// amount of work.
     pub(super) fn next(&mut self) -> Result<Option<RecordBatch>> {
         if !self.is_running {
             return Ok(None);
@@ -90,7 +92,7 @@ impl Node {
         Ok(Join::of(plan, name, rows)?.map(|join| Node::Join(Box::new(join))))
     }
 
-    /// Returns the lowest join whose table has not been read yet.
+    /// Returns the lowest join of a recursive term whose joined table has not been read yet.
     fn without_table(&mut self) -> Option<&mut Join> {
         match self {
             Node::Rows(_) => None,
@@ -110,7 +112,7 @@ impl Node {
         }
     }
 
-    /// Drops the joined rows that were fetched only for the previous step.
+    /// Drops the rows of joined tables that were fetched only for the recursive query's previous iteration.
     fn forget_rows(&mut self) {
         match self {
             Node::Rows(_) => {}

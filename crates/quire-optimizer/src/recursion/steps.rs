@@ -23,8 +23,8 @@ pub(super) const BATCH_ROWS: usize = 8192;
 /// The most batches that a recursive term produces before it yields to other tasks and flushes its buffered output. They take a few
 /// milliseconds.
 const BATCHES_AT_ONCE: usize = 256;
-/// The average batch size below which a step's batches are concatenated. A selective term would otherwise process as many small batches in
-/// every later step.
+/// The average batch size below which the batches of a recursive query's iteration are concatenated. A selective term would otherwise
+/// process as many small batches in every later iteration.
 const SMALL_BATCH_ROWS: usize = BATCH_ROWS / 8;
 /// The granularity of a recursion's memory accounting, so that it is not updated for each row.
 pub(super) const MEMORY_STEP_BYTES: usize = 1 << 20;
@@ -36,13 +36,13 @@ pub(super) struct Steps {
     first: Option<SendableRecordBatchStream>,
     term: Term,
     seen: Option<SeenRows>,
-    /// The batches that the current step has produced so far.
+    /// The batches that the current iteration of a recursive query has produced so far.
     given: Vec<RecordBatch>,
     given_bytes: usize,
-    /// The size of the rows that the current step reads.
+    /// The size of the rows that the current iteration of a recursive query reads.
     read_bytes: usize,
     memory: MemoryReservation,
-    /// The output buffer, in which the rows of small steps are coalesced into one batch.
+    /// The output buffer of a recursive query, in which the rows of small iterations are coalesced into one batch.
     out: BatchCoalescer,
     /// An error to return after the rows produced before it, so that a consumer that needs only those rows does not see it.
     error: Option<DataFusionError>,
@@ -141,7 +141,7 @@ impl Steps {
         Ok(())
     }
 
-    /// Removes duplicates from a batch if the query is a UNION, and records the remaining rows for the next step.
+    /// Removes duplicates from a batch if the recursive query is a UNION, and records the remaining rows for the next iteration.
     fn take_in(&mut self, mut batch: RecordBatch) -> Result<RecordBatch> {
         if let Some(seen) = &mut self.seen {
             batch = seen.new_rows(&self.schema, batch)?;
@@ -159,7 +159,7 @@ impl Steps {
         if bytes == self.memory.size() { Ok(()) } else { self.memory.try_resize(bytes) }
     }
 
-    /// Takes the rows of the finished step as the input of the next.
+    /// Takes the rows of a recursive query's finished iteration as the input of the next.
     fn step(&mut self) -> Result<Vec<RecordBatch>> {
         let mut given = std::mem::take(&mut self.given);
         self.read_bytes = std::mem::take(&mut self.given_bytes);
@@ -174,7 +174,7 @@ impl Steps {
 }
 
 impl Term {
-    /// Begins the next recursion step, which reads `rows`.
+    /// Begins the next iteration of a recursive query, which reads `rows`.
     async fn begin(&mut self, rows: Vec<RecordBatch>) -> Result<()> {
         if let Term::Rows(term, planned) = self {
             match term.begin(rows.clone(), planned.context()).await {
@@ -190,7 +190,7 @@ impl Term {
         }
     }
 
-    /// Returns the next batch of the current recursion step.
+    /// Returns the next batch of a recursive query's current iteration.
     async fn next(&mut self) -> Result<Option<RecordBatch>> {
         match self {
             Term::Rows(term, _) => term.next(),

@@ -7,7 +7,8 @@ use arrow::record_batch::RecordBatch;
 use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::SpillFile;
 
-/// How many batches are produced ahead of the fastest reader: enough that it seldom waits, and few enough that a LIMIT above wastes little.
+/// How many batches a shared subplan produces ahead of its fastest reader: enough that the reader seldom waits, and few enough that a LIMIT
+/// above wastes little.
 const AHEAD_BATCHES: usize = 4;
 
 /// A buffered batch of a shared subplan, in memory or in a spill file.
@@ -25,21 +26,21 @@ pub(super) enum BufferedBatch {
 /// The progress of one reader of a shared subplan's partition.
 #[derive(Clone, Copy)]
 enum Reader {
-    /// The reader has not started yet, so all batches are kept for it.
+    /// A reader of a shared subplan that has not started yet, so all batches are kept for it.
     Expected,
-    /// The reader is active, and reads the batch at this position next.
+    /// An active reader of a shared subplan, which reads the batch at this position next.
     At(usize),
     Gone,
 }
 
-/// Whether the production of a shared partition completed or failed.
+/// Whether a shared subplan completed or failed in producing one partition.
 enum End {
     Complete,
     Failed(Arc<DataFusionError>),
 }
 
-/// The buffered batches of a shared partition, from the first that a reader still needs to the last produced. Positions count from the
-/// first batch ever produced.
+/// The buffered batches of one partition of a shared subplan, from the first that a reader still needs to the last produced. Positions
+/// count from the first batch ever produced.
 pub(super) struct Batches {
     kept: VecDeque<BufferedBatch>,
     /// The number of batches that were discarded before those in `kept`.
@@ -53,7 +54,7 @@ impl Batches {
         Batches { kept: VecDeque::new(), dropped: 0, readers: vec![Reader::Expected; readers], end: None }
     }
 
-    /// Marks a reader as started. Returns false if it had started before.
+    /// Marks a reader of a shared subplan as started. Returns false if it had started before.
     pub(super) fn begin(&mut self, reader: usize) -> bool {
         let expected = matches!(self.readers[reader], Reader::Expected);
         if expected {
@@ -113,7 +114,7 @@ impl Batches {
         }
     }
 
-    /// Whether any reader is active.
+    /// Whether any reader of a shared subplan's partition is active.
     pub(super) fn is_read(&self) -> bool {
         self.readers.iter().any(|reader| matches!(reader, Reader::At(_)))
     }

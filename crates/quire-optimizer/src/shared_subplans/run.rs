@@ -20,12 +20,12 @@ use super::batches::{Batches, BufferedBatch};
 ///
 /// A single consumer's input produces all partitions, because the distribution of rows over partitions may differ between executions.
 pub(super) struct Run {
-    /// The index of the consumer whose input is executed.
+    /// The index of the consumer whose copy of a shared subplan is executed for all consumers.
     pub(super) owner: usize,
     input: Arc<dyn ExecutionPlan>,
     context: Arc<TaskContext>,
     partitions: Vec<Arc<Partition>>,
-    /// The producer tasks, which are aborted when the execution is dropped.
+    /// The tasks that produce a shared subplan's partitions. They are aborted when the execution is dropped.
     tasks: Mutex<Vec<SpawnedTask<()>>>,
 }
 
@@ -49,14 +49,14 @@ impl Run {
         Run { owner, input: input.clone(), context: context.clone(), partitions, tasks: Mutex::default() }
     }
 
-    /// Registers a consumer as reading a partition. Returns false if it has read that partition before.
+    /// Registers a consumer as reading a partition of a shared subplan. Returns false if it has read that partition before.
     pub(super) fn begin(&self, consumer: usize, partition: usize) -> bool {
         let mut begun = false;
         self.partitions[partition].batches.send_modify(|batches| begun = batches.begin(consumer));
         begun
     }
 
-    /// Starts the producers of all partitions at once, because they may wait for each other inside the input.
+    /// Starts producing all partitions of a shared subplan at once, because they may wait for each other inside the subplan.
     fn start(&self) {
         let mut tasks = self.tasks.lock();
         if tasks.is_empty() {
@@ -70,7 +70,7 @@ impl Run {
 /// The buffer and spill state of one partition of a shared subplan's execution.
 struct Partition {
     batches: watch::Sender<Batches>,
-    /// The execution's memory reservation for buffered batches.
+    /// The memory reservation for the buffered batches of a shared subplan.
     memory: Arc<MemoryReservation>,
     spill: SpillManager,
 }
@@ -169,7 +169,7 @@ impl OpenFile {
 }
 
 impl Reader {
-    /// Creates the cursor for a consumer that is already registered with the execution.
+    /// Creates a cursor over one partition of a shared subplan, for a consumer that is already registered with the execution `run`.
     pub(super) fn new(run: Arc<Run>, consumer: usize, partition: usize) -> Reader {
         let partition = run.partitions[partition].clone();
         let receiver = partition.batches.subscribe();

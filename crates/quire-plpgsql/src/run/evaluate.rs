@@ -21,7 +21,7 @@ impl<'f> Frame<'f, '_> {
         Variables { function: self.function, values: &self.values, trigger_rows: self.trigger_rows }
     }
 
-    /// Returns the host, and a query that binds prepared SQL to the current variables.
+    /// Returns the SQL engine that runs the PL/pgSQL function, and a query that binds prepared SQL to the current variables.
     #[inline]
     pub(super) fn with_arguments<'s>(&'s mut self, prepared: &'s PreparedSql) -> (&'s mut dyn Host, Query<'s>) {
         let variables = Variables { function: self.function, values: &self.values, trigger_rows: self.trigger_rows };
@@ -82,7 +82,7 @@ impl<'f> Frame<'f, '_> {
         self.host.text(&value)
     }
 
-    /// Returns the prepared form of embedded SQL. The host prepares the SQL on first use.
+    /// Returns the prepared statement for SQL in a PL/pgSQL function. The SQL engine prepares it on first use.
     #[inline]
     pub(super) fn prepared(&mut self, expression: &'f Expression) -> Result<&'f PreparedSql, Error> {
         expression.prepared.get().map_or_else(|| self.prepare(expression), Ok)
@@ -137,8 +137,8 @@ fn only_value(outcome: Outcome) -> Result<Value, Error> {
     }
 }
 
-/// Adds the failing SQL to an error from the host, except for a run-time error of a simple expression, where PostgreSQL does not show the
-/// SQL.
+/// Adds the failing SQL to an error from the SQL engine, except for a run-time error of a simple expression, where PostgreSQL does not show
+/// the SQL.
 #[cold]
 fn expression_error(error: Error, expression: &Expression) -> Error {
     let is_plain = expression.kind == Sql::Expression && !has_query(&expression.text) && !expression.is_constant();

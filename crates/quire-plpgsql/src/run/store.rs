@@ -15,7 +15,8 @@ use crate::scope::VariableId;
 use crate::tree::{Expression, Place, Subscript, Target};
 use crate::value::{Datum, RowType, Scalar, Type, Value};
 
-/// The change in memory use, in bytes, that triggers a report to the host. Small assignments thus do not call the host each time.
+/// The change in a PL/pgSQL call's memory use, in bytes, that triggers a report to the SQL engine. Small assignments thus do not call the
+/// engine each time.
 const REPORT_STEP_BYTES: usize = 64 << 10;
 
 /// Returns the initial value of a variable: a NULL of its type.
@@ -59,7 +60,7 @@ impl<'f> Frame<'f, '_> {
         self.count_memory(added, freed)
     }
 
-    /// Updates the function's memory use, and reports it to the host once it has changed enough.
+    /// Updates a PL/pgSQL call's memory use, and reports it to the SQL engine once it has changed enough.
     #[inline]
     pub(super) fn count_memory(&mut self, added: usize, freed: usize) -> Result<(), Error> {
         self.held_bytes = (self.held_bytes + added).saturating_sub(freed);

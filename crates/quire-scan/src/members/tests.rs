@@ -19,7 +19,7 @@ fn member(kind: Kind, ty: SqlType) -> Member {
     Member { column: ColumnId(9), of: ColumnId(1), path: vec!["a".into()], kind, ty, told: vec![OperatorCoverage::Keys] }
 }
 
-/// Builds a document part that casts the member's text to `ty`. A plain column stands in for the expression that extracts the text.
+/// Builds a virtual column that casts a JSON member's text to `ty`. A plain column stands in for the expression that extracts the text.
 fn part(ty: &DataType) -> (OfMember, Field) {
     let schema = Schema::new(vec![Field::new("data", DataType::Utf8View, true)]);
     let given_by = col("data", &schema).unwrap();

@@ -22,7 +22,8 @@ use crate::{IndexSearch, Pushdown, ScanCounters, ScanError};
 /// An index is used if it finds at most one in this many rows of a row group. Gathering single rows costs several times as much as
 /// comparing them sequentially.
 pub(super) const ROWS_PER_FOUND: usize = 32;
-/// The most rows of a row group that are read without their whole pages. More would need most of a page's strips.
+/// The most rows of a row group that are read without their whole pages. More would need most of the separately readable pieces (strips) of
+/// a page.
 const SINGLE_ROWS_MAX: usize = 64;
 
 impl Scan {
@@ -196,16 +197,16 @@ impl Scan {
 
 /// The candidate rows that an index found in a row group, with those that satisfy every predicate.
 pub(super) struct IndexCandidates {
-    /// The number of candidate rows, including deleted ones.
+    /// The number of candidate rows that an index found, including deleted ones.
     found: usize,
     positions: UInt32Array,
-    /// The columns read so far, gathered for the candidate rows only.
+    /// The columns read so far, gathered only for the rows that an index found.
     taken: HashMap<usize, ArrayRef>,
     survivors: Survivors,
 }
 
 impl IndexCandidates {
-    /// Returns the number of candidate rows that satisfy every predicate.
+    /// Returns how many of the rows that an index found satisfy every predicate.
     pub(super) fn left(&self) -> usize {
         self.survivors.count()
     }
@@ -240,8 +241,8 @@ impl Reader {
         Ok(IndexCandidates { found, positions, taken, survivors })
     }
 
-    /// Reads the remaining columns of the candidates that satisfy the predicates, and outputs them. Row group counters are updated only if
-    /// `is_first_part`.
+    /// Reads the remaining columns of the rows that an index found and that satisfy the predicates, and outputs them. Row group counters
+    /// are updated only if `is_first_part`.
     pub(super) async fn emit_chosen(
         &mut self,
         segment: &Arc<SegmentMeta>,

@@ -15,10 +15,10 @@ use crate::document_parts::{Part, has_none};
 use crate::mask::PredicateStatistics;
 use crate::{Predicate, ScanError, ScanSpec, Tier};
 
-/// A document part is computed for a whole row group if at least one in this many rows needs it.
+/// A value is extracted from all JSON documents of a row group, and cached, if at least one in this many rows needs it.
 const ROWS_PER_ASKED: usize = 4;
 
-/// A predicate rewritten to read document parts, with its runtime statistics.
+/// A predicate rewritten to read cached values extracted from JSON documents, with its runtime statistics.
 pub(super) struct ByParts {
     pub(super) predicate: Predicate,
     tally: PredicateStatistics,
@@ -30,7 +30,7 @@ impl ByParts {
     }
 }
 
-/// Returns the document columns that the scan needs only for parts, each with those parts.
+/// Returns the JSON columns from which the scan needs only extracted values, each with the virtual columns for those values.
 pub(super) fn spared(spec: &ScanSpec, by_parts: &[Option<ByParts>]) -> HashMap<usize, Vec<Part>> {
     let mut spared: HashMap<usize, Vec<Part>> = HashMap::new();
     for part in &spec.parts {
@@ -45,13 +45,14 @@ pub(super) fn spared(spec: &ScanSpec, by_parts: &[Option<ByParts>]) -> HashMap<u
     spared
 }
 
-/// Returns the definition of a document member's column, with a number that no table column has.
+/// Returns the definition of the column that stores a JSON member, with a number that no table column has.
 fn numbered(member: &Member) -> (usize, ColumnDef) {
     (member.column.0 as usize, ColumnDef::new(member.column, "", member.ty))
 }
 
 impl Scan {
-    /// Returns each predicate with its statistics, in its form over document parts if `columns` has those parts.
+    /// Returns each predicate with its statistics. A predicate is rewritten over values extracted from JSON documents if `columns` has
+    /// those values.
     pub(super) fn conditions(&self, columns: &HashMap<usize, ArrayRef>) -> Vec<(&Predicate, &PredicateStatistics)> {
         let plain = self.spec.predicates.iter().zip(&self.tallies);
         let chosen = plain.zip(&self.by_parts).map(|(plain, by_parts)| match by_parts {
@@ -67,8 +68,8 @@ impl Scan {
         at == 0 || (asked(0) > 0 && asked(at) * ROWS_PER_ASKED >= asked(0))
     }
 
-    /// Returns the member columns to read in place of a document column, with the numbers under which their pages are counted. The list is
-    /// empty if all parts are cached. Returns `None` if the documents are needed.
+    /// Returns the columns of separately stored members to read in place of a JSON column, with the numbers under which their pages are
+    /// counted. The list is empty if all extracted values are cached. Returns `None` if the documents are needed.
     pub(super) fn members_instead(&self, segment: &SegmentMeta, row_group: usize, column: usize) -> Option<Vec<(usize, ColumnDef)>> {
         let mut members = vec![];
         for part in self.spared.get(&column)? {
@@ -81,14 +82,16 @@ impl Scan {
         Some(members)
     }
 
-    /// Returns the segment's member column from which a document part can be computed in this row group, if there is one.
+    /// Returns the segment's separate column for a JSON member, from which the virtual column `part` can be computed in this row group, if
+    /// there is one.
     fn member(&self, segment: &SegmentMeta, row_group: usize, part: &Part) -> Result<Option<Member>, ScanError> {
         let Some(taken) = &part.of_member else { return Ok(None) };
         let member = self.source.member(segment, taken.of, &taken.path)?;
         Ok(member.filter(|member| member.told.get(row_group).is_some_and(|told| *told >= taken.needs)))
     }
 
-    /// Computes a document part from its member column and caches it. Returns `None` if there is no such column or the computation fails.
+    /// Computes an extracted JSON value from the separate column of its document member, and caches it. Returns `None` if there is no such
+    /// column or the computation fails.
     async fn of_member(&self, segment: &Arc<SegmentMeta>, row_group: usize, part: &Part) -> Result<Option<ArrayRef>, ScanError> {
         let (Some(taken), Some(member)) = (&part.of_member, self.member(segment, row_group, part)?) else { return Ok(None) };
         let (number, column) = numbered(&member);
@@ -105,7 +108,7 @@ impl Scan {
         Ok(values)
     }
 
-    /// Reads the columns and document parts that the predicates need.
+    /// Reads the columns and extracted JSON values that a scan's predicates need.
     pub(super) async fn read_filters(
         &self,
         segment: &Arc<SegmentMeta>,
@@ -129,7 +132,7 @@ impl Scan {
         self.read_columns(segment, row_group, &plain.into_iter().collect::<Vec<_>>(), columns).await
     }
 
-    /// Reads the output columns and document parts of a row group in which `left` rows passed the predicates.
+    /// Reads the output columns and extracted JSON values of a row group in which `left` rows passed the predicates.
     pub(super) async fn read_results(
         &self,
         segment: &Arc<SegmentMeta>,
@@ -155,8 +158,8 @@ impl Scan {
         self.read_columns(segment, row_group, &plain, columns).await
     }
 
-    /// Reads the document parts among `positions`, and returns false if one is unavailable. A part that is not cached is computed only if
-    /// that is `worth_it`.
+    /// Reads the virtual columns extracted from JSON documents among `positions`, and returns false if one is unavailable. One that is not
+    /// cached is computed only if that is `worth_it`.
     async fn read_parts(
         &self,
         segment: &Arc<SegmentMeta>,

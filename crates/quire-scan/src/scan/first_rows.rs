@@ -18,7 +18,7 @@ use crate::morsel::Morsel;
 use crate::seek::{is_searched, partition_point};
 use crate::{IndexSearch, ScanCounters, ScanError, ScanSpec, datum_scalar};
 
-/// The factor by which more leading rows are tried when the predicates leave too few.
+/// The factor by which a top-k scan tries more of a row group's first rows when the predicates leave too few.
 const GROWTH: usize = 4;
 
 /// A hint to a scan that only the first rows in the order of an indexed column are needed.
@@ -89,7 +89,7 @@ struct LeadingRows {
 }
 
 impl LeadingRows {
-    /// Counts the leading rows that do not sort after `value`.
+    /// Counts those of a row group's first rows, in the requested sort order, that do not sort after `value`.
     fn up_to(&self, value: &ScalarValue) -> Result<usize, ScanError> {
         let compare = make_comparator(&self.values, &value.to_array()?, self.options)?;
         Ok(partition_point(self.values.len(), |row| compare(row, 0).is_le()))

@@ -19,7 +19,7 @@ use crate::document_parts::Part;
 use crate::members::OfMember;
 use crate::{ColumnSource, ScanError, ScanSpec};
 
-/// The predicates on document parts, prepared for pruning by the bounds of member columns.
+/// The predicates on values extracted from JSON documents, prepared for pruning row groups by the bounds of separately stored members.
 pub(super) struct MemberBounds {
     predicate: Arc<PruningPredicate>,
     parts: Vec<Part>,
@@ -28,7 +28,8 @@ pub(super) struct MemberBounds {
 }
 
 impl MemberBounds {
-    /// Prepares a scan's predicates on document parts for pruning. Returns `None` if they cannot prune anything.
+    /// Prepares a scan's predicates on values extracted from JSON documents for pruning row groups. Returns `None` if they cannot prune
+    /// anything.
     pub(super) fn of(spec: &ScanSpec, by_parts: &[Option<ByParts>]) -> Result<Option<MemberBounds>, ScanError> {
         let parts: Vec<Part> = spec.parts.iter().filter(|part| part.of_member.is_some()).cloned().collect();
         let conditions = by_parts.iter().flatten().map(|by_parts| by_parts.predicate.expr.clone());
@@ -43,7 +44,7 @@ impl MemberBounds {
         Ok(predicate.map(|predicate| MemberBounds { predicate, parts, verdicts: Mutex::default() }))
     }
 
-    /// Whether the members' bounds prove that no row of a row group satisfies the predicates.
+    /// Whether the bounds of separately stored JSON members prove that no row of a row group satisfies the predicates.
     pub(super) fn exclude(&self, source: &dyn ColumnSource, segment: &SegmentMeta, row_group: usize) -> Result<bool, ScanError> {
         if let Some(verdict) = self.verdicts.lock().get(&segment.id) {
             return Ok(!verdict[row_group]);
@@ -78,8 +79,8 @@ impl Statistics<'_> {
         self.members.iter().find(|(part, _, _)| part.field.name() == &column.name)
     }
 
-    /// Iterates over the page metadata of a member's column, with `None` for row groups in which it does not describe the member fully
-    /// enough.
+    /// Iterates over the page metadata of the column that stores a JSON member, with `None` for row groups in which it does not describe
+    /// the member fully enough.
     fn pages<'a>(&'a self, taken: &'a OfMember, member: &'a Member) -> Option<impl Iterator<Item = Option<&'a PageMeta>>> {
         let ordinal = self.segment.column_ordinal(member.column)?;
         let pages = self.segment.row_groups.iter().map(move |group| &group.pages[ordinal]);

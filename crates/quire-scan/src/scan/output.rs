@@ -30,12 +30,12 @@ pub enum Output {
 pub(super) struct PendingRows {
     columns: HashMap<usize, ArrayRef>,
     positions: Option<UInt32Array>,
-    /// The range of surviving rows that is still to be output, counted among the survivors.
+    /// The range of rows that is still to be output, counted among the rows that passed the scan's predicates.
     rest: Range<usize>,
 }
 
 impl Reader {
-    /// Queues the survivors for the output.
+    /// Queues the rows that passed the scan's predicates for output.
     pub(super) fn give(&mut self, mut survivors: Survivors, mut columns: HashMap<usize, ArrayRef>) {
         if survivors.count() > 0 {
             columns.values_mut().for_each(|column| *column = rows_of(column, &survivors.range));

@@ -186,7 +186,7 @@ impl Scan {
         self.request_pages(morsel, &columns.iter().copied().filter(|index| !late.contains(index)).collect::<Vec<_>>(), bytes_max)
     }
 
-    /// Prefetches the pages of a row group for which pushdown was declined.
+    /// Prefetches the pages of a row group that the storage node declined to filter.
     pub(super) fn prefetch_instead(self: &Arc<Self>, morsel: &Morsel) {
         if let Err(error) = self.request_pages(morsel, &[self.filter_columns.as_slice(), &self.payload_columns].concat(), u32::MAX) {
             tracing::debug!(%error, "prefetch failed");

@@ -39,7 +39,8 @@ pub(super) struct PushdownState {
     top: Option<TopRows>,
     /// Whether pushdown was abandoned because too many rows of a row group matched, and the others are probably alike.
     is_given_up: AtomicBool,
-    /// The pending answer for each row group that has been decided on. `None` if its pages are read instead, or once the answer is taken.
+    /// The storage node's pending reply for each row group for which filter pushdown has been decided. `None` if its pages are read
+    /// instead, or once the reply is taken.
     answers: Mutex<HashMap<(SegmentId, usize), Option<Answer>>>,
     /// For each row group, the columns to fetch only for surviving rows. They are decided once, so that this scan's own request does not
     /// count as a second use of their pages.
@@ -224,7 +225,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Completes and outputs the rows fetched by [`Scan::late_rows`].
+    /// Adds the missing columns to the filtered rows that [`Scan::late_rows`] fetched from storage, and outputs the rows.
     pub(super) async fn emit_late(
         &mut self,
         place: (&Arc<SegmentMeta>, usize, u64),

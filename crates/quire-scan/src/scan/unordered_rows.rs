@@ -19,7 +19,7 @@ use crate::morsel::Keys;
 pub(super) struct OutOfOrderRows {
     /// The position of the key column in the output.
     key: usize,
-    /// The batches read since `rows` was last sorted.
+    /// The batches of out-of-order rows that a scan has read since `rows` was last sorted.
     read: Vec<RecordBatch>,
     /// The out-of-order rows, sorted by key.
     rows: RecordBatch,
@@ -40,7 +40,7 @@ impl OutOfOrderRows {
         Ok(())
     }
 
-    /// Returns the number of buffered rows.
+    /// Returns the number of out-of-order rows that an ordered scan has buffered.
     pub(super) fn len(&self) -> usize {
         self.keys.len() - self.given + self.read.iter().map(RecordBatch::num_rows).sum::<usize>()
     }
@@ -109,7 +109,7 @@ impl OutOfOrderRows {
     }
 }
 
-/// The source index of a run that comes from the ordered batch.
+/// The index of the in-order batch among the two sources of a merge. The other source is the buffered out-of-order rows.
 const BATCH: usize = 0;
 const STRAYS: usize = 1;
 

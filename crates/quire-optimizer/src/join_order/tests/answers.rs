@@ -133,7 +133,8 @@ fn any_query() -> impl Strategy<Value = (Tables, Query)> {
     })
 }
 
-/// A rule that sees the equality later must not make it a key beside the other condition: its NULLs are not equal.
+/// Checks that join reordering keeps the result of a query with both `=` and IS NOT DISTINCT FROM. A later rule must not make them keys of
+/// one join, because NULLs are not equal under `=`.
 #[test]
 fn nulls_are_equal_only_where_they_are_not_distinct() {
     let rows =

@@ -125,7 +125,7 @@ async fn off_means_off() {
     assert!(rule.rewrite(plan, &OptimizerContext::new()).unwrap().transformed, "nothing to do with Q5, so nothing was switched off");
 }
 
-/// Returns the cost of the best join order of the first cluster in a plan.
+/// Returns the cost of the best join order for the first cluster of joins in a plan.
 fn best_cost(plan: &LogicalPlan) -> f64 {
     let mut cost = None;
     plan.apply(|node| {
@@ -215,7 +215,7 @@ async fn a_list_becomes_joins_by_keys() {
     }
 }
 
-/// The first pass knows the keys when it pushes filters down.
+/// Checks that a filter on a join key reaches both tables, because the optimizer's first pass knows the keys when it pushes filters down.
 #[tokio::test]
 async fn a_filter_of_a_key_is_one_of_both_tables() {
     let plan =
