@@ -31,7 +31,7 @@ pub(super) struct Cluster {
     pub(super) semis: Vec<Semi>,
     /// The equalities between columns of the same type in two of the joined relations.
     pub(super) equalities: Vec<(ColumnId, ColumnId)>,
-    /// The equalities that can serve as hash join keys, other than those between two plain columns of one type.
+    /// The equalities that can serve as hash join keys but form no equivalence class, such as those between computed expressions.
     pub(super) pairs: Vec<Pair>,
     /// The conditions that are not join keys.
     pub(super) predicates: Vec<Predicate>,
