@@ -56,6 +56,8 @@ impl Server {
         }
         // Spill files are then removed with the data.
         command.env("TMPDIR", data_dir);
+        // The demo must not write into the object store of a real cluster.
+        command.env_remove("QUIRE_OBJECT_STORE");
         let child = command.stdout(log.try_clone()?).stderr(log).spawn().context("cannot start quire dev")?;
         Ok(Server { child, postgres, http, log_path })
     }
