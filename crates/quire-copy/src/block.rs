@@ -7,9 +7,10 @@ use quire_values::FieldRange;
 
 use crate::options::Dialect;
 
-/// The most fields in a block of lines, so that they and their text stay in the processor's cache while the columns are parsed.
+/// The most fields in a block of COPY lines that are split together, so that they and their text stay in the processor's cache while the
+/// columns are parsed.
 const FIELDS_MAX: usize = 4096;
-/// The most bytes in a block of lines. A longer line gains nothing from a block.
+/// The most bytes in a block of COPY lines that are split together. A longer line gains nothing from a block.
 const BYTES_MAX: usize = 256 << 10;
 /// The number of bytes that are searched for delimiters at once: one for each bit of a word.
 const WINDOW: usize = 64;
@@ -17,14 +18,14 @@ const WINDOW: usize = 64;
 pub(crate) struct Block {
     columns: usize,
     rows_max: usize,
-    /// The ranges of the fields, column after column. Each column has room for `rows_max`.
+    /// The byte ranges of the fields in a block of COPY lines, column after column. Each column has room for `rows_max`.
     fields: Vec<FieldRange>,
-    /// Where each line begins, and where the last one ends.
+    /// The byte offset at which each line of a block of COPY data begins, and at which the last one ends.
     starts: Vec<usize>,
 }
 
 impl Block {
-    /// Creates an empty block for lines of `columns` fields, which must be at least one.
+    /// Creates an empty block for splitting many COPY lines at once. Each line has `columns` fields, which must be at least one.
     pub(crate) fn new(columns: usize) -> Block {
         // With a power of two, the fields of a row would compete for one set of the cache.
         Block { columns, rows_max: (FIELDS_MAX / columns) | 7, fields: vec![], starts: vec![0] }
@@ -80,7 +81,8 @@ struct Marks<'a> {
     delimiter: u8,
     /// The quote of CSV, or the backslash of the text format.
     special: u8,
-    /// The offset of the 64 bytes being searched. `bits` has their marks that are not yet consumed.
+    /// The offset of the 64 bytes of COPY data being searched. `bits` has a bit for each of their delimiters and other special bytes that
+    /// is not yet consumed.
     window: usize,
     bits: u64,
 }
@@ -101,7 +103,8 @@ impl<'a> Marks<'a> {
         Some(at)
     }
 
-    /// Returns the field that begins at `start`, and the position of the mark after it. The caller checks that this mark ends a field.
+    /// Returns the field of COPY data that begins at `start`, and the position of the delimiter or other special byte after it. The caller
+    /// checks that this byte ends a field.
     #[inline(always)]
     fn field(&mut self, start: usize, dialect: &Dialect) -> Option<(FieldRange, usize)> {
         let data = self.data;

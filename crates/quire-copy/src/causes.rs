@@ -7,9 +7,9 @@ use quire_values::ValueError;
 use crate::options::Dialect;
 use crate::split::{Field, fields};
 
-/// How many lines are searched for a misplaced header line after an error, and the last line number at which that is done.
+/// How many lines of COPY data are searched for a misplaced header line after an error, and the last line number at which that is done.
 pub(crate) const TITLE_LINES_MAX: u64 = 20;
-/// The most bytes after a failed line that are examined for a hint.
+/// The most bytes after a failed line of COPY data that are examined to find a hint for the error.
 const AHEAD_BYTES_MAX: usize = 64 << 10;
 /// Common field separators, each with its spelling in the DELIMITER option.
 const SEPARATORS: [(u8, &str); 4] = [(b',', "','"), (b';', "';'"), (b'\t', "E'\\t'"), (b'|', "'|'")];
@@ -20,7 +20,7 @@ pub(crate) struct HintContext<'a> {
     pub(crate) dialect: &'a Dialect,
     /// The fields of the header line that HEADER skipped.
     pub(crate) names: Option<&'a [String]>,
-    /// The number of the line that failed.
+    /// The number of the line of COPY data that failed.
     pub(crate) line: u64,
 }
 
@@ -35,12 +35,12 @@ pub(crate) fn is_utf16(line: &[u8]) -> bool {
 }
 
 impl HintContext<'_> {
-    /// Whether these are the columns' names, in their order.
+    /// Whether `names` are the names of the copied columns, in their order.
     pub(crate) fn are_columns(&self, names: &[String]) -> bool {
         names.len() == self.columns.len() && names.iter().zip(self.columns).all(|(name, column)| name.eq_ignore_ascii_case(&column.name))
     }
 
-    /// Whether enough data after a failed line has arrived to derive a hint.
+    /// Whether enough COPY data after a failed line has arrived to derive a hint for the error.
     pub(crate) fn are_enough(data: &[u8]) -> bool {
         data.len() >= AHEAD_BYTES_MAX || data.iter().filter(|byte| matches!(byte, b'\n' | b'\r')).count() as u64 > 2 * TITLE_LINES_MAX
     }

@@ -43,7 +43,7 @@ pub(crate) struct DecodedRows {
     pub(crate) time_context: TimeContext<'static>,
     pub(crate) schema: SchemaRef,
     pub(crate) builders: Vec<ColumnBuilder>,
-    /// The number of complete rows in the builders.
+    /// The number of complete decoded rows in the column builders.
     pub(crate) count: usize,
     /// The number of the current line or binary tuple, for error messages.
     pub(crate) line: u64,

@@ -24,11 +24,11 @@ pub(crate) struct BinaryDecoder {
 
 /// The next item in binary COPY data.
 enum BinaryItem {
-    /// A complete tuple of this many bytes.
+    /// A complete tuple of binary COPY data, with its length in bytes.
     Tuple(usize),
-    /// The end-of-data marker.
+    /// The end-of-data marker of binary COPY.
     End,
-    /// An incomplete tuple, whose data ends in this column.
+    /// An incomplete tuple of binary COPY, whose data ends in this column.
     Cut(usize),
 }
 

@@ -125,7 +125,7 @@ impl Lines {
         Ok(used)
     }
 
-    /// Decodes a block of lines, and returns the number of bytes consumed. If a line fails, these are the bytes before it.
+    /// Decodes a block of COPY lines at once, and returns the number of bytes consumed. If a line fails, these are the bytes before it.
     fn decode_block(&mut self, data: &[u8], rows: &mut DecodedRows) -> usize {
         // Each of the first lines may be a header.
         let line_end = self.reader.line_end().filter(|_| self.reader.number() >= TITLE_LINES_MAX);

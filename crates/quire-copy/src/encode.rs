@@ -28,7 +28,7 @@ pub struct CopyPart {
     pub messages: Vec<u8>,
     /// The total size of the messages' bodies, without their headers.
     pub data_bytes: usize,
-    /// The number of rows that the encoder has consumed for this part.
+    /// The number of rows that the encoder has consumed for this chunk of COPY output.
     pub rows: usize,
 }
 
@@ -46,7 +46,7 @@ pub struct CopyEncoder {
     style: Style,
     /// The encoding that the client wants, or `None` for UTF-8.
     encoding: Option<Encoding>,
-    /// Whether nothing has been written yet.
+    /// Whether no COPY output has been written yet.
     begins: bool,
 }
 
@@ -77,7 +77,7 @@ impl CopyEncoder {
         })
     }
 
-    /// Encodes the line with the columns' names. The part is empty without the HEADER option.
+    /// Encodes the header line of COPY output, with the columns' names. The result is empty without the HEADER option.
     pub fn header(&mut self) -> Result<CopyPart, SqlError> {
         let mut out = Output::default();
         if self.header {
@@ -93,7 +93,7 @@ impl CopyEncoder {
         Ok(part(out, usize::from(self.header), 0))
     }
 
-    /// Encodes the first rows of a batch, as many as fill one part.
+    /// Encodes the first rows of a batch, as many as fill one chunk of COPY output.
     pub fn encode(&mut self, batch: &RecordBatch) -> Result<CopyPart, SqlError> {
         cancel::check()?;
         let rows = batch.num_rows();

@@ -58,7 +58,7 @@ impl LineReader {
         })
     }
 
-    /// Counts lines that were read as a block.
+    /// Advances the line number over lines of COPY data that were parsed together, without this reader.
     pub(crate) fn skip(&mut self, lines: usize) {
         self.number += lines as u64;
     }

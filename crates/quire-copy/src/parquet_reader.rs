@@ -29,7 +29,8 @@ const BATCH_BYTES: i64 = 8 << 20;
 /// Texts are sent dictionary-encoded if the file has them in at most this many bytes a row before compression. A plain text takes at least
 /// four.
 const CODED_ROW_BYTES_MAX: i64 = 2;
-/// The most characters of the child's error message, which may quote the file. The compute node reads it last, so it must fit into a pipe.
+/// The most characters in the error message of the child process that reads Parquet, which may quote the file. The compute node reads the
+/// message last, so it must fit into a pipe.
 const MESSAGE_CHARS_MAX: usize = 500;
 
 /// Reads a Parquet file from standard input, and writes the columns with these lower-case names (all if none is given) to standard output
@@ -131,7 +132,8 @@ fn metadata(file: &File) -> Result<ArrowReaderMetadata, ParquetError> {
     ArrowReaderMetadata::try_new(recounted(plain.metadata()), ArrowReaderOptions::new().with_schema(Arc::new(Schema::new(fields))))
 }
 
-/// Returns a column's field in the type that is cheapest to send and to check. `leaf` is its position among the file's leaf columns.
+/// Returns a Parquet column's field in the Arrow type that is cheapest to send to the compute node and to check. `leaf` is its position
+/// among the file's leaf columns.
 fn narrowed(field: FieldRef, leaf: usize, file: &ParquetMetaData) -> FieldRef {
     let all_chunks =
         |has: fn(&ColumnChunkMetaData) -> bool| file.row_groups().iter().all(|group| group.columns().get(leaf).is_some_and(has));

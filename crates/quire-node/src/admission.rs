@@ -18,7 +18,7 @@ use crate::open_sessions::{OpenSession, Wait};
 
 /// A large query yields its admission slot when its client has fetched no rows for this long.
 const REST_MAX: Duration = Duration::from_secs(1);
-/// How long an idle large query keeps its slot if the next query needs its memory: a slow client gets more time to finish.
+/// How long an idle large query keeps its admission slot if the next query needs its memory: a slow client gets more time to finish.
 const REST_WITH_MEMORY_MAX: Duration = Duration::from_secs(10);
 /// How often queued queries check whether a running query has become idle or has begun to wait.
 const LOOK_EVERY: Duration = Duration::from_millis(100);

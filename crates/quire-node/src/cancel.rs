@@ -47,7 +47,7 @@ impl CancelHandle {
         self.request.lock().trigger();
     }
 
-    /// Whether the running statement's commit is on its way to the log.
+    /// Whether the running statement's commit is on its way to the replicated log, and so can no longer be cancelled.
     pub(crate) fn commits(&self) -> bool {
         self.running.lock().commits()
     }
@@ -96,7 +96,7 @@ pub(crate) fn unknown_outcome() -> SqlError {
 }
 
 impl Default for Stop {
-    /// Creates an untriggered signal, which is also cancelled with the work that the current thread is running.
+    /// Creates an untriggered cancellation signal, which also fires when the work that the current thread is running is cancelled.
     fn default() -> Stop {
         let cancel = cancel::current().map_or_else(Cancel::new, |around| around.child());
         Stop(Arc::new(StopSignals {
@@ -142,7 +142,7 @@ struct Timer {
 }
 
 impl Timer {
-    /// Ensures that a task checks the deadlines no later than `then`. `shared` is this timer.
+    /// Ensures that a task checks the statements' deadlines no later than `then`. `shared` is this timer.
     fn wake_by(&mut self, then: Instant, shared: &Arc<Mutex<Timer>>) {
         if self.task.as_ref().is_some_and(|(_, wakes)| *wakes <= then) {
             return;

@@ -29,7 +29,7 @@ pub enum ClusterRequest {
     /// A client's cancel request: a pid and its secret.
     CancelRequest(i32, Vec<u8>),
     Totals,
-    /// Resets the statement statistics of a database, role and statement shape, for `pg_stat_statements_reset`.
+    /// Resets the statement statistics of a database, role and normalized statement, for `pg_stat_statements_reset`.
     ResetTotals(Option<DatabaseId>, Option<RoleId>, Option<i64>),
     Profiles,
 }

@@ -35,7 +35,7 @@ pub enum ListenCommand {
 #[derive(Default)]
 pub struct Listeners {
     state: Mutex<ListenerState>,
-    /// The LSN up to which notifications have been delivered to inboxes.
+    /// The LSN up to which notifications have been queued for the listening sessions.
     heard: watch::Sender<Lsn>,
 }
 
@@ -62,7 +62,8 @@ impl Listeners {
         Ok(())
     }
 
-    /// Delivers a commit's notifications to the listening sessions. Returns false when none listens any more, which ends the task.
+    /// Delivers a commit's notifications to the listening sessions. Returns false when none listens any more, which ends the task that
+    /// receives notifications.
     fn deliver(&self, lsn: Lsn, notifications: &[Notification]) -> bool {
         let mut state = self.state.lock();
         state.inboxes.retain(|inbox| inbox.upgrade().is_some_and(|inbox| inbox.put(lsn, notifications)));
@@ -80,7 +81,7 @@ impl Listeners {
         inboxes.iter().for_each(|inbox| inbox.end("terminating connection because notifications may have been missed"));
     }
 
-    /// Waits until the notifications of the commit at `lsn` are in the inboxes, for at most [`OWN_MAX`].
+    /// Waits until the notifications of the commit at `lsn` are queued for the listening sessions, for at most [`OWN_MAX`].
     pub async fn heard(&self, lsn: Lsn) {
         let mut heard = self.heard.subscribe();
         let _late = clock::timeout(OWN_MAX, heard.wait_for(|heard| *heard >= lsn)).await;

@@ -48,7 +48,7 @@ pub struct OpenSessions {
     pub counters: Counters,
     /// The node's name.
     pub node: String,
-    /// The other nodes; the template that sessions are cloned from has none.
+    /// The other nodes of the cluster; `None` in the template that sessions are cloned from.
     pub peers: Option<Arc<Peers>>,
 }
 
@@ -58,7 +58,7 @@ pub struct Counters {
     pub statements: AtomicU64,
     pub errors: AtomicU64,
     pub microseconds: AtomicU64,
-    /// When the last statement other than a health check ended.
+    /// When the node's last statement other than a health check ended.
     pub last_work: AtomicI64,
 }
 
@@ -92,7 +92,7 @@ impl OpenSessions {
         SessionRegistration { all: self.clone(), session }
     }
 
-    /// Wraps a session without listing it, because it is a part of a listed session.
+    /// Wraps a nested session, which runs functions for another session, without adding it to the list of open sessions.
     pub fn beside(self: &Arc<Self>, session: OpenSession) -> SessionRegistration {
         SessionRegistration { all: self.clone(), session: Arc::new(session) }
     }
@@ -189,7 +189,7 @@ pub struct SessionActivity {
     pub transaction_began: Option<i64>,
     /// When the session's oldest cursor was declared. Cursors WITH HOLD outlive their transaction.
     cursors_since: Option<i64>,
-    /// The earliest past point of the database that the session reads, if any.
+    /// The earliest LSN as of which the session reads a past state of the database, if any.
     pub as_of: Option<Lsn>,
 }
 

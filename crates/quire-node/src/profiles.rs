@@ -48,8 +48,8 @@ pub struct Profile {
 }
 
 impl Profile {
-    /// Returns the profile for a role from which rows are hidden: only the operators' names and tables, and the figures that the client saw
-    /// anyway.
+    /// Returns the query profile for a role from which rows are hidden: only the operators' names and tables, and the metrics that the
+    /// client saw anyway.
     pub fn without_figures(self) -> Profile {
         // A plan that cannot be read is shown as an empty one.
         let root: Operator = serde_json::from_str(&self.plan).unwrap_or_default();
@@ -70,7 +70,7 @@ struct Operator {
     ms: f64,
     #[serde(skip_deserializing)]
     spilled_bytes: usize,
-    /// The figures of each node's task, if the operator is a stage of a distributed query.
+    /// The metrics of each node's task, if the operator is a stage of a distributed query.
     #[serde(skip_deserializing, skip_serializing_if = "Vec::is_empty")]
     nodes: Vec<TaskFigures>,
     inputs: Vec<Operator>,

@@ -38,12 +38,12 @@ pub struct ProgressCounts {
 /// The progress of a COPY or CREATE INDEX. It is visible as long as the running statement holds it.
 pub struct Progress {
     pub work: Work,
-    /// The table that the command works on; `None` for a COPY of a query.
+    /// The table that a COPY or CREATE INDEX works on; `None` for a COPY of a query.
     pub table: Option<TableId>,
-    /// The expected number of rows, or 0 if it is unknown.
+    /// The number of rows that a COPY or CREATE INDEX is expected to process, or 0 if it is unknown.
     pub rows_expected: u64,
     done: Mutex<ProgressCounts>,
-    /// The query whose scanned rows count as the rows done, if the command runs one.
+    /// The query whose scanned rows count as the progress of a COPY or CREATE INDEX, if the command runs one.
     query: Mutex<Option<Arc<dyn ExecutionPlan>>>,
 }
 
@@ -61,7 +61,7 @@ impl Progress {
         };
     }
 
-    /// Makes the rows that a query has scanned count as the rows done.
+    /// Makes the rows that a query has scanned count as the progress of the COPY or CREATE INDEX.
     pub fn follow(&self, query: Arc<dyn ExecutionPlan>) {
         *self.query.lock() = Some(query);
     }

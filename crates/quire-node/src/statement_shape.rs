@@ -8,7 +8,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 /// The most bytes of a normalized statement text that are stored. The rest still goes into its id.
 const TEXT_BYTES_MAX: usize = 4 << 10;
-/// The number of statement shapes that a session caches: the statements of a typical transaction.
+/// The number of normalized statement texts that a session caches: the statements of a typical transaction.
 const SHAPES_MAX: usize = 8;
 
 /// A normalized statement. It is equal for statements that differ only in constants, whitespace and comments.
@@ -37,10 +37,10 @@ impl Shape {
     }
 }
 
-/// A cache of the shapes of a session's last statements, so that prepared statements are not normalized again.
+/// A cache of the normalized texts of a session's last statements, so that prepared statements are not normalized again.
 #[derive(Default)]
 pub struct LastShapes {
-    /// The cached texts and their shapes, most recent first.
+    /// The cached statement texts with their normalized versions, most recent first.
     known: Vec<(WeakSourceText, Shape)>,
 }
 
@@ -63,17 +63,17 @@ impl LastShapes {
 enum Piece {
     Blank,
     Constant,
-    /// A word or a symbol, which is copied unchanged.
+    /// A word or a symbol, which is copied unchanged into the normalized statement text.
     Plain,
 }
 
 struct Writer {
     text: String,
-    /// The output that is not hashed yet. Pieces are buffered, since each is too short to hash by itself.
+    /// The normalized statement text that is not hashed yet. Tokens are buffered, since each is too short to hash by itself.
     unhashed: String,
     hash: Xxh3,
     constants: usize,
-    /// Whether a space must be written before the next piece.
+    /// Whether a space must be written before the next token of the normalized statement text.
     blank: bool,
 }
 

@@ -25,7 +25,7 @@ pub struct StatementTotals {
     by_shape: Mutex<HashMap<(DatabaseAndRole, i64), Total>>,
 }
 
-/// The statistics of all statements of one shape that ran in one database as one role.
+/// The statistics of all statements with one normalized text that ran in one database as one role.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Total {
@@ -63,7 +63,7 @@ impl Total {
         self.serialization_failures += u64::from(code == sqlstate::SERIALIZATION_FAILURE);
     }
 
-    /// Adds the statements of the same shape, database and role on another node.
+    /// Adds another node's statistics for the same normalized statement, database and role.
     fn merge(&mut self, other: &Total) {
         if other.calls > 0 {
             let (own, others, difference) = (self.calls as f64, other.calls as f64, other.mean - self.mean);
@@ -82,7 +82,7 @@ impl Total {
         self.pages_read += other.pages_read;
     }
 
-    /// Adds a statement that has succeeded.
+    /// Adds a successful execution to a statement's statistics.
     pub fn add(&mut self, milliseconds: f64, rows: u64, work: &Work) {
         self.calls += 1;
         self.rows += rows;
@@ -97,7 +97,7 @@ impl Total {
     }
 }
 
-/// Merges the statement statistics of several nodes into one entry for each shape, database and role.
+/// Merges the statement statistics of several nodes into one entry for each normalized statement, database and role.
 pub fn merged(totals: Vec<Total>) -> Vec<Total> {
     let mut by_shape: HashMap<(DatabaseAndRole, i64), Total> = HashMap::new();
     for total in totals {
@@ -107,7 +107,7 @@ pub fn merged(totals: Vec<Total>) -> Vec<Total> {
 }
 
 impl StatementTotals {
-    /// Takes over the totals of a node that has stopped.
+    /// Takes over the statement statistics of a node that has stopped.
     pub fn merge(&self, totals: Vec<Total>) {
         for other in totals {
             self.add((other.database, other.role), &Shape { id: other.shape_id, text: other.text.as_str().into() }, |total| {
@@ -116,7 +116,7 @@ impl StatementTotals {
         }
     }
 
-    /// Updates the statistics entry for a shape, database and role with `add`, creating it if needed.
+    /// Updates the statistics entry for a normalized statement, database and role with `add`, creating it if needed.
     pub fn add(&self, who: DatabaseAndRole, shape: &Shape, add: impl FnOnce(&mut Total)) {
         let mut totals = self.by_shape.lock();
         if let Some(total) = totals.get_mut(&(who, shape.id)) {
@@ -144,7 +144,7 @@ impl StatementTotals {
         self.by_shape.lock().values().cloned().collect()
     }
 
-    /// Removes the statement statistics that match the given database, role and shape. `None` matches all.
+    /// Removes the statement statistics that match the given database, role and normalized statement. `None` matches all.
     pub fn reset(&self, database: Option<DatabaseId>, role: Option<RoleId>, shape: Option<i64>) {
         let is_meant = |total: &Total| {
             database.is_none_or(|database| database == total.database)

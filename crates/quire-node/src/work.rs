@@ -7,16 +7,16 @@ pub struct Work {
     pub retries: u64,
     /// The number of rows that the statement's scans examined.
     pub rows_scanned: u64,
-    /// Pages found decoded in memory.
+    /// The number of pages that a statement found decoded in the memory cache.
     pub pages_memory: u64,
-    /// Pages from this node's disk.
+    /// The number of pages that a statement read from this node's disk cache.
     pub pages_disk: u64,
-    /// Pages from storage.
+    /// The number of pages that a statement fetched from storage.
     pub pages_remote: u64,
-    /// Decoded bytes of pages found in memory.
+    /// The decoded bytes of the pages that a statement found in the memory cache.
     pub bytes_memory: u64,
-    /// Encoded bytes from this node's disk.
+    /// The encoded bytes that a statement read from this node's disk cache.
     pub bytes_disk: u64,
-    /// Encoded bytes from storage.
+    /// The encoded bytes that a statement fetched from storage.
     pub bytes_remote: u64,
 }

@@ -30,7 +30,7 @@ pub(crate) fn normalized(text: &str, time_context: &TimeContext<'_>) -> Option<S
     }
 }
 
-/// Returns the earlier point that a normalized value of `quire.as_of` stands for, or `None` for now.
+/// Returns the earlier time or LSN that a normalized value of `quire.as_of` stands for, or `None` for now.
 pub(crate) fn point(kept: &str) -> Option<PastPoint> {
     read(kept, &TimeContext::new("UTC", 0))
 }
@@ -66,7 +66,7 @@ pub fn invalid_snapshot(name: &str) -> SqlError {
     SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid snapshot identifier: \"{name}\""))
 }
 
-/// Returns the value of `quire.as_of` that stands for an LSN.
+/// Returns the value of the parameter `quire.as_of` that makes a session read the database as of an LSN.
 pub fn setting(lsn: Lsn) -> String {
     format!("{LSN} {lsn}")
 }

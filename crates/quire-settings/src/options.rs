@@ -10,7 +10,7 @@ use quire_types::{Access, FIRST_ROLE, RoleDef, StoredPassword};
 
 use crate::keepalive::Keepalive;
 
-/// The group of the compute nodes, and of the clients, that do not name a group.
+/// The name of the default group of compute nodes, for the nodes and clients that do not name a group.
 pub const DEFAULT_GROUP: &str = "default";
 
 /// The startup options of a compute node's engine.
@@ -145,7 +145,7 @@ pub struct SessionOptions {
     pub proxy: Option<String>,
     /// When the session began, if it has moved here from another node, in microseconds since 1970.
     pub began: Option<i64>,
-    /// Whether the session reads the console's figures, and so is not counted in them.
+    /// Whether the session reads statistics for the web console, and so is not counted in them.
     pub is_monitor: bool,
 }
 

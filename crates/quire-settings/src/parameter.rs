@@ -26,11 +26,11 @@ pub struct Parameter {
 /// How far Quire supports a run-time parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Support {
-    /// The value takes effect, or concerns something that Quire lacks and that needs no notice.
+    /// The parameter's value takes effect, or concerns something that Quire lacks and that needs no notice.
     Implemented,
     /// The parameter tunes something that Quire does not have. A client that sets it gets a notice.
     Ignored,
-    /// Only the default is accepted, since other values ask for a behaviour that Quire does not have.
+    /// Only the parameter's default is accepted, since other values ask for a behaviour that Quire does not have.
     DefaultOnly,
 }
 
@@ -67,9 +67,9 @@ impl Context {
 
 /// The type of a run-time parameter's values.
 pub enum Kind {
-    /// A short text of printable characters, since it appears in logs and views.
+    /// A parameter value that is a short text of printable characters, since it appears in logs and views.
     Name,
-    /// Any text.
+    /// A parameter value that may be any text.
     Text,
     /// The name of a role, which is looked up by each statement.
     Role,
@@ -86,7 +86,7 @@ pub enum Kind {
     /// The name of a client encoding.
     Encoding,
     TimeZone,
-    /// An earlier point of the database: a time or an LSN.
+    /// A parameter value that names a past state of the database, by a time or an LSN.
     Point,
     /// A comma-separated list of schema names.
     Schemas,
@@ -103,12 +103,12 @@ pub enum Unit {
     Bytes,
     Kilobytes,
     Megabytes,
-    /// Pages of eight kilobytes.
+    /// A run-time parameter's unit: pages of eight kilobytes.
     Pages,
     Milliseconds,
     Seconds,
     Minutes,
-    /// A unit that is accepted on input, but that SHOW does not print.
+    /// A unit of a run-time parameter that is accepted on input, but that SHOW does not print.
     Bare(&'static Unit),
 }
 

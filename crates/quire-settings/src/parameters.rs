@@ -267,7 +267,7 @@ mod tests {
     use super::{PARAMETERS, all, parameter};
     use crate::parameter::names_in;
 
-    /// What SHOW gives after SET, or the SQLSTATE.
+    /// Sets a parameter, and returns the value that SHOW then prints, or the SQLSTATE of the error.
     fn set(name: &str, value: &str) -> String {
         let parameter = parameter(name).unwrap();
         match parameter.check_changeable().and_then(|()| parameter.check(value)) {

@@ -34,7 +34,7 @@ use crate::transaction_modes::Modes;
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
     values: BTreeMap<&'static str, String>,
-    /// The values that the session started with, to which RESET returns.
+    /// The parameter values that the session started with, to which RESET returns.
     begun: BTreeMap<&'static str, String>,
     /// The values of custom parameters, whose names have a dot. They are only stored, as in PostgreSQL.
     custom: BTreeMap<String, String>,
@@ -56,11 +56,11 @@ pub struct Settings {
     superusers: BTreeSet<RoleId>,
     /// The operating system's default keep-alive settings for the client's socket.
     keepalive: Keepalive,
-    /// Values that describe the session's node and database, and that no statement changes.
+    /// The parameter values that describe the session's node and database, and that no statement changes.
     fixed: Option<Arc<[(&'static str, String)]>>,
     /// The bytes in the session's spill files. All copies of the settings share the counter.
     spilled: Arc<AtomicU64>,
-    /// A cache of the parsed values, computed on first use and cleared when a parameter changes.
+    /// A cache of the parsed parameter values, computed on first use and cleared when a parameter changes.
     in_force: OnceLock<Arc<EffectiveSettings>>,
 }
 
@@ -83,7 +83,7 @@ pub struct EffectiveSettings {
     /// Whether new transactions are READ UNCOMMITTED, which runs as READ COMMITTED.
     pub uncommitted: bool,
     pub read_only: bool,
-    /// The earlier point that transactions read, if `quire.as_of` is set.
+    /// The past time or LSN as of which transactions read the database, if `quire.as_of` is set.
     pub as_of: Option<PastPoint>,
     pub deferrable: bool,
     pub keepalive: Keepalive,
@@ -91,7 +91,7 @@ pub struct EffectiveSettings {
     pub encoding: Option<Arc<Encoding>>,
     /// Whether plans are cached, which they are unless `plan_cache_mode` is `force_custom_plan`.
     pub keeps_plans: bool,
-    /// Whether statements on few rows run as row programs (`quire.row_programs`).
+    /// Whether statements on few rows run in a row-at-a-time interpreter instead of DataFusion (`quire.row_programs`).
     pub row_programs: bool,
     /// The value of `row_security`. If false, a statement fails where a policy would filter its rows.
     pub row_security: bool,
@@ -105,7 +105,7 @@ pub struct EffectiveSettings {
     pub role: Option<NamedRole>,
     /// The role that runs a security-restricted operation.
     pub owner: Option<RoleId>,
-    /// The role that `"$user"` stands for.
+    /// The role that `"$user"` in the search path stands for.
     pub user: NamedRole,
 }
 

@@ -68,7 +68,8 @@ pub(crate) fn start_purging(bound: ByteSize) {
 
 /// The interval between two measurements of resident memory. A thread touches about 50 MB in this time.
 const MEASURE_INTERVAL: Duration = Duration::from_millis(50);
-/// While memory in use stays above the bound, freed memory is purged again once the process has grown by the bound divided by this number.
+/// While memory in use stays above the process's memory bound, freed memory is returned to the kernel again once the process has grown by
+/// that bound divided by this number.
 const GROWTH: u64 = 16;
 /// The most measurements above the memory bound between two purges of freed memory.
 const MEASURES_MAX: u32 = 20;

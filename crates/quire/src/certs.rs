@@ -85,7 +85,7 @@ fn file_stem(role: Role) -> String {
     }
 }
 
-/// Returns the role and cluster name of each certificate in the directory whose file name this command would have given.
+/// Returns the role and cluster name of each certificate in the directory whose file name `quire admin certs` would have given.
 fn existing_certificates(dir: &Path) -> anyhow::Result<BTreeMap<Role, Option<String>>> {
     let mut existing = BTreeMap::new();
     for entry in std::fs::read_dir(dir).with_context(|| format!("cannot read {}", dir.display()))? {

@@ -19,7 +19,7 @@ use server::Server;
 mod resources;
 mod server;
 
-/// The directory for the data if neither a flag nor `TMPDIR` names one. `/tmp` is memory on many machines.
+/// The directory for the demo's data if neither a flag nor `TMPDIR` names one. `/tmp` is memory on many machines.
 const TEMP_DIR: &str = "/var/tmp";
 const LOAD_FILE: &str = "load.json";
 const RUN_FILE: &str = "run.json";
@@ -98,7 +98,7 @@ fn make_data_dir(args: &Demo) -> anyhow::Result<PathBuf> {
     created.with_context(|| format!("cannot write to {}: give another directory with --temp-dir", parent.display()))
 }
 
-/// Loads the tables and runs the queries. The report is written also if a query fails or an answer is wrong.
+/// Loads the TPC-H tables and runs the queries for `quire demo`. The report is written also if a query fails or an answer is wrong.
 async fn load_and_query(program: &Path, url: &str, scale: f64, out: &Path) -> anyhow::Result<()> {
     let (load, run, scale) = (out.join(LOAD_FILE), out.join(RUN_FILE), scale.to_string());
     let measure = async |step: &str, json: &Path| {

@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use crate::cli::{ChangeMembers, Format, Members, StorageNodes};
 
-/// The interval at which the progress of a change of members is polled.
+/// The interval at which the progress of a membership change of the storage nodes is polled.
 const ASK_INTERVAL: Duration = Duration::from_millis(200);
 /// The interval between two progress messages about new storage nodes.
 const SAY_INTERVAL: Duration = Duration::from_secs(2);

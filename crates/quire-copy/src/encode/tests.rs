@@ -10,7 +10,7 @@ use super::{COPY_DATA, CopyEncoder};
 use crate::CopyPart;
 use crate::options::{CopyFormat, CopyOptions};
 
-/// The bodies of a part's messages.
+/// Returns the bodies of the CopyData messages in a chunk of COPY output.
 pub(crate) fn bodies(part: &CopyPart) -> Vec<&[u8]> {
     let (mut rest, mut bodies) = (&part.messages[..], vec![]);
     while let [COPY_DATA, a, b, c, d, behind @ ..] = rest {

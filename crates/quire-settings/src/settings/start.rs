@@ -92,7 +92,7 @@ impl Settings {
         }
     }
 
-    /// Makes the current values the ones that RESET returns to.
+    /// Makes the current parameter values the ones that RESET returns to.
     fn started(mut self) -> Settings {
         self.changed.clear();
         self.begun = self.values.clone();

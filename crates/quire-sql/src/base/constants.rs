@@ -12,7 +12,8 @@ use quire_values::{Field, Fields, TimeContext};
 
 use crate::SqlError;
 
-/// The longest numeric literal that is read without the input function, which knows the limits of `numeric`.
+/// The longest numeric literal that is parsed directly. A longer one goes through the type's input function, which knows the limits of
+/// `numeric`.
 const PLAIN_DIGITS_MAX: usize = 40;
 
 /// Converts the most common literals to constants without an input function. Returns `None` if the text must go through [`read`].

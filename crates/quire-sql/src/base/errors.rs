@@ -32,7 +32,7 @@ fn sentence(text: &str) -> String {
     format!("{first}{}.", letters.as_str())
 }
 
-/// Converts the log's reason for not committing a transaction to an SQL error.
+/// Converts the replicated log's reason for not committing a transaction to an SQL error.
 pub(crate) fn outcome_error(outcome: &Outcome, tables: impl Fn(quire_types::TableId) -> Option<std::sync::Arc<TableDef>>) -> SqlError {
     let retry = "The transaction might succeed if retried.";
     let name = |id| tables(id).map_or_else(|| "?".to_string(), |t| t.name.clone());

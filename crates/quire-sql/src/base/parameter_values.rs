@@ -24,7 +24,8 @@ impl WireType {
         })
     }
 
-    /// Converts the one-row result of an input function to a row value. A value of `regclass` or a similar type may still be a name.
+    /// Converts the one-row result of a type's input function to a parameter's value. A value of `regclass` or a similar type may still be
+    /// a name.
     pub fn value_of(self, array: &ArrayRef) -> RowValue {
         let is_name = names_objects(self.stored()) && array.data_type().is_string();
         RowValue::from_array(array, 0, if is_name { SqlType::Text } else { self.stored() })

@@ -28,7 +28,7 @@ pub struct Verifier {
     pub server_key: Key,
 }
 
-/// Prints no fields, since a verifier must not appear in logs.
+/// Prints no fields, since a password verifier must not appear in logs.
 impl fmt::Debug for Verifier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Verifier")
@@ -64,7 +64,7 @@ impl Verifier {
         })
     }
 
-    /// Formats the verifier as the text that [`Verifier::parse`] reads.
+    /// Formats the password verifier as the text that [`Verifier::parse`] reads.
     pub fn text(&self) -> String {
         let [salt, stored, server] = [self.salt.as_slice(), &self.stored_key, &self.server_key].map(|bytes| BASE64_STANDARD.encode(bytes));
         format!("{PREFIX}{}:{salt}${stored}:{server}", self.iterations)

@@ -29,7 +29,7 @@ pub struct OutputColumn {
     pub ty: WireType,
     /// The oid of the table that the column comes from, or 0 if it is computed.
     pub table_oid: u32,
-    /// The column's number in its source table, counting from 1, or 0 if it is computed.
+    /// The result column's number in its source table, counting from 1, or 0 if it is computed.
     pub column_number: i16,
     /// The column's collation, or `None` for the database's default.
     pub collation: Option<quire_types::Collation>,
@@ -110,7 +110,7 @@ impl ValueResult {
 /// How the rows of a streamed result are delivered.
 #[derive(Default)]
 pub(crate) struct Run {
-    /// Whether the rows are already computed and so few that serializing them takes negligible time.
+    /// Whether a result's rows are already computed and so few that serializing them takes negligible time.
     pub(crate) is_at_hand: bool,
     /// Whether the rows come from a BINARY cursor.
     pub(crate) is_binary: bool,
@@ -156,11 +156,11 @@ impl Rows {
 
 /// The result of COPY TO STDOUT: a stream of CopyData messages.
 pub struct CopyOut {
-    /// Whether the data is in a binary format.
+    /// Whether the COPY data is in a binary format.
     pub binary: bool,
-    /// The number of columns that are copied.
+    /// The number of columns in each row that COPY TO sends.
     pub columns: usize,
-    /// The data in parts, including header and trailer.
+    /// The COPY data in chunks, including header and trailer.
     pub stream: BoxStream<'static, Result<CopyPart, SqlError>>,
     /// Rows sent so far; after the stream's end, the number in the tag `COPY n`.
     pub rows: Arc<AtomicU64>,

@@ -55,7 +55,7 @@ impl ValueRows {
         assert!(self.values.len() == self.len * self.width, "a row has a value for each column");
     }
 
-    /// Keeps only the first rows.
+    /// Keeps only the first `rows` rows.
     #[inline]
     pub(crate) fn truncate(&mut self, rows: usize) {
         self.len = self.len.min(rows);

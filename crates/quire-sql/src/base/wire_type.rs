@@ -14,7 +14,7 @@ const ANNOUNCED_AS_TEXT: [Type; 3] = [Type::PG_LSN, Type::PG_SNAPSHOT, Type::TXI
 /// fields carry their SQL types. A value of `regclass` or a similar type may be a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct WireType {
-    /// The type as the binder has resolved it.
+    /// The SQL type of a result column or parameter, as the binder has resolved it.
     pub(crate) bound: Type,
     /// The type oid that is reported to clients.
     pub oid: u32,
@@ -45,7 +45,7 @@ impl WireType {
         WireType { bound, oid: bound.oid, element_oid: stored.element().map_or(0, quire_values::oid_of), stored }
     }
 
-    /// Returns the SQL type in which the values are represented.
+    /// Returns the SQL type in which Quire represents the values of this result column or parameter.
     pub fn stored(self) -> SqlType {
         self.stored
     }

@@ -8,15 +8,16 @@ use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::planner::statement_context::StatementContext;
 
-/// The first level of the log that stores the collations of columns, domains and databases.
+/// The first format level (feature version) of the replicated log that stores the collations of columns, domains and databases.
 const COLLATIONS_LEVEL: u32 = 9;
 
-/// Whether the log's level can store collations. Asks the leader, because a snapshot does not include the level.
+/// Whether all storage nodes are new enough to store collations. Asks the leader for the log's format level, because a snapshot does not
+/// include it.
 pub(super) async fn log_keeps_collations(cx: &mut StatementContext) -> Result<bool, SqlError> {
     Ok(Box::pin(cx.engine.client.leader_status()).await.map_err(client_error)?.level >= COLLATIONS_LEVEL)
 }
 
-/// Drops built-in collations that the log cannot store, with a notice where that changes the order.
+/// Drops the columns' built-in collations if the log's format is too old to store them, with a notice where that changes the sort order.
 pub(super) async fn fit_collations_to_level(cx: &mut StatementContext, columns: &mut [ColumnDef]) -> Result<(), SqlError> {
     if columns.iter().all(|column| column.collation.is_none()) || log_keeps_collations(cx).await? {
         return Ok(());
@@ -31,7 +32,7 @@ pub(super) async fn fit_collations_to_level(cx: &mut StatementContext, columns: 
     Ok(())
 }
 
-/// Drops the collations of a partition key if the log cannot store them. The bounds are then compared bytewise.
+/// Drops the collations of a partition key if the log's format is too old to store them. The bounds are then compared bytewise.
 pub(super) async fn fit_partition_key_to_level(cx: &mut StatementContext, key: Option<&mut PartitionKey>) -> Result<(), SqlError> {
     let Some(key) = key.filter(|key| key.parts.iter().any(|part| part.collation.is_some())) else { return Ok(()) };
     if !log_keeps_collations(cx).await? {
@@ -40,7 +41,8 @@ pub(super) async fn fit_partition_key_to_level(cx: &mut StatementContext, key: O
     Ok(())
 }
 
-/// Drops a database's libc language locale, with a notice, if the log cannot store it. An ICU locale stays, so that the log refuses it.
+/// Drops a database's libc language locale, with a notice, if the log's format is too old to store it. An ICU locale stays, so that the
+/// commit fails.
 pub(super) async fn fit_locale_to_level(cx: &mut StatementContext, database: &mut DatabaseDef) -> Result<(), SqlError> {
     let language = database.settings.iter().find(|(name, value)| name != COLLATION_SETTING && names_language(name, value));
     let Some((_, language)) = language.cloned() else { return Ok(()) };

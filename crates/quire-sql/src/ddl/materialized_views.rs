@@ -103,7 +103,7 @@ pub(crate) async fn refresh_view(cx: &mut StatementContext, asked: &Refresh, tra
     Ok(Response::Complete(REFRESH.into()))
 }
 
-/// Restores the statement's scope and role after a materialized view's query, whose functions may have run as another role.
+/// Restores the statement's snapshot and role after a materialized view's query, whose functions may have run as another role.
 fn resume_after_query(cx: &StatementContext, transaction: &mut Transaction) -> Result<(), SqlError> {
     cx.cell.set(transaction.scope());
     transaction.set_role_and_needs(cx.cell.identity()?.current, []);

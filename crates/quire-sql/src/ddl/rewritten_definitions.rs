@@ -14,15 +14,15 @@ use crate::lower::definitions::{bound_body, if_still_valid};
 
 /// An edit that is applied to every stored expression in the catalog.
 pub(crate) struct ExpressionRewrite<'a> {
-    /// The binder's environment, with the catalog under which the texts were stored.
+    /// The binder's environment, with the catalog under which the expressions to rewrite were stored.
     pub(super) env: &'a dyn Environment,
     /// The function that edits each expression and returns whether it has changed it.
     pub(super) edit: &'a dyn Fn(&mut Expr) -> bool,
 }
 
 impl ExpressionRewrite<'_> {
-    /// Applies the edit to all definitions. Returns the catalog changes for views, triggers, domains and functions, and the new definitions
-    /// of the changed tables.
+    /// Rewrites the stored expressions of all definitions. Returns the catalog changes for views, triggers, domains and functions, and the
+    /// new definitions of the changed tables.
     pub(super) fn all(&self) -> Result<(Vec<CatalogChange>, Vec<TableDef>), SqlError> {
         let (catalog, mut changes, mut tables) = (self.env.catalog(), vec![], vec![]);
         for was in catalog.types.0.values() {
@@ -55,7 +55,7 @@ impl ExpressionRewrite<'_> {
         Ok((changes, tables))
     }
 
-    /// Applies the edit to a view's query. Returns the new definition, or `None` if nothing changed.
+    /// Rewrites the expressions in a view's query. Returns the new definition, or `None` if nothing changed.
     pub(super) fn view(&self, view: &ViewDef) -> Result<Option<ViewDef>, SqlError> {
         let Some((mut query, _)) = if_still_valid(stored::view(self.env, view))? else { return Ok(None) };
         if !self.changes(|visit| query.walk_mut(visit)) {
@@ -103,7 +103,7 @@ impl ExpressionRewrite<'_> {
         Ok(())
     }
 
-    /// Applies the edit to each expression that `walk` visits, and returns whether any changed.
+    /// Applies the rewrite function to each expression that `walk` visits, and returns whether any changed.
     fn changes(&self, walk: impl FnOnce(&mut VisitMut<'_>)) -> bool {
         let mut is_changed = false;
         walk(&mut |node| {

@@ -28,7 +28,7 @@ use crate::transaction::state::Transaction;
 /// The procedure of a bound CALL.
 pub(crate) struct Procedure {
     function: Arc<FunctionDef>,
-    /// The OUT and INOUT arguments, if there are any.
+    /// The result columns of a CALL: the procedure's OUT and INOUT arguments, if there are any.
     pub(crate) columns: Option<Arc<Vec<OutputColumn>>>,
     result: FieldRef,
     /// The index of the parameter that the CALL passes for each output argument, if it passes a parameter there.

@@ -53,7 +53,7 @@ pub(crate) fn operations_of(change: &Change) -> (Vec<Operation>, Vec<usize>) {
     }
 }
 
-/// Whether a change looks for rows in partitions or children of its target.
+/// Whether a DML statement looks for rows in partitions or children of its target table.
 pub(crate) fn has_parts(change: &Change) -> bool {
     matches!(&change.target.source, Source::Table(table) if !table.only && !table.def.has_only_own_rows())
 }

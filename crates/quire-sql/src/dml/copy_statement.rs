@@ -187,7 +187,7 @@ pub(crate) fn copy_out_stream(
 enum Stage {
     Header,
     Rows,
-    /// The rows of a batch that did not fit in the last part.
+    /// The rows of a batch that did not fit in the last chunk of COPY TO output.
     Rest(RecordBatch),
     Done,
 }

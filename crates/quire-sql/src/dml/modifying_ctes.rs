@@ -28,15 +28,15 @@ use crate::dml::statement_end::{begin_parts, end_parts};
 use crate::dml::write_context::WriteContext;
 use crate::transaction::state::Transaction;
 
-/// A part of a statement, as EXPLAIN shows it.
+/// A part of a data-modifying statement as EXPLAIN shows it: a WITH query or the main statement.
 pub(crate) struct OutlinePart {
-    /// The operation and table name of a change, from [`heading`]; `None` for the statement's main query.
+    /// The operation and table name of an INSERT, UPDATE, DELETE or MERGE, from [`heading`]; `None` for the statement's main query.
     pub(crate) change: Option<(&'static str, String)>,
-    /// The query that computes or finds the part's rows; `None` for an INSERT of only defaults.
+    /// The query that computes or finds the rows of this WITH query or main statement; `None` for an INSERT of only defaults.
     pub(crate) query: Option<Query>,
 }
 
-/// The parts of a statement that have not run yet.
+/// The WITH queries and the main statement of a data-modifying statement that have not run yet.
 pub(crate) struct RemainingParts {
     pub(super) parts: VecDeque<Cte>,
     pub(super) main: Statement,
@@ -50,7 +50,7 @@ pub(crate) fn changes_rows(statement: &Statement) -> bool {
     }
 }
 
-/// Returns the operation and the table name by which EXPLAIN labels a change.
+/// Returns the operation and the table name by which EXPLAIN labels an INSERT, UPDATE, DELETE or MERGE.
 pub(crate) fn heading(change: &Change) -> (&'static str, String) {
     let operation = match change.action {
         Action::Insert(..) => "Insert",
@@ -118,7 +118,8 @@ async fn run_parts(cx: &mut WriteContext, mut remaining: RemainingParts, transac
     }
 }
 
-/// Returns a statement's parts for EXPLAIN, in execution order. One row of NULLs stands in for the result of each change.
+/// Returns a data-modifying statement's WITH queries and main statement for EXPLAIN, in execution order. One row of NULLs stands in for the
+/// result of each write.
 pub(crate) fn outline(cx: &StatementContext, statement: Statement) -> Result<Vec<OutlinePart>, SqlError> {
     let (mut remaining, mut plain, mut outline) = (RemainingParts::of(statement), Vec::<Cte>::new(), vec![]);
     while let Some(part) = remaining.parts.pop_front() {
@@ -142,7 +143,7 @@ fn outline_part(cx: &StatementContext, change: &Change, before: &[Cte]) -> Resul
     Ok(OutlinePart { change: Some(heading(change)), query: Some(query).filter(|query| !query.columns.is_empty()) })
 }
 
-/// Runs an INSERT, UPDATE, DELETE or MERGE that has no other change in its WITH.
+/// Runs an INSERT, UPDATE, DELETE or MERGE that has no data-modifying query in its WITH.
 pub(crate) async fn run_table_change(
     cx: &mut WriteContext,
     change: Change,
@@ -191,7 +192,7 @@ impl RemainingParts {
         RemainingParts { parts: std::mem::take(with).into(), main }
     }
 
-    /// Replaces the references to a WITH query by `source` in all remaining parts.
+    /// Replaces the references to a WITH query by `source`, in the main statement and the WITH queries that have not run yet.
     pub(super) fn redirect(&mut self, cte: Id, source: &Source) {
         for statement in self.parts.iter_mut().map(|part| &mut part.statement).chain([&mut self.main]) {
             statement.walk_mut(&mut redirecting(&Source::Cte(cte), source));

@@ -74,7 +74,8 @@ pub(super) async fn hold_rows(
     Ok(batches)
 }
 
-/// Whether only a plan can compute an expression: it has a subquery, returns a set, or has to run in the statement's transaction.
+/// Whether only a DataFusion plan can compute an expression: it has a subquery, returns a set, or has to run in the statement's
+/// transaction.
 pub(super) fn needs_plan(expr: &Expr) -> bool {
     expr.any(&mut |expr| match &expr.kind {
         ExprKind::Subquery(..) => true,
@@ -124,7 +125,7 @@ pub(super) fn staged_rows(binder: &mut Binder<'_>, rows: &EphemeralRelation, col
     Relation { columns, ..binder.new_relation("rows", vec![], Source::Ephemeral(rows.number)) }
 }
 
-/// Creates a relation over staged rows that are [`numbered`]. Also returns the expression for the row number, which follows `columns`.
+/// Creates a relation over in-memory rows that are [`numbered`]. Also returns the expression for the row number, which follows `columns`.
 pub(super) fn numbered_rows(binder: &mut Binder<'_>, rows: &EphemeralRelation, mut columns: Vec<Column>) -> (Relation, Expr) {
     let number = unnamed_column(binder.new_id(), Type::INT8);
     columns.push(number.clone());
@@ -276,7 +277,7 @@ pub(super) fn columns_read(exprs: &[Expr], from: &[FromItem]) -> Vec<Column> {
 pub(crate) struct Layers {
     pub(super) from: Vec<FromItem>,
     pub(super) conditions: Vec<Expr>,
-    /// The expressions that outer layers compute, the innermost first.
+    /// The expressions that the enclosing subqueries have yet to compute, the innermost first.
     pub(super) later: VecDeque<Expr>,
 }
 
@@ -294,8 +295,8 @@ impl Layers {
         self.from.push(from_item(relation));
     }
 
-    /// Builds the final query. The first pending expressions are computed once per row under the ids `shared`, and the rest become the
-    /// select list.
+    /// Builds the outermost of the nested queries. The first pending expressions are computed once per row under the column ids `shared`,
+    /// and the rest become the select list.
     pub(super) fn finish(mut self, binder: &mut Binder<'_>, shared: Vec<Id>) -> Query {
         shared.into_iter().for_each(|id| self.nest(binder, Some(id), None));
         let targets = std::mem::take(&mut self.later).into();

@@ -36,9 +36,10 @@ use crate::transaction::state::Transaction;
 pub(crate) struct PreparedChange {
     statement: Statement,
     columns: Arc<Vec<OutputColumn>>,
-    /// The changes in WITH, each with the types of its RETURNING. Later parts read the nth result as `Ephemeral(STAGED + n)`.
+    /// The data-modifying WITH queries, each with the types of its RETURNING. Later parts of the statement read the nth result as
+    /// `Ephemeral(STAGED + n)`.
     parts: Vec<(RowChange, Vec<SqlType>)>,
-    /// The main statement, prepared for the row writer; `None` if the statement can only run in batches.
+    /// The main statement, prepared for writing single rows; `None` if the statement can only run over Arrow batches.
     main: Option<MainStatement>,
     writes_briefly: bool,
     reads_only_keys: bool,
@@ -88,7 +89,8 @@ impl PreparedChange {
         self.parts.iter().map(|(change, _)| change).chain(self.main_change())
     }
 
-    /// Returns the target table, if the statement is a single change that the row writer can run.
+    /// Returns the target table, if the statement is a single INSERT, UPDATE, DELETE or MERGE that can be written row by row, without Arrow
+    /// batches.
     pub(crate) fn table(&self) -> Option<&Arc<TableDef>> {
         self.only_change().map(|change| &change.table.def)
     }
@@ -100,7 +102,8 @@ impl PreparedChange {
             && !matches!(&self.main, Some(MainStatement::Query(query)) if !query.is_brief())
     }
 
-    /// Whether the statement may run in a [joint transaction](crate::transaction::joint), provided that it identifies its rows by key.
+    /// Whether the statement may [share one commit](crate::transaction::joint) with other autocommit statements that wait for the same row
+    /// locks, provided that it identifies its rows by key.
     pub(crate) fn may_join(&self) -> bool {
         self.only_change().is_some_and(RowChange::computes_little)
     }
@@ -110,7 +113,8 @@ impl PreparedChange {
         self.reads_only_keys && self.only_change().is_some_and(|change| change.query().is_none() && change.upsert.is_none())
     }
 
-    /// Whether the statement needs no snapshot if the transaction has locked its [named rows](PreparedChange::named_rows).
+    /// Whether the statement needs no snapshot if the transaction has locked the [rows that it identifies by
+    /// key](PreparedChange::named_rows).
     pub(crate) fn reads_only_named_rows(&self) -> bool {
         self.reads_only_keys && self.is_brief()
     }
@@ -120,7 +124,7 @@ impl PreparedChange {
         self.only_change()?.named_rows(cx, parameters, self.naming_mode?)
     }
 
-    /// Runs the statement in the context's scope.
+    /// Runs the prepared INSERT, UPDATE, DELETE or MERGE on the context's current snapshot.
     pub(crate) async fn run(
         &self,
         cx: &mut WriteContext,
@@ -159,7 +163,8 @@ impl PreparedChange {
         })
     }
 
-    /// Runs the changes in WITH and then the main statement. As in PostgreSQL, all parts see the tables as they were before the statement.
+    /// Runs the data-modifying WITH queries and then the main statement. As in PostgreSQL, all of them see the tables as they were before
+    /// the statement.
     async fn run_parts(
         &self,
         main: &MainStatement,
@@ -197,7 +202,8 @@ impl PreparedChange {
     }
 }
 
-/// Prepares the parts of a statement with WITH for the row writer. Returns `None` if a part can only run in batches.
+/// Prepares a statement and its data-modifying WITH queries for writing single rows. Returns `None` if one of them can only run over Arrow
+/// batches.
 fn prepare_parts(cx: &WriteContext, statement: Statement) -> Option<(Vec<(RowChange, Vec<SqlType>)>, MainStatement)> {
     let (mut remaining, mut plain, mut parts) = (RemainingParts::of(statement), vec![], vec![]);
     while let Some(part) = remaining.parts.pop_front() {
@@ -218,7 +224,7 @@ fn prepare_parts(cx: &WriteContext, statement: Statement) -> Option<(Vec<(RowCha
     Some((parts, main))
 }
 
-/// Runs a prepared change over batches.
+/// Runs a prepared INSERT, UPDATE, DELETE or MERGE over Arrow batches instead of single rows.
 async fn change_in_batches(
     cx: &mut WriteContext,
     change: &Change,
@@ -237,7 +243,7 @@ async fn change_in_batches(
     Box::pin(change_found_rows(cx, *change, found, transaction)).await
 }
 
-/// Converts a change's RETURNING result to at least one batch with the given storage types.
+/// Converts a statement's RETURNING result to at least one batch with the given storage types.
 fn stored_batches(cx: &StatementContext, written: ChangeOutcome, types: &[SqlType]) -> Result<Vec<RecordBatch>, SqlError> {
     let (time_context, mut batches) = (cx.statement_time_context(), vec![as_batch(&ValueRows::new(types.len()), types.iter().copied())?]);
     for rows in written.returned.into_iter().flat_map(|(_, rows)| rows) {
@@ -251,8 +257,8 @@ fn stored_batches(cx: &StatementContext, written: ChangeOutcome, types: &[SqlTyp
     Ok(batches)
 }
 
-/// Settles the [postponed locks](crate::transaction::locks::postponed_locks) of an outermost statement. Returns false if the statement has
-/// to run again.
+/// Acquires, in one request, the [locks that a statement's functions and triggers have
+/// postponed](crate::transaction::locks::postponed_locks). Returns false if the statement has to run again.
 pub(crate) async fn settle_locks(cx: &StatementContext, locks: &Locks) -> Result<bool, SqlError> {
     Box::pin(Scope { locks: locks.clone(), ..cx.cell.get() }.settle_locks(&cx.cell)).await
 }

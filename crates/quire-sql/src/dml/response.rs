@@ -47,7 +47,7 @@ impl Response {
     }
 }
 
-/// Builds the response to a change: its row count, or the rows of its RETURNING.
+/// Builds the response to an INSERT, UPDATE, DELETE or MERGE: its row count, or the rows of its RETURNING.
 pub(crate) fn change_result(cx: &StatementContext, ChangeOutcome { what, count, returned, .. }: ChangeOutcome) -> Response {
     let Some((columns, rows)) = returned else {
         return Response::Count(what, count);

@@ -32,7 +32,7 @@ pub(crate) struct ChangeOutcome {
 }
 
 impl ChangeOutcome {
-    /// Creates the result of a change that has a row count and no rows for RETURNING.
+    /// Creates the result of a DML statement that has a row count and no rows for RETURNING.
     pub(crate) fn rows(what: &'static str, count: u64) -> ChangeOutcome {
         ChangeOutcome { what, count, rows: vec![], replaced: vec![], returned: None }
     }
@@ -97,8 +97,8 @@ fn computed_rows(
     Ok(computed)
 }
 
-/// Takes the written rows, and adds `tableoid` and `xmax` if the values read them. `xmax` is 1 for a row that is deleted, or that
-/// ON CONFLICT has updated.
+/// Takes the written rows for RETURNING, and adds `tableoid` and `xmax` if its expressions read them. `xmax` is 1 for a row that is
+/// deleted, or that ON CONFLICT has updated.
 fn with_system_columns(
     cx: &StatementContext,
     change: &Change,

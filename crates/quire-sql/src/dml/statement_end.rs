@@ -19,12 +19,13 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
 
-/// Owns the queue of constraint checks and AFTER triggers of a running statement with several parts. Empty if an enclosing statement owns
-/// the queue.
+/// Owns the queue of constraint checks and AFTER triggers of a running statement that writes in several parts, such as partitions or WITH
+/// queries. Empty if an enclosing statement owns the queue.
 #[must_use]
 pub(crate) struct Parts(Option<Arc<Mutex<EndQueue>>>);
 
-/// Starts queuing the constraint checks and AFTER triggers of each change until [`end_parts`].
+/// Starts queuing constraint checks and AFTER triggers until [`end_parts`], for a statement that writes several partitions or has
+/// data-modifying WITH queries.
 pub(crate) fn begin_parts(cx: &mut WriteContext) -> Parts {
     if end_queue(cx).is_some() {
         return Parts(None);
@@ -38,7 +39,8 @@ fn end_queue(cx: &WriteContext) -> Option<Arc<Mutex<EndQueue>>> {
     cx.end_queue.as_ref()?.upgrade()
 }
 
-/// Runs the key checks, referential actions and AFTER triggers that a statement's parts have queued.
+/// Runs the key checks, referential actions and AFTER triggers that a statement has queued while it wrote several partitions or ran
+/// data-modifying WITH queries.
 pub(crate) async fn end_parts(cx: &mut WriteContext, parts: Parts, transaction: &mut Transaction) -> Result<(), SqlError> {
     let Some(queue) = parts.0 else { return Ok(()) };
     cx.end_queue = None;
@@ -66,8 +68,8 @@ pub(crate) async fn end_parts(cx: &mut WriteContext, parts: Parts, transaction: 
     Ok(())
 }
 
-/// Checks the unique keys of rows that are already in the transaction, or queues the check until the statement's last part. Fails with
-/// 23505.
+/// Checks the unique keys of rows that are already in the transaction, or queues the check until the statement has written all its tables.
+/// Fails with 23505.
 pub(crate) async fn end_unique_keys(
     cx: &mut WriteContext,
     table: &Arc<TableDef>,
@@ -97,8 +99,8 @@ async fn check_unique_keys(
     Ok(())
 }
 
-/// Enforces foreign keys and exclusion constraints for rows that are already in the transaction, or queues that until the statement's last
-/// part.
+/// Enforces foreign keys and exclusion constraints for rows that are already in the transaction, or queues that until the statement has
+/// written all its tables.
 pub(crate) async fn end_foreign_keys(
     cx: &mut WriteContext,
     table: &Arc<TableDef>,
@@ -114,7 +116,7 @@ pub(crate) async fn end_foreign_keys(
     Ok(())
 }
 
-/// Fires the AFTER ROW and AFTER STATEMENT triggers, or queues them until the statement's last part.
+/// Fires the AFTER ROW and AFTER STATEMENT triggers, or queues them until the statement has written all its tables.
 pub(crate) async fn end_triggers(
     cx: &mut WriteContext,
     triggers: Option<Triggers>,

@@ -29,7 +29,7 @@ pub(super) struct TableCache {
     uses: u64,
 }
 
-/// The compiled objects of one version of a table.
+/// The compiled expressions, queries and foreign key actions that a session caches for one version of a table.
 #[derive(Default)]
 pub(super) struct CachedTable {
     last_use: u64,
@@ -37,7 +37,7 @@ pub(super) struct CachedTable {
     pub(super) trigger_expressions: NamedEntries<TriggerExpression>,
     /// The prepared queries for the rows that reference given keys.
     pub(super) key_queries: NamedEntries<PreparedQuery>,
-    /// The actions of foreign keys; `None` for an action that runs in batches only.
+    /// The compiled referential actions of foreign keys; `None` for an action that runs only over Arrow batches.
     pub(super) key_actions: NamedEntries<Option<RowChange>>,
 }
 

@@ -14,12 +14,13 @@ use crate::dml::triggers::firing::Triggers;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::row_events::Operation;
 
-/// The context of statements that may write rows or fire triggers. A session has one. It dereferences to the [`StatementContext`] that
-/// the lower floors take.
+/// The context of statements that may write rows or fire triggers. A session has one. It dereferences to the [`StatementContext`] that the
+/// lower layers take.
 pub(crate) struct WriteContext {
     statement: StatementContext,
     pub(super) table_cache: Mutex<TableCache>,
-    /// The queue of the running statement, if it has several parts. The statement owns the queue, so an error drops it.
+    /// The constraint checks and AFTER triggers that the running statement has queued, if it writes in several parts, such as partitions.
+    /// The statement owns the queue, so an error drops it.
     pub(super) end_queue: Option<Weak<Mutex<EndQueue>>>,
     /// Rows that the running UPDATE has taken out of a partition because they now belong to another, in the old partition's schema.
     pub(crate) rows_changing_partition: Vec<(Arc<TableDef>, RecordBatch)>,
@@ -28,7 +29,7 @@ pub(crate) struct WriteContext {
 /// The keys of new rows that are not checked yet, by the name of the unique key.
 pub(crate) type UncheckedKeys = BTreeMap<String, Vec<RecordBatch>>;
 
-/// The checks and AFTER triggers that the parts of a statement leave for its end.
+/// The constraint checks and AFTER triggers that wait until a statement has written all its partitions and run all its WITH queries.
 #[derive(Default)]
 pub(super) struct EndQueue {
     pub(super) unique_keys: BTreeMap<TableId, (Arc<TableDef>, UncheckedKeys)>,

@@ -24,10 +24,12 @@ use crate::lower::row_expressions::{physical, unsimplified};
 use crate::lower::{Lowering, Value};
 use crate::transaction::scope::ScopeCell;
 
-/// The first column id of a row kernel's inputs: above the binder's ids, and below the temporary ids of lowering.
+/// The first column id for the inputs of an expression that is compiled once for many statements: above the binder's ids, and below the
+/// temporary ids of lowering.
 const FIRST_INPUT: u32 = u32::MAX / 4;
 
-/// Returns the bound column that stands for a row kernel's input at the index `place`.
+/// Returns the bound column that stands for the input array at the index `place`, in an expression that is compiled once for many
+/// statements.
 pub(crate) fn input(place: usize, ty: Type) -> tree::Expr {
     tree::Expr::column(Id(FIRST_INPUT + place as u32), ty)
 }
@@ -37,12 +39,14 @@ pub(crate) fn with_state<T>(cell: &ScopeCell, work: impl FnOnce(&SessionState) -
     work(&state.read_recursive())
 }
 
-/// The fields of a row kernel's input batch, collected while its expressions are lowered.
+/// The Arrow fields of the input arrays of an expression that is compiled once for many statements. They are collected while the expression
+/// is lowered.
 #[derive(Default)]
 struct Inputs(Vec<Field>);
 
 impl Inputs {
-    /// Defines the columns of [`input`] in a lowering. A sample array supplies the Arrow type of an anonymous record.
+    /// Defines the columns that [`input`] returns, so that an expression over them can be lowered. A sample array supplies the Arrow type
+    /// of an anonymous record.
     fn define(lowering: &mut Lowering<'_>, types: &[Type], samples: &[ArrayRef]) -> Result<Inputs> {
         let mut inputs = Inputs::default();
         for (place, ty) in types.iter().enumerate() {
@@ -64,7 +68,8 @@ impl Inputs {
         Ok(inputs)
     }
 
-    /// Adds an input field and returns its column. The field has no metadata, which DataFusion would copy for each call.
+    /// Adds a field to the input schema of a compiled expression, and returns its column. The field has no metadata, which DataFusion would
+    /// copy for each call.
     fn push(&mut self, data_type: &DataType) -> Expr {
         let name = format!("input#{}", self.0.len());
         self.0.push(Field::new(&name, data_type.clone(), true));
@@ -99,8 +104,8 @@ impl Step {
 /// A compiled expression over Arrow arrays. The inputs and the result are in their stored representations.
 pub(crate) struct RowKernel {
     value: Step,
-    /// For a set-returning call: the step that builds the result rows from the inputs and from the elements of the list that `value`
-    /// yields.
+    /// For a set-returning call: the compiled expression that builds the result rows from the inputs and from the elements of the list that
+    /// `value` yields.
     members: Option<Step>,
     is_reusable: bool,
 }
@@ -137,7 +142,7 @@ impl RowKernel {
         Ok(RowKernel { value, members: Some(inputs.step(lowering.state, lowering.widest(member)?.expr)?), is_reusable: true })
     }
 
-    /// Whether the compiled kernel can be reused for these input arrays.
+    /// Whether the compiled expression can be reused for these input arrays.
     pub(crate) fn is_for(&self, arrays: &[ArrayRef]) -> bool {
         let fits = |(array, field): (&ArrayRef, &FieldRef)| {
             array.data_type() == field.data_type() || field.data_type().is_null() && array.null_count() == array.len()
@@ -145,7 +150,8 @@ impl RowKernel {
         self.is_reusable && arrays.iter().zip(self.value.schema.fields()).all(fits)
     }
 
-    /// Evaluates the kernel. Returns a value for each row, or for a set-returning call the rows that the single input row yields.
+    /// Evaluates the compiled expression over input arrays. Returns a value for each row, or for a set-returning call the rows that the
+    /// single input row yields.
     pub(crate) fn run(&self, arrays: Vec<ArrayRef>, rows: usize) -> Result<ArrayRef> {
         let Some(members) = &self.members else { return self.value.run(arrays, rows) };
         let lists = self.value.run(arrays.clone(), rows)?;

@@ -20,7 +20,7 @@ pub(crate) fn relations_named(sql: &str) -> Vec<TableId> {
     constants.chain(sequences_of(sql)).collect()
 }
 
-/// The relations that a function's BEGIN ATOMIC or RETURN names.
+/// Returns the relations that a function's BEGIN ATOMIC or RETURN body names.
 pub(crate) fn read_by_body(function: &FunctionDef) -> impl Iterator<Item = TableId> {
     let reads = if let FunctionBody::Parsed { reads, .. } = &function.body { reads.as_slice() } else { &[] };
     reads.iter().map(|read| read.id)

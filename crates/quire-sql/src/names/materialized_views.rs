@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quire_types::{Catalog, TableDef, TableId, ViewDef};
 
-/// The relation whose rows a view's query gives, as users know it: the view, or the materialized view that it belongs to.
+/// Returns the id by which users know a view: its own, or that of the materialized view whose query it holds.
 pub(crate) fn relation_of(view: &ViewDef) -> TableId {
     owner(view).unwrap_or(view.id)
 }

@@ -64,7 +64,7 @@ pub(crate) fn alter(given: &SequenceOptions, old: &SequenceDef) -> Result<Sequen
     Ok(sequence)
 }
 
-/// Resolves the data type that the options request, if any.
+/// Resolves the data type that a sequence's options request with AS, if any.
 fn declared_type(options: &SequenceOptions) -> Result<Option<SqlType>, SqlError> {
     match &options.ty {
         None => Ok(None),

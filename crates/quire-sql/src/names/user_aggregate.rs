@@ -20,7 +20,8 @@ pub(crate) struct Fold {
     finish: Option<Arc<FunctionDef>>,
     state: SqlType,
     initial: Option<String>,
-    /// Whether each item of a list is a composite value that begins with the arguments. Otherwise the item is the only argument.
+    /// Whether each collected input of a user-defined aggregate is a composite value that begins with the arguments. Otherwise the input is
+    /// the only argument.
     gathers_rows: bool,
 }
 

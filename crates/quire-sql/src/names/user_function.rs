@@ -28,7 +28,7 @@ pub(crate) struct FunctionCall {
     pub(crate) rows: usize,
 }
 
-/// A queued function call, with the channel for its result.
+/// A queued call of a user-defined function, with the channel for its result.
 pub(crate) struct QueuedCall {
     pub(crate) call: FunctionCall,
     pub(crate) answer: oneshot::Sender<Result<ArrayRef, SqlError>>,
@@ -56,7 +56,7 @@ impl Calls {
         CallQueue { calls, all: self.clone(), before }
     }
 
-    /// Sets the runner for calls that the statement does not serve itself.
+    /// Sets the read-only runner for the calls of user-defined functions that the running statement does not execute itself.
     pub(crate) fn set_read_only_runner(&self, runner: Arc<dyn ReadOnlyRunner>) {
         *self.read_only.lock() = Some(runner);
     }
@@ -90,7 +90,7 @@ impl Calls {
     }
 }
 
-/// The queue of function calls that a statement serves. Dropping it restores the previous queue.
+/// The queue of user-defined function calls that the running statement executes. Dropping it restores the previous queue.
 pub(crate) struct CallQueue {
     pub(crate) calls: mpsc::UnboundedReceiver<QueuedCall>,
     all: Arc<Calls>,

@@ -350,7 +350,7 @@ fn default_rights(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<Array
     Ok(Arc::new(rights.collect::<StringArray>()))
 }
 
-/// An argument that is an oid or a name.
+/// An argument of a privilege function such as `has_table_privilege`: an oid or a name.
 enum Name {
     Oid(i64),
     Text(String),

@@ -17,7 +17,7 @@ use crate::pg_catalog::rows::text;
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::transaction::scope::ScopeCell;
 
-/// The kinds of expressions that the catalogs refer to.
+/// The kinds of stored expressions that a `pg_node_tree` value in the system catalogs can refer to.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Node {
     ColumnDefault,
@@ -152,7 +152,8 @@ pub(super) fn view_columns(seen: &VisibleCatalog<'_>, view: &ViewDef) -> Vec<Col
     columns
 }
 
-/// The collations of a view's columns; `None` if the view has no source of one, or does not bind.
+/// Returns the collations of a view's columns; `None` if nothing that the view reads has a collation or a COLLATE clause, or if its query
+/// does not bind.
 pub(crate) fn view_collations(
     cell: &ScopeCell,
     catalog: &quire_types::Catalog,

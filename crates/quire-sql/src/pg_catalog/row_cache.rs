@@ -56,7 +56,7 @@ pub(crate) enum RelationRef {
     Sequence(TableId),
     /// An index, identified by its table and its ordinal among that table's constraints.
     Index(TableId, usize),
-    /// A composite type.
+    /// A composite type, as the object behind a row of `pg_class`.
     Composite(TypeId),
 }
 
@@ -171,7 +171,7 @@ impl RelationRef {
     }
 }
 
-/// The system relation with that oid.
+/// Returns the system relation with this oid, if there is one.
 pub(super) fn system_relation(oid: i64) -> Option<&'static Relation> {
     static BY_OID: OnceLock<HashMap<i64, &'static Relation>> = OnceLock::new();
     BY_OID.get_or_init(|| relations::all().iter().map(|relation| (relation.oid, relation)).collect()).get(&oid).copied()

@@ -62,7 +62,7 @@ pub(crate) fn row_type_oid(relation: u32) -> i64 {
     TypeId::of_rows(TableId(relation)).0.into()
 }
 
-/// The bit that is set in all derived oids, and in no allocated id.
+/// The bit that is set in all oids that are derived by hashing, such as an index's, and in no allocated id.
 const ABOVE_IDS: u32 = 1 << 31;
 
 /// Derives the oid of an object without an id of its own, stable while the definition that contains it is. The kinds 4 and 10 are

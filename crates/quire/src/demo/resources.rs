@@ -10,9 +10,10 @@ use crate::container;
 
 /// The least memory for the demo. At scale 1 with a limit of 512 MiB, the cluster needs 650 MB while the generator of the rows needs 360 MB.
 const MEMORY_MIN: ByteSize = ByteSize::gb(1);
-/// Disk space at any scale: 210 MB for the logs of three storage nodes, and the 512 MiB that storage nodes keep free.
+/// The disk space that the demo needs at any TPC-H scale: 210 MB for the logs of three storage nodes, and the 512 MiB that storage nodes
+/// keep free.
 const DISK_BYTES_BASE: f64 = 750e6;
-/// Disk space for each unit of scale, for segments and page caches. Scale 1 was measured at 750 MB.
+/// The disk space that the demo needs for each unit of TPC-H scale, for segments and page caches. Scale 1 was measured at 750 MB.
 const DISK_BYTES_PER_SCALE: f64 = 800e6;
 
 /// Returns the `--memory-limit` that fits this machine, or `None` if the user has set one or the available memory is unknown.
@@ -25,7 +26,8 @@ pub(super) fn memory_limit() -> anyhow::Result<Option<ByteSize>> {
     available.map(|bytes| limit_for(ByteSize::b(bytes))).transpose()
 }
 
-/// Half of the available memory, at most the usual limit: the cluster takes up to a third more than its limit, and the generator runs beside it.
+/// Returns the demo's memory limit: half of the available memory, at most the usual limit. The cluster takes up to a third more than its
+/// limit, and the data generator runs beside it.
 fn limit_for(available: ByteSize) -> anyhow::Result<ByteSize> {
     ensure!(
         available >= MEMORY_MIN,

@@ -15,12 +15,12 @@ use crate::ports;
 
 /// The ports that the demo chooses from: away from those of `quire dev`, and below those of outgoing connections.
 const PORTS: std::ops::Range<u16> = 15_000..20_000;
-/// Ports for three storage nodes, the compute node and HTTP.
+/// The number of ports that the demo needs: for three storage nodes, the compute node and HTTP.
 const PORT_COUNT: u16 = 5;
 /// The time that a cluster has to elect a leader, also on a very busy machine.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Lines from the end of the log that an error message shows.
+/// The number of lines from the end of the demo cluster's log that an error message shows.
 const LOG_LINES_SHOWN: usize = 10;
 /// The signal with which the kernel ends a process when memory runs out.
 const SIGKILL: i32 = 9;
@@ -81,7 +81,7 @@ impl Server {
         Ok(())
     }
 
-    /// Fails with the likely cause if the process has ended.
+    /// Fails with the likely cause if the demo's server process has ended.
     pub(super) fn check_running(&mut self) -> anyhow::Result<()> {
         match self.child.try_wait().context("cannot tell whether the cluster runs")? {
             None => Ok(()),
@@ -92,7 +92,7 @@ impl Server {
         }
     }
 
-    /// Kills the process and waits for its end. Data that is kept stays whole: every commit is durable.
+    /// Kills the demo's server process and waits for its end. Data that is kept stays whole: every commit is durable.
     pub(super) async fn kill(mut self) {
         if self.child.id().is_some()
             && let Err(error) = self.child.kill().await

@@ -63,7 +63,7 @@ pub(super) fn choose(
 mod tests {
     use super::*;
 
-    /// The first ports for two compute nodes, the HTTP port and three storage nodes.
+    /// Returns the first ports that are chosen for two compute nodes, the HTTP port and three storage nodes.
     fn chosen(fixed: [Option<u16>; 3], is_free: fn(u16) -> bool) -> Result<[u16; 3], String> {
         let request = |kind: usize, count| PortRequest { fixed: fixed[kind].map(ports::loopback), count };
         let addresses = choose(request(0, 2), request(1, 1), request(2, 3), is_free).map_err(|error| error.to_string())?;

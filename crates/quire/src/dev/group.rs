@@ -16,7 +16,8 @@ use quire_types::NodeId;
 
 use crate::{members, ports};
 
-/// The longest wait for a single node of an earlier version to raise the log's level, which it must do before other nodes can join.
+/// The longest wait for a single storage node of an earlier version to upgrade its log's format level, which it must do before other nodes
+/// can join.
 const LEVEL_RAISE_TIMEOUT: Duration = Duration::from_secs(30);
 const ASK_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -33,12 +34,12 @@ pub(super) fn set_aside(data_dir: &Path, node: NodeId) -> std::io::Result<()> {
 /// The storage nodes that `quire dev` starts.
 pub(super) struct Group {
     pub(super) nodes: Vec<NodeId>,
-    /// The address of node 1 according to the log. `None` for a new group and for a single node, which may listen anywhere.
+    /// The address of storage node 1 according to the log. `None` for a new group and for a single node, which may listen anywhere.
     pub(super) stored_address: Option<SocketAddr>,
 }
 
 impl Group {
-    /// The number of consecutive ports from that of node 1 to that of the last node.
+    /// Returns the number of consecutive ports from that of storage node 1 to that of the last storage node.
     pub(super) fn port_count(&self) -> u16 {
         self.nodes.iter().map(|node| u16::try_from(node.0).unwrap_or(u16::MAX)).max().unwrap_or(0)
     }
@@ -58,7 +59,8 @@ pub(super) fn read(data_dir: &Path, count: usize) -> anyhow::Result<Group> {
     Ok(Group { nodes, stored_address: stored_address(&known).filter(|_| count > 1) })
 }
 
-/// Derives the address of node 1 from that of any member. Only a flag makes a node listen beyond loopback, so another host becomes loopback.
+/// Derives the address of storage node 1 from that of any member of its group. Only a flag makes a node listen beyond loopback, so another
+/// host becomes loopback.
 fn stored_address(group: &KnownGroup) -> Option<SocketAddr> {
     let (node, address) = group.members.first_key_value()?;
     let address: SocketAddr = address.parse().ok()?;

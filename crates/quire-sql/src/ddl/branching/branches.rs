@@ -27,7 +27,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::access::earlier_rights::{check_copied, history_denied, owns, querying_policy_denied, reads_history, redefined};
 use crate::transaction::state::Transaction;
 
-/// Returns read views of all databases: the current one, and the one at an AS OF point. Without AS OF, both are current.
+/// Returns two snapshots of all databases: the current one, and the one at an AS OF point. Without AS OF, both are current.
 pub(super) async fn now_and_then(cx: &StatementContext, as_of: Option<&str>) -> Result<(Arc<View>, Arc<View>), SqlError> {
     let now = cx.engine.client.snapshot().await.map_err(client_error)?;
     let Some(text) = as_of else { return Ok((now.clone(), now)) };

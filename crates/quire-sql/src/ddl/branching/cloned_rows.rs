@@ -24,8 +24,8 @@ use crate::dml::batches::new_segments::{SEGMENT_BYTES_MAX, take_rows, upload};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// The most bytes of cloned rows that are sent in the commit, for all tables together: a third of a commit's limit. Further rows become
-/// segments.
+/// The most bytes of rows that cloning copies through the commit's log entry, for all tables together: a third of a commit's limit. Further
+/// rows are uploaded as segments.
 const LOGGED_BYTES_MAX: usize = 16 << 20;
 const WHAT: &str = "CREATE TABLE";
 

@@ -67,8 +67,9 @@ pub(crate) async fn clone_table(
     Ok(Response::Complete(WHAT.into()))
 }
 
-/// Builds a catalog of tables from `then` and their sequences, moved to one schema under unused names, without foreign keys and triggers.
-/// The first table gets the given name, and the others are its descendants. Fails with 42501 unless the current role owns the tables.
+/// Builds the definitions to clone: tables from the earlier catalog `then` and their sequences, moved to one schema under unused names,
+/// without foreign keys and triggers. The first table gets the given name, and the others are its descendants. Fails with 42501 unless the
+/// current role owns the tables.
 pub(super) fn relocated_tables(
     cx: &mut StatementContext,
     tables: &[Arc<TableDef>],
@@ -140,7 +141,8 @@ pub(crate) fn definitions(objects: &Catalog, ids: &Renumbering, then: &Catalog, 
     .with_hint("CREATE DATABASE ... TEMPLATE ... AS OF brings back a whole database."))
 }
 
-/// Returns a user-defined type within a column's type whose values from `then` may be invalid in `now`.
+/// Returns a user-defined type within a column's type whose values from the earlier catalog `then` may be invalid in the current catalog
+/// `now`.
 fn changed_type(ty: SqlType, domain: Option<TypeId>, then: &Catalog, now: &Catalog) -> Option<TypeId> {
     let id = domain.or(ty.of_user())?;
     match (&then.types.get(id)?.kind, &now.types.get(id)?.kind) {

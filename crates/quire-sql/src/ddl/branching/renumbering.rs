@@ -21,7 +21,7 @@ const BEFORE_IDS: [&str; 8] = ["enum:", "composite:", "domain:", "range:", "rang
 #[derive(Default)]
 pub(crate) struct Renumbering {
     ids: HashMap<u32, u32>,
-    /// The ids outside the mapping that copied definitions mention, which are the copies' dependencies.
+    /// The ids of objects that are not copied but that copied definitions mention. The copies depend on those objects.
     others: Mutex<BTreeSet<u32>>,
 }
 
@@ -37,7 +37,7 @@ pub(crate) fn oid_of(object: RightsTarget) -> u32 {
 }
 
 impl Renumbering {
-    /// Generates a new id for each object of a catalog. The log refuses an id that is taken, and the statement then runs again.
+    /// Generates a new id for the copy of each object in a catalog. If an id is taken, the commit fails and the statement runs again.
     pub(crate) fn of(objects: &Catalog) -> Renumbering {
         let policies = objects.tables.values().flat_map(|table| &table.row_security.policies).map(|policy| policy.id);
         let old: BTreeSet<u32> =
@@ -70,7 +70,8 @@ impl Renumbering {
         self.ids.get(&old).copied().unwrap_or(old)
     }
 
-    /// Returns an object that exists in `then` but not in `now`, and that the definitions copied since the last call depend on.
+    /// Returns an object that exists in the earlier catalog `then` but not in `now`, and that the definitions copied since the last call
+    /// depend on.
     pub(super) fn take_missing(&self, then: &Catalog, now: &Catalog) -> Option<RightsTarget> {
         let needed = std::mem::take(&mut *self.others.lock());
         then.objects().find(|object| needed.contains(&oid_of(*object)) && !now.has_target(*object))

@@ -33,15 +33,15 @@ use crate::transaction::state::Transaction;
 
 const TAG: &str = "DROP";
 
-/// The definitions that depend directly on an object.
+/// The definitions that depend directly on an object that is being dropped.
 struct Dependents {
-    /// The tables in which a column, a default, a constraint, an index or the partition key uses the object.
+    /// The tables in which a column, a default, a constraint, an index or the partition key uses the object being dropped.
     tables: Vec<Arc<TableDef>>,
     views: Vec<Arc<ViewDef>>,
     triggers: Vec<Arc<TriggerDef>>,
     policies: Vec<PolicyOf>,
     types: Vec<Arc<TypeDef>>,
-    /// The types that survive, each with the names of the attributes or CHECKs that must be dropped.
+    /// The types that survive a DROP … CASCADE, each with the names of its attributes or CHECKs that must be dropped.
     parts_of_types: Vec<(Arc<TypeDef>, Vec<String>)>,
     functions: Vec<Arc<FunctionDef>>,
 }

@@ -23,14 +23,14 @@ pub(crate) enum UsedObject<'a> {
     /// A collation, a text search configuration or a dictionary.
     TextObject(u32),
     Type(TypeId),
-    /// The row type of any relation.
+    /// The row type of any relation, as the object whose dependents a DROP looks for.
     RowTypes,
     /// The functions, operator classes and access method of an extension.
     Extension(&'a str),
 }
 
 impl UsedObject<'_> {
-    /// Whether the stored SQL text of a definition references the object.
+    /// Whether the stored SQL text of a definition references this object, which is about to be dropped.
     pub(crate) fn is_in(self, sql: &str) -> bool {
         match self {
             UsedObject::Function(id) => calls(sql, id),
@@ -52,7 +52,7 @@ impl UsedObject<'_> {
         matches!(self, UsedObject::Type(id) if domain == Some(id) || quire_values::oid_of(ty.element().unwrap_or(ty)) == id.0)
     }
 
-    /// Whether a column cannot exist without the object.
+    /// Whether a column cannot exist without this object, which is about to be dropped.
     pub(super) fn is_needed_by_column(self, column: &ColumnDef) -> bool {
         self.is_type(column.ty, column.domain)
             || self.is_collation(column.collation.as_ref())
@@ -63,7 +63,7 @@ impl UsedObject<'_> {
         column.default.as_deref().is_some_and(|sql| self.is_in(sql))
     }
 
-    /// Whether a CHECK, an index or an exclusion constraint of a table uses the object other than through a column.
+    /// Whether a CHECK, an index or an exclusion constraint of a table uses the object being dropped, other than through a column.
     pub(super) fn is_in_constraint(self, table: &TableDef, kind: &ConstraintKind) -> bool {
         if let ConstraintKind::Check(sql) = kind {
             return self.is_in(sql);
@@ -74,7 +74,7 @@ impl UsedObject<'_> {
         })
     }
 
-    /// Whether a key of an index or of a partitioned table uses the object other than through a column.
+    /// Whether a key of an index or of a partitioned table uses the object being dropped, other than through a column.
     pub(super) fn is_in_key(self, key: &IndexKey) -> bool {
         self.is_collation(key.collation.as_ref())
             || matches!(&key.part, KeyPart::Expression { sql, ty } if self.is_in(sql) || self.is_type(*ty, None))
@@ -91,7 +91,7 @@ impl UsedObject<'_> {
         }
     }
 
-    /// Whether a domain or a range cannot exist without the object. As in PostgreSQL, a domain needs what its default uses.
+    /// Whether a domain or a range cannot exist without the object being dropped. As in PostgreSQL, a domain needs what its default uses.
     pub(super) fn is_needed_by_type(self, ty: &TypeDef) -> bool {
         match &ty.kind {
             _ if self == UsedObject::Type(ty.id) => false,
@@ -108,7 +108,7 @@ impl UsedObject<'_> {
         }
     }
 
-    /// Returns the names of a composite type's attributes, or of a domain's CHECKs, that use the object.
+    /// Returns the names of a composite type's attributes, or of a domain's CHECKs, that use the object being dropped.
     pub(super) fn parts_of(self, ty: &TypeDef) -> Vec<String> {
         if let Some(domain) = ty.domain().filter(|_| self != UsedObject::Type(ty.id)) {
             return domain.checks.iter().filter(|(_, sql)| self.is_in(sql)).map(|(name, _)| name.clone()).collect();
@@ -117,7 +117,7 @@ impl UsedObject<'_> {
         using.map(|attribute| attribute.name.clone()).collect()
     }
 
-    /// Whether a function cannot exist without the object. A body given as a string has no dependencies.
+    /// Whether a function cannot exist without the object being dropped. A body given as a string has no dependencies.
     pub(super) fn is_needed_by_function(self, function: &FunctionDef) -> bool {
         let is_it = |declared: FunctionType| match declared {
             FunctionType::Value(_, Some(domain)) => self == UsedObject::Type(domain),

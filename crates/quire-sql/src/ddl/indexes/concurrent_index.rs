@@ -33,7 +33,8 @@ pub(super) async fn catch_up_with_writers(cx: &mut StatementContext, id: TableId
     Ok(())
 }
 
-/// Checks the unique keys of the rows from id `from` on, in the newest read view. Returns that view's next row id and its LSN.
+/// Checks a new unique index against the rows with ids of at least `from`, in the newest snapshot. Returns that snapshot's next row id and
+/// its LSN.
 async fn check_rows_from(
     cx: &mut StatementContext,
     table: &Arc<TableDef>,

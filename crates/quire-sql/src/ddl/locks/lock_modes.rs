@@ -28,12 +28,14 @@ use crate::planner::locks::table_locks::add_relation;
 pub(crate) struct DefinitionLocks {
     /// The tables and their lock modes, in locking order: a table comes before its descendants.
     pub(crate) tables: Vec<(TableId, LockMode)>,
-    /// The tables at the other end of foreign keys. Writers may lock these before `tables` or after.
+    /// The tables that a DDL statement locks because foreign keys link them to its own `tables`. Writers may lock these before `tables` or
+    /// after.
     pub(crate) linked: Vec<(TableId, LockMode)>,
     /// The privileges that the statement requires. A role without them takes no lock, and so blocks no other session before the statement
     /// fails.
     pub(crate) wants: Vec<Privilege>,
-    /// Whether the statement is CONCURRENTLY and needs a mode that excludes writers, which must not queue behind its request for long.
+    /// Whether a DDL statement is CONCURRENTLY and needs a lock mode that excludes writers. Writers must not queue behind its lock request
+    /// for long.
     pub(crate) yields: bool,
 }
 
@@ -192,7 +194,7 @@ impl Collector<'_> {
         self.named(name, Rights::OWNERSHIP, mode, below);
     }
 
-    /// Adds the lock for ALTER SEQUENCE, which blocks `nextval` and `setval`: a change of the sequence's position would fail the
+    /// Adds the lock that ALTER SEQUENCE takes, which blocks `nextval` and `setval`: a change of the sequence's position would fail the
     /// statement's commit.
     fn alter_sequence(&mut self, name: &ObjectName) {
         if let Some(Relation::Sequence(sequence)) = self.relation(name) {

@@ -18,7 +18,7 @@ use crate::transaction::state::Transaction;
 /// The first timeout of a DDL lock request that backs off: the length of a few short transactions. Each retry doubles it.
 const FIRST_PATIENCE: Duration = Duration::from_millis(50);
 
-/// Whether a statement leaves all definitions as they are, and so needs only the weak locks.
+/// Whether a statement is a query, INSERT, UPDATE, DELETE or MERGE. These change no definition, and so need only weak table locks.
 pub(crate) fn is_of_rows(statement: &Statement) -> bool {
     matches!(statement, Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Merge(_))
 }
@@ -93,7 +93,7 @@ async fn lock_in_either_order(
     scope.locks.take(&[first, second].concat(), IfLocked::Wait, scope.view.lsn).await.map(|_| ())
 }
 
-/// Takes all the locks, or returns false without any if a wait exceeds `patience`. Fails with 55P03 only for `lock_timeout`.
+/// Takes all the wanted locks, or returns false without any if a wait exceeds `patience`. Fails with 55P03 only for `lock_timeout`.
 async fn lock_within(cx: &StatementContext, scope: &Scope, wanted: &[WantedLock], patience: Duration) -> Result<bool, SqlError> {
     match scope.locks.take_within(wanted, patience).await {
         Err(error) if error.code == sqlstate::LOCK_NOT_AVAILABLE && cx.in_force().lock_timeout.is_none_or(|timeout| timeout > patience) => {

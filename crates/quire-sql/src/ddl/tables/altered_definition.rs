@@ -27,13 +27,14 @@ use crate::transaction::scope::ScopeCell;
 pub(crate) struct Alteration<'a> {
     pub(crate) old: Arc<TableDef>,
     pub(crate) builder: TableBuilder<'a>,
-    /// The ordinal that each constraint had in the old definition; `None` for a new constraint.
+    /// The ordinal that each constraint had before the ALTER TABLE; `None` for a new constraint.
     pub(crate) origins: Vec<Option<u32>>,
-    /// The columns that must be checked to contain no NULL.
+    /// The columns whose existing values ALTER TABLE must check to contain no NULL.
     pub(crate) not_null: Vec<ColumnId>,
-    /// The columns whose values are converted, each by a USING expression over the old columns or else by an assignment cast.
+    /// The columns whose type ALTER TABLE changes. Each is converted by a USING expression over the old columns, or else by an assignment
+    /// cast.
     pub(crate) conversions: Vec<(ColumnId, Option<Expr>)>,
-    /// Whether the conversions preserve equality across all tables, so that foreign keys need no new check.
+    /// Whether the changes of column types preserve equality across all tables, so that foreign keys need no new check.
     pub(crate) keeps_equal: bool,
     /// The columns that the ALTER TABLE has added.
     pub(crate) added: Vec<ColumnId>,
@@ -71,7 +72,7 @@ impl<'a> Alteration<'a> {
         self.def().columns.iter().find(|c| c.name == name).ok_or_else(missing)
     }
 
-    /// Marks the constraints that were added to the builder since the last call as new.
+    /// Records that the constraints added to the table's definition since the last call are new, and did not exist before the ALTER TABLE.
     pub(crate) fn note_constraints(&mut self) {
         self.origins.resize(self.builder.def.constraints.len(), None);
     }

@@ -35,13 +35,13 @@ use crate::transaction::state::Transaction;
 pub(crate) struct NewDefinition {
     pub(crate) old: Arc<TableDef>,
     pub(crate) def: TableDef,
-    /// The ordinal that each constraint had in the old definition; `None` for a new constraint.
+    /// The ordinal that each constraint had before the ALTER TABLE; `None` for a new constraint.
     pub(crate) origins: Vec<Option<u32>>,
-    /// The columns that must be checked to contain no NULL.
+    /// The columns whose existing values ALTER TABLE must check to contain no NULL.
     pub(crate) not_null: Vec<ColumnId>,
-    /// The columns whose values are converted, each with its USING expression, if any.
+    /// The columns whose type ALTER TABLE changes, each with its USING expression, if any.
     pub(crate) conversions: Vec<(ColumnId, Option<ast::Expr>)>,
-    /// Whether the conversions preserve equality across all tables, so that foreign keys need no new check.
+    /// Whether the changes of column types preserve equality across all tables, so that foreign keys need no new check.
     pub(crate) keeps_equal: bool,
 }
 
@@ -143,7 +143,7 @@ pub(crate) fn rows_where(cx: &StatementContext, def: &TableDef, shown: &[ColumnI
     })
 }
 
-/// Returns the current scope's definition of a table, which lacks the constraints that are being checked.
+/// Returns a table's definition as the statement's scans see it, without the new constraints that are being checked.
 fn as_scanned(cx: &StatementContext, def: &TableDef) -> Arc<TableDef> {
     cx.cell.catalog().tables.get(&def.id).cloned().unwrap_or_else(|| Arc::new(def.clone()))
 }

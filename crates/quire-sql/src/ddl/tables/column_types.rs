@@ -14,7 +14,7 @@ pub(crate) struct ColumnType {
     pub(crate) ty: SqlType,
     pub(crate) domain: Option<TypeId>,
     pub(crate) digits: Option<u8>,
-    /// The collation of the domain.
+    /// The collation that a column gets from its domain, if any.
     pub(crate) collation: Option<quire_types::Collation>,
     /// The domain of an array's elements. Only a table's column can store it.
     element_domain: Option<TypeId>,

@@ -129,8 +129,8 @@ fn generated_column_in<'t>(bound: &Definition<'_>, table: &'t TableDef) -> Optio
     read.find(|column| matches!(column.generated, Some(Generated::Stored(_)))).map(|column| column.name.as_str())
 }
 
-/// Returns the stored SQL texts of a table, except its policies', for editing. Each comes with its site in `before`, of which `table` is a
-/// copy.
+/// Returns the stored SQL expressions of a table, except its policies', for editing. Each comes with its place (default, CHECK and so on)
+/// in `before`, of which `table` is a copy.
 pub(crate) fn stored_texts_mut<'t, 's>(
     table: &'t mut TableDef,
     before: &'s TableDef,

@@ -74,11 +74,11 @@ pub(crate) struct TableBuilder<'a> {
     pub(crate) resolver: &'a Resolver<'a>,
     pub(crate) def: TableDef,
     pub(crate) cell: Arc<ScopeCell>,
-    /// The defaults of a new table. They may name its sequences, so they are bound last.
+    /// The column defaults of a new table. They may name its sequences, so they are bound last.
     defaults: Vec<(ColumnId, Expr)>,
     /// New generated columns. They may read later columns, so they are bound last.
     generated: Vec<(ColumnId, Expr)>,
-    /// New CHECKs, which are bound last too, each with its name and whether it is NOT VALID.
+    /// The new CHECK constraints of a table, each with its name and whether it is NOT VALID. They are bound after all columns are known.
     checks: Vec<(Option<String>, Expr, bool)>,
     /// The new foreign keys. They may reference the table itself, so they are resolved last.
     foreign_keys: Vec<DeclaredKey>,
@@ -477,7 +477,7 @@ impl<'a> TableBuilder<'a> {
         self.def.constraints.iter().any(|c| c.name == name)
     }
 
-    /// Whether a relation has the name, other than an index of the table.
+    /// Whether a relation has this name, other than an index of the table being defined.
     fn is_relation(&self, name: &str) -> bool {
         name == self.def.name || self.resolver.catalog.name_taken_beside(self.def.id, self.def.schema, name)
     }

@@ -26,7 +26,7 @@ impl WriteTarget {
         row_key(&self.table).and_then(|ordinal| self.keys.iter().find(|key| key.ordinal == ordinal))
     }
 
-    /// Describes the given rows for a lock request. Returns `None` if no other transaction can see the table.
+    /// Describes the given rows of the written table for a row lock request. Returns `None` if no other transaction can see the table.
     fn found_rows<'a>(&'a self, ids: &'a [u64], rows: &RecordBatch, transaction: &Transaction) -> Result<Option<FoundRows<'a>>, SqlError> {
         if !self.scope.is_shared(self.table.id) {
             return Ok(None);
@@ -37,7 +37,7 @@ impl WriteTarget {
     }
 }
 
-/// Locks rows that were found in the current scope, in `mode`. The rows are given by their ids and values.
+/// Locks, in `mode`, rows that were found in the statement's snapshot. The rows are given by their ids and values.
 pub(super) async fn lock_found_rows(
     cx: &StatementContext,
     target: &WriteTarget,

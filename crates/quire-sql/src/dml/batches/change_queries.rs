@@ -37,7 +37,7 @@ pub(super) fn table_oid_query(cx: &StatementContext, change: &Change) -> Result<
     Ok(Query { with: change.with.clone(), ..query })
 }
 
-/// Returns the columns of FROM or USING that RETURNING reads.
+/// Returns the columns of an UPDATE's FROM or a DELETE's USING that RETURNING reads.
 pub(crate) fn joined_columns(change: &Change) -> Vec<Column> {
     change.returning.as_ref().map_or(vec![], |returning| columns_read(&returning.values, &change.from))
 }

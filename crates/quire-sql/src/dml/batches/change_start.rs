@@ -19,7 +19,7 @@ use crate::transaction::state::Transaction;
 
 /// A description of the write that a statement is about to start: its command, tables, operations and assigned columns.
 pub(crate) struct WriteIntent<'a> {
-    /// The command's name, for errors.
+    /// The name of the SQL command, such as `INSERT`, for error messages.
     pub(crate) what: &'static str,
     /// The table that the statement names.
     pub(crate) table: &'a Arc<TableDef>,
@@ -43,7 +43,7 @@ impl<'a> WriteIntent<'a> {
 pub(crate) struct RowByRow {
     /// A copy of the transaction from before any of the statement's triggers ran.
     pub(crate) start: Transaction,
-    /// The pin that keeps valid the row ids that the statement's query found.
+    /// A guard that keeps the row ids that the statement's query found valid while the rows are written.
     pub(crate) pin: IdPin,
     /// Whether unique keys are checked for each row instead of at the end. An INSERT does so if a trigger could remove a duplicate.
     pub(crate) checks_each_key: bool,
@@ -63,7 +63,7 @@ impl WriteMode {
         self.row_by_row.is_some()
     }
 
-    /// Returns this mode with updated rows allowed to move between the partitions of `table`, if it is partitioned.
+    /// Returns this write mode with updated rows allowed to move between the partitions of `table`, if it is partitioned.
     pub(crate) fn moving_within(self, table: &Arc<TableDef>) -> WriteMode {
         WriteMode { moves_within: table.is_partitioned().then(|| table.clone()), ..self }
     }

@@ -107,8 +107,8 @@ pub(crate) async fn change_parts(cx: &mut WriteContext, change: &Change, transac
     Ok(ChangeOutcome { rows, ..ChangeOutcome::rows(what, count) })
 }
 
-/// Runs a MERGE on a table with partitions or children. WHEN MATCHED clauses run on each part; WHEN NOT MATCHED clauses then run once, for
-/// the source rows that match in no part.
+/// Runs a MERGE on a table with partitions or children. WHEN MATCHED clauses run on each of those; WHEN NOT MATCHED clauses then run once,
+/// for the source rows that match in none.
 pub(crate) async fn merge_parts(
     cx: &mut WriteContext,
     change: &Change,
@@ -153,8 +153,8 @@ async fn insert_moved_rows(
     Ok(())
 }
 
-/// Returns the tables in which an UPDATE or DELETE matches rows. If the query needs a plan, returns all tables that its conditions do not
-/// rule out.
+/// Returns the partitions or child tables in which an UPDATE or DELETE matches rows. If finding the rows needs a DataFusion plan, returns
+/// all tables that the conditions do not rule out.
 async fn affected_tables(cx: &mut StatementContext, change: &Change, transaction: &mut Transaction) -> Result<BTreeSet<TableId>, SqlError> {
     let holders = table_oid_query(cx, change)?;
     if count_nodes(&|visit| holders.walk(visit), &varies) == 0

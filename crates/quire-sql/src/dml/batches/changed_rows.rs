@@ -70,7 +70,7 @@ pub(crate) struct ChangedColumns {
 }
 
 impl ChangedColumns {
-    /// Returns the mode in which the found rows are locked before they get their new values.
+    /// Returns the mode in which an UPDATE locks the rows that its query has found, before they get their new values.
     pub(super) fn lock_mode(&self, found: &RecordBatch) -> LockMode {
         update_lock_mode(&self.table, self.set.iter().copied(), |index, position| {
             let (old, new) = (found.column(1 + position), found.column(1 + self.table.columns.len() + index));

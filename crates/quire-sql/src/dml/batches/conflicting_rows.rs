@@ -17,14 +17,14 @@ use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// The most new rows whose conflicts are looked up by a row program. More rows are worth a DataFusion plan.
+/// The most new rows whose ON CONFLICT lookup runs row by row, without DataFusion. More rows are worth a DataFusion plan.
 const PROGRAM_ROWS_MAX: usize = 1024;
 
 /// The columns that an ON CONFLICT lookup returns for each conflicting row.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ConflictColumns {
     Rows,
-    /// The conflicting row, then whether DO UPDATE's condition holds, then SET's values.
+    /// An ON CONFLICT lookup returns the conflicting row, then whether DO UPDATE's condition holds, then SET's values.
     WithValues,
 }
 

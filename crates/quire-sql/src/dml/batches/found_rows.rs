@@ -22,12 +22,13 @@ use crate::transaction::state::Transaction;
 
 pub(crate) type Batches = BoxStream<'static, Result<RecordBatch, DataFusionError>>;
 
-/// How far a statement's query has been run when the batch writer takes over the statement.
+/// How far the query that finds a DML statement's rows has run, when the statement switches from writing single rows to writing Arrow
+/// batches.
 pub(crate) enum QueryProgress {
     NotRun,
-    /// A row program cannot compute the rows, so the query needs a DataFusion plan.
+    /// The rows of a DML statement cannot be computed one by one, so its query needs a DataFusion plan.
     NeedsPlan,
-    /// The query has already run and returned these rows.
+    /// The DML statement's query has already run and returned these rows.
     Rows(RecordBatch),
 }
 
@@ -43,7 +44,8 @@ pub(crate) fn as_batch(rows: &ValueRows, types: impl IntoIterator<Item = SqlType
     batch_of(types.into_iter().enumerate().map(column).collect::<Result<_, SqlError>>()?, rows.len())
 }
 
-/// Runs a query without parameters as a row program. Returns `None` if the query needs a plan.
+/// Runs a query without parameters as a row program, the interpreter for small queries. Returns `None` if the query needs a DataFusion
+/// plan.
 pub(super) async fn program_rows(
     cx: &mut StatementContext,
     query: Query,
@@ -55,7 +57,8 @@ pub(super) async fn program_rows(
     rows.map(|rows| as_batch(&rows, types)).transpose()
 }
 
-/// Returns the rows of a change's query, running it as a row program if necessary. Returns `None` if the query needs a plan.
+/// Returns the input rows of a DML statement, running its query without DataFusion if it has not run yet. Returns `None` if the query needs
+/// a DataFusion plan.
 pub(super) async fn unplanned_rows(
     cx: &mut StatementContext,
     change: &Change,

@@ -17,7 +17,8 @@ use crate::dml::column_defaults::complete_rows_in_transaction;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// Fills in defaults like [`complete_rows_in_transaction`], for rows that go to an open writer. Fails if a default's function changes the table.
+/// Fills in column defaults like [`complete_rows_in_transaction`], while a statement is still writing to the table. Fails if a default's
+/// function changes the table.
 pub(crate) async fn complete_beside_writer(
     cx: &mut StatementContext,
     table: &Arc<TableDef>,
@@ -30,8 +31,8 @@ pub(crate) async fn complete_beside_writer(
     if before == write_marks(table, transaction) { Ok(rows) } else { Err(changes_open_table("default", table)) }
 }
 
-/// Checks the next rows for a writer inside the transaction, if a constraint calls a volatile user-defined function. Otherwise the writer
-/// checks the rows itself.
+/// Checks the next rows of a table writer inside the transaction, if a constraint calls a volatile user-defined function. Otherwise the
+/// writer checks the rows itself.
 pub(super) async fn check_beside_writer(
     cx: &mut StatementContext,
     writer: &mut TableWriter,

@@ -34,7 +34,7 @@ use crate::transaction::state::Transaction;
 enum Step {
     Update(ChangedColumns),
     Delete,
-    /// Inserts a row, with values for the columns at these positions.
+    /// The INSERT action of a MERGE clause, with the positions of the columns that get values.
     Insert(Vec<usize>),
 }
 
@@ -156,6 +156,6 @@ struct MergeState {
     table: Arc<TableDef>,
     statement: Arc<Change>,
     change: TableChange,
-    /// New rows of a partitioned table, which go to their partitions at the end.
+    /// The rows that a MERGE inserts into a partitioned table. They are routed to their partitions at the end of the statement.
     for_partitions: Vec<RecordBatch>,
 }

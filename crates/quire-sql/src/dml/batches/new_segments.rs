@@ -37,7 +37,7 @@ pub(crate) enum FlushPoint {
 }
 
 impl FlushPoint {
-    /// Returns how many rows and bytes of a table may stay in memory.
+    /// Returns how many rows and bytes of a table a transaction may keep buffered in memory at this point.
     ///
     /// ROLLBACK TO undoes an upload that came after the savepoint. The limits before a statement are twice those before a savepoint, so
     /// that the same rows are not uploaded again for each small statement that is rolled back.
@@ -54,9 +54,10 @@ pub(crate) fn has_rows_to_flush(transaction: &Transaction, before: FlushPoint) -
     transaction.tables_above(before.limits()).next().is_some()
 }
 
-/// Flushes a transaction's buffered rows to segments, for each table that has too many rows for the log.
+/// Flushes a transaction's buffered rows to segments, for each table that has too many rows for the commit's log entry.
 ///
-/// The rows get new ids, so no statement of the transaction may be running. Their keys were checked and claimed when they were inserted.
+/// The rows get new ids, so no statement of the transaction may be running. Their unique keys were already checked, and registered for the
+/// commit's conflict check, when they were inserted.
 pub(crate) async fn flush_to_segments(transaction: &mut Transaction, before: FlushPoint, client: &StorageClient) -> Result<(), SqlError> {
     let tables: Vec<Arc<TableDef>> = transaction.tables_above(before.limits()).cloned().collect();
     for table in tables {
@@ -121,7 +122,7 @@ pub(crate) async fn encode(
     Ok((task::blocking(move || encoder.finish_in_parts(&table, id).map_err(encode_error)).await?, keys))
 }
 
-/// Builds a segment's index runs that need SQL expressions, which the encoder cannot evaluate.
+/// Builds a segment's index data for the indexes that need SQL expressions, which the segment encoder cannot evaluate.
 fn computed_runs(table: &TableDef, rows: &RecordBatch, forms: &Forms) -> Result<Vec<EncodedRun>, SqlError> {
     let mut runs: Vec<EncodedRun> = vec![];
     for form in forms.iter().filter(|form| form.id.is_computed() && rows.num_rows() as u64 >= RUN_ROWS_MIN) {

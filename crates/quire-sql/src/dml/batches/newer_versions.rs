@@ -35,9 +35,10 @@ pub(crate) struct NewerVersions {
     /// The UPDATE or DELETE, whose query ran in `scope`.
     statement: Arc<Change>,
     scope: Scope,
-    /// The found rows that another transaction has changed, in the table's schema.
+    /// The rows that an UPDATE or DELETE has found and that another transaction has changed since, in the table's schema.
     changed: Vec<RecordBatch>,
-    /// The keys by which the rows of the repeated query are filtered; `None` if all its rows count.
+    /// The keys of the concurrently changed rows, which filter the result when an UPDATE or DELETE repeats its query; `None` if all rows of
+    /// the result count.
     wanted: Option<HashSet<LockName>>,
 }
 

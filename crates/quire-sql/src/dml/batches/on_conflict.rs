@@ -47,7 +47,7 @@ use crate::transaction::state::Transaction;
 struct Upsert {
     statement: Arc<Change>,
     table: Arc<TableDef>,
-    /// The unique keys that are arbiters of ON CONFLICT. `excluding` has the ordinals of the exclusion constraints that are.
+    /// The unique keys that are arbiters of ON CONFLICT. `excluding` has the ordinals of the exclusion constraints that are arbiters.
     keys: Vec<Arc<UniqueKey>>,
     excluding: Vec<usize>,
     change: TableChange,
@@ -58,7 +58,7 @@ struct Upsert {
 /// Turns a unique violation on an arbiter into a serialization failure if another transaction inserted the key after the statement looked
 /// for it. This happens only if the key's lock was lost or not taken.
 struct LateDuplicates {
-    /// The names of the arbiters whose columns the statement does not set.
+    /// The names of the ON CONFLICT arbiter keys whose columns the statement does not set.
     keys: Vec<String>,
     /// The LSN of the read view in which the statement first looked for conflicting rows.
     looked_at: Option<Lsn>,
@@ -175,7 +175,7 @@ async fn upsert_rows(
     Ok(())
 }
 
-/// Whether an earlier part of the same statement has written to the table.
+/// Whether an earlier part of the same statement, such as a data-modifying WITH query, has written to the table.
 fn is_changed_by_earlier_part(cx: &WriteContext, table: &TableDef, transaction: &Transaction) -> bool {
     let extent = |scope: Scope| {
         let Some(own) = scope.own.get(&table.id) else { return (0, 0, 0, 0) };
@@ -184,8 +184,8 @@ fn is_changed_by_earlier_part(cx: &WriteContext, table: &TableDef, transaction: 
     cx.end_queue.is_some() && extent(cx.cell.get()) != extent(transaction.scope())
 }
 
-/// Returns the positions of the new rows that conflict with the table, including the writes of the statement's earlier parts. Applies DO
-/// UPDATE to the conflicting rows.
+/// Returns the positions of the new rows that conflict with the table, including rows that the same statement has already written, as in a
+/// WITH query. Applies DO UPDATE to the conflicting rows.
 async fn resolve_conflicts_after_parts(
     cx: &mut WriteContext,
     upsert: &mut Upsert,
@@ -273,8 +273,8 @@ async fn conflicts_now(cx: &mut StatementContext, upsert: &Upsert, row: &RecordB
     Ok(false)
 }
 
-/// Applies DO UPDATE to the existing rows that conflict with new rows, and returns the positions of those new rows. `only` restricts the
-/// new rows to the given positions.
+/// Applies ON CONFLICT DO UPDATE to the existing rows that conflict with new rows, and returns the positions of those new rows. `only`
+/// restricts the new rows to the given positions.
 async fn update_conflicting_rows(
     cx: &mut WriteContext,
     Upsert { statement, change, written, .. }: &mut Upsert,

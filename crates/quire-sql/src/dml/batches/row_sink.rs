@@ -83,7 +83,7 @@ pub(crate) async fn row_sink(
     Ok(RowSink { table: table.clone(), what: what.to_string(), writers, begun })
 }
 
-/// Finishes a sink's writers and adds their rows to the transaction. Returns the number of rows.
+/// Finishes the table writers of a bulk insert and adds their rows to the transaction. Returns the number of rows.
 pub(crate) async fn finish_rows(cx: &mut WriteContext, sink: RowSink, transaction: &mut Transaction) -> Result<u64, SqlError> {
     let mut rows = 0;
     for (table, writer) in sink.writers {

@@ -38,7 +38,8 @@ pub(crate) struct TableChange {
     what: &'static str,
     triggers: Option<Triggers>,
     mode: WriteMode,
-    /// The table's writer. In row-by-row mode it receives no rows: it only provides the checks and collects the keys for foreign keys.
+    /// The table's writer. If the statement writes row by row, the writer receives no rows: it only provides the constraint checks and
+    /// collects the keys for foreign keys.
     writer: TableWriter,
     /// The ids of the rows that the statement itself has deleted or updated. Used only in row-by-row mode.
     replaced: RoaringTreemap,
@@ -160,7 +161,8 @@ impl TableChange {
     }
 }
 
-/// Opens the table of a change that has [begun](crate::dml::batches::change_start::begin_change).
+/// Opens the writer and triggers for a statement's writes to one table, after
+/// [`begin_change`](crate::dml::batches::change_start::begin_change) has run.
 pub(crate) async fn table_change(
     cx: &StatementContext,
     intent: &WriteIntent<'_>,
@@ -339,7 +341,8 @@ async fn write_moving(
     }
 }
 
-/// Finishes a table's change: adds the rows to the transaction, then enforces constraints and fires AFTER triggers, or queues both.
+/// Finishes a statement's writes to one table: adds the rows to the transaction, then enforces constraints and fires AFTER triggers, or
+/// queues both.
 pub(crate) async fn end_change(
     cx: &mut WriteContext,
     change: TableChange,

@@ -70,7 +70,7 @@ pub(crate) struct WriteTarget {
     pub(crate) checks: Checks,
     /// The table's unique keys.
     pub(crate) keys: Arc<Vec<UniqueKey>>,
-    /// The indexes for which new segments get index runs.
+    /// The table's indexes for which new segments get index data.
     pub(crate) forms: Forms,
     /// The table's committed rows at the statement's snapshot.
     pub(crate) committed: Arc<TableView>,
@@ -79,7 +79,7 @@ pub(crate) struct WriteTarget {
     pub(crate) client: StorageClient,
     pub(crate) source: Arc<PageColumns>,
     pub(crate) held_rows: Arc<HeldRows>,
-    /// The recorder of reads of the table, if the transaction's reads are certified at commit.
+    /// The recorder of the transaction's reads of the table, if the commit has to check them for conflicts with other transactions.
     pub(crate) reads: Option<TableReadSet>,
     /// The time zone and styles in which errors show values.
     pub(crate) time_context: TimeContext<'static>,
@@ -108,7 +108,7 @@ pub(crate) struct TableWriter {
     waiting_bytes: usize,
     /// The tasks of at most two segments, the older first: one segment is uploaded while the next is encoded.
     in_flight: VecDeque<task::JoinHandle<Result<SegmentMeta, SqlError>>>,
-    /// Receives the keys of the newest segment's rows once it is encoded, as one batch for each unique key.
+    /// Receives the unique key values of the newest segment's rows once the segment is encoded, as one batch for each unique key.
     encoded_keys: Option<oneshot::Receiver<Vec<RecordBatch>>>,
     rows: u64,
     /// The ids of the rows that the statement deletes, including the old versions of updated rows.
@@ -119,8 +119,8 @@ pub(crate) struct TableWriter {
     has_new_values: Vec<bool>,
     /// The keys collected for foreign key and exclusion checks.
     pub(crate) effects: KeyEffects,
-    /// Key checks postponed until all deleted rows are known; `None` if keys are checked immediately. Each has the key's index, its values,
-    /// whether they are sorted, and the number of earlier segments.
+    /// The unique key checks that are postponed until all deleted rows are known; `None` if keys are checked immediately. Each has the
+    /// key's index, its values, whether they are sorted, and the number of earlier segments.
     deferred: Option<Vec<(usize, RecordBatch, bool, usize)>>,
     /// The new rows' values of each deferred unique key; `None` for a key that this writer checks.
     unchecked: Vec<Option<Vec<RecordBatch>>>,
@@ -132,7 +132,7 @@ pub(crate) struct TableWriter {
 pub(crate) struct FinishedWrite {
     /// The transaction's pending writes to the table, including this statement's.
     pub(crate) write: PendingWrite,
-    /// The number of rows that the writer added.
+    /// The number of rows that the statement has added to the table.
     pub(crate) rows: u64,
     /// The keys that foreign keys and exclusion constraints still have to check.
     pub(crate) effects: KeyEffects,
@@ -173,14 +173,14 @@ impl TableWriter {
         self
     }
 
-    /// Configures the writer to check keys at its end, for a statement that both inserts and deletes rows.
+    /// Configures the table writer to check unique keys only when it finishes, for a statement that both inserts and deletes rows.
     pub(crate) fn deferring(mut self) -> TableWriter {
         self.deferred = Some(vec![]);
         self
     }
 
-    /// Marks rows as deleted, by the ids from a scan of the transaction's scope. Returns how many were not already deleted by any part of
-    /// the statement.
+    /// Marks rows as deleted, by the row ids from a scan in this transaction. Returns how many were not already deleted by any part of the
+    /// statement.
     pub(crate) fn delete(&mut self, ids: impl IntoIterator<Item = u64>) -> u64 {
         ids.into_iter().filter(|id| !self.write.own.deleted.contains(RowId(*id)) && self.gone.insert(*id)).count() as u64
     }
@@ -302,7 +302,7 @@ impl TableWriter {
         })
     }
 
-    /// Checks and claims the unique keys of the rows that stay in memory.
+    /// Checks the unique keys of the new rows that stay in memory, and registers the keys for the commit's conflict check.
     async fn check_waiting_keys(&mut self) -> Result<(), SqlError> {
         self.lock_waiting_keys().await?;
         for i in (0..self.keys.len()).filter(|&i| !self.unchanged[i]).collect::<Vec<_>>() {
@@ -403,8 +403,8 @@ impl TableWriter {
         Ok(())
     }
 
-    /// Checks that new keys differ from each other, from the transaction's own rows (in memory and in its first `segments` segments), and
-    /// from the newest committed rows. The commit claims the keys as of that read view.
+    /// Checks that new unique keys differ from each other, from the transaction's own rows (in memory and in its first `segments`
+    /// segments), and from the newest committed rows. The commit fails if another transaction has taken one of the keys since that check.
     async fn check_and_claim(&mut self, index: usize, keys: &RecordBatch, sorted: bool, segments: usize) -> Result<(), SqlError> {
         let target = self.target.clone();
         let (view, seen) = (target.scope.newest_view([target.table.id])?, target.scope.view.lsn);

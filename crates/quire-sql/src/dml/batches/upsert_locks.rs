@@ -19,11 +19,11 @@ use crate::transaction::locks::row_locks::row_key;
 use crate::transaction::locks::transaction_locks::Locks;
 use crate::transaction::state::Transaction;
 
-/// The most new rows for which DO UPDATE requests the locks on possibly conflicting rows together with the key locks. This saves a round
-/// trip and a restart.
+/// The most new rows for which ON CONFLICT DO UPDATE requests the locks on possibly conflicting rows together with the key locks. This
+/// saves a round trip and a restart of the statement.
 const AHEAD_ROWS_MAX: usize = 64;
 
-/// The locks on the keys of new rows.
+/// The locks that INSERT … ON CONFLICT takes on the unique keys of its new rows.
 pub(crate) struct UpsertLocks {
     /// The lock name of each arbiter key of the new rows, with the row's position.
     names: Vec<(u64, LockName)>,

@@ -30,8 +30,8 @@ pub(crate) async fn run_cte(
     stage(cx, &rows)
 }
 
-/// Runs a change's uncorrelated subqueries that are volatile or lock rows, and replaces each by its stored rows. The rows live as long as
-/// the returned relations. RETURNING is skipped, because it runs only once.
+/// Runs a DML statement's uncorrelated subqueries that are volatile or lock rows, and replaces each by its stored rows. The rows live as
+/// long as the returned relations. RETURNING is skipped, because it runs only once.
 pub(crate) async fn run_varying_subqueries(
     cx: &mut StatementContext,
     change: &mut Change,
@@ -81,7 +81,7 @@ fn last_id(with: &[Cte]) -> Id {
     last.unwrap_or(Id(0))
 }
 
-/// Returns a change's outermost subqueries that are volatile or lock rows, and that read no column of the change's relations.
+/// Returns a DML statement's outermost subqueries that are volatile or lock rows, and that read no column of the statement's relations.
 fn varying_subqueries(change: &Change) -> Vec<Query> {
     let (mut outer, mut found) = (column_ids(&change.from), vec![]);
     outer.extend(column_ids(&[from_item(change.target.clone())]));
@@ -96,7 +96,7 @@ fn varying_subqueries(change: &Change) -> Vec<Query> {
     found
 }
 
-/// Whether a node locks rows or calls a volatile function.
+/// Whether a node of a bound query tree locks rows or calls a volatile function.
 pub(crate) fn varies(node: Node<'_>) -> bool {
     match node {
         Node::Expr(expr) => matches!(&expr.kind, ExprKind::Call(call) if call.function.volatility() == Volatility::Volatile),

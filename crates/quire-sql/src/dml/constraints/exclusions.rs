@@ -40,11 +40,12 @@ use crate::transaction::state::Transaction;
 /// The rows that an exclusion check compares with the table.
 #[derive(Clone, Copy)]
 enum CheckedRows<'a> {
-    /// All rows of the table.
+    /// An exclusion constraint is checked for all rows of the table.
     All,
-    /// Rows that were just written, with only the columns that the constraint reads.
+    /// Rows that were just written, with only the columns that the exclusion constraint reads.
     New(&'a RecordBatch),
-    /// Rows that were written earlier, with only the columns that the constraint reads. Only rows that are still in the table are checked.
+    /// Rows that were written earlier, with only the columns that the exclusion constraint reads. Only rows that are still in the table are
+    /// checked.
     Written(&'a RecordBatch),
 }
 
@@ -101,8 +102,8 @@ pub(crate) async fn check_exclusion_of_all_rows(
     check_excluded(cx, table, &constraint.name, form, CheckedRows::All).await
 }
 
-/// Locks the keys of an exclusion constraint under which new rows could conflict with other transactions. Returns the keys for the commit
-/// to claim.
+/// Locks the keys of an exclusion constraint under which new rows could conflict with other transactions. Returns the keys, which the
+/// commit checks for conflicts.
 pub(crate) async fn lock_excluded(
     cx: &StatementContext,
     table: &Arc<TableDef>,
@@ -235,8 +236,8 @@ impl<'a> Comparison<'a> {
         Comparison { table: Arc::new(table.clone()), form }
     }
 
-    /// Builds two queries: for the numbers of staged rows that conflict with a stored row, and for the pairs of staged rows that conflict
-    /// with each other.
+    /// Builds two queries for an exclusion constraint: for the numbers of the new rows in `staged` that conflict with a stored row, and for
+    /// the pairs of new rows that conflict with each other.
     fn conflicts(&self, binder: &mut Binder<'_>, staged: &EphemeralRelation) -> Result<[Query; 2], SqlError> {
         let (new, earlier, stored) = (self.staged_keys(binder, staged)?, self.staged_keys(binder, staged)?, self.stored_keys(binder)?);
         let (number, earlier_number) = (new.columns[0].expr(), earlier.columns[0].expr());

@@ -67,8 +67,8 @@ pub(super) async fn check_new_references(
     Err(missing_referenced_key((table, columns, &constraint.name), &parent, &key, &cx.statement_time_context())?)
 }
 
-/// Returns for each key whether it exists in the referenced table or its partitions. Existing keys are locked and claimed, so they remain
-/// until the commit.
+/// Returns for each foreign key value whether it exists in the referenced table or its partitions. Existing keys are locked and checked
+/// again at commit, so they remain until then.
 pub(crate) async fn hold_referenced_keys(
     cx: &StatementContext,
     (parent, referenced): (&Arc<TableDef>, &[ColumnId]),
@@ -142,7 +142,7 @@ pub(crate) async fn check_not_referenced(
 }
 
 /// Locks a row that references the key FOR KEY SHARE, as PostgreSQL does before it reports the row, because another transaction may be
-/// deleting it. Returns false if the row has changed since the current scope's view.
+/// deleting it. Returns false if the row has changed since the snapshot in which it was found.
 async fn lock_referencing(
     cx: &mut StatementContext,
     child: &Arc<TableDef>,
@@ -183,7 +183,7 @@ pub(crate) async fn find_referenced_key(
     Ok(Box::pin(first_referenced(cx, staged)).await?.map(|row| keys.slice(row, 1)))
 }
 
-/// Returns the transaction's scope, advanced to the newest rows of a referencing table.
+/// Returns the data that the transaction sees, advanced to the newest committed rows of the referencing table `child`.
 pub(super) fn newest_scope(child: &Arc<TableDef>, transaction: &Transaction) -> Result<Scope, SqlError> {
     transaction.scope().at_newest(transaction.catalog().with_rows(child).iter().map(|table| table.id))
 }

@@ -68,7 +68,8 @@ impl KeyChecks {
         self.added.is_empty() && self.leaving.is_empty() && self.referenced.is_empty()
     }
 
-    /// Locks, checks and claims the collected keys. Fails with 23505 for a duplicate, and returns false if a referenced key is missing.
+    /// Locks and checks the unique and foreign key values that a statement has collected, and registers them for the commit's conflict
+    /// check. Fails with 23505 for a duplicate, and returns false if a referenced key is missing.
     pub(crate) async fn run(
         mut self,
         cx: &mut StatementContext,

@@ -36,7 +36,7 @@ pub(crate) struct OutgoingKeys {
     pub(crate) pointed: Vec<RecordBatch>,
     /// Whether the referencing rows may have changed since they were written; see [`KeyEffects::may_be_outdated`].
     pub(crate) may_be_outdated: bool,
-    /// The error for a row with nulls in some of the columns; `None` unless the foreign key is MATCH FULL.
+    /// The error for a row with nulls in only some of a foreign key's columns; `None` unless the foreign key is MATCH FULL.
     mixed: Option<SqlError>,
 }
 
@@ -202,7 +202,7 @@ impl ExclusionValues {
 /// Distinct referenced keys that a statement has deleted or changed.
 pub(crate) struct RemovedKeys {
     pub(crate) keys: RecordBatch,
-    /// The new value of each key; `None` if the rows were deleted.
+    /// The new value of each referenced key after an UPDATE; `None` if the rows were deleted.
     pub(crate) after: Option<RecordBatch>,
     pub(crate) updated: bool,
 }

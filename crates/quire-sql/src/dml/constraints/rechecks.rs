@@ -62,7 +62,7 @@ pub(crate) async fn recheck_keys(cx: &mut WriteContext, transaction: &mut Transa
 }
 
 /// Fails with 23505 if a committed row with an id of at least `from` shares a unique key with one of the transaction's rows. Pass a copy of
-/// the transaction, because the check claims the committed rows' keys.
+/// the transaction, because the check registers the committed rows' keys as the transaction's own.
 pub(crate) async fn check_newer_rows(
     cx: &mut StatementContext,
     table: &Arc<TableDef>,

@@ -40,7 +40,7 @@ pub(crate) struct StagedKeys {
     positions: Vec<usize>,
     /// The nondeterministic collations of the referenced columns, which decide whether keys are equal.
     collations: Vec<Option<Collation>>,
-    /// The keys, if a query should also list them as constants.
+    /// The foreign key values, if the query for referencing rows should also list them as constants.
     pub(super) listed: Option<RecordBatch>,
     types: Vec<Type>,
     pub(super) batches: Vec<RecordBatch>,
@@ -77,7 +77,7 @@ pub(super) fn stage_keys(
     Ok(StagedKeys { child: child.clone(), positions, collations, listed: Some(keys.clone()), types, rows: stage(cx, &batches)?, batches })
 }
 
-/// Returns the number of one staged key that a row of the referencing table references, if there is any.
+/// Returns the position of one of the foreign key values that a row of the referencing table references, if there is any.
 pub(super) async fn first_referenced(cx: &mut WriteContext, mut keys: StagedKeys) -> Result<Option<usize>, SqlError> {
     if let Some(listed) = keys.listed.take_if(|listed| listed.num_rows() <= PREPARED_KEYS_MAX) {
         let query = prepared_for(
@@ -104,8 +104,8 @@ pub(super) async fn first_referenced(cx: &mut WriteContext, mut keys: StagedKeys
 }
 
 impl StagedKeys {
-    /// Returns the cache key for a prepared query over the staged keys: everything it depends on besides the referencing table's
-    /// definition.
+    /// Returns the cache key of a prepared query for the rows that reference these foreign key values: everything the query depends on
+    /// besides the referencing table's definition.
     pub(super) fn shape(&self) -> String {
         format!("{:?} {:?} {:?}", self.positions, self.types, self.collations)
     }
@@ -126,7 +126,7 @@ impl StagedKeys {
         Ok(JoinedKeys { keys, number, condition: Expr::and(conditions) })
     }
 
-    /// Builds the query for the numbers of the staged keys that a row of the referencing table references.
+    /// Builds the query for the positions of those foreign key values that a row of the referencing table references.
     pub(crate) fn referenced(&self, binder: &mut Binder<'_>) -> Result<Query, SqlError> {
         let rows = stored_rows(binder, &self.child);
         let JoinedKeys { keys, number, condition } = self.joined_with(binder, &rows)?;

@@ -204,7 +204,7 @@ async fn apply_action(
     Box::pin(run_action(cx, staged, action, transaction)).await
 }
 
-/// Runs a foreign key's action for the rows that reference the staged keys.
+/// Runs a foreign key's referential action for the rows that reference the deleted or updated keys.
 pub(super) async fn run_action(
     cx: &mut WriteContext,
     mut keys: StagedKeys,

@@ -13,7 +13,7 @@ use crate::dml::own_queries::{compile, compose_after, evaluate, needs_plan, numb
 use crate::dml::rules::row_values::failing_row;
 use crate::planner::statement_context::StatementContext;
 
-/// Fails unless rows of the target pass the change's checks of one kind.
+/// Fails unless the written rows pass the statement's row-level security policies or view CHECK OPTIONs of one kind.
 pub(crate) async fn enforce_checks(cx: &StatementContext, change: &Change, kind: CheckKind, rows: &RecordBatch) -> Result<(), SqlError> {
     for check in &change.checks {
         if check.kind != kind || rows.num_rows() == 0 {

@@ -14,8 +14,8 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::locks::key_locks::{KEY_LOCKS_MAX, KeyValues};
 use crate::transaction::state::Transaction;
 
-/// Checks that each of `keys` occurs in at most one row of the table, and claims the keys for the commit. `name` names the unique key.
-/// Fails with 23505.
+/// Checks that each of `keys` occurs in at most one row of the table, and registers the keys for the commit's conflict check. `name` names
+/// the unique key. Fails with 23505.
 pub(crate) async fn check_distinct(
     cx: &mut StatementContext,
     table: &Arc<TableDef>,

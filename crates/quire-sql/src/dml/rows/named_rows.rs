@@ -58,8 +58,8 @@ impl RowNamer {
 }
 
 impl RowChange {
-    /// Returns the mode in which the change locks rows that it identifies by key, if the mode is known in advance. It is not for an UPDATE
-    /// of a unique column, where only the row shows whether the key changes and the stronger mode is needed.
+    /// Returns the mode in which a DML statement locks rows that it identifies by key, if the mode is known in advance. It is unknown for
+    /// an UPDATE of a unique column, where only the row shows whether the key changes and the stronger mode is needed.
     pub(crate) fn naming_mode(&self) -> Option<LockMode> {
         let key = self.table.row_key.as_ref().filter(|_| !self.table.def.row_security.enabled)?.key();
         match (&self.change.action, &self.source) {
@@ -78,7 +78,7 @@ impl RowChange {
         }
     }
 
-    /// Returns the locks of the rows that the change identifies by key. `mode` comes from [`RowChange::naming_mode`].
+    /// Returns the locks of the rows that a DML statement identifies by key. `mode` comes from [`RowChange::naming_mode`].
     pub(crate) fn named_rows(&self, cx: &StatementContext, parameters: &[RowValue], mode: LockMode) -> Option<NamedRows> {
         let (table, key) = (self.table.def.id, &self.table.row_key.as_ref()?.of_rows);
         let (Action::Insert(insert, _), RowSource::Values(rows)) = (&self.change.action, &self.source) else {

@@ -54,7 +54,7 @@ pub(crate) struct PreparedTable {
     pub(crate) row_key: Option<Arc<IndexedKey>>,
     /// An empty collector of keys for the table's foreign keys and exclusion constraints, which each statement copies.
     pub(crate) effects: KeyEffects,
-    /// The lookup for each outgoing foreign key; `None` for a key that only the batch writer can check.
+    /// The lookup for each of the table's own foreign keys; `None` for a key that can only be checked over Arrow batches.
     pub(crate) references: Vec<Option<Reference>>,
     pub(crate) places: Vec<PartitionConstraint>,
 }
@@ -66,8 +66,8 @@ pub(crate) struct Reference {
     pub(crate) positions: Vec<usize>,
 }
 
-/// Returns the table's cached definition for the row writer. Returns `None` if only the batch writer supports the table; the batch writer
-/// also reports an invalid definition.
+/// Returns a table's cached, compiled definition for writing single rows. Returns `None` if the table can only be written in Arrow batches;
+/// that path also reports an invalid definition.
 pub(crate) fn prepared_table(cx: &WriteContext, table: &Arc<TableDef>) -> Option<Arc<PreparedTable>> {
     prepared_for(cx, table, |cached| &mut cached.definition, "", || PreparedTable::new(cx, table)).ok()
 }

@@ -26,13 +26,13 @@ use crate::program::prepared_query::PreparedQuery;
 use crate::transaction::row_events::Operation;
 use crate::transaction::row_keys::IndexedKey;
 
-/// The most rows that the row writer writes. From about this number, the batch writer makes up for its setup time.
+/// The most rows that a statement writes one by one, as values. From about this number, writing Arrow batches makes up for its setup time.
 const ROWS_MAX: usize = 512;
-/// The row writer's limit for rows that each cost a lookup or call that a batch would share, and for constants, which a batch reads by
-/// column.
+/// The most rows that a statement writes one by one if each costs a lookup or call that an Arrow batch would share, or if they are
+/// constants, which a batch reads by column.
 const COSTLY_ROWS_MAX: usize = 64;
-/// The row writer's limit for rows whose triggers access tables. Such rows are written one by one in any case, but their keys are buffered
-/// in memory that is not accounted for.
+/// The most rows that a statement writes as single values if their triggers access tables. Such rows are written one by one in any case,
+/// but their keys are buffered in memory that is not accounted for.
 const TRIGGERED_ROWS_MAX: usize = 65_536;
 /// The most VALUES rows for which an INSERT still counts as cheap.
 const BRIEF_ROWS_MAX: usize = 16;
@@ -41,7 +41,8 @@ pub(crate) struct RowChange {
     pub(crate) change: Arc<Change>,
     pub(crate) table: Arc<PreparedTable>,
     pub(crate) source: RowSource,
-    /// The action for a source row, with the range of that row that holds the assigned values. A MERGE has one entry for each clause.
+    /// The action (such as insert or update) for an input row of a DML statement, with the range of that row that holds the assigned
+    /// values. A MERGE has one entry for each clause.
     pub(crate) steps: Vec<(Step, Range<usize>)>,
     pub(crate) upsert: Option<Upsert>,
     /// The compiled condition of each policy or CHECK OPTION in `change.checks`.
@@ -57,13 +58,13 @@ pub(crate) struct RowChange {
     pub(crate) drawn: Vec<usize>,
 }
 
-/// The source of a change's input rows, in the layout of [`change_query`].
+/// The source of a DML statement's input rows, in the layout of [`change_query`].
 pub(crate) enum RowSource {
     Values(Vec<Vec<RowExpr>>),
     Query(Box<PreparedQuery>),
 }
 
-/// The action for one source row. INSERT and UPDATE carry the positions of the columns that get values.
+/// The action that a DML statement takes for one input row. INSERT and UPDATE carry the positions of the columns that get values.
 pub(crate) enum Step {
     Insert(Vec<usize>),
     Update(Vec<usize>),
@@ -71,7 +72,7 @@ pub(crate) enum Step {
     Nothing,
 }
 
-/// An ON CONFLICT clause, compiled for the row writer.
+/// An ON CONFLICT clause, compiled for writing single rows.
 pub(crate) struct Upsert {
     pub(crate) arbiters: Vec<Arc<IndexedKey>>,
     pub(crate) update: Option<UpsertUpdate>,
@@ -84,7 +85,7 @@ pub(crate) struct UpsertUpdate {
 }
 
 impl RowChange {
-    /// Compiles a change for the row writer. Returns `None` if only the batch writer supports the change.
+    /// Compiles an INSERT, UPDATE, DELETE or MERGE for writing single rows. Returns `None` if it can only run over Arrow batches.
     pub(crate) fn new(cx: &WriteContext, change: &Change) -> Option<RowChange> {
         let (Source::Table(target), catalog) = (&change.target.source, cx.cell.catalog()) else { return None };
         let (def, (operations, set)) = (&target.def.0, operations_of(change));
@@ -126,7 +127,7 @@ impl RowChange {
         })
     }
 
-    /// Returns the most rows that the row writer handles for this change. More rows go to the batch writer.
+    /// Returns the most rows that this DML statement writes one by one. More rows are written as Arrow batches.
     pub(crate) fn rows_max(&self) -> usize {
         match self.trigger_access {
             Some(TableAccess::Reads | TableAccess::Writes) => TRIGGERED_ROWS_MAX,
@@ -135,7 +136,7 @@ impl RowChange {
         }
     }
 
-    /// Whether keys are checked after each row instead of at the end.
+    /// Whether the statement checks unique keys after each row instead of at its end.
     pub(crate) fn checks_each_key(&self) -> bool {
         self.trigger_access.is_some_and(|access| checks_after_each_row(access, &self.operations))
             && self.table.keys.iter().all(|key| allows_early_check(&self.table.def.constraints[key.key().ordinal as usize]))
@@ -147,7 +148,7 @@ impl RowChange {
         self.checks.iter().chain(self.returning.iter().flat_map(|(values, _)| values)).chain(of_update)
     }
 
-    /// Whether `test` is true for all VALUES expressions and all table expressions that the change evaluates.
+    /// Whether `test` is true for all VALUES expressions, and all expressions of the table's definition, that the DML statement evaluates.
     fn has_only(&self, test: fn(&RowExpr) -> bool) -> bool {
         let of_step = |(step, _): &(Step, _)| match step {
             Step::Insert(given) => self.table.expressions(Some(given)).all(test),
@@ -157,7 +158,7 @@ impl RowChange {
         self.steps.iter().all(of_step) && !matches!(&self.source, RowSource::Values(rows) if !rows.iter().flatten().all(test))
     }
 
-    /// Whether the change fires no trigger or referential action, checks no exclusion constraint, and routes no rows to partitions.
+    /// Whether the DML statement fires no trigger or referential action, checks no exclusion constraint, and routes no rows to partitions.
     fn is_self_contained(&self) -> bool {
         let ((operations, set), effects) = (operations_of(&self.change), &self.table.effects);
         let takes_keys = effects.incoming.iter().any(|key| operations.contains(&Operation::Delete) || sets_key(&key.positions, &set));
@@ -173,14 +174,14 @@ impl RowChange {
         self.triggers.is_none() && is_source_brief && self.computed().all(CompiledExpr::is_simple)
     }
 
-    /// Whether everything that the change does apart from its query is cheap.
+    /// Whether everything that the DML statement does, apart from the query that finds its rows, is cheap.
     pub(crate) fn writes_briefly(&self) -> bool {
         let has_many_rows = matches!(&self.source, RowSource::Values(rows) if rows.len() > BRIEF_ROWS_MAX);
         !has_many_rows && self.is_self_contained() && self.has_only(RowExpr::is_cheap) && self.computed().all(CompiledExpr::is_brief)
     }
 
-    /// Whether the change reads nothing except its query's rows and the keys that it locks. Using a sequence counts as a read, because of
-    /// `setval`.
+    /// Whether the DML statement reads nothing except its query's rows and the keys that it locks. Using a sequence counts as a read,
+    /// because of `setval`.
     pub(crate) fn reads_only_keys(&self) -> bool {
         let PreparedTable { def, references, .. } = self.table.as_ref();
         let are_immediate =

@@ -37,15 +37,15 @@ use crate::transaction::row_keys::KeyParts;
 use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
 
-/// The outcome of running a change with the row writer.
+/// The outcome of an attempt to run a DML statement row by row, without Arrow batches.
 pub(crate) enum RowOutcome {
-    /// The change is complete, with this number of affected rows and RETURNING's result.
+    /// The DML statement is complete, with this number of affected rows and RETURNING's result.
     Done(u64, Option<ValueRows>),
-    /// Nothing was written, and the batch writer has to run the change.
+    /// Nothing was written row by row, and the DML statement has to run over Arrow batches instead.
     UseBatchWriter(QueryProgress),
 }
 
-/// The state of one execution of a change by the row writer.
+/// The state of one execution of a DML statement that writes its rows one by one.
 pub(crate) struct RowExecution<'a> {
     pub(crate) plan: &'a RowChange,
     pub(crate) cx: &'a mut WriteContext,
@@ -58,7 +58,8 @@ pub(crate) struct RowExecution<'a> {
 }
 
 impl RowChange {
-    /// Runs the change in the context's scope. The caller has pinned the ids of the table's own rows.
+    /// Runs the DML statement row by row on the context's current snapshot. The caller must keep the ids of the transaction's own rows in
+    /// the table stable meanwhile.
     pub(crate) async fn run(
         &self,
         cx: &mut WriteContext,
@@ -141,7 +142,7 @@ impl RowChange {
         self.steps.get(if self.is_merge() { row[1 + self.table.all_columns.len()].as_int()? as usize } else { 0 })
     }
 
-    /// Extracts the target's row id and columns from a source row.
+    /// Extracts the target table's row id and columns from an input row of an UPDATE, DELETE or MERGE.
     #[inline]
     fn old_row<'r>(&self, row: &'r [RowValue]) -> OldRow<'r> {
         (row[0].as_int().unwrap_or_default() as u64, &row[1..=self.table.all_columns.len()])
@@ -176,7 +177,7 @@ impl RowChange {
         Ok(true)
     }
 
-    /// Locks rows that were found in a scope. Returns whether no other transaction has changed them since.
+    /// Locks rows that were found in a snapshot. Returns whether no other transaction has changed them since.
     pub(crate) async fn lock_rows(
         &self,
         rows: &[OldRow<'_>],

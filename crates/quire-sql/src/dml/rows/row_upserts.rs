@@ -81,7 +81,7 @@ impl<'a> RowExecution<'a> {
         conflict_lock_mode(&self.plan.table.def, update.set.iter().map(|(position, _)| *position))
     }
 
-    /// Takes the locks that several rows are likely to need, in one request.
+    /// Takes, in one request, the locks that several new rows of an INSERT … ON CONFLICT are likely to need.
     async fn lock_ahead(&self, upsert: &Upsert, rows: &[NewRow], unused: &mut Vec<LockName>) -> Result<(), SqlError> {
         let (table, scope) = (&self.plan.table, self.writer.scope);
         if !scope.locks_keys(table.def.id, rows.len(), LOCKS_MAX) {
@@ -132,8 +132,8 @@ impl<'a> RowExecution<'a> {
         Ok(None)
     }
 
-    /// Finds the existing row that conflicts with a new row, and locks it for DO UPDATE. If there is none, locks and claims the new row's
-    /// keys.
+    /// Finds the existing row that conflicts with a new row, and locks it for DO UPDATE. If there is none, locks the new row's keys and
+    /// registers them for the commit's conflict check.
     async fn find_conflict(
         &mut self,
         upsert: &Upsert,

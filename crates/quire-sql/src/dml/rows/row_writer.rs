@@ -36,12 +36,12 @@ pub(crate) type OldRow<'a> = (u64, &'a [RowValue]);
 pub(crate) struct RowWriter<'a> {
     table: &'a PreparedTable,
     what: &'static str,
-    /// The statement's scope, which does not include the rows that the statement writes.
+    /// The data that the statement sees, which does not include the rows that the statement writes.
     pub(crate) scope: &'a Scope,
     triggers: Option<Box<Triggers>>,
     /// The positions of the columns for which defaults generate unique values in the new rows.
     pub(crate) drawn: &'a [usize],
-    /// The keys that ON CONFLICT has locked, checked and claimed for the new rows.
+    /// The unique keys that ON CONFLICT has already locked and checked for the new rows, and registered for the commit's conflict check.
     pub(crate) arbiters: &'a [Arc<IndexedKey>],
     waiting: BufferedRows,
     keys: KeyChecks,

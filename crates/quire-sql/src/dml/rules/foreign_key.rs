@@ -15,9 +15,9 @@ use crate::transaction::scope::Scope;
 pub(crate) enum KeyMatch {
     /// The referenced table must have the row's key.
     Required,
-    /// The row references nothing.
+    /// The row references nothing, so the foreign key does not check it.
     Exempt,
-    /// MATCH FULL refuses the row: see [`mixed_nulls`].
+    /// The row has nulls in only some columns of a MATCH FULL foreign key, which is an error: see [`mixed_nulls`].
     MixedNulls,
 }
 
@@ -33,8 +33,8 @@ impl KeyMatch {
     }
 }
 
-/// Returns the view in which a new row's referenced key has to exist. As in PostgreSQL, a transaction with one snapshot references only
-/// rows that it can see. Other transactions use the view that `newest` returns.
+/// Returns the snapshot in which a new row's referenced key has to exist. As in PostgreSQL, a transaction with one snapshot references only
+/// rows that it can see. Other transactions use the snapshot that `newest` returns.
 #[inline]
 pub(crate) fn referenced_view(scope: &Scope, newest: impl FnOnce() -> Result<Arc<View>, SqlError>) -> Result<Arc<View>, SqlError> {
     if scope.is_repeatable { Ok(scope.view.clone()) } else { newest() }
@@ -44,7 +44,7 @@ pub(crate) fn referenced_view(scope: &Scope, newest: impl FnOnce() -> Result<Arc
 #[derive(Debug)]
 pub(crate) struct KeyAction {
     pub(crate) kind: ReferentialAction,
-    /// The referencing columns that the action sets, unless it deletes the rows.
+    /// The referencing columns that a foreign key's action sets, unless it deletes the rows.
     pub(crate) set: Vec<ColumnId>,
 }
 
@@ -56,7 +56,7 @@ impl KeyAction {
         Some(KeyAction { kind: if is_update { *on_update } else { *on_delete }, set })
     }
 
-    /// Whether the action waits while its constraint is deferred. Only NO ACTION does.
+    /// Whether the referential action waits while its foreign key is deferred. Only NO ACTION does.
     pub(crate) fn can_be_deferred(&self) -> bool {
         self.kind == ReferentialAction::NoAction
     }
@@ -66,7 +66,8 @@ impl KeyAction {
         !matches!(self.kind, ReferentialAction::NoAction | ReferentialAction::Restrict)
     }
 
-    /// Whether rows may still reference a lost key after all actions have run. A column's default may be such a key.
+    /// Whether rows may still reference a deleted or updated key after this referential action has run. A column's default may be such a
+    /// key.
     pub(crate) fn may_leave_references(&self) -> bool {
         matches!(self.kind, ReferentialAction::NoAction | ReferentialAction::SetDefault)
     }

@@ -11,7 +11,7 @@ use crate::dml::rules::unique_key::{allows_early_check, update_lock_mode};
 /// transaction inserts such a key first.
 pub(crate) const LOCKS_MAX: usize = 1 << 18;
 
-/// The constraints that decide whether a new row conflicts, by their ordinals.
+/// The constraints by which ON CONFLICT decides whether a new row conflicts, by their ordinals.
 pub(crate) struct Arbiters {
     keys: Vec<usize>,
     pub(crate) exclusions: Vec<usize>,
@@ -34,7 +34,7 @@ impl Arbiters {
         Ok(Arbiters { keys, exclusions })
     }
 
-    /// Whether a unique key is one of the arbiters.
+    /// Whether a unique key is one of the arbiters of ON CONFLICT.
     pub(crate) fn contains(&self, key: &UniqueKey) -> bool {
         self.keys.contains(&(key.ordinal as usize))
     }

@@ -12,7 +12,7 @@ use quire_types::{Catalog, FunctionBody, FunctionDef, TriggerDef};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum TableAccess {
     None,
-    /// The function accesses no table, but the order of its calls is visible through sequences, notices or notifications.
+    /// The trigger function accesses no table, but the order of its calls is visible through sequences, notices or notifications.
     Ordered,
     Reads,
     Writes,

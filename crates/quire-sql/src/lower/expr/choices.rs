@@ -18,7 +18,8 @@ use crate::lower::value::{Value, is_repeatable, pinned};
 
 /// The largest operand of `coalesce`, in expression nodes, that is duplicated in a CASE.
 const DOUBLED_SIZE_MAX: usize = 32;
-/// The largest total size of conditions or operands that a choice among numerics repeats to compute its result's scale.
+/// The largest total size of the conditions or operands that a CASE or similar expression over numerics repeats to compute its result's
+/// scale.
 const SCALED_SIZE_MAX: usize = 1000;
 
 impl Lowering<'_> {

@@ -14,7 +14,7 @@ use crate::lower::Lowering;
 use crate::lower::numeric::{Digits, without_scale};
 use crate::lower::value::{Value, is_constant, pinned, plain_field, widened};
 
-/// The most integer digits of a number that is certainly less than the stand-in for infinity in an `extract` result.
+/// The most integer digits of a number that is certainly less than 10³⁰, which stands for infinity in an `extract` result.
 const FINITE_DIGITS_MAX: u8 = 20;
 
 /// Returns DataFusion's comparison for a built-in operator that compares keys; `None` for other operators, and for geometric types, which

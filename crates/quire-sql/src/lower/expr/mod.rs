@@ -21,10 +21,11 @@ use crate::lower::{Lowering, too_many_copies};
 
 /// The longest chain of AND or OR that is not turned into a balanced tree. DataFusion takes time quadratic in an expression's depth.
 const CHAIN_TERMS_MAX: usize = 16;
-/// The most nodes that a lowered expression may have for each bound node, plus [`SPARE_NODES`]. More nodes mean that some rewrite
-/// duplicates its own duplicates.
+/// The most nodes that a DataFusion expression may have for each node of the bound expression that it comes from, plus [`SPARE_NODES`].
+/// More nodes mean that some rewrite duplicates its own duplicates.
 const NODES_PER_BOUND_NODE: usize = 16;
-/// The nodes that any lowered expression may have beyond its proportional limit. They take about 30 MB.
+/// The nodes that any expression may have after lowering to DataFusion, beyond the limit that is proportional to its written size. They
+/// take about 30 MB.
 const SPARE_NODES: usize = 200_000;
 
 impl Lowering<'_> {

@@ -81,7 +81,8 @@ impl Lowering<'_> {
         self.part_at(whole, step, subscripts, ty)
     }
 
-    /// Lowers the subscripts of one access step. The bounds of slices are preceded by a text that has `-` for each omitted bound.
+    /// Lowers one subscript or slice access of `whole` to its argument values. The bounds of slices are preceded by a text that has `-` for
+    /// each omitted bound.
     fn subscripts(&mut self, whole: &Value, step: &Step) -> Result<Vec<Value>> {
         let (mut values, given): (Vec<Value>, Vec<&tree::Expr>) = match step {
             Step::Field(..) => (vec![], vec![]),

@@ -28,13 +28,13 @@ pub(crate) const IN_ORDER: [&str; 5] = ["array_agg", "string_agg", "first_value"
 /// How an aggregate is computed.
 #[derive(Clone, Copy)]
 pub(super) enum Aggregation {
-    /// Computed by the registered aggregate of the same name, which applies DISTINCT itself.
+    /// The aggregate is computed by the registered DataFusion aggregate of the same name, which applies DISTINCT itself.
     Registered,
     Count,
     Sum,
     IntervalSum,
     Extreme,
-    /// Computed as `all(array_agg(each(arguments)))`, where the scalar functions `each` and `all` are optional.
+    /// The aggregate is computed as `all(array_agg(each(arguments)))`, where the scalar functions `each` and `all` are optional.
     Gathered {
         each: Option<(&'static str, Type)>,
         all: Option<&'static str>,

@@ -92,7 +92,7 @@ impl Lowering<'_> {
         if self.innermost(value.ty).is(Type::BPCHAR) { self.convert(value, text) } else { self.widest(value) }
     }
 
-    /// Lowers a kernel that is written in SQL.
+    /// Lowers a call of a built-in function that is implemented as the SQL expression `sql`.
     pub(super) fn template(&mut self, sql: &str, args: Vec<Value>, ty: Type) -> Result<Value> {
         // With an empty catalog, no user-defined function can replace one that the text calls.
         let catalog = if args.iter().all(|arg| arg.ty.is_builtin()) { Arc::default() } else { self.catalog.clone() };
@@ -112,7 +112,7 @@ impl Lowering<'_> {
     }
 }
 
-/// The values that `$1`, `$2` and so on stand for in a kernel that is written in SQL.
+/// The values that `$1`, `$2` and so on stand for in a built-in function that is implemented as an SQL expression.
 struct Arguments(Vec<(String, tree::Expr)>);
 
 impl Variables for Arguments {

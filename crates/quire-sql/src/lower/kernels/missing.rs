@@ -63,7 +63,7 @@ fn type_names(types: &[Type], catalog: &Catalog) -> Vec<String> {
     types.iter().map(|ty| ty.name(catalog)).collect()
 }
 
-/// Fails if a query calls a function or operator that has no kernel, without lowering the query.
+/// Fails if a query calls a built-in function or operator that Quire does not implement, without lowering the query.
 pub(crate) fn refuse_missing(query: &Query, catalog: &Catalog) -> Result<()> {
     let of_call = |call: &Call| match call.function {
         Function::Builtin(signature) if is_missing(signature) && !is_refused_late(signature) => {

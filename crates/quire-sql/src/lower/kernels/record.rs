@@ -13,20 +13,21 @@ use super::table::{Kernel, find_kernel};
 pub(crate) struct Builtin {
     /// The types of the overload, and the function's properties.
     pub(super) signature: &'static Signature,
-    /// How a plan computes the overload.
+    /// The kernel by which a DataFusion plan computes this overload of a built-in function.
     pub(super) kernel: Kernel,
     row_form: Option<RowForm>,
 }
 
 impl Builtin {
-    /// Returns the record of a built-in signature. It is assembled when a statement first uses the signature.
+    /// Returns the description of how a built-in function's overload is computed. It is assembled when a statement first uses the overload.
     pub(super) fn of(signature: &'static Signature) -> &'static Builtin {
         static RECORDS: LazyLock<HashMap<&Signature, OnceLock<Builtin>>> =
             LazyLock::new(|| builtins::functions().iter().map(|signature| (signature, OnceLock::new())).collect());
         RECORDS[signature].get_or_init(|| Builtin { signature, kernel: find_kernel(signature), row_form: row_form_named(signature.name) })
     }
 
-    /// Returns how a row program computes a function without its kernel. Only built-in functions can have such a form.
+    /// Returns the implementation of a function over single values, which small queries use instead of its Arrow kernel. Only built-in
+    /// functions can have one.
     pub(crate) fn row_form(function: &Function) -> Option<RowForm> {
         if let Function::Builtin(signature) = function { Builtin::of(signature).row_form } else { None }
     }
@@ -53,7 +54,7 @@ mod tests {
     use crate::lower::kernels::row_forms::listed_forms;
     use crate::lower::kernels::table::spelled;
 
-    /// Kernels that each session registers, and that rows of the table name other than by [`Kernel::Session`].
+    /// The functions that each session registers, and that the table of kernels refers to other than by [`Kernel::Session`].
     const SESSION_KERNELS: &str = "current_user pg_sleep quire_ordinals quire_option_name quire_option_value quire_acl_grantor \
         quire_acl_grantee quire_acl_privilege_type quire_acl_is_grantable quire_partition_ancestors quire_partition_tables \
         quire_partition_parents quire_partition_leaves quire_partition_levels";

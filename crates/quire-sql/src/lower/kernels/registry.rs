@@ -103,7 +103,7 @@ pub(super) fn coerced(function: &impl UDFCoercionExt, args: Vec<Value>) -> Resul
     Ok((exprs.collect::<Result<_>>()?, fields))
 }
 
-/// Returns an argument's field, marked if it is a catalog vector, so that array functions count its subscripts from 0.
+/// Returns an argument's field, marked if its type is `int2vector` or `oidvector`, so that array functions count its subscripts from 0.
 fn argument_field(arg: &Value) -> FieldRef {
     let name = match arg.ty {
         Type::INT2VECTOR => "int2vector",

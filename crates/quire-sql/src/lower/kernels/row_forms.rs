@@ -16,10 +16,11 @@ use crate::transaction::locks::advisory_calls::LockFunction;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::session_calls::transaction_number;
 
-/// How a row program computes a function over single values.
+/// How a function is computed over single values in a row program, the interpreter that runs small queries without DataFusion.
 #[derive(Clone, Copy)]
 pub(crate) enum RowForm {
-    /// Computed by a scalar form of quire-functions, which is created for the argument types of a call.
+    /// The function is computed by an implementation over single values from quire-functions, which is created for the argument types of a
+    /// call.
     Scalar(MakeForm),
     /// A function without arguments whose value comes from the session.
     SessionValue(fn(&ScopeCell) -> Result<RowValue>),
@@ -36,7 +37,7 @@ pub(crate) enum RowForm {
 
     /// The set-returning function `generate_series`.
     Series,
-    /// A series that only a plan can compute, because it may be too long for a list.
+    /// A generated series that only a DataFusion plan can compute, because it may be too long for a list.
     PlannedSeries,
     Unnest,
 
@@ -59,7 +60,8 @@ pub(crate) enum RowForm {
     DenseRank,
 }
 
-/// The row forms that need the session or the row program's compiler. Each entry has blank-separated function names.
+/// The implementations over single values that need the session or the compiler of row programs. Each entry has blank-separated function
+/// names.
 const ROW_FORMS: &[(&str, RowForm)] = &[
     ("now current_timestamp transaction_timestamp localtimestamp localtime current_date", TransactionTime),
     ("statement_timestamp", SessionValue(|cell| Ok(RowValue::Int(cell.moments.statement())))),
@@ -101,12 +103,13 @@ const ROW_FORMS: &[(&str, RowForm)] = &[
     ("dense_rank", DenseRank),
 ];
 
-/// Returns how a row program computes the function `name` without its kernel, if it can.
+/// Returns the implementation of the function `name` over single values, if it has one besides its Arrow kernel.
 pub(super) fn row_form_named(name: &str) -> Option<RowForm> {
     listed_forms().find(|(listed, _)| *listed == name).map(|(_, form)| form).or_else(|| LockFunction::named(name).map(AdvisoryLock))
 }
 
-/// Returns each function name that has a row form, from [`ROW_FORMS`] and from quire-functions, with that form.
+/// Returns each function name that has an implementation over single values, from [`ROW_FORMS`] and from quire-functions, with that
+/// implementation.
 pub(super) fn listed_forms() -> impl Iterator<Item = (&'static str, RowForm)> {
     let rows = ROW_FORMS.iter().copied().chain(function_forms().map(|(names, make)| (names, Scalar(make))));
     rows.flat_map(|(names, form)| names.split(' ').map(move |name| (name, form)))

@@ -18,18 +18,19 @@ use Kernel::*;
 #[derive(Clone, Copy)]
 pub(super) enum Kernel {
     Missing,
-    /// Computed by the registered function that has the signature's name.
+    /// The SQL function is computed by the registered DataFusion function of the same name.
     Same,
-    /// Computed by a function of the signature's name that each session registers, because it needs the session or its catalog.
+    /// The SQL function is computed by a function of the same name that each session registers, because it needs the session or its
+    /// catalog.
     Session,
     Named(&'static str),
-    /// Computed by the named function, with the two arguments swapped.
+    /// The SQL function is computed by the named function, with the two arguments swapped.
     Swapped(&'static str),
-    /// Computed by the named function, with each argument cast to `text`.
+    /// The SQL function is computed by the named function, with each argument cast to `text`.
     OfTexts(&'static str),
-    /// Computed by the named function, which compares array elements and so needs them in one representation.
+    /// The SQL function is computed by the named function, which compares array elements and so needs them in one representation.
     Searching(&'static str),
-    /// Computed by an SQL expression over the arguments `$1`, `$2` and so on.
+    /// The function is computed by an SQL expression over the arguments `$1`, `$2` and so on.
     Sql(&'static str),
     /// Lowered by a Rust function, from the SQL function's name, its arguments and its result type.
     Rust(fn(&mut Lowering<'_>, &str, Vec<Value>, Type) -> Result<Value>),

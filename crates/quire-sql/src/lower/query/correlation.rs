@@ -13,7 +13,7 @@ use quire_walk::{PlanWalk, Walk};
 
 use super::lock_rows::locks_rows;
 
-/// Name of the function that runs a volatile subquery for each row. Walks of the plan do not see the subquery's plan.
+/// The name of the function that runs a volatile subquery for each row. A traversal of the enclosing plan does not see the subquery's plan.
 pub(crate) const VARYING_CALL: &str = "quire_apply_varying";
 
 pub(crate) fn subquery_of(expr: &Expr) -> Option<&Subquery> {

@@ -211,7 +211,7 @@ impl Lowering<'_> {
         Ok((ids, self.materialized(Rows { plan, values }, &labels)?))
     }
 
-    /// Gives exported rows one qualifier, and redefines their column ids to read the qualified fields.
+    /// Gives the projected rows of a FROM item one qualifier, and redefines their column ids to read the qualified fields.
     fn imported(&mut self, rows: Rows, ids: Vec<Id>, label: &str) -> Result<LogicalPlan> {
         let rows = self.qualified(rows, label)?;
         ids.into_iter().zip(rows.values).for_each(|(id, value)| self.define(id, value));

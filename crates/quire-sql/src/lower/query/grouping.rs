@@ -26,7 +26,7 @@ const SET_KEYS_MAX: usize = 64;
 
 /// The distinct aggregate or window function calls of one plan node.
 pub(super) struct Calls {
-    /// The suffix that makes the calls' column names unique in the plan.
+    /// The suffix that makes the column names of aggregate or window calls unique in the plan.
     suffix: String,
     pub(super) exprs: Vec<Expr>,
     columns: HashMap<Expr, (Column, FieldRef)>,
@@ -64,7 +64,7 @@ impl Lowering<'_> {
         Calls { suffix: self.unique_name(""), exprs: vec![], columns: HashMap::new() }
     }
 
-    /// Returns a node's input, extended with the hoisted values that the calls need, and the aliased calls.
+    /// Returns the input of an aggregate or window node, extended with the precomputed values that its calls need, and the aliased calls.
     pub(super) fn finish_calls(&mut self, input: LogicalPlan, mut calls: Calls) -> Result<(LogicalPlan, Vec<Expr>)> {
         self.context.fields.extend(calls.columns.into_values());
         Ok((self.with_hoisted(input, &mut calls.exprs)?, calls.exprs))

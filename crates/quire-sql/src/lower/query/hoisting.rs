@@ -18,25 +18,26 @@ use super::nodes::List;
 use crate::SqlError;
 use crate::lower::{Lowering, Result, Value, too_many_copies};
 
-/// The most values that [`Lowering::once`] hoists for one plan node. Each repeats the conditions before it, and may need its own
-/// projection.
+/// The most values that [`Lowering::once`] moves into projections below one plan node, to compute them only once. Each repeats the
+/// conditions before it, and may need its own projection.
 const HOISTED_MAX: usize = 64;
 /// The largest expression, in nodes, that is duplicated for any number of uses.
 const SMALL_SIZE_MAX: usize = 32;
-/// The largest expression, in nodes, that is duplicated instead of hoisted when it is used twice. The limit keeps nested copies from
-/// multiplying.
+/// The largest expression, in nodes, that is duplicated when it is used twice, instead of being computed once in a projection. The limit
+/// keeps nested copies from multiplying.
 const COPIED_SIZE_MAX: usize = 500;
-/// The total size in nodes of all copies of one value, beyond which the value is hoisted.
+/// The total size in nodes of all copies of one expression, beyond which it is computed once in a projection instead.
 const COPIES_SIZE_MAX: usize = 20_000;
-/// The total size in nodes of all copies of a value that cannot be hoisted, beyond which the statement fails.
+/// The total size in nodes of all copies of an expression that cannot be computed once in a projection, beyond which the statement fails.
 const UNHOISTED_SIZE_MAX: usize = 200_000;
-/// The deepest nesting of duplicated operands in a key or an aggregate's argument, where nothing can be hoisted.
+/// The deepest nesting of duplicated operands in a key or an aggregate's argument, where no operand can be moved into a projection below.
 const NESTED_COPIES_MAX: usize = 3;
 
 pub(super) struct HoistedValue {
     column: Column,
     value: Value,
-    /// The conditions under which no use of the hoisted value is evaluated, in evaluation order; `None` until a use is found.
+    /// The conditions under which no use of a value that is precomputed in a projection is evaluated, in evaluation order; `None` until a
+    /// use is found.
     skipped_if: Option<Vec<Expr>>,
 }
 
@@ -47,7 +48,8 @@ impl Lowering<'_> {
         self.shared(value, 2)
     }
 
-    /// Like [`Lowering::once`], for a value that the caller may use up to `uses` times.
+    /// Prepares a value that the caller may use up to `uses` times. Like [`Lowering::once`], computes a volatile or large value once in a
+    /// projection.
     pub(crate) fn shared(&mut self, value: Value, uses: usize) -> Result<Value> {
         let has_room = self.context.hoisted.as_ref().is_some_and(|hoisted| hoisted.len() < HOISTED_MAX);
         let is_volatile = || varies(&value.expr) || expr_has_subquery(&value.expr, &|query| plan_varies(&query.subquery).unwrap_or(true));
@@ -175,7 +177,7 @@ fn reads(expr: &Expr, test: &dyn Fn(&Column) -> bool) -> bool {
     expr.exists(|part| Ok(own_columns(part).any(test))).unwrap_or(true)
 }
 
-/// A walk over expressions that finds the conditions under which hoisted values are used.
+/// A traversal of expressions that finds the conditions, as in CASE, under which they use the values that a projection below precomputes.
 struct UseFinder {
     hoisted: Vec<HoistedValue>,
     /// The conditions under which the subexpression being visited is not evaluated.

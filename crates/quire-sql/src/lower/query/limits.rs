@@ -144,8 +144,8 @@ impl Lowering<'_> {
         Ok(nodes::sort(fenced(nodes::filter(plan, is_wanted))?, &[number.expr.sort(true, false)]))
     }
 
-    /// Adds the node that locks the rows whose handles the plan carries. Barriers around it keep the sort in place and run-time filters
-    /// out.
+    /// Adds the plan node that locks rows for FOR UPDATE or a similar clause. Optimizer barriers around it keep the sort in place and
+    /// run-time filters out.
     pub(super) fn locked(&mut self, plan: LogicalPlan, counts: Vec<Expr>) -> Result<LogicalPlan> {
         let mut list = List::keeping(plan);
         let counts = counts.into_iter().map(|count| self.append(&mut list, bigint(count), "count").expr.qualified_name().1).collect();

@@ -19,7 +19,7 @@ pub(crate) fn locks_rows(plan: &LogicalPlan) -> bool {
 /// A relation whose rows a query locks.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct LockTarget {
-    /// The name of the column that holds the relation's row handles.
+    /// The name of the column that holds the relation's row handles: the table id, row id and key by which each row is locked.
     pub(crate) column: String,
     pub(crate) locker: RowLocker,
 }
@@ -34,7 +34,8 @@ pub(crate) struct LockRows {
     pub(crate) counts: Vec<String>,
     /// The sum of LIMIT and OFFSET, if they are constants: the number of rows to lock.
     pub(crate) enough: Option<usize>,
-    /// If the input was cut to its first rows: the number of these rows, and the optimized plan that returns all rows.
+    /// If the input of the row-locking node was cut to its first rows: the number of these rows, and the optimized plan that returns all
+    /// rows.
     pub(crate) uncut: Option<(usize, LogicalPlan)>,
 }
 
@@ -58,7 +59,7 @@ impl LockRows {
         self.targets.iter().any(|target| target.locker.lock.wait == LockWait::SkipLocked)
     }
 
-    /// Returns the index in the input of the row handle or count column with this name.
+    /// Returns the index of the input column with this name, which identifies the rows to lock or holds LIMIT or OFFSET.
     pub(crate) fn place_of(&self, column: &str) -> Option<usize> {
         self.input.schema().index_of_column_by_name(None, column)
     }

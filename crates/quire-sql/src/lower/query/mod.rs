@@ -63,14 +63,14 @@ struct Rows {
     values: Vec<Value>,
 }
 
-/// How a query treats the handles of the rows that its FROM clause locks.
+/// How a query treats the row handles (table id, row id and key) by which a clause such as FOR UPDATE locks the rows of its FROM.
 #[derive(Clone, Copy, PartialEq)]
 enum Handles {
-    /// The query locks the rows itself, and drops their handles.
+    /// The query locks its rows itself, and drops the columns that identify them for locking.
     Used,
     /// The enclosing query locks the rows, unless this query has a limit or a locking clause.
     Inherited,
-    /// The query locks the rows, and also returns their handles for a cursor.
+    /// The query locks its rows, and also returns the columns that identify them, for a cursor.
     Returned,
 }
 
@@ -100,15 +100,16 @@ pub(super) struct Context {
     /// For each ANY or ALL subquery in a predicate, by its first column: the one truth value that the predicate distinguishes from the
     /// other two.
     tested: HashMap<Id, bool>,
-    /// The hoisted values that the next node's input must compute; `None` where hoisting is not possible.
+    /// The values that a projection below the next plan node must precompute for that node; `None` where no such projection can be added.
     hoisted: Option<Vec<hoisting::HoistedValue>>,
-    /// The columns of row handles that projections must pass on, for locking.
+    /// The columns that identify the rows to lock for a clause such as FOR UPDATE, which projections must pass on.
     handles: Vec<lock_rows::LockTarget>,
     features: Features,
 }
 
 impl Lowering<'_> {
-    /// Lowers a whole query statement. `read` comes from its [`survey::Survey`]. A cursor's plan has its row handles as last columns.
+    /// Lowers a whole query statement to a DataFusion plan. `read` comes from its [`survey::Survey`]. The last columns of a cursor's plan
+    /// identify its rows for locking.
     pub(crate) fn statement(
         mut self,
         query: &tree::Query,

@@ -102,7 +102,8 @@ impl Lowering<'_> {
         reference
     }
 
-    /// Finishes a projection: passes row handles on, and computes its hoisted values below it.
+    /// Finishes a projection: passes on the columns that identify rows to lock, and adds projections below it for the values that are
+    /// computed only once.
     pub(super) fn projection(&mut self, mut list: List) -> Result<Projection> {
         let input = list.input.schema().clone();
         for target in &self.context.handles {

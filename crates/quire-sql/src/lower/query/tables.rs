@@ -121,7 +121,8 @@ impl Lowering<'_> {
         self.filtered(plan, sample.as_ref())
     }
 
-    /// Scans one table of a relation. The values are the needed columns, then the hidden columns, then the row handles.
+    /// Scans one table of a relation. The values are the needed columns, then the hidden columns, then the column that identifies each row
+    /// for locking.
     fn rows_of_one(&mut self, provider: Arc<dyn TableProvider>, place: usize, wanted: &NeededColumns<'_>) -> Result<Rows> {
         let table = provider.downcast_ref::<QuireTable>().ok_or_else(|| SqlError::internal("a table has another provider"))?;
         let (def, mut columns) = (table.def.clone(), vec![]);

@@ -192,7 +192,7 @@ struct Sleep {
     session: SessionOf,
 }
 
-/// A session's scope that is compared and hashed by address, so that the functions of one session are equal.
+/// A reference to a session's state that is compared and hashed by address, so that the functions of one session are equal.
 #[derive(Debug)]
 struct SessionOf(Arc<ScopeCell>);
 

@@ -31,7 +31,7 @@ pub(super) fn total_bytes(seen: &VisibleCatalog<'_>, oid: i64) -> Result<Option<
     }
 }
 
-/// Implements `pg_indexes_size`: the bytes of all index runs in a table's segments, including those of dropped indexes.
+/// Implements `pg_indexes_size`: the bytes of all index data in a table's segments, including that of dropped indexes.
 pub(super) fn indexes_bytes(seen: &VisibleCatalog<'_>, oid: i64) -> Result<Option<i64>, SqlError> {
     match seen.known.relation(seen.catalog, oid) {
         Some(RelationRef::Table(id)) => seen.catalog.tables.get(&id).map(|table| run_bytes(seen, table, &|_| true)).transpose(),
@@ -53,7 +53,7 @@ fn run_bytes(seen: &VisibleCatalog<'_>, table: &TableDef, counts: &dyn Fn(RunId)
     Ok(bytes)
 }
 
-/// Implements `quire_unindexed_rows`: counts the rows of the segments that lack an index run, and requests that those runs be built.
+/// Implements `quire_unindexed_rows`: counts the rows of the segments that lack the data of an index, and requests that this data be built.
 /// Returns `None` if the oid is not a table.
 pub(super) fn unindexed_rows(seen: &VisibleCatalog<'_>, oid: i64) -> Result<Option<i64>, SqlError> {
     let Some(RelationRef::Table(id)) = seen.known.relation(seen.catalog, oid) else { return Ok(None) };
@@ -73,7 +73,7 @@ fn forms_of(seen: &VisibleCatalog<'_>, table: &TableDef) -> Result<Forms, SqlErr
     run_forms(&state.read(), seen.cell, seen.cell.source(), table)
 }
 
-/// Visits the footer of each of a table's segments, unless the table is too small to have index runs.
+/// Visits the footer of each of a table's segments, unless the table is too small to have index data.
 fn each_footer(seen: &VisibleCatalog<'_>, table: &TableDef, visit: &mut dyn FnMut(&SegmentMeta, &Footer)) -> Result<(), SqlError> {
     if seen.view.tables.get(&table.id).is_none_or(|rows| rows.segments.rows() < RUN_ROWS_MIN) {
         return Ok(());

@@ -19,10 +19,10 @@ use crate::SqlError;
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::transaction::scope::ScopeCell;
 
-/// The implementation of a session function. It takes the session's scope, the argument arrays and the number of rows.
+/// The implementation of an SQL function that reads the session's state. It takes that state, the argument arrays and the number of rows.
 pub(crate) type Body = fn(&ScopeCell, &[ArrayRef], usize) -> Result<ArrayRef, SqlError>;
 
-/// A DataFusion UDF whose implementation has access to the session's scope.
+/// A DataFusion UDF whose implementation has access to the session's state.
 struct SessionUdf {
     name: &'static str,
     returns: DataType,

@@ -123,7 +123,7 @@ fn profile(cell: &ScopeCell, catalog: &Catalog, profile: Profile) -> Option<Row>
     Some(row)
 }
 
-/// Returns the columns that describe the load of a node or a group.
+/// Returns the columns of a monitoring view that describe the load of a compute node or a group of them: sessions, queries and memory.
 fn load(load: &PeerLoad, shows_reads: bool) -> Row {
     let of_reads = |count: u64| figure(if shows_reads { count } else { 0 });
     Row::from([

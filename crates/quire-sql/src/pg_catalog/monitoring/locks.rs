@@ -55,9 +55,9 @@ pub(crate) async fn rows(client: &StorageClient, cell: &ScopeCell) -> Result<Vec
 
 /// The catalogs and transaction ids needed to build the rows of `pg_locks`.
 struct LockRowBuilder<'a> {
-    /// The session's own definitions, and the committed ones of all databases.
+    /// Two catalogs: the session's own definitions, and the committed definitions of all databases.
     catalogs: [&'a Catalog; 2],
-    /// The transaction of each pid.
+    /// The transaction id of each session, by its pid.
     transactions: BTreeMap<i32, u32>,
 }
 
@@ -96,7 +96,7 @@ impl LockRowBuilder<'_> {
         row
     }
 
-    /// The columns that all kinds of locks have. `wait` is `None` for a lock that is granted.
+    /// Builds a row of `pg_locks` with the columns that all kinds of locks have. `wait` is `None` for a lock that is granted.
     fn row(&self, kind: &str, pid: i32, mode: LockMode, wait: Option<&ListedLock>) -> Row {
         let transaction = self.transactions.get(&pid).copied().unwrap_or_default();
         Row::from([
@@ -205,7 +205,7 @@ impl ScalarUDFImpl for BlockingPidsFunction {
     }
 }
 
-/// For each row, whether one of its pids is in its array.
+/// Returns for each row whether any of its process ids in `pids` occurs in that row's array in `arrays`.
 fn is_any_among<'a>(pids: impl Iterator<Item = Option<&'a [i32]>>, arrays: &ArrayRef) -> Result<BooleanArray> {
     let arrays = arrays.as_list::<i32>();
     let mut answers = vec![];

@@ -41,7 +41,7 @@ pub(super) fn type_of(table: &TableDef, key: &IndexKey) -> SqlType {
     }
 }
 
-/// The types of an index's columns: keys, then what INCLUDE adds.
+/// Returns the types of an index's columns: the keys, then the INCLUDE columns.
 pub(super) fn column_types(table: &TableDef, kind: &ConstraintKind) -> Vec<SqlType> {
     let included = kind.index_form().into_iter().flat_map(|form| &form.included);
     let included = included.filter_map(|id| table.column(*id)).map(|column| column.ty);

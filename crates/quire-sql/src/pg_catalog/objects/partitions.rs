@@ -104,7 +104,8 @@ pub(crate) fn key_definition(seen: &VisibleCatalog<'_>, oid: i64) -> Option<Stri
     Some(format!("{strategy} ({})", parts.collect::<Vec<_>>().join(", ")))
 }
 
-/// The oid of the collation that compares the bounds of a part, unless the part derives that collation by itself.
+/// Returns the oid of the collation that compares the bounds of a partition key's column or expression, unless that is the collation which
+/// the column or expression has anyway.
 fn other_collation(seen: &VisibleCatalog<'_>, table: &TableDef, strategy: PartitionStrategy, part: &IndexKey) -> Option<u32> {
     let (ty, derived) = (part_type(table, &part.part), collation_of(seen.cell, table, &part.part).ok()?);
     // Earlier releases stored no collation, and have routed the rows of such a table by bytes. A dump must say so to load again.
@@ -335,7 +336,7 @@ pub(crate) fn tree_levels(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Resu
     Ok(Arc::new(lists.finish()))
 }
 
-/// The time zone and the style in which a session shows bounds.
+/// Returns the time zone and the styles in which a session shows partition bounds.
 fn session_time_context(cell: &ScopeCell) -> TimeContext<'static> {
     let set = cell.settings().lock().in_force().clone();
     TimeContext::new(set.planning.time_zone.to_string(), 0).styled(set.planning.style)

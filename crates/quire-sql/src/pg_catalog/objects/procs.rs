@@ -20,7 +20,7 @@ struct Function {
 }
 
 struct Argument {
-    /// `i`, `o`, `b`, `v` or `t`, as in `pg_proc.proargmodes`.
+    /// A function argument's mode: `i`, `o`, `b`, `v` or `t`, as in `pg_proc.proargmodes`.
     mode: String,
     name: String,
     ty: i64,

@@ -17,7 +17,7 @@ use crate::transaction::scope::ScopeCell;
 
 /// The oid of `pg_ts_template`.
 pub(super) const TEMPLATES: i64 = 3764;
-/// The number of the encoding UTF8.
+/// PostgreSQL's id for the encoding UTF8, as in `pg_collation.collencoding`.
 const UTF8: i64 = 6;
 
 /// Returns the oid of the system catalog that lists collations, or text search objects of the given kind.
