@@ -15,7 +15,7 @@ import sys
 RULES = [
     ("log: fsync", "log", r"."),
     ("client's socket", None, r"quire_pg::wire::"),
-    ("log: certification, state in memory", None, r"StateMachine::decide|quire_log::|Published::advance|persist::writes"),
+    ("log: certification, state in memory", None, r"StateMachine::decide|quire_log::|PublishedState::advance|persist::writes"),
     ("log: RocksDB, state", None, r"StateMachine::record"),
     ("log: RocksDB, entries", None, r"LogStore as openraft"),
     ("storage: seals and compaction", None, r"quire_storage::(seal|compact|rewrite|collect|report)|quire_segment::encode|rocksdb::.*(Compact|Flush(Job|Mem))"),
