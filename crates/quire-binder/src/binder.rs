@@ -27,7 +27,8 @@ pub struct Options<'a> {
     pub expands: bool,
     /// Whether the statement may use more parameters than the caller gave types for.
     pub infers_parameters: bool,
-    /// Whether the text is a definition from the catalog, which [`crate::stored`] describes.
+    /// Whether the SQL being bound is a definition from the catalog, such as a view or a default, in the format that [`crate::stored`]
+    /// describes.
     pub is_stored: bool,
     pub variables: Option<&'a dyn Variables>,
 }
@@ -39,7 +40,7 @@ pub struct Findings {
     pub parameters: Vec<Type>,
     /// The privileges that the statement requires, including those for views and policies if the binder expands them.
     pub privileges: Vec<Privilege>,
-    /// The catalog objects that the text itself names, without duplicates.
+    /// The catalog objects that the bound SQL text itself names, without duplicates.
     pub dependencies: Vec<Dependency>,
     pub locked: Vec<LockedRelation>,
     /// The system catalogs that the statement reads, each with the role of the view or policy that reads it.
@@ -158,7 +159,7 @@ impl<'a> Binder<'a> {
         self.scope.add_id(Default::default())
     }
 
-    /// Reserves all ids up to `id`, which another binder has already used in the same tree.
+    /// Reserves all column and relation ids up to `id`, which another binder has already used in the same bound tree.
     pub fn continue_after(&mut self, id: Id) {
         self.scope.ids.resize(self.scope.ids.len().max(id.0 as usize + 1), Default::default());
     }

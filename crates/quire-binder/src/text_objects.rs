@@ -9,7 +9,7 @@ use sqlparser::ast::ObjectName;
 use crate::names::{schema_named, searched};
 use crate::{Result, SqlError, Type};
 
-/// The prefix before the oid of a user-defined collation in stored text.
+/// The prefix before the oid of a user-defined collation in the SQL text of a catalog definition.
 const COLLATION: &str = "collation:";
 const SYSTEM: &str = "pg_catalog";
 

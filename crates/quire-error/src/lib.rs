@@ -21,9 +21,9 @@ pub struct SqlError(Box<ErrorFields>);
 /// The fields of an [`SqlError`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ErrorFields {
-    /// SQLSTATE, five characters.
+    /// The error's five-character SQLSTATE.
     pub code: &'static str,
-    /// Primary message: lower case, no full stop.
+    /// The error's primary message: lower case, no full stop.
     pub message: String,
     /// The error's DETAIL: a secondary message with more information.
     pub detail: Option<String>,
@@ -46,7 +46,7 @@ pub struct ErrorFields {
 /// Whether an error exposes row values. The session removes the values that its role may not read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RowValues {
-    /// Privileges have not been checked yet, and the error's detail may contain a key value.
+    /// The error's detail may contain a key value, and the role's privilege to read that value has not been checked yet.
     Unchecked,
     /// A row that violates a constraint of the table, as one text per column. The error's detail is not written yet.
     FailingRow(TableId, Box<[String]>),

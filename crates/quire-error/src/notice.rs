@@ -3,14 +3,14 @@
 /// A NOTICE or WARNING for the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
-    /// `NOTICE`, `WARNING` or `INFO`.
+    /// The notice's severity: `NOTICE`, `WARNING` or `INFO`.
     pub severity: &'static str,
-    /// SQLSTATE.
+    /// The notice's five-character SQLSTATE.
     pub code: &'static str,
-    /// Message.
+    /// The notice's primary message.
     pub message: String,
-    /// Detail.
+    /// The notice's DETAIL: a secondary message with more information.
     pub detail: Option<String>,
-    /// Hint.
+    /// The notice's HINT: advice for the user.
     pub hint: Option<String>,
 }

@@ -9,7 +9,8 @@ use std::sync::{Arc, Weak};
 
 use quire_error::SqlError;
 
-/// The text length in bytes from which memory is reserved. Shorter texts are freed too quickly to be worth counting.
+/// The length in bytes from which a query string reserves memory for its tokens, syntax tree and plan. Shorter texts are freed too quickly
+/// to be worth counting.
 const COUNTED_FROM: usize = 256 << 10;
 /// The number of copies of each character of a statement: in the text, the tokens, the syntax tree and the plan.
 const COPIES: usize = 4;
@@ -27,8 +28,8 @@ struct ReservedText {
 }
 
 impl SourceText {
-    /// Wraps a text. For a long text, calls `reserve` with the estimated bytes of its trees, and holds the returned guard until the last
-    /// clone is dropped.
+    /// Wraps a query string. For a long one, calls `reserve` with the estimated bytes of its tokens, syntax tree and plan, and holds the
+    /// returned guard until the last clone is dropped.
     pub fn reserved<Guard: Send + Sync + 'static>(
         text: Arc<str>,
         reserve: impl FnOnce(usize) -> Result<Guard, SqlError>,

@@ -20,7 +20,7 @@ enum Values {
     Bool,
     Integer(i32, i32),
     Real(f64, f64),
-    /// A Boolean value or `auto`.
+    /// A storage parameter that accepts a Boolean value or `auto`.
     Switch,
 }
 

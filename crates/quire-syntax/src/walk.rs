@@ -15,13 +15,13 @@ use one_walk::{DynVisitor, DynVisitorMut};
 
 /// A syntax tree node that a [`Visitor`] can traverse.
 pub trait Visit {
-    /// Calls the visitor for each node, until it breaks.
+    /// Calls the visitor for each node of the syntax tree, until it breaks.
     fn visit<V: Visitor>(&self, visitor: &mut V) -> ControlFlow<V::Break>;
 }
 
 /// A syntax tree node that a [`VisitorMut`] can traverse and modify.
 pub trait VisitMut {
-    /// Calls the visitor for each node, until it breaks.
+    /// Calls the visitor for each node of the syntax tree, which it may modify, until it breaks.
     fn visit<V: VisitorMut>(&mut self, visitor: &mut V) -> ControlFlow<V::Break>;
 }
 

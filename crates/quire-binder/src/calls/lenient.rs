@@ -11,8 +11,8 @@ use crate::{Binder, Result, Type};
 const BIN_ORIGIN: &str = "1970-01-01 00:00:00+00";
 
 impl Binder<'_> {
-    /// Applies lenient conversions to arguments that no overload accepts, if an overload accepts the result. Returns whether it changed the
-    /// arguments.
+    /// Applies conversions that PostgreSQL lacks to arguments that no overload accepts, if an overload accepts the result. Returns whether
+    /// it changed the arguments.
     pub(super) fn fit_arguments(&mut self, name: &QualifiedName, args: &mut Arguments) -> Result<bool> {
         let means_function = |binder: &Self, types: &[Type]| {
             let values = types.iter().map(|ty| Expr::null(*ty)).collect();
@@ -40,7 +40,7 @@ impl Binder<'_> {
         self.convert_leniently(&mut args.values, &types).map(|()| true)
     }
 
-    /// Applies lenient conversions to operands that no operator accepts, and returns the operator that accepts the result.
+    /// Applies conversions that PostgreSQL lacks to operands that no operator accepts, and returns the operator that accepts the result.
     pub(super) fn fit_operands(&mut self, name: &str, operands: &mut [Expr], at: Position) -> Result<Option<&'static Operator>> {
         let (given, usage) = (operands.iter().map(|operand| operand.ty).collect::<Vec<Type>>(), Usage::of_operator(name));
         let may_apply = |operator: &&Operator| operator.operands.len() == given.len() && !self.lacks_types(operator.function, &given);

@@ -60,8 +60,8 @@ impl Binder<'_> {
         Ok(Expr { at: pair[0].at, ty: Type::BOOL, kind: ExprKind::Quantified(operator, quantifier, Box::new(pair)) })
     }
 
-    /// Finds an operator by the lenient rules for operands that PostgreSQL rejects with `error`, and converts the operands. Returns `error`
-    /// if there is none.
+    /// Finds an operator for operands that PostgreSQL rejects with `error`, by Quire's more permissive rules, and converts the operands.
+    /// Returns `error` if there is none.
     fn other_operator(&mut self, name: &str, operands: &mut [Expr], at: Position, error: SqlError) -> Result<&'static Operator> {
         match self.stored_operator(name, operands, at) {
             Some(operator) => Ok(operator),

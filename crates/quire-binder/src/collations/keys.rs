@@ -22,7 +22,7 @@ impl Purpose {
     }
 }
 
-/// Returns the form of an index with collation sort keys in place of its collated keys, or `None` if all its keys compare bytes.
+/// Returns an index's definition with collation sort keys in place of its collated keys, or `None` if all its keys compare bytes.
 pub fn collated_index_form(catalog: &Catalog, table: &TableDef, index: &ConstraintKind) -> Option<IndexForm> {
     if catalog.linguistic(None).is_none() && table.collations().next().is_none() {
         return None;

@@ -26,7 +26,8 @@ use crate::{Binder, Result, Type};
 /// The collations that the binder has derived for the columns, parameters and WITH queries of a statement.
 #[derive(Default)]
 pub(crate) struct State {
-    /// Whether binding has seen a non-default collation. Most statements have none, and skip the collation pass.
+    /// Whether binding has seen a non-default collation. Most statements have none, and skip the pass that rewrites comparisons to use
+    /// collation sort keys.
     pub(crate) has_seen_collation: bool,
     columns: HashMap<Id, Derivation>,
     parameters: HashMap<usize, Derivation>,

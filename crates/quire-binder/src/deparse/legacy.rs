@@ -11,8 +11,8 @@ use crate::text_objects::builtin_name;
 use crate::tree::{Call, Constant, Expr, ExprKind, Function, HiddenColumn, Relation, RowLock, Sample, Source, SubqueryKind, TableFunction};
 
 impl<'a> Printer<'a> {
-    /// Registers the legacy forms for a relation's columns: a whole row is spelled out by its columns, and a function's JSON results are
-    /// tagged with their type.
+    /// Registers how a relation's columns are printed in catalog text that older releases must read: a whole row is spelled out by its
+    /// columns, and a function's JSON results are tagged with their type.
     pub(super) fn declare_legacy(&mut self, relation: &'a Relation, is_optional: bool) {
         if self.style != Style::Legacy {
             return;
@@ -74,8 +74,8 @@ impl<'a> Printer<'a> {
         })
     }
 
-    /// Prints a call's arguments in the legacy form: all by position for a user-defined function, and the items of an array constructor
-    /// separately for a variadic function.
+    /// Prints a call's arguments for catalog text that older releases must read: all by position for a user-defined function, and the items
+    /// of an array constructor separately for a variadic function.
     pub(super) fn legacy_arguments(&mut self, call: &'a Call) -> Option<String> {
         let is_of_user = matches!(call.function, Function::User(_));
         let (last, others) = call.args.split_last().filter(|_| self.style == Style::Legacy)?;
@@ -87,7 +87,8 @@ impl<'a> Printer<'a> {
         Some(self.list(others.iter().chain(last), ", ", |printer, value| printer.expr(value, is_of_user)))
     }
 
-    /// Prints a function in FROM as a subquery in the legacy form, if the function is user-defined or returns rows of a user-defined type.
+    /// Prints a function in FROM as a subquery, for catalog text that older releases must read, if the function is user-defined or returns
+    /// rows of a user-defined type.
     pub(super) fn legacy_function(&mut self, function: &'a TableFunction, with_ordinality: bool) -> Option<String> {
         let (ExprKind::Call(call), Style::Legacy) = (&function.expr.kind, self.style) else { return None };
         let attributes = function.expr.ty.attributes(self.catalog);
@@ -112,14 +113,14 @@ impl<'a> Printer<'a> {
         Some(format!("(SELECT {}{number} FROM (SELECT {rows}) AS \"{alias}\")", if function.fields.is_some() { fields } else { row }))
     }
 
-    /// Prints an index key whose stored type is unconstrained `numeric`. The legacy form casts through `text`, since releases without a
-    /// binder would otherwise compute the key in 128 bits.
+    /// Prints an index key whose stored type is unconstrained `numeric`. The text for older releases casts through `text`, since they would
+    /// otherwise compute the key in 128 bits.
     pub(crate) fn numeric_key(&mut self, key: &'a Expr) -> String {
         let text = self.without_implicit_casts(key);
         if self.style == Style::Legacy { format!("({text})::text::numeric") } else { text }
     }
 
-    /// Prints TABLESAMPLE in the legacy form, as a subquery with a filter.
+    /// Prints TABLESAMPLE as a subquery with a filter, for catalog text that older releases must read.
     pub(super) fn legacy_sample(&mut self, table: &str, relation: &Relation, sample: &'a Sample) -> String {
         let row = self.column(HiddenColumn::WholeRow.id(relation.id), false);
         let place = match &sample.seed {

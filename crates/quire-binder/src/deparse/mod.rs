@@ -35,7 +35,7 @@ enum Style {
     Pretty,
     /// SQL for the catalog: on one line, with objects named by their ids, and without implicit casts.
     Stored,
-    /// SQL for the catalog, in the forms that releases without a binder can read.
+    /// SQL for the catalog, in the syntax that older releases can read.
     Legacy,
 }
 
@@ -74,7 +74,7 @@ pub struct Printer<'a> {
     /// The computed USING columns that the current SELECT can refer to by name.
     merged: Vec<&'a (String, Expr)>,
     function: Option<&'a FunctionDef>,
-    /// The names that relations had in the text from which the tree was bound.
+    /// The names that relations had in the stored SQL from which the query being printed was bound.
     former: &'a [ViewRead],
     /// The relations that the printed text refers to.
     reads: Vec<ViewRead>,
@@ -90,8 +90,8 @@ pub fn stored_view(env: &dyn Environment, query: &Query, names: &[String], forme
     })
 }
 
-/// Prints a function's SQL-standard body in the form that the catalog stores. Every release resolves a body when it is called, so no legacy
-/// form is needed.
+/// Prints a function's SQL-standard body as the text that the catalog stores. Every release resolves a body when it is called, so older
+/// releases need no separate text.
 pub fn stored_body(env: &dyn Environment, statements: &[Statement]) -> Result<FunctionBody> {
     let mut printer = Printer::new(env, Style::Stored);
     let text = printer.list(statements, "; ", |printer, statement| printer.statement(statement, true));
@@ -153,7 +153,8 @@ impl<'a> Printer<'a> {
         self.finish(&format!("BEGIN ATOMIC\n{text}END"))
     }
 
-    /// Registers the relations that an expression in a definition of this kind may refer to.
+    /// Registers with the SQL printer the relations that an expression may refer to at this place in a definition, such as a CHECK, a
+    /// policy or a trigger's WHEN.
     pub(crate) fn at(&mut self, site: Site<'a>, relations: &'a [Relation]) {
         relations.iter().for_each(|relation| self.declare_relation(relation, &[]));
         match site {
@@ -227,7 +228,7 @@ impl<'a> Printer<'a> {
         items.into_iter().map(|item| print(self, item)).collect::<Vec<_>>().join(separator)
     }
 
-    /// Wraps a text in parentheses in the plain style, which prints all of them.
+    /// Wraps a text in parentheses if SQL is being printed with all its parentheses.
     fn enclosed(&self, text: String) -> String {
         if self.style == Style::Plain { format!("({text})") } else { text }
     }

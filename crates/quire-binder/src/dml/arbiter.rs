@@ -17,8 +17,8 @@ pub struct BoundIndex {
 }
 
 impl Binder<'_> {
-    /// Finds the unique index or constraint that ON CONFLICT targets, and stores it in the change. Returns whether the statement names a
-    /// target.
+    /// Finds the unique index or constraint that ON CONFLICT targets, and stores it in the bound INSERT. Returns whether the statement
+    /// names a target.
     pub(super) fn find_arbiter(&mut self, change: &mut Change, role: Option<RoleId>) -> Result<bool> {
         let table = change.table();
         let Action::Insert(_, Some(conflict)) = &mut change.action else { return Ok(false) };
@@ -102,8 +102,8 @@ impl Binder<'_> {
         ))
     }
 
-    /// Binds the keys and predicate of a table's index over a relation that begins with the table's columns. The keys have their stored
-    /// types.
+    /// Binds the keys and predicate of a table's index over a relation that begins with the table's columns. The keys have the types that
+    /// the catalog records for them.
     pub fn index_over(&mut self, table: &Arc<TableDef>, form: &IndexForm, rows: &Relation) -> Result<BoundIndex> {
         self.index_with(table, form, rows, Self::stored_key)
     }

@@ -29,7 +29,7 @@ const COPIED_NODES_MAX: usize = 1 << 20;
 /// operand.
 const FREE_NODES: usize = 32;
 
-/// The counters and flags that expression binding keeps during one statement.
+/// The counters and flags that the binder keeps while it binds the expressions of one statement.
 #[derive(Default)]
 pub(crate) struct State {
     /// Whether the statement calls a set-returning function. Most do not, and need no search for such calls.
@@ -37,9 +37,11 @@ pub(crate) struct State {
     copied_nodes: usize,
     /// The current nesting depth of argument defaults that are being bound.
     pub(crate) default_depth: usize,
-    /// Whether the binder is trying one interpretation of a stored text, which must pass without lenient rules.
+    /// Whether the binder is trying one of older releases' implicit conversions on a definition from the catalog. The attempt must pass
+    /// without further rules that PostgreSQL lacks.
     pub(crate) is_trying_legacy_conversion: bool,
-    /// The number of times that [`crate::leniency`] has had a clause bound again.
+    /// The number of times that a clause has been bound again under a rule of [`crate::leniency`], which accepts SQL that PostgreSQL
+    /// rejects.
     pub(crate) rebindings: usize,
 }
 

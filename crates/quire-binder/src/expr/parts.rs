@@ -43,7 +43,7 @@ impl Binder<'_> {
         Ok(value)
     }
 
-    /// Binds a chain of field selections and subscripts into steps, without checking them against the value's type.
+    /// Binds a chain of field selections and subscripts, such as `.x[1]`, without checking them against the value's type.
     fn steps(&mut self, chain: &[AccessExpr]) -> Result<Vec<Step>> {
         let runs = chain.chunk_by(|left, right| matches!((left, right), (AccessExpr::Subscript(_), AccessExpr::Subscript(_))));
         runs.map(|run| self.step(run)).collect()

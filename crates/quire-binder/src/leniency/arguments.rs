@@ -4,13 +4,14 @@ use super::Leniency;
 use crate::tree::{CastContext, Expr, ExprKind};
 use crate::{Binder, Result, Type};
 
-/// The lenient argument conversions, cheapest first. The overload that needs the cheapest conversions wins.
+/// The argument conversions that Quire allows and PostgreSQL does not, cheapest first. The overload that needs the cheapest conversions
+/// wins.
 const CONVERSIONS: [Leniency; 5] = {
     use Leniency::*;
     [TextParameter, NarrowedInteger, FloatAsNumeric, ValueAsText, ParsedText]
 };
 
-/// How an overload uses its arguments, which decides the lenient conversions that keep their meaning.
+/// How a function overload uses its arguments, which decides the conversions beyond PostgreSQL's that keep their meaning.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Usage {
     Equality,
@@ -46,8 +47,8 @@ struct Attempt<'c> {
 }
 
 impl Binder<'_> {
-    /// Returns the argument types after the cheapest lenient conversions with which PostgreSQL's rules can choose an overload. A string
-    /// that is to be parsed like a literal becomes `unknown`.
+    /// Returns the argument types after the cheapest extra conversions, which PostgreSQL lacks, with which its rules can choose an
+    /// overload. A string that is to be parsed like a literal becomes `unknown`.
     pub(crate) fn lenient_types(&self, values: &[Expr], overloads: &[Overload<'_>]) -> Option<Vec<Type>> {
         let fit = |overload: &Overload<'_>| Some((self.fitted_types(&Attempt { values, overload, overloads })?, overload.usage));
         let fitting: Vec<((usize, Vec<Type>), Usage)> = overloads.iter().filter_map(fit).collect();
@@ -70,7 +71,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Returns the cost of the lenient conversions that one overload needs, and the argument types after them.
+    /// Returns the cost of the conversions beyond PostgreSQL's that one overload needs, and the argument types after them.
     fn fitted_types(&self, attempt: &Attempt<'_>) -> Option<(usize, Vec<Type>)> {
         let (taken, priced) = (attempt.overload.taken, || CONVERSIONS.into_iter().zip(1_usize..));
         let (mut cost, mut types) = (0, attempt.values.iter().map(|value| value.ty).collect::<Vec<Type>>());
@@ -95,7 +96,7 @@ impl Binder<'_> {
         })
     }
 
-    /// Returns the type that one lenient rule converts the argument at `place` to, or `None` if the rule does not apply.
+    /// Returns the type that one conversion rule beyond PostgreSQL's gives the argument at `place`, or `None` if the rule does not apply.
     fn converted_type(&self, row: Leniency, attempt: &Attempt<'_>, place: usize) -> Option<Type> {
         let (value, wanted, usage) = (&attempt.values[place], attempt.overload.taken[place].base(self.catalog), attempt.overload.usage);
         let scalar = self.scalar_type(value.ty);

@@ -51,7 +51,8 @@ pub(crate) enum Leniency {
 }
 
 impl Binder<'_> {
-    /// Whether a lenient rule applies to the text that is being bound. For a stored definition the answer does not depend on the session.
+    /// Whether a rule that accepts SQL which PostgreSQL rejects applies to the text that is being bound. For a definition from the catalog
+    /// the answer does not depend on the session.
     pub(crate) fn allows(&self, row: Leniency) -> bool {
         match self.options.is_stored {
             _ if self.exprs.is_trying_legacy_conversion => false,

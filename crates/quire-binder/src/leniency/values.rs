@@ -9,7 +9,8 @@ use crate::{Binder, Clause, Result, Type};
 const UUID_TEXT: &str = "^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$";
 
 impl Binder<'_> {
-    /// Whether a value of type `from` can be assigned to type `to`, including by the lenient rule for strings.
+    /// Whether a value of type `from` can be assigned to type `to`, including by Quire's rule that assigns a string to another type, which
+    /// PostgreSQL lacks.
     pub fn can_assign(&self, from: Type, to: Type) -> bool {
         self.can_coerce(from, to, CastContext::Assignment) || self.assigns_text(from, to)
     }
@@ -30,7 +31,7 @@ impl Binder<'_> {
             && self.can_coerce(from, to, CastContext::Explicit)
     }
 
-    /// Chooses by the lenient rules a common type for values that have none in PostgreSQL.
+    /// Chooses a common type, by Quire's more permissive rules, for values that have none in PostgreSQL.
     pub(crate) fn lenient_choice(&self, values: &[&Expr]) -> Option<Type> {
         let types: Vec<Type> = values.iter().map(|value| if self.is_text_parameter(value) { Type::UNKNOWN } else { value.ty }).collect();
         let is_string = |value: &&Expr| value.ty.category(self.catalog) == b'S';
@@ -39,7 +40,8 @@ impl Binder<'_> {
         self.find_common_type(&types).or(are_texts.then_some(Type::TEXT))
     }
 
-    /// Whether a lenient rule casts a value explicitly to the common type that [`Self::lenient_choice`] chose.
+    /// Whether a value must be cast explicitly to the common type that [`Self::lenient_choice`] chose for values that have none in
+    /// PostgreSQL.
     pub(crate) fn is_chosen_as(&self, value: &Expr, common: Type) -> bool {
         self.is_text_parameter(value) || common == Type::TEXT && self.is_uuid_or_enum(value.ty) && self.allows(Leniency::ValueAsText)
     }

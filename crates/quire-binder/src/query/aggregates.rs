@@ -129,7 +129,7 @@ pub(super) fn key_of(keys: &[(Id, Expr)], expr: &Expr) -> Option<Id> {
 struct GroupCheck<'c, 'a> {
     binder: &'c mut Binder<'a>,
     grouping: &'c mut Grouping,
-    /// For each argument of `grouping(…)`, its placeholder id and the id of the grouping key that it stands for.
+    /// For each argument of `grouping(…)`, its placeholder id and the id of the GROUP BY key that it stands for.
     argument_keys: Vec<(Id, Id)>,
     /// The number of subqueries around the visited node.
     subqueries: usize,

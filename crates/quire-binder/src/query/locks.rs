@@ -17,7 +17,7 @@ struct PushedLock {
     lock: RowLock,
     /// The relation that the locking clause names after OF, if any.
     of: Option<Id>,
-    /// The role of the view that the locking clause has been pushed into.
+    /// The role whose privileges apply inside the view that a locking clause has been pushed into.
     role: Option<RoleId>,
     /// Whether the locking clause has been pushed into the nullable side of an outer join.
     is_nullable: bool,

@@ -16,7 +16,7 @@ use crate::{Binder, Result, SqlError, Type, builtins};
 /// A bound SEARCH or CYCLE clause of a recursive query.
 pub(super) struct Traversal {
     kind: TraversalKind,
-    /// The indexes of the query's columns that identify a row.
+    /// The indexes of a recursive query's columns that identify a row for SEARCH or CYCLE.
     keys: Vec<usize>,
     /// The names of the columns that the SEARCH or CYCLE clause adds.
     names: Vec<String>,

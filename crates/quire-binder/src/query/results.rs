@@ -16,7 +16,8 @@ use crate::{Binder, Clause, Result, SqlError, Type};
 pub(crate) struct NamedResult {
     name: String,
     value: Expr,
-    /// The parsed expression, if the value has a subquery. Each copy of a subquery needs its own ids, so it is bound again for each use.
+    /// The result column's parsed expression, if it has a subquery. Each copy of a subquery needs its own column ids, so it is bound again
+    /// for each use.
     written: Option<ast::Expr>,
 }
 

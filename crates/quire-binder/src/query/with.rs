@@ -55,7 +55,7 @@ enum State {
 
 struct RecursiveTerm {
     written: ParsedCte,
-    /// The columns of the non-recursive term.
+    /// The columns of a recursive query's non-recursive term.
     columns: Vec<Column>,
     /// The columns that SEARCH and CYCLE add to the recursive query.
     added: Vec<Column>,
@@ -120,8 +120,8 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Lets a query of WITH RECURSIVE refer to itself from here on, with the columns of its first term. Returns false if the current level
-    /// is not such a query.
+    /// Lets a query of WITH RECURSIVE refer to itself from here on, with the columns of its first term. Returns false if the query being
+    /// bound is not such a query.
     pub(super) fn begin_recursive_term(&mut self, first_term: &Query) -> Result<bool> {
         let depth = self.scope.depth() - 1;
         let with = &self.scope.levels[depth].with;

@@ -24,12 +24,12 @@ pub(crate) struct Scope {
     /// The stack of query levels, innermost last. It is never empty.
     pub(crate) levels: Vec<Level>,
     pub(crate) text: TextContext,
-    /// Information about each allocated id, indexed by the id.
+    /// Information about each id that the binder has allocated in a statement, such as a column's or a relation's, indexed by the id.
     pub(crate) ids: Vec<IdInfo>,
     /// The relations whose columns require SELECT, each with the index of its entry in the required privileges once a column is read.
     selected: HashMap<Id, Option<usize>>,
     dependencies: HashSet<Dependency>,
-    /// The views, and the tables whose policies, are currently being expanded.
+    /// The views that are currently being expanded, and the tables whose policies are.
     expanding: Vec<TableId>,
     /// The total length of the texts of views and policies that have been bound.
     expanded_bytes: usize,
@@ -38,13 +38,13 @@ pub(crate) struct Scope {
 /// The context of the text that is being bound, which is either the statement itself or a stored definition.
 #[derive(Default)]
 pub(crate) struct TextContext {
-    /// The index of the outermost query level that the text can see.
+    /// The index of the outermost nested query whose names the statement or catalog definition being bound can see.
     pub(crate) first_level: usize,
-    /// The role that needs the privileges for this text, or `None` for the current role.
+    /// The role that needs the privileges for the statement or catalog definition being bound, or `None` for the current role.
     pub(crate) role: Option<RoleId>,
     reads: Vec<ViewRead>,
     is_policy: bool,
-    /// Whether the text is a view through which a statement modifies rows.
+    /// Whether the SQL being bound is the query of a view through which a statement modifies rows.
     is_changed_view: bool,
 }
 
@@ -62,7 +62,7 @@ pub(crate) struct Level {
     /// The arguments of `grouping(…)` calls, under placeholder ids that stand for grouping keys until GROUP BY is bound.
     pub(crate) grouping_arguments: Vec<(Id, Expr)>,
     pub(crate) windows: Vec<Window>,
-    /// The result columns that a name may refer to if it is no column of FROM. Set only for QUALIFY and for stored text.
+    /// The result columns that a name may refer to if it is no column of FROM. Set only for QUALIFY and for definitions from the catalog.
     pub(crate) results: Vec<(String, Expr)>,
     /// The result columns that a name in HAVING, or in a sort or grouping key, may refer to if it means nothing else.
     pub(crate) named_results: Vec<NamedResult>,
@@ -101,7 +101,7 @@ pub(crate) struct Item {
     /// The relation's own name, if an alias hides it.
     pub(crate) hidden_name: Option<String>,
     pub(crate) columns: Vec<(String, Expr)>,
-    /// The number of trailing columns that `*` does not expand to.
+    /// The number of a FROM item's trailing columns that `*` does not expand to.
     pub(crate) unexpanded: usize,
     pub(crate) visibility: Visibility,
     /// Whether a lateral reference to this item is an error, because it is a statement's target or on the left of a RIGHT or FULL JOIN.
@@ -114,13 +114,14 @@ pub(crate) struct Item {
 
 #[derive(Clone, Copy, Default)]
 pub(crate) struct IdInfo {
-    /// Whether the id stands for a column, an aggregate or a window call, and the index of the query level that computes it.
+    /// Whether an id in the bound tree stands for a column, an aggregate or a window call, and the nesting level of the query that computes
+    /// it.
     pub(crate) value: Option<(ValueKind, usize)>,
     /// The id of the relation that the column belongs to.
     pub(crate) relation: Option<Id>,
     /// The oid of the table or view that the column comes from, and the column's number there.
     pub(crate) origin: Option<(u32, i16)>,
-    /// The table or view that the id reads, and whether it reads a column, a system column or the whole row.
+    /// The table or view that a bound column reference reads, and whether it reads a column, a system column or the whole row.
     stored: Option<(TableId, StoredPart)>,
     is_read: bool,
 }
@@ -168,7 +169,7 @@ impl Scope {
         self.levels.last_mut().expect("there is always one level")
     }
 
-    /// Returns the query levels that the current text can see, innermost first, with their indexes.
+    /// Returns the nested query scopes that the SQL being bound can see, innermost first, with their indexes.
     pub(crate) fn visible_levels(&self) -> impl Iterator<Item = (usize, &Level)> {
         self.levels.iter().enumerate().skip(self.text.first_level).rev()
     }

@@ -15,7 +15,7 @@ use crate::{Binder, Dependency, ExternalRelation, Result, Type};
 const SEQUENCE_COLUMNS: [(&str, Type); 3] = [("last_value", Type::INT8), ("log_cnt", Type::INT8), ("is_called", Type::BOOL)];
 
 enum FoundRelation<'c> {
-    /// A relation of the catalog, with the names that a stored text recorded for it.
+    /// A relation of the catalog, with the names that a view or other stored definition recorded for it.
     Defined(RelationDef<'c>, Option<ViewRead>),
     External(Box<ExternalRelation>),
 }

@@ -15,8 +15,8 @@ use sqlparser::parser::Parser;
 use super::FUNCTION;
 use super::legacy_rows::{TYPED_ROW, is_outdated, string, values};
 
-/// The internal functions in legacy stored text, without their prefix `quire_`, each with the plain SQL that replaces a call. A missing
-/// argument counts as 1.
+/// The internal functions that older releases wrote into the catalog's SQL texts, without their prefix `quire_`, each with the plain SQL
+/// that replaces a call. A missing argument counts as 1.
 const CALLS: [(&str, &str); 32] = [
     ("current_user", "CURRENT_USER"),
     ("session_user", "SESSION_USER"),
@@ -53,7 +53,8 @@ const CALLS: [(&str, &str); 32] = [
     ("partition_levels", "ARRAY(SELECT level FROM pg_partition_tree($1))"),
 ];
 
-/// Whether a stored text may contain one of the legacy forms.
+/// Whether an SQL text from the catalog may contain the internal constructs that older releases wrote, which must be rewritten before
+/// binding.
 pub(super) fn may_have(sql: &str) -> bool {
     sql.contains("quire") || sql.contains(FUNCTION)
 }
@@ -64,7 +65,7 @@ pub(super) fn rewrite_legacy(tree: &mut impl VisitMut, catalog: &Catalog) {
 
 struct LegacyRewriter<'a> {
     catalog: &'a Catalog,
-    /// The expressions that replace `$1`, `$2` and so on while a template is filled in.
+    /// The expressions that replace `$1`, `$2` and so on in the SQL template that replaces a call of an older release's internal function.
     arguments: Option<&'a [&'a Expr]>,
 }
 
@@ -121,8 +122,8 @@ impl LegacyRewriter<'_> {
         }
     }
 
-    /// Removes the type from outdated whole rows that are converted to JSON or text, so that the result has only the fields that the stored
-    /// text lists.
+    /// Removes the type from whole-row values in an older release's stored SQL that are converted to JSON or text and whose relation has
+    /// changed since, so that the result has only the fields that the SQL lists.
     fn keep_member_names(&self, expr: &mut Expr) {
         let makes_document = |name: &ObjectName| {
             first_name(name).map(str::to_lowercase).is_some_and(|name| name.contains("json") && !name.contains("populate"))
@@ -155,7 +156,8 @@ impl LegacyRewriter<'_> {
         Some(expr)
     }
 
-    /// Whether an expression calls a user-defined set-returning function. In legacy text such a call stood for an array of its rows.
+    /// Whether an expression calls a user-defined set-returning function. In SQL that older releases stored, such a call stood for an array
+    /// of its rows.
     fn is_user_set(&self, expr: &Expr) -> bool {
         let Expr::Function(call) = expr else { return false };
         let id = first_name(&call.name).and_then(|name| name.strip_prefix(FUNCTION)?.parse().ok());

@@ -11,13 +11,14 @@ use crate::{Binder, Dependency, Result, SqlError, Type};
 
 pub(super) const TYPED_ROW: &str = "quire_typed_row";
 
-/// Returns the columns that the whole rows in a legacy stored text list, as dependencies.
+/// Returns, as dependencies, the columns that an older release listed for each whole-row reference in a stored definition.
 pub(super) fn listed_columns(sql: &str, reads: &[ViewRead]) -> Vec<Dependency> {
     let has_row = |read: &&ViewRead| sql.contains(&format!("{TYPED_ROW}('{}'", SqlType::Composite(TypeId::of_rows(read.id)).name()));
     reads.iter().filter(has_row).flat_map(|read| read.columns.iter().map(move |(column, _)| Dependency::Column(read.id, *column))).collect()
 }
 
-/// Whether the columns that a legacy whole row lists in these arguments differ from its relation's current columns.
+/// Whether the columns that an older release listed in these arguments for a whole-row reference differ from the relation's current
+/// columns.
 pub(super) fn is_outdated(args: &[&ast::Expr], catalog: &Catalog) -> bool {
     let Some(attributes) = row_type(args).and_then(|ty| ty.attributes(catalog)) else { return false };
     !args.iter().skip(2).step_by(2).map(|name| string(name)).eq(attributes.iter().map(|(name, _)| Some(name.as_str())))
@@ -42,8 +43,8 @@ impl Binder<'_> {
         self.options.is_stored && call.name.0.first().and_then(|part| part.as_ident()).is_some_and(|name| name.value == TYPED_ROW)
     }
 
-    /// Binds a legacy whole row whose relation has changed since. Its fields are the first ones of its type; without a type name it is a
-    /// `record`.
+    /// Binds a whole-row reference that an older release stored as a list of columns, and whose relation has changed since. Its fields are
+    /// the first ones of its type; without a type name it is a `record`.
     pub(crate) fn legacy_row(&mut self, call: &ast::Function) -> Result<Expr> {
         let args = if let ast::FunctionArguments::List(list) = &call.args { values(&list.args).unwrap_or_default() } else { vec![] };
         let [_, is_there, pairs @ ..] = args.as_slice() else { return Err(SqlError::internal("a stored row has no type")) };

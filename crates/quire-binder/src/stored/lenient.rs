@@ -6,7 +6,7 @@ use quire_types::SqlType;
 use crate::tree::{CastContext, Expr, ExprKind, Position};
 use crate::{Binder, Clause, Result, Type, builtins};
 
-/// An implicit conversion that releases without a binder applied, and that stored text may still rely on.
+/// An implicit conversion that older releases applied, and that definitions in the catalog may still rely on.
 #[derive(Clone, Copy)]
 enum LegacyConversion {
     /// Converts a number to another numeric type: `a_date + a_bigint`, `round(a_float, 2)`.
@@ -21,19 +21,20 @@ enum LegacyConversion {
     Oid,
 }
 
-/// The legacy conversions for stored text, in the order in which they are tried.
+/// The implicit conversions of older releases that definitions in the catalog may rely on, in the order in which they are tried.
 const LEGACY_CONVERSIONS: [LegacyConversion; 7] = {
     use LegacyConversion::*;
     [Number(Type::NUMERIC), Number(Type::INT8), Number(Type::INT4), Days, Text, Parsed, Oid]
 };
 
 impl Binder<'_> {
-    /// Binds an operator in stored text whose operands no operator accepts, by trying the legacy conversions.
+    /// Binds an operator in a catalog definition whose operands no operator accepts, by trying the implicit conversions of older releases.
     pub(crate) fn lenient_operator(&mut self, name: &str, operands: &[Expr], at: Position) -> Option<Expr> {
         self.try_legacy_conversions(operands, &mut |binder, operands| binder.operator(name, operands, at).ok())
     }
 
-    /// Converts the arguments of a built-in function in stored text by the legacy conversions, if no overload accepts them as they are.
+    /// Converts the arguments of a built-in function in a catalog definition by the implicit conversions of older releases, if no overload
+    /// accepts them as they are.
     pub(crate) fn lenient_arguments(&mut self, name: &str, args: &[Expr]) -> Option<Vec<Expr>> {
         self.try_legacy_conversions(args, &mut |binder, args| {
             let takes = |wanted: &[Type]| {
@@ -43,7 +44,8 @@ impl Binder<'_> {
         })
     }
 
-    /// Returns the type that stored text gives to values without a common type: the numeric type if one is a number, and otherwise `text`.
+    /// Returns the type that a definition from the catalog gives to values without a common type: the numeric type if one is a number, and
+    /// otherwise `text`.
     pub(crate) fn lenient_common_type(&self, types: &[Type]) -> Option<Type> {
         let number = types.iter().map(|ty| ty.base(self.catalog).plain()).find(|ty| ty.is_number());
         self.options.is_stored.then(|| number.unwrap_or(Type::TEXT))
@@ -65,8 +67,8 @@ impl Binder<'_> {
         self.cast(value, Type::of(held))
     }
 
-    /// Tries each legacy conversion on one value at a time, last value first, and then on all values, until `accept` returns a result.
-    /// Applies only to stored text.
+    /// Tries each implicit conversion of older releases on one value at a time, last value first, and then on all values, until `accept`
+    /// returns a result. Applies only to definitions from the catalog.
     fn try_legacy_conversions<T>(&mut self, values: &[Expr], accept: &mut dyn FnMut(&mut Self, Vec<Expr>) -> Option<T>) -> Option<T> {
         if !std::mem::take(&mut self.options.is_stored) {
             return None;

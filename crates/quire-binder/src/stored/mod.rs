@@ -18,12 +18,12 @@ use sqlparser::ast;
 use crate::tree::{Constant, Expr, ExprKind, Function, Position, Query};
 use crate::{Binder, Clause, Dependency, Environment, Findings, Options, Result, SqlError, Type};
 
-/// The prefix before the id of a user-defined function in stored text.
+/// The prefix before the id of a user-defined function in the SQL text of a catalog definition.
 pub(crate) const FUNCTION: &str = "function:";
 const COMMENT: &str = "-- ";
 
-/// Combines the current and the legacy form of a definition into its stored text. If they differ, the current form becomes a leading
-/// comment.
+/// Combines a definition's SQL for this release and its SQL for older releases into the text that the catalog stores. If they differ, the
+/// former becomes a leading comment.
 pub(crate) fn joined(current: String, legacy: &str) -> String {
     if current == legacy {
         return current;
@@ -31,7 +31,8 @@ pub(crate) fn joined(current: String, legacy: &str) -> String {
     format!("{COMMENT}{}\n{legacy}", current.replace('%', "%p").replace('\n', "%n").replace('\r', "%r"))
 }
 
-/// Extracts the current form of a definition from the leading comment of its stored text, if the text has two forms.
+/// Extracts a definition's SQL for this release from the leading comment of its catalog text, if the text has a separate version for older
+/// releases.
 pub(crate) fn current(sql: &str) -> Option<String> {
     let (line, _) = sql.strip_prefix(COMMENT)?.split_once('\n')?;
     Some(line.replace("%n", "\n").replace("%r", "\r").replace("%p", "%"))
@@ -42,7 +43,7 @@ fn row_columns(sql: &str, reads: &[ViewRead]) -> Vec<Dependency> {
     if sql.starts_with(COMMENT) { vec![] } else { legacy_rows::listed_columns(sql, reads) }
 }
 
-/// Rewrites the legacy forms in a statement of a function's stored body as plain SQL.
+/// Rewrites the internal constructs that older releases wrote into a statement of a function's stored body as plain SQL.
 pub fn rewrite_legacy(statement: &mut ast::Statement, catalog: &Catalog) {
     legacy::rewrite_legacy(statement, catalog);
 }
@@ -66,7 +67,7 @@ pub fn view(env: &dyn Environment, view: &ViewDef) -> Result<(Query, Findings)> 
     Ok((query, findings))
 }
 
-/// Parses a stored expression, rewriting legacy forms as plain SQL.
+/// Parses an expression from the catalog, rewriting the internal constructs of older releases as plain SQL.
 pub fn expression_text(env: &dyn Environment, sql: &str) -> Result<ast::Expr> {
     let current = current(sql);
     let mut expr = parse_sql_expression(current.as_deref().unwrap_or(sql))?;
@@ -77,8 +78,8 @@ pub fn expression_text(env: &dyn Environment, sql: &str) -> Result<ast::Expr> {
 }
 
 impl Binder<'_> {
-    /// Parses a view's stored query, rewriting legacy forms as plain SQL. The catalog stores it wrapped in `SELECT * FROM (…) AS _view
-    /// (names)`.
+    /// Parses a view's stored query, rewriting the internal constructs of older releases as plain SQL. The catalog stores it wrapped in
+    /// `SELECT * FROM (…) AS _view (names)`.
     pub(crate) fn view_text(&self, view: &ViewDef) -> Result<ast::Query> {
         let current = current(&view.sql);
         let Some(ast::Statement::Query(mut outer)) = parse::parse(current.as_deref().unwrap_or(&view.sql))?.pop() else {

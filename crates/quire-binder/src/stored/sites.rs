@@ -63,14 +63,14 @@ pub(super) fn keyword(clause: Clause) -> &'static str {
 }
 
 impl<'a> Site<'a> {
-    /// Binds an expression that a user has written for this place in a definition.
+    /// Binds an expression that a user has written for a place in a catalog definition, such as a default, a check or a policy.
     pub fn bind(self, env: &dyn Environment, written: &ast::Expr) -> Result<Definition<'a>> {
         let bound = self.definition(env, &|binder, _| self.typed(binder, written))?;
         let is_key = matches!(self, Site::Table(_, Clause::IndexExpression | Clause::PartitionKey));
         Ok(Definition { is_numeric_key: is_key && bound.expr.ty == Type::NUMERIC, ..bound })
     }
 
-    /// Parses and binds the text that the catalog stores for this place in a definition.
+    /// Parses and binds the SQL text that the catalog stores for a place in a definition, such as a default, a check or a policy.
     pub fn read(self, env: &dyn Environment, sql: &str) -> Result<Definition<'a>> {
         let mut bound = self.definition(env, &|binder, relations| match self {
             Site::Policy(_, reads) => binder.policy_condition(&relations[0], &PolicyExpr { sql: sql.into(), reads: reads.to_vec() }, None),

@@ -53,7 +53,7 @@ pub struct Insert {
     pub rows: Vec<Vec<Expr>>,
     /// The query of INSERT … SELECT. With a query, `rows` has one row, which reads the query's result columns.
     pub query: Option<Box<Query>>,
-    /// The OVERRIDING clause as written. Expansion has already applied it to the columns and rows.
+    /// The OVERRIDING clause of an INSERT as written. The binder's expansion of defaults has already applied it to the columns and rows.
     pub overriding: Option<Overriding>,
 }
 
@@ -74,8 +74,8 @@ pub struct Assignments {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct OnConflict {
     pub target: ConflictTarget,
-    /// The index, among the table's constraints, of the arbiter that the conflict target names; `None` means all unique constraints.
-    /// Expansion sets it.
+    /// The index, among the table's constraints, of the arbiter that ON CONFLICT's target names; `None` means all unique constraints. It is
+    /// set when the statement is bound for execution.
     pub arbiter: Option<usize>,
     /// The arbiter constraint of each partition that has one, if the partitioned table itself has no matching index.
     pub partition_arbiters: Vec<(TableId, usize)>,
@@ -93,8 +93,8 @@ pub enum ConflictTarget {
 /// The DO UPDATE action of ON CONFLICT.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ConflictUpdate {
-    /// The `excluded` relation: the row proposed for insertion, with one column for each of the target's. Walks skip it, and its source has
-    /// no meaning.
+    /// The `excluded` relation of ON CONFLICT: the row proposed for insertion, with one column for each of the target's. Tree traversals
+    /// skip it, and its source has no meaning.
     pub excluded: Relation,
     pub set: Assignments,
     pub filter: Option<Expr>,
@@ -120,9 +120,11 @@ pub enum MergeAction {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct RowCheck {
     pub kind: CheckKind,
-    /// The name of the view, or of the table that has the policies. The checked rows may belong to a partition.
+    /// The name of the view or table whose check option or row security policies a row check enforces. The checked rows may belong to a
+    /// partition.
     pub relation: String,
-    /// The name of the restrictive policy, or `None` for the combined permissive policies and for a view.
+    /// The name of the restrictive row security policy that a row check enforces, or `None` for the combined permissive policies and for a
+    /// view's check option.
     pub name: Option<String>,
     pub condition: Expr,
 }

@@ -6,7 +6,7 @@ use std::mem::discriminant;
 use super::walk::{Node, NodeMut};
 use super::{Aggregate, Body, CastContext, Constant, Expr, ExprKind, HiddenColumn, Id, Query, Source};
 
-/// Defines `is_same` for a node type that can be walked. Nodes whose `$head` values differ are not compared further.
+/// Defines `is_same` for a node type of the bound tree. Nodes whose `$head` values differ are not compared further.
 macro_rules! define_is_same {
     ($node:ty, |$one:ident| $head:expr) => {
         impl $node {
@@ -48,8 +48,8 @@ fn add_to_fingerprint(hash: &mut u64, node: &Node<'_>) -> bool {
     true
 }
 
-/// Renumbers the ids that an expression defines, in order of definition and downwards from the greatest number. A walk meets a definition
-/// before its uses.
+/// Renumbers the column and relation ids that an expression defines, in order of definition and downwards from the greatest number. A tree
+/// traversal meets a definition before its uses.
 #[derive(Default)]
 struct Renumbering(HashMap<Id, Id>);
 

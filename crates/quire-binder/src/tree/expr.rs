@@ -53,7 +53,7 @@ pub enum ExprKind {
     Row(Vec<(String, Expr)>),
     /// A field of a row, or the element or slice that subscripts select.
     Part(Box<Expr>, Step),
-    /// The first value, with the part that the steps select replaced by the second value, as in `SET a[1].x = 5`.
+    /// The first value, with the field, element or slice at the given path replaced by the second value, as in `SET a[1].x = 5`.
     WithPart(Box<[Expr; 2]>, Vec<Step>),
     Subquery(Box<Query>, SubqueryKind),
     /// A call of `grouping(…)` on these grouping keys.
@@ -159,7 +159,7 @@ pub struct Call {
     pub form: CallForm,
     /// The collation that a user-defined function gives its arguments and variables, unless that is the database's default.
     pub collation: Option<quire_types::Collation>,
-    /// The body of a SQL function over strings, held until [`crate::collations`] inlines it. Walks do not enter it.
+    /// The body of a SQL function over strings, held until [`crate::collations`] inlines it. Tree traversals do not enter it.
     pub body: Option<Box<Expr>>,
 }
 
@@ -222,7 +222,8 @@ impl Function {
         }
     }
 
-    /// Returns the properties of a built-in or DataFusion function. A user-defined function has none, whatever its name.
+    /// Returns the flags that the function table lists for a built-in or DataFusion function. A user-defined function has none, whatever
+    /// its name.
     pub fn properties(&self) -> Properties {
         match self {
             Function::Builtin(signature) => signature.properties,

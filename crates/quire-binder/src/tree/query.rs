@@ -263,7 +263,7 @@ pub enum Source {
     Sequence(DefinitionRef<SequenceDef>),
     /// A system catalog, by its schema and name.
     System(&'static str, &'static str),
-    /// Rows that the session holds under this number: a transition table, or the rows that a data-modifying statement returned.
+    /// Rows that the session holds under this number: a trigger's transition table, or the rows that a data-modifying statement returned.
     Ephemeral(u64),
     Subquery(Box<Query>),
     Cte(Id),

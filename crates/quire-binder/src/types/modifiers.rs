@@ -37,7 +37,7 @@ const FIELD_RANGES: [(IntervalField, IntervalField); 13] = {
 impl IntervalField {
     const ALL: [IntervalField; 6] = [Self::Year, Self::Month, Self::Day, Self::Hour, Self::Minute, Self::Second];
 
-    /// Returns the field's name in lower case, as `date_trunc` takes it.
+    /// Returns the interval field's name in lower case, as `date_trunc` takes it.
     pub fn name(self) -> &'static str {
         ["year", "month", "day", "hour", "minute", "second"][self as usize]
     }

@@ -19,7 +19,7 @@ pub(crate) fn parse_statements(sql: &str) -> Result<Vec<ast::Statement>> {
 pub(crate) struct Database {
     catalog: Catalog,
     path: Vec<String>,
-    /// The id of the newest definition.
+    /// The id of the table, type or function that was last defined in the test's catalog.
     id: u32,
 }
 
@@ -28,7 +28,7 @@ impl Database {
         Database { catalog: Catalog::initial(), path: vec![DEFAULT_SCHEMA.1.into()], id: FunctionId::FIRST.0 }
     }
 
-    /// Takes the names and types from the definition of a table, an enum, a domain or a function.
+    /// Adds the names and types from the SQL definition of a table, an enum, a domain or a function to the test's catalog.
     pub(crate) fn define(&mut self, sql: &str) {
         // A type's arrays have the next id.
         self.id += 2;
@@ -123,7 +123,7 @@ impl Environment for Database {
         Ok(FIRST_ROLE.0)
     }
 
-    /// Only integers are checked.
+    /// Converts a quoted literal to a constant for tests. Only integers are validated.
     fn read_literal(&self, text: &str, ty: Type) -> Result<Constant> {
         let invalid = |_| SqlError::new("22P02", format!("invalid input syntax for type {}: \"{text}\"", ty.name(&self.catalog)));
         if ty.is_integer() { text.parse().map(Constant::Integer).map_err(invalid) } else { Ok(Constant::Text(text.into())) }

@@ -26,7 +26,7 @@ fn statements_get_the_types_and_errors_of_postgresql() {
     assert!(differences.is_empty(), "\n{}", differences.join("\n"));
 }
 
-/// The result's columns, then the parameters. The protocol describes a column of a domain by the base type.
+/// Binds a statement, and describes its result columns and then its parameters. As in the protocol, a column of a domain has the base type.
 fn described(database: &Database, sql: &str) -> Result<String> {
     let (catalog, path) = (database.catalog(), database.search_path());
     let mut binder = Binder::new(database, Options { infers_parameters: true, ..Options::default() }, vec![]);

@@ -106,19 +106,20 @@ fn inserts_mark(action: &MergeAction, mark: &str) -> bool {
     matches!(action, MergeAction::Insert(insert) if matches!(insert.columns.as_slice(), [name] if is_mark(name, mark)))
 }
 
-/// Returns the cursor's folded name and its place if a WHERE clause was written as CURRENT OF.
+/// Returns the cursor's case-folded name and its position in the statement if a WHERE clause was written as CURRENT OF.
 pub fn current_of(filter: &Expr) -> Option<(&str, Span)> {
     let Expr::Function(call) = filter else { return None };
     let cursor = marked_arguments(filter, CURRENT_OF)?.first().copied().and_then(quoted_text).unwrap_or_default();
     Some((cursor, idents(&call.name).next()?.span))
 }
 
-/// Parses the text of an expression that a mark carries. An error has no position, since the text is not the statement's.
+/// Parses the text of an expression that the token rewrite has embedded in a name, to get it past sqlparser. An error has no position,
+/// since the text is not the statement's.
 fn marked_expression(sql: &str) -> Result<Expr, SqlError> {
     parse_sql_expression(sql).map_err(SqlError::without_place)
 }
 
-/// Returns the arguments of an expression if it calls the function named `mark`.
+/// Returns the arguments of an expression if it calls the placeholder function `mark`, which stands for syntax that sqlparser lacks.
 fn marked_arguments<'e>(expr: &'e Expr, mark: &str) -> Option<Vec<&'e Expr>> {
     let Expr::Function(Function { name, args: FunctionArguments::List(list), .. }) = expr else { return None };
     is_mark(name, mark).then(|| list.args.iter().map(plain_argument).collect())?

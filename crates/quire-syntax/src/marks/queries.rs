@@ -10,7 +10,7 @@ use super::{
 use crate::calls::{arguments_of, plain_argument};
 use crate::identifiers::{fold, idents, is_named, syntax_error};
 
-/// Whether a table in FROM, or the target of a change, was written with ONLY.
+/// Whether a table in FROM, or the target of a data-modifying statement, was written with ONLY.
 pub fn is_only(table: &TableFactor) -> bool {
     matches!(table, TableFactor::Table { args: None, with_ordinality: true, .. })
 }
@@ -60,8 +60,8 @@ pub fn row_lock(clause: &LockClause) -> (LockMode, Vec<&Ident>) {
     (mode, name)
 }
 
-/// Prints the text between FOR and the table's name in the form that sqlparser reads without a rewrite. Returns `None` for a lock mode
-/// that needs no mark.
+/// Prints the text between FOR and the table's name of a locking clause, in the encoding that sqlparser can parse. Returns `None` for a
+/// lock mode that sqlparser supports directly.
 pub fn print_key_lock(mode: LockMode) -> Option<String> {
     match mode {
         LockMode::ForKeyShare => Some(format!("SHARE OF \"{KEY_LOCK}\".")),
@@ -109,9 +109,9 @@ fn defined_column(column: &FunctionArg) -> Result<(String, &DataType), SqlError>
 /// The SEARCH or CYCLE clause of a recursive WITH query.
 pub struct TraversalClause<'a> {
     pub kind: TraversalClauseKind<'a>,
-    /// The columns after BY or CYCLE, which identify a row.
+    /// The columns after BY or CYCLE in a recursive query's SEARCH or CYCLE clause, which identify a row.
     pub keys: Vec<String>,
-    /// The columns that the clause adds to the query, named after SET and USING.
+    /// The columns that a SEARCH or CYCLE clause adds to a recursive query, named after SET and USING.
     pub added: Vec<String>,
 }
 

@@ -7,7 +7,8 @@ use crate::marks::RETYPED;
 use crate::statements::reader::TokenReader;
 use crate::words::{at, word};
 
-/// Rewrites `COLLATE c [USING e]` at the end of ALTER COLUMN … TYPE as a USING clause with a mark. The reader must be at COLLATE.
+/// Rewrites `COLLATE c [USING e]` at the end of ALTER COLUMN … TYPE as a USING clause that carries the collation, since sqlparser lacks
+/// that syntax. The reader must be at COLLATE.
 pub(crate) fn rewrite_type_collation(reader: &mut TokenReader<'_>) -> Result<Vec<TokenWithSpan>, SqlError> {
     let (begin, span) = (reader.at, reader.tokens[reader.at].span);
     reader.expect(&["COLLATE"])?;

@@ -8,8 +8,8 @@ use crate::marks::{CONFLICT_KEY, CONFLICT_WHERE};
 use crate::tokens::string_constants::token_text;
 use crate::words::{at, closing_parenthesis, is, keyword, split_at_commas};
 
-/// Rewrites the expressions and the WHERE in the target of ON CONFLICT as marked column names. `conflict` is the index of the word
-/// CONFLICT.
+/// Rewrites the expressions and the WHERE in the target of ON CONFLICT as placeholder column names that carry their text, which sqlparser
+/// accepts. `conflict` is the index of the word CONFLICT.
 pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>, conflict: usize) {
     let open = conflict + 1;
     let Some(close) = is(tokens.get(open), &Token::LParen).then(|| closing_parenthesis(tokens, open)).flatten() else { return };

@@ -64,7 +64,7 @@ pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// Removes a trailing WITH DATA, or replaces WITH NO DATA by a marked `LIMIT 0` query around the defining query.
+/// Removes a trailing WITH DATA, or replaces WITH NO DATA by a `LIMIT 0` query with a reserved alias around the defining query.
 fn with_data(tokens: &mut Vec<TokenWithSpan>) {
     let Some(query) = tokens.iter().position(|t| keyword(Some(t)) == Keyword::AS) else { return };
     let count = tokens.len();

@@ -8,7 +8,8 @@ use crate::identifiers::fold;
 use crate::marks::CURRENT_OF;
 use crate::words::{at, keyword};
 
-/// Replaces `CURRENT OF c` at index `begin` of an UPDATE or DELETE with a marked call that has the cursor's name as its argument.
+/// Replaces `CURRENT OF c` at index `begin` of an UPDATE or DELETE with a call of a placeholder function that has the cursor's name as its
+/// argument.
 pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>, begin: usize) {
     let changes_rows = tokens[..begin].iter().any(|token| matches!(keyword(Some(token)), Keyword::UPDATE | Keyword::DELETE));
     let Some(TokenWithSpan { token: Token::Word(cursor), span }) = tokens.get(begin + 2).filter(|_| changes_rows) else { return };

@@ -119,7 +119,8 @@ fn create_index(tokens: &mut Vec<TokenWithSpan>) {
     }
 }
 
-/// Rewrites `COLLATE c ops` after each index key as the operator class `mark.c.ops`. `open` is the index of the key list's parenthesis.
+/// Rewrites `COLLATE c ops` after each index key as a qualified operator class name that carries the collation, which sqlparser accepts.
+/// `open` is the index of the key list's parenthesis.
 fn collations(tokens: &mut Vec<TokenWithSpan>, open: usize) {
     let (mut depth, mut i) = (0, open);
     while i < tokens.len() {

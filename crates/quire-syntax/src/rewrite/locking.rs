@@ -8,8 +8,8 @@ use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 
 use crate::marks::KEY_LOCK;
 
-/// Rewrites row-locking clauses: marks the weaker strengths, splits `OF a, b` into two clauses, and moves the clauses after a LIMIT that
-/// follows them.
+/// Rewrites row-locking clauses for sqlparser: encodes FOR NO KEY UPDATE and FOR KEY SHARE with a placeholder name, splits `OF a, b` into
+/// two clauses, and moves the clauses after a LIMIT that follows them.
 pub(crate) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     // `CREATE POLICY p ON t FOR UPDATE` locks nothing.
     let is_policy = is(&tokens, 0, "CREATE") && is(&tokens, 1, "POLICY");
@@ -53,7 +53,8 @@ fn follows_query(tokens: &[TokenWithSpan], at: usize) -> bool {
         || is(tokens, at, "WITH") && !is(tokens, at + 1, "TIES") && !is(tokens, at + 1, "TIME")
 }
 
-/// A row-lock strength: sqlparser's keyword for it, and whether it needs the mark for the weaker variant.
+/// A row-lock strength: sqlparser's keyword for it, and whether it is the weaker variant (NO KEY UPDATE or KEY SHARE), which sqlparser
+/// lacks.
 type Strength = (&'static str, bool);
 
 /// Returns the strength of the locking clause that begins at `at`, and the index after the strength's keywords.

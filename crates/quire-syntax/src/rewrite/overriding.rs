@@ -5,7 +5,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 use crate::marks::{OVERRIDING_SYSTEM, OVERRIDING_USER};
 use crate::words::{at, is, is_word, word};
 
-/// Replaces the OVERRIDING clause of an INSERT with a mark.
+/// Replaces the OVERRIDING clause of an INSERT, which sqlparser lacks, with a placeholder that sqlparser accepts.
 pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>) {
     let Some(i) = tokens.iter().position(|t| is_word(Some(t), "OVERRIDING")) else { return };
     let marker = match tokens.get(i + 1) {

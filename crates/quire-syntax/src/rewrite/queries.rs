@@ -56,8 +56,8 @@ fn parentheses_end(tokens: &[TokenWithSpan], open: usize) -> Option<usize> {
     if is(tokens.get(open), &Token::LParen) { Some(closing_parenthesis(tokens, open)? + 1) } else { None }
 }
 
-/// Replaces the DISTINCT of GROUP BY DISTINCT with a mark, and removes the ALL of GROUP BY ALL before a key. Returns the number of tokens
-/// to replace, and their replacement.
+/// Replaces the DISTINCT of GROUP BY DISTINCT with a placeholder column name, and removes the ALL of GROUP BY ALL before a key. Returns the
+/// number of tokens to replace, and their replacement.
 fn set_quantifier(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
     const CLAUSES: &str = "HAVING WINDOW QUALIFY ORDER LIMIT OFFSET FETCH FOR UNION INTERSECT EXCEPT ON RETURNING WITH";
     let (span, next) = (rest[0].span, rest.get(1).filter(|next| next.token != Token::RParen)?);
@@ -67,8 +67,8 @@ fn set_quantifier(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
     }
 }
 
-/// Rewrites a join's `USING (a, b) AS j` with a mark. Returns the number of tokens to replace, and their replacement. The USING of MERGE
-/// and DELETE, which has a query in the parentheses, is left alone.
+/// Rewrites a join's `USING (a, b) AS j` so that the alias follows a placeholder name inside the list. Returns the number of tokens to
+/// replace, and their replacement. The USING of MERGE and DELETE, which has a query in the parentheses, is left alone.
 fn using_alias(before: &[TokenWithSpan], rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
     let end = names_end(rest, 2)?;
     let has_alias = rest[1].token == Token::LParen && is(rest.get(end), &Token::RParen) && keyword(rest.get(end + 1)) == Keyword::AS;
@@ -102,7 +102,8 @@ fn begins_relation(before: &[TokenWithSpan]) -> bool {
     opens_from(last) || before[last].token == Token::Comma && (0..last).rev().find(ends_list).is_some_and(opens_from)
 }
 
-/// Rewrites an item of ROWS FROM with a column definition list, `f(x) AS (a int, b text)`, as a marked call.
+/// Rewrites an item of ROWS FROM with a column definition list, `f(x) AS (a int, b text)`, as a call of a placeholder function that
+/// sqlparser accepts.
 fn definition_list(item: &[TokenWithSpan]) -> Option<Tokens> {
     let end = parentheses_end(item, item.iter().position(|token| token.token == Token::LParen)?)?;
     if keyword(item.get(end)) != Keyword::AS || parentheses_end(item, end + 1)? != item.len() {
@@ -135,7 +136,7 @@ fn offset_after_fetch(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
     Some((end, [rest.get(offset..end)?, &rest[..offset]].concat()))
 }
 
-/// Rewrites `SEARCH DEPTH FIRST BY a, b SET o`, or its BREADTH form, as a marked WITH query.
+/// Rewrites `SEARCH DEPTH FIRST BY a, b SET o`, or its BREADTH form, as a placeholder WITH query that sqlparser accepts.
 fn search(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
     let (_, name) =
         [("DEPTH", marks::DEPTH_FIRST), ("BREADTH", marks::BREADTH_FIRST)].into_iter().find(|(word, _)| is_word(rest.get(1), word))?;
@@ -145,7 +146,7 @@ fn search(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
     Some((set + 2, as_with_query(mark(span, name), &[&rest[4..set], rest.get(set + 1..set + 2)?], &[&[word(span, "NULL")]])))
 }
 
-/// Rewrites `CYCLE a, b SET c [TO x DEFAULT y] USING p` as a marked WITH query.
+/// Rewrites `CYCLE a, b SET c [TO x DEFAULT y] USING p` as a placeholder WITH query that sqlparser accepts.
 fn cycle(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
     let set = names_end(rest, 1).filter(|set| is_word(rest.get(*set), "SET"))?;
     let using = (set + 2..rest.len()).find(|at| keyword(rest.get(*at)) == Keyword::USING)?;

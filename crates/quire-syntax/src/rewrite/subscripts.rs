@@ -33,7 +33,8 @@ pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     tokens
 }
 
-/// Rewrites each subscripted target in a column list, such as `a[1]`, as a two-part name whose second part is a mark with the subscripts.
+/// Rewrites each subscripted target in a column list, such as `a[1]`, as a two-part name whose second part encodes the subscripts, which
+/// sqlparser accepts.
 fn inserted(tokens: &mut Vec<TokenWithSpan>, table: usize) {
     let begins = |token: &TokenWithSpan| !matches!(token.token, Token::Word(_) | Token::Period);
     let Some(open) = tokens.iter().skip(table).position(begins).map(|at| table + at) else { return };
@@ -77,7 +78,8 @@ fn subscripts(tokens: &[TokenWithSpan], open: usize) -> (Option<Vec<Vec<TokenWit
     (Some(subscripts), next)
 }
 
-/// Returns the name of the marked function that stands for an assignment to these subscripts, and its arguments before the assigned value.
+/// Returns the name of the placeholder function that stands for an assignment to these array subscripts, and its arguments before the
+/// assigned value.
 fn called(span: Span, subscripts: Vec<Vec<TokenWithSpan>>) -> (&'static str, Vec<Vec<TokenWithSpan>>) {
     let is_slice = |subscript: &Vec<TokenWithSpan>| find_outside_brackets(subscript, &Token::Colon).is_some();
     match subscripts.iter().any(is_slice) {
@@ -86,7 +88,8 @@ fn called(span: Span, subscripts: Vec<Vec<TokenWithSpan>>) -> (&'static str, Vec
     }
 }
 
-/// Rewrites the assignment that begins at `target` as a marked call, if it assigns to subscripts of a column.
+/// Rewrites the assignment that begins at `target` as a call of a placeholder function, if it assigns to subscripts of a column. sqlparser
+/// lacks such assignments.
 fn rewrite_assignment(tokens: &mut Vec<TokenWithSpan>, target: usize) {
     let mut open = target + 1;
     while is(tokens.get(open), &Token::Period) {

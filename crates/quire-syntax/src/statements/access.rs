@@ -106,7 +106,7 @@ pub struct GrantStatement {
 pub struct GrantClause {
     /// The listed privileges, each with its column list. `None` means ALL PRIVILEGES.
     pub rights: Option<Vec<(Rights, Vec<Ident>)>>,
-    /// The column list of `ALL (columns)`.
+    /// The column list of `ALL (columns)` in a GRANT or REVOKE.
     pub columns_of_all: Vec<Ident>,
     pub roles: Vec<RoleName>,
     pub revokes: bool,
@@ -156,7 +156,7 @@ pub enum Identity {
 }
 
 impl Identity {
-    /// Returns the name of the configuration parameter that holds this identity.
+    /// Returns the name of the configuration parameter that holds the session's current role or its session user.
     pub fn parameter(self) -> &'static str {
         match self {
             Identity::Role => "role",

@@ -20,7 +20,7 @@ use crate::{clauses, rewrite, storage_parameters};
 /// An ALTER TABLE statement with at least one action that sqlparser lacks.
 #[derive(Clone, Debug)]
 pub struct ExtendedAlterTable {
-    /// The table, and the actions that sqlparser parsed.
+    /// The table and those actions of an ALTER TABLE that sqlparser parsed.
     pub known: AlterTable,
     pub further: Vec<ExtendedAlterAction>,
 }

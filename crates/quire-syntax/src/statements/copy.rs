@@ -24,7 +24,7 @@ pub struct CopyStatement {
 
 #[derive(Clone, Debug)]
 pub enum CopySubject {
-    /// A table and its listed columns. An empty list means all columns.
+    /// The table of a COPY statement, and its listed columns. An empty list means all columns.
     Table { name: ObjectName, columns: Vec<Ident> },
     /// A statement whose result rows are copied.
     Query(Box<Statement>),
@@ -32,7 +32,7 @@ pub enum CopySubject {
 
 #[derive(Clone, Debug)]
 pub struct CopyOption {
-    /// The option's name in the parenthesized syntax, in lower case.
+    /// The COPY option's name in the parenthesized syntax, in lower case.
     pub name: String,
     pub value: CopyValue,
     pub place: Location,
@@ -85,7 +85,7 @@ impl CopyOption {
 #[derive(Clone, Debug, PartialEq)]
 pub enum CopyValue {
     Nothing,
-    /// A word, a string or a number.
+    /// A COPY option's value that is a word, a string or a number.
     Text(String),
     /// The value `*`, for all columns.
     All,

@@ -16,7 +16,7 @@ pub struct Exclusion {
     pub name: Option<Ident>,
     /// The constraint's method, keys and predicate in the form of a CREATE INDEX. The table name in it is a placeholder.
     pub index: CreateIndex,
-    /// The operator after WITH, for each key.
+    /// The operator after WITH, for each key of an EXCLUDE constraint.
     pub operators: Vec<String>,
     pub deferrable: Deferrable,
 }

@@ -19,7 +19,7 @@ pub struct Vacuum {
     pub is_full: bool,
     pub analyzes: bool,
     pub skips_locked: bool,
-    /// The named tables, each with its listed columns.
+    /// The tables that VACUUM or ANALYZE names, each with its listed columns.
     pub tables: Vec<(ObjectName, Vec<Ident>)>,
 }
 
@@ -131,7 +131,8 @@ pub(crate) fn cluster(reader: &mut TokenReader<'_>) -> Result<Cluster, SqlError>
     Ok(Cluster { table: Some(name), index })
 }
 
-/// Reads and checks `(VERBOSE, PARALLEL 2)`, if it comes next. Returns the options that are switched on.
+/// Parses and checks the parenthesized options of a maintenance statement, such as `(VERBOSE, PARALLEL 2)`, if they come next. Returns the
+/// options that are switched on.
 fn options(reader: &mut TokenReader<'_>, statement: &str, known: &[&'static str]) -> Result<Vec<&'static str>, SqlError> {
     if !is(reader.next(), &Token::LParen) {
         return Ok(vec![]);

@@ -171,7 +171,7 @@ pub struct DoBlock {
     /// The name after LANGUAGE, or `None` if the clause is missing.
     pub language: Option<String>,
     pub body: String,
-    /// The line and column, from 1, at which the body's string constant begins.
+    /// The line and column, from 1, at which the string constant with a DO block's body begins.
     pub place: (u64, u64),
 }
 

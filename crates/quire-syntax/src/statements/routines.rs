@@ -74,7 +74,7 @@ pub struct CreateAggregate {
 #[derive(Clone, Debug)]
 pub enum BodySyntax {
     Text(String),
-    /// A body of the form `AS 'file', 'symbol'`, which names a function in a shared library.
+    /// A function body of the form `AS 'file', 'symbol'`, which names a function in a shared library.
     Linked,
     /// The text of the statements in a SQL-standard body: RETURN, or BEGIN ATOMIC … END.
     Parsed(String),

@@ -25,7 +25,7 @@ pub struct CreateTrigger {
     pub table: ObjectName,
     pub timing: TriggerTiming,
     pub events: TriggerEvents,
-    /// The columns of UPDATE OF.
+    /// The columns of a trigger's UPDATE OF.
     pub columns: Vec<Ident>,
     pub for_each_row: bool,
     pub condition: Option<String>,

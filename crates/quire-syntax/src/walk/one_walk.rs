@@ -4,20 +4,20 @@ use std::ops::ControlFlow;
 
 use super::{Expr, ObjectName, Query, Select, Statement, TableFactor, ValueWithSpan, Visitor, VisitorMut};
 
-/// The only visitor type for which sqlparser's read-only walk is compiled. It wraps a trait object.
+/// The only visitor type for which sqlparser's read-only tree traversal is compiled. It wraps a trait object.
 pub(super) struct DynVisitor<'a>(&'a mut dyn Visitor<Break = ()>);
 
-/// The only visitor type for which sqlparser's mutating walk is compiled. It wraps a trait object.
+/// The only visitor type for which sqlparser's mutating tree traversal is compiled. It wraps a trait object.
 pub(super) struct DynVisitorMut<'a>(&'a mut dyn VisitorMut<Break = ()>);
 
-/// Runs a read-only walk with `visitor` behind a trait object, and returns the visitor's break value.
+/// Runs a read-only traversal of a syntax tree with `visitor` behind a trait object, and returns the visitor's break value.
 pub(super) fn reading<V: Visitor>(visitor: &mut V, walk: impl FnOnce(&mut DynVisitor<'_>) -> ControlFlow<()>) -> ControlFlow<V::Break> {
     let mut kept = BreakAdapter { visitor, broke: None };
     let _broke = walk(&mut DynVisitor(&mut kept));
     kept.broke.map_or(ControlFlow::Continue(()), ControlFlow::Break)
 }
 
-/// Runs a mutating walk with `visitor` behind a trait object, and returns the visitor's break value.
+/// Runs a mutating traversal of a syntax tree with `visitor` behind a trait object, and returns the visitor's break value.
 pub(super) fn changing<V: VisitorMut>(
     visitor: &mut V,
     walk: impl FnOnce(&mut DynVisitorMut<'_>) -> ControlFlow<()>,

@@ -10,7 +10,7 @@ fn parsed() -> Statement {
     Parser::parse_sql(&PostgreSqlDialect {}, SQL).expect("it is SQL").remove(0)
 }
 
-/// Writes down each call that it gets.
+/// A syntax tree visitor for tests, which records each call of its hooks.
 #[derive(Default)]
 struct Calls(Vec<String>);
 
