@@ -222,8 +222,8 @@ impl Function {
         }
     }
 
-    /// Returns the flags that the function table lists for a built-in or DataFusion function. A user-defined function has none, whatever
-    /// its name.
+    /// Returns the facts about a built-in or DataFusion function that its SQL declaration does not state. A user-defined function has none,
+    /// whatever its name.
     pub fn properties(&self) -> Properties {
         match self {
             Function::Builtin(signature) => signature.properties,

@@ -39,7 +39,7 @@ pub(super) struct Fields {
     /// Whether the year was written with one or two digits.
     pub(super) short_year: bool,
     pub(super) named_month: bool,
-    /// Whether the parsed date was computed from a Julian day number, so that its year needs no adjustment.
+    /// Whether the parsed date was computed from a day number, so that its year needs no adjustment.
     pub(super) julian: bool,
     pub(super) before_christ: bool,
 }

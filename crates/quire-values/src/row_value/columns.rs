@@ -25,8 +25,7 @@ use crate::{Arrays, ITEMS_MAX, Shape};
 const BUFFER_BYTES_MAX: usize = 2 << 20;
 
 impl RowValue {
-    /// Reads one row of an Arrow array, which may be in the compact encoding of a stored page. `ty` is needed only for a numeric in that
-    /// encoding.
+    /// Reads one row of an Arrow array. `ty` is needed only for a numeric whose unscaled values are packed into an integer array.
     pub fn from_array(array: &ArrayRef, row: usize, ty: SqlType) -> RowValue {
         let whole = |number: i64| match ty {
             SqlType::Numeric { scale, .. } => RowValue::Decimal(number.into(), scale),

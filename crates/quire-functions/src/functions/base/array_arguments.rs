@@ -41,12 +41,12 @@ pub(crate) fn list_of_texts(array: &ArrayRef) -> Result<Vec<Option<Vec<Option<St
     Ok(lists.iter().map(|l| l.map(|l| l.as_string_view().iter().map(|v| v.map(str::to_string)).collect())).collect())
 }
 
-/// A column of paths into JSON documents, given as text arrays or quoted array literals. A path that repeats in consecutive rows is parsed
-/// once.
+/// A column of text arrays, such as JSON paths or lists of keys, which may be given as quoted array literals. An array that repeats in
+/// consecutive rows is parsed once.
 pub(crate) struct Paths {
     texts: Option<StringViewArray>,
     lists: Option<ListArray>,
-    /// The most recently read path into a JSON document. `row` is the row that it came from.
+    /// The elements of the most recently read text array. `row` is the row that it came from.
     path: Vec<Option<String>>,
     row: Option<usize>,
 }
