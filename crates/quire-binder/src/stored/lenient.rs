@@ -17,7 +17,7 @@ enum LegacyConversion {
     Text,
     /// Parses a string as an integer.
     Parsed,
-    /// Converts an oid to a `bigint`: `mod(an_oid, 10)`.
+    /// Converts an oid, a transaction id or a command id to a `bigint`: `mod(an_oid, 10)`.
     Oid,
 }
 
@@ -97,6 +97,11 @@ impl Binder<'_> {
             LegacyConversion::Text => Type::TEXT,
             LegacyConversion::Parsed if ty.category(self.catalog) == b'S' => Type::INT4,
             LegacyConversion::Oid if matches!(ty.sql_type(self.catalog), Some(SqlType::Oid | SqlType::Reg(_))) => Type::INT8,
+            // These types have no cast to a number.
+            LegacyConversion::Oid if matches!(ty, Type::XID | Type::XID8 | Type::CID) => {
+                let text = self.cast(value.clone(), Type::TEXT).ok()?;
+                return self.cast(text, Type::INT8).ok();
+            }
             _ => return None,
         };
         if target == ty { None } else { self.cast(value.clone(), target).ok() }

@@ -3,7 +3,7 @@
 mod database;
 
 use database::Database;
-use quire_binder::{Binder, Environment, Options, Result};
+use quire_binder::{Binder, Clause, Environment, Options, Result, Type};
 
 #[test]
 fn statements_get_the_types_and_errors_of_postgresql() {
@@ -24,6 +24,18 @@ fn statements_get_the_types_and_errors_of_postgresql() {
         }
     }
     assert!(differences.is_empty(), "\n{}", differences.join("\n"));
+}
+
+#[test]
+fn a_stored_call_takes_an_oid_or_a_transaction_id_as_a_bigint() {
+    let database = Database::new();
+    for id in ["oid", "xid", "xid8", "cid"] {
+        for (sql, expected) in [(format!("mod(NULL::{id}, 10)"), Type::INT8), (format!("sqrt(NULL::{id})"), Type::FLOAT8)] {
+            let bound = Binder::new(&database, Options::default(), vec![]).stored_expression(&sql, Clause::Select);
+            assert_eq!(bound.map(|value| value.ty).map_err(|error| error.to_string()), Ok(expected), "{sql}");
+            assert!(described(&database, &format!("SELECT {sql}")).is_err(), "{sql} is accepted in a statement");
+        }
+    }
 }
 
 /// Binds a statement, and describes its result columns and then its parameters. As in the protocol, a column of a domain has the base type.
