@@ -44,14 +44,14 @@ pub enum Tier {
     Memory,
     /// The page was in the disk cache, encoded.
     Disk,
-    /// The page had to be fetched from the source.
+    /// The page was in no cache tier, and had to be fetched from the cache's backing source.
     Remote,
 }
 
 /// An error from the page cache.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CacheError {
-    /// The source could not provide the page.
+    /// The page cache's backing source could not provide the page.
     #[error(transparent)]
     Page(#[from] PageError),
     /// The page could not be decoded.
@@ -122,7 +122,7 @@ struct Inner {
     name: &'static str,
     memory: Cache<PageId, ArrayRef, PageHashes>,
     memory_bytes_max: u64,
-    /// The pages that were put into `memory`, which cannot be listed; some are evicted by now.
+    /// The ids of the pages that were put into the memory tier, which cannot list them itself; some are evicted by now.
     inserted: Mutex<HashMap<SegmentId, HashSet<PageId>>>,
     disk: Option<Arc<DiskTier>>,
     source: Arc<dyn PageSource>,

@@ -58,7 +58,7 @@ pub(crate) struct Inner {
     pub(crate) locks: LockConnections,
     /// The time until which scan pushdown is suspended after a failure at storage.
     pub(crate) scans_paused_until: parking_lot::Mutex<Option<quire_kit::clock::Instant>>,
-    /// The time until which requests for single rows (picks) are suspended after a failure at storage.
+    /// The time until which requests for single rows by position are suspended after a failure at storage.
     pub(crate) picks_paused_until: parking_lot::Mutex<Option<quire_kit::clock::Instant>>,
     /// The queue of commits that wait to be sent.
     pub(crate) commits: Commits,

@@ -39,7 +39,7 @@ const DELAY_MAX: Duration = Duration::from_millis(2);
 #[derive(Debug, Default)]
 pub(crate) struct Commits {
     queue: Mutex<Queue>,
-    /// Notified when as many commits are queued as the last request carried.
+    /// Notified when as many commits are queued as the last group-commit request carried.
     gathered: Notify,
 }
 
@@ -47,7 +47,7 @@ pub(crate) struct Commits {
 struct Queue {
     waiting: Vec<QueuedCommit>,
     requests: usize,
-    /// The number of commits in the last request, and its latency.
+    /// The number of commits in the last group-commit request, and its latency.
     last: (usize, Duration),
 }
 
@@ -239,8 +239,8 @@ async fn enqueue_later(inner: Arc<Inner>, log_id: String, waiting: QueuedCommit,
 #[derive(Debug)]
 enum Answer {
     Decided(Outcome),
-    /// The commit must be resent after this delay: its table is written faster than it is sealed and compacted, or another transaction
-    /// blocks its commits. Other commits of the request are not delayed.
+    /// The commit must be resent after this delay: its table is written faster than its rows are moved into segments and compacted, or
+    /// another transaction blocks its commits. Other commits of the request are not delayed.
     Waits(Duration),
 }
 

@@ -32,7 +32,7 @@ impl StorageClient {
     }
 
     /// Fetches the encoded rows (`quire_segment::encode_rows`) of each delta batch, in the order of `deltas`. A batch is `None` if it was
-    /// sealed or truncated since the view was taken; the caller then needs a new snapshot.
+    /// moved into a segment or truncated since the read view was taken; the caller then needs a new snapshot.
     pub async fn deltas(&self, table: TableId, deltas: &[DeltaMeta], lsn: Lsn) -> Result<Vec<Option<Bytes>>, ClientError> {
         if let Some(rows) = self.deltas_at_hand(table, deltas) {
             return Ok(rows.into_iter().map(Some).collect());
@@ -80,8 +80,8 @@ impl StorageClient {
     }
 }
 
-/// The delta batches collected from several nodes. A node that started or joined recently lacks rows that are sealed by now but that older
-/// snapshots still read.
+/// The delta batches collected from several nodes. A node that started or joined recently lacks rows that are in segments by now but that
+/// older snapshots still read from the delta.
 #[derive(Default)]
 struct CollectedDeltas {
     rows: Vec<Option<Bytes>>,

@@ -16,11 +16,11 @@ use crate::leader::FailedKind;
 use crate::manifest::View;
 use crate::node::Node;
 
-/// The most views of past points that are cached.
+/// The most read views of past points in time that are cached.
 const KEPT_MAX: usize = 4;
-/// How long an unused view of a past point stays cached.
+/// How long an unused read view of a past point in time stays cached.
 const UNUSED_MAX: Duration = Duration::from_secs(300);
-/// The timeout for a view of a past point. The leader may first read several hundred megabytes of the archive.
+/// The timeout for a read view of a past point in time. The leader may first read several hundred megabytes of the archive.
 const DEADLINE: Duration = Duration::from_secs(120);
 
 /// A past point in the database's history, given as an LSN or a time.

@@ -14,12 +14,13 @@ use crate::error::ClientError;
 use crate::node::{MESSAGE_BYTES_MAX, Node};
 use crate::tables::error;
 
-/// The timeout for fetching single rows. After it the caller reads strips or pages, which any node can serve and a cache may hold.
+/// The timeout for fetching single rows from storage. After it the caller reads the pages that contain them, which any node can serve and a
+/// cache may hold.
 const PICK_DEADLINE: Duration = Duration::from_secs(1);
 /// How long requests for single rows are suspended after a failure. `REFUSED_PAUSE` applies if storage is of an earlier version.
 const PAUSE: Duration = Duration::from_secs(5);
 const REFUSED_PAUSE: Duration = Duration::from_secs(60);
-/// The timeout for adding index runs. The leader rewrites a whole segment, and may first wait for a compaction.
+/// The timeout for adding index data to a segment. The leader rewrites the whole segment, and may first wait for a compaction.
 const ADD_DEADLINE: Duration = Duration::from_secs(300);
 
 impl StorageClient {
@@ -44,15 +45,15 @@ impl StorageClient {
         None
     }
 
-    /// Asks the leader to let this node compute a segment's missing index runs. Returns whether the claim was granted.
+    /// Asks the leader to reserve a segment for this node to compute its missing index data. Returns whether the segment was reserved.
     pub async fn claim_segment(&self, table: TableId, segment: SegmentId) -> Result<bool, ClientError> {
         let request = v1::ClaimSegmentRequest { table: table.0, segment: segment.0 };
         let attempt = |node: Arc<Node>| async move { Ok(node.indexes()?.claim_segment(request).await?.into_inner().granted) };
         Box::pin(self.inner.leader.call(self.inner.deadlines.snapshot, attempt)).await.map_err(error)
     }
 
-    /// Asks the leader to replace a segment by one that includes these index runs, given with their ids. `used` lists all runs that the
-    /// table needs.
+    /// Asks the leader to replace a segment by one that includes these index runs (each index's sorted keys), given with their ids. `used`
+    /// lists all runs that the table needs.
     pub async fn add_runs(&self, table: TableId, segment: SegmentId, runs: Vec<(u64, Bytes)>, used: Vec<u64>) -> Result<(), ClientError> {
         let runs = runs.into_iter().map(|(id, data)| v1::ComputedRun { id, data }).collect();
         let mut request = v1::AddRunsRequest { table: table.0, segment: segment.0, runs, used };

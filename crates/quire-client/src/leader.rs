@@ -62,7 +62,7 @@ pub(crate) struct LeaderCallError {
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum FailedKind {
-    /// The deadline passed.
+    /// The deadline of a call to the leader passed.
     Deadline,
     /// The request was rejected, and no other node would accept it.
     Refused,

@@ -27,7 +27,7 @@ use crate::snapshot;
 
 /// The heartbeat interval of a node whose transactions hold locks. The leader's timeout is seven times as long.
 const HEARTBEAT: Duration = Duration::from_millis(500);
-/// The retry interval for a lock connection while the log is below level 7. A new group reaches that level within moments.
+/// The retry interval for a lock connection while the log is below feature level 7. A new group reaches that level within moments.
 const LEVEL_RETRY: Duration = Duration::from_millis(50);
 /// The retry interval for a lock connection when the storage node runs an earlier version.
 const VERSION_RETRY: Duration = Duration::from_secs(5);
@@ -38,7 +38,7 @@ pub(crate) struct LockConnections {
     pub(crate) current: Mutex<Option<Connection>>,
     /// A lock held while a connection is opened. It stores the time until which storage is assumed not to support transaction locks.
     opening: tokio::sync::Mutex<Option<Instant>>,
-    /// Whether the last answer to a request for a connection showed the log at level 7 or above.
+    /// Whether the last answer to a request for a lock connection showed the log at feature level 7 or above, which has transaction locks.
     is_supported: AtomicBool,
     /// The last id assigned to a transaction or a lock request.
     pub(crate) numbers: AtomicU64,
@@ -71,7 +71,7 @@ pub(crate) struct Connection {
 pub(crate) struct Owner {
     pub(crate) wire: v1::LockOwner,
     pub(crate) held: BTreeMap<(LockName, LockMode), Grant>,
-    /// The keys of `held` in the order of their marks. Some may have been released already.
+    /// The transaction's held locks in the order of their savepoint numbers. Some may have been released already.
     pub(crate) order: Vec<(u64, LockName, LockMode)>,
     /// Whether the leader knows the transaction and must be told of its end.
     pub(crate) is_remote: bool,
@@ -82,7 +82,8 @@ pub(crate) struct Owner {
     pub(crate) reserved: UncertainLocks,
 }
 
-/// Locks that the leader may have granted without `held` knowing. A statement that takes one of them again must not release it.
+/// Locks that the leader may have granted to a transaction without this node having recorded them as held. A statement that takes one of
+/// them again must not release it.
 #[derive(Debug, Default)]
 pub(crate) struct UncertainLocks {
     locks: BTreeSet<(LockName, LockMode)>,

@@ -124,7 +124,7 @@ pub struct SessionLocks {
     requests: mpsc::UnboundedSender<v1::LockRequest>,
     replies: Streaming<v1::LockReply>,
     session: LockSession,
-    /// The id of the last request sent.
+    /// The id of the last advisory lock request sent to the leader.
     last: u64,
     last_reply: LastReply,
     /// The timeout for requests that do not wait for another session.
@@ -135,9 +135,9 @@ pub struct SessionLocks {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LastReply {
     Received,
-    /// The reply will arrive, and no caller awaits it yet.
+    /// The reply to the last lock request will arrive, and no caller awaits it yet.
     Due,
-    /// The reply may never arrive: the request was abandoned, unless its caller is still waiting.
+    /// The reply to the last lock request may never arrive: the request was abandoned, unless its caller is still waiting.
     Uncertain,
 }
 

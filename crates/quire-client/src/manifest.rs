@@ -99,7 +99,8 @@ impl Manifest {
         self.named.iter().any(|named| named.id == segment)
     }
 
-    /// Prepares the manifest for a change by moving the complete list of descriptions into the single entries, so that they stay cached.
+    /// Prepares a table's manifest for a change by moving the complete list of segment metadata into the per-segment entries, so that it
+    /// stays cached.
     fn begin_change(&mut self) {
         let Some(described) = self.described.take() else { return };
         for (named, description) in self.named.iter_mut().zip(described.iter()) {

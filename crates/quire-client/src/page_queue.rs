@@ -26,7 +26,7 @@ const WORKERS_MAX: usize = 16;
 /// The size of the parts in which pages are transferred. gRPC allocates each message on both sides: the allocator reuses blocks of this
 /// size, while a whole page needs new memory from the kernel.
 const PART_BYTES_MAX: u32 = 64 << 10;
-/// How long a node is tried last after a failed page request.
+/// How long a storage node is tried last for page reads after a failed request.
 const DOWN: Duration = Duration::from_secs(1);
 
 const NOT_ASKED_FOR: &str = "a page that was not asked for";
@@ -126,7 +126,7 @@ impl PageQueue {
     }
 }
 
-/// A guard of a page worker task, which decrements the worker count however the task ends.
+/// A guard of a task that sends page requests to a storage node, which decrements the count of such tasks however the task ends.
 struct Worker {
     queue: Arc<PageQueue>,
     counted: bool,

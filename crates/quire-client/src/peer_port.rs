@@ -23,7 +23,7 @@ use tower::Service;
 const FIRST_BYTES: Duration = Duration::from_secs(10);
 /// The most accepted peer connections that wait to be served.
 const WAITING_MAX: usize = 64;
-/// The size limit of a question from a peer, which is only a few numbers.
+/// The size limit of a request from another compute node or proxy, which is only a few numbers.
 const QUESTION_BYTES_MAX: usize = 64 << 10;
 /// The pause after a failed accept, for instance for lack of file descriptors.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -19,12 +19,13 @@ use crate::error::{ClientError, reason};
 use crate::leader::FailedKind;
 use crate::node::{MESSAGE_BYTES_MAX, Node};
 
-/// The timeout for a report to the leader or a question to a peer: long enough for an election, short enough for a person who queries a
-/// system view.
+/// The timeout for a load report to the leader or a request to another compute node or proxy: long enough for an election, short enough for
+/// a person who queries a system view.
 const DEADLINE: Duration = Duration::from_secs(3);
-/// The pause before a failed report to the leader is retried.
+/// The pause before a compute node's failed load report to the leader is retried.
 const PAUSE: Duration = Duration::from_millis(100);
-/// The pause after the leader rejects a report. A leader of an earlier version has no directory, and logs each call.
+/// The pause after the leader rejects a compute node's load report. A leader of an earlier version keeps no list of compute nodes, and logs
+/// each call.
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
 /// The interval of keep-alive pings on a peer connection while a call is open.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
@@ -110,12 +111,13 @@ pub struct Peers {
     own: Mutex<Peer>,
     /// The cluster secret: the oldest that this node has learned of, or else the one that it generated.
     secret: Mutex<Bytes>,
-    /// Notified to send the next report to the leader immediately.
+    /// Notified to send this node's next load report to the leader immediately.
     has_news: Notify,
     known: watch::Sender<Arc<[Peer]>>,
-    /// Triggered when the leader first answers or rejects a report.
+    /// Triggered when the leader first answers or rejects this node's load report.
     has_reported: Shutdown,
-    /// The gRPC channels by node id and by whether they carry tasks. Tasks have their own channel, because their rows would delay a cancel.
+    /// The gRPC channels by node id and by whether they carry tasks of distributed queries. Tasks have their own channel, because their
+    /// rows would delay a cancel.
     channels: Mutex<HashMap<(u64, bool), Channel>>,
 }
 

@@ -22,7 +22,7 @@ pub struct ScanShare {
 }
 
 impl ScanShare {
-    /// Serializes the scan share as protobuf.
+    /// Serializes one node's part of a distributed scan as protobuf.
     pub fn encode(&self) -> Vec<u8> {
         let (row_group_segments, row_groups) = self.row_groups.iter().map(|(segment, ordinal)| (segment.0, *ordinal as u32)).unzip();
         let share = v1::ScanShare {
@@ -36,7 +36,7 @@ impl ScanShare {
         share.encode_to_vec()
     }
 
-    /// Deserializes a scan share written by [`ScanShare::encode`].
+    /// Deserializes one node's part of a distributed scan, as written by [`ScanShare::encode`].
     pub fn decode(bytes: &[u8]) -> Result<ScanShare, Malformed> {
         let share = v1::ScanShare::decode(bytes).map_err(|_| Malformed("scan share"))?;
         let row_groups = share.row_group_segments.iter().zip(&share.row_groups);

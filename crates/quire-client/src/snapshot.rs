@@ -24,7 +24,8 @@ use crate::snapshot_calls;
 /// The timeout for telling a storage node which old snapshots are still read.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The size limit, in 8-byte words, of each of a table's two generations of purged row ids: at most 4 MiB together.
+/// The size limit, in 8-byte words, of each of a table's two generations of ids of deleted and physically removed rows: at most 4 MiB
+/// together.
 const PURGED_WORDS_MAX: u64 = 1 << 18;
 
 /// The client's last read view, and the callers that wait for a newer one.
@@ -41,18 +42,18 @@ pub(crate) struct Snapshots {
 #[derive(Debug, Default)]
 struct State {
     known: Option<LeasedView>,
-    /// The callers that arrived after the running request was sent. The next request serves them.
+    /// The callers that asked for a snapshot after the running request was sent. The next request serves them.
     waiting: Vec<oneshot::Sender<Result<Arc<View>, ClientError>>>,
     running: bool,
     /// Whether a snapshot request must be sent even without waiting callers, because it carries lock operations.
     is_due: bool,
-    /// The error of the running request's last attempt, for callers that time out before the request does.
+    /// The error of the running snapshot request's last attempt, for callers that time out before the request does.
     trouble: Option<String>,
     /// The number of catalog changes committed through this client.
     definitions: u64,
     /// For each table, the deleted rows recently purged from its segments and thus from its delete set, in a newer and an older generation.
     purged: HashMap<TableId, [RowSet; 2]>,
-    /// The LSN of the last full snapshot. Rows purged before it are unknown.
+    /// The LSN of the last full snapshot. The client does not know which deleted rows were physically removed before it.
     followed_since: Lsn,
 }
 
@@ -60,9 +61,9 @@ struct State {
 struct LeasedView {
     log_id: String,
     view: Arc<View>,
-    /// The client's count of catalog changes at the time when this view was requested.
+    /// The client's count of catalog changes at the time when this read view was requested.
     definitions: u64,
-    /// The end of the read lease, until which this view is known to be the latest.
+    /// The end of the read lease, until which the cached read view is known to be the latest.
     leased_until: Instant,
 }
 
@@ -149,7 +150,8 @@ impl StorageClient {
         self.inner.snapshots.state.lock().known.as_ref().map(|k| k.view.clone())
     }
 
-    /// Returns two sets that contain the table's rows purged since `lsn`, or `None` if this client has not seen all changes since then.
+    /// Returns two sets that contain the table's deleted rows that were physically removed since `lsn`, or `None` if this client has not
+    /// seen all changes since then.
     pub fn purged_since(&self, table: TableId, lsn: Lsn) -> Option<[RowSet; 2]> {
         let state = self.inner.snapshots.state.lock();
         (state.followed_since <= lsn).then(|| state.purged.get(&table).cloned().unwrap_or_default())
@@ -192,7 +194,7 @@ pub(crate) fn ask_soon(inner: &Arc<Inner>) {
 /// A guard of the snapshot task. If the task ends early, the guard clears the running flag, and waiting callers get an error.
 struct SnapshotTaskGuard {
     inner: Arc<Inner>,
-    /// Whether the task has cleared the `running` flag itself. From then on the flag may belong to another task.
+    /// Whether the snapshot task has cleared the `running` flag itself. From then on the flag may belong to another task.
     ended: bool,
 }
 

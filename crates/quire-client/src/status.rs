@@ -38,9 +38,9 @@ pub struct NodeStatus {
     pub segments: u64,
     /// The total size of all segments in the object store.
     pub object_bytes: u64,
-    /// The number of committed rows that are not yet sealed into segments.
+    /// The number of committed rows that are not yet written to segments.
     pub delta_rows: u64,
-    /// The size of the committed rows that are not yet sealed into segments.
+    /// The size of the committed rows that are not yet written to segments.
     pub delta_bytes: u64,
     /// The number of tables.
     pub tables: u64,
@@ -90,13 +90,13 @@ pub struct MemberStatus {
 pub struct Hold {
     /// The kind of the retention hold: "history", "reader", "archive" or "database".
     pub kind: String,
-    /// A human-readable name of the hold's owner.
+    /// A human-readable name of the reader, database or other party for which storage retains a past state.
     pub holder: String,
-    /// The LSN as of which the hold keeps the database readable.
+    /// The LSN as of which a retention hold keeps the database readable.
     pub lsn: Lsn,
-    /// The time from which the hold applies.
+    /// The time from which a retention hold keeps the database's past readable.
     pub since: LogTime,
-    /// The size of the segments that were retired after the held LSN, and that the hold therefore retains.
+    /// The size of the segments that were replaced or dropped after a retention hold's LSN, and that the hold therefore retains.
     pub bytes: u64,
 }
 

@@ -52,7 +52,8 @@ pub enum IfLocked {
         /// The number of acquired locks after which the request stops.
         enough: usize,
     },
-    /// Wait for a lock before the statement has found its rows. A key whose row may be in another transaction's bitmap is skipped.
+    /// Wait for a lock before the statement has found its rows. A key whose row may be in a set of rows that another transaction has locked
+    /// is skipped.
     WaitAhead,
     /// Wait until the current holders have released the lock, without blocking others and without acquiring it.
     Outwait,
@@ -107,12 +108,12 @@ pub enum LockError {
 }
 
 /// The locks of one transaction. They are released by its commit, by [`TransactionLocks::end`], or when the node's connection to the leader
-/// ends. Below log level 7, every request succeeds at once and locks nothing.
+/// ends. Below feature level 7, every request succeeds at once and locks nothing.
 #[derive(Debug)]
 pub struct TransactionLocks {
     client: StorageClient,
     wire: v1::LockOwner,
-    /// The lock mark of the transaction's latest savepoint.
+    /// The number of the transaction's latest savepoint, under which new locks are recorded.
     mark: AtomicU64,
     /// The id of the first connection on which the transaction held a lock, or 0 for none.
     first_connection: AtomicU64,
@@ -162,7 +163,7 @@ impl StorageClient {
         }
     }
 
-    /// Whether storage is known to support transaction locks, that is, the log is at level 7 or above.
+    /// Whether storage is known to support transaction locks, that is, the log is at feature level 7 or above.
     pub fn has_locks(&self) -> bool {
         self.inner.locks.is_supported()
     }
@@ -423,12 +424,12 @@ impl TransactionLocks {
         }
     }
 
-    /// Starts a savepoint and returns its lock mark.
+    /// Starts a savepoint and returns the number under which later locks are recorded, so that a rollback can release them.
     pub fn new_mark(&self) -> u64 {
         self.mark.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// Returns the current lock mark, under which new locks are recorded.
+    /// Returns the number of the current savepoint, under which new locks are recorded.
     pub fn mark(&self) -> u64 {
         self.mark.load(Ordering::Relaxed)
     }
@@ -458,7 +459,8 @@ impl TransactionLocks {
         is_due.flatten().map(|()| snapshot::ask_soon(&self.client.inner)).is_some()
     }
 
-    /// Makes the commit fail if the transaction loses the locks that it holds now, because the log cannot certify what they protect.
+    /// Makes the commit fail if the transaction loses the locks that it holds now, because the log's conflict checks do not cover what they
+    /// protect.
     pub fn need_at_commit(&self) {
         let id =
             self.with(|connection| connection.owners.get(&self.wire.number).is_some_and(|owner| owner.is_remote).then_some(connection.id));
@@ -467,7 +469,7 @@ impl TransactionLocks {
         let _needed_before = self.needed_connection.compare_exchange(0, id, Ordering::Relaxed, Ordering::Relaxed);
     }
 
-    /// Asks the leader to lock the commit's claimed keys at commit time, which saves the statement a round trip. The commit fails if a key
+    /// Asks the leader to lock the commit's unique keys at commit time, which saves the statement a round trip. The commit fails if a key
     /// is locked.
     pub fn lock_keys_at_commit(&self) {
         self.locks_keys_at_commit.store(true, Ordering::Relaxed);

@@ -67,12 +67,12 @@ impl NumericSize {
     }
 }
 
-/// A stored numeric other than NaN and the infinities.
+/// A stored arbitrary-precision numeric other than NaN and the infinities.
 struct Finite<'a> {
     /// The XOR mask of the stored digits: 0xff for a negative number, whose bytes are inverted, otherwise 0.
     inversion: u8,
     pairs: &'a [u8],
-    /// The number of digits before the point, counted from the first pair.
+    /// The number of a numeric's digits before the decimal point, counted from its first stored pair of digits.
     point: i64,
     /// The number of digits that are shown after the point.
     scale: u16,

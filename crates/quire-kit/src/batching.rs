@@ -14,7 +14,7 @@ pub struct BatchQueue<T>(Worker<T>);
 #[derive(Debug)]
 enum Worker<T> {
     Thread(mpsc::Sender<T>),
-    /// The worker is a task, because a simulation has only one thread.
+    /// A batch queue's worker that is an async task instead of a thread, because a simulation has only one thread.
     Task(tasks::UnboundedSender<T>),
 }
 

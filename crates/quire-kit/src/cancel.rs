@@ -74,12 +74,12 @@ pub struct Cancel(Arc<CancelState>);
 #[derive(Debug, Default)]
 struct CancelState {
     told: AtomicBool,
-    /// The parent token, whose cancellation also cancels this token.
+    /// The parent cancellation token, whose cancellation also cancels this token.
     around: Option<Cancel>,
 }
 
 impl Cancel {
-    /// Creates a token that is not cancelled.
+    /// Creates a cancellation token that is not cancelled.
     pub fn new() -> Cancel {
         Cancel::default()
     }

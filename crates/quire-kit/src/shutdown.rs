@@ -12,7 +12,8 @@ pub struct Shutdown(Arc<Signal>);
 #[derive(Debug, Default)]
 struct Signal {
     token: CancellationToken,
-    /// A lock-free copy of the token's state. Sessions read it at each message, and the token would take a lock that all sessions share.
+    /// A lock-free copy of whether shutdown was triggered. Sessions read it at each message, and the underlying token would take a lock
+    /// that all sessions share.
     is_triggered: AtomicBool,
     parent: Option<Shutdown>,
 }

@@ -160,7 +160,7 @@ pub struct Process(Arc<Mutex<Tasks>>);
 struct Tasks {
     is_killed: bool,
     running: Vec<AbortHandle>,
-    /// The length of `running` at which finished tasks are removed from the list.
+    /// The length of a simulated process's task list at which finished tasks are removed from it.
     forget_at: usize,
 }
 

@@ -21,7 +21,7 @@ pub struct ReusableCall<Q, A>(Mutex<CallState<Q, A>>);
 #[derive(Debug)]
 enum CallState<Q, A> {
     Nothing,
-    /// An idle open call with no unanswered request. It is taken while in use, and not put back if its answer is abandoned.
+    /// An idle open streaming gRPC call with no unanswered request. It is taken while in use, and not put back if its answer is abandoned.
     Open(Box<OpenCall<Q, A>>),
     EarlierVersion {
         until: Instant,
@@ -92,14 +92,14 @@ impl<Q: Clone, A> ReusableCall<Q, A> {
         Ok(Some((call.next_part().await?, call)))
     }
 
-    /// Returns a call for reuse, after its last answer has been read completely.
+    /// Puts a streaming gRPC call back for reuse, after its last answer has been read completely.
     pub fn keep(&self, call: Box<OpenCall<Q, A>>) {
         *self.0.lock() = CallState::Open(call);
     }
 }
 
 impl<Q, A> OpenCall<Q, A> {
-    /// Receives the next message of the current answer.
+    /// Receives the next message of a multi-part answer on a streaming gRPC call.
     pub async fn next_part(&mut self) -> Result<A, Status> {
         self.replies.message().await?.ok_or_else(ended)
     }

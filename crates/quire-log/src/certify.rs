@@ -14,7 +14,7 @@ use crate::level::Level;
 use crate::window::{Key, claim, read_claim};
 
 impl State {
-    /// Certifies a commit. Returns `None` if it may commit, otherwise the failure outcome.
+    /// Checks a commit for conflicts with earlier commits. Returns `None` if it may commit, otherwise the failure outcome.
     pub(crate) fn certify(&self, commit: &Commit) -> Option<Outcome> {
         if commit.lacks_locks {
             return Some(Outcome::LacksLocks);
@@ -111,8 +111,8 @@ impl State {
         self.certify_lock(checked, table, &write.deletes, true).or_else(|| self.certify_set_lock(checked, table, set))
     }
 
-    /// Returns the first of the ascending `ids` whose row is deleted or recently purged. See [`crate::record::TableLsns::purged`] for older
-    /// purges.
+    /// Returns the first of the ascending `ids` whose row is deleted, or was recently purged (deleted and then physically removed). See
+    /// [`crate::record::TableLsns::purged`] for older purges.
     pub(crate) fn first_gone(&self, table: TableId, rows: &TableView, ids: &[RowId]) -> Option<RowId> {
         [Some(&rows.deleted), self.purged.of(table)].into_iter().flatten().filter_map(|gone| gone.first_among(ids)).min()
     }

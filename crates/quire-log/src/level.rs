@@ -46,7 +46,7 @@ impl Level {
     /// The highest feature level that this version supports.
     pub const NEWEST: Level = Level::NINTH;
 
-    /// The level that must be in force before the entry may go into the log.
+    /// Returns the feature level that must be in force before the entry may go into the log.
     pub fn needed_by(entry: &LogEntry) -> Level {
         match entry {
             LogEntry::Commit(commit) => {
@@ -143,8 +143,8 @@ impl Level {
         }
     }
 
-    /// Returns level 4 if a catalog change touches a database other than the first, otherwise level 1. Only the initial databases need this
-    /// check, since creating a database already requires level 4.
+    /// Returns feature level 4 if a catalog change touches a database other than the first, otherwise level 1. Only the initial databases
+    /// need this check, since creating a database already requires level 4.
     fn needed_by_place(change: &CatalogChange) -> Level {
         let is_other = |schema: &SchemaId| schema.is_initial() && *schema != DEFAULT_SCHEMA.0;
         let of_target = |target: &RightsTarget| match target {
@@ -193,7 +193,7 @@ impl Level {
     }
 }
 
-/// Whether a changed definition has a collation that levels below 9 cannot represent.
+/// Whether a changed definition has a collation that feature levels below 9 cannot represent.
 fn has_collation(change: &CatalogChange) -> bool {
     match change {
         CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => {

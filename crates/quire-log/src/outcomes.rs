@@ -7,13 +7,14 @@ use quire_types::{Lsn, Outcome, TxnId};
 /// The number of transaction outcomes retained. A client retries for at most 30 seconds, and one log does not sustain 25,000 commits a
 /// second for that long.
 const OUTCOMES_MAX: usize = 750_000;
-/// The number of outcomes in one packed block. Outcomes are evicted a block at a time, so one range deletion covers many commits.
+/// The number of transaction outcomes in one packed block. Outcomes are evicted a block at a time, so one range deletion covers many
+/// commits.
 const BLOCK_LEN: usize = OUTCOMES_MAX / 10;
 
 /// The outcomes of recent transactions by id, numbered in log order. Takes 18 MB when full, plus up to 8 MB for the newest block.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Outcomes {
-    /// The number of the oldest outcome.
+    /// The sequence number of the oldest retained transaction outcome.
     first: u64,
     /// Packed blocks of [`BLOCK_LEN`] outcomes each, oldest first.
     blocks: VecDeque<Block>,
@@ -36,7 +37,7 @@ struct Entry {
     /// The transaction id as two halves, because the alignment of a `u128` would add a third to the entry's size.
     txn_id: [u64; 2],
     place: u32,
-    /// The commit's LSN less the block's base.
+    /// The commit's LSN as an offset from the first LSN in its block of outcomes.
     lsn_offset: u32,
 }
 
@@ -46,7 +47,7 @@ impl Outcomes {
         Outcomes { first, ..Outcomes::default() }
     }
 
-    /// The number that the next outcome gets.
+    /// Returns the sequence number that the next transaction outcome gets.
     pub(crate) fn next_number(&self) -> u64 {
         self.first + (self.blocks.len() * BLOCK_LEN + self.newest.len()) as u64
     }
@@ -72,7 +73,7 @@ impl Outcomes {
         Some(self.first)
     }
 
-    /// All outcomes with their numbers, in no order.
+    /// Iterates over all retained transaction outcomes with their sequence numbers, in no order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, TxnId, Outcome)> {
         let number = |block: usize, place: u32| self.first + (block * BLOCK_LEN) as u64 + u64::from(place);
         let packed = self.blocks.iter().enumerate().flat_map(move |(index, block)| {

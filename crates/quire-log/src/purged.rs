@@ -9,32 +9,33 @@ use quire_types::{Lsn, RowSet, TableId};
 
 use crate::Level;
 
-/// The limit on retained purged rows across all tables: an hour's worth at a thousand updates a second. A row takes at most 8 bytes in a
-/// bitmap. From level 7 on the limit counts 8-byte words, so that one large DELETE does not evict everything else.
+/// The limit on remembered ids of deleted and physically removed rows, across all tables: an hour's worth at a thousand updates a second. A
+/// row takes at most 8 bytes in a bitmap. From feature level 7 on the limit counts 8-byte words, so that one large DELETE does not evict
+/// everything else.
 pub(crate) const PURGED_MAX: u64 = 4_000_000;
 
-/// The ids of recently purged rows, by table.
+/// The ids of deleted rows that were recently removed from storage (purged), by table.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct PurgedRows {
     rows: BTreeMap<TableId, RowSet>,
-    /// The purged rows in log order, for eviction.
+    /// The deleted rows that each log entry physically removed, in log order, for eviction.
     order: VecDeque<(Lsn, TableId, RowSet)>,
     count: u64,
     words: u64,
 }
 
 impl PurgedRows {
-    /// Returns the retained purged rows of a table.
+    /// Returns the remembered ids of a table's deleted and physically removed rows.
     pub(crate) fn of(&self, table: TableId) -> Option<&RowSet> {
         self.rows.get(&table)
     }
 
-    /// Iterates over the retained purges in log order.
+    /// Iterates over the remembered physical removals of deleted rows, in log order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &(Lsn, TableId, RowSet)> {
         self.order.iter()
     }
 
-    /// Records purged rows. Returns the LSN and table of each older purge that is evicted to make room.
+    /// Records deleted rows that were physically removed. Returns the LSN and table of each older removal that is evicted to make room.
     pub(crate) fn remember(&mut self, lsn: Lsn, table: TableId, rows: RowSet, level: Level) -> Vec<(Lsn, TableId)> {
         assert!(self.order.back().is_none_or(|(last, ..)| *last < lsn), "rows are purged in log order");
         self.count += rows.len();

@@ -7,7 +7,7 @@ use quire_types::{Catalog, Commit, Lsn, Outcome, RowId, RowSet, RowsCheckedAt, T
 use crate::State;
 
 impl State {
-    /// Certifies a commit's reads and row locks. Returns the failure outcome, if any.
+    /// Checks a commit's reads and row locks for conflicts with earlier commits. Returns the failure outcome, if any.
     pub(crate) fn certify_reads(&self, commit: &Commit, catalog: &Catalog) -> Option<Outcome> {
         let mut seen = BTreeSet::new();
         commit.reads.iter().find_map(|read| {

@@ -2,54 +2,54 @@
 
 use quire_types::{Lsn, Outcome, RowId, RowSet, TableId, TxnId};
 
-/// Certification state that a replica persists beside the changes, so that a restart does not affect its decisions. A later record replaces
-/// an earlier record with the same key.
+/// A piece of the state that commits are checked against for conflicts. A replica persists it beside the changes, so that a restart does
+/// not affect its decisions. A later record replaces an earlier record with the same key.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Record {
     /// The state machine's position. There is only one such record.
     Position {
         /// The LSN of the last applied entry that took effect.
         lsn: Lsn,
-        /// The number that the next outcome gets.
+        /// The sequence number that the next transaction outcome gets.
         next_outcome: u64,
-        /// The LSN up to which claimed keys have been evicted.
+        /// The LSN up to which the unique keys written by commits have been evicted from conflict detection.
         window_floor: Lsn,
         /// The LSN up to which the row locks of commits have been evicted.
         locks_floor: Lsn,
     },
     /// The outcome of a transaction, keyed by its number.
     Outcome {
-        /// The outcome's sequence number in log order.
+        /// The transaction outcome's sequence number in log order.
         number: u64,
         txn_id: TxnId,
         outcome: Outcome,
     },
-    /// Deletes the outcome records with numbers under `below`.
+    /// Deletes the stored transaction outcomes with sequence numbers under `below`.
     OutcomesTrimmed {
-        /// The smallest outcome number that is retained.
+        /// The smallest sequence number of a transaction outcome that is retained.
         below: u64,
     },
-    /// Unique keys claimed by the commit at `lsn`. Key: the LSN.
+    /// The unique keys that the commit at `lsn` wrote or referenced, kept for conflict detection and stored under the LSN.
     Keys {
         lsn: Lsn,
-        /// The claimed keys, as (table, constraint ordinal, key hash).
+        /// The unique keys that a commit wrote or referenced, as (table, constraint ordinal, key hash).
         keys: Vec<(TableId, u32, u64)>,
     },
-    /// Deletes the records of keys claimed up to an LSN.
+    /// Deletes the records of the unique keys that commits up to an LSN wrote or referenced.
     KeysTrimmed {
-        /// The last LSN whose claimed keys are evicted.
+        /// The last LSN whose unique keys are evicted from conflict detection.
         through: Lsn,
     },
     /// Deleted rows that the entry at `lsn` physically removed. Key: the LSN.
     Purged {
-        /// The LSN of the seal or compaction.
+        /// The LSN of the log entry that physically removed deleted rows while writing or merging segments.
         lsn: Lsn,
         table: TableId,
         rows: RowSet,
     },
-    /// Deletes the records of rows purged up to an LSN.
+    /// Deletes the records of deleted rows that were physically removed up to an LSN.
     PurgedTrimmed {
-        /// The last LSN whose purged rows are evicted.
+        /// The last LSN whose physically removed rows are no longer remembered.
         through: Lsn,
     },
     /// Rows that the commit at `lsn` had locked. Key: the LSN.
@@ -69,16 +69,17 @@ pub enum Record {
     TableGone(TableId),
 }
 
-/// The LSNs of a table's latest writes, locks and references, which certification compares with snapshots.
+/// The LSNs of a table's latest writes, locks and references, which conflict detection compares with a commit's snapshot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TableLsns {
     /// The LSN of the last commit that inserted rows into the table.
     pub insert: Lsn,
     /// The LSN of the last commit that inserted, deleted or truncated rows of the table.
     pub write: Lsn,
-    /// The LSN of the last bulk load that claimed keys without listing them.
+    /// The LSN of the last bulk load that wrote unique keys without listing them.
     pub all_keys: Lsn,
-    /// The LSN up to which the table's purged rows have been evicted. A delete from an older snapshot cannot be certified.
+    /// The LSN up to which the ids of the table's physically removed rows have been evicted. A delete from an older snapshot cannot be
+    /// checked for conflicts.
     pub purged: Lsn,
     /// The LSN of the last commit that locked rows of the table.
     pub locks: Lsn,

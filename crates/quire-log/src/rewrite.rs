@@ -53,8 +53,8 @@ fn stale() -> ApplyResult {
     ApplyResult { outcome: Outcome::Stale, changes: vec![], records: vec![], delta: vec![] }
 }
 
-/// Whether a seal is valid: its range covers whole delta batches, and its segments hold exactly their rows except the dropped ones, which
-/// must be deleted.
+/// Whether a seal (a move of delta rows into segments) is valid: its range covers whole delta batches, and its segments hold exactly their
+/// rows except the dropped ones, which must be deleted.
 fn can_seal(rows: &TableView, seal: &Seal) -> bool {
     let (mut next, mut stored) = (seal.first, 0);
     let mut starts = false;

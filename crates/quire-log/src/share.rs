@@ -10,7 +10,7 @@ use crate::state::State;
 const NEXT_ROW_ID_MAX: u64 = 1 << 60;
 
 impl State {
-    /// Certifies a write that clones another table's segments, and returns the failure outcome, if any. `is_source_kept` means that the
+    /// Validates a write that clones another table's segments, and returns the failure outcome, if any. `is_source_kept` means that the
     /// same commit neither drops nor truncates the source.
     pub(crate) fn certify_share(&self, write: &TableWrite, share: &Share, is_source_kept: bool) -> Option<Outcome> {
         let refuse = |why: &str| Some(Outcome::Refused(format!("table {}: {why}", write.table)));

@@ -15,7 +15,7 @@ use crate::record::{Record, TableLsns};
 use crate::window::{Key, Lock, Window, claim, read_claim};
 use crate::{Level, share};
 
-/// The log's replicated state: everything that certification depends on.
+/// The log's replicated state: everything that decides whether a commit conflicts.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct State {
     /// The feature level whose rules decide entries. The owner of the log persists the level.
@@ -38,7 +38,7 @@ pub struct ApplyResult {
     pub outcome: Outcome,
     /// The changes to the view at the outcome's LSN. Empty unless the entry took effect.
     pub changes: Vec<Change>,
-    /// The certification records to persist with the changes.
+    /// The records for later conflict checks, to be persisted with the changes.
     pub records: Vec<Record>,
     /// Rows for the delta: table, first row id, encoded rows.
     pub delta: Vec<(TableId, RowId, Bytes)>,
@@ -50,7 +50,7 @@ impl State {
         State::default()
     }
 
-    /// Rebuilds the state from a view's dump and the persisted certification records.
+    /// Rebuilds the log's state from the dump of a read view and the persisted records for conflict checks.
     pub fn load(changes: &[Change], records: impl IntoIterator<Item = Record>) -> State {
         let mut state = State::default();
         let (mut lsn, mut outcomes_end) = (Lsn(0), 0);
@@ -123,7 +123,8 @@ impl State {
         self.lsns.get(&table).copied().unwrap_or_default()
     }
 
-    /// Records that a table's rows purged up to `lsn` have been evicted. Returns the record to persist, unless the table was dropped.
+    /// Records that the ids of a table's rows that were physically removed up to `lsn` have been evicted. Returns the record to persist,
+    /// unless the table was dropped.
     pub(crate) fn forget_purged(&mut self, table: TableId, lsn: Lsn) -> Option<Record> {
         // A dropped table needs no record.
         self.view.tables.get(&table)?;
@@ -132,7 +133,7 @@ impl State {
         Some(Record::Table { table, lsns: *lsns })
     }
 
-    /// Returns the state except for the view, as records for [`State::load`].
+    /// Returns the log's state except for the read view, as records for [`State::load`].
     pub fn dump_records(&self) -> Vec<Record> {
         let outcomes = self.outcomes.iter().map(|(number, txn_id, outcome)| Record::Outcome { number, txn_id, outcome });
         let keys = self.window.claims().map(|(lsn, keys)| Record::Keys { lsn, keys: keys.to_vec() });
@@ -151,7 +152,7 @@ impl State {
         }
     }
 
-    /// Certifies and applies the next log entry.
+    /// Checks the next log entry for conflicts and applies it.
     pub fn apply(&mut self, entry: LogEntry) -> ApplyResult {
         match entry {
             LogEntry::Commit(commit) => self.apply_commit(commit),
@@ -302,7 +303,7 @@ impl State {
     }
 }
 
-/// Rebuilds a window of claims from its persisted records.
+/// Rebuilds the window of recently written keys or locked rows from its persisted records.
 fn loaded<K: Copy + Eq + std::hash::Hash>(floor: Lsn, mut claims: Vec<(Lsn, Vec<K>)>) -> Window<K> {
     let mut window = Window::with_floor(floor);
     claims.sort_by_key(|(lsn, _)| *lsn);

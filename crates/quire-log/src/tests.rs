@@ -743,10 +743,10 @@ fn any_read(kind: u8, values: &[u64]) -> TableRead {
     }
 }
 
-/// A reference model of certification, which checks each commit against the whole history.
+/// A reference model of conflict detection, which checks each commit against the whole history.
 #[derive(Default)]
 struct Model {
-    /// The committed steps, with their LSNs.
+    /// The reference model's committed transactions, with their LSNs.
     history: Vec<(u64, Step)>,
     answered: std::collections::BTreeMap<u128, bool>,
 }

@@ -5,33 +5,35 @@ use std::hash::Hash;
 
 use quire_types::{KeyAssert, Lsn, RowId, TableId};
 
-/// A claimed unique key, as (table, constraint ordinal, key hash).
+/// A unique key that a commit wrote or referenced, as (table, constraint ordinal, key hash).
 pub(crate) type Key = (TableId, u32, u64);
 /// A row lock, as (table, row, whether the lock is only FOR SHARE).
 pub(crate) type Lock = (TableId, RowId, bool);
 
-/// The flag in a claim's constraint ordinal that marks a foreign key's reference. Such claims leave the key unchanged, so they do not
-/// conflict with each other.
+/// The flag in a tracked key's constraint ordinal that marks a reference by a foreign key. Such references leave the key unchanged, so they
+/// do not conflict with each other.
 const READ: u32 = 1 << 31;
 
-/// Returns the claim of a transaction that inserts or deletes the key.
+/// Returns the conflict detection entry for a transaction that inserts or deletes a unique key.
 pub(crate) fn claim(table: TableId, key: &KeyAssert) -> Key {
     (table, key.constraint & !READ, key.hash)
 }
 
-/// Returns the claim of a transaction whose foreign key references the key.
+/// Returns the conflict detection entry for a transaction whose foreign key references a unique key.
 pub(crate) fn read_claim(table: TableId, key: &KeyAssert) -> Key {
     (table, key.constraint | READ, key.hash)
 }
 
-/// The number of claims retained. An older snapshot fails with 40001; at ten thousand inserts a second that is after 100 s.
+/// The number of written keys or locked rows that are retained for conflict detection. An older snapshot fails with 40001; at ten thousand
+/// inserts a second that is after 100 s.
 pub(crate) const CLAIMS_MAX: usize = 1_000_000;
 
-/// The LSN at which each key was last claimed, for the latest [`CLAIMS_MAX`] claims.
+/// The LSN at which a commit last wrote, referenced or locked each key, for the latest [`CLAIMS_MAX`] such uses. Conflict detection looks
+/// keys up here.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Window<K: Eq + Hash> {
     claimed: HashMap<K, Lsn>,
-    /// The claims in log order, for eviction.
+    /// The keys that each recent commit wrote, referenced or locked, in log order, for eviction.
     order: VecDeque<(Lsn, Vec<K>)>,
     count: usize,
     floor: Lsn,
@@ -48,24 +50,24 @@ impl<K: Eq + Hash> Window<K> {
         Window { claimed: HashMap::new(), order: VecDeque::new(), count: 0, floor }
     }
 
-    /// Returns the LSN up to which claims have been evicted.
+    /// Returns the LSN up to which the keys of commits have been evicted from conflict detection.
     pub(crate) fn floor(&self) -> Lsn {
         self.floor
     }
 }
 
 impl<K: Copy + Eq + Hash> Window<K> {
-    /// Returns the LSN at which a key was last claimed, if that claim is still retained.
+    /// Returns the LSN at which a commit last wrote, referenced or locked a key, if that is still retained.
     pub(crate) fn claimed_at(&self, claim: &K) -> Option<Lsn> {
         self.claimed.get(claim).copied()
     }
 
-    /// Claims in log order.
+    /// Iterates over the keys that each recent commit wrote, referenced or locked, in log order.
     pub(crate) fn claims(&self) -> impl DoubleEndedIterator<Item = (Lsn, &[K])> {
         self.order.iter().map(|(lsn, claims)| (*lsn, claims.as_slice()))
     }
 
-    /// Records a commit's claims. Returns the LSN up to which older claims were evicted, if any were.
+    /// Records the keys that a commit wrote, referenced or locked. Returns the LSN up to which older keys were evicted, if any were.
     pub(crate) fn claim(&mut self, lsn: Lsn, claims: Vec<K>) -> Option<Lsn> {
         assert!(self.order.back().is_none_or(|(last, _)| *last < lsn), "claims come in log order");
         self.count += claims.len();

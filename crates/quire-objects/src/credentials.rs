@@ -56,7 +56,7 @@ pub(crate) struct CredentialsFile {
 struct Current {
     keys: Arc<AwsCredential>,
     read_at: Instant,
-    /// The error of the last read, so that each error is logged once.
+    /// The error of the last read of the credentials file, so that each error is logged once.
     error: Option<String>,
 }
 
@@ -73,7 +73,7 @@ impl CredentialsFile {
         Ok(Some(Arc::new(CredentialsFile { path, profile, current: Mutex::new(current) })))
     }
 
-    /// Whether the caller is to read the file now. Other requests go on with the current keys meanwhile.
+    /// Whether the caller is to reread the credentials file now. Other requests go on with the current keys meanwhile.
     fn claim_read(&self) -> bool {
         let mut current = self.current.lock();
         let is_due = clock::since(current.read_at) >= READ_EVERY;

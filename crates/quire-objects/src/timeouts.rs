@@ -28,7 +28,7 @@ const _: () = assert!(POOLED_BYTES_MAX / TRANSFER_BYTES_PER_SECOND_MIN < POOLED_
 pub(crate) enum ConnectionKind {
     /// A connection from the HTTP client's pool.
     Usual,
-    /// A new connection. Only this module limits the time of such a request.
+    /// A new HTTP connection, on which the HTTP client sets no timeout, so that Quire's own timeouts alone apply.
     New,
 }
 
@@ -63,7 +63,7 @@ impl Failure {
 struct Attempt<'a, T> {
     answer: BoxFuture<'a, Result<T, object_store::Error>>,
     brought: BytesReceived,
-    /// The number of bytes received at the last progress check.
+    /// The number of bytes that a request had received at the last progress check.
     seen: u64,
 }
 
@@ -73,7 +73,7 @@ impl<'a, T> Attempt<'a, T> {
         Attempt { answer: ask(way, brought.clone()), brought, seen: 0 }
     }
 
-    /// Whether the attempt has received bytes since the last check.
+    /// Whether an attempt of an object store request has received bytes since the last check.
     fn moves(&mut self) -> bool {
         let before = std::mem::replace(&mut self.seen, self.brought.0.load(Ordering::Relaxed));
         self.seen > before

@@ -8,7 +8,8 @@ use arrow::datatypes::{
 };
 use quire_types::{Datum, SqlType};
 
-/// The maximum length of a text bound: enough to tell pages apart, and small enough for every page to carry two.
+/// The maximum length of a page's minimum or maximum text in its statistics: enough to tell pages apart, and small enough for every page to
+/// carry two.
 const TEXT_BYTES_MAX: usize = 32;
 
 /// A lower and an upper bound.

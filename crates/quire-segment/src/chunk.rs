@@ -21,9 +21,9 @@ use crate::dictionary::Dictionary;
 use crate::strips::{STRIP_BYTES, StripSize};
 use crate::{SegmentError, hybrid, plain};
 
-/// Compressing a small strip must save one part in this many, since the strip is decompressed for a single value.
+/// Compressing a small Parquet data page must save one part in this many, since the page is decompressed for a single value.
 const SAVED_ONE_IN: usize = 8;
-/// The number of strips stored uncompressed, without trying, after a strip that compressed poorly.
+/// The number of Parquet data pages stored uncompressed, without trying, after a page that compressed poorly.
 const UNTRIED_STRIPS: usize = 15;
 
 /// A column chunk whose offsets count from its own first byte.
@@ -41,7 +41,7 @@ pub(crate) struct ChunkWriter {
     /// A Parquet page before compression.
     body: Vec<u8>,
     chunk: Vec<u8>,
-    /// The number of further strips to store without trying compression.
+    /// The number of further Parquet data pages to store without trying compression.
     untried: usize,
 }
 
@@ -97,7 +97,7 @@ impl ChunkWriter {
         Ok(Chunk { bytes: Bytes::copy_from_slice(&self.chunk), closed })
     }
 
-    /// Plain-encodes as many of the rows as fill a strip. Returns the first row that is left.
+    /// Plain-encodes as many of the rows as fill one Parquet data page. Returns the first row that is left.
     fn write_plain(&mut self, page: &ArrayRef, rows: Range<usize>) -> Result<usize, SegmentError> {
         let (physical, least) = (self.column.physical_type(), rows.end.min(rows.start + self.size.rows_min));
         let end = plain::write(page, physical, rows.start..least, STRIP_BYTES, &mut self.values)?;
@@ -143,7 +143,7 @@ impl ChunkWriter {
         compressed
     }
 
-    /// Appends the compressed form of `self.body` behind its header.
+    /// Compresses the buffered body of a Parquet page, and appends it behind the page's header.
     fn append(&mut self, page: Page) -> Result<PageWriteSpec, SegmentError> {
         let mut sink = TrackedWrite::new(&mut self.chunk);
         let written = SerializedPageWriter::new(&mut sink).write_page(CompressedPage::new(page, self.body.len()))?;

@@ -91,7 +91,7 @@ impl Footer {
         &self.members
     }
 
-    /// Returns the read request for the segment's [`crate::Directory`] of strips, if it has one.
+    /// Returns the read request for the segment's [`crate::Directory`] of separately readable Parquet data pages, if it has one.
     pub fn directory(&self, segment: &SegmentMeta) -> Option<PageRead> {
         self.directory.map(|place| place.as_page(segment, DIRECTORY, ColumnId(0)))
     }

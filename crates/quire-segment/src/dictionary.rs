@@ -14,11 +14,11 @@ use crate::plain::Values;
 /// The maximum number of entries in a page's dictionary, since codes have 16 bits. A full segment stops using dictionaries long before
 /// that.
 const ENTRIES_MAX: usize = 1 << 16;
-/// A view holds a text of up to this many bytes itself, padded with zeros.
+/// The maximum length of a text that an Arrow string view stores inline, padded with zeros.
 const INLINE_BYTES_MAX: u32 = 12;
 
 pub(crate) struct Dictionary {
-    /// The distinct values, in the order of their first rows.
+    /// The distinct values of a page's dictionary, in the order of their first rows.
     pub(crate) entries: ArrayRef,
     /// The dictionary code of each non-null row.
     pub(crate) codes: Vec<u16>,

@@ -31,7 +31,8 @@ use crate::{SegmentError, interval, lists};
 pub(crate) const FORMAT_KEY: &str = "quire.format";
 /// The newest segment format version, which is also assumed for files without one.
 pub(crate) const FORMAT: u32 = 1;
-/// The file size beyond which a bulk load omits index runs, so that the file can be uploaded. Compaction adds those runs later.
+/// The file size beyond which a bulk load omits index data from a segment, so that the file can be uploaded. Compaction adds that data
+/// later.
 const LOADED_BYTES_MAX: usize = UPLOAD_BYTES_MAX as usize - (16 << 20);
 
 /// The options for encoding a segment.
@@ -59,19 +60,19 @@ pub fn encode(table: &TableDef, rows: &RecordBatch, id: SegmentId, options: Enco
     encoder.finish(table, id)
 }
 
-/// Encodes a segment in steps, so that several threads can share the columns.
+/// Encodes a segment in steps, so that several threads can each encode some of its columns.
 pub struct Encoder {
     rows: RecordBatch,
     options: EncodeOptions,
     columns: Vec<FileColumn>,
     group_rows: usize,
-    /// The positions of the columns that no thread has taken. The widest is taken first, so that the threads end together.
+    /// The positions of the columns that no thread has started to encode. The widest is taken first, so that the threads end together.
     waiting: Mutex<Vec<usize>>,
     encoded: Mutex<Vec<Option<EncodedColumn>>>,
     /// The positions of the columns that the rows are sorted by.
     sorted_by: Vec<usize>,
     strip_size: StripSize,
-    /// The index runs that no thread has started to build.
+    /// The index runs (each index's sorted keys for the segment) that no thread has started to build.
     waiting_runs: Mutex<Vec<PlainRun>>,
     runs: Mutex<Vec<EncodedRun>>,
 }
@@ -95,13 +96,13 @@ impl Encoder {
         Ok(Encoder { rows, options, columns, group_rows, waiting, encoded, sorted_by, strip_size, waiting_runs, runs: Mutex::default() })
     }
 
-    /// Adds prebuilt index runs to the file, beside the plain runs that the encoder builds.
+    /// Adds prebuilt index runs (each index's sorted keys) to the segment, beside those over bare columns that the encoder builds.
     pub fn with_runs(mut self, runs: Vec<EncodedRun>) -> Encoder {
         self.strip_size = StripSize::of(self.rows.num_rows(), self.waiting_runs.get_mut().len() + runs.len());
         Encoder { runs: Mutex::new(runs), ..self }
     }
 
-    /// Encodes runs and columns until none is left. Any number of threads may call this at once.
+    /// Encodes a segment's index data and columns until none is left. Any number of threads may call this at once.
     pub fn encode_columns(&self) -> Result<(), SegmentError> {
         let next_run = || self.waiting_runs.lock().pop();
         while let Some(run) = next_run() {
@@ -123,7 +124,7 @@ impl Encoder {
         Ok(EncodedSegment { bytes, meta })
     }
 
-    /// Assembles the segment file as consecutive parts, which avoids copying the index runs that may be half of the file.
+    /// Assembles the segment file as consecutive parts, which avoids copying the index data that may be half of the file.
     pub fn finish_in_parts(&self, table: &TableDef, id: SegmentId) -> Result<EncodedSegment<Vec<Bytes>>, SegmentError> {
         let encoded: Option<Vec<EncodedColumn>> = self.encoded.lock().iter_mut().map(Option::take).collect();
         write_file(self, encoded.ok_or_else(|| SegmentError::Inconsistent("a column is not encoded".into()))?, table, id)
@@ -242,7 +243,7 @@ fn write_row_group(
     Ok(())
 }
 
-/// Writes the directory of strips after the last row group.
+/// Writes the directory of separately readable Parquet data pages after the last row group.
 fn write_directory(
     writer: &mut SerializedFileWriter<&mut Vec<u8>>,
     directory: DirectoryWriter,
@@ -257,8 +258,8 @@ fn write_directory(
     Ok(())
 }
 
-/// Records in the footer the index runs that fit the file, and returns their bytes. The caller inserts them before the footer, which no
-/// offset points to.
+/// Records in the footer the index runs (each index's sorted keys) that fit the file, and returns their bytes. The caller inserts them
+/// before the footer, which no offset points to.
 fn place_runs(
     writer: &mut SerializedFileWriter<&mut Vec<u8>>,
     runs: Vec<EncodedRun>,

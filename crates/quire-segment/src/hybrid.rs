@@ -6,11 +6,11 @@ use std::ops::Range;
 const GROUP: usize = 8;
 /// The maximum number of bit-packed groups that a one-byte header can count.
 const GROUPS_MAX: usize = 63;
-/// The minimum number of bits that a run must replace, since it costs a header, its value and another header for the packed values after
-/// it.
+/// The minimum number of bits that a run-length encoded run must replace, since it costs a header, its value and another header for the
+/// packed values after it.
 const RUN_BITS_MIN: usize = 32;
 
-/// Appends values of `width` bits, from 1 to 16.
+/// Appends values of `width` bits, from 1 to 16, in Parquet's hybrid of run-length encoding and bit packing.
 pub(crate) fn write(values: &[u16], width: usize, out: &mut Vec<u8>) {
     let (mut written, mut at) = (0, 0);
     while let Some(group) = values[at..].first_chunk::<GROUP>() {
@@ -28,7 +28,7 @@ pub(crate) fn write(values: &[u16], width: usize, out: &mut Vec<u8>) {
     write_packed(&values[written..], width, out);
 }
 
-/// Appends one value `count` times.
+/// Appends a Parquet run-length encoded run that repeats one value `count` times.
 pub(crate) fn write_run(value: u16, count: usize, width: usize, out: &mut Vec<u8>) {
     let mut header = count << 1;
     while header >= 0x80 {
@@ -62,16 +62,17 @@ fn write_group(group: &[u16; GROUP], width: usize, out: &mut Vec<u8>) {
     out.truncate(end);
 }
 
-/// Reads single values at ascending positions, and skips the runs between them.
+/// Reads single values at ascending positions from Parquet's hybrid of run-length encoding and bit packing, and skips the runs between
+/// them.
 pub(crate) struct Reader<'a> {
     width: usize,
-    /// The positions of the current run.
+    /// The value positions that the current run-length encoded or bit-packed run covers.
     run: Range<usize>,
-    /// The run's packed values, or the one value that it repeats.
+    /// The current run's bit-packed values, or the one value that a run-length encoded run repeats.
     bytes: &'a [u8],
     is_packed: bool,
     rest: &'a [u8],
-    /// The number of ones before the current run, if the bit width is 1.
+    /// The number of ones before the current run-length encoded or bit-packed run, if the bit width is 1.
     ones: usize,
 }
 

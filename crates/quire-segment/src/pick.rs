@@ -14,23 +14,23 @@ use crate::strip_decode::{OneStrip, decode_one};
 use crate::strip_values::{Entries, Layout};
 use crate::{Directory, Footer, SegmentError, decode_packed, unpack};
 
-/// A read of some rows from one strip, or from one page that has no strips.
+/// A read of some rows from one Parquet data page, or from a column chunk that can only be read whole.
 pub struct Pick {
-    /// The read request for the strip or page.
+    /// The read request for the Parquet data page or whole column chunk that has the wanted rows.
     pub read: PageRead,
-    /// The read request for the dictionary that the strip needs, if any.
+    /// The read request for the dictionary that a Parquet data page needs, if any.
     pub dictionary: Option<PageRead>,
     row_group: usize,
     ordinal: usize,
-    /// The range of the segment's rows that the strip or page covers.
+    /// The range of the segment's rows that one Parquet data page or whole column chunk covers.
     span: Range<u32>,
     is_strip: bool,
-    /// The wanted rows, relative to the start of `span`.
+    /// The wanted rows, relative to the first row of the data page or column chunk that is read.
     rows: Vec<u32>,
 }
 
 impl Pick {
-    /// Plans the strip or page reads that fetch a column's values at ascending row positions.
+    /// Plans the reads of Parquet data pages or whole column chunks that fetch a column's values at ascending row positions.
     pub fn plan(
         segment: &SegmentMeta,
         directory: Option<&Directory>,
@@ -67,12 +67,12 @@ impl Pick {
         })
     }
 
-    /// Returns the number of rows in the strip or page that must be decoded.
+    /// Returns the number of rows that must be decoded to get the wanted rows from a data page or column chunk.
     pub fn decoded_rows(&self) -> usize {
         self.span.len()
     }
 
-    /// Decodes a strip's dictionary from the checksum-verified bytes of [`Pick::dictionary`].
+    /// Decodes a Parquet data page's dictionary from the checksum-verified bytes of [`Pick::dictionary`].
     pub fn open_dictionary(&self, footer: &Footer, bytes: Bytes) -> Result<StripDictionary, SegmentError> {
         let Some(layout) = Layout::of(footer, self.ordinal) else {
             // A copy: the bytes may be a small part of a large read.
@@ -88,7 +88,7 @@ impl Pick {
     }
 }
 
-/// The dictionary that the strips of one page share.
+/// The dictionary that the Parquet data pages of one column chunk share.
 pub struct StripDictionary {
     entries: Option<Entries>,
     /// The undecoded dictionary page, for a column that only the Parquet library can decode.
@@ -102,23 +102,24 @@ impl StripDictionary {
     }
 }
 
-/// Accumulates the values picked from one column of a segment.
+/// Accumulates the values fetched by row position from one column of a segment.
 pub struct PickedColumn<'a> {
     footer: &'a Footer,
     segment: &'a SegmentMeta,
     ty: SqlType,
     arrays: Vec<ArrayRef>,
-    /// Raw values picked since the last entry of `arrays`, with the column's layout and ordinal.
+    /// The raw values that were fetched but are not yet converted to an Arrow array, with the column's layout and ordinal.
     found: Option<(BinaryBuilder, Layout, usize)>,
 }
 
 impl<'a> PickedColumn<'a> {
-    /// Creates an empty accumulator for a column's picked values.
+    /// Creates an empty accumulator for the values fetched by row position from a column.
     pub fn new(footer: &'a Footer, segment: &'a SegmentMeta, ty: SqlType) -> PickedColumn<'a> {
         PickedColumn { footer, segment, ty, arrays: vec![], found: None }
     }
 
-    /// Appends a pick's values, given the checksum-verified bytes of [`Pick::read`]. Returns false if `reserve` rejects their size.
+    /// Appends the wanted values of one data page or column chunk, given the checksum-verified bytes of [`Pick::read`]. Returns false if
+    /// `reserve` rejects their size.
     pub fn append(
         &mut self,
         pick: &Pick,
@@ -152,13 +153,13 @@ impl<'a> PickedColumn<'a> {
         Ok(true)
     }
 
-    /// Returns all picked values, as one or more arrays.
+    /// Returns all values fetched from the column, as one or more arrays.
     pub fn finish(mut self) -> Result<Vec<ArrayRef>, SegmentError> {
         self.convert_found()?;
         Ok(self.arrays)
     }
 
-    /// Decodes the whole strip or page, and takes the picked rows from it.
+    /// Decodes a whole Parquet data page or column chunk, and takes the wanted rows from it.
     fn decoded(&self, pick: &Pick, bytes: Bytes, dictionary: Option<Bytes>) -> Result<ArrayRef, SegmentError> {
         let PickedColumn { footer, segment, ty, .. } = *self;
         let all = if pick.is_strip {

@@ -11,7 +11,7 @@ pub(crate) const FIRST_LEAF: u32 = 3 << 30;
 pub(crate) const ROOT: u32 = u32::MAX - 1;
 pub(crate) const DIRECTORY: u32 = u32::MAX;
 
-/// Whether a page is the root or a leaf of a run.
+/// Whether a page is the root or a leaf block of a segment's index data.
 pub fn is_run_block(page: PageId) -> bool {
     (FIRST_LEAF..=ROOT).contains(&page.row_group)
 }

@@ -29,7 +29,7 @@ const ALIGNMENT: usize = 8;
 const SCHEMAS_MAX: usize = 1024;
 /// The capacity of a thread's schema cache for encoding rows: more tables than an application's usual transactions write.
 const WRITTEN_MAX: usize = 32;
-/// The maximum number of messages decoded into one batch: at most 64 MiB, well within the offsets of views.
+/// The maximum number of Arrow IPC messages decoded into one batch: at most 64 MiB, well within the offsets of Arrow's view arrays.
 const JOINED_MAX: usize = 1024;
 
 thread_local! {
@@ -164,7 +164,7 @@ impl RowDecoder {
     }
 }
 
-/// The parts of encoded rows.
+/// The parts of a batch of encoded delta rows.
 struct Parts<'a> {
     header: &'a [u8],
     message: &'a [u8],
@@ -292,7 +292,7 @@ mod tests {
         assert!(encode_rows(&rows(1)).unwrap().len() < 900, "{}", encode_rows(&rows(1)).unwrap().len());
     }
 
-    /// Earlier versions have only Arrow's reader.
+    /// Checks that Arrow's IPC reader, the only one that earlier versions have, reads messages written in the fixed layout.
     #[test]
     fn arrow_reads_the_fixed_layout() {
         let field = |ty: SqlType| {

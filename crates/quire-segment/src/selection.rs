@@ -11,14 +11,15 @@ use quire_types::{Comparison, Condition, Datum, Selection, Test, TopRows};
 
 use crate::SegmentError;
 
-/// Whether a selection may compare values of the type. Not floats, whose zeros and NaNs are equal in SQL and differ in Arrow.
+/// Whether a filter pushed down to storage may compare values of the type. False for floats, whose zeros and NaNs are equal in SQL and
+/// differ in Arrow.
 pub fn is_selectable(data_type: &DataType) -> bool {
     use DataType::{Boolean, Date32, Decimal128, Int16, Int32, Int64, Time64, Timestamp, Utf8View};
     matches!(data_type, Boolean | Int16 | Int32 | Int64 | Date32 | Time64(_) | Timestamp(..) | Decimal128(..) | Utf8View)
 }
 
-/// Returns the ascending positions that a selection matches among `rows` rows. `column` decodes a page, and is not called once no row is
-/// left.
+/// Returns the ascending positions that a pushed-down filter matches among `rows` rows. `column` decodes a page, and is not called once no
+/// row is left.
 pub fn selected_rows(
     selection: &Selection,
     rows: usize,

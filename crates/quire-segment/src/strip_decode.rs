@@ -15,7 +15,7 @@ use quire_types::{SegmentMeta, SqlType};
 use crate::decode::{guarded, in_type};
 use crate::{Footer, SegmentError, Strip};
 
-/// Decodes a checksum-verified strip of a row group to the same array type as [`crate::decode`].
+/// Decodes one checksum-verified Parquet data page of a row group to the same array type as [`crate::decode`].
 pub fn decode_strip(
     footer: &Footer,
     segment: &SegmentMeta,
@@ -51,7 +51,7 @@ pub(crate) struct OneStrip<'a> {
     metadata: &'a ParquetMetaData,
     row_group: usize,
     rows: usize,
-    /// The dictionary page, if there is one, and the data page.
+    /// The bytes of a Parquet data page, preceded by its dictionary page if there is one.
     bytes: Bytes,
 }
 

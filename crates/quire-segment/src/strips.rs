@@ -15,53 +15,55 @@ use quire_types::{ColumnId, PageRead, SegmentMeta, SqlType, TableDef, compact};
 use crate::place::{CheckedRange, FIRST_STRIP};
 use crate::{RowDecoder, SegmentError, encode_rows};
 
-/// The Parquet metadata key that locates the directory of strips.
+/// The Parquet metadata key that locates the directory of separately readable data pages.
 pub(crate) const STRIPS_KEY: &str = "quire.strips";
 /// The uncompressed size at which a data page is closed.
 pub(crate) const STRIP_BYTES: usize = 64 << 10;
-/// The stored size up to which a page has no strips. Such a page is read and decoded in about the time of one request.
+/// The stored size up to which a column chunk is only read whole, not by data page. Such a chunk is read and decoded in about the time of
+/// one request.
 pub const WHOLE_BYTES_MAX: u32 = 256 << 10;
-/// The distance in rows between marks: sampled sort keys in the strip directory, starting at the first row of each row group.
+/// The distance in rows between the sampled sort keys in a segment's directory of data pages, starting at the first row of each row group.
 pub const MARK_ROWS: usize = 1024;
 const COUNT_BYTES: usize = 8;
 const ENTRY_BYTES: usize = 12 + CheckedRange::BYTES;
 
-/// The flag in a directory entry's ordinal that marks a page's dictionary; the next flag marks the strips that need it. Released versions
-/// find neither kind of entry.
+/// The flag in a directory entry's ordinal that marks a column chunk's dictionary page; the next flag marks the data pages that need it.
+/// Released versions find neither kind of entry.
 const DICTIONARY: u32 = 1 << 30;
 const CODED: u32 = 1 << 31;
-/// The minimum number of rows for a segment to get small strips. A smaller segment's pages are soon cached, however scattered the lookups
-/// are.
+/// The minimum number of rows for a segment to get small Parquet data pages. A smaller segment's column chunks are soon cached, however
+/// scattered the lookups are.
 const SMALL_STRIPS_ROWS_MIN: usize = 32_768;
 
 /// The size limits of a segment's data pages.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct StripSize {
     pub(crate) bytes: usize,
-    /// The minimum number of rows in a strip, which bounds the directory's size. A strip of long values ends sooner, at [`STRIP_BYTES`].
+    /// The minimum number of rows in a Parquet data page, which bounds the size of their directory. A page of long values ends sooner, at
+    /// [`STRIP_BYTES`].
     pub(crate) rows_min: usize,
     pub(crate) rows_max: usize,
 }
 
 impl StripSize {
-    /// The strip size for segments without indexes. Large strips compress well.
+    /// The size of Parquet data pages in segments without indexes. Large pages compress well.
     pub(crate) const LARGE: StripSize = StripSize { bytes: STRIP_BYTES, rows_min: 16_384, rows_max: 16_384 };
-    /// The strip size for indexed segments, where each row found needs its own strip. Such a strip is read and decompressed in a few
-    /// microseconds.
+    /// The size of Parquet data pages in indexed segments, where each row found needs its own page. Such a page is read and decompressed in
+    /// a few microseconds.
     const SMALL: StripSize = StripSize { bytes: 4 << 10, rows_min: 256, rows_max: 2048 };
 
     pub(crate) fn of(rows: usize, runs: usize) -> StripSize {
         if runs > 0 && rows >= SMALL_STRIPS_ROWS_MIN { StripSize::SMALL } else { StripSize::LARGE }
     }
 
-    /// Returns the dictionary size limit for a type. A small strip of numbers gets no dictionary larger than itself; texts keep theirs,
+    /// Returns the dictionary size limit for a type. A small data page of numbers gets no dictionary larger than itself; texts keep theirs,
     /// which scans use.
     pub(crate) fn dictionary_entries_max(self, ty: SqlType) -> usize {
         if self == StripSize::SMALL && ty.arrow() != DataType::Utf8View { self.bytes / size_of::<i32>() } else { usize::MAX }
     }
 }
 
-/// A strip in the directory, which is sorted by these fields.
+/// An entry in a segment's directory of Parquet data pages, which is sorted by these fields.
 #[derive(Clone, Copy)]
 struct Entry {
     row_group: u32,
@@ -85,10 +87,10 @@ impl Entry {
     }
 }
 
-/// Builds the directory of strips while a segment is written.
+/// Builds the directory of separately readable Parquet data pages while a segment is written.
 pub(crate) struct DirectoryWriter {
     size: StripSize,
-    /// The strips so far, with offsets relative to their page and no checksums yet.
+    /// The directory entries of the data pages so far, with offsets relative to their column chunk and no checksums yet.
     entries: Vec<Entry>,
 }
 
@@ -97,8 +99,8 @@ impl DirectoryWriter {
         DirectoryWriter { size, entries: vec![] }
     }
 
-    /// Moves the offset index of a page about to be written into the directory. Large strips are listed only for large pages without a
-    /// dictionary.
+    /// Moves the offset index of a column chunk about to be written into the directory of data pages. Large data pages are listed only for
+    /// large chunks without a dictionary.
     pub(crate) fn add(&mut self, row_group: usize, ordinal: usize, page: &mut ColumnCloseResult) {
         let Some(index) = page.offset_index.take() else { return };
         let is_coded = page.metadata.dictionary_page_offset().is_some();
@@ -121,8 +123,8 @@ impl DirectoryWriter {
         }
     }
 
-    /// Encodes the strip directory that follows the row groups in `file`, and its footer entry. `sorted_by` has the positions of the sort
-    /// columns.
+    /// Encodes the directory of data pages that follows the row groups in `file`, and its footer entry. `sorted_by` has the positions of
+    /// the sort columns.
     pub(crate) fn finish(
         mut self,
         file: &[u8],
@@ -152,7 +154,8 @@ impl DirectoryWriter {
     }
 }
 
-/// Whether a sort column of this type can have marks: its equal values have equal bytes, and so are adjacent in sorted rows.
+/// Whether the segment's directory can hold sampled values of a sort column of this type: its equal values have equal bytes, and so are
+/// adjacent in sorted rows.
 pub(crate) fn is_marked(data_type: &DataType) -> bool {
     use DataType::{BinaryView, Boolean, Date32, Decimal128, Int16, Int32, Int64, Timestamp, Utf8View};
     matches!(data_type, Boolean | Int16 | Int32 | Int64 | Decimal128(..) | Date32 | Timestamp(..) | Utf8View | BinaryView)
@@ -169,23 +172,23 @@ fn marks(row_groups: &[RowGroupMetaData], table: &TableDef, rows: &RecordBatch, 
     Ok(compact(&RecordBatch::try_new(table.arrow_schema().project(columns)?.into(), marks.columns().to_vec())?)?)
 }
 
-/// A range of a page's rows that can be read alone: a Parquet data page.
+/// A Parquet data page: a range of a column chunk's rows that can be read alone.
 #[derive(Clone, Debug)]
 pub struct Strip {
-    /// The strip's rows within the row group.
+    /// The rows of a Parquet data page, as positions within the row group.
     pub rows: Range<usize>,
-    /// The read request for the strip's bytes, which lie within the page.
+    /// The read request for a Parquet data page's bytes, which lie within its column chunk.
     pub read: PageRead,
 }
 
-/// A segment's directory of strips. Nothing is parsed before it is needed.
+/// A segment's directory of separately readable Parquet data pages. Nothing is parsed before it is needed.
 pub struct Directory {
     entries: Bytes,
     marks: Bytes,
 }
 
 impl Directory {
-    /// Opens a strip directory from the bytes that [`crate::Footer::directory`] locates.
+    /// Opens a segment's directory of data pages from the bytes that [`crate::Footer::directory`] locates.
     pub fn new(mut bytes: Bytes) -> Result<Directory, SegmentError> {
         let length = bytes.try_get_u64_le().ok().and_then(|count| usize::try_from(count).ok()?.checked_mul(ENTRY_BYTES));
         match length.filter(|length| *length <= bytes.len()) {
@@ -194,12 +197,12 @@ impl Directory {
         }
     }
 
-    /// The strips that have these rows of a page, in their order; none if the page has no strips.
+    /// Returns the Parquet data pages that have these rows of a column chunk, in order; none if the chunk can only be read whole.
     pub fn strips(&self, segment: &SegmentMeta, row_group: usize, column: ColumnId, rows: &Range<usize>) -> Vec<Strip> {
         self.find(0, segment, row_group, column, rows)
     }
 
-    /// The strip that has a row, and the dictionary that it needs.
+    /// Returns the Parquet data page that has a row, and the dictionary that it needs.
     pub(crate) fn strip(&self, segment: &SegmentMeta, row_group: usize, column: ColumnId, row: usize) -> Option<(Strip, Option<PageRead>)> {
         let find = |kind: u32| self.find(kind, segment, row_group, column, &(row..row + 1)).pop();
         find(0).map(|strip| (strip, None)).or_else(|| Some((find(CODED)?, Some(find(DICTIONARY)?.read))))
@@ -225,7 +228,7 @@ impl Directory {
         (after_first.saturating_sub(1)..).map_while(strip).collect()
     }
 
-    /// Decodes the marks of all row groups: sampled values of the leading columns that the segment is sorted by.
+    /// Decodes the sampled values, from all row groups, of the leading columns that the segment is sorted by.
     pub fn marks(&self, decoder: &RowDecoder) -> Result<Option<RecordBatch>, SegmentError> {
         (!self.marks.is_empty()).then(|| decoder.decode(&self.marks)).transpose()
     }

@@ -40,7 +40,7 @@ const LOOK_MIN: Duration = Duration::from_millis(100);
 /// Retention times for data that current snapshots no longer need.
 #[derive(Clone, Debug)]
 pub struct KeepOptions {
-    /// How long retired delta rows and segments stay readable to older snapshots.
+    /// How long delta rows and segments that were replaced or dropped stay readable to older snapshots.
     pub retention: Duration,
     /// How far back a restore can go, if that is longer than `retention`.
     pub history: Duration,
@@ -55,7 +55,7 @@ impl Default for KeepOptions {
 }
 
 impl KeepOptions {
-    /// Returns how long retired segments, and the archive of their time, stay in the object store.
+    /// Returns how long replaced or dropped segments, and the archive of their time, stay in the object store.
     pub(crate) fn objects(&self) -> Duration {
         self.retention.max(self.history)
     }
@@ -70,14 +70,14 @@ pub(crate) struct Collector {
     /// A lock that commits of uploaded segments hold for reading, so that a segment is not deleted as an orphan while it is being
     /// committed.
     uploads: Arc<RwLock<()>>,
-    /// The archive's progress. A restore may need segments that were retired after that point.
+    /// The archive's progress. A restore may need segments that were replaced or dropped after that point.
     archived: Arc<ArchiveStatus>,
     past: Arc<HistoricalViews>,
     /// The object store's records of the other logs that share it.
     timelines: Mutex<Timelines>,
 }
 
-/// Collects until `shutdown`. Runs on every node, acts on the leader.
+/// Deletes unreferenced objects from the object store until `shutdown`. Runs on every node, acts on the leader.
 pub(crate) async fn run_collector(collector: Collector, shutdown: Shutdown) {
     let look = (collector.options.objects() / 4).clamp(LOOK_MIN, LOOK_MAX);
     let sweep = (collector.options.orphan_age / 4).clamp(LOOK_MIN, SWEEP_MAX);
@@ -173,8 +173,8 @@ impl Collector {
         }
     }
 
-    /// Returns the LSN up to which retired segments are not needed to restore the newest point. Unlimited below level 3, which has no
-    /// archive.
+    /// Returns the LSN up to which replaced or dropped segments are not needed to restore the newest point. Unlimited below feature level
+    /// 3, which has no archive.
     fn archived(&self) -> Lsn {
         let level = self.replica.published().agreed().level();
         if level < Level::THIRD { Lsn(u64::MAX) } else { self.archived.progress().through }
@@ -188,7 +188,8 @@ impl Collector {
         Ok(timelines.removal_scope(&log, now.saturating_sub(self.options.orphan_age)))
     }
 
-    /// Removes the archives of logs that are gone. Returns whether a log that is not gone has segments that look like the first log's.
+    /// Removes the archives of logs that an operator has declared gone. Returns whether another live log has segments whose names look like
+    /// those of the object store's original log.
     async fn sweep_archives(&self, now: Duration) -> Result<bool, ArchiveError> {
         let (log, gone_by) = (self.replica.published().log_name().unwrap_or_default(), now.saturating_sub(self.options.orphan_age));
         let logs = ArchiveKeys::logs(&self.objects).await?;

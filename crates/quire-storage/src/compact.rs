@@ -69,7 +69,7 @@ pub(crate) enum CompactError {
     /// The log rejected the entry, or its outcome is unknown.
     #[error(transparent)]
     Propose(#[from] ProposeError),
-    /// The state machine found the entry inconsistent with the state.
+    /// The state machine rejected the compaction's log entry as inconsistent with the state.
     #[error("the compaction was refused: {0}")]
     Refused(String),
 }
@@ -81,9 +81,9 @@ pub(crate) struct Compactor {
     options: CompactOptions,
     tables: Mutex<HashMap<TableId, TableState>>,
     pass: AtomicU64,
-    /// The segments whose index runs are being built, each with the time it was claimed.
+    /// The segments for which index data is being built, each with the time at which a builder reserved the segment.
     claims: Mutex<HashMap<(TableId, SegmentId), Instant>>,
-    /// Serializes merges, so that only one is in memory at a time.
+    /// Serializes segment merges, so that only one is in memory at a time.
     turn: tokio::sync::Mutex<()>,
 }
 

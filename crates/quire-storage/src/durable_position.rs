@@ -17,9 +17,9 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use quire_types::page_checksum;
 
-/// The name of the durable position file. It is in the log's directory, so that it moves with the log.
+/// The name of the file that records how far the node's log is durable. It is in the log's directory, so that it moves with the log.
 pub(crate) const FILE: &str = "acknowledged";
-/// The minimum interval between flushes of the durable position file.
+/// The minimum interval between flushes of the file that records how far the node's log is durable.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 /// The size of the position file: the sequence number of the store's last durable write, and a checksum. Less than a sector, so a crash
 /// leaves the old or the new content.
@@ -52,7 +52,7 @@ pub(crate) fn read(dir: &Path) -> io::Result<Option<u64>> {
     Ok(upto)
 }
 
-/// The writer of an open store's durable position file.
+/// The writer of the file that records the sequence number of the key-value store's last durable write.
 pub(crate) struct PositionWriter {
     file: File,
     kept: Arc<Shared>,
@@ -66,9 +66,9 @@ struct Shared {
 
 #[derive(Default)]
 struct State {
-    /// The position last written to the file.
+    /// The key-value store's sequence number that was last written to the durable position file.
     upto: u64,
-    /// The position last flushed to disk, which survives a power failure.
+    /// The key-value store's sequence number that was last flushed to the durable position file, and so survives a power failure.
     durable: u64,
     closed: bool,
 }

@@ -28,7 +28,7 @@ pub(crate) fn check(data_dir: &Path) -> Result<(), String> {
     }
 }
 
-/// Writes the format file atomically and durably.
+/// Writes the file with the data directory's format version, atomically and durably.
 fn mark(data_dir: &Path, path: &Path) -> io::Result<()> {
     let new = path.with_extension("new");
     let mut file = File::create(&new)?;

@@ -15,7 +15,7 @@ use crate::store::{Family, RocksStore};
 pub struct KnownGroup {
     /// The index of the log entry that this membership comes from. If two nodes disagree, the higher index is right.
     pub as_of: u64,
-    /// The members, by number, with their addresses.
+    /// The storage group's members, by node number, with their addresses.
     pub members: BTreeMap<NodeId, String>,
     /// The members that are voters.
     pub voters: BTreeSet<NodeId>,

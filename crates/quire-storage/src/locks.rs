@@ -40,7 +40,7 @@ impl ClientId {
     }
 }
 
-/// The SQL session of an owner. A session waits for one lock at a time.
+/// The SQL session to which a lock owner belongs. A session waits for one lock at a time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Session {
     pub(crate) id: u64,
@@ -53,7 +53,7 @@ pub(crate) struct Session {
 pub(crate) struct RequestKey {
     pub(crate) owner: OwnerId,
     pub(crate) request: u64,
-    /// The savepoint number of the request. The owner can release all locks from a given mark on.
+    /// The savepoint number of a lock request. The owner can release all locks from a given savepoint on.
     pub(crate) mark: u64,
 }
 
@@ -61,7 +61,7 @@ pub(crate) struct RequestKey {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Policy {
     Wait,
-    /// The request waits only until cached locks are surrendered.
+    /// The lock request does not wait for transactions, only for compute nodes to surrender their cached table locks.
     NoWait,
     /// The request only waits for the current holders to finish. It blocks no other request and takes no lock.
     Outwait,
@@ -71,12 +71,12 @@ pub(crate) enum Policy {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
     Granted,
-    /// The request is queued. An event will end the wait unless the owner cancels it.
+    /// The lock request is queued. An event will end the wait unless the owner cancels it.
     Waits,
     Busy,
-    /// The owner and an existing waiter each hold a mode that blocks the other's request.
+    /// The requesting transaction and an existing waiter each hold a lock mode that blocks the other's request.
     Deadlock,
-    /// The owner has reached its limit on the number of locks.
+    /// The requesting transaction or session has reached its limit on the number of locks.
     Full,
 }
 
@@ -120,9 +120,9 @@ struct Owner {
     session: Session,
     holds: BTreeSet<(u64, LockName, LockMode)>,
     waits_for: Option<LockName>,
-    /// The number of the owner's commits in flight. Its locks stay until the log has decided them.
+    /// The number of the lock owner's commits in flight. Its locks stay until the log has decided them.
     commits: u32,
-    /// Whether the owner ends as soon as its last commit in flight is decided.
+    /// Whether the lock owner is removed as soon as its last commit in flight is decided.
     has_ended: bool,
     /// Whether the lock table has dropped locks that the owner believes it holds.
     has_lost_locks: bool,
@@ -134,7 +134,7 @@ pub(crate) fn is_weak_table_lock(name: LockName, mode: LockMode) -> bool {
 }
 
 impl LockTable {
-    /// Takes the events that have accumulated since the last call.
+    /// Takes the lock table's notifications to clients that have accumulated since the last call.
     pub(crate) fn take_events(&mut self) -> Vec<Event> {
         std::mem::take(&mut self.events)
     }
@@ -270,7 +270,7 @@ impl LockTable {
         }
     }
 
-    /// Releases the locks that an owner has taken with this mark or a later one.
+    /// Releases the locks that an owner has taken under the savepoint number `mark` or a later one.
     pub(crate) fn release_since(&mut self, owner: OwnerId, mark: u64) {
         self.give_up(owner);
         while let Some(known) = self.owners.get_mut(&owner)
@@ -312,7 +312,7 @@ impl LockTable {
         }
     }
 
-    /// Ends all owners of a client.
+    /// Ends all lock owners of a client, and so releases their locks.
     pub(crate) fn close(&mut self, client: ClientId) {
         let owners: Vec<OwnerId> = self.owners_of(client).map(|(id, _)| *id).collect();
         owners.iter().for_each(|owner| self.give_up(*owner));
@@ -431,7 +431,8 @@ impl LockTable {
         self.locks.range(LockName::Table(TableId(0))..=LockName::Table(TableId(u32::MAX)))
     }
 
-    /// Replaces a node's cached lock by the locks that the node has granted: (owner, mark, mode).
+    /// Replaces a compute node's cached table lock by the locks that the node has granted under it, each as (owner, savepoint number,
+    /// mode).
     pub(crate) fn surrender(&mut self, client: ClientId, table: TableId, granted: Vec<(OwnerId, u64, LockMode)>) {
         let name = LockName::Table(table);
         let Some(cached) = self.locks.get(&name).and_then(|lock| lock.holds.iter().find(|hold| hold.owner == client.itself())) else {

@@ -342,7 +342,8 @@ impl StorageNode {
         }
     }
 
-    /// Seals every table's delta now, regardless of size, and returns the number of tables sealed. Works only on the leader.
+    /// Writes every table's delta rows to segments now, regardless of size, and returns the number of tables written. Works only on the
+    /// leader.
     pub async fn seal_all(&self) -> usize {
         let mut sealed = 0;
         for table in self.replica.view().catalog.tables.keys() {
@@ -440,8 +441,8 @@ fn raft_config(cluster: &str) -> Result<Arc<Config>, String> {
     config.validate().map(Arc::new).map_err(|e| e.to_string())
 }
 
-/// Makes this node a member of the group. The node with the lowest number forms a new group. The leader gives an unnamed log the name
-/// claimed in the object store.
+/// Makes this node a member of the group. The node with the lowest number forms a new group. The leader gives an unnamed log the name that
+/// it records in the object store.
 async fn set_up(replica: Arc<Replica>, gate: RejoinGate, joining: JoinContext, damaged: Option<PathBuf>, shutdown: Shutdown) {
     let joined = rejoin_guard::join(&gate, replica.raft(), &joining, &shutdown).await;
     let may_form = match joined.and_then(|()| gate.may_form()) {

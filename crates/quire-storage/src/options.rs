@@ -32,13 +32,13 @@ pub struct StorageOptions {
     pub object_store: String,
     /// The capacity of the node's on-disk page cache, in bytes.
     pub cache_disk_bytes: u64,
-    /// When delta rows become segments.
+    /// The thresholds at which a table's recently committed rows (its delta) are written out as segments.
     pub seal: SealOptions,
     /// The options of background compaction.
     pub compact: CompactOptions,
-    /// The retention times of retired data and orphan objects.
+    /// How long replaced or dropped rows and segments, and unreferenced objects, are kept before deletion.
     pub keep: KeepOptions,
-    /// When commits wait for sealing and compaction.
+    /// The limits above which commits are delayed, so that the writing and merging of segments can catch up.
     pub pressure: PressureOptions,
     /// For tests: the percentage of lock requests after which the leader silently drops all locks of the requesting transaction.
     pub forget_locks_percent: u8,

@@ -10,9 +10,9 @@ use quire_objects::Objects;
 
 use crate::StorageError;
 
-/// How long startup waits for the object store's overwrite check. Small commits work without the store.
+/// How long startup waits for the test of whether the object store honours put-if-absent. Small commits work without the store.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
-/// The initial backoff for repeating the overwrite check in the background.
+/// The initial backoff for repeating, in the background, the test of whether the object store honours put-if-absent.
 const AGAIN_FIRST: Duration = Duration::from_secs(1);
 const AGAIN_MAX: Duration = Duration::from_secs(60);
 

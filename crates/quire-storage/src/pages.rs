@@ -55,7 +55,7 @@ pub(crate) enum StoreError {
 }
 
 impl PageStore {
-    /// Opens the cache over `objects`.
+    /// Opens a storage node's page cache in front of the object store.
     pub(crate) async fn open(objects: Objects, cache: CacheOptions) -> Result<PageStore, CacheError> {
         let source = Arc::new(ObjectPages { objects: objects.clone(), gathering: Arc::default() });
         Ok(PageStore { objects, cache: PageCache::open(cache, source).await? })

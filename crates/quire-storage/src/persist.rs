@@ -85,7 +85,7 @@ fn clear(prefix: u8, parts: &[u64]) -> Write {
     Write::DeleteRange(Family::State, start, end)
 }
 
-/// The key of a delta batch in the family `delta`.
+/// Returns the key under which a batch of delta rows is stored in the `delta` column family.
 pub(crate) fn delta_key(table: TableId, first: RowId) -> Vec<u8> {
     [table.0.to_be_bytes().as_slice(), &first.0.to_be_bytes()].concat()
 }
@@ -150,7 +150,7 @@ pub(crate) fn unnamed_rows(store: &dyn OrderedStore, view: &View) -> Result<BTre
     Ok(unnamed)
 }
 
-/// Whether an entry may remove segments from a manifest. Only such entries need the preceding view to be kept.
+/// Whether a log entry may remove segments from a manifest. Only such entries need the preceding read view to be kept.
 pub(crate) fn may_retire_segments(entry: &LogEntry) -> bool {
     match entry {
         LogEntry::Commit(commit) => !commit.catalog.is_empty() || commit.writes.iter().any(|write| write.truncate),
@@ -259,7 +259,7 @@ pub(crate) fn change_writes(index: &mut StoreIndex, view: &View, before: u64, ch
     }
 }
 
-/// Returns the certification records for a restored state, which treat every snapshot older than this view as too old.
+/// Returns the records for commit conflict checks in a restored database, which treat every snapshot older than `view` as too old.
 pub(crate) fn settled(view: &View) -> Vec<Write> {
     let lsn = view.lsn;
     let lsns = TableLsns { insert: lsn, write: lsn, all_keys: lsn, purged: lsn, locks: lsn, key_read: lsn, all_key_reads: lsn };
@@ -455,7 +455,7 @@ fn record_write(record: Record) -> Write {
     }
 }
 
-/// The state that the store holds; a new one when it holds none.
+/// Loads the state machine's state from the key-value store, or returns a new state if the store has none.
 pub(crate) fn load(store: &dyn OrderedStore) -> Result<(State, StoreIndex), LoadError> {
     let mut changes: Vec<Change> = vec![];
     let mut records = vec![];

@@ -19,31 +19,33 @@ use tokio::sync::Semaphore;
 use crate::pages::{PageStore, ReadPart, SHORT_WORK_BYTES_MAX};
 use crate::rpc::scans::field;
 
-/// The maximum number of concurrent row pick requests, each with up to [`READ_BYTES_MAX`] in memory. Further requests wait.
+/// The maximum number of concurrent requests that fetch rows by position, each with up to [`READ_BYTES_MAX`] in memory. Further requests
+/// wait.
 const OPEN_MAX: usize = 16;
-/// The maximum rows times columns of one pick request. The next limit bounds the values decoded for it, which take some tens of
-/// milliseconds.
+/// The maximum rows times columns of one request that fetches rows by position. `DECODED_VALUES_MAX` bounds the values decoded for the
+/// request, which take some tens of milliseconds.
 const VALUES_MAX: usize = 1 << 17;
 const DECODED_VALUES_MAX: usize = 16 << 20;
 /// The maximum size of a reply that is encoded inline, which is faster than handing it to another thread.
 const INLINE_BYTES_MAX: usize = 64 << 10;
-/// The capacity of the cache of segment footers and strip directories: enough for some 300 million rows.
+/// The capacity of the cache of segment footers and directories of Parquet data pages: enough for some 300 million rows.
 const OPENED_BYTES_MAX: usize = 128 << 20;
-/// The capacity of the dictionary cache. Decompressing one dictionary can take as long as picking a hundred values.
+/// The capacity of the cache of Parquet dictionaries. Decompressing one dictionary can take as long as fetching a hundred values by
+/// position.
 const DICTIONARIES_BYTES_MAX: usize = 64 << 20;
-/// The maximum number of strips in a pick request that is served inline on a runtime thread.
+/// The maximum number of Parquet data pages that a request for rows by position may read and still be served inline on a runtime thread.
 const SHORT_WORK_STRIPS_MAX: usize = 64;
 const SHORT_WORK_VALUES_MAX: usize = 128 << 10;
 /// The approximate ratio of a parsed footer's memory to its encoded size.
 const FOOTER_GROWTH: usize = 8;
 
-/// The reason that a row pick request failed.
+/// The reason that a request for rows by position failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PickError {
     /// A part of the segment could not be read.
     #[error(transparent)]
     Page(#[from] PageError),
-    /// The request does not fit the segment.
+    /// The request for rows by position does not fit the segment.
     #[error(transparent)]
     Segment(#[from] SegmentError),
 }
@@ -51,7 +53,7 @@ pub(crate) enum PickError {
 pub(crate) struct Picker {
     store: Arc<PageStore>,
     open: Semaphore,
-    /// Bounds the threads that decode strips from the cache.
+    /// Bounds the threads that decode Parquet data pages from the cache.
     decoders: Semaphore,
     opened: MemoryCache<SegmentId, OpenSegment>,
     dictionaries: Dictionaries,
@@ -65,14 +67,14 @@ struct OpenSegment {
     bytes: usize,
 }
 
-/// The strips and dictionaries that a pick request reads from one segment.
+/// The Parquet data pages and dictionaries that a request for rows by position reads from one segment.
 struct Plan {
     segment: Arc<SegmentMeta>,
     opened: Arc<OpenSegment>,
     rows: usize,
-    /// The strip reads for each requested column; `None` if the segment lacks the column.
+    /// The reads of Parquet data pages for each requested column; `None` if the segment lacks the column.
     columns: Vec<Option<Vec<Pick>>>,
-    /// The dictionaries that were already cached when the plan was made.
+    /// The Parquet dictionaries that were already cached when the reads of a segment were planned.
     dictionaries: HashMap<PageId, Arc<StripDictionary>>,
 }
 
@@ -81,7 +83,7 @@ impl Plan {
         self.columns.iter().flatten().flatten()
     }
 
-    /// Returns the plan's reads: every strip, and each uncached dictionary once.
+    /// Returns the reads needed to fetch rows from one segment: every Parquet data page, and each uncached dictionary once.
     fn reads(&self) -> impl Iterator<Item = PageRead> {
         let lacking = self.picks().filter_map(|pick| pick.dictionary).filter(|read| !self.dictionaries.contains_key(&read.page));
         let lacking: BTreeMap<_, _> = lacking.map(|read| (read.offset, read)).collect();
@@ -96,7 +98,7 @@ impl Plan {
         }))
     }
 
-    /// Reads and decodes the plan's values. Returns `None` if the reply would exceed its size limit.
+    /// Reads and decodes the requested values of one segment. Returns `None` if the reply would exceed its size limit.
     fn values(&self, reply: &Reply, read: ReadPart<'_>) -> Result<Option<Values>, PickError> {
         let reserved = Cell::new(0);
         let values = self.gather(reply, read, &|bytes| {
@@ -130,10 +132,10 @@ impl Plan {
 /// The values picked from one segment, as a list of arrays for each column.
 type Values = Vec<Vec<ArrayRef>>;
 
-/// The state shared by all segments of one pick request.
+/// The state shared by all segments of one request for rows by position.
 struct Reply {
     columns: Vec<(ColumnId, SqlType)>,
-    /// The size of the values so far.
+    /// The size of the values collected for the reply so far.
     bytes: AtomicUsize,
     is_short_work: bool,
     dictionaries: Dictionaries,
@@ -186,8 +188,8 @@ impl Picker {
         Ok(Some(if is_small { encode()? } else { task::blocking(encode).await? }))
     }
 
-    /// Reads and decodes one segment's values. From a local directory, each strip is decoded as soon as it is read, while it is in the CPU
-    /// cache.
+    /// Reads and decodes one segment's requested values. From a local directory, each Parquet data page is decoded as soon as it is read,
+    /// while it is in the CPU cache.
     async fn values(&self, plan: Arc<Plan>, reply: Arc<Reply>) -> Result<Option<Values>, PickError> {
         let (reads, shared) = (plan.reads().collect::<Vec<_>>(), (plan.clone(), reply.clone()));
         if let Some(values) = self.store.read_directly(&reads, reply.is_short_work, move |read| shared.0.values(&shared.1, read).ok()).await

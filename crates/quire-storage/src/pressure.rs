@@ -28,8 +28,8 @@ pub struct PressureOptions {
 }
 
 impl Default for PressureOptions {
-    /// The default limits are four times the thresholds of a seal (eight times for batches: ten thousand commits a second add 1,000 between
-    /// two checks), and four times the small segments that compaction leaves.
+    /// Returns the default back-pressure limits: four times the thresholds at which delta rows are written to segments (eight times for
+    /// batches: ten thousand commits a second add 1,000 between two checks), and four times the small segments that compaction leaves.
     fn default() -> Self {
         PressureOptions { delta_rows_max: 524_288, delta_bytes_max: 256 << 20, delta_batches_max: 8192, small_segments_max: 128 }
     }

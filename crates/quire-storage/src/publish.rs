@@ -33,12 +33,13 @@ use table::Table;
 const TICK: Duration = Duration::from_secs(1);
 /// The minimum interval between two Iceberg snapshots of a database. Including a round's work, the newest snapshot is less than 15 s old.
 const INTERVAL: Duration = Duration::from_secs(7);
-/// The time after which a publishing round starts reading no more large segments. Only the tables of those segments then lag behind.
+/// The time after which a round of Iceberg publishing starts reading no more large segments. Only the tables of those segments then lag
+/// behind.
 const READING_MAX: Duration = Duration::from_secs(3);
-/// The size from which a segment counts as large. Smaller segments are read however long the round has taken, so that a table's seals do
-/// not wait for another table's load.
+/// The size from which a segment counts as large for Iceberg publishing. Smaller segments are read however long the round has taken, so
+/// that a table's new small segments do not wait for another table's load.
 const LARGE_BYTES: u64 = 4 << 20;
-/// The number of tables published concurrently.
+/// The number of tables published as Iceberg concurrently.
 const TABLES_AT_ONCE: usize = 16;
 /// How long the files of a replaced Iceberg snapshot are kept, if the history retains its segments that long.
 const KEEP: Duration = Duration::from_secs(3600);
@@ -101,12 +102,13 @@ struct Round<'a> {
     catalog: Catalog,
     at: LogTime,
     began: Instant,
-    /// Held while a segment or a delta is in memory.
+    /// A lock that the Iceberg publisher holds while it has a segment or a table's delta rows in memory.
     reading: tokio::sync::Mutex<()>,
 }
 
 impl Round<'_> {
-    /// Waits until no other segment or delta is in memory. Fails for a large segment once the round has taken too long.
+    /// Waits until the Iceberg publisher has no other segment or delta in memory. Fails for a large segment once the publishing round has
+    /// taken too long.
     async fn begin_reading(&self, segment: &SegmentMeta) -> Result<tokio::sync::MutexGuard<'_, ()>, PublishError> {
         let reading = self.reading.lock().await;
         if segment.bytes >= LARGE_BYTES && clock::since(self.began) > READING_MAX {
@@ -133,7 +135,7 @@ impl Publisher {
         Publisher { replica, objects, pages, retired, keep: keep.objects().min(KEEP), publications: Arc::default(), held: Mutex::default() }
     }
 
-    /// Publishes until `shutdown`. Runs on every node, acts on the leader.
+    /// Publishes databases as Iceberg tables until `shutdown`. Runs on every node, acts on the leader.
     pub(crate) async fn run(self, shutdown: Shutdown) {
         let terms = async {
             loop {

@@ -30,7 +30,7 @@ pub(crate) async fn all(objects: &Objects, segments: Vec<(SegmentMeta, Bytes)>, 
     Ok(metas)
 }
 
-/// Removes the objects of a seal or compaction that did not and will not happen.
+/// Removes the uploaded segments of a delta flush (seal) or compaction that did not and will not commit.
 pub(crate) async fn remove(objects: &Objects, segments: &[SegmentMeta]) {
     for meta in segments {
         let key = SegmentMeta::object_key(meta.table, meta.id, meta.term);

@@ -85,7 +85,7 @@ mod tests {
 
     use super::*;
 
-    /// Requests `asked` snapshots in a row and counts those that get a lease.
+    /// Requests `asked` snapshots in a row and counts those that get a read lease.
     fn granted(leases: &ReadLeases, asked: u32) -> usize {
         (0..asked).filter(|_| leases.grant()).count()
     }

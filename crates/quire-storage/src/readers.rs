@@ -15,7 +15,8 @@ const LEASE: Duration = Duration::from_secs(60);
 /// One part in this many of the disk must be free for old rows to be retained for readers. Commits need the space more.
 const FREE_SHARE: u64 = 8;
 
-/// The id of the Iceberg publisher, which needs old objects and no old delta rows. The ids of other readers are random.
+/// The reader id of the Iceberg publisher, which needs old segments and no old delta rows. The ids of other readers of old snapshots are
+/// random.
 pub(crate) const PUBLISHER: u128 = 0;
 pub(crate) const PUBLISHER_NAME: &str = "iceberg";
 
@@ -26,14 +27,14 @@ pub(crate) struct Readers {
     longest: Duration,
     /// How far in the past a time travel reader may start.
     history: Duration,
-    /// When this node started receiving lease renewals.
+    /// When this node started receiving renewals of the leases on old snapshots.
     listening_since: Instant,
 }
 
 /// A compute node's lease on its oldest snapshot.
 #[derive(Clone, Debug)]
 pub(crate) struct Reader {
-    /// The reader's display name.
+    /// The display name of a client that reads an old snapshot.
     pub(crate) name: String,
     /// The LSN of the reader's oldest snapshot.
     pub(crate) oldest: Lsn,
@@ -72,12 +73,13 @@ impl Readers {
         all.insert(reader, Reader { name, oldest, since, said: now });
     }
 
-    /// Whether a reader may still need data that was retired at `lsn`, `age` ago.
+    /// Whether a reader of an old snapshot may still need data that was replaced or dropped at `lsn`, `age` ago.
     pub(crate) fn need(&self, lsn: Lsn, age: Duration) -> bool {
         self.need_at(lsn, age, clock::now())
     }
 
-    /// Whether a reader, a time travel query or the Iceberg publisher may still need objects that were retired at `lsn`, `age` ago.
+    /// Whether a reader of an old snapshot, a time travel query or the Iceberg publisher may still need segments that were replaced or
+    /// dropped at `lsn`, `age` ago.
     pub(crate) fn need_objects(&self, lsn: Lsn, age: Duration) -> bool {
         let beyond = age.saturating_sub(self.history);
         let is_published = self.by_id.lock().get(&PUBLISHER).is_some_and(|known| known.oldest < lsn && clock::since(known.said) < LEASE);
@@ -92,7 +94,7 @@ impl Readers {
                 || self.by_id.lock().iter().any(|(id, known)| *id != PUBLISHER && known.oldest < lsn && now - known.said < LEASE))
     }
 
-    /// Returns the readers whose leases are current.
+    /// Returns the readers whose leases on old snapshots have not expired.
     pub(crate) fn all(&self) -> Vec<Reader> {
         let now = clock::now();
         self.by_id.lock().values().filter(|known| now - known.said < LEASE).cloned().collect()

@@ -82,13 +82,13 @@ pub(crate) struct AppliedEntry {
 pub(crate) struct ViewUpdate {
     /// The log's name.
     pub(crate) log_name: String,
-    /// The LSN of the view after the changes.
+    /// The LSN of the caller's read view once it has applied the update.
     pub(crate) lsn: Lsn,
-    /// Whether the changes rebuild the whole view from an empty one.
+    /// Whether the update rebuilds the whole read view from an empty one.
     pub(crate) full: bool,
     /// The changes of each log entry, in order.
     pub(crate) told: Vec<Arc<AppliedEntry>>,
-    /// The view from which to list segments by id only, if the changes omit the segments.
+    /// The read view whose segments are sent by id only, if the update's changes omit the segments.
     pub(crate) ids_only: Option<Arc<View>>,
 }
 
@@ -121,7 +121,7 @@ impl PublishedState {
         self.inner.lock().log_name = log_name;
     }
 
-    /// Returns the log's level, time, horizon and archive position.
+    /// Returns the log's feature level, time, oldest readable point and archive position.
     pub(crate) fn agreed(&self) -> &SharedLogStatus {
         &self.agreed
     }
@@ -167,8 +167,8 @@ impl PublishedState {
         self.inner.lock().log_name.clone()
     }
 
-    /// Returns the changes for a caller that knows the log up to `known`; `None` while the log has no name. With `names_only`, a full view
-    /// lists segments by id only: from level 5 on every node retains their metadata for as long as it may be requested.
+    /// Returns the changes for a caller that knows the log up to `known`; `None` while the log has no name. With `names_only`, a full read
+    /// view lists segments by id only: from feature level 5 on every node retains their metadata for as long as it may be requested.
     pub(crate) fn since(&self, log_name: &str, known: Lsn, names_only: bool) -> Option<ViewUpdate> {
         let shown = self.inner.lock();
         let name = shown.log_name.clone()?;
@@ -199,7 +199,7 @@ impl PublishedState {
         self.advanced.notified()
     }
 
-    /// Completes when the view is at `lsn` or later.
+    /// Completes when this node has applied the log up to `lsn` or later.
     pub(crate) async fn reached(&self, lsn: Lsn) {
         loop {
             let advanced = self.advanced.notified();
@@ -260,7 +260,7 @@ impl Replica {
         &self.published
     }
 
-    /// Returns the latest view that this node has applied.
+    /// Returns the read view of the database as of the last log entry that this node has applied.
     pub(crate) fn view(&self) -> Arc<View> {
         self.published.view()
     }
@@ -336,7 +336,7 @@ impl Replica {
         look.await.map_err(|fatal| ProposeError::Stopped(fatal.to_string()))
     }
 
-    /// Stops sending large entries ahead to nodes that are no longer members.
+    /// Stops sending large log entries ahead of their Raft appends to nodes that are no longer members.
     pub(crate) fn send_ahead_only_to(&self, is_member: impl Fn(u64) -> bool) {
         self.ahead.keep_only(is_member);
     }
@@ -346,7 +346,7 @@ impl Replica {
         self.write(Proposal::Name(name)).await.map(|_| ())
     }
 
-    /// Raises the log's level, which every node of the group must know.
+    /// Raises the log's feature level, which every node of the group must support.
     pub(crate) async fn propose_level(&self, to: Level) -> Result<(), ProposeError> {
         self.write(Proposal::Raise { to: to.0, version: env!("CARGO_PKG_VERSION").to_string() }).await.map(|_| ())
     }
@@ -356,12 +356,12 @@ impl Replica {
         self.write(Proposal::Archived { through, gap }).await.map(|_| ())
     }
 
-    /// Proposes a new horizon, which releases the data that only earlier points need.
+    /// Proposes a new oldest readable point, which releases the data that only earlier points need.
     pub(crate) async fn propose_horizon(&self, horizon: Horizon) -> Result<(), ProposeError> {
         self.write(Proposal::Horizon(horizon)).await.map(|_| ())
     }
 
-    /// Sets the log's time back. Needs level 7.
+    /// Sets the log's time back. Needs feature level 7.
     pub(crate) async fn propose_time(&self, at: LogTime) -> Result<(), ProposeError> {
         self.write(Proposal::SetTime(at)).await.map(|_| ())
     }

@@ -43,7 +43,7 @@ pub(crate) struct Sizes {
 }
 
 impl Sizes {
-    /// Computes the size totals of a view.
+    /// Computes the sizes of segments and deltas, summed over all tables of a read view.
     pub(crate) fn of(view: &View) -> Sizes {
         let mut sizes = Sizes::default();
         let mut seen = HashSet::new();

@@ -13,29 +13,29 @@ use quire_types::{LogTime, Lsn, SegmentMeta};
 use crate::raft::Horizon;
 use crate::readers::Readers;
 
-/// The list of retired segments whose objects are still retained. Every node has the list, so that the next leader knows it.
+/// The list of replaced or dropped segments whose objects are still retained. Every node has the list, so that the next leader knows it.
 pub(crate) struct RetiredSegments {
     inner: Mutex<Inner>,
-    /// The readers whose old snapshots may still need retired segments.
+    /// The readers whose old snapshots may still need replaced or dropped segments.
     pub(crate) readers: Readers,
 }
 
 struct Inner {
-    /// The retired segments that are still retained, oldest first.
+    /// The replaced or dropped segments that are still retained, oldest first.
     waiting: VecDeque<RetiredSegment>,
     bytes: u64,
-    /// The retired segments that no snapshot needs any more, whose objects may be deleted.
+    /// The replaced or dropped segments that no snapshot needs any more, whose objects may be deleted.
     given_up: Vec<RetiredSegment>,
-    /// The time and LSN since which this node has observed every segment retirement.
+    /// The time and LSN since which this node has observed every removal of a segment from its last manifest.
     watching_since: (Instant, Lsn),
 }
 
 /// A segment that has left its last manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RetiredSegment {
-    /// When the segment was retired.
+    /// When the segment left its last manifest.
     pub(crate) at: LogTime,
-    /// The LSN of the entry that retired the segment.
+    /// The LSN of the log entry that removed the segment from its last manifest.
     pub(crate) lsn: Lsn,
     /// The key of the segment's object.
     pub(crate) key: String,
@@ -50,13 +50,13 @@ impl RetiredSegment {
 }
 
 impl RetiredSegments {
-    /// Creates an empty list of retired segments.
+    /// Creates an empty list of replaced or dropped segments.
     pub(crate) fn new(readers: Readers) -> RetiredSegments {
         let inner = Inner { waiting: VecDeque::new(), bytes: 0, given_up: vec![], watching_since: (clock::now(), Lsn(0)) };
         RetiredSegments { inner: Mutex::new(inner), readers }
     }
 
-    /// Appends newly retired segments, which must come from a later entry than the existing ones.
+    /// Appends segments that have just left their last manifest, which must come from a later log entry than the existing ones.
     pub(crate) fn add(&self, segments: impl IntoIterator<Item = RetiredSegment>) {
         let mut inner = self.inner.lock();
         for segment in segments {
@@ -65,7 +65,8 @@ impl RetiredSegments {
         }
     }
 
-    /// Resets the list from a loaded state, with `waiting` oldest first. Other segments may have been retired unobserved up to `lsn`.
+    /// Resets the list of replaced or dropped segments from a loaded state, with `waiting` oldest first. Other segments may have left their
+    /// manifests unobserved up to `lsn`.
     pub(crate) fn begin_again(&self, lsn: Lsn, waiting: Vec<RetiredSegment>) {
         let mut inner = self.inner.lock();
         inner.watching_since = (clock::now(), lsn);
@@ -75,15 +76,15 @@ impl RetiredSegments {
         }
     }
 
-    /// Returns the latest horizon up to which all retired segments are older than `retention`, not after `archived`, and needed by no
-    /// reader. A restore may need the later ones.
+    /// Returns the latest point up to which all replaced or dropped segments are older than `retention`, not after `archived`, and needed
+    /// by no reader. A restore may need the later ones.
     pub(crate) fn due(&self, retention: Duration, archived: Lsn) -> Option<Horizon> {
         let inner = self.inner.lock();
         let is_due = |r: &&RetiredSegment| age(r.at) >= retention && r.lsn <= archived && !self.readers.need_objects(r.lsn, age(r.at));
         inner.waiting.iter().take_while(is_due).last().map(|r| Horizon { lsn: r.lsn, at: r.at })
     }
 
-    /// Marks the segments retired up to `through` as deletable.
+    /// Marks the segments that were replaced or dropped up to the LSN `through` as deletable.
     pub(crate) fn give_up(&self, through: Lsn) {
         let mut inner = self.inner.lock();
         let count = inner.waiting.partition_point(|r| r.lsn <= through);
@@ -92,17 +93,19 @@ impl RetiredSegments {
         inner.given_up.extend(given_up);
     }
 
-    /// Takes the deletable retired segments. The leader deletes their objects; a follower just drops them.
+    /// Takes the replaced or dropped segments that have become deletable. The leader deletes their objects; a follower just drops them from
+    /// its list.
     pub(crate) fn take_given_up(&self) -> Vec<RetiredSegment> {
         std::mem::take(&mut self.inner.lock().given_up)
     }
 
-    /// Requeues a retired segment whose deletion failed.
+    /// Requeues a replaced or dropped segment whose object could not be deleted.
     pub(crate) fn put_back(&self, retired: RetiredSegment) {
         self.inner.lock().given_up.push(retired);
     }
 
-    /// Removes from `due` the segments that a clone brought back and that have been retired again since.
+    /// Removes from the deletable segments in `due` those that a table clone brought back and that have been replaced or dropped again
+    /// since.
     pub(crate) fn spare_waiting(&self, due: &mut BTreeMap<String, RetiredSegment>) {
         let inner = self.inner.lock();
         for later in inner.waiting.iter().chain(&inner.given_up) {
@@ -110,37 +113,37 @@ impl RetiredSegments {
         }
     }
 
-    /// Returns the object keys of all retired segments that are not deleted yet.
+    /// Returns the object keys of all replaced or dropped segments that are not deleted yet.
     pub(crate) fn keys(&self) -> HashSet<String> {
         let inner = self.inner.lock();
         inner.waiting.iter().chain(&inner.given_up).map(|r| r.key.clone()).collect()
     }
 
-    /// Returns the number and total size of the retained retired segments.
+    /// Returns the number and total size of the replaced or dropped segments that are still retained.
     pub(crate) fn size(&self) -> (usize, u64) {
         let inner = self.inner.lock();
         (inner.waiting.len(), inner.bytes)
     }
 
-    /// Returns the size of the segments retired after an LSN, which a reader at that LSN keeps alive.
+    /// Returns the size of the segments replaced or dropped after an LSN, which a reader at that LSN keeps alive.
     pub(crate) fn bytes_after(&self, lsn: Lsn) -> u64 {
         let inner = self.inner.lock();
         let from = inner.waiting.partition_point(|r| r.lsn <= lsn);
         inner.waiting.range(from..).map(|r| r.bytes).sum()
     }
 
-    /// Returns how long this node has observed every segment retirement.
+    /// Returns how long this node has observed every removal of a segment from its last manifest.
     pub(crate) fn watched_for(&self) -> Duration {
         clock::since(self.inner.lock().watching_since.0)
     }
 
-    /// Whether a reader may use a snapshot from before this node began to observe segment retirements.
+    /// Whether a reader may use a snapshot from before this node began to track replaced and dropped segments.
     pub(crate) fn left_unseen_and_read(&self) -> bool {
         let (since, lsn) = self.inner.lock().watching_since;
         self.readers.need(lsn, clock::since(since))
     }
 
-    /// Returns the LSN up to which segments may have been retired without this node observing it.
+    /// Returns the LSN up to which segments may have been replaced or dropped without this node observing it.
     pub(crate) fn watched_from(&self) -> Lsn {
         self.inner.lock().watching_since.1
     }

@@ -29,7 +29,7 @@ pub(crate) fn without_deleted(rows: RecordBatch, deleted: &RowSet, dropped: &mut
     filter_record_batch(&rows, &live)
 }
 
-/// A callback that builds the index runs of a segment's rows that the encoder cannot build itself.
+/// A callback that builds those index runs (an index's sorted keys) of a segment's rows that the encoder cannot build itself.
 type ExtraRunBuilder<'a> = dyn Fn(&RecordBatch) -> Result<Vec<EncodedRun>, SegmentError> + 'a;
 
 /// Sorts rows by the clustering key and encodes them as full segments, or split into `parts` segments. No rows give no segment.

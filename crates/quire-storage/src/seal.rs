@@ -23,27 +23,29 @@ use crate::store::StoreFailure;
 
 pub(crate) mod rows;
 
-/// The maximum size of the encoded rows in one seal. They are in memory a few times over while being sorted and encoded.
+/// The maximum size of the encoded delta rows that are written to segments at once (one seal). They are in memory a few times over while
+/// being sorted and encoded.
 const SEAL_BYTES_MAX: u64 = 256 << 20;
-/// The initial backoff before a table's failed seal is retried.
+/// The initial backoff after writing a table's delta rows to segments has failed.
 const BACKOFF_FIRST: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
 
-/// The thresholds for sealing a table's delta. Reaching any one of them triggers a seal.
+/// The thresholds for sealing, which writes a table's recently committed rows (its delta) to segments. Reaching any one of them triggers a
+/// seal.
 #[derive(Clone, Debug)]
 pub struct SealOptions {
-    /// The number of delta rows that triggers a seal.
+    /// The number of rows in a table's delta at which the rows are written to segments.
     pub rows_max: u64,
-    /// The encoded size of the delta that triggers a seal.
+    /// The encoded size of a table's delta at which its rows are written to segments.
     pub bytes_max: u64,
-    /// The number of delta batches, one per commit, that triggers a seal. A scan handles each batch separately, so many small batches cost
-    /// more than one large one.
+    /// The number of delta batches, one per commit, at which a table's delta is written to segments. A scan handles each batch separately,
+    /// so many small batches cost more than one large one.
     pub batches_max: usize,
-    /// The age of the oldest delta row that triggers a seal, counted from when this node first saw the row.
+    /// The age of the oldest delta row at which a table's delta is written to segments, counted from when this node first saw the row.
     pub age_max: Duration,
-    /// The interval between checks for tables to seal.
+    /// The interval between checks for tables whose delta rows are due to be written to segments.
     pub tick: Duration,
-    /// The number of segments that a seal splits its rows into. Tests of distributed queries use several.
+    /// The number of segments that a table's delta rows are split into when they are written out. Tests of distributed queries use several.
     pub parts: usize,
 }
 
@@ -60,13 +62,15 @@ impl Default for SealOptions {
     }
 }
 
-/// The reason that a seal failed. The rows stay in the delta, where they are safe but slower to scan.
+/// The reason that a table's delta rows could not be written to segments. The rows stay in the delta, where they are safe but slower to
+/// scan.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SealError {
-    /// This node is not the leader, and only the leader seals.
+    /// This node is not the leader, and only the leader writes delta rows to segments.
     #[error("this node is not the leader")]
     NotLeader,
-    /// The table or a delta batch disappeared during the seal, because it was dropped, truncated or sealed by another leader.
+    /// The table or a delta batch disappeared while its rows were being written to segments: it was dropped, truncated or written out by
+    /// another leader.
     #[error("table {0} or its delta is gone")]
     Gone(TableId),
     /// A delta batch's column types differ from the table's, which means that the batch is damaged.
@@ -98,12 +102,12 @@ pub(crate) enum SealError {
     /// The log rejected the entry, or its outcome is unknown.
     #[error(transparent)]
     Propose(#[from] ProposeError),
-    /// The state machine found the entry inconsistent with the state.
+    /// The state machine rejected the log entry that moves delta rows into segments as inconsistent with the state.
     #[error("the seal was refused: {0}")]
     Refused(String),
 }
 
-/// The numbers of rows and segments that a seal wrote.
+/// The numbers of delta rows and of new segments in one flush (seal) of a table's delta.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SealCounts {
     /// The number of rows written to segments.
@@ -112,16 +116,17 @@ pub(crate) struct SealCounts {
     pub segments: u64,
 }
 
-/// Seals the tables of one node's replica while that node leads.
+/// Writes the tables' recently committed rows (their deltas) to segments while this node leads.
 pub(crate) struct Sealer {
     replica: Arc<Replica>,
     objects: Objects,
     options: SealOptions,
-    /// The sealer's per-table state. Its lock also allows only one seal at a time.
+    /// The per-table ages and failures that decide when delta rows are written to segments. Its lock also allows only one such write at a
+    /// time.
     watch: tokio::sync::Mutex<DeltaTracker>,
 }
 
-/// Seals until `shutdown`. Runs on every node, acts on the leader.
+/// Writes the tables' delta rows to segments as they become due, until `shutdown`. Runs on every node, acts on the leader.
 pub(crate) async fn run_sealer(sealer: Arc<Sealer>, shutdown: Shutdown) {
     loop {
         tokio::select! {
@@ -139,12 +144,12 @@ pub(crate) async fn run_sealer(sealer: Arc<Sealer>, shutdown: Shutdown) {
 }
 
 impl Sealer {
-    /// Creates a sealer, which is idle until [`run_sealer`] drives it.
+    /// Creates the background writer of delta rows to segments, which is idle until [`run_sealer`] drives it.
     pub(crate) fn new(replica: Arc<Replica>, objects: Objects, options: SealOptions) -> Sealer {
         Sealer { replica, objects, options, watch: tokio::sync::Mutex::default() }
     }
 
-    /// Seals all rows that are in the table's delta now.
+    /// Writes all rows that are in the table's delta now to segments.
     pub(crate) async fn seal_now(&self, table: TableId) -> Result<SealCounts, SealError> {
         let _one = self.watch.lock().await;
         let view = self.replica.view();
@@ -158,7 +163,7 @@ impl Sealer {
         Ok(done)
     }
 
-    /// Seals every table whose delta has reached a threshold.
+    /// Writes to segments the delta of every table that has reached a threshold.
     async fn run_round(&self) {
         let mut watch = self.watch.lock().await;
         let view = self.replica.view();
@@ -177,7 +182,7 @@ impl Sealer {
         }
     }
 
-    /// Seals a table once, and again while its delta still exceeds a size threshold.
+    /// Writes a table's delta rows to segments once, and again while the delta still exceeds a size threshold.
     async fn seal_while_due(&self, table: TableId) -> Result<(), SealError> {
         loop {
             self.seal(table).await?;
@@ -188,7 +193,7 @@ impl Sealer {
         }
     }
 
-    /// Seals the oldest batches of the table's delta, as many as make one segment.
+    /// Moves the oldest batches of the table's delta into a segment, as many as fill one.
     async fn seal(&self, table: TableId) -> Result<SealCounts, SealError> {
         if !self.replica.is_leader() {
             return Err(SealError::NotLeader);
@@ -257,7 +262,7 @@ impl Sealer {
     }
 }
 
-/// Whether a table's delta has reached a threshold for sealing.
+/// Whether a table's delta has reached a threshold for being written to segments.
 fn due(rows: &TableView, age: Option<Duration>, options: &SealOptions) -> bool {
     !rows.delta.is_empty()
         && (rows.delta_rows() >= options.rows_max
@@ -281,7 +286,7 @@ fn choose(delta: impl Iterator<Item = DeltaMeta>) -> Vec<DeltaMeta> {
     chosen
 }
 
-/// The sealer's record of delta ages and failures for each table.
+/// The age of each table's delta rows, and the failed attempts to write them to segments.
 #[derive(Default)]
 struct DeltaTracker {
     tables: HashMap<TableId, DeltaAge>,
@@ -300,11 +305,12 @@ struct DeltaAge {
     now: Option<Instant>,
 }
 
-/// The maximum number of age marks per table. One is added per tick while rows arrive, until they are sealed.
+/// The maximum number of (row id, time) samples by which the age of a table's delta rows is tracked. One is added per tick while rows
+/// arrive, until they are written to segments.
 const MARKS_MAX: usize = 4096;
 
 impl DeltaTracker {
-    /// Updates the age marks from the tables' current deltas.
+    /// Records when new rows were first seen in the tables' deltas, to track their age.
     fn notice<'a>(&mut self, tables: impl Iterator<Item = (TableId, &'a TableView)>, now: Instant) {
         let mut before = std::mem::take(&mut self.tables);
         // Skip tables with empty deltas: a database may have thousands of idle tables.
@@ -328,7 +334,7 @@ impl DeltaTracker {
         Some(seen.now?.saturating_duration_since(seen.since?))
     }
 
-    /// Whether a table is backing off after a failed seal.
+    /// Whether a table is backing off after a failed attempt to write its delta rows to segments.
     fn waits(&self, table: TableId) -> bool {
         self.tables.get(&table).is_some_and(|seen| match (&seen.retry, seen.now) {
             (Some((at, _)), Some(now)) => now < *at,

@@ -116,7 +116,7 @@ pub type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 
 /// A copy of the stored state that must be identical on all replicas.
 pub struct Dump {
-    /// Catalog, manifests, outcomes and claimed keys.
+    /// The stored catalog, manifests, transaction outcomes and recently written unique keys.
     pub state: Pairs,
     /// The delta rows that the view references. Each node removes other delta rows by its own clock.
     pub deltas: Pairs,

@@ -24,7 +24,7 @@ pub(crate) enum Family {
     Log,
     /// The column family for Raft's vote, the applied position and other node metadata.
     Meta,
-    /// The column family for the state machine: catalog, manifests and certification records.
+    /// The column family for the state machine: catalog, manifests and the records that commits are checked against for conflicts.
     State,
     /// The column family for encoded delta rows.
     Delta,
@@ -98,7 +98,8 @@ pub(crate) fn in_order(mut writes: Vec<Write>) -> Vec<Write> {
     writes
 }
 
-/// Drops each range deletion that a later one covers. Once the log's key window is full, every commit moves the end of one range.
+/// Drops each range deletion that a later one covers. Once the log's window of recently written unique keys is full, every commit moves the
+/// end of one range.
 fn drop_covered_ranges(writes: &mut Vec<Write>) {
     let mut later: BTreeMap<(Family, Vec<u8>), Vec<u8>> = BTreeMap::new();
     writes.reverse();

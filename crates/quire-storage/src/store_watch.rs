@@ -21,7 +21,7 @@ use crate::replica::{PublishedState, Replica};
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 /// The interval between checks for due object store tasks. A check that finds nothing due makes no request.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
-/// The delay after a failed identity check or a failed correction of the log's time.
+/// The delay after a failed check that the object store belongs to the log, or a failed correction of the log's time.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// The timeout for writing a heartbeat to the object store.
 const HEARTBEAT_MAX: Duration = Duration::from_secs(10);
@@ -56,12 +56,12 @@ impl StoreCheck {
         Ok(())
     }
 
-    /// Claims the object store for a new log, and returns the log's name on success.
+    /// Records a new log as the owner of the object store, and returns the log's name on success.
     pub(crate) async fn claim(&self) -> Option<String> {
         self.run(Box::pin(self.identity.claim())).await
     }
 
-    /// Whether the store belongs to the log.
+    /// Whether the object store belongs to the log.
     pub(crate) async fn check(&self, log: &str, role: Role<'_>) -> bool {
         self.run(Box::pin(self.identity.check(log, role))).await.is_some()
     }
@@ -101,7 +101,7 @@ impl StoreCheck {
     }
 }
 
-/// The state of a node's background task for identity checks and heartbeats in the object store.
+/// The state of a node's background task that checks which log the object store belongs to and writes heartbeats there.
 pub(crate) struct StoreWatch {
     pub(crate) node: NodeId,
     pub(crate) replica: Arc<Replica>,
@@ -109,18 +109,18 @@ pub(crate) struct StoreWatch {
     pub(crate) objects: Objects,
 }
 
-/// The object store watch's state between two rounds.
+/// The state that the object store's heartbeat and ownership task keeps between two rounds.
 #[derive(Default)]
 struct Progress {
     asked_if_forgotten: Option<Instant>,
-    /// When the last heartbeat was tried; `None` while another node leads.
+    /// When this node last tried to write a heartbeat to the object store; `None` while another node leads.
     heartbeat_tried: Option<Instant>,
     /// The key of the log's only heartbeat object; `None` if there may be others.
     heartbeat_key: Option<String>,
     is_clock_off: bool,
 }
 
-/// Runs the object store's identity checks and heartbeats until `shutdown`. Runs on every node.
+/// Checks which log the object store belongs to and writes heartbeats there, until `shutdown`. Runs on every node.
 pub(crate) async fn run(watch: StoreWatch, shutdown: Shutdown) {
     let watching = async {
         let mut progress = Progress::default();

@@ -67,7 +67,7 @@ async fn group(dir: &Path, size: u64) -> Vec<Member> {
     members
 }
 
-/// A group that has not started yet.
+/// Creates the members of a storage group that has not started yet.
 fn members(dir: &Path, size: u64) -> Vec<Member> {
     let peers: BTreeMap<NodeId, String> = (1..=size).map(|id| (NodeId(id), format!("127.0.0.1:{}", free_port()))).collect();
     let mut members = vec![];

@@ -47,7 +47,7 @@ pub(super) struct Inner {
     pub(super) snapshot_calls: AtomicUsize,
     pub(super) commit_calls: AtomicUsize,
     pub(super) page_requests: AtomicUsize,
-    /// How many segments each request asked to describe.
+    /// The number of segments whose metadata each request to the fake node asked for.
     pub(super) described: Mutex<Vec<usize>>,
     /// The segments that the fake node lists in full snapshots.
     pub(super) named: Mutex<v1::NamedSegments>,

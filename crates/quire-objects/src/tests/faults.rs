@@ -24,7 +24,7 @@ struct Faulty {
     store: InMemory,
     /// The number of reads that are never answered.
     hanging: AtomicUsize,
-    /// Puts are done, and the answer is lost.
+    /// Whether the mock bucket performs puts but loses their replies.
     loses_answers: AtomicBool,
     /// Every put overwrites an existing object.
     writes_over: AtomicBool,

@@ -18,15 +18,16 @@ use bytes::BufMut;
 
 use super::ALIGNMENT;
 
-/// The maximum number of rows in a fixed-layout message. More rows, or a larger body, go through Arrow, which shares the bytes instead of
-/// copying them.
+/// The maximum number of rows in an Arrow IPC message that is written from a fixed template. More rows, or a larger body, go through Arrow,
+/// which shares the bytes instead of copying them.
 pub(super) const ROWS_MAX: usize = 256;
 pub(super) const BODY_BYTES_MAX: usize = 64 << 10;
-/// The offset of the body length in a fixed-layout message. The offsets of the row count and the first column's node follow.
+/// The offset of the body length in the fixed template of an Arrow IPC message. The offsets of the row count and the first column's node
+/// follow.
 const BODY_LENGTH_AT: usize = 24;
 const ROWS_AT: usize = 56;
 const NODES_AT: usize = 80;
-/// The byte ranges of the message before the nodes that do not depend on the rows.
+/// The byte ranges of the Arrow IPC message template, before its field nodes, that do not depend on the rows.
 const CONSTANT: [Range<usize>; 3] = [0..BODY_LENGTH_AT, BODY_LENGTH_AT + 8..ROWS_AT, ROWS_AT + 8..NODES_AT];
 /// The size of an IPC field node (row and NULL counts) or buffer entry (offset and length).
 const PAIR_BYTES: usize = 16;
@@ -145,7 +146,7 @@ fn number(bytes: &[u8], at: usize) -> Option<usize> {
     usize::try_from(u64::from_le_bytes(*bytes.get(at..)?.first_chunk()?)).ok()
 }
 
-/// Appends buffers to a body, and notes them in its message.
+/// Appends buffers to an Arrow IPC body, and records their offsets and lengths in its message.
 struct Writer<'a> {
     out: &'a mut Vec<u8>,
     message_at: usize,

@@ -10,25 +10,26 @@ use super::key::{KEY_BYTES_MAX, cut, shared_bytes};
 use super::{malformed, postings};
 use crate::SegmentError;
 
-/// The flag of a root block, whose values are [`Boundary`]s. Other blocks are leaves.
+/// The flag of the root block of a segment's index, whose values are [`Boundary`]s. Other blocks are leaves.
 pub(super) const ROOT: u8 = 1;
-/// The flag of a run of terms, whose leaf values are lists of positions instead of single positions.
+/// The flag of an inverted index's blocks, whose leaf values are lists of row positions instead of single positions.
 pub(super) const TERMS: u8 = 2;
-/// The size of a block's header: the flags, the prefix length and the number of entries.
+/// The size of an index block's header: the flags, the prefix length and the number of entries.
 const HEADER_BYTES: usize = 7;
 pub(super) const POSITION_BYTES: usize = 3;
 const _: () = assert!(quire_types::SEGMENT_ROWS <= 1 << (8 * POSITION_BYTES), "each position in a segment has room");
-/// The width marker of a list with variable-length items and a table of two-byte end offsets. The next marker means four-byte offsets.
+/// The width value that marks an index block's list as having variable-length items and a table of two-byte end offsets. The next marker
+/// means four-byte offsets.
 const SHORT_ENDS: u16 = u16::MAX;
 const LONG_ENDS: u16 = u16::MAX - 1;
 
-/// A root block's value, which describes where a leaf ends. The first boundary precedes all leaves.
+/// A value in an index's root block, which describes where a leaf ends. The first boundary precedes all leaves.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Boundary {
-    /// The total number of row positions in all leaves up to this boundary.
+    /// The total number of row positions in an index's leaves, up to and including one leaf.
     pub(super) positions: u32,
     pub(super) offset: u32,
-    /// The checksum of the leaf that ends at this boundary.
+    /// The checksum of the index leaf that a root block's entry describes.
     pub(super) checksum: u64,
 }
 
@@ -44,7 +45,7 @@ impl Boundary {
     }
 }
 
-/// The location of a block's list of keys or values.
+/// The location of an index block's list of keys or values.
 #[derive(Clone, Copy, Debug)]
 struct List {
     width: u16,
@@ -53,7 +54,7 @@ struct List {
 }
 
 impl List {
-    /// Parses the list at an offset, and returns it with the offset after it.
+    /// Parses an index block's list of keys or values at an offset, and returns it with the offset after it.
     #[inline]
     fn read(block: &[u8], offset: usize, count: usize) -> Option<(List, usize)> {
         let width = block.get(offset..)?.try_get_u16_le().ok()?;
@@ -126,7 +127,7 @@ pub(super) fn write<V: AsRef<[u8]>>(flags: u8, keys: &[&[u8]], values: &[V], out
     List::write(values.iter().map(AsRef::as_ref), out);
 }
 
-/// A root or leaf block of an index run: sorted keys with their values.
+/// A root or leaf block of one segment's index: sorted keys with their values.
 #[derive(Clone, Debug)]
 pub struct Block {
     bytes: Buffer,
@@ -138,7 +139,7 @@ pub struct Block {
 }
 
 impl Block {
-    /// Opens bytes that this process has written, or that have passed [`Block::check`].
+    /// Opens an index block from bytes that this process has written, or that have passed [`Block::check`].
     #[inline]
     pub fn new(bytes: Buffer) -> Result<Block, SegmentError> {
         let mut header = bytes.get(..HEADER_BYTES).ok_or_else(|| malformed("block"))?;
@@ -152,7 +153,7 @@ impl Block {
         Ok(Block { bytes, flags, prefix_bytes, count, keys, values })
     }
 
-    /// Fails unless each entry lies within the block, and each position within a segment of so many rows.
+    /// Checks that each entry of an index block lies within the block, and each row position within a segment of `rows` rows.
     pub fn check(bytes: &Buffer, rows: u64) -> Result<(), SegmentError> {
         let block = Block::new(bytes.clone())?;
         let lengths = if block.keys.width < LONG_ENDS { block.len().min(1) } else { block.len() };
@@ -217,7 +218,7 @@ impl Block {
         (self.prefix(), self.keys.item(&self.bytes, at))
     }
 
-    /// Appends an entry's key.
+    /// Appends the key of an index block's entry to `out`.
     #[inline]
     pub fn write_key(&self, at: usize, out: &mut Vec<u8>) {
         let (prefix, suffix) = self.key(at);
@@ -225,14 +226,14 @@ impl Block {
         out.extend_from_slice(suffix);
     }
 
-    /// The position in the segment of an entry's row, in a leaf of a run of keys.
+    /// Returns the position in the segment of an entry's row, in a leaf of an index with one key per row.
     #[inline]
     pub fn position(&self, at: usize) -> u32 {
         let [low, middle, high] = self.bytes[self.values.items as usize..].as_chunks::<POSITION_BYTES>().0[at];
         u32::from_le_bytes([low, middle, high, 0])
     }
 
-    /// Appends the positions of an entry's rows, in any leaf. A term may have several entries.
+    /// Appends the positions of the rows of an index leaf's entry. A term of an inverted index may have several entries.
     pub fn write_positions(&self, at: usize, out: &mut Vec<u32>) {
         if self.flags & TERMS == 0 { out.push(self.position(at)) } else { out.extend(postings::read(self.value(at))) }
     }

@@ -11,7 +11,7 @@ use super::sort::sort_by_bytes;
 use super::writer::{LEAF_ENTRIES_MAX, RunWriter, prefetch};
 use crate::SegmentError;
 
-/// A builder of an index run from unsorted keys or terms.
+/// A builder of an index run (one index's sorted keys for one segment) from unsorted keys or terms.
 pub struct RunBuilder(Entries);
 
 enum Entries {
@@ -20,17 +20,17 @@ enum Entries {
 }
 
 impl RunBuilder {
-    /// Creates a builder for a run with at most one key per row.
+    /// Creates a builder for a segment's index with at most one key per row.
     pub fn of_keys() -> RunBuilder {
         RunBuilder(Entries::Keys(Keys::default()))
     }
 
-    /// Creates a builder for a run with any number of terms per row.
+    /// Creates a builder for a segment's inverted index, with any number of terms per row.
     pub fn of_terms() -> RunBuilder {
         RunBuilder(Entries::Terms(Postings::default()))
     }
 
-    /// Adds a key or a term of the rows at these positions.
+    /// Adds an index key or an inverted index's term for the rows at these positions.
     pub fn push(&mut self, key: &[u8], positions: &[u32]) {
         match &mut self.0 {
             Entries::Keys(keys) => positions.iter().for_each(|position| keys.push(cut(key), *position)),
@@ -38,7 +38,7 @@ impl RunBuilder {
         }
     }
 
-    /// Adds a key for each row of the columns. `positions` has each row's position.
+    /// Adds an index key for each row of the columns. `positions` has each row's position.
     pub fn push_rows(&mut self, columns: &[(ArrayRef, KeyOrder)], positions: &[u32]) -> Result<(), SegmentError> {
         match &mut self.0 {
             Entries::Keys(keys) => keys.push_rows(columns, positions, KEY_BYTES_MAX),
@@ -46,7 +46,7 @@ impl RunBuilder {
         }
     }
 
-    /// Adds the entries of another segment's run. `moved` maps each row of that segment to its new position, or to `None` if it was
+    /// Adds the index entries of another segment. `moved` maps each row of that segment to its new position, or to `None` if it was
     /// dropped.
     pub fn push_moved(&mut self, run: &EncodedRun, moved: &[Option<u32>]) -> Result<(), SegmentError> {
         let (mut key, mut old, mut new) = (vec![], vec![], vec![]);
@@ -63,7 +63,7 @@ impl RunBuilder {
         Ok(())
     }
 
-    /// Sorts and encodes the entries.
+    /// Sorts the collected index entries and encodes them for storage in a segment.
     pub fn finish(self, id: RunId) -> EncodedRun {
         let bytes = match self.0 {
             Entries::Keys(keys) => encode_keys(keys),

@@ -10,7 +10,7 @@ use super::malformed;
 use crate::SegmentError;
 use crate::plain::Values;
 
-/// The length at which an index run truncates its keys, which keeps its root small.
+/// The length at which a segment's index truncates its keys, which keeps its root block small.
 pub const KEY_BYTES_MAX: usize = 1024;
 
 // Each part begins with one of these.
@@ -25,7 +25,8 @@ const ESCAPE: u8 = 1;
 const SCALE_BYTES: usize = 2;
 const DAY_MICROSECONDS: i128 = 86_400_000_000;
 
-/// Whether [`KeyOrder`] gives equal values of a type the same bytes. Values of other types need a normal form first, which takes SQL.
+/// Whether [`KeyOrder`] encodes equal values of a type as the same index key bytes. Values of other types must be normalized first, which
+/// needs SQL evaluation.
 pub fn has_direct_keys(ty: SqlType) -> bool {
     !ty.has_keys() && !matches!(ty, SqlType::Composite(_) | SqlType::Array(_) | SqlType::Range(_) | SqlType::Multirange(_))
 }
@@ -143,12 +144,12 @@ fn escape(value: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// A column whose values become one part of each key.
+/// A column whose values become one part of each index key.
 struct Part<'a> {
     array: &'a dyn Array,
     order: KeyOrder,
     nulls: Option<&'a NullBuffer>,
-    /// The typed values of a common type, downcast once for all rows.
+    /// The column's values if their type is a frequent one, downcast once for all rows.
     values: Option<Values<'a>>,
 }
 
@@ -210,7 +211,7 @@ impl<'a> Part<'a> {
 #[derive(Debug, Default)]
 pub struct Keys {
     bytes: Vec<u8>,
-    /// Each key's offset, length and row position. They are stored together because a run reads them in random order.
+    /// Each index key's offset, length and row position. They are stored together because building the index reads them in random order.
     entries: Vec<(usize, u32, u32)>,
 }
 
@@ -248,7 +249,7 @@ impl Keys {
         self.entries[at].2
     }
 
-    /// Adds a key.
+    /// Adds an index key with the position of its row.
     #[inline]
     pub fn push(&mut self, key: &[u8], position: u32) {
         self.entries.push((self.bytes.len(), key.len() as u32, position));
@@ -277,7 +278,7 @@ impl Keys {
     }
 }
 
-/// Truncates a key to the length that an index run stores.
+/// Truncates a key to the length that a segment's index stores.
 #[inline]
 pub(super) fn cut(key: &[u8]) -> &[u8] {
     &key[..key.len().min(KEY_BYTES_MAX)]

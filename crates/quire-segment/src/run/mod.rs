@@ -27,7 +27,7 @@ mod writer;
 mod plain;
 pub use plain::{PlainRun, stored_as};
 
-/// The minimum number of rows for a segment to store index runs. For fewer, a reader sorts the keys in about the time of requesting a root
+/// The minimum number of rows for a segment to store index data. For fewer, a reader sorts the keys in about the time of requesting a root
 /// and a leaf.
 pub const RUN_ROWS_MIN: u64 = 4096;
 

@@ -10,10 +10,10 @@ use crate::plain::Values;
 
 /// The maximum length of a text whose key is never truncated, even if every byte is escaped.
 const TEXT_BYTES_MAX: u32 = KEY_BYTES_MAX as u32 / 2 - 1;
-/// The approximate size of a run entry, excluding the bytes of its text.
+/// The approximate size of an index entry, excluding the bytes of its text.
 const ENTRY_BYTES: usize = 8;
 
-/// Encodes the run that [`super::RunBuilder`] would build for one column; `None` if the column's values are not supported here.
+/// Encodes a segment's index on one column as [`super::RunBuilder`] would; `None` if the column's values are not supported here.
 pub(super) fn encode(column: &dyn Array, order: KeyOrder) -> Option<Buffer> {
     let (values, all) = (Values::try_of(column)?, 0..column.len() as u64);
     let validity = column.nulls();
@@ -48,8 +48,8 @@ fn write_nulls(writer: &mut RunWriter, rows: &[u64], order: KeyOrder) {
     }
 }
 
-/// Sorts integers and writes them as run entries. Each sort item packs a value's distance from the minimum above its row position; low bits
-/// that do not fit only break ties.
+/// Sorts integers and writes them as index entries. Each sort item packs a value's distance from the minimum above its row position; low
+/// bits that do not fit only break ties.
 fn write_integers<T: Copy + Into<i64>>(writer: &mut RunWriter, values: &[T], rows: impl Iterator<Item = u64> + Clone, order: KeyOrder) {
     let (bits, flip) = (number_bits(values.len()), -i64::from(order.descending));
     let row = |item: u64| (item & ((1 << bits) - 1)) as usize;

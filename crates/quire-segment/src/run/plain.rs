@@ -8,17 +8,18 @@ use super::{EncodedRun, KeyOrder, RUN_ROWS_MIN, RunBuilder, RunId, has_direct_ke
 use crate::SegmentError;
 use crate::strips::is_marked;
 
-/// The definition of an index run over bare columns, which needs no SQL evaluation.
+/// The definition of an index run (one index's sorted keys for one segment) over bare columns, which needs no SQL evaluation.
 #[derive(Clone, Debug)]
 pub struct PlainRun {
-    /// The fingerprint of the run's key definition.
+    /// The fingerprint of the index's key definition.
     pub id: RunId,
-    /// The run's key columns with their sort orders.
+    /// The index's key columns with their sort orders.
     pub columns: Vec<(ColumnDef, KeyOrder)>,
 }
 
 impl PlainRun {
-    /// Returns the plain run of an index; `None` if the index needs a computed run. Texts are in byte order regardless of collation.
+    /// Returns the key definition of an index over bare columns; `None` if its keys need SQL evaluation. Texts are in byte order regardless
+    /// of collation.
     pub fn of(table: &TableDef, index: &IndexForm) -> Option<PlainRun> {
         if !index.method.is_ordered() || index.predicate.is_some() {
             return None;
@@ -36,7 +37,7 @@ impl PlainRun {
         Some(PlainRun { id: RunId::plain(&columns.iter().map(part).collect::<Vec<_>>().join(";")), columns })
     }
 
-    /// The run of each of a table's indexes; `None` for a computed one.
+    /// Returns the key definition of each of a table's indexes; `None` for an index whose keys need SQL evaluation.
     pub fn of_indexes(table: &TableDef) -> impl Iterator<Item = Option<PlainRun>> {
         table.indexes().map(move |(ordinal, _, columns)| match table.constraints[ordinal as usize].kind.index_form() {
             Some(index) => PlainRun::of(table, index),
@@ -44,7 +45,7 @@ impl PlainRun {
         })
     }
 
-    /// The runs that a segment of the table should have, given its size and its order.
+    /// Returns the indexes over bare columns whose sorted keys a segment of the table should store, given its size and its order.
     pub fn wanted(table: &TableDef, rows: u64, sorted_by: &[ColumnId]) -> Vec<PlainRun> {
         if rows < RUN_ROWS_MIN {
             return vec![];
@@ -55,7 +56,7 @@ impl PlainRun {
         runs
     }
 
-    /// Whether rows that are sorted by these columns are in the run's order already.
+    /// Whether rows that are sorted by these columns are already in the order of the index's keys.
     pub fn is_clustered(&self, sorted_by: &[ColumnId]) -> bool {
         let agrees = |((column, order), id): (&(ColumnDef, KeyOrder), &ColumnId)| {
             column.id == *id && *order == KeyOrder::default() && is_marked(&column.ty.arrow())
@@ -63,8 +64,8 @@ impl PlainRun {
         self.columns.len() <= sorted_by.len() && self.columns.iter().zip(sorted_by).all(agrees)
     }
 
-    /// Builds the run for a segment with these columns and values. A key column that the segment lacks was added later, and gets its
-    /// missing value.
+    /// Builds the index's sorted keys for a segment with these columns and values. A key column that the segment lacks was added later, and
+    /// gets its missing value.
     pub fn encode(&self, columns: &[ColumnId], values: &[ArrayRef]) -> Result<EncodedRun, SegmentError> {
         let rows = values.first().map_or(0, |values| values.len());
         let part = |(column, order): &(ColumnDef, KeyOrder)| match columns.iter().position(|id| *id == column.id) {
@@ -83,8 +84,8 @@ impl PlainRun {
     }
 }
 
-/// Returns a type's name for a run's fingerprint. Omits what does not affect keys: widths, lengths, and the ids of user-defined types,
-/// which branches renumber.
+/// Returns a type's name for the fingerprint of an index's key definition. Omits what does not affect keys: widths, lengths, and the ids of
+/// user-defined types, which branches renumber.
 pub fn stored_as(ty: SqlType) -> String {
     match (ty, ty.arrow()) {
         (SqlType::Array(element), _) => format!("{}[]", stored_as(element.ty())),

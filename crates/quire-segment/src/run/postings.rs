@@ -14,8 +14,8 @@ use super::writer::{RunWriter, is_full_leaf};
 /// The maximum number of row positions in one entry of a posting list. A term with more has several entries, so that leaves keep their
 /// usual size.
 const ENTRY_POSITIONS_MAX: usize = 256;
-/// The maximum number of terms in the builder's hash table, at about 100 bytes each. A full table becomes a run, and all such runs are
-/// merged at the end.
+/// The maximum number of terms in an inverted index builder's hash table, at about 100 bytes each. A full table becomes a sorted run, and
+/// all such runs are merged at the end.
 const OPEN_TERMS_MAX: usize = 200_000;
 
 /// Decodes the row positions of a delta-encoded posting list.
@@ -62,7 +62,7 @@ impl List {
     }
 }
 
-/// Accumulates the posting lists of terms for an index run.
+/// Accumulates the posting lists of terms for a segment's inverted index.
 #[derive(Default)]
 pub(super) struct Postings {
     open: HashMap<Box<[u8]>, List, RandomState>,
@@ -115,7 +115,7 @@ fn merged(runs: &[Buffer]) -> Buffer {
     writer.finish()
 }
 
-/// Writes terms in ascending order, with their posting lists, into an index run.
+/// Writes terms in ascending order, with their posting lists, into a segment's inverted index.
 struct TermWriter {
     run: RunWriter,
     leaf: OpenLeaf,

@@ -12,12 +12,13 @@ use super::malformed;
 use crate::place::{CheckedRange, FIRST_LEAF, ROOT};
 use crate::{Footer, SegmentError};
 
-/// The Parquet metadata key that lists a segment's index runs and their locations.
+/// The Parquet metadata key that lists a segment's index runs (each index's sorted keys) and their locations.
 pub(crate) const RUNS_KEY: &str = "quire.runs";
-/// The size of an index run's trailer, which holds the length of its root.
+/// The size of the trailer after one index's data in a segment, which holds the length of the root block.
 const TRAILER_BYTES: usize = 4;
 
-/// A fingerprint of what a run's keys mean. An index whose meaning changes looks for another run, so a stale one is never used.
+/// A fingerprint of an index's key definition, which identifies its run (sorted keys) in each segment. An index whose meaning changes looks
+/// for another run, so a stale one is never used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct RunId(pub u64);
 
@@ -28,28 +29,28 @@ impl RunId {
         RunId(page_checksum(meaning.as_bytes()) & !RunId::COMPUTED)
     }
 
-    /// Returns the id of a computed run, which only a compute node can build.
+    /// Returns the id of index data whose keys need SQL evaluation, so that only a compute node can build them.
     pub fn computed(meaning: &str) -> RunId {
         RunId(page_checksum(meaning.as_bytes()) | RunId::COMPUTED)
     }
 
-    /// Whether this is the id of a computed run, which only a compute node can build.
+    /// Whether this id is of index data whose keys need SQL evaluation, so that only a compute node can build them.
     pub fn is_computed(self) -> bool {
         self.0 & RunId::COMPUTED != 0
     }
 }
 
-/// An index run with all of its bytes.
+/// An encoded index run: one index's sorted keys for one segment, with the positions of their rows.
 #[derive(Clone, Debug)]
 pub struct EncodedRun {
-    /// The fingerprint of the run's key definition.
+    /// The fingerprint of the index's key definition.
     pub id: RunId,
-    /// The run's leaves, followed by its root and the root's length.
+    /// The leaf blocks of a segment's index, followed by the root block and the root's length.
     pub bytes: Buffer,
 }
 
 impl EncodedRun {
-    /// Validates an index run from an untrusted source: all blocks must be intact and fit a segment of `rows` rows.
+    /// Validates a segment's index data from an untrusted source: all blocks must be intact and fit a segment of `rows` rows.
     pub fn checked(id: RunId, bytes: Bytes, rows: u64) -> Result<EncodedRun, SegmentError> {
         let bytes = Buffer::from(bytes);
         Block::check(&slice(&bytes, root_range(&bytes)?)?, rows)?;
@@ -68,7 +69,7 @@ impl EncodedRun {
         Ok(EncodedRun { id, bytes })
     }
 
-    /// Returns the run's footer entry, given that the run is written at offset `start`.
+    /// Returns the footer entry that locates this index data, given that it is written at offset `start` of the segment.
     pub(crate) fn place(&self, start: u64) -> Result<RunPlace, SegmentError> {
         let root = root_range(&self.bytes)?;
         Ok(RunPlace { id: self.id, start, root: CheckedRange::of(start + root.start as u64, &self.bytes[root]) })
@@ -91,7 +92,7 @@ fn slice(run: &Buffer, range: Range<usize>) -> Result<Buffer, SegmentError> {
     Ok(run.slice_with_length(range.start, length))
 }
 
-/// The footer entry that locates an index run in a segment file.
+/// The footer entry that locates one index's data in a segment file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RunPlace {
     id: RunId,
@@ -100,7 +101,7 @@ pub(crate) struct RunPlace {
 }
 
 impl RunPlace {
-    /// Parses the footer's list of index runs.
+    /// Parses the footer's list of the locations of a segment's index data.
     pub(crate) fn parse_all(text: &str) -> Result<Vec<RunPlace>, SegmentError> {
         let parse = |run: &str| {
             let (id, rest) = run.split_once(' ')?;
@@ -118,17 +119,17 @@ impl fmt::Display for RunPlace {
 }
 
 impl Footer {
-    /// Returns the ids of the segment's index runs.
+    /// Returns the ids of the indexes whose sorted keys the segment stores.
     pub fn run_ids(&self) -> impl Iterator<Item = RunId> {
         self.runs.iter().map(|run| run.id)
     }
 
-    /// Returns the id and size in bytes of each of the segment's index runs.
+    /// Returns the id and size in bytes of each index's data in the segment.
     pub fn run_sizes(&self) -> impl Iterator<Item = (RunId, u64)> {
         self.runs.iter().map(|run| (run.id, run.root.offset.saturating_sub(run.start) + u64::from(run.root.length) + TRAILER_BYTES as u64))
     }
 
-    /// Looks up one of the segment's index runs by id.
+    /// Looks up the location of one index's data in the segment, by the index's fingerprint.
     #[inline]
     pub fn run(&self, segment: &SegmentMeta, id: RunId) -> Option<StoredRun> {
         let (number, run) = (0..).zip(&self.runs).find(|(_, run)| run.id == id)?;
@@ -136,7 +137,7 @@ impl Footer {
     }
 }
 
-/// The location of an index run in a segment's file.
+/// The location of one index's sorted keys in a segment's file.
 #[derive(Clone, Copy, Debug)]
 pub struct StoredRun {
     id: RunId,
@@ -145,19 +146,19 @@ pub struct StoredRun {
 }
 
 impl StoredRun {
-    /// Returns the read request for the run's root block.
+    /// Returns the read request for the root block of a segment's index.
     #[inline]
     pub fn root(&self) -> PageRead {
         self.root
     }
 
-    /// Opens the run from the bytes of its root, which must have passed [`Block::check`].
+    /// Opens a segment's index from the bytes of its root block, which must have passed [`Block::check`].
     #[inline]
     pub fn open(&self, root: Buffer) -> Result<Run, SegmentError> {
         Run::new(root, Leaves::Stored(*self))
     }
 
-    /// Extracts and validates the run from the whole file of a segment with `rows` rows.
+    /// Extracts and validates one index's data from the whole file of a segment with `rows` rows.
     pub fn cut_from(&self, file: &Bytes, rows: u64) -> Result<EncodedRun, SegmentError> {
         let end = (self.root.offset as usize).saturating_add(self.root.length as usize + TRAILER_BYTES);
         let bytes = file.get(self.start as usize..end).ok_or_else(|| malformed("place"))?;
@@ -168,7 +169,7 @@ impl StoredRun {
     }
 }
 
-/// An index run whose root block is loaded. The root has the run's first key, and then the last key of each leaf.
+/// One segment's index with its root block loaded. The root has the first key, and then the last key of each leaf.
 #[derive(Clone, Debug)]
 pub struct Run {
     root: Block,
@@ -181,17 +182,17 @@ enum Leaves {
     InMemory(Buffer),
 }
 
-/// A leaf of an index run: either loaded, or a request to read it.
+/// A leaf block of a segment's index: either loaded, or a request to read it.
 #[derive(Clone, Debug)]
 pub enum Leaf {
-    /// A leaf in the segment's file, with the request to read it.
+    /// An index leaf in the segment's file, with the request to read it.
     Stored(PageRead),
-    /// A leaf that is already in memory.
+    /// An index leaf that is already in memory.
     InMemory(Block),
 }
 
 impl Run {
-    /// Opens the bytes of an [`EncodedRun`].
+    /// Opens a segment's index that is wholly in memory, from the bytes of an [`EncodedRun`].
     pub fn in_memory(bytes: Buffer) -> Result<Run, SegmentError> {
         Run::new(slice(&bytes, root_range(&bytes)?)?, Leaves::InMemory(bytes))
     }
@@ -202,12 +203,12 @@ impl Run {
         if root.flags & block::ROOT == 0 { Err(malformed("root")) } else { Ok(Run { root, leaves }) }
     }
 
-    /// Whether the run's keys are terms, of which a row may have any number.
+    /// Whether this is an inverted index, in which a row may have any number of keys (terms).
     pub fn has_terms(&self) -> bool {
         self.root.flags & block::TERMS != 0
     }
 
-    /// Returns the number of leaves in the run.
+    /// Returns the number of leaf blocks in the segment's index.
     #[inline]
     pub fn leaf_count(&self) -> usize {
         self.root.len().saturating_sub(1)
@@ -258,7 +259,7 @@ impl Run {
     }
 }
 
-/// All leaves of the bytes of an [`EncodedRun`].
+/// Parses all leaf blocks of a segment's index from the bytes of an [`EncodedRun`].
 pub(super) fn all_leaves(bytes: &Buffer) -> Result<Vec<Block>, SegmentError> {
     let run = Run::in_memory(bytes.clone())?;
     (0..run.leaf_count()).map(|number| Block::new(slice(bytes, run.leaf_range(number))?)).collect()

@@ -6,7 +6,8 @@ use super::key::shared_bytes;
 
 /// The number of bytes of each key that one sort pass examines: enough for two integers.
 const WINDOW_BYTES: usize = 18;
-/// The minimum number of keys for a digest sort. For fewer keys, comparing is faster than building the digest tables.
+/// The minimum number of keys that are sorted by mapping their first bytes to integers (digests). For fewer keys, comparing is faster than
+/// building the digest tables.
 const DIGEST_KEYS_MIN: usize = 256;
 /// The maximum number of bits in one radix sort pass, so that the buckets' ends stay in the CPU cache.
 const RADIX_BITS_MAX: u32 = 10;
@@ -25,7 +26,8 @@ pub(super) fn sort_by_bytes<'a>(numbers: &mut [u64], key: impl Fn(usize) -> &'a 
     numbers.iter_mut().for_each(|item| *item &= (1 << bits) - 1);
 }
 
-/// Sorts keys that share `depth` bytes. Each call goes at least three bytes deeper, and no key is longer than those of runs.
+/// Sorts index keys that share their first `depth` bytes. Each recursive call goes at least three bytes deeper, and the keys are truncated,
+/// which bounds the depth.
 fn sort_from<'a>(key: &impl Fn(usize) -> &'a [u8], items: &mut [u64], depth: usize, bits: u32, scratch: &mut Vec<u64>) {
     let mask = (1_u64 << bits) - 1;
     let rest = |item: u64| -> &'a [u8] { &key((item & mask) as usize)[depth..] };
@@ -52,9 +54,9 @@ fn sort_from<'a>(key: &impl Fn(usize) -> &'a [u8], items: &mut [u64], depth: usi
 /// An order-preserving mapping from the first bytes of some keys to integers. Each byte is a digit whose base is the number of distinct
 /// values at that position.
 struct Digests {
-    /// The amount that each byte value adds to the digest at each position. The end of a key adds nothing.
+    /// The amount that each byte value adds to a key's integer sort code at each position. The end of a key adds nothing.
     weights: Vec<[u64; 256]>,
-    /// Whether keys with the same digest are equal.
+    /// Whether keys that map to the same integer sort code are equal.
     are_whole: bool,
 }
 

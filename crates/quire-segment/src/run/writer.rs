@@ -7,7 +7,7 @@ use quire_types::page_checksum;
 use super::block::{self, Boundary, POSITION_BYTES};
 use super::key::Keys;
 
-/// The maximum number of entries in a leaf of an index run. A million integers then have a root of 20 KB.
+/// The maximum number of entries in a leaf of a segment's index. A million integers then have a root of 20 KB.
 pub(super) const LEAF_ENTRIES_MAX: usize = 1024;
 const LEAF_BYTES: usize = 16 << 10;
 /// The minimum number of entries in a leaf, however long they are, since the root has a key for each leaf.

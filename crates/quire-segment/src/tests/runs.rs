@@ -154,7 +154,7 @@ fn the_run_of_one_column_has_the_entries_of_its_keys() {
     }
 }
 
-/// Stored segments contain these bytes, so they must never change.
+/// Checks the bytes of an encoded index. Stored segments contain these bytes, so they must never change.
 #[test]
 fn a_run_has_its_documented_bytes() {
     let keys = [b"ab".as_slice(), b"a"].map(|text| key(|out| KeyOrder::default().bytes(text, out)));

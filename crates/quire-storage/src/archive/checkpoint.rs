@@ -46,7 +46,7 @@ pub(crate) struct Checkpointer {
     pub(crate) archived: Arc<ArchiveStatus>,
     /// How long segments replaced by compaction are retained, and so how far back a restore can go.
     pub(crate) history: Duration,
-    /// The retired segments, with the readers of historical views that still need them.
+    /// The segments that have left all manifests, with the readers of historical views that still need them.
     pub(crate) retired: Arc<RetiredSegments>,
 }
 
@@ -67,7 +67,7 @@ struct LastCheckpoint {
     described: SegmentDescriptions,
 }
 
-/// Writes checkpoints until `shutdown`. Runs on every node, acts on the leader.
+/// Writes archive checkpoints until `shutdown`. Runs on every node, acts on the leader.
 pub(crate) async fn run_checkpointer(checkpointer: Checkpointer, shutdown: Shutdown) {
     let mut last = None;
     let mut wait = LOOK_INTERVAL;
@@ -172,7 +172,7 @@ impl Checkpointer {
 }
 
 impl Checkpointer {
-    /// Advances the horizon to a checkpoint, unless a reader still needs an earlier point.
+    /// Advances the horizon (the oldest point that can be read or restored) to a checkpoint, unless a reader still needs an earlier point.
     async fn move_horizon(&self, to: &CheckpointName) -> Result<(), ArchiveError> {
         let is_read = self.retired.readers.need_objects(to.lsn, self.history);
         if to.lsn <= self.replica.published().agreed().terms().horizon.lsn || is_read {
@@ -196,7 +196,7 @@ fn old(listing: &Listing, kept_from: Lsn, needed: &HashSet<String>) -> Vec<Strin
 }
 
 /// Writes an archive checkpoint and returns the bytes that a restore reads for it. Segments in `described` are referenced by id only;
-/// `described` is `None` below level 5.
+/// `described` is `None` below feature level 5.
 pub(crate) async fn write(
     objects: &Objects,
     store: Arc<dyn OrderedStore>,
@@ -257,8 +257,8 @@ impl Parts<'_> {
     }
 }
 
-/// Encodes one checkpoint part from a prefix of `left` and the delta rows that it references. Returns the bytes and the number of changes
-/// included.
+/// Encodes one checkpoint part from the first changes in `left` and the delta rows that they reference. Returns the bytes and the number of
+/// changes included.
 fn next_part(store: &dyn OrderedStore, log: String, lsn: Lsn, at: LogTime, left: &[Change]) -> Result<(Bytes, usize), ArchiveError> {
     let mut decided = v1::Decided { lsn: lsn.0, at_us: at.0, ..Default::default() };
     let mut bytes = 0;

@@ -20,7 +20,7 @@ use super::restore::RestoreError;
 use super::{ArchiveError, checkpoint, encoding};
 use crate::store::{Family, OrderedStore, StoreFailure};
 
-/// Clocks that differ by less count as equal: S3 gives times in whole seconds, and a put takes time.
+/// The tolerated skew between the log's clock and the object store's: S3 gives times in whole seconds, and a put takes time.
 const SKEW_MAX: Duration = Duration::from_secs(5);
 /// The number of archive objects read concurrently. Each may have 8 MiB.
 const READS_AT_ONCE: usize = 16;
@@ -28,7 +28,7 @@ const READS_AT_ONCE: usize = 16;
 /// A record that the log's time was set back from `from` to `to`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Step {
-    /// The last LSN that had been committed by the corrected time `to`.
+    /// The last LSN that had been committed by the time to which the log's clock was set back.
     pub(crate) lsn: Lsn,
     pub(crate) from: LogTime,
     pub(crate) to: LogTime,
@@ -40,8 +40,8 @@ impl Step {
         Some(Step { lsn: Lsn(numbers.next()??), from: LogTime(numbers.next()??), to: LogTime(numbers.next()??) })
     }
 
-    /// Returns the clock step that no leader has recorded yet, if the log's time `at` is ahead of a clock reading taken after `lsn` was
-    /// committed.
+    /// Returns the backward clock correction that no leader has recorded yet, if the log's time `at` is ahead of a clock reading taken
+    /// after `lsn` was committed.
     pub(crate) fn missing(lsn: Lsn, at: LogTime, clock: Duration) -> Option<Step> {
         is_ahead(at, clock).then(|| Step { lsn, from: at, to: LogTime((clock + SKEW_MAX).as_micros() as u64) })
     }
@@ -73,13 +73,15 @@ fn time_of(decided: &v1::Decided) -> (Lsn, LogTime) {
     (Lsn(decided.lsn), LogTime(decided.at_us))
 }
 
-/// Returns the clock steps whose old time is later than `to`, in log order: the recorded steps and the [missing](Step::missing) one.
+/// Returns the backward corrections of the log's clock whose old time is later than `to`, in log order: the recorded ones and the
+/// [missing](Step::missing) one.
 pub(crate) async fn steps_after(objects: &Objects, log: &str, to: LogTime, missing: Option<Step>) -> Result<Vec<Step>, ObjectError> {
     let recorded = objects.list(&folder(log)).await?;
     Ok(recorded.iter().filter_map(|object| Step::of_key(&object.key)).chain(missing).filter(|step| to < step.from).collect())
 }
 
-/// Resolves a time to a restore target, given the [`steps_after`] that time and the times of commits that are not archived yet.
+/// Resolves a time to a restore target, given the clock corrections after that time ([`steps_after`]) and the times of commits that are not
+/// archived yet.
 pub(crate) async fn resolve(
     objects: &Objects,
     log: &str,
@@ -109,8 +111,8 @@ pub(crate) async fn resolve(
     })
 }
 
-/// Reads commit times from the archive, from a checkpoint before both `to` and the first step up to a commit after both `to` and the last
-/// step.
+/// Reads commit times from the archive, from a checkpoint before both `to` and the first clock correction up to a commit after both `to`
+/// and the last correction.
 async fn archived_times(
     objects: &Objects,
     listing: &Listing,

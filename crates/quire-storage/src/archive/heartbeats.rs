@@ -40,7 +40,8 @@ impl Heartbeat {
         Some(Heartbeat { at, lsn, stored_at: LogTime(object.modified.as_micros() as u64) })
     }
 
-    /// Returns the unrecorded clock step, if the leader's clock was still ahead at this heartbeat. `archived` is the archive's last LSN.
+    /// Returns the backward clock correction that is not recorded yet, if the leader's clock was still ahead at this heartbeat. `archived`
+    /// is the archive's last LSN.
     pub(crate) fn missing_step(self, archived: Lsn) -> Option<Step> {
         Step::missing(archived, self.at, Duration::from_micros(self.stored_at.0) + INTERVAL)
     }

@@ -25,15 +25,16 @@ const CHECKPOINTS_MAX: usize = 32;
 /// A search for the history events of some tables, from newer commits to older ones.
 pub(crate) struct HistorySearch {
     pub(crate) tables: BTreeSet<TableId>,
-    /// The search ends above this LSN.
+    /// The LSN above which a backward search of table history ends.
     pub(crate) horizon: Lsn,
-    /// The LSN of the newest commit that has not been examined yet.
+    /// The LSN of the newest commit that the history search has not examined yet.
     pub(crate) next: Lsn,
     pub(crate) events: Vec<Event>,
 }
 
 impl HistorySearch {
-    /// Searches backwards until the horizon, a limit, or a hole in the archive. In the result, `next` is 0 if nothing is left to search.
+    /// Searches the log backwards for table history events until the oldest readable LSN, a limit, or a hole in the archive. In the result,
+    /// `next` is 0 if nothing is left to search.
     pub(crate) async fn run(mut self, store: Arc<dyn OrderedStore>, objects: &Objects, log: &str) -> Result<HistorySearch, RestoreError> {
         // Read the queue first: anything that has left it by then appears in the listing.
         let first = Lsn(self.next.0.saturating_sub(EVENTS_MAX as u64));

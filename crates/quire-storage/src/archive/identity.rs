@@ -25,17 +25,18 @@ const LAST_CHECK: &[u8] = b"store";
 
 /// Checks that the object store belongs to this node's log, and blocks writes until then.
 pub(crate) struct Identity {
-    /// The object store without the write lock, because the claim is written before the check passes.
+    /// The object store handle that bypasses the write lock, because a new log must write its name to the store before the ownership check
+    /// can pass.
     objects: Objects,
     store: Arc<dyn OrderedStore>,
     published: Arc<PublishedState>,
     write_lock: WriteLock,
-    /// The log that the store is known to belong to.
+    /// The name of the log that the object store is known to belong to.
     checked: Mutex<Option<String>>,
     is_forgotten: AtomicBool,
 }
 
-/// The reason that the object store's identity check has not passed.
+/// The reason that the object store could not be confirmed to belong to this node's log.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CheckError {
     /// The object store belongs to another database, so the node must not run. The message says what to do.
@@ -44,7 +45,7 @@ pub(crate) enum CheckError {
     /// The object store at this URL had the log's name and now has none, most likely because a file system is not mounted.
     #[error("the object store has lost quire/log")]
     Emptied,
-    /// The log comes from a version that did not claim its object store, and the leader has not claimed it yet.
+    /// The log comes from a version that did not record the log's name in the object store, and the leader has not recorded it yet.
     #[error("the leader has not claimed the object store yet")]
     Unclaimed,
     /// The object store did not answer. The caller may retry.
@@ -67,7 +68,7 @@ impl From<StoreFailure> for CheckError {
 /// This node's role in the Raft group when it checks its object store.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Role<'a> {
-    /// This node is the leader, and so may claim a store for a log that has none.
+    /// This node is the leader, and so may record the log's name in an object store that belongs to no log yet.
     Leader,
     /// This node is not the leader.
     Follower,
@@ -81,12 +82,13 @@ impl Identity {
         Identity { objects, store, published, write_lock, checked: Mutex::default(), is_forgotten: AtomicBool::new(false) }
     }
 
-    /// Returns the object store handle for the rest of the node, on which puts and deletes fail until the identity check has passed.
+    /// Returns the object store handle for the rest of the node, on which puts and deletes fail until the store is confirmed to belong to
+    /// this node's log.
     pub(crate) fn guarded_objects(&self) -> Objects {
         self.objects.behind(self.write_lock.clone())
     }
 
-    /// The log that the store is known to belong to.
+    /// Returns the name of the log that the object store is known to belong to.
     pub(crate) fn checked_log(&self) -> Option<String> {
         self.checked.lock().clone()
     }
@@ -101,7 +103,8 @@ impl Identity {
         self.is_forgotten.swap(is_forgotten, Ordering::Relaxed)
     }
 
-    /// Claims the store for a new log, and returns the log's name. A second call, also after a restart, returns the same name.
+    /// Records a new log as the owner of the object store, and returns the log's name. A second call, also after a restart, returns the
+    /// same name.
     pub(crate) async fn claim(&self) -> Result<String, CheckError> {
         if let Some(log) = self.checked_log() {
             return Ok(log);
@@ -128,7 +131,7 @@ impl Identity {
         }
     }
 
-    /// Checks that the store belongs to the log. From then on the node may write there.
+    /// Checks that the object store belongs to the log. From then on the node may write there.
     pub(crate) async fn check(&self, log: &str, role: Role<'_>) -> Result<(), CheckError> {
         if self.checked_log().as_deref() == Some(log) {
             return Ok(());
@@ -194,7 +197,7 @@ impl Identity {
         Ok(!named.is_empty() && self.objects.list("segments").await?.iter().any(|object| named.contains(&object.key)))
     }
 
-    /// Claims the object store for a log from a released version that had not claimed it.
+    /// Records a log as the owner of the object store, for a log from a released version that did not do so.
     async fn adopt(&self, log: &str) -> Result<(), CheckError> {
         if let Some(other) = timelines::claim(&self.objects, log).await?.filter(|first| first != log) {
             tracing::warn!(other, objects = self.objects.url(), "two databases share one object store: neither removes orphans there");
@@ -209,7 +212,8 @@ impl Identity {
         Ok(())
     }
 
-    /// The log and the URL of the last check that passed. The URL is empty for a claim whose outcome is unknown.
+    /// Returns the log name and object store URL of the last ownership check that passed. The URL is empty if the attempt to record the
+    /// log's name in the store has an unknown outcome.
     fn last_check(&self) -> Result<Option<(String, String)>, StoreFailure> {
         let Some(bytes) = self.store.get(Family::Meta, LAST_CHECK)? else { return Ok(None) };
         Ok(String::from_utf8_lossy(&bytes).split_once(' ').map(|(log, url)| (log.to_string(), url.to_string())))

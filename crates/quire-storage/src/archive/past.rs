@@ -49,7 +49,7 @@ pub(crate) struct HistoricalViews {
 
 /// A historical view of the database at one LSN, with its delta rows.
 pub(crate) struct HistoricalView {
-    /// The LSN or time that was requested.
+    /// The LSN or time for which the historical view was requested.
     target: RestoreTarget,
     pub(crate) view: Arc<View>,
     rows: HashMap<(TableId, RowId), Bytes>,
@@ -58,7 +58,7 @@ pub(crate) struct HistoricalView {
 /// The reason that the database cannot be read as of an earlier point.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TimeTravelError {
-    /// The requested point is before the horizon or in the future. Contains a message for the user.
+    /// The requested point is older than the retained history or in the future. Contains a message for the user.
     #[error("{0}")]
     Unreadable(String),
     /// The archive cannot be read now.
@@ -247,7 +247,7 @@ fn too_old(oldest: Lsn, at: LogTime) -> TimeTravelError {
     TimeTravelError::Unreadable(format!("the oldest point that can be read is LSN {oldest}, of {}", shown(at)))
 }
 
-/// A replay observer that collects delta rows.
+/// An observer of an archive replay that collects the delta rows (committed rows not yet in segments).
 #[derive(Default)]
 struct Rows {
     rows: HashMap<(TableId, RowId), Bytes>,

@@ -35,7 +35,7 @@ pub(crate) fn clear(through: Lsn) -> Write {
     Write::DeleteRange(Family::Archive, key(Lsn(0)), key(Lsn(through.0 + 1)))
 }
 
-/// Removes what is queued after an LSN.
+/// Removes the archive queue's records after an LSN.
 pub(crate) fn truncate(store: &dyn OrderedStore, last: Lsn) -> Result<(), StoreFailure> {
     if store.last(Family::Archive)?.is_none_or(|(queued, _)| queued <= key(last)) {
         return Ok(());

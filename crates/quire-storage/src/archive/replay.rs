@@ -124,7 +124,8 @@ impl<F: ReplayObserver> Replay<F> {
         }
     }
 
-    /// Applies the records that are newer than the view, up to the target. Also returns whether a record beyond the target was reached.
+    /// Applies the archived commits that are newer than the replay's state, up to the target. Also returns whether a commit beyond the
+    /// target was reached.
     pub(crate) async fn take_up_to(self, mut decided: Vec<v1::Decided>, target: RestoreTarget) -> Result<(Replay<F>, bool), RestoreError> {
         decided.retain(|decided| decided.lsn > self.view.lsn.0);
         let within = decided.iter().take_while(|decided| target.includes(decided.lsn, decided.at_us)).count();
@@ -155,8 +156,8 @@ impl<F: ReplayObserver> Replay<F> {
     }
 }
 
-/// Returns the change objects that continue from `reached` towards the target without a hole, and the first LSN after the hole if there is
-/// one.
+/// Returns the archive's change objects that continue from `reached` towards the target without a hole, and the first LSN after the hole if
+/// there is one.
 fn unbroken_run(all: &[ChangesName], mut reached: Lsn, target: RestoreTarget) -> (Vec<&ChangesName>, Option<Lsn>) {
     let mut run = vec![];
     for changes in all {
@@ -178,7 +179,7 @@ fn unbroken_run(all: &[ChangesName], mut reached: Lsn, target: RestoreTarget) ->
 pub(super) struct ReadAhead<'a> {
     objects: &'a Objects,
     log: &'a str,
-    /// The keys and lengths of the objects not fetched yet.
+    /// The keys and lengths of the archive objects that are not fetched yet.
     unread: VecDeque<(String, u64)>,
     fetched: VecDeque<(String, Result<Bytes, ObjectError>)>,
 }

@@ -61,7 +61,7 @@ pub struct RestoreSummary {
     pub tables: usize,
     /// The total number of restored rows.
     pub rows: u64,
-    /// The old database's last heartbeat. Released versions write none.
+    /// The last heartbeat that the database being restored wrote to the object store. Released versions write none.
     pub heartbeat: Option<Heartbeat>,
 }
 
@@ -80,7 +80,7 @@ pub enum RestoreError {
     /// The restore succeeded, but marking the old database as gone failed.
     #[error("the database is restored, but the old one is not forgotten: run `quire admin forget --log-name {log}`. {reason}")]
     NotForgotten {
-        /// The name of the old log.
+        /// The name of the log that was restored from.
         log: String,
         reason: String,
     },
@@ -239,7 +239,7 @@ struct ReplayOutcome {
     view: View,
     at: LogTime,
     writer: Writer,
-    /// Completes when the writer's store is closed.
+    /// Completes when the key-value store that the restore writes to is closed.
     closed: oneshot::Receiver<()>,
     heartbeat: Option<Heartbeat>,
 }
@@ -439,7 +439,7 @@ pub(crate) fn key_of(segment: &SegmentMeta) -> String {
 struct Writer {
     store: Arc<dyn OrderedStore>,
     index: StoreIndex,
-    /// The current LSN and the number of its changes written so far. A checkpoint's changes arrive in several parts.
+    /// The LSN being restored and the number of its changes written so far. A checkpoint's changes arrive in several parts.
     changes: (Lsn, u64),
     writes: Vec<Write>,
     written_bytes: usize,

@@ -20,8 +20,8 @@ struct Part {
 }
 
 impl SegmentDescriptions {
-    /// Returns the view's segments whose metadata no part contains. First drops the parts that are less than half live, because a restore
-    /// reads whole parts.
+    /// Returns the view's segments whose metadata no earlier checkpoint part contains. First drops the parts that are less than half live,
+    /// because a restore reads whole parts.
     pub(super) fn missing(&mut self, view: &View) -> Vec<Change> {
         let named: HashSet<SegmentId> = view.segments().map(|segment| segment.id).collect();
         self.0.retain(|part| 2 * part.segments.iter().filter(|segment| named.contains(segment)).count() >= part.segments.len());

@@ -19,15 +19,15 @@ use quire_types::{Lsn, SegmentId, SegmentMeta, TableId, Term, View};
 
 use super::{ArchiveError, encoding, heartbeats};
 
-/// The key of the object that names the log which began in this store without a restore. Released versions allowed further such logs; those
-/// remove no orphans.
+/// The key of the object that names the log which began in this object store without a restore. Released versions allowed further such
+/// logs; those remove no unreferenced objects.
 const FIRST: &str = "quire/log";
 /// The key prefix of the records of restored logs, by timeline number.
 const RESTORED: &str = "quire/timelines";
-/// The key prefix of the markers of forgotten logs, by log name.
+/// The key prefix of the objects that mark logs as permanently gone, by log name.
 const GONE: &str = "quire/gone";
 
-/// The number of a log in its store; 0 for those that were not restored.
+/// The number that tells apart the logs restored within one object store; 0 for a log that was not restored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Timeline(u32);
 
@@ -53,14 +53,14 @@ impl Timeline {
     }
 }
 
-/// The object store's records of the logs that use it: the first, the restored and the forgotten ones.
+/// The object store's records of the logs that use it: the original log, restored logs, and logs that an operator has declared gone.
 #[derive(Debug, Default)]
 pub(crate) struct Timelines {
     first: Option<String>,
     restored: BTreeMap<Timeline, v1::RestoredLog>,
-    /// When each forgotten log was forgotten, by the store's clock.
+    /// When an operator declared each log permanently gone, by the object store's clock.
     forgotten: BTreeMap<String, Duration>,
-    /// Logs that have a heartbeat.
+    /// The names of the logs that have a heartbeat object in the object store.
     beating: BTreeSet<String>,
 }
 
@@ -68,7 +68,7 @@ pub(crate) struct Timelines {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct RemovalScope {
     own: BTreeSet<Timeline>,
-    /// Whether the log also owns the orphans of timeline 0, which no restored log wrote.
+    /// Whether the log may also delete the unreferenced segments of timeline 0, which no restored log wrote.
     owns_first: bool,
     /// The keys of segments that other live logs were restored with, which must not be deleted.
     pinned: HashSet<String>,
@@ -80,7 +80,7 @@ impl RemovalScope {
         Timeline::of_key(key).is_some_and(|of| self.own.contains(&of)) && !self.pinned.contains(key)
     }
 
-    /// Returns this scope without the right to delete orphans of timeline 0.
+    /// Returns this set of deletable segments without the unreferenced segments of timeline 0, the object store's original log.
     pub(crate) fn without_first(self) -> RemovalScope {
         RemovalScope { owns_first: false, ..self }
     }
@@ -113,28 +113,29 @@ impl Timelines {
         self.restored.values().any(|restored| restored.log == log)
     }
 
-    /// Whether a log was forgotten, and has not run since.
+    /// Whether an operator has declared a log permanently gone, and the log has not run since.
     pub(crate) fn is_gone(&self, log: &str) -> bool {
         self.was_gone_by(log, Duration::MAX)
     }
 
-    /// Whether a log was forgotten by this time, and has not run since.
+    /// Whether an operator had declared a log permanently gone by this time, and the log has not run since.
     fn was_gone_by(&self, log: &str, time: Duration) -> bool {
         self.forgotten.get(log).is_some_and(|since| *since <= time) && !self.beating.contains(log)
     }
 
-    /// Whether `log` may remove the archive of `other`. Only logs that were forgotten by the time `gone_by` count as gone.
+    /// Whether `log` may remove the archive of `other`. Only logs that an operator had declared gone by the time `gone_by` count as gone.
     pub(crate) fn may_remove_archive(&self, log: &str, other: &str, gone_by: Duration) -> bool {
         !self.forgotten.contains_key(log) && self.was_gone_by(other, gone_by)
     }
 
-    /// Whether a released version began this log beside the first one, and the log is not gone. The names of its segments look like the first
-    /// log's.
+    /// Whether a released version began this log in an object store that already had one, and the log is not gone. The names of its
+    /// segments look like the first log's.
     pub(crate) fn is_intruder(&self, log: &str, gone_by: Duration) -> bool {
         self.first.as_deref() != Some(log) && !self.is_restored(log) && !self.was_gone_by(log, gone_by)
     }
 
-    /// Computes which segments a log may delete. Only logs that were forgotten by the time `gone_by` count as gone.
+    /// Computes which segments a log may delete from a shared object store. Only logs that an operator had declared gone by the time
+    /// `gone_by` count as gone.
     pub(crate) fn removal_scope(&self, log: &str, gone_by: Duration) -> RemovalScope {
         let mut removal_scope = RemovalScope::default();
         if self.forgotten.contains_key(log) {
@@ -160,11 +161,11 @@ impl Timelines {
 /// A live database that was restored from this log.
 pub(crate) struct RestoredCopy {
     pub(crate) log: String,
-    /// The LSN at which the other database was restored.
+    /// The LSN of this log at which another database was restored from it.
     pub(crate) lsn: Lsn,
-    /// When the other database was restored, as time since 1970-01-01 UTC.
+    /// When another database was restored from this log, as time since 1970-01-01 UTC.
     pub(crate) since: Duration,
-    /// The total size of the segments that the other database was restored with.
+    /// The total size of this log's segments that another database was restored with.
     pub(crate) bytes: u64,
 }
 
@@ -194,7 +195,7 @@ fn key_of(name: &v1::SegmentName) -> String {
     SegmentMeta::object_key(TableId(name.table), SegmentId(name.segment), Term(name.term))
 }
 
-/// The log that began in the store without a restore.
+/// Returns the name of the log that began in the object store without a restore.
 pub(crate) async fn first(objects: &Objects) -> Result<Option<String>, ArchiveError> {
     let length = match objects.head(FIRST).await {
         Ok(info) => info.bytes,
@@ -205,7 +206,8 @@ pub(crate) async fn first(objects: &Objects) -> Result<Option<String>, ArchiveEr
     Ok(Some(String::from_utf8_lossy(&name).into_owned()))
 }
 
-/// Makes this log the store's first, unless the store has one. Returns the first log, whichever that is.
+/// Records this log as the object store's original (not restored) log, unless the store has one. Returns the original log's name, whichever
+/// that is.
 pub(crate) async fn claim(objects: &Objects, log: &str) -> Result<Option<String>, ArchiveError> {
     objects.put_if_absent(FIRST, Bytes::copy_from_slice(log.as_bytes())).await?;
     first(objects).await

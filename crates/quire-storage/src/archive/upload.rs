@@ -22,7 +22,7 @@ use crate::store::OrderedStore;
 
 /// The interval between uploads of the archive queue, and so about the archive's lag. On S3 a put a second costs $13 a month.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// The minimum pause after a slow upload round.
+/// The minimum pause after a slow round of archive uploads.
 const LOOK_INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// The interval between measurements of the archive's lag while an upload round is running.
 const MEASURE_INTERVAL: Duration = Duration::from_millis(500);
@@ -41,20 +41,20 @@ const BEHIND: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub(crate) struct ArchiveStatus {
     inner: Mutex<Progress>,
-    /// The newest checkpoint that this node knows of.
+    /// The LSN of the newest archive checkpoint that this node knows of.
     checkpoint: Mutex<Lsn>,
-    /// The upload position from which the lag is measured; `None` unless this node is the leader.
+    /// The upload position from which the archive's lag is measured; `None` unless this node is the leader.
     position: Mutex<Option<Position>>,
-    /// The number of change objects that this node has uploaded.
+    /// The number of objects with log changes that this node has uploaded to the archive.
     uploaded: AtomicU64,
 }
 
-/// A copy of the leader's upload position, from which the lag can be measured while a request hangs.
+/// A copy of the leader's archive upload position, from which the archive's lag can be measured while a request hangs.
 #[derive(Clone, Copy, Debug)]
 struct Position {
     through: Lsn,
     stuck: Option<(Lsn, Instant)>,
-    /// When a record after `through` was first seen in the archive queue.
+    /// When the archive queue was first seen to have a record that is not uploaded yet.
     waiting_since: Option<Instant>,
 }
 
@@ -98,7 +98,7 @@ pub(crate) struct Uploader {
     pub(crate) archived: Arc<ArchiveStatus>,
 }
 
-/// The uploader's state during one term as leader.
+/// The archive uploader's state during one term as leader.
 struct UploaderState {
     term: Term,
     log: String,
@@ -107,12 +107,12 @@ struct UploaderState {
     /// The last LSN before an archive gap that no checkpoint follows yet, and the time since which that is so.
     stuck: Option<(Lsn, Instant)>,
     marked_at: Instant,
-    /// The time since which all uploads have failed.
+    /// The time since which all archive uploads have failed.
     failing: Option<Instant>,
     complained: bool,
 }
 
-/// Uploads until `shutdown`. Runs on every node, acts on the leader.
+/// Uploads committed changes to the archive until `shutdown`. Runs on every node, acts on the leader.
 pub(crate) async fn run_uploader(uploader: Uploader, shutdown: Shutdown) {
     let mut leading = None;
     let mut wait = LOOK_INTERVAL;
@@ -310,7 +310,7 @@ struct PendingUpload {
     first: Lsn,
     last: Lsn,
     bytes: Bytes,
-    /// Whether the object reached its size limit, so that more changes may be queued.
+    /// Whether the archive object reached its size limit, so that more changes may be queued.
     is_full: bool,
 }
 

@@ -8,8 +8,8 @@ use quire_types::{ColumnId, Datum, PAGE_BYTES_MAX, RowIds, RowSet, SEGMENT_ROWS,
 
 use super::merge::columns_of;
 
-/// The number of segments of one size tier that are merged into one of the next. With eight, a row is rewritten at most four times after
-/// its seal, and a table has at most seven small segments per tier for longer than a merge takes.
+/// The number of segments of one size tier that are merged into one of the next. With eight, a row is rewritten at most four times after it
+/// first reaches a segment, and a table has at most seven small segments per tier for longer than a merge takes.
 pub(crate) const FANOUT: usize = 8;
 /// The row count at which a segment reaches the second size tier. Each further tier starts at eight times as many.
 const TIER_ROWS: u64 = 1024;
@@ -36,7 +36,7 @@ const CHANGED_ONE_IN: u64 = 20;
 /// A unit of compaction work.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Job {
-    /// A segment that may have many deleted rows. The job counts them, and then rewrites, drops or keeps the segment.
+    /// A compaction job for a segment that may have many deleted rows. The job counts them, and then rewrites, drops or keeps the segment.
     Rewrite(Arc<SegmentMeta>),
     /// Merges small segments into one.
     Merge(Vec<Arc<SegmentMeta>>),
@@ -45,7 +45,7 @@ pub(crate) enum Job {
 /// A record that a segment's deleted rows were counted and were too few for a rewrite.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DeleteCount {
-    /// The size of the table's delete set at the time of the count.
+    /// The number of deleted rows in the whole table when the segment's deleted rows were counted.
     pub(crate) of: u64,
     /// The compactor's pass in which the segment was counted. A segment is counted at most once per pass, however fast rows are deleted.
     pub(crate) pass: u64,

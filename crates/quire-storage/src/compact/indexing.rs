@@ -12,14 +12,14 @@ use super::runs::{NewRuns, lacks_plain_run};
 use super::{CompactError, Compactor};
 
 const KIND: &str = "index";
-/// How long a claim on building a segment's runs lasts. A builder that takes longer only risks wasted work.
+/// How long one builder has the exclusive right to build a segment's index data. A builder that takes longer only risks wasted work.
 const CLAIM_DURATION: Duration = Duration::from_secs(30);
 /// The maximum pause after indexing a segment. The compactor pauses for as long as it worked, and merges wait meanwhile.
 const REST_MAX: Duration = Duration::from_secs(1);
 /// The maximum number of one table's segment footers parsed in one pass, which takes some milliseconds.
 const FOOTERS_MAX: usize = 32;
 
-/// The segments that have all plain runs of a version of their table.
+/// The segments that are known to have the data of all column-only indexes of one table version.
 #[derive(Default)]
 pub(super) struct IndexedSegments {
     version: u64,
@@ -27,7 +27,7 @@ pub(super) struct IndexedSegments {
 }
 
 impl Compactor {
-    /// Rewrites one segment of the table that lacks a plain index run. Returns whether a segment was rewritten.
+    /// Rewrites one segment of the table that lacks the data of a column-only index. Returns whether a segment was rewritten.
     pub(super) async fn index_next(&self, def: &TableDef) -> bool {
         let Some(segment) = self.unindexed(def) else { return false };
         let start = clock::now();
@@ -42,8 +42,8 @@ impl Compactor {
         added.is_ok()
     }
 
-    /// Finds and claims a segment that lacks a plain index run. Skips segments shared from another table, which a rewrite would copy, until
-    /// a compute node asks for their runs.
+    /// Finds and reserves a segment that lacks the data of a column-only index. Skips segments shared from another table, which a rewrite
+    /// would copy, until a compute node asks for their index data.
     fn unindexed(&self, def: &TableDef) -> Option<Arc<SegmentMeta>> {
         let (view, mut tables) = (self.replica.view(), self.tables.lock());
         let known = tables.get_mut(&def.id).filter(|known| known.retry.as_ref().is_none_or(|(at, _)| *at <= clock::now()))?;
@@ -65,7 +65,7 @@ impl Compactor {
         None
     }
 
-    /// Claims the building of a segment's index runs. Returns false if another builder holds the claim.
+    /// Reserves a segment for building its index data. Returns false if another builder has reserved the segment.
     pub(crate) fn claim(&self, table: TableId, segment: SegmentId) -> bool {
         let mut claims = self.claims.lock();
         claims.retain(|_, since| clock::since(*since) < CLAIM_DURATION);
@@ -74,7 +74,8 @@ impl Compactor {
         is_free
     }
 
-    /// Rewrites a segment with all plain index runs and the given computed runs.
+    /// Rewrites a segment with its index runs (each index's sorted keys): those over bare columns, and the given ones that a compute node
+    /// has evaluated.
     pub(crate) async fn add_runs(&self, table: TableId, segment: Arc<SegmentMeta>, new: Option<NewRuns>) -> Result<(), CompactError> {
         let _turn = self.turn.lock().await;
         let (start, view) = (clock::now(), self.replica.view());

@@ -44,8 +44,8 @@ pub(crate) fn columns_of(def: &TableDef, segment: &SegmentMeta) -> Vec<ColumnId>
     def.columns.iter().map(|c| c.id).filter(|id| segment.column_ordinal(*id).is_some()).collect()
 }
 
-/// Merges whole segment objects with the same columns: drops deleted rows, then sorts and encodes the rest. Rows keep their ids. `new` runs
-/// require a single input.
+/// Merges whole segment objects with the same columns: drops deleted rows, then sorts and encodes the rest. Rows keep their ids. Newly
+/// computed index runs (`new`) require a single input.
 pub(crate) fn merge(
     def: &TableDef,
     inputs: &[(Arc<SegmentMeta>, Bytes)],

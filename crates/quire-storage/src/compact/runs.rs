@@ -10,26 +10,27 @@ use bytes::Bytes;
 use quire_segment::{EncodedRun, Footer, PlainRun, Run, RunBuilder, RunId, SegmentError};
 use quire_types::{ColumnId, SegmentMeta, TableDef};
 
-/// The computed index runs that a compute node has built for a segment.
+/// The index runs (an index's sorted keys) that a compute node has built for a segment, because they need SQL evaluation.
 pub(crate) struct NewRuns {
     pub(crate) runs: Vec<EncodedRun>,
-    /// All runs that the table's indexes use.
+    /// The ids of all index runs (per-segment sorted keys) that the table's indexes use.
     pub(crate) used: Vec<RunId>,
 }
 
-/// The computed runs of an input, the newest first, and the ids of its rows.
+/// The row ids of a compaction's input segment, and its index runs that need SQL evaluation, the newest first.
 pub(super) struct InputRuns {
     pub(super) runs: Vec<EncodedRun>,
     pub(super) row_ids: Vec<i64>,
 }
 
-/// Whether a segment lacks a run that storage can make.
+/// Whether a segment lacks the sorted keys of an index over bare columns, which a storage node can build itself.
 pub(super) fn lacks_plain_run(def: &TableDef, segment: &SegmentMeta) -> Result<bool, SegmentError> {
     let footer = Footer::parse(segment)?;
     Ok(PlainRun::wanted(def, segment.rows, footer.sorted_by()).iter().any(|run| footer.run(segment, run.id).is_none()))
 }
 
-/// Returns the computed index runs that a rewrite keeps from a segment. A damaged run is dropped, and a compute node rebuilds it.
+/// Returns a segment's index runs (sorted keys) that need SQL evaluation and that a rewrite keeps. A damaged run is dropped, and a compute
+/// node rebuilds it.
 pub(super) fn computed_runs(
     def: &TableDef,
     segment: &SegmentMeta,
@@ -51,12 +52,14 @@ pub(super) fn computed_runs(
     runs
 }
 
-/// Whether an index of the table may have a computed run. A text may get a collation from its domain or its database.
+/// Whether the keys of one of the table's indexes may need SQL evaluation on a compute node. A text may get a collation from its domain or
+/// its database.
 fn may_compute(def: &TableDef) -> bool {
     PlainRun::of_indexes(def).any(|run| run.is_none_or(|run| run.columns.iter().any(|(column, _)| column.ty.is_read_as_text())))
 }
 
-/// Builds the extra index runs of an output segment, whose rows have the `stored` columns followed by their ids.
+/// Builds the index runs (sorted keys) of a compaction's output segment that the encoder cannot build. The rows have the `stored` columns
+/// followed by their ids.
 pub(super) fn of_output(
     def: &TableDef,
     stored: &[ColumnId],

@@ -30,7 +30,7 @@ pub(super) struct Wait {
     pub(super) since: u64,
 }
 
-/// An owner that a request waits for.
+/// A lock owner that a lock request waits for.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Blocker {
     pub(super) owner: OwnerId,

@@ -9,10 +9,10 @@ use quire_types::{
 use super::{clear, key, put};
 use crate::store::{Family, Write};
 
-/// The key part that marks an object's owner record.
+/// The part of a storage key that marks the record of a catalog object's owner.
 const OWNER: u64 = 0;
 const GRANTS: u64 = 1;
-/// The key part that marks a column's grants. The column id follows.
+/// The part of a storage key that marks the record of a column's grants. The column id follows.
 const COLUMN_GRANTS: u64 = 2;
 
 /// Appends the store writes for a catalog change's effect on roles, owners and grants. `view` is the view after the whole entry.

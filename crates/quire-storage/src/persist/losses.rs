@@ -9,7 +9,8 @@ use super::{LoadError, key, put};
 use crate::store::{Family, OrderedStore, Write};
 
 const PREFIX: u8 = b'L';
-/// The number of deleted or updated rows from which a commit is recorded as a loss. Such a commit costs far more than its record.
+/// The number of deleted or updated rows from which a commit is recorded in the history of large deletes. Such a commit costs far more than
+/// its record.
 const DELETED_MIN: u64 = 1000;
 
 /// Returns the writes that record an entry's drops, truncations and large deletes. `before` is the preceding view, if the entry drops or
@@ -38,7 +39,7 @@ pub(crate) fn writes((lsn, at): (Lsn, LogTime), changes: &[Change], before: Opti
     Event::all(lsn, at, changes).into_iter().filter_map(loss).map(write).collect()
 }
 
-/// Returns the write that removes the loss records up to and including `through`.
+/// Returns the write that removes the records of drops, truncations and large deletes up to and including `through`.
 pub(crate) fn clear(through: Lsn) -> Write {
     Write::DeleteRange(Family::State, key(PREFIX, &[]), key(PREFIX, &[through.0 + 1]))
 }

@@ -20,8 +20,8 @@ use crate::store::{Family, OrderedStore, Write};
 
 const DESCRIPTION: u8 = b'S';
 const PLACE: u8 = b'e';
-/// The maximum number of retired segments whose metadata is stored, from level 8 on. A day of seals would take gigabytes; older metadata is
-/// read from the archive.
+/// The maximum number of replaced or dropped segments whose metadata is stored, from feature level 8 on. A day of newly written segments
+/// would take gigabytes; older metadata is read from the archive.
 const LEFT_MAX: usize = 4096;
 
 /// In-memory bookkeeping about the persisted manifests, so that updates need not read the store.
@@ -31,9 +31,9 @@ pub(crate) struct Manifests {
     places: HashMap<TableId, HashMap<SegmentId, Place>>,
     /// The number of manifests that contain each segment.
     uses: HashMap<SegmentId, u32>,
-    /// The segments that have a separate metadata record, including retired ones.
+    /// The segments that have a separate metadata record, including those that have left all manifests.
     described: HashSet<SegmentId>,
-    /// The retired segments whose metadata is still stored, ordered by the LSN that retired them.
+    /// The segments that have left all manifests but whose metadata is still stored, ordered by the LSN at which they left.
     left: BTreeSet<(Lsn, SegmentId)>,
     pub(super) level: Level,
 }
@@ -103,7 +103,8 @@ impl Manifests {
         }
     }
 
-    /// Appends the writes that record the segments retired by the entry at `lsn`. Used from level 5 on.
+    /// Appends the writes that record the segments which the log entry at `lsn` removed from their last manifest. Used from feature level 5
+    /// on.
     pub(crate) fn note_left(&mut self, (lsn, at): (Lsn, LogTime), segments: &[Arc<SegmentMeta>], out: &mut Vec<Write>) {
         for segment in segments {
             out.push(removed_segments::write(lsn, at, segment));
@@ -117,7 +118,7 @@ impl Manifests {
         }
     }
 
-    /// Appends the writes that delete the records and metadata of segments retired up to `through`.
+    /// Appends the writes that delete the records and metadata of segments that left their last manifest up to the LSN `through`.
     pub(crate) fn give_up(&mut self, through: Lsn, out: &mut Vec<Write>) {
         let later = self.left.split_off(&(Lsn(through.0 + 1), SegmentId(0)));
         let given_up = std::mem::replace(&mut self.left, later);
@@ -125,7 +126,8 @@ impl Manifests {
         out.extend(given_up.into_iter().filter_map(|(_, segment)| self.undescribe(segment)));
     }
 
-    /// Appends the writes that delete the metadata of all retired segments, for a restored log that has no old snapshots.
+    /// Appends the writes that delete the metadata of all segments that are in no manifest any more, for a restored log that has no old
+    /// snapshots.
     pub(crate) fn settle(&mut self, out: &mut Vec<Write>) {
         let gone: Vec<SegmentId> = self.described.iter().filter(|segment| !self.has(**segment)).copied().collect();
         out.extend(gone.into_iter().filter_map(|segment| self.undescribe(segment)));
@@ -140,7 +142,7 @@ impl Manifests {
 #[derive(Default)]
 pub(super) struct ManifestLoader {
     manifests: Manifests,
-    /// The LSN at which each segment was last retired.
+    /// The LSN at which each segment most recently left its last manifest.
     left: HashMap<SegmentId, Lsn>,
     descriptions: HashMap<SegmentId, Arc<SegmentMeta>>,
 }
@@ -177,7 +179,7 @@ impl ManifestLoader {
     }
 }
 
-/// Reads the stored metadata of a current or retired segment; `None` if the segment was retired too long ago.
+/// Reads the stored metadata of a current or replaced segment; `None` if the segment left its last manifest too long ago.
 pub(crate) fn find(store: &dyn OrderedStore, segment: SegmentId) -> Result<Option<v1::SegmentMeta>, LoadError> {
     let Some(value) = store.get(Family::State, &key(DESCRIPTION, &[segment.0]))? else { return Ok(None) };
     match v1::StateRecord::decode(value).map(|record| record.record) {

@@ -27,9 +27,9 @@ pub(super) struct Files {
     root: String,
     folder: String,
     pub(super) keep: Duration,
-    /// The time since which no snapshot has referenced each object, by URL; `None` while it is in use.
+    /// The time since which no Iceberg snapshot has referenced each file, by URL; `None` while the file is in use.
     unused: Mutex<BTreeMap<String, Option<Instant>>>,
-    /// The time of the last collection, and whether the objects of earlier leaders have been listed.
+    /// The time of the last garbage collection of Iceberg files, and whether the files of earlier leaders have been listed.
     collected: Mutex<(Instant, bool)>,
 }
 

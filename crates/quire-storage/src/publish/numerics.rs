@@ -14,12 +14,12 @@ use super::{PublishError, Round};
 #[derive(Default)]
 pub(super) struct Measurement {
     pub(super) sizes: BTreeMap<ColumnId, NumericSize>,
-    /// The rows that increased a measured size. The sizes stay valid while all of these rows are live.
+    /// The ids of the rows that raised the digit count of a numeric column. The counts stay valid while all of these rows are live.
     widest: RowSet,
 }
 
 impl Measurement {
-    /// Reads the numeric columns of a segment, if it has any.
+    /// Measures the digits that the live values of a segment's numeric columns need.
     pub(super) async fn new(
         round: &Round<'_>,
         segment: &Arc<SegmentMeta>,
@@ -58,7 +58,7 @@ impl Measurement {
         }
     }
 
-    /// Whether a new measurement would give the same sizes.
+    /// Whether measuring a segment's numeric columns again would give the same digit counts.
     pub(super) fn is_current(&self, segment: &SegmentMeta, columns: &[ColumnDef], deleted: &RowSet) -> bool {
         with_values(segment, columns).all(|column| !is_converted(column.ty) || self.sizes.contains_key(&column.id))
             && !self.widest.iter().any(|row| deleted.contains(row))

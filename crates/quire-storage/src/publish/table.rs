@@ -29,7 +29,7 @@ pub(super) struct Table {
     pub(super) metadata: Arc<str>,
     /// The newest LSN at which the published snapshot was known to match the table.
     pub(super) right_at: Option<Lsn>,
-    /// The definition and rows that were published, and the reason if the table is omitted.
+    /// The table definition and rows that were published as Iceberg, and the reason if the table is omitted.
     source: Option<(Arc<TableDef>, Arc<TableView>, Option<&'static str>)>,
     contents: Arc<Contents>,
     snapshots: Vec<Snapshot>,
@@ -37,7 +37,7 @@ pub(super) struct Table {
     segments: HashMap<SegmentId, PublishedSegment>,
     measurements: HashMap<SegmentId, Measurement>,
     scales: Scales,
-    /// The deleted rows already accounted for in `segments`.
+    /// The deleted rows that the prepared Iceberg position delete files already cover.
     deleted: RowSet,
 }
 
@@ -45,7 +45,7 @@ pub(super) struct Table {
 #[derive(Default)]
 struct Contents {
     schema: Arc<Value>,
-    /// The schema before decimals were chosen for numerics.
+    /// The Iceberg schema before decimal types were chosen for numeric columns.
     stored_schema: Value,
     manifests: Vec<Manifest>,
     /// The URL of the manifest list; empty if the table is left out.
@@ -58,7 +58,7 @@ impl Table {
         Table { publication: Publication { table, ..Publication::default() }, ..Table::default() }
     }
 
-    /// The objects that the current snapshot names, and those that are ready for the next.
+    /// Returns the URLs of the files that the current Iceberg snapshot references, and of those prepared for the next.
     pub(super) fn urls(&self) -> impl Iterator<Item = &String> {
         let ready = self.segments.values().flat_map(|segment| segment.deletes.iter().chain([&segment.data]));
         let files = self.contents.manifests.iter().flat_map(|manifest| &manifest.files).chain(ready).map(|file| &file.path);
@@ -76,7 +76,7 @@ impl Table {
         !self.publication.is_late && self.source.as_ref().is_some_and(is_same)
     }
 
-    /// Publishes the table at the round's LSN, or records why the table lags behind.
+    /// Publishes an Iceberg snapshot of the table at the publishing round's LSN, or records why the table lags behind.
     pub(super) async fn publish(&mut self, round: &Round<'_>) {
         let Err(error) = self.try_to_publish(round).await else { return };
         if !matches!(error, PublishError::Unprepared) {
@@ -241,7 +241,8 @@ fn choose_scales(sizes: &Sizes, earlier: &Scales) -> Scales {
     sizes.iter().filter_map(|(column, size)| Some((*column, size.scale(earlier.get(column).copied())?))).collect()
 }
 
-/// Writes the delta as a data file. `sizes` are those of the segments. The scales are chosen here, so that the delta is read only once.
+/// Writes a table's delta rows as an Iceberg data file. `sizes` are the digit counts of the segments' numerics. The decimal scales are
+/// chosen here, so that the delta is read only once.
 async fn delta(
     round: &Round<'_>,
     def: &Arc<TableDef>,

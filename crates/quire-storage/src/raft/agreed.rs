@@ -9,7 +9,7 @@ use quire_types::{LogTime, Lsn, Term};
 use super::Horizon;
 use super::codec::RaftEncoding;
 
-/// A shared handle to the log's level, time, horizon and archive position, which the state machine updates.
+/// A shared handle to the log's feature level, time, oldest readable point and archive position, which the state machine updates.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SharedLogStatus(Arc<Mutex<LogStatus>>);
 
@@ -25,7 +25,7 @@ pub(crate) struct LogStatus {
     pub(crate) archived: Lsn,
     /// The LSN up to which the archive may have gaps. The archive needs a checkpoint at or after this LSN.
     pub(crate) gap: Lsn,
-    /// The oldest point that can be read. Unknown below level 5.
+    /// The oldest point in time as of which the database can be read. Unknown below feature level 5.
     pub(crate) horizon: Horizon,
     /// The total bytes ever added to this node's archive queue. Only differences are meaningful.
     pub(crate) queued_bytes: u64,
@@ -45,7 +45,7 @@ impl SharedLogStatus {
         self.terms().level
     }
 
-    /// Returns the encoding for Raft's records and messages at the current level.
+    /// Returns the encoding for Raft's records and messages at the current feature level.
     pub(crate) fn form(&self) -> RaftEncoding {
         RaftEncoding::at(self.level())
     }

@@ -82,7 +82,7 @@ fn started_with(peers: &BTreeMap<NodeId, String>, restored: Option<&str>) -> Str
 }
 
 impl GroupIdentity {
-    /// Splits the identity into its member list and log name.
+    /// Splits a storage group's identity into its member list and log name.
     fn parts(&self) -> (&str, Option<&str>) {
         let (peers, restored) = self.cluster.split_once(LOG).map_or((self.cluster.as_str(), None), |(peers, log)| (peers, Some(log)));
         (peers, Some(self.log.as_str()).filter(|log| !log.is_empty()).or(restored))

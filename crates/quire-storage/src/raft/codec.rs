@@ -19,14 +19,14 @@ const MESSAGE_PACK_FIRST: u8 = 128;
 /// The encoding of a Raft record or message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RaftEncoding {
-    /// openraft's own types as MessagePack, used at level 1.
+    /// openraft's own types as MessagePack, used at feature level 1.
     MessagePack,
-    /// Quire's protobuf messages, used from level 2 on.
+    /// Quire's protobuf messages, used for Raft from feature level 2 on.
     Envelope,
 }
 
 impl RaftEncoding {
-    /// Returns the encoding that all nodes of a group at this level can read.
+    /// Returns the Raft encoding that all nodes of a group at this feature level can read.
     pub(crate) fn at(level: Level) -> RaftEncoding {
         if level >= Level::SECOND { RaftEncoding::Envelope } else { RaftEncoding::MessagePack }
     }

@@ -24,14 +24,16 @@ use super::cluster::{Cluster, GroupIdentity};
 use super::peer_connections::PeerChannel;
 use super::watch::{Sender, Watch};
 
-/// The minimum size of an entry that is sent ahead. Smaller entries travel in the append itself, which takes 17 ms on a link of 60 MB/s.
+/// The minimum size of a log entry that is sent to followers separately, before its Raft append. Smaller entries travel in the append
+/// itself, which takes 17 ms on a link of 60 MB/s.
 const BYTES_MIN: usize = 1 << 20;
-/// The limit on the sent-ahead bytes that a leader or follower buffers: four of the largest commits. Further entries travel in their
-/// appends.
+/// The limit on the bytes that a leader or follower buffers for large log entries sent before their Raft appends: four of the largest
+/// commits. Further entries travel in their appends.
 const KEPT_BYTES_MAX: usize = 192 << 20;
-/// How long bytes that were sent ahead are buffered. A commit's client waits half as long.
+/// How long a large log entry that was sent before its Raft append is buffered. A commit's client waits half as long.
 const KEPT_FOR: Duration = Duration::from_secs(60);
-/// The size of one part of an entry that is sent ahead. Parts go one at a time, so heartbeats wait behind at most one: 9 ms at 60 MB/s.
+/// The size of one part of a large log entry that is sent before its Raft append. Parts go one at a time, so heartbeats wait behind at most
+/// one: 9 ms at 60 MB/s.
 const PART_BYTES: usize = 512 << 10;
 
 /// Sends large entries to the followers ahead of their appends, and tracks which follower has which.
@@ -44,7 +46,7 @@ pub(crate) struct LargeEntrySender {
 struct LargeEntry {
     name: u128,
     bytes: Bytes,
-    /// The transfer state at each node that can still use the entry.
+    /// The state of a large log entry's transfer to each node that can still use the entry.
     nodes: Sender<BTreeMap<u64, Arrival>>,
 }
 
@@ -141,7 +143,8 @@ impl LargeEntrySender {
         self.forget_useless();
     }
 
-    /// Returns the id under which a node holds these sent-ahead bytes, waiting while they are in transit.
+    /// Returns the id under which a node holds a large log entry that was sent before its Raft append, waiting while the entry is in
+    /// transit.
     pub(crate) async fn name_at(&self, node: u64, bytes: &Bytes) -> Option<u128> {
         if bytes.len() < BYTES_MIN {
             return None;
@@ -153,7 +156,7 @@ impl LargeEntrySender {
         settled.is_ok_and(|nodes| nodes.contains_key(&node)).then_some(sent.name)
     }
 
-    /// Records that a node no longer needs an entry that was sent ahead.
+    /// Records that a node no longer needs a large log entry that was sent before its Raft append.
     pub(crate) fn done(&self, node: u64, name: u128) {
         if let Some(sent) = self.sent.lock().iter().find(|sent| sent.name == name) {
             sent.is_no_use_to(node);
@@ -176,12 +179,12 @@ pub(crate) struct LargeEntryBuffer {
 struct Parts {
     length: usize,
     gathered: BytesMut,
-    /// The complete entry, once all parts have arrived.
+    /// The complete large log entry, once all its parts have arrived.
     whole: Option<Bytes>,
 }
 
 impl LargeEntryBuffer {
-    /// Buffers the part at `offset` of a sent-ahead entry whose total size is `length`.
+    /// Buffers the part at `offset` of a large log entry that arrives before its Raft append and has the total size `length`.
     pub(crate) fn take(self: &Arc<Self>, name: u128, length: usize, offset: usize, data: &[u8]) -> Result<(), Status> {
         let mut kept = self.kept.lock();
         if offset == 0 {

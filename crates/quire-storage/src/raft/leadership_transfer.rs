@@ -14,9 +14,9 @@ use super::peer_connections::Connector;
 use crate::replica::Replica;
 use crate::space::DiskMonitor;
 
-/// The timeout for a candidate successor's status. A slower node would not take over quickly either.
+/// The timeout for the status of a node that may take over leadership. A slower node would not take over quickly either.
 const ASK_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long a candidate successor may take to catch up with the log. This node leads meanwhile, and commits continue.
+/// How long a node that may take over leadership gets to catch up with the log. This node leads meanwhile, and commits continue.
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 const CATCH_UP_LOOK: Duration = Duration::from_millis(20);
 /// How long to wait for a successor to take over before asking the next one too. Flushing its log and getting votes takes some

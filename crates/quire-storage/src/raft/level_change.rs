@@ -11,12 +11,12 @@ use quire_log::Level;
 use super::peer_connections::Connector;
 use crate::replica::Replica;
 
-/// The interval at which the leader asks the other nodes for their supported level during an upgrade.
+/// The interval at which the leader asks the other nodes for their supported feature level during an upgrade.
 const ASK_INTERVAL: Duration = Duration::from_secs(2);
-/// The interval between attempts to raise the level in a single-node group, which has no other node to wait for.
+/// The interval between attempts to raise the feature level in a single-node group, which has no other node to wait for.
 const ALONE_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Raises the level while this node leads, until it is the newest that this version knows.
+/// Raises the log's feature level while this node leads, until it is the newest that this version knows.
 pub(crate) async fn run(replica: Arc<Replica>, connector: Connector, shutdown: Shutdown) {
     while replica.published().agreed().level() < Level::NEWEST {
         let interval = if is_alone(&replica) { ALONE_INTERVAL } else { ASK_INTERVAL };
@@ -54,12 +54,12 @@ pub(crate) async fn once(replica: &Replica, connector: &Connector) {
     }
 }
 
-/// Converts a node's reported newest level. Versions from before feature levels report 0, which means level 1.
+/// Converts a node's reported newest feature level. Versions from before feature levels report 0, which means level 1.
 fn known_by(newest_level: u32) -> Level {
     Level(newest_level).max(Level::FIRST)
 }
 
-/// Returns the highest level that this node and all others support; `None` if a node did not answer.
+/// Returns the highest feature level that this node and all others support; `None` if a node did not answer.
 fn common(others: &[Option<Level>]) -> Option<Level> {
     others.iter().try_fold(Level::NEWEST, |common, known| Some(common.min((*known)?)))
 }

@@ -30,7 +30,7 @@ pub(crate) struct LogStore {
     store: Arc<dyn OrderedStore>,
     tail: Arc<Mutex<LogTail>>,
     sizes: Arc<Mutex<EntrySizes>>,
-    /// The source of the current level, which decides the encoding.
+    /// The source of the current feature level, which decides the encoding of Raft's records.
     agreed: SharedLogStatus,
     /// The queue to the thread that fsyncs the log.
     flusher: BatchQueue<IOFlushed<Group>>,

@@ -8,7 +8,7 @@ use openraft::type_config::alias::EntryOf;
 
 use super::Group;
 
-/// The maximum number of Raft entries cached in memory: as many as a spare follower lags behind.
+/// The maximum number of Raft entries cached in memory: as many as a follower lags behind when the majority does not need it.
 const ENTRIES_MAX: usize = super::spare_followers::ENTRIES_MAX;
 /// The maximum size of a cached Raft entry, so that the cache takes at most 8 MiB.
 const ENTRY_BYTES_MAX: usize = 64 << 10;
@@ -32,7 +32,7 @@ impl LogTail {
         self.0.push_back(entry);
     }
 
-    /// Empties the cache, after the log was truncated or purged.
+    /// Empties the cache of recent Raft entries, after the log was truncated or purged.
     pub(super) fn clear(&mut self) {
         self.0.clear();
     }

@@ -34,11 +34,11 @@ const INVITATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// A requested change of the group's membership.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MembershipRequest {
-    /// The nodes to add, with their addresses.
+    /// The nodes to add to the storage group, with their addresses.
     pub(crate) add: BTreeMap<u64, String>,
     /// Whether the added nodes are non-voting learners.
     pub(crate) readers: bool,
-    /// The nodes to remove.
+    /// The nodes to remove from the storage group.
     pub(crate) remove: BTreeSet<u64>,
 }
 

@@ -45,7 +45,7 @@ openraft::declare_raft_types!(
 
 pub(crate) type Raft = openraft::Raft<Group, state_machine::StateMachine>;
 
-/// The payload of a Raft log entry. Groups at level 1 know only the first three variants.
+/// The payload of a Raft log entry. Groups at feature level 1 know only the first three variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Proposal {
     /// A single encoded `LogEntry` of model.proto, as found in old logs.
@@ -60,7 +60,7 @@ pub(crate) enum Proposal {
     Raise { to: u32, version: String },
     /// Records that changes up to an LSN are archived or, with `gap`, never will be.
     Archived { through: Lsn, gap: bool },
-    /// Advances the horizon, before which the database cannot be read.
+    /// Advances the oldest point in time as of which the database can be read.
     Horizon(Horizon),
     /// Sets the log's time back after a clock was ahead.
     SetTime(LogTime),
@@ -70,7 +70,7 @@ pub(crate) enum Proposal {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Horizon {
     pub(crate) lsn: Lsn,
-    /// The commit time of the horizon's LSN.
+    /// The commit time of the oldest LSN as of which the database can be read.
     pub(crate) at: LogTime,
 }
 

@@ -48,7 +48,8 @@ const TRANSFER_BYTES_PER_SECOND: usize = 1 << 20;
 /// The maximum size of a message between storage nodes: the largest commit's entry plus headroom.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 288 << 20;
 
-/// The maximum size of an append sent over the persistent stream. A larger append gets its own call, whose buffers are freed afterwards.
+/// The maximum size of a Raft append sent over the persistent stream. A larger append gets its own call, whose buffers are freed
+/// afterwards.
 const KEPT_CALL_BYTES_MAX: usize = 1 << 20;
 
 /// Makes connections to the other nodes.
@@ -108,7 +109,7 @@ pub(crate) struct Peer {
     client: Option<RaftClient<PeerChannel>>,
     /// Whether the node answered the last call.
     reachable: AtomicBool,
-    /// The source of the current encoding and list of voters.
+    /// The source of the current Raft encoding and list of voters.
     published: Arc<PublishedState>,
     ahead: Arc<LargeEntrySender>,
     appends: ReusableCall<v1::RaftMessage, v1::RaftMessage>,
@@ -205,7 +206,7 @@ impl Peer {
         answer.transpose().map(|answer| self.answer(answer.map(|answer| answer.payload))).transpose()
     }
 
-    /// Sends an append in its own call.
+    /// Sends a Raft append in its own gRPC call.
     async fn append_alone(&self, request: &AppendEntriesRequest<Group>) -> Result<AppendEntriesResponse<Group>, RPCError<Group>> {
         match self.append_rest(request).await {
             Some(answer) => answer,
@@ -213,7 +214,8 @@ impl Peer {
         }
     }
 
-    /// Sends an append without the large entries that were sent ahead. Returns `None` if the node has none of them or no longer has them.
+    /// Sends a Raft append without the large entries that were transferred beforehand. Returns `None` if the node has none of them or no
+    /// longer has them.
     async fn append_rest(&self, whole: &AppendEntriesRequest<Group>) -> Option<Result<AppendEntriesResponse<Group>, RPCError<Group>>> {
         let mut there = vec![];
         for (entry, carrying) in whole.entries.iter().enumerate() {

@@ -37,7 +37,8 @@ const JOINED: &[u8] = b"joined";
 const INVITED: &[u8] = b"invited";
 /// The timeout for telling the leader that this node's log restarts.
 const TELL_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a group's founder waits for the other members, which poll for its claim at least twice a second.
+/// How long the node that forms a new group waits for the other members, which poll the object store for the new log's name at least twice
+/// a second.
 const MEMBERS_WAIT: Duration = Duration::from_secs(1);
 const MEMBERS_POLL: Duration = Duration::from_millis(20);
 
@@ -139,7 +140,7 @@ impl RejoinGate {
         self.mark(if another_has_it { vec![mark(JOINED), mark(MEMBER)] } else { vec![mark(MEMBER)] }).await
     }
 
-    /// Changes the node's standing from `from` to `to`, unless it has changed meanwhile.
+    /// Changes how far the node may take part in Raft from `from` to `to`, unless that has changed meanwhile.
     fn stand(&self, from: Participation, to: Participation) {
         let mut standing = self.standing.lock();
         if *standing == from {
@@ -168,11 +169,11 @@ fn mark(key: &[u8]) -> Write {
 enum JoinAction {
     /// Form a new group, since no node has any entries.
     Form,
-    /// Catch up by accepting entries of this term or later.
+    /// Catch up with an existing Raft group by accepting entries of this term or later.
     CatchUp { term: u64 },
     /// Wait for an invitation, since the group exists without this node.
     StayOutside,
-    /// Ask the other nodes again later.
+    /// Ask the other nodes again later before deciding how to join the group.
     Wait,
 }
 
@@ -212,7 +213,8 @@ impl JoinContext {
         self.peers.keys().next() == Some(&self.node)
     }
 
-    /// Waits a short time for the others to find the founder's claim and become members: an election without them is a wasted one.
+    /// Waits a short time for the other nodes to find the new log's name in the object store and become members: an election without them
+    /// is a wasted one.
     pub(crate) async fn await_members(&self) {
         let mut known = self.peers.iter().map(|(id, address)| (id.0, address.clone())).collect();
         let began = clock::now();
@@ -221,8 +223,8 @@ impl JoinContext {
         }
     }
 
-    /// Whether the object store allows this node to form or join the group. A new group needs the founder's claim in each member's store; a
-    /// node joins an existing log unless the store is found to be the wrong one.
+    /// Whether the object store allows this node to form or join the group. A new group needs the founder's log name in each member's
+    /// store; a node joins an existing log unless the store is found to be the wrong one.
     async fn store_allows(&self, advice: JoinAction, answers: &[v1::StatusReply]) -> bool {
         if advice == JoinAction::Wait {
             return true;

@@ -30,7 +30,7 @@ pub(crate) type SnapshotBytes = BoxStream<'static, io::Result<Bytes>>;
 
 /// The column families in a snapshot, indexed by their numbers in the stream. The Raft log is not included.
 const FAMILIES: [Family; 3] = [Family::State, Family::Delta, Family::Archive];
-/// Bytes read from a spool file at a time.
+/// The bytes read at a time from the temporary file of an incoming Raft snapshot.
 const SPOOL_READ_BYTES: u64 = 1 << 20;
 
 /// Builds state machine snapshots while entries continue to be applied.
@@ -131,7 +131,7 @@ pub(crate) struct Spool {
 }
 
 impl Spool {
-    /// An empty spool on the disk of `dir`.
+    /// Creates an empty temporary file for an incoming Raft snapshot on the disk of `dir`.
     pub(crate) fn create(dir: &Path) -> io::Result<Spool> {
         let path = dir.join(format!("snapshot-{:016x}", random::u64()));
         let file = File::options().read(true).write(true).create_new(true).open(&path)?;
@@ -139,7 +139,7 @@ impl Spool {
         Ok(Spool { file: Arc::new(file), length: 0 })
     }
 
-    /// Bytes appended so far.
+    /// Returns the bytes written to the snapshot's temporary file so far.
     pub(crate) fn length(&self) -> u64 {
         self.length
     }
@@ -150,7 +150,7 @@ impl Spool {
         task::blocking(move || file.as_ref().write_all(&bytes)).await
     }
 
-    /// Converts the spool into a stream of all appended bytes.
+    /// Converts a snapshot's temporary file into a stream of all bytes written to it.
     pub(crate) fn into_bytes(self) -> SnapshotBytes {
         let Spool { file, length } = self;
         let read = move |offset: u64| {

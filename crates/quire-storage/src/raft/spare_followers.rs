@@ -18,16 +18,17 @@ use quire_kit::clock::{self, Instant};
 
 use super::Group;
 
-/// A spare follower's pause as a multiple of its last append's duration, clamped to the following bounds. The maximum is the most that a
-/// commit loses when a follower stalls.
+/// The pause between appends to a follower that the majority does not need, as a multiple of its last append's duration. The pause is
+/// clamped, and its maximum is the most that a commit loses when another follower stalls.
 const PAUSE_APPENDS: u32 = 12;
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
-/// The number of entries in an append from which no pause follows: the append is worth its cost, and the follower may be catching up.
+/// The number of entries in a Raft append from which the follower's next append is not delayed: the append is worth its cost, and the
+/// follower may be catching up.
 pub(super) const ENTRIES_MAX: usize = 128;
 pub(super) const BYTES_MAX: usize = 1 << 20;
 
-/// Tracks how far each follower has acknowledged the log, to detect spare followers.
+/// Tracks how far each follower has acknowledged the log, to detect followers that the majority does not need.
 #[derive(Default)]
 pub(super) struct Followers(Mutex<BTreeMap<u64, Follower>>);
 
@@ -37,8 +38,8 @@ struct Follower {
 }
 
 impl Followers {
-    /// Records that a follower acknowledged the log up to `has` in an append that took `time`. Returns the follower's pause if it is a
-    /// spare.
+    /// Records that a follower acknowledged the log up to `has` in an append that took `time`. Returns a pause before its next append if
+    /// the majority did not need this follower.
     pub(super) fn answered(&self, node: u64, has: LogIdOf<Group>, voters: &[u64], time: Range<Instant>) -> Option<Duration> {
         let mut followers = self.0.lock();
         followers.retain(|other, _| *other != node && voters.contains(other));
@@ -56,7 +57,8 @@ type Requests = BoxStream<'static, AppendEntriesRequest<Group>>;
 /// The pending pause before a follower's next append.
 pub(super) type NextPause = Arc<Mutex<Option<Duration>>>;
 
-/// Inserts a spare follower's pauses between append requests. Raft builds each request on demand, with all entries up to then.
+/// Inserts pauses between the append requests to a follower that the majority does not need. Raft builds each request on demand, with all
+/// entries up to then.
 pub(super) fn paced(requests: Requests, next_pause: NextPause) -> Requests {
     let next = |(mut requests, next_pause): (Requests, NextPause)| async move {
         let pause = next_pause.lock().take();
@@ -74,7 +76,8 @@ mod tests {
 
     use super::*;
 
-    /// Checks a series of (node, index, pauses since the start, whether the node is a spare). Node 1 leads.
+    /// Checks which followers count as unneeded for the majority, given a series of answers: (node, index, pauses since the start, whether
+    /// the node is unneeded). Node 1 leads.
     fn check(voters: &[u64], answers: &[(u64, u64, u32, bool)]) {
         let (followers, start) = (Followers::default(), clock::now());
         for answer @ (node, index, pauses, is_spare) in answers {

@@ -47,7 +47,7 @@ pub(crate) struct Applied {
     /// The feature level in force. This field and the following ones are not stored at level 1.
     #[serde(skip)]
     pub(super) level: Level,
-    /// A Quire version that supports the current level, for error messages.
+    /// A Quire version that supports the current feature level, for error messages.
     #[serde(skip)]
     pub(super) level_version: String,
     /// The time of the last applied entry that had a time.
@@ -62,7 +62,7 @@ pub(crate) struct Applied {
     /// The nodes that were removed from the group. Their numbers are not reused.
     #[serde(skip)]
     pub(super) removed: BTreeSet<u64>,
-    /// The oldest point that can be read. Unknown below level 5.
+    /// The oldest point in time as of which the database can be read. Unknown below feature level 5.
     #[serde(skip)]
     pub(super) horizon: Horizon,
 }
@@ -130,7 +130,7 @@ impl Applied {
         }
     }
 
-    /// Checks that this version supports the state's level. The error names the version needed.
+    /// Checks that this version supports the stored state's feature level. The error names the version needed.
     fn check_level(&self) -> Result<(), String> {
         if self.level <= Level::NEWEST {
             return Ok(());
@@ -154,23 +154,23 @@ pub(crate) struct StateMachine {
     index: persist::StoreIndex,
     applied: Applied,
     published: Arc<PublishedState>,
-    /// Sealed or dropped delta rows that are retained for older snapshots, oldest first.
+    /// Delta rows that were moved into segments or dropped, and are retained for older snapshots, oldest first.
     retired: VecDeque<RetiredRows>,
-    /// How long retired delta rows stay readable for statements and transactions on older snapshots.
+    /// How long delta rows that were moved into segments or dropped stay readable for statements and transactions on older snapshots.
     retention: Duration,
-    /// The retired segments that are retained for older snapshots.
+    /// The replaced or dropped segments that are retained for older snapshots.
     retired_segments: Arc<RetiredSegments>,
     /// The total bytes ever added to the archive queue.
     queued_bytes: u64,
 }
 
-/// A range of a table's delta rows that were sealed, truncated or dropped.
+/// A range of a table's delta rows that were moved into segments, truncated or dropped.
 struct RetiredRows {
     since: Instant,
-    /// The LSN of the entry that retired the rows.
+    /// The LSN of the log entry that removed the rows from the table's delta.
     lsn: Lsn,
     table: TableId,
-    /// The exclusive upper bound of the retired row ids.
+    /// The exclusive upper bound of the row ids that were removed from the table's delta.
     below: RowId,
 }
 
@@ -208,7 +208,7 @@ impl StateMachine {
         Ok(machine)
     }
 
-    /// Publishes the applied level, time, horizon and archive position to the rest of the node.
+    /// Publishes the applied feature level, time, oldest readable point and archive position to the rest of the node.
     fn agree(&self) {
         let Applied { level, at, archived, gap, horizon, .. } = self.applied;
         let term = Term(self.applied.last.map_or(0, |last| last.leader_id.term));
@@ -295,7 +295,7 @@ impl StateMachine {
         }
     }
 
-    /// Advances the horizon, so that the leader may delete what only earlier LSNs need.
+    /// Advances the oldest readable point, so that the leader may delete what only earlier LSNs need.
     fn advance_horizon(&mut self, horizon: Horizon, batch: &mut ApplyBatch) {
         let horizon = Horizon { lsn: horizon.lsn.min(self.state.view().lsn), ..horizon };
         self.index.manifests.give_up(horizon.lsn, &mut batch.writes);
@@ -363,7 +363,7 @@ impl StateMachine {
         outcome
     }
 
-    /// Whether the archive no longer needs data from before this LSN. Always true below level 3, which has no archive.
+    /// Whether the archive no longer needs data from before this LSN. Always true below feature level 3, which has no archive.
     fn is_archived(&self, lsn: Lsn) -> bool {
         self.applied.level < Level::THIRD || lsn <= self.applied.archived
     }

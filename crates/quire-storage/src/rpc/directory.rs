@@ -17,22 +17,23 @@ use tonic::{Request, Response, Status};
 use super::propose_status;
 use crate::replica::Replica;
 
-/// How long a node's report waits for a change of the directory. Clients look for another leader after 700 ms.
+/// How long a compute node's report waits for a change in the list of compute nodes and proxies. Clients look for another leader after 700
+/// ms.
 const WAIT: Duration = Duration::from_millis(500);
-/// The silence after which a node is removed from the directory. It has lost its locks a second earlier.
+/// The silence after which a compute node or proxy is removed from the leader's list of nodes. It has lost its locks a second earlier.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
-/// The gap between any reports after which the leader assumes that it was stalled itself.
+/// The time without any compute node's report after which the leader assumes that it was stalled itself.
 const GAP_MAX: Duration = Duration::from_secs(2);
-/// The maximum number of nodes in the directory. Every node gets the whole list twice a second.
+/// The maximum number of compute nodes and proxies in the leader's list. Every node gets the whole list twice a second.
 const NODES_MAX: usize = 1024;
 /// The maximum total size of one node's text fields. A host name has at most 253 bytes.
 const TEXT_BYTES_MAX: usize = 1024;
-/// The limit on departed nodes' statement totals that wait for another compute node. One node's totals take at most about 20 MiB, and
-/// usually a thousandth of that.
+/// The size limit on the statement statistics of departed compute nodes that wait for another node to take them over. One node's statistics
+/// take at most about 20 MiB, and usually a thousandth of that.
 const TOTALS_BYTES_MAX: usize = 64 << 20;
 const SAMPLE_EVERY: Duration = Duration::from_secs(5);
 const HISTORY: Duration = Duration::from_secs(3600);
-/// The maximum number of load samples retained: an hour for 64 groups.
+/// The maximum number of load samples retained: an hour for 64 compute groups.
 const SAMPLES_MAX: usize = 64 * 720;
 
 pub(crate) struct DirectoryService {
@@ -44,7 +45,7 @@ pub(crate) struct DirectoryService {
 #[derive(Default)]
 struct Directory {
     nodes: BTreeMap<u64, (v1::Peer, Instant)>,
-    /// The times of the first and last report in the current gapless series.
+    /// The times of the first and last report from compute nodes in the current gapless series.
     heard: Option<(Instant, Instant)>,
     /// The ids of the nodes that left most recently. A node's earlier report may arrive after its last one.
     left: VecDeque<u64>,
@@ -168,7 +169,7 @@ impl Directory {
         Ok(())
     }
 
-    /// Takes the pending statement totals for a compute node, unless the node began to drain while its report waited.
+    /// Takes the statement statistics of departed nodes to hand to a compute node, unless the node began to drain while its report waited.
     fn totals_for(&mut self, id: u64) -> Vec<Bytes> {
         let stays = self.nodes.get(&id).is_some_and(|(node, _)| !node.group.is_empty() && !node.is_draining);
         if stays { self.totals.drain(..).collect() } else { vec![] }
@@ -187,7 +188,7 @@ impl Directory {
         }
     }
 
-    /// Adds a sample of each group, if one is due.
+    /// Adds a load sample of each compute group, if one is due.
     fn sample(&mut self, now: Instant, wall: Duration) {
         let last = *self.sampled.get_or_insert(now);
         if now - last < SAMPLE_EVERY {

@@ -15,18 +15,18 @@ use crate::readers::{PUBLISHER_NAME, Reader};
 use crate::replica::Replica;
 use crate::retired::RetiredSegments;
 
-/// Reports the holds on earlier points: the history setting, readers, the archive and restored databases.
+/// Reports what keeps past states of the database from being deleted: the history setting, readers, the archive and restored databases.
 pub(crate) struct Holds {
     pub(crate) replica: Arc<Replica>,
     pub(crate) retired: Arc<RetiredSegments>,
     pub(crate) archived: Arc<ArchiveStatus>,
     pub(crate) objects: Objects,
-    /// The configured time for which every point stays readable.
+    /// The configured time for which every past state of the database stays readable.
     pub(crate) window: Duration,
 }
 
 impl Holds {
-    /// Lists all holds on earlier points that the leader knows.
+    /// Lists everything known to the leader that keeps past states of the database from being deleted.
     pub(crate) async fn all(&self) -> Result<Vec<v1::Hold>, ArchiveError> {
         let mut holds = self.of_readers();
         holds.insert(0, self.of_settings());
@@ -47,7 +47,7 @@ impl Holds {
         Ok(holds)
     }
 
-    /// Returns the age of the oldest hold, not counting the configured history.
+    /// Returns how long past states have been retained for the oldest reason other than the configured history.
     pub(crate) fn oldest(&self) -> Duration {
         // The publisher of an idle database stays at the newest LSN, and keeps nothing.
         let is_idle = |reader: &Reader| reader.name == PUBLISHER_NAME && reader.oldest >= self.replica.view().lsn;

@@ -92,7 +92,7 @@ impl State {
         }
     }
 
-    /// Closes a client and releases its locks. Sends `why` to the client, if given.
+    /// Closes a client of the lock service and releases its locks. Sends `why` to the client, if given.
     fn close(&mut self, client: ClientId, why: Option<&Status>) {
         if let (Some(stream), Some(why)) = (self.sessions.remove(&client), why) {
             stream.end(why);

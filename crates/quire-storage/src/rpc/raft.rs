@@ -36,7 +36,7 @@ pub(crate) struct RaftService {
     pub(crate) gate: RejoinGate,
     /// Tracks this follower's lag behind the leader.
     pub(crate) heard: Arc<FollowerLag>,
-    /// The buffer of large entries that the leader has sent ahead.
+    /// The buffer of large log entries that the leader has sent before their Raft appends.
     pub(crate) arrived: Arc<LargeEntryBuffer>,
     /// The disk on which a snapshot is spooled.
     pub(crate) space: Arc<DiskMonitor>,
@@ -74,7 +74,7 @@ impl RaftService {
     }
 }
 
-/// Parses the 16-byte id of an entry that is sent ahead.
+/// Parses the 16-byte id of a large log entry that is sent before its Raft append.
 fn name(bytes: &Bytes) -> Result<u128, Status> {
     let name = <[u8; 16]>::try_from(bytes.as_ref()).map_err(|_| Status::invalid_argument("a name has 16 bytes"))?;
     Ok(u128::from_be_bytes(name))

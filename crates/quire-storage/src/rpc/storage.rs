@@ -61,7 +61,7 @@ pub(crate) struct Guards {
     pub(crate) objects: Objects,
     /// A lock held for reading while a commit references uploaded segments, so that `collect` does not delete them as orphans.
     pub(crate) uploads: Arc<RwLock<()>>,
-    /// The retired segments and the readers' leases on old snapshots.
+    /// The replaced or dropped segments that are still retained, and the readers' leases on old snapshots.
     pub(crate) retired: Arc<RetiredSegments>,
     /// The builder and cache of historical views.
     pub(crate) past: Arc<HistoricalViews>,

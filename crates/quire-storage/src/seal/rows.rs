@@ -13,11 +13,11 @@ use quire_types::{ColumnDef, DeltaMeta, FIELD_COLUMN_ID, RowSet, SegmentMeta, Ta
 use super::SealError;
 use crate::rewrite;
 
-/// The encoded output of one seal.
+/// The segments encoded from a table's delta rows, and the deleted rows that were left out.
 pub(crate) struct SealOutput {
     /// The new segments, each with its encoded object.
     pub(crate) segments: Vec<(SegmentMeta, Bytes)>,
-    /// The deleted rows that the seal left out.
+    /// The deleted delta rows that were left out of the new segments.
     pub(crate) dropped: RowSet,
 }
 

@@ -35,7 +35,7 @@ fn table(id: TableId, version: u64, columns: u32, index: &str) -> TableDef {
     }
 }
 
-/// Each list is one commit; after each the store holds what the state says.
+/// Checks that after each commit of comment changes the key-value store holds the same state as memory.
 #[test]
 fn what_is_written_of_comments_is_what_is_read_again() {
     let said =

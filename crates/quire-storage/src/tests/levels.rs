@@ -134,7 +134,8 @@ async fn a_snapshot_brings_level_time_and_name() {
     }
 }
 
-/// The receiver has rows and a queue of its own, and is killed in the middle of a first attempt.
+/// Checks that a partly installed Raft snapshot changes nothing. The receiver has rows and an archive queue of its own, and is killed in
+/// the middle of a first attempt.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_that_was_installed_in_part_leaves_the_state_as_it_was() {
     let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
@@ -168,7 +169,8 @@ async fn a_snapshot_that_was_installed_in_part_leaves_the_state_as_it_was() {
     assert_eq!((pairs(&to), to.published.view().lsn), (sent, Lsn(8)), "as of when the snapshot was asked for");
 }
 
-/// The leader runs a later version, and does not know this node's level.
+/// Checks that a node stops at a log entry that it cannot read. The leader runs a later version, and does not know this node's feature
+/// level.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_meets_a_later_entry_stops_for_good() {
     let dir = tempfile::tempdir().unwrap();
@@ -223,7 +225,7 @@ impl v1::admin_server::Admin for Earlier {
 }
 
 impl Earlier {
-    /// Starts the mock at the member's address. Returns the newest level that it reports, for the test to change.
+    /// Starts a mock storage node at the member's address. Returns the newest feature level that it reports, for the test to change.
     fn start(member: &Member) -> Arc<AtomicU32> {
         let newest_level = Arc::new(AtomicU32::new(0));
         let service = v1::admin_server::AdminServer::new(Earlier { newest_level: newest_level.clone() });

@@ -29,14 +29,14 @@ enum Step {
     /// Deletes rows that are visible now.
     Delete(Vec<u16>),
     Update(u16),
-    /// Deletes a row that a held snapshot sees, which may be long gone.
+    /// A test step that deletes a row which an old snapshot sees, and which may be long gone.
     DeleteOld(u8, u16),
     Truncate,
     Hold,
-    /// Reads and encodes a seal, whose entry is applied later if it is not stale.
+    /// A test step that encodes delta rows as segments. The log entry is applied later if it is not stale.
     BeginSeal,
     BeginCompact(Vec<u8>),
-    /// Begins the job that the compactor would choose.
+    /// A test step that begins the compaction job that the compactor would choose.
     BeginChosen,
     Finish(u8),
     Restart,
@@ -274,7 +274,8 @@ impl World {
         }
     }
 
-    /// The row is deleted if it is still there and the table was not truncated since; otherwise the transaction must begin again.
+    /// Deletes a row that an old snapshot sees. The row is deleted if it is still there and the table was not truncated since; otherwise
+    /// the transaction must begin again.
     fn delete_old(&mut self, snapshot: usize, row: usize) {
         let Some((view, rows)) = self.held.get(snapshot % self.held.len().max(1)).cloned() else { return };
         let Some(row) = rows.keys().copied().nth(row % rows.len().max(1)) else { return };

@@ -24,14 +24,14 @@ const GIVE_UP: Duration = Duration::from_secs(30);
 /// The longest pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// The one transaction of a connection for locks.
+/// The lock owner of a simulated client, whose lock connection has only one transaction.
 const OWNER: v1::LockOwner = v1::LockOwner { number: 1, session: 0, pid: 0 };
 
 /// A lock that the leader has granted. It ends with its commit, or when this value is dropped.
 pub(super) struct HeldLock {
     connection: u64,
     _events: Streaming<v1::LockEvent>,
-    /// A snapshot from after the grant.
+    /// The LSN of a snapshot taken after the lock was granted.
     pub(super) lsn: Lsn,
 }
 

@@ -23,7 +23,8 @@ const BYTES_PER_SECOND: u64 = 120 << 20;
 const CLIENT: Name = 100;
 const STEPS: u32 = 80;
 const PAUSE: Duration = Duration::from_secs(4);
-/// The horizon follows the checkpoints of the archive, and the collector follows the horizon.
+/// The time limit for the segments of dropped tables to be deleted. The oldest readable point follows the archive's checkpoints, and the
+/// garbage collector follows that point.
 const COLLECTED_WITHIN: Duration = Duration::from_secs(600);
 
 /// The rows that each table must have.
@@ -35,7 +36,7 @@ struct World {
     log: String,
     committed: Lsn,
     tables: Tables,
-    /// The state before each step.
+    /// The read view and the expected rows before each step of the simulation.
     past: Vec<(Arc<View>, Tables)>,
 }
 
@@ -96,7 +97,7 @@ impl World {
         self.tables.insert(id, rows);
     }
 
-    /// Clones the sealed rows of a table as they were before a step.
+    /// Clones the rows that a table had in segments before a step of the simulation.
     async fn clone_table(&mut self, id: TableId, step: usize, now: &View) {
         let (then, tables) = &self.past[step];
         let from = any_table(tables);
@@ -143,7 +144,7 @@ impl World {
         outcome
     }
 
-    /// A view that has the last commit.
+    /// Returns a read view that includes the last commit.
     async fn view(&mut self) -> Arc<View> {
         loop {
             let running = self.group.names().into_iter().filter(|name| self.group.runs(*name));

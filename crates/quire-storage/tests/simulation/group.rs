@@ -22,7 +22,7 @@ use super::network::{Name, Network, address};
 
 /// The group's initial members.
 const FIRST: [Name; 3] = [1, 2, 3];
-/// The retention of retired data.
+/// How long the simulated nodes keep replaced or dropped rows and segments readable to older snapshots.
 pub(super) const RETENTION: Duration = Duration::from_secs(30);
 /// The time limit for the group to elect a leader and for a node to catch up.
 const HEALED_WITHIN: Duration = Duration::from_secs(30);
@@ -36,7 +36,7 @@ const ALL: u64 = 200 << 30;
 /// A storage node of the group, running or not.
 #[derive(Default)]
 struct Member {
-    /// The number of starts, each on a new copy of the disk.
+    /// The number of times that the simulated node has started, each on a new copy of its disk.
     starts: u64,
     is_full: Arc<AtomicBool>,
     /// Whether the node is a learner.
@@ -274,7 +274,7 @@ impl Group {
         Inspector(&self.running(name).node)
     }
 
-    /// Waits until the archive has all that the first node has applied.
+    /// Waits until the archive has every commit that the first node has applied.
     pub(super) async fn archived(&self) {
         let node = self.node(self.names()[0]);
         let archived = async {
@@ -285,7 +285,7 @@ impl Group {
         clock::timeout(ARCHIVED_WITHIN, archived).await.expect("the archive stays behind");
     }
 
-    /// Waits until all have applied the same, and compares them byte for byte.
+    /// Waits until all nodes have applied the same entries, and compares their stored states byte for byte.
     pub(super) async fn compare(&self) {
         let names = self.names();
         let applied = |name: Name| self.node(name).applied_index();

@@ -17,10 +17,10 @@ const BYTES_PER_SECOND: u64 = 1200 << 20;
 const WRITER: Name = 100;
 const READER: Name = 101;
 const ROUNDS: usize = 24;
-/// Time enough for leases to begin again.
+/// A pause in the simulation that is long enough for the leader to grant read leases again.
 const BETWEEN: Duration = Duration::from_millis(1600);
 
-/// One client reads without a pause. Another commits now and then, often just when the leader goes.
+/// Simulates read leases: one client reads without a pause, and another commits now and then, often just when the leader goes away.
 pub(super) async fn tell() {
     let network = Network::new(BYTES_PER_SECOND, None);
     let mut group = Group::new(network.clone());

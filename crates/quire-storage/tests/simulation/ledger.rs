@@ -58,7 +58,7 @@ pub(super) struct Ledger(Arc<Mutex<State>>);
 struct State {
     log: String,
     done: Vec<(Transaction, Option<Outcome>)>,
-    /// The last LSN that a client was told.
+    /// The last LSN that any simulated client has received.
     known: Lsn,
     /// The number of inserted rows, as far as clients know.
     rows: u64,

@@ -34,14 +34,15 @@ use cures::Cure;
 
 /// Seeds that have found a bug. They are run each time.
 const FOUND: &[u64] = &[6, 61_011];
-/// Further fixed seeds, as many as fit in a minute, so that a failure comes from the change under test and not from chance.
+/// Fixed simulation seeds beside those that found bugs, as many as fit in a minute, so that a failure comes from the change under test and
+/// not from chance.
 const ALWAYS: Range<u64> = 1..8;
 const ALWAYS_MAX: Duration = Duration::from_secs(60);
 /// The upper bound of new seeds, which keeps them easy to type.
 const SEED_MAX: u64 = 1 << 32;
-/// From this seed on, some clients take locks. The worlds of lower seeds, which find the cured faults, have none.
+/// The first seed whose simulation has clients that take locks. Lower seeds, which reproduce the faults of disabled safeguards, have none.
 const LOCKS_FROM: u64 = 100_000;
-/// From this seed on, every fourth world has tables that are cloned and dropped.
+/// The seed from which every fourth simulation has tables that are cloned and dropped.
 const CLONES_FROM: u64 = 200_000;
 
 /// The time that a healthy group needs to commit again after losing its leader.
@@ -57,7 +58,7 @@ const FAULTS: &[(Cure, &str, u64)] = &[
     (Cure::Succession, "is full, and nobody commits", 3),
     (Cure::Succession, "stops, and nobody commits", 1),
 ];
-/// The number of seeds within which each such failure is found.
+/// The number of seeds within which the simulation must find the failure that a disabled safeguard causes.
 const FOUND_WITHIN: u64 = 40;
 
 /// A guard that reports the seed of a failing run.

@@ -57,16 +57,16 @@ struct State {
     cut: BTreeSet<Way>,
     /// The bandwidth of each link.
     bytes_per_second: u64,
-    /// See [`Network::delay`].
+    /// The added latency of each message between simulated nodes. See [`Network::delay`].
     delay: Duration,
     without: Option<Cure>,
     /// The time at which each link's large messages in flight will have arrived.
     busy: BTreeMap<Way, Instant>,
-    /// The events so far.
+    /// The events of the simulation so far, by which two runs are compared.
     trace: Vec<String>,
 }
 
-/// An open port.
+/// An open port of a simulated process.
 #[derive(Clone)]
 struct Open {
     process: Process,
@@ -199,7 +199,7 @@ impl Network {
         Ok(Response::from_parts(head, events.unwrap_or_else(|| message.into_body())))
     }
 
-    /// Carries a streaming call.
+    /// Carries a streaming gRPC call over the simulated network.
     async fn carry_stream(&self, (from, to): Way, request: Request<Body>) -> Result<Response<Body>, Status> {
         let headers = Message { bytes: Bytes::new(), trailers: None };
         self.travel((from, to), &headers).await?;

@@ -21,7 +21,7 @@ use crate::two_columns::{Rows, T};
 /// Bytes a second of the links: 10 Gbit/s, 1 Gbit/s, and a slow one.
 const RATES: [u64; 3] = [1200 << 20, 120 << 20, 12 << 20];
 const CLIENTS: Name = 4;
-/// The number of further clients, whose transactions wait for each other's locks.
+/// The number of additional simulated clients whose transactions wait for each other's locks.
 const LOCKING_CLIENTS: Name = 4;
 const VOTERS_MIN: usize = 3;
 const VOTERS_MAX: usize = 5;
@@ -148,8 +148,8 @@ pub(super) async fn happen(group: &mut Group) {
     }
 }
 
-/// Some nodes are away while others commit. Then they are back, and with them a majority, but of those others only one, whose log has lost
-/// something. Nobody may lead before the rest is there, too.
+/// Simulates a node that loses part of its log. Some nodes are down while the others commit; they then form a majority with only the
+/// damaged node. No node may lead before the rest is back.
 async fn forget(group: &mut Group) {
     group.heal().await;
     pause(2 * PAUSE).await;

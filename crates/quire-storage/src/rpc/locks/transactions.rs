@@ -22,8 +22,8 @@ use crate::locks::{Answer, ClientId, LockTable, OwnerId, Policy, RequestKey, Ses
 use crate::replica::PublishedState;
 use crate::rpc::parts;
 
-/// The number of checks without a request, about 3.5 s, after which a compute node loses its locks. A node with locks sends a request every
-/// half second. Checks are counted instead of time, so that a stalled leader does not blame the node.
+/// The number of liveness checks without a request, about 3.5 s, after which a compute node loses its locks. A node with locks sends a
+/// request every half second. Checks are counted instead of time, so that a stalled leader does not blame the node.
 const SILENT_LOOKS_MAX: u32 = 35;
 /// The maximum number of log entries in a snapshot update that is sent with a lock grant. Other events wait behind it.
 const GRANT_ENTRIES_MAX: u64 = 256;
@@ -288,7 +288,7 @@ fn is_weak(lock: &v1::Lock) -> bool {
     named(lock).is_ok_and(|(name, mode)| is_weak_table_lock(name, mode))
 }
 
-/// Locks the keys that a commit claims and references, without waiting. Returns false if a key is not free.
+/// Locks the unique keys that a commit writes or that its foreign keys reference, without waiting. Returns false if a key is not free.
 fn lock_keys(table: &mut LockTable, owner: OwnerId, commit: &Commit) -> bool {
     let asked = RequestKey { owner, request: 0, mark: 0 };
     commit.writes.iter().all(|write| {
