@@ -30,7 +30,7 @@ const TABLES_MAX: usize = 10_000;
 /// the indexes depend on.
 const PATHS_MAX: usize = 256;
 
-/// A node's cache of the [`TableAccess`] of each table definition.
+/// A node's cache of the access paths and indexes ([`TableAccess`]) of each table definition.
 #[derive(Default)]
 pub(crate) struct TableAccessCache(Mutex<HashMap<TableId, Vec<Arc<TableAccess>>>>);
 
@@ -89,20 +89,20 @@ pub struct AccessPath {
     pub keys: Vec<PathKey>,
     pub form: Arc<RunForm>,
     pub index: Arc<Index>,
-    /// The unique key that is checked through this path, if any.
+    /// The unique key whose constraint is checked through this index access path, if any.
     pub checked: Option<UniqueKey>,
 }
 
 /// One key column or key expression of an access path.
 pub struct PathKey {
-    /// The key's position among the keys of the index `form.index`.
+    /// The position of an access path's key among the keys of its index.
     pub number: usize,
     /// The column's position in the table, if the key is a bare column.
     pub column: Option<usize>,
     pub ty: quire_types::SqlType,
     /// The order in which a forward cursor returns this key.
     pub options: SortOptions,
-    /// Whether the key supports ranges and ordering. If not, the path finds only equal values and nulls.
+    /// Whether the index key supports ranges and ordering. If not, the index finds only equal values and nulls.
     pub is_ordered: bool,
 }
 
@@ -136,7 +136,7 @@ impl TableAccess {
         source.statistics.distinct(&self.def, &rows, column)
     }
 
-    /// Returns an access path for each of the given index forms.
+    /// Returns an access path for each of the given compiled index definitions.
     pub fn paths(&self, forms: &[Arc<RunForm>]) -> Vec<Arc<AccessPath>> {
         let path = |form: &Arc<RunForm>| {
             let constraint = self.def.constraints.get(form.ordinal as usize)?;
@@ -188,15 +188,15 @@ impl TableAccess {
         }
     }
 
-    /// Returns the cached index for a form, or creates it. Equivalent forms share an index.
+    /// Returns the cached index for a compiled index definition, or creates it. Equivalent definitions share an index.
     pub fn index(&self, form: &Arc<RunForm>) -> Arc<Index> {
         let mut indexes = self.indexes.lock();
         let known = indexes.iter().find(|index| index.id() == form.id.0).cloned();
         known.unwrap_or_else(|| keep(&mut indexes, Index::new(self.def.clone(), Some(form.clone()))))
     }
 
-    /// Returns an index over all rows whose first key is the column at position `column`. If the table declares none, the index's runs are
-    /// built in memory.
+    /// Returns an index over all rows whose first key is the column at position `column`. If the table declares none, the index's entries
+    /// are built in memory.
     pub(crate) fn index_by(&self, column: usize) -> Result<Arc<Index>, SqlError> {
         let id = self.def.columns[column].id;
         let known = self

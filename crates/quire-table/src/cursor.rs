@@ -43,15 +43,15 @@ pub enum Direction {
 pub enum Step {
     Row,
     End,
-    /// [`Cursor::load`] has to be awaited before the next step.
+    /// The index cursor lacks data: [`Cursor::load`] has to be awaited before the cursor can advance.
     Load,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    /// A seek has set the probe, and the walks are not listed yet.
+    /// A seek has set the cursor's key range, and the batches and segments to search are not listed yet.
     Sought,
-    /// Some walks wait for the runs or pages that they search.
+    /// The cursor waits for index data or pages of some batches or segments that it searches.
     Opening,
     Filling,
     Giving,
@@ -69,9 +69,9 @@ struct State {
     /// The committed segments, then the transaction's own.
     segments: Option<Arc<[Arc<SegmentIndex>]>>,
     phase: Phase,
-    /// Whether the seek ends at the first live row.
+    /// Whether the cursor's current search ends at the first live row.
     wants_one: bool,
-    /// The walks over the batches and spans that may match, in scan order once they are listed.
+    /// A cursor's iterators over the index entries of each batch and segment part that may match, in scan order once they are listed.
     walks: Vec<Walk>,
     candidates: u64,
     chunk: Chunk,
@@ -102,7 +102,7 @@ impl Cursor {
         }))
     }
 
-    /// Starts reading the rows in a range of the path's keys. `rows_wanted` estimates how many rows the caller will read.
+    /// Positions the cursor to read the rows in a range of its index's keys. `rows_wanted` estimates how many rows the caller will read.
     pub fn seek(&mut self, range: &KeyRange<'_>, direction: Direction, rows_wanted: usize) -> Result<(), SqlError> {
         let state = &mut *self.0;
         let parts = state.lookup.index.parts();
@@ -152,7 +152,7 @@ impl Cursor {
         Ok(())
     }
 
-    /// Makes the current seek end at the first live row. The newest rows are tried first.
+    /// Makes the cursor's current search end at the first live row. The newest rows are tried first.
     pub(crate) fn want_one(&mut self) {
         self.0.wants_one = true;
     }
@@ -178,7 +178,7 @@ impl Cursor {
         }
     }
 
-    /// Fetches the data that the last step did not find in memory.
+    /// Fetches the data that the cursor did not find in memory when it last tried to advance.
     pub fn load(&mut self) -> BoxFuture<'_, Result<(), SqlError>> {
         let Lookup { index, reader, .. } = &mut self.0.lookup;
         async move {
@@ -234,7 +234,8 @@ impl Cursor {
         out.extend((0..self.0.columns.len()).map(|at| self.value(at)));
     }
 
-    /// Returns the number of index entries that the seek has found, once its first row was read. Some may belong to deleted rows.
+    /// Returns the number of index entries that the cursor's search has found, once its first row was read. Some may belong to deleted
+    /// rows.
     #[inline]
     pub fn candidates(&self) -> u64 {
         self.0.candidates
@@ -263,8 +264,8 @@ impl State {
         self.lookup.reader.counts.seeks += 1;
     }
 
-    /// Lists a walk for each batch and span that may contain matching rows. The newest rows come first, since the live version of a key is
-    /// usually among them.
+    /// Creates an iterator over the index entries of each batch and segment part that may contain matching rows. The newest rows come
+    /// first, since the live version of a key is usually among them.
     fn list_walks(&mut self) -> Result<(), SqlError> {
         let table = self.table.clone();
         self.phase = Phase::Giving;
@@ -290,7 +291,8 @@ impl State {
         Ok(())
     }
 
-    /// Lists a walk for an in-memory batch. Like `list_spans` and `list`, returns true if it has found the single row that is wanted.
+    /// Adds an iterator over an in-memory batch's index entries to the cursor. Like `list_spans` and `list`, returns true if it has found
+    /// the single row that is wanted.
     fn list_batch(&mut self, batch: &Arc<MemoryRows>, base: u64, visible: Range<u32>) -> Result<bool, SqlError> {
         let Lookup { index, probe, .. } = &self.lookup;
         let rows = || Rows::Batch { batch: batch.clone(), base, visible: visible.clone() };
@@ -345,7 +347,7 @@ impl State {
         Ok(false)
     }
 
-    /// Opens the listed walks. Returns false if data must be fetched first.
+    /// Looks up the cursor's key range in each listed batch and segment part. Returns false if data must be fetched first.
     fn open_walks(&mut self) -> Result<bool, SqlError> {
         if let Some(misses) = &mut self.lookup.reader.misses {
             misses.wanted_orders.clear();
@@ -367,7 +369,7 @@ impl State {
         Ok(are_open)
     }
 
-    /// Advances to the chunk's next live row. [`Step::End`] means the end of the chunk.
+    /// Advances a cursor to the next live row of its current chunk of rows. [`Step::End`] means the end of the chunk.
     fn give(&mut self) -> Result<Step, SqlError> {
         while let Some(mut hit) = self.chunk.hits.get(self.chunk.given).copied() {
             let is_checked = hit.id.is_some();
@@ -391,7 +393,8 @@ impl State {
         Ok(Step::End)
     }
 
-    /// Reads a row's id and moves the column windows to the row. Returns false if data must be fetched first.
+    /// Reads the id of a row that a cursor has found, and locates the row's values in each column. Returns false if data must be fetched
+    /// first.
     #[inline]
     fn reach(&mut self, hit: &mut Hit) -> Result<bool, SqlError> {
         let Rows::Span(span) = &self.walks[hit.walk as usize].rows else { return Ok(true) };

@@ -19,7 +19,8 @@ use quire_types::{ColumnDef, Delta, DeltaMeta, Lsn, RowId, TableDef, TableId};
 
 use crate::page_reader::widen;
 
-/// The most bytes of decoded delta rows that a node caches. In steady state, sealing keeps deltas below this size.
+/// The most bytes of decoded delta rows (committed, but in no segment yet) that a node caches. In steady state, rows move to segments
+/// before deltas reach this size.
 const BYTES_MAX: usize = 256 << 20;
 /// The most definitions of one table for which delta rows are cached.
 const DEFINITIONS_MAX: usize = 4;
@@ -32,10 +33,10 @@ fn start(delta: &DeltaMeta) -> Start {
     (delta.first.0, delta.lsn)
 }
 
-/// The part of a run of delta rows that a snapshot sees.
+/// The part that a snapshot sees of some consecutive delta rows (committed, but in no segment yet).
 pub struct VisibleRun {
     pub run: Arc<MemoryRows>,
-    /// The id of the run's first row, visible or not. The others follow without a gap.
+    /// The id of the first of some consecutive delta rows, visible or not. The others follow without a gap.
     pub(crate) base: u64,
     pub positions: Range<u32>,
 }
@@ -46,7 +47,7 @@ impl VisibleRun {
         RowId(self.base + u64::from(self.positions.start))
     }
 
-    /// Returns the visible rows of the run, including deleted ones.
+    /// Returns the cached delta rows that the snapshot sees, including deleted ones.
     pub fn rows(&self) -> RecordBatch {
         let all = &self.run.rows;
         if self.positions.len() == all.num_rows() { all.clone() } else { all.slice(self.positions.start as usize, self.positions.len()) }
@@ -56,15 +57,15 @@ impl VisibleRun {
 /// A node's cache of the decoded delta rows of all tables.
 #[derive(Default)]
 pub(crate) struct DeltaRuns {
-    /// Each table's runs by definition, most recently used first. Old and new snapshots read a table while it is altered, and views read
-    /// the columns that existed when they were created.
+    /// Each table's cached delta rows by table definition, most recently used first. Old and new snapshots read a table while it is
+    /// altered, and views read the columns that existed when they were created.
     tables: Mutex<HashMap<TableId, Vec<Arc<TableRuns>>>>,
-    /// The size of the runs when they were last measured, plus the encoded size of the batches inserted since.
+    /// The size of the cached delta rows when they were last measured, plus the encoded size of the batches inserted since.
     bytes: AtomicUsize,
 }
 
 impl DeltaRuns {
-    /// Returns the cached delta runs for a table definition, creating an empty set if needed.
+    /// Returns the cached delta rows for a table definition, creating an empty set if needed.
     pub(crate) fn of(&self, table: &Arc<TableDef>) -> Arc<TableRuns> {
         let mut tables = self.tables.lock();
         let held = tables.entry(table.id).or_default();
@@ -78,7 +79,8 @@ impl DeltaRuns {
         held[0].clone()
     }
 
-    /// Accounts for batches that are about to be inserted. Returns true if all runs were evicted to make room.
+    /// Accounts for batches that are about to be inserted into the cache of delta rows. Returns true if the whole cache was evicted to make
+    /// room.
     pub(crate) fn make_room(&self, deltas: &[DeltaMeta]) -> bool {
         let bytes: usize = deltas.iter().map(|delta| delta.bytes as usize).sum();
         if self.bytes.fetch_add(bytes, Ordering::Relaxed) <= BYTES_MAX {
@@ -95,7 +97,7 @@ impl DeltaRuns {
         is_full
     }
 
-    /// Evicts the runs that are sealed in this snapshot, and the runs of tables that the snapshot does not have.
+    /// Evicts the cached delta rows that have moved to segments as of this snapshot, and those of tables that the snapshot does not have.
     pub(crate) fn forget_sealed(&self, view: &View) {
         self.tables.lock().retain(|table, definitions| {
             let Some(rows) = view.tables.get(table) else { return false };
@@ -115,7 +117,7 @@ fn same_columns(a: &TableDef, b: &TableDef) -> bool {
     a.columns.len() == b.columns.len() && a.columns.iter().zip(&b.columns).all(|(a, b)| alike(a, b))
 }
 
-/// A table's cached delta runs in ascending order of row id, all in the schema of one definition.
+/// A table's cached delta rows (committed, but in no segment yet) in ascending order of row id, all in the schema of one definition.
 pub(crate) struct TableRuns {
     pub(crate) def: Arc<TableDef>,
     /// A decoder's schema that is known to have exactly the definition's columns, and the definition's own schema.
@@ -123,11 +125,11 @@ pub(crate) struct TableRuns {
     runs: Mutex<Vec<Run>>,
 }
 
-/// Consecutive delta rows.
+/// Consecutive delta rows (committed, but in no segment yet), decoded into one batch.
 struct Run {
     first: u64,
     rows: Arc<MemoryRows>,
-    /// The first row id and LSN of each delta batch in the run.
+    /// The first row id and LSN of each commit's batch among some consecutive delta rows.
     starts: Vec<Start>,
 }
 
@@ -136,13 +138,13 @@ impl Run {
         self.first + self.rows.rows.num_rows() as u64
     }
 
-    /// Returns the position in the run at which delta batch number `batch` begins.
+    /// Returns the position among consecutive cached rows at which delta batch number `batch` begins.
     fn position(&self, batch: usize) -> u32 {
         (self.starts.get(batch).map_or_else(|| self.end(), |(first, _)| *first) - self.first) as u32
     }
 }
 
-/// Returns the run that contains a delta batch, and the batch's number in that run.
+/// Returns the cached group of consecutive rows that contains a delta batch, and the batch's number in that group.
 fn holder<'a>(runs: &'a [Run], delta: &DeltaMeta) -> Option<(&'a Run, usize)> {
     let run = runs[..runs.partition_point(|run| run.first <= delta.first.0)].last()?;
     let number = if run.starts.first() == Some(&start(delta)) { 0 } else { run.starts.binary_search(&start(delta)).ok()? };
@@ -150,7 +152,7 @@ fn holder<'a>(runs: &'a [Run], delta: &DeltaMeta) -> Option<(&'a Run, usize)> {
 }
 
 impl TableRuns {
-    /// Returns the cached runs that make up a delta, or else the batches that are not cached.
+    /// Returns the cached rows that make up a table's delta, or else the batches that are not cached.
     pub(crate) fn cover(&self, deltas: &Delta) -> Result<Vec<VisibleRun>, Vec<DeltaMeta>> {
         let runs = self.runs.lock();
         let (mut found, mut missing) = (Vec::with_capacity(runs.len().min(16)), vec![]);
@@ -184,7 +186,8 @@ impl TableRuns {
         Ok(widened)
     }
 
-    /// Caches the rows of consecutive delta batches. Runs that begin before `unsealed` are not concatenated with others.
+    /// Caches the rows of consecutive delta batches. Cached rows that begin before `unsealed`, the first row id in no segment, are not
+    /// concatenated with others.
     pub(crate) fn insert(&self, deltas: &[DeltaMeta], rows: &RecordBatch, unsealed: RowId) -> Result<(), ArrowError> {
         let mut runs = self.runs.lock();
         if deltas.iter().any(|delta| has_other_rows(&runs, delta)) {
@@ -217,7 +220,7 @@ fn has_other_rows(runs: &[Run], delta: &DeltaMeta) -> bool {
     last.is_some_and(|run| run.end() > delta.first.0 && run.starts.binary_search(&start(delta)).is_err())
 }
 
-/// Inserts a run, and concatenates it with the preceding runs when that is due.
+/// Inserts consecutive delta rows into a table's cache, and concatenates them with the preceding rows when that is due.
 fn add(runs: &mut Vec<Run>, run: Run, unsealed: RowId) -> Result<(), ArrowError> {
     let mut at = runs.partition_point(|other| other.first < run.first);
     runs.insert(at, run);
@@ -272,7 +275,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever was inserted, sealed and asked for before, a view gets exactly its rows.
+        /// Whatever was inserted, moved to segments and asked for before, a snapshot gets exactly its delta rows from the cache.
         #[test]
         fn a_view_gets_its_rows(steps in prop::collection::vec((1u64..4, 0u64..12, 0usize..12, 0usize..4), 1..60)) {
             let table = table();

@@ -5,20 +5,20 @@ use std::collections::HashMap;
 use parking_lot::Mutex;
 use quire_types::PageId;
 
-/// The range of scans after which a page is sorted. Sorting costs as much as some hundred scans; the range keeps a table's pages from being
-/// sorted all at once.
+/// The range for the number of scans after which a page gets an in-memory index. Sorting costs as much as some hundred scans; the range
+/// keeps a table's pages from being sorted all at once.
 const LOOKS_MIN: u32 = 32;
 const LOOKS_MAX: u32 = 256;
 /// The number of partial reads after which a page is read whole, if its column fits in memory.
 const FITTING_LOOKS: u32 = 4;
 /// The number of partial reads over which a page's reuse distance is measured, if its column does not fit in memory.
 const REUSE_LOOKS: u32 = 16;
-/// Up to this many rows are sorted in a few milliseconds, so their run is built at the first lookup.
+/// Up to this many rows are sorted in a few milliseconds, so their in-memory index is built at the first lookup.
 const QUICK_ROWS_MAX: usize = 32_768;
 /// The most pages whose accesses are counted, at about 40 bytes each. Beyond that all counts are reset.
 const PAGES_MAX: usize = 100_000;
 
-/// Counts the accesses to pages that are not cached or have no in-memory run.
+/// Counts the accesses to pages that are not cached or have no in-memory index.
 #[derive(Default)]
 pub(crate) struct PageAccessCounts(Mutex<AccessCounts>);
 
@@ -46,8 +46,8 @@ impl AccessCounts {
 }
 
 impl PageAccessCounts {
-    /// Records that a scan has read `rows` rows for lack of a run, and returns whether an in-memory run is now worth building. One slow
-    /// scan is reason enough, but not again after the cache has had no room for the run.
+    /// Records that a scan has read `rows` rows for lack of an index, and returns whether an in-memory index is now worth building. One
+    /// slow scan is reason enough, but not again after the cache has had no room for that index.
     pub(crate) fn is_run_due(&self, run: PageId, rows: usize, is_look_quick: bool) -> bool {
         let spread = (run.segment.0 as u32).wrapping_add(run.row_group).wrapping_mul(0x9E37_79B9) >> 16;
         let mut looks = self.0.lock();

@@ -33,8 +33,8 @@ use crate::usage::Usage;
 
 /// The most parsed segment footers that are cached. One is some tens of kilobytes, so this is about 100 MB, the footers of 4 billion rows.
 const FOOTERS_MAX: usize = 4096;
-/// The time between two sweeps that evict what sealing and compaction have replaced. A reader of an old snapshot has to decode that data
-/// again after each sweep.
+/// The time between two sweeps that evict cached delta rows which have moved to segments, and segments that compaction has replaced. A
+/// reader of an old snapshot has to decode that data again after each sweep.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A compute node's source of table data: the page cache, the storage client, and the caches of delta rows, indexes and statistics.

@@ -20,7 +20,7 @@ use crate::partitions::{Comparison, Partitions};
 pub struct PrunablePartition {
     pub partitions: Arc<Partitions>,
     pub child: TableId,
-    /// The names that the key's columns have in the partition.
+    /// The names that the partition key's columns have in the partition.
     pub key: Vec<String>,
 }
 
@@ -28,7 +28,7 @@ pub struct PrunablePartition {
 #[derive(Clone, Copy)]
 struct Part {
     place: usize,
-    /// Whether the condition compares sort keys of the part's collation.
+    /// Whether a condition compares the sort keys of a partition key column's collation, and not its texts.
     is_sort_key: bool,
 }
 

@@ -108,7 +108,7 @@ impl TableReadSet {
         }
     }
 
-    /// Stores the values of the keys that were passed to [`TableReadSet::note_keys`] as absent, for the sample.
+    /// Stores the values of the keys that were passed to [`TableReadSet::note_keys`] as absent, for a conflict check before the commit.
     pub fn note_absent_values(&self, absent: AbsentKeys) {
         self.with(|of| of.last_absent = Some(absent));
     }

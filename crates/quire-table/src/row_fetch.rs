@@ -29,9 +29,10 @@ use crate::strip_reader::RowGroup;
 
 /// The most concurrent reads of one lookup.
 const READS_MAX: usize = 256;
-/// The most pages that are read concurrently for single rows that storage does not pick. They may have to be read whole.
+/// The most pages that are read concurrently for single rows whose values storage does not extract. They may have to be read whole.
 const PAGES_MAX: usize = 8;
-/// The most index runs that one fetch builds in memory. The lookup releases those without a match before it requests more.
+/// The most segment parts whose index entries one fetch builds in memory. The lookup releases those without a match before it requests
+/// more.
 const RUNS_MAX: usize = 4;
 /// A column counts as fitting in memory if it takes at most the page cache's size divided by this number.
 const CACHE_PER_COLUMN: u64 = 4;
@@ -48,7 +49,7 @@ enum FetchedData {
     Page(PageId, ArrayRef),
     Values(Vec<(Place, Window)>),
     BetweenMarks(Place, Window),
-    /// Nothing to hand over: fetched marks are stored in their span, and a batch's index in the batch.
+    /// The fetch has no result to hand over: sampled keys are stored with their segment's index, and a batch's index in the batch.
     Kept,
 }
 
@@ -92,8 +93,8 @@ impl RowReader {
         Ok(false)
     }
 
-    /// Starts loading the other leaves of a frequently used index run, if the index fits in memory. Otherwise each leaf would cost some
-    /// lookup a request.
+    /// Starts loading the other leaf blocks of a segment's frequently used index, if the index fits in memory. Otherwise each leaf would
+    /// cost some lookup a request.
     fn read_leaves_ahead(&self, span: &Span, missed: PageRead) -> Result<(), SqlError> {
         let (SpanOrder::Stored(stored, _), cache) = (&span.order, self.source.cache()) else { return Ok(()) };
         let Some(root) = cache.decoded_if_resident(&stored.root().page) else { return Ok(()) };
@@ -214,8 +215,8 @@ impl<'a> Fetch<'a> {
         }
     }
 
-    /// Fetches a block of a stored index run. If that fails or is late, builds the run from pages, which caches may have while the object
-    /// store is down.
+    /// Fetches a block of the index that a segment stores. If that fails or is late, builds the index entries from column pages, which
+    /// caches may have while the object store is down.
     async fn block(self, index: &Index, span: &Span, read: PageRead) -> Result<FetchedData, SqlError> {
         let stored = async {
             let block =

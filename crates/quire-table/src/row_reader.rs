@@ -24,14 +24,14 @@ use crate::usage::CursorCounts;
 /// The size of one generation of the [`SingleValues`] cache: some ten thousand rows.
 const GENERATION_BYTES: usize = 4 << 20;
 
-/// This many consecutive values, starting at a multiple of this number, share one cached window under the first one's position.
+/// This many consecutive values of a column, starting at a multiple of this number, share one cache entry under the first one's position.
 const STRETCH_ROWS: u32 = 8;
 
 /// Consecutive rows of one column of a segment.
 #[derive(Clone)]
 pub(crate) struct Window {
     pub(crate) segment: SegmentId,
-    /// The positions of the window's rows in the segment.
+    /// The positions in the segment of the consecutive rows whose values are held.
     pub(crate) rows: Range<u32>,
     /// The column's values, which may be packed.
     pub(crate) values: ArrayRef,
@@ -54,7 +54,8 @@ impl Window {
 /// A page, and a position in its segment.
 pub(crate) type Place = (PageId, u32);
 
-/// Appends to `out` the windows for values of a page at distinct ascending positions. `row_of` maps a position to its index in `values`.
+/// Appends to `out` the cache entries for values of a page at distinct ascending positions. `row_of` maps a position to its index in
+/// `values`.
 pub(crate) fn windows(
     page: PageId,
     mut positions: &[u32],
@@ -118,9 +119,9 @@ impl SingleValues {
 pub(crate) struct WantedPage {
     pub(crate) segment: Arc<SegmentMeta>,
     pub(crate) ty: SqlType,
-    /// Single values, by their positions in the segment.
+    /// The positions in the segment of the single values that a lookup needs from a page.
     pub(crate) values: Vec<u32>,
-    /// The ranges of rows between two marks (sampled keys) that must be fetched.
+    /// The ranges of a page's rows, each between two sampled keys, that a lookup needs fetched.
     pub(crate) between_marks: Vec<Range<u32>>,
     pub(crate) is_whole: bool,
 }
@@ -158,7 +159,8 @@ impl RowReader {
         RowReader { source, table_rows, misses: None, counts: CursorCounts::default() }
     }
 
-    /// Moves a column's window so that it contains the row at `position`. Returns false if the value must be fetched first.
+    /// Points `window` at values of a segment's column that include the row at `position`. Returns false if the value must be fetched
+    /// first.
     #[inline]
     pub(crate) fn reach(
         &mut self,
@@ -213,8 +215,8 @@ impl RowReader {
         found
     }
 
-    /// Returns a key column's whole page, or at least its rows between the marks around a position. Returns `None` if they must be fetched
-    /// first.
+    /// Returns a key column's whole page, or at least its rows between the sampled keys around a position. Returns `None` if they must be
+    /// fetched first.
     pub(crate) fn keys_around(&mut self, segment: &Arc<SegmentMeta>, (column, ty): (ColumnId, SqlType), position: u32) -> Option<Window> {
         let (page, rows) = page_at(segment, column, position);
         if let Some(values) = self.page(&page) {
@@ -246,8 +248,8 @@ impl RowReader {
         self.misses.get_or_insert_default().wanted_orders.push(order);
     }
 
-    /// Returns a span's index run, or `None` if it must be fetched first. Stored and in-memory runs have the same entries, so a walk may
-    /// switch between them.
+    /// Returns an index's sorted entries for a part of a segment, or `None` if they must be fetched first. Stored entries and those built
+    /// in memory are the same, so a cursor may switch between them.
     pub(crate) fn run(&mut self, index: &Index, span: &Arc<Span>) -> Result<Option<Run>, SqlError> {
         let is_stored_only = matches!(&span.order, SpanOrder::Stored(_, has_failed) if !has_failed.load(Ordering::Relaxed));
         if !is_stored_only && let Some(run) = self.page(&index.page_of(&self.source, span)?) {
@@ -287,7 +289,7 @@ fn page_at(segment: &SegmentMeta, column: ColumnId, position: u32) -> (PageId, R
     (PageId { segment: segment.id, row_group: row_group as u32, column }, rows)
 }
 
-/// Returns the bytes of an index block or run, which the page cache stores as an array of bytes.
+/// Returns the bytes of an index block or of an index built in memory, which the page cache stores as an array of bytes.
 #[inline]
 pub(crate) fn kept_bytes(kept: &ArrayRef) -> Buffer {
     kept.as_primitive::<UInt8Type>().values().inner().clone()

@@ -108,7 +108,7 @@ impl RowGroup<'_> {
         self.source.strips.sooner(self.is_near(column), from_strips.boxed(), whole.boxed()).await
     }
 
-    /// Reads the row group's marks: sampled values of the first columns by which it is sorted.
+    /// Reads the values that a row group's first sort columns have at regularly sampled rows.
     pub(crate) async fn marks(self) -> Result<Option<Vec<ArrayRef>>, ScanError> {
         let Some((_, directory)) = self.directory().await? else { return Ok(None) };
         let failed = |reason: String| decode_error(format!("marks of segment {}", self.segment.id), reason);
@@ -132,7 +132,8 @@ impl RowGroup<'_> {
         page
     }
 
-    /// Reads a column's values at some positions from strips. Returns `None` if the page has no strips, or too many would be needed.
+    /// Reads a column's values at some positions from strips, the separately readable pieces of a page. Returns `None` if the page has no
+    /// strips, or too many would be needed.
     async fn values_in_strips(self, column: ColumnId, ty: SqlType, positions: &[usize]) -> Result<Option<ArrayRef>, ScanError> {
         let places: Vec<&[usize]> = positions.chunk_by(|one, next| one.abs_diff(*next) <= NEAR_ROWS).collect();
         if !(1..=PLACES_MAX).contains(&places.len()) {
@@ -146,7 +147,7 @@ impl RowGroup<'_> {
         Ok(Some(concatenated(&taken.collect::<Result<Vec<_>, _>>()?)?))
     }
 
-    /// Reads the segment's directory of strips through the page cache, if it has one.
+    /// Reads a segment's directory of strips (the separately readable pieces of its pages) through the page cache, if it has one.
     async fn directory(self) -> Result<Option<(Arc<Footer>, Directory)>, ScanError> {
         let footer = self.source.footer(self.segment)?;
         let Some(read) = footer.directory(self.segment) else { return Ok(None) };
@@ -157,7 +158,8 @@ impl RowGroup<'_> {
         Ok(Some((footer, directory.map_err(|error| failed(error.to_string()))?)))
     }
 
-    /// Reads a range of a page's rows from strips. Returns `None` if the page has no strips, or too many would be needed.
+    /// Reads a range of a page's rows from strips, the separately readable pieces of a page. Returns `None` if the page has no strips, or
+    /// too many would be needed.
     async fn in_strips(
         self,
         footer: &Arc<Footer>,
@@ -179,8 +181,8 @@ impl RowGroup<'_> {
         Ok(Some(all.slice(start, rows.len())))
     }
 
-    /// Reads and caches the rows of one strip. It is cut out of a page on this node's disk only if the object store is far, since
-    /// requesting it is otherwise faster.
+    /// Reads and caches the rows of one strip, a separately readable piece of a page. It is cut out of a page on this node's disk only if
+    /// the object store is far, since requesting it is otherwise faster.
     async fn strip(self, footer: &Arc<Footer>, strip: &Strip, page: PageRead, ty: SqlType) -> Result<ArrayRef, ScanError> {
         let (cache, read) = (self.source.cache(), strip.read);
         let (footer, segment, row_group, strip) = (footer.clone(), self.segment.clone(), self.number, strip.clone());

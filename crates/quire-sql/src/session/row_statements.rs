@@ -33,7 +33,7 @@ impl Session {
         self.run_executable(&executable, job.values, job.rows_max, transaction).await
     }
 
-    /// Runs the query or the change within a utility statement, with the parameters of that statement.
+    /// Runs the query or the DML statement within a utility statement, with the parameters of that utility statement.
     pub(super) fn run_inner_statement<'a>(
         &'a mut self,
         statement: &'a Statement,

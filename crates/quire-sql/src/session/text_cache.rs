@@ -32,13 +32,14 @@ pub(crate) struct StatementCaches {
     pub(super) templates: TextCache<Vec<TemplateForm>>,
 }
 
-/// The cached result of checking whether a statement template can replace its texts, for one binding context and set of constant types.
+/// The cached result of checking whether a statement with parameters in place of its constants can replace the original texts, for one
+/// role, settings, catalog and set of constant types.
 #[derive(Clone)]
 pub(crate) struct TemplateForm {
     pub(super) context: BindingContext,
-    /// The types of the template's constants.
+    /// The types of the constants that were replaced by parameters in a statement's text.
     pub(super) given: Vec<Type>,
-    /// The prepared template; `None` if the template cannot replace its texts.
+    /// The prepared statement that has parameters in place of a text's constants; `None` if it cannot replace the original texts.
     pub(super) prepared: Option<Arc<Prepared>>,
 }
 

@@ -18,7 +18,8 @@ impl Transaction {
         permanent.filter_map(|(id, write)| Some((self.catalog().tables.get(id)?, write)))
     }
 
-    /// Builds the commit to send to the log. Below log level 7, all its checks count as made on the oldest of their read views.
+    /// Builds the transaction's commit to send to the log. Below feature level 7 of the log, all its checks count as made on the oldest of
+    /// their read views.
     pub(crate) fn to_commit(&self) -> Result<Commit, SqlError> {
         let has_locks = self.locks().owner().is_some();
         let writes = self.writes.iter().filter(|(id, write)| !write.is_empty() && !self.is_temp(**id));
@@ -57,8 +58,8 @@ impl Transaction {
         Ok(commit)
     }
 
-    /// Records tables that LOCK TABLE protects from writers. A writer may have lost its locks, so the log also certifies that the tables
-    /// stay unwritten.
+    /// Records tables that LOCK TABLE protects from writers. A writer may have lost its locks, so the log also verifies at commit that the
+    /// tables stayed unwritten.
     pub(crate) fn certify_unwritten(&mut self, tables: impl Iterator<Item = TableId>) {
         let granted_at = self.locks().newest(self.view().lsn).map_or(self.view().lsn, |newest| newest.lsn);
         for table in tables.filter(|_| !self.read_only) {
@@ -66,7 +67,8 @@ impl Transaction {
         }
     }
 
-    /// Adds to `writes`, which are ordered by table id, the claim that the tables locked by LOCK TABLE have not been written since.
+    /// Adds to a commit's `writes`, which are ordered by table id, the condition that the tables locked by LOCK TABLE have not been written
+    /// since.
     fn certify_locked_tables(&self, writes: &mut Vec<TableWrite>) {
         for (id, granted_at) in &self.locked_tables {
             let Some(table) = self.catalog().tables.get(id) else { continue };

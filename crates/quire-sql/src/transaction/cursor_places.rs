@@ -12,7 +12,7 @@ use crate::transaction::locks::row_handles::RowHandle;
 /// The current row of a cursor that locks its rows, for `WHERE CURRENT OF`.
 #[derive(Debug)]
 pub(crate) struct CursorPosition {
-    /// The number of trailing columns of the cursor's rows that are row handles.
+    /// The number of trailing columns in a cursor's rows that identify the locked table rows.
     handles: usize,
     /// The table and row id of each locked row that makes up the cursor's current row. Empty before the first row and after the last.
     pub(crate) rows: Mutex<Vec<(TableId, u64)>>,

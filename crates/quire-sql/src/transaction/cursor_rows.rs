@@ -91,7 +91,7 @@ pub(crate) struct ScrolledRows {
     at: usize,
     /// Whether the cursor is positioned after the last row.
     is_past_end: bool,
-    /// Whether a read has failed or was cancelled, so that the stream may no longer continue at the right row.
+    /// Whether a read from the cursor's stream has failed or was cancelled, so that the stream may no longer continue at the right row.
     is_broken: bool,
     behind: ScrollBuffer,
     /// Where the cursor publishes its current row, for `WHERE CURRENT OF`.
@@ -166,12 +166,12 @@ impl ScrolledRows {
         }
     }
 
-    /// Returns the number of rows read from the stream so far, including discarded rows.
+    /// Returns the number of rows that a cursor has read from its stream so far, including discarded rows.
     fn known(&self) -> usize {
         self.forgotten + self.read.iter().map(RecordBatch::num_rows).sum::<usize>()
     }
 
-    /// Reads the next batch from the stream into the buffer. Returns false at the end.
+    /// Reads the next batch from a cursor's stream into its buffer. Returns false at the end.
     async fn read_batch(&mut self) -> Result<bool, SqlError> {
         if std::mem::replace(&mut self.is_broken, true) {
             return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, "cursor cannot be run again after it has failed"));

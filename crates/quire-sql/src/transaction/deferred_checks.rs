@@ -30,9 +30,9 @@ pub(crate) struct DeferredChecks {
 pub(crate) struct PendingKeys {
     /// The keys that new rows reference by a foreign key.
     pub(crate) pointed: Vec<RecordBatch>,
-    /// The referenced keys that were deleted or changed.
+    /// The keys referenced by a foreign key that were deleted or changed, and must still be checked.
     pub(crate) gone: Vec<RecordBatch>,
-    /// The keys of new rows, to be checked for conflicts.
+    /// The keys of new rows, which a deferred constraint must still check for conflicts.
     pub(crate) added: Vec<RecordBatch>,
 }
 

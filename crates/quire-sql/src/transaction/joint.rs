@@ -18,20 +18,22 @@ use tokio::sync::{mpsc, oneshot};
 use crate::SqlError;
 use crate::transaction::state::Transaction;
 
-/// How long a statement waits to be offered a joint transaction. After that it waits for the locks itself, where the wait is visible to
-/// other sessions.
+/// How long an autocommit statement waits for its turn in a transaction shared with other sessions. After that it waits for the locks
+/// itself, where the wait is visible to other sessions.
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(1);
-/// The maximum number of statements that wait for one joint transaction. The next statement starts another.
+/// The maximum number of autocommit statements that wait to share one transaction. The next statement starts another.
 const GUESTS_MAX: usize = 32;
 
-/// The shared future for the outcome of a joint transaction's commit. Any waiting statement can drive it, because the host's client may
-/// have disconnected.
+/// The future for the commit outcome of a transaction that several autocommit statements share. Any waiting statement can drive it, because
+/// the client of the statement that commits may have disconnected.
 pub(crate) type SharedOutcome = Shared<BoxFuture<'static, Result<Outcome, SqlError>>>;
 
-/// A compute node's registry of autocommit statements that change rows by key, used to form joint transactions.
+/// A compute node's registry of autocommit statements that change rows by key, so that those which wait for the same rows can share one
+/// transaction.
 #[derive(Default)]
 pub(crate) struct JointTransactions {
-    /// The guest queues of the joint transactions that still wait for their locks, by the rows to lock.
+    /// For each shared autocommit transaction that still waits for its locks, the queue of statements that want to join it. Keyed by the
+    /// rows to lock.
     waiting: Mutex<HashMap<Vec<LockName>, mpsc::Sender<oneshot::Sender<Offer>>>>,
     /// The number of running statements that change each row.
     announced: Mutex<HashMap<LockName, usize>>,
@@ -56,7 +58,8 @@ impl Drop for RowRegistration {
     }
 }
 
-/// A statement's role in a joint transaction: host or guest.
+/// An autocommit statement's role in a transaction that several sessions share: it takes the locks and commits (host), or waits for its
+/// turn to run (guest).
 pub(crate) enum Part {
     Host(Host),
     Guest(WaitingStatement),
@@ -70,7 +73,8 @@ impl JointTransactions {
         RowRegistration { rows: rows.to_vec(), hosts: self.clone(), is_contended }
     }
 
-    /// Adds a statement that changes `rows` to a waiting joint transaction as a guest, or else makes it the host of a new one.
+    /// Queues an autocommit statement that changes `rows` for a shared transaction that waits for these rows, or else makes the statement
+    /// the leader (host) of a new one.
     pub(crate) fn join(self: &Arc<Self>, rows: &[LockName]) -> Part {
         let mut hosts = self.waiting.lock();
         let (guest, offer) = oneshot::channel();
@@ -83,7 +87,7 @@ impl JointTransactions {
     }
 }
 
-/// The statement that takes the locks and the snapshot for a joint transaction.
+/// The autocommit statement that takes the locks and the snapshot for a transaction that it shares with other sessions' statements.
 pub(crate) struct Host {
     rows: Vec<LockName>,
     guests: mpsc::Receiver<oneshot::Sender<Offer>>,
@@ -91,8 +95,8 @@ pub(crate) struct Host {
 }
 
 impl Host {
-    /// Stops admitting guests to the joint transaction. Call this before taking the snapshot, which must include every commit acknowledged
-    /// before any guest began.
+    /// Stops other sessions' statements from joining a shared autocommit transaction. Call this before taking the snapshot, which must
+    /// include every commit acknowledged before any of those statements began.
     pub(crate) fn close(&mut self) {
         let mut hosts = self.hosts.waiting.lock();
         self.guests.close();
@@ -101,8 +105,8 @@ impl Host {
         }
     }
 
-    /// Lets each guest run in the joint transaction in turn, until `too_late` completes. Returns the transaction, and a channel for the
-    /// commit outcome to each guest that ran.
+    /// Lets each waiting statement of another session run in a shared autocommit transaction in turn, until `too_late` completes. Returns
+    /// the transaction, and a channel for the commit outcome to each statement that ran.
     pub(crate) async fn run_guests(
         mut self,
         mut transaction: Transaction,
@@ -136,25 +140,27 @@ impl Drop for Host {
     }
 }
 
-/// A statement that waits for its turn in a joint transaction.
+/// An autocommit statement that waits for its turn in a transaction shared with other sessions.
 pub(crate) struct WaitingStatement(oneshot::Receiver<Offer>);
 
 impl WaitingStatement {
-    /// Waits for this statement's turn in the joint transaction. Returns `None` if the host has given up or takes too long.
+    /// Waits for this statement's turn in a transaction shared with other sessions. Returns `None` if the statement that owns the
+    /// transaction has given up or takes too long.
     pub(crate) async fn offer(self) -> Option<Offer> {
         clock::timeout(WAIT_MAX, self.0).await.ok()?.ok()
     }
 }
 
-/// A copy of a joint transaction in which a guest runs its statement. Unless the guest gives it back, the guest's changes are discarded.
+/// A copy of a shared autocommit transaction, lent to a session to run its statement. Unless the session gives it back, the statement's
+/// changes are discarded.
 pub(crate) struct Offer {
     pub(crate) transaction: Transaction,
     back: oneshot::Sender<(Transaction, oneshot::Sender<SharedOutcome>)>,
 }
 
 impl Offer {
-    /// Returns the changed transaction to the host, and gets the future of the commit outcome. Returns `None` if the guest's changes will
-    /// not be committed.
+    /// Returns a shared autocommit transaction, with this statement's changes, to the session that will commit it, and gets the future of
+    /// the commit outcome. Returns `None` if the changes will not be committed.
     pub(crate) async fn give_back(self) -> Option<SharedOutcome> {
         let (guest, verdict) = oneshot::channel();
         self.back.send((self.transaction, guest)).ok()?;
@@ -186,7 +192,8 @@ mod tests {
         Transaction::begin(Arc::default(), Isolation::ReadCommitted, false, 0)
     }
 
-    /// Runs a guest that appends a digit to the transaction's start time. Returns whether the guest receives a commit outcome.
+    /// Runs a statement in a shared transaction, which appends a digit to the transaction's start time. Returns whether the statement
+    /// receives a commit outcome.
     async fn adds(guest: WaitingStatement, digit: i64) -> bool {
         let Some(mut offer) = guest.offer().await else { return false };
         offer.transaction.begin_at(10 * offer.transaction.began() + digit);

@@ -21,8 +21,8 @@ use crate::base::errors::{client_error, outcome_error};
 use crate::transaction::state::Transaction;
 
 impl Transaction {
-    /// Returns the reads that the log will certify at commit. Returns `None` for a transaction that has only read and locked, which is
-    /// serializable at its snapshot.
+    /// Returns the reads that the log will check for conflicts at commit. Returns `None` for a transaction that has only read and locked,
+    /// which is serializable at its snapshot.
     pub(crate) fn reads_to_certify(&self) -> Option<Arc<Reads>> {
         self.certified_reads().filter(|_| self.has_effects())
     }

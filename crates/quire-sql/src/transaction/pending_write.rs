@@ -19,8 +19,8 @@ use quire_types::{
 use crate::SqlError;
 use crate::transaction::pinned_ids::{IdPin, PinCount};
 
-/// The maximum number of keys that a commit lists for a table. With more, it claims the whole table (`all_keys`). 64 Ki hashes take 1 MiB
-/// of log.
+/// The maximum number of keys that a commit lists for a table's conflict check. With more, any concurrent write to the table conflicts
+/// (`all_keys`). 64 Ki hashes take 1 MiB of log.
 pub(crate) const KEYS_MAX: usize = 65_536;
 
 /// The number of deleted own rows below which a transaction does not copy the remaining rows to free them, unless all rows together reach
@@ -34,11 +34,12 @@ pub(crate) const UNCOUNTED_WRITE_BYTES_MAX: usize = 64 << 20;
 /// The maximum number of deleted rows that a commit lists by id. More are sent as a bitmap, if the log supports that.
 const LISTED_ROWS_MAX: u64 = 4096;
 
-/// The keys that a commit claims, each with the LSN of the read view on which it was checked.
+/// The keys that the log checks for concurrent writes at commit, each with the LSN of the read view on which the transaction checked it.
 #[derive(Clone, Default)]
 pub(crate) struct Claims {
     pub(super) named: Vector<(KeyAssert, Lsn)>,
-    /// Set if there are too many keys to list, so that the whole table is claimed: the oldest LSN at which a key was checked.
+    /// Set if a commit has too many keys to list, so that the whole table is checked for concurrent writes: the oldest LSN at which a key
+    /// was checked.
     all: Option<Lsn>,
 }
 
@@ -54,14 +55,14 @@ impl Claims {
         Ok(())
     }
 
-    /// Claims one key, which was checked at the LSN `checked_at`.
+    /// Adds one key that no other transaction may write between the LSN `checked_at` and the commit.
     pub(crate) fn add_one(&mut self, key: KeyAssert, checked_at: Lsn) {
         if self.has_room(1, checked_at) && self.named.back().is_none_or(|(last, _)| *last != key) {
             self.named.push_back((key, checked_at));
         }
     }
 
-    /// Whether `count` more keys can be listed in the commit. If not, switches to claiming the whole table.
+    /// Whether `count` more keys can be listed in the commit. If not, switches to checking the whole table for concurrent writes.
     fn has_room(&mut self, count: usize, checked_at: Lsn) -> bool {
         if self.all.is_some() || self.named.len() + count > KEYS_MAX {
             let named = std::mem::take(&mut self.named).into_iter().map(|(_, lsn)| lsn);
@@ -70,13 +71,13 @@ impl Claims {
         self.all.is_none()
     }
 
-    /// Records that all claimed keys have been rechecked at a later LSN.
+    /// Records that all keys listed for the commit's conflict check have been rechecked at a later LSN.
     pub(super) fn rechecked(&mut self, lsn: Lsn) {
         self.named.iter_mut().for_each(|(_, checked_at)| *checked_at = lsn);
         self.all = self.all.map(|_| lsn);
     }
 
-    /// Returns the claimed keys, sorted and without duplicates, and the oldest LSN at which each was checked.
+    /// Returns the keys for the commit's conflict check, sorted and without duplicates, and the oldest LSN at which each was checked.
     fn sorted(&self) -> (Vec<KeyAssert>, Vec<Lsn>) {
         let mut keys: Vec<(KeyAssert, Lsn)> = self.named.iter().copied().collect();
         keys.sort_unstable();
@@ -85,7 +86,7 @@ impl Claims {
     }
 }
 
-/// A transaction's uncommitted changes to one table: inserted and deleted rows, and claimed keys.
+/// A transaction's uncommitted changes to one table: inserted and deleted rows, and the keys to check for conflicts at commit.
 #[derive(Clone, Default)]
 pub(crate) struct PendingWrite {
     pub(crate) version: u64,
@@ -121,7 +122,8 @@ impl PendingWrite {
         PendingWrite { version, own: OwnRows { truncated: true, ..OwnRows::default() }, ..PendingWrite::default() }
     }
 
-    /// Returns the rows of a temporary table to keep after a commit. No keys are claimed, because no other session writes there.
+    /// Returns the rows of a temporary table to keep after a commit. No keys are kept for conflict checks, because no other session writes
+    /// there.
     pub(super) fn committed(self) -> PendingWrite {
         let PendingWrite { version, own, batch_bytes, dead_rows, kept_bytes, .. } = self;
         PendingWrite { version, own: OwnRows { truncated: false, ..own }, batch_bytes, dead_rows, kept_bytes, ..PendingWrite::default() }
@@ -137,7 +139,7 @@ impl PendingWrite {
         pin.has(&self.pins)
     }
 
-    /// Whether the pending write has nothing to commit or certify.
+    /// Whether the transaction has nothing to commit or to check for conflicts in this table.
     pub(crate) fn is_empty(&self) -> bool {
         !self.changes_rows() && !self.unwritten && self.key_reads.is_empty() && self.share.is_none()
     }

@@ -221,7 +221,7 @@ mod tests {
 
     use super::*;
 
-    /// The locks and claims of single rows must match those of batches, and those of nodes of other versions.
+    /// The key hashes that locks and commits use for single rows must match those of batches, and those of nodes of other versions.
     #[test]
     fn values_are_encoded_as_arrow_encodes_them() {
         let numbers = [SqlType::Int2, SqlType::Int4, SqlType::Int8, SqlType::Date, SqlType::Timestamp, SqlType::Timestamptz];

@@ -46,9 +46,9 @@ pub(crate) struct Scope {
     pub(crate) txn_id: TxnId,
     /// When the transaction began, in microseconds since 1970.
     pub(crate) began: i64,
-    /// The read set in which a SERIALIZABLE transaction records its reads for certification.
+    /// The read set in which a SERIALIZABLE transaction records its reads for the conflict check at commit.
     pub(crate) reads: Option<Arc<Reads>>,
-    /// The earlier point that the statement reads; `None` if it reads the present.
+    /// The point in the database's history that the statement reads; `None` if it reads the present.
     pub(crate) as_of: Option<PastPoint>,
     /// The transaction's locks.
     pub(crate) locks: Locks,
@@ -61,20 +61,22 @@ pub(crate) struct Scope {
 }
 
 impl Scope {
-    /// Returns the scope without the transaction's own rows, for a holder that needs only the read view and the locks.
+    /// Returns the statement's view of the data without the transaction's own rows, for a holder that needs only the read view and the
+    /// locks.
     pub(crate) fn without_own_rows(self) -> Scope {
         Scope { own: Writes::default(), ..self }
     }
 
-    /// Returns the read set in which to record reads of a table. Returns `None` if reads are not certified, or the transaction created the
-    /// table.
+    /// Returns the read set in which to record reads of a table. Returns `None` if reads are not checked at commit, or the transaction
+    /// created the table.
     pub(crate) fn reads_of(&self, table: TableId) -> Option<TableReadSet> {
         let reads = self.reads.clone()?;
         Some(TableReadSet::new(reads, table, self.view.catalog.tables.get(&table)?.version))
     }
 }
 
-/// Holds a session's current scope, and the session state that table providers and functions read.
+/// Holds the snapshot, catalog and uncommitted rows that a session's current statement sees, and the session state that table providers and
+/// functions read.
 pub(crate) struct ScopeCell {
     scope: RwLock<Scope>,
     /// The start times of the current statement and transaction.
@@ -83,7 +85,7 @@ pub(crate) struct ScopeCell {
     pub(crate) types: SessionTypes,
     source: Arc<PageColumns>,
     state: RwLock<Weak<RwLock<SessionState>>>,
-    /// The newest catalog. Set when the scope's snapshot may be outdated.
+    /// The newest catalog. Set when the statement's snapshot may be outdated.
     newest: RwLock<Option<Arc<Catalog>>>,
     /// The ephemeral relations that the current statement provides to its own queries.
     pub(crate) ephemeral: Arc<EphemeralRelations>,
@@ -110,7 +112,7 @@ pub(crate) struct ScopeCell {
     pub(crate) acting: Mutex<Option<RoleId>>,
     /// While a foreign key's action runs as a table's owner: the value that `acting` had in the statement that caused the action.
     pub(super) acting_before_action: Mutex<Option<Option<RoleId>>>,
-    /// The permits for the tables that the current statement may open.
+    /// The verified privileges by which the current statement may open tables.
     pub(crate) permits: Permits,
     /// The last snapshot that the session has imported from an open transaction.
     pub(crate) imported: Arc<Mutex<Option<PastPoint>>>,
@@ -240,7 +242,7 @@ impl ScopeCell {
         *self.scope.write() = scope;
     }
 
-    /// Drops the scope's references to the transaction's own rows and to those of temporary tables.
+    /// Drops the session's references to the uncommitted rows and the rows of temporary tables that the last statement saw.
     pub(crate) fn forget_own_rows(&self) {
         let mut scope = self.scope.write();
         if !scope.own.is_empty() {
@@ -268,22 +270,22 @@ impl ScopeCell {
         self.scope.read().clone()
     }
 
-    /// Calls `look` on the current scope without cloning it.
+    /// Calls `look` on the current statement's snapshot, catalog and uncommitted rows, without cloning them.
     pub(crate) fn with<T>(&self, look: impl FnOnce(&Scope) -> T) -> T {
         look(&self.scope.read())
     }
 
-    /// Returns the current scope's catalog, including the transaction's uncommitted definitions.
+    /// Returns the catalog that the current statement sees, including the transaction's uncommitted definitions.
     pub(crate) fn catalog(&self) -> Arc<Catalog> {
         self.scope.read().catalog.clone()
     }
 
-    /// Returns the earlier point that the statement reads, if any.
+    /// Returns the point in the database's history that the statement reads; `None` if it reads the present.
     pub(crate) fn point(&self) -> Option<PastPoint> {
         self.scope.read().as_of
     }
 
-    /// Returns the newest catalog, which is set when the scope's snapshot may be outdated.
+    /// Returns the newest catalog, which is set when the statement's snapshot may be outdated.
     pub(crate) fn newest_catalog(&self) -> Option<Arc<Catalog>> {
         self.newest.read().clone()
     }

@@ -167,7 +167,8 @@ impl Scope {
 }
 
 impl ScopeCell {
-    /// Returns the scope in which to lock a sequence. If the transaction has ended, the lock lasts as long as the returned guard.
+    /// Returns the statement state through which to lock a sequence. If the transaction has ended, the lock lasts as long as the returned
+    /// guard.
     fn locking_scope(&self) -> (Scope, Option<Arc<OwnedLocks>>) {
         let scope = self.get();
         match scope.locks.successor() {

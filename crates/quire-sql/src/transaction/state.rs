@@ -43,7 +43,7 @@ pub(crate) struct Transaction {
     pub(crate) id: TxnId,
     pub(crate) isolation: Isolation,
     pub(crate) read_only: bool,
-    /// The earlier point that the transaction reads, if any. Such a transaction is read-only.
+    /// The point in the database's history that the transaction reads, if not the present. Such a transaction is read-only.
     pub(crate) as_of: Option<PastPoint>,
     /// Whether the transaction runs in the template database, where only roles can be changed.
     pub(crate) roles_only: bool,
@@ -64,9 +64,11 @@ pub(crate) struct Transaction {
     catalog: Arc<Catalog>,
     pub(super) changes: Arc<Vec<CatalogChange>>,
     pub(super) writes: Writes,
-    /// The snapshot of the first statement that wrote. The commit is certified against it, except for checks that have their own LSN.
+    /// The snapshot of the transaction's first statement that wrote. The log checks the commit for conflicts since this snapshot, except
+    /// for checks that have their own LSN.
     pub(super) write_snapshot: Option<Lsn>,
-    /// Whether the current statement reuses a cached read view instead of a new snapshot, and so may read only what COMMIT certifies.
+    /// Whether the current statement reuses a cached read view instead of a new snapshot, and so may read only what the log validates at
+    /// COMMIT.
     at_hand: bool,
     locks: Locks,
     /// Holds the transaction's locks until its last copy is dropped.
@@ -378,7 +380,8 @@ impl Transaction {
         Ok(catalog)
     }
 
-    /// Moves the transaction to a cached read view instead of a new snapshot. The statement may then read only what COMMIT certifies.
+    /// Moves the transaction to a cached read view instead of a new snapshot. The statement may then read only what the log validates at
+    /// COMMIT.
     pub(crate) fn borrow(&mut self, view: Arc<View>) -> Result<(), SqlError> {
         self.refresh(view)?;
         self.at_hand = true;
@@ -418,8 +421,8 @@ impl Transaction {
         }
     }
 
-    /// Returns the read set in which to record reads; `None` if they are not certified. A read-only transaction is serializable by its
-    /// snapshot.
+    /// Returns the read set in which to record reads; `None` if they are not checked at commit. A read-only transaction is serializable by
+    /// its snapshot.
     pub(crate) fn certified_reads(&self) -> Option<Arc<Reads>> {
         (self.isolation == Isolation::Serializable && !self.read_only).then(|| self.reads.clone())
     }
@@ -570,7 +573,7 @@ impl Transaction {
         Ok(())
     }
 
-    /// Returns the scope that a statement would see if the table had the definition `def`.
+    /// Returns the catalog and rows that a statement would see if the table had the definition `def`.
     pub(crate) fn scope_with(&self, def: &TableDef) -> Result<Scope, SqlError> {
         let mut scope = self.scope();
         Arc::make_mut(&mut scope.catalog).tables.insert(def.id, Arc::new(def.clone()));

@@ -11,17 +11,19 @@ use crate::indexes::key_range::BEYOND_ALL;
 use crate::indexes::spans::SpanOrder;
 use crate::indexes::walk::{Head, Lookup, Rows, Walk};
 
-/// The most rows in a cursor's chunk. Storage picks them in one request.
+/// The most rows that an index cursor collects at a time. Storage returns their values in one request.
 const ROWS_MAX: usize = 1024;
 const _: () = assert!(ROWS_MAX <= quire_client::PICKED_ROWS_MAX, "one request has the rows of a chunk");
-/// The size of the first chunk of an ordered read without a limit. It is small because such callers often stop early.
+/// The number of rows that an index cursor first collects in an ordered read without a limit. It is small because such callers often stop
+/// early.
 const FIRST_MERGED_ROWS: usize = 32;
 /// The factor by which each chunk of a cursor is larger than the previous chunk.
 const GROWTH: usize = 4;
-/// An unordered walk with at most this many entries is taken whole, so that its rows come in scan order.
+/// In an unordered read, up to this many matching index entries of one batch or segment part are taken at once, so that their rows come in
+/// scan order.
 const WHOLE_WALK_MAX: usize = 32;
 
-/// A row that a walk has found.
+/// A row that an index cursor has found in a batch or segment.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Hit {
     pub(super) walk: u32,
@@ -37,10 +39,11 @@ pub(super) struct Chunk {
     is_merged: bool,
     backward: bool,
     rows_wanted: usize,
-    /// The walks that have entries left, the next one last. In a merge, a walk also has its first row, once its key is that row's key and
-    /// not just a bound.
+    /// A cursor's index iterators that have entries left, the next one last. In an ordered merge, an iterator also has its first row, once
+    /// its key is that row's key and not just a bound.
     queue: Vec<(u32, Option<Hit>)>,
-    /// The chunk's last key that may have been truncated, or empty. All rows that share this key must be in one chunk.
+    /// The last index key in a cursor's chunk of rows that may have been truncated, or empty. All rows that share this key must be in one
+    /// chunk.
     cut_key: Vec<u8>,
 }
 
@@ -52,7 +55,7 @@ impl Chunk {
         self.rows_wanted = if self.is_merged && rows_wanted == usize::MAX { FIRST_MERGED_ROWS } else { rows_wanted.clamp(1, ROWS_MAX) };
     }
 
-    /// Clears the chunk for the next rows. Returns false if no walk has entries left.
+    /// Clears a cursor's chunk for the next rows. Returns false if no index entries are left.
     pub(super) fn renew(&mut self) -> bool {
         self.hits.clear();
         self.cut_key.clear();
@@ -60,7 +63,7 @@ impl Chunk {
         !self.queue.is_empty()
     }
 
-    /// Queues the open walks. In a merge, a span is not read until the merge reaches its bounds.
+    /// Queues a cursor's open index iterators. In an ordered merge, a segment part is not read until the merge reaches its bounds.
     pub(super) fn queue_walks(&mut self, walks: &mut [Walk]) {
         self.queue.extend((0..walks.len() as u32).rev().map(|walk| (walk, None)));
         if !self.is_merged {
@@ -80,7 +83,7 @@ impl Chunk {
         self.queue.sort_unstable_by(|(one, _), (other, _)| turn(walks, *other, *one, backward));
     }
 
-    /// Collects rows until the chunk is full. Returns false if data must be fetched first.
+    /// Collects matching rows from a cursor's index iterators until its chunk is full. Returns false if data must be fetched first.
     pub(super) fn fill(&mut self, walks: &mut [Walk], lookup: &mut Lookup, table: &OpenTable) -> Result<bool, SqlError> {
         let is_full = if self.is_merged { self.merge(walks, lookup, table)? } else { self.take(walks, lookup, table)? };
         if !is_full {
@@ -147,8 +150,8 @@ impl Chunk {
         Ok(true)
     }
 
-    /// Computes the full keys of the chunk's rows, to filter and sort the rows that truncated keys could not decide. Returns false if
-    /// columns must be fetched first.
+    /// Computes the full index keys of the rows that a cursor has collected, to filter and sort the rows that truncated keys could not
+    /// decide. Returns false if columns must be fetched first.
     fn recheck(&mut self, walks: &[Walk], lookup: &mut Lookup) -> Result<bool, SqlError> {
         let mut rows = Vec::with_capacity(self.hits.len());
         for hit in &self.hits {
@@ -173,7 +176,7 @@ impl Chunk {
     }
 }
 
-/// Compares two walks by which comes first in a merge. Equal keys come in scan order, or in reverse if `backward`.
+/// Compares two index iterators by which comes first in an ordered merge. Equal keys come in scan order, or in reverse if `backward`.
 #[inline]
 fn turn(walks: &[Walk], one: u32, other: u32, backward: bool) -> std::cmp::Ordering {
     let order = walks[one as usize].key.cmp(&walks[other as usize].key).then(one.cmp(&other));

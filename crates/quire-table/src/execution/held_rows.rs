@@ -39,7 +39,7 @@ pub struct HeldRows {
     /// The limit up to which temporary tables may grow: half of the pool. They live long, and a DELETE needs room for a copy of the
     /// remaining rows.
     temporary_bytes_max: usize,
-    /// The buffers that are counted, by their addresses.
+    /// The buffers that are counted against the memory limit, by their addresses.
     charged: Mutex<BTreeMap<usize, Weak<ChargedBuffer>>>,
 }
 
@@ -78,7 +78,7 @@ impl HeldRows {
         Ok(())
     }
 
-    /// Counts a batch that a statement keeps after `collected` others, unless the statement is still small.
+    /// Counts against the memory limit a batch that a statement keeps after `collected` others, unless the statement is still small.
     pub fn count_next(self: &Arc<Self>, collected: usize, rows: RecordBatch) -> Result<RecordBatch, SqlError> {
         let is_small = collected < UNCOUNTED_BATCHES_MAX && bytes_of_rows(&rows) <= UNCOUNTED_BATCH_BYTES_MAX;
         if is_small { Ok(rows) } else { self.count(rows) }
@@ -129,7 +129,7 @@ impl HeldRows {
         array.into_builder().buffers(buffers).child_data(children).nulls(nulls).build().map_err(arrow_error)
     }
 
-    /// Counts a buffer, and returns a buffer over the same bytes that keeps the charge alive.
+    /// Counts a buffer against the memory limit, and returns a buffer over the same bytes that keeps the reservation alive.
     fn count_buffer(self: &Arc<Self>, buffer: &Buffer) -> Result<Buffer, SqlError> {
         if buffer.is_empty() {
             return Ok(buffer.clone());

@@ -37,7 +37,7 @@ use search::Search;
 /// Up to this many rows, a join compares all pairs, which is faster than searching.
 const FEW_ROWS_MAX: usize = 32;
 
-/// Returns a searching join to replace a nested loop join, if the condition allows a search.
+/// Returns a join that sorts one side and binary-searches it, to replace a nested loop join, if the condition allows a search.
 pub(super) fn of(operator: &Arc<dyn ExecutionPlan>) -> Option<Arc<dyn ExecutionPlan>> {
     let nested = operator.downcast_ref::<NestedLoopJoinExec>()?;
     let filter = nested.filter()?;
@@ -61,7 +61,7 @@ pub(super) fn of(operator: &Arc<dyn ExecutionPlan>) -> Option<Arc<dyn ExecutionP
     }))
 }
 
-/// The left input of a searching join, once it has been read.
+/// The left input of a join that sorts one side and searches it, once that input has been read.
 enum LeftInput {
     /// A left input so small that a nested loop join over its rows is used.
     Few {

@@ -23,7 +23,7 @@ pub(crate) struct BatchIndex {
     keys: Keys,
     /// The first bytes of each key and its position in `keys`, sorted by key and then by position.
     sorted: Vec<(Head, u32)>,
-    /// The batch's terms as an in-memory run, if the index is a GIN index.
+    /// The inverted index of the batch's terms, if the index is a GIN index.
     pub(crate) terms: Option<Run>,
     pub(crate) dead: DeadRanks,
 }
@@ -73,7 +73,7 @@ impl BatchIndex {
         Ok(())
     }
 
-    /// Returns the ranks of the keys in a probe's range.
+    /// Returns the positions, in index order, of a batch's keys that lie in the range `probe`.
     pub(crate) fn ranks(&self, probe: &Probe) -> Range<u32> {
         let (low, high) = ((head(&probe.low), probe.low.as_slice()), (head(&probe.high), probe.high.as_slice()));
         let is_below = |entry: &(Head, u32), bound: (Head, &[u8])| {
@@ -106,7 +106,8 @@ pub(crate) struct DeadRanks {
 }
 
 impl DeadRanks {
-    /// The number of index entries that are marked dead together. A walk checks up to this many one by one at each end of the dead entries.
+    /// The number of index entries that are marked dead together. A cursor checks up to this many one by one at each end of the dead
+    /// entries.
     pub(crate) const STRETCH: u32 = 16;
 
     pub(crate) fn new(entries: usize) -> DeadRanks {
@@ -120,7 +121,7 @@ impl DeadRanks {
         since[(rank / DeadRanks::STRETCH) as usize].fetch_min(lsn.0, Ordering::Relaxed);
     }
 
-    /// Removes the blocks of entries that are dead at `lsn` from both ends of a range of ranks.
+    /// Removes the blocks of index entries whose rows are all deleted at `lsn` from both ends of a range of entries.
     #[inline]
     pub(crate) fn trim(&self, ranks: &mut Range<u32>, lsn: Lsn) {
         let Some(since) = self.since.get() else { return };

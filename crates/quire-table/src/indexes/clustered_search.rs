@@ -22,8 +22,8 @@ fn column_of(part: &RunPart) -> (ColumnId, SqlType) {
     (part.column.expect("rows are sorted by columns"), part.ty)
 }
 
-/// Returns the ranks, within a clustered span, of the rows in a probe's range; `None` if data must be fetched first. `scratch` is any
-/// buffer.
+/// Returns the positions of the rows in the key range `probe`, within a part of a segment that is stored in key order; `None` if data must
+/// be fetched first. `scratch` is any buffer.
 pub(crate) fn ranks(
     reader: &mut RowReader,
     parts: &[RunPart],
@@ -63,7 +63,7 @@ pub(crate) fn ranks(
     Ok(found.map(|(start, end)| start - span.rows.start..end - span.rows.start))
 }
 
-/// Guesses the position at which a probe begins, if the keys are dense integers as from a sequence.
+/// Guesses the row at which a key range begins in a sorted part of a segment, if the keys are dense integers as from a sequence.
 fn guess(first: &RunPart, span: &Span, probe: &Probe) -> Option<u32> {
     if !matches!(first.ty, SqlType::Int4 | SqlType::Int8) {
         return None;
@@ -76,7 +76,8 @@ fn guess(first: &RunPart, span: &Span, probe: &Probe) -> Option<u32> {
     (last.max(1)..=2 * last).contains(&width).then(|| span.rows.start + (offset * last / width) as u32)
 }
 
-/// Returns the position of the first row that is not below `key`, using the span's sampled keys; `None` if data must be fetched first.
+/// Returns the position of the first row that is not below `key` in a sorted part of a segment, using its sampled keys; `None` if data must
+/// be fetched first.
 fn by_marks(
     reader: &mut RowReader,
     parts: &[RunPart],

@@ -16,7 +16,7 @@ use crate::page_reader::PageColumns;
 
 /// Compiles a table's index expressions for a session. That needs the binder, so a scan calls back into quire-sql, which implements this trait.
 pub trait FormSource: Send + Sync {
-    /// Returns the table's index forms that agree with the session's settings and functions.
+    /// Returns the compiled definitions of a table's indexes that agree with the session's settings and functions.
     fn searchable_forms(&self, table: &TableDef) -> Result<Vec<Arc<RunForm>>, SqlError>;
 }
 
@@ -29,7 +29,7 @@ pub(crate) struct ComputedIndexes {
 }
 
 impl ComputedIndexes {
-    /// Returns the computed indexes that a session's scan may search, or `None` if the table has none.
+    /// Returns the expression and inverted indexes that a session's scan may search, or `None` if the table has none.
     pub(crate) fn of_session(state: &dyn Session, source: &PageColumns, table: &Arc<TableDef>) -> Option<Arc<ComputedIndexes>> {
         let searched = has_any(table).then(|| state.config().get_extension::<SearchedForms>()).flatten()?;
         let forms = searched

@@ -64,8 +64,8 @@ impl RowFinder for ComputedLookup {
     }
 }
 
-/// Returns the index for a form. If the filters do not repeat the form's predicate, returns an in-memory index over all rows by the form's
-/// first key.
+/// Returns the index for a compiled definition. If the filters do not repeat a partial index's predicate, returns an in-memory index over
+/// all rows by the definition's first key.
 pub(crate) fn index_for(access: &TableAccess, form: &Arc<RunForm>, filters: &[Arc<dyn PhysicalExpr>]) -> Option<Arc<Index>> {
     let is_repeated = |condition| filters.iter().flat_map(split_conjunction).any(|filter| is_same(filter, condition));
     if form.predicate.iter().flat_map(split_conjunction).all(is_repeated) {

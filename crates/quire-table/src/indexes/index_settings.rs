@@ -15,9 +15,9 @@ pub type SettingValues = Vec<(String, String)>;
 
 #[derive(Default)]
 pub struct IndexSettings {
-    /// The parameters that conversions and built-in functions in the index may read. Their values are part of a cached plan's key.
+    /// The run-time parameters that conversions and built-in functions in an index may read. Their values are part of a cached plan's key.
     pub implicit: BTreeSet<&'static str>,
-    /// The parameters that `current_setting` reads by a constant name.
+    /// The run-time parameters that an index's functions read by `current_setting` with a constant name.
     pub explicit: BTreeSet<String>,
     /// Whether a function that the index calls computes the name of a parameter that it reads.
     pub reads_any: bool,
@@ -25,26 +25,27 @@ pub struct IndexSettings {
     pub reads_session: bool,
     /// The words in the bodies of the index's functions that may be resolved through the search path.
     pub names: HashSet<String>,
-    /// Whether the keys depend on the search path other than through the resolution of `names`.
+    /// Whether an index's keys depend on the search path other than through the resolution of the names in its functions' bodies.
     pub reads_path: bool,
     /// The search path with which the index's functions run, unless `values` sets another.
     pub search_path: Vec<String>,
-    /// The parameter values under which the index form computes its keys.
+    /// The values of the run-time parameters under which an index computes its keys.
     pub values: SettingValues,
 }
 
 impl IndexSettings {
-    /// Whether the keys may change while everything that a cached plan depends on stays the same.
+    /// Whether an index's keys may change while everything that a cached plan depends on stays the same.
     pub fn has_explicit_reads(&self) -> bool {
         self.reads_any || !self.explicit.is_empty()
     }
 
-    /// Whether sessions may disagree on which rows have equal keys.
+    /// Whether sessions may disagree on which rows have equal keys in an index, because their settings differ.
     pub fn may_differ(&self) -> bool {
         !self.implicit.is_empty() || self.reads_path
     }
 
-    /// Whether a statement with this search path and with the form's `values` computes the same keys as the form.
+    /// Whether a statement with this search path, and with the settings that an index was compiled for, computes the same keys as the
+    /// index.
     pub fn is_searchable(&self, catalog: &Catalog, search_path: &[String]) -> bool {
         !self.has_explicit_reads() && !self.reads_session && self.finds_same_objects(catalog, search_path)
     }

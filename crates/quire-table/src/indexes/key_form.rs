@@ -26,16 +26,16 @@ use crate::indexes::run_forms::Forms;
 use crate::indexes::unique_key::arrow_error;
 use crate::partitions::part_type;
 
-/// The most key forms that are cached for one table. A table seldom has more.
+/// The most compiled index keys that are cached for one table. A table seldom has more.
 const OF_TABLE_MAX: usize = 64;
-/// The most tables for which key forms are cached.
+/// The most tables for which compiled index keys are cached.
 const TABLES_MAX: usize = 10_000;
 
 /// The compiled key expressions and predicate of an index, which compute one binary key for each row.
 pub struct KeyForm {
-    /// The form of the run in which rows are looked up by this key.
+    /// The compiled definition of the index in which rows are looked up by this key.
     pub run: Arc<RunForm>,
-    /// The columns that the keys and the predicate read, in the order in which they expect them.
+    /// The columns that an index's keys and predicate read, in the order in which they expect them.
     pub reads: Vec<ColumnId>,
     /// The index definition that was compiled, and the schema of the columns that it read then.
     made_of: (IndexForm, SchemaRef),
@@ -63,7 +63,7 @@ impl KeyForm {
         Ok(KeyForm { run, collations, shown_types, reads, made_of, predicate, keys, encoder, names: OnceLock::new() })
     }
 
-    /// The run-time parameters that the keys depend on.
+    /// Returns the run-time parameters that an index's keys depend on.
     pub fn settings(&self) -> Option<&IndexSettings> {
         self.run.settings.as_deref()
     }
@@ -79,7 +79,7 @@ impl KeyForm {
         RecordBatch::try_new_with_options(self.made_of.1.clone(), columns, &options).map_err(arrow_error)
     }
 
-    /// Decodes the binary key at `row` into the values of its parts, as the index's run expects them.
+    /// Decodes the binary key at `row` into the values of its parts, as a lookup in the index expects them.
     pub fn parts(&self, keys: &ArrayRef, row: usize) -> Result<Vec<ArrayRef>, SqlError> {
         self.encoder.convert_rows([self.encoder.parser().parse(keys.as_binary::<i32>().value(row))]).map_err(arrow_error)
     }
@@ -186,8 +186,8 @@ fn columns_of(table: &TableDef, reads: &[ColumnId]) -> SchemaRef {
 pub struct KeyForms(Mutex<HashMap<TableId, Vec<(Forms, Arc<KeyForm>)>>>);
 
 impl KeyForms {
-    /// Returns the cached key form of a table's index, or compiles it from the expressions that `make` returns. A cached form must belong
-    /// to `runs`, the table's current run forms, and its settings must pass `has_values`.
+    /// Returns the cached compiled key of a table's index, or compiles it from the expressions that `make` returns. A cached key must
+    /// belong to `runs`, the table's current compiled indexes, and its settings must pass `has_values`.
     pub fn get(
         &self,
         table: &TableDef,

@@ -13,7 +13,7 @@ use crate::indexes::run_form::{FAILED_KEY, RunPart};
 
 /// An encoded key that is greater than every key of values.
 pub(crate) const BEYOND_ALL: &[u8] = &[u8::MAX];
-/// The initial capacity of a probe's key buffer: four numbers, or a short text.
+/// The initial capacity of the buffer for an encoded bound of an index search: four numbers, or a short text.
 const KEY_BYTES: usize = 48;
 
 /// A range of an index: the rows whose first keys equal some values, and whose next keys lie between bounds.
@@ -42,11 +42,11 @@ impl<'a> KeyRange<'a> {
 pub struct Probe {
     pub(crate) low: Vec<u8>,
     pub(crate) high: Vec<u8>,
-    /// The offset in `low` at which each key part with an equality ends.
+    /// The offset, in the encoded lower bound of an index search, at which each key part with an equality ends.
     pub(crate) equal_ends: SmallVec<[usize; 4]>,
-    /// The original bounds, if they were longer than the keys that runs store and have been truncated and widened.
+    /// The original bounds of an index search, if they were longer than the keys that indexes store and have been truncated and widened.
     pub uncut: Option<Box<[Vec<u8>; 2]>>,
-    /// Whether the probe seeks the rows whose key expressions have failed. Page bounds say nothing about such rows.
+    /// Whether the index search seeks the rows whose key expressions have failed. Page bounds say nothing about such rows.
     pub(crate) seeks_failed: bool,
 }
 
@@ -73,7 +73,7 @@ impl Probe {
         self.seeks_failed = false;
     }
 
-    /// Sets the probe to find the rows for which an expression or the predicate of the index fails.
+    /// Sets an index search's range to find the rows for which an expression or the predicate of the index fails.
     pub(crate) fn set_failed(&mut self) {
         self.clear();
         self.low.extend_from_slice(FAILED_KEY);
@@ -103,7 +103,7 @@ impl Probe {
         Ok(())
     }
 
-    /// Sets the probe to the keys that begin with the values of `columns` at `row`.
+    /// Sets an index search's range to the keys that begin with the values of `columns` at `row`.
     pub fn set_row(&mut self, parts: &[RunPart], columns: &[ArrayRef], row: usize) -> Result<(), SqlError> {
         self.clear();
         for (part, column) in parts.iter().zip(columns) {
@@ -114,7 +114,7 @@ impl Probe {
         Ok(())
     }
 
-    /// Sets the probe to the keys whose first part is null, or to those whose first part is not null.
+    /// Sets an index search's range to the keys whose first part is null, or to those whose first part is not null.
     pub(crate) fn set_null(&mut self, first: &RunPart, is_null: bool) {
         self.clear();
         if is_null {
@@ -125,7 +125,7 @@ impl Probe {
         self.end_prefix();
     }
 
-    /// Sets the upper bound so that the probe covers the keys that begin with `low`.
+    /// Sets the upper bound of an index search's range so that it covers the keys that begin with the lower bound.
     fn end_prefix(&mut self) {
         self.high.extend_from_slice(&self.low);
         key_successor(&mut self.high);
@@ -146,7 +146,8 @@ impl Probe {
     }
 }
 
-/// Appends a bound to one end of a probe. `outside` is the side on which the excluded values lie. Returns false if the bound is null.
+/// Appends a bound to one end of an encoded index key range. `outside` is the side on which the excluded values lie. Returns false if the
+/// bound is null.
 fn write_bound(parts: &[RunPart], bound: Bound<&[RowValue]>, outside: KeyFit, out: &mut Vec<u8>) -> Result<bool, SqlError> {
     let descending = parts[0].order.descending;
     let mut is_inclusive = !matches!(bound, Bound::Excluded(_));

@@ -15,7 +15,7 @@ use quire_types::{Collation, ColumnId, IndexForm, IndexMethod, KeyPart, SqlType,
 use crate::indexes::run_form::{IndexExpressions, RunForm};
 use crate::indexes::unique_key::UniqueKey;
 
-/// The ordinal of a run form that belongs to none of the table's indexes. Its runs are built in memory.
+/// The ordinal of an ad hoc index that is none of the table's declared indexes. Its entries are built in memory.
 pub(crate) const UNDECLARED: u32 = u32::MAX;
 
 impl UniqueKey {
@@ -25,7 +25,7 @@ impl UniqueKey {
         self.positions == other.positions && form(self) == form(other) && self.collations == other.collations && self.name == other.name
     }
 
-    /// Returns a run form whose keys begin with this unique key. `declared` are the forms of the table's indexes.
+    /// Returns a compiled index definition whose keys begin with this unique key. `declared` are the definitions of the table's indexes.
     pub(crate) fn run_form(&self, table: &TableDef, declared: &[Arc<RunForm>]) -> Result<Arc<RunForm>, SqlError> {
         let columns: Vec<ColumnId> = self.positions.iter().map(|position| table.columns[*position].id).collect();
         let collations = self.form.as_ref().map_or(&self.collations, |form| &form.collations);
@@ -51,7 +51,8 @@ impl UniqueKey {
         collated_form(table, UNDECLARED, (&index, collations), &mut sql)
     }
 
-    /// Converts the key at `row` to the parts by which its run is sorted. Returns `None` if the key's columns already are those parts.
+    /// Converts the unique key at `row` to the parts by which its index is sorted. Returns `None` if the key's columns already are those
+    /// parts.
     pub fn run_parts(&self, keys: &RecordBatch, row: usize) -> Result<Option<Vec<ArrayRef>>, SqlError> {
         if let Some(form) = &self.form {
             return form.parts(keys.column(0), row).map(Some);
@@ -64,7 +65,7 @@ impl UniqueKey {
     }
 }
 
-/// Returns the shortest declared run form that covers all rows and begins with these columns, or else a new in-memory form.
+/// Returns the shortest declared index that covers all rows and begins with these columns, or else the definition of a new in-memory index.
 pub(crate) fn form_over(table: &TableDef, columns: &[ColumnId], declared: &[Arc<RunForm>]) -> Result<Arc<RunForm>, SqlError> {
     let begins_so = |form: &RunForm| form.parts.iter().map_while(|part| part.column.as_ref()).take(columns.len()).eq(columns);
     let serving = declared.iter().filter(|form| form.scheme.is_none() && form.predicate.is_none() && !form.may_fail && begins_so(form));
@@ -74,8 +75,8 @@ pub(crate) fn form_over(table: &TableDef, columns: &[ColumnId], declared: &[Arc<
     }
 }
 
-/// Returns the run form in which keys have the same bytes exactly if the index treats them as equal. Replaces the keys in `sql` with those
-/// of that form.
+/// Returns the compiled index definition in which keys have the same bytes exactly if the index treats them as equal. Replaces the keys in
+/// `sql` with those of that definition.
 pub(crate) fn equality_form(
     table: &TableDef,
     ordinal: u32,

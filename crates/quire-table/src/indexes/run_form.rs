@@ -17,8 +17,8 @@ use quire_values::terms::Scheme;
 use crate::execution::errors::datafusion_error;
 use crate::indexes::index_settings::IndexSettings;
 
-/// A version number in the fingerprint of each computed index run. Raise it when terms or the results of an immutable function change: the
-/// runs are then rebuilt.
+/// A version number in the fingerprint of the data that segments store for expression, partial and inverted indexes. Raise it when terms or
+/// the results of an immutable function change: that data is then rebuilt.
 const COMPUTED_VERSION: u32 = 2;
 /// The number of rows whose index keys are evaluated between two checks for cancellation.
 const BATCH_ROWS: usize = 8192;
@@ -37,9 +37,9 @@ pub struct RunForm {
     /// The index's ordinal among the table's constraints.
     pub ordinal: u32,
     pub index: IndexForm,
-    /// The position among the index's keys of the first of `parts`.
+    /// The position, among an index's keys, of the first key that this compiled definition covers.
     pub(crate) first_key: usize,
-    /// The columns that the run's keys and predicate read, in the order in which they expect them.
+    /// The columns that an index's keys and predicate read, in the order in which they expect them.
     pub reads: Vec<ColumnId>,
     pub parts: Vec<RunPart>,
     pub predicate: Option<CompiledExpr>,
@@ -53,12 +53,12 @@ pub struct RunForm {
     schema: SchemaRef,
 }
 
-/// One column or expression of the keys of an index run.
+/// One column or expression of an index's keys, as its stored entries encode it.
 pub struct RunPart {
     pub ty: SqlType,
     pub order: KeyOrder,
     pub column: Option<ColumnId>,
-    /// The key expression over the columns that the run form reads, or `None` for a bare column.
+    /// An index key's expression over the columns that the index reads, or `None` for a bare column.
     pub expr: Option<CompiledExpr>,
     /// Whether the key part's values are the sort keys of a collation.
     pub(crate) is_collated: bool,
@@ -120,13 +120,14 @@ impl RunPart {
 }
 
 impl RunForm {
-    /// Returns the run forms of all of a table's indexes that have neither an expression nor a predicate.
+    /// Returns the compiled definitions of all of a table's indexes that have neither an expression nor a predicate.
     pub(crate) fn without_sql(table: &TableDef) -> Vec<Arc<RunForm>> {
         let bare = declared_indexes(table).filter(|(_, index)| index.texts().next().is_none());
         bare.flat_map(|(ordinal, index)| RunForm::of_index(table, ordinal, &index, None)).map(Arc::new).collect()
     }
 
-    /// Returns the run forms of an index, given its compiled expressions if it has any.
+    /// Returns the compiled definition of each set of sorted entries (run) that an index stores, given its compiled expressions if it has
+    /// any.
     pub fn of_index(table: &TableDef, ordinal: u32, index: &IndexForm, sql: Option<&IndexExpressions>) -> Vec<RunForm> {
         let form = |keys: Range<usize>| RunForm::new(table, ordinal, index, keys, sql);
         match index.method {
@@ -159,13 +160,13 @@ impl RunForm {
         })
     }
 
-    /// Whether a segment's rows are stored in this run's order, so that the segment needs no such run.
+    /// Whether a segment's rows are stored in this index's order, so that the segment needs no entries for the index.
     pub(crate) fn is_clustered(&self, footer: &Footer) -> bool {
         self.plain.as_ref().is_some_and(|plain| plain.is_clustered(footer.sorted_by()))
     }
 
-    /// Computes the untruncated keys or the terms of rows. Equal keys are in row order. `columns` are the columns that the form reads, and
-    /// may be packed.
+    /// Computes the untruncated index keys or the terms of rows. Equal keys are in row order. `columns` are the columns that the index
+    /// reads, and may be packed.
     pub fn keys(&self, columns: &[ArrayRef], rows: usize) -> Result<Keys, SqlError> {
         let mut keys = Keys::default();
         // Each commit and each own row comes this way, mostly with one row.
@@ -183,12 +184,12 @@ impl RunForm {
         Ok(keys)
     }
 
-    /// Returns an empty run builder: for terms if the index is inverted, otherwise for keys.
+    /// Returns an empty builder for an index's sorted entries: for terms if the index is inverted, otherwise for keys.
     pub fn builder(&self) -> RunBuilder {
         if self.scheme.is_some() { RunBuilder::of_terms() } else { RunBuilder::of_keys() }
     }
 
-    /// Adds the index entries of the rows at `positions` to a run. `columns` are the columns that the form reads.
+    /// Adds the index entries of the rows at `positions` to the builder `run`. `columns` are the columns that the index reads.
     pub fn add(&self, run: &mut RunBuilder, columns: &[ArrayRef], positions: Range<u32>) -> Result<(), SqlError> {
         let failed = self.each_batch(columns, positions, &mut |parts, positions| match self.scheme {
             Some(scheme) => each_term(scheme, &parts[0].0, &mut |row, term| run.push(term, &[positions[row]])).map_err(datafusion_error),
@@ -200,7 +201,7 @@ impl RunForm {
         Ok(())
     }
 
-    /// Evaluates the keys in batches and passes them to `take`. Returns the positions of the rows for which evaluation failed.
+    /// Evaluates an index's keys in batches and passes them to `take`. Returns the positions of the rows for which evaluation failed.
     fn each_batch(&self, columns: &[ArrayRef], all: Range<u32>, take: &mut TakeBatch<'_>) -> Result<Vec<u32>, SqlError> {
         let mut failed = vec![];
         for start in (0..all.len()).step_by(BATCH_ROWS) {

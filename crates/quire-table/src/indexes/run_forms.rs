@@ -11,13 +11,13 @@ use quire_types::{Catalog, SegmentMeta, TableDef, TableId, UserFunctions, UserTy
 use crate::indexes::index_settings::IndexSettings;
 use crate::indexes::run_form::RunForm;
 
-/// The most tables for which run forms are cached.
+/// The most tables for which compiled index definitions are cached.
 const TABLES_MAX: usize = 10_000;
-/// The most sets of run forms that are cached for one table. Older snapshots and open transactions may each see another definition, and
-/// sessions may have other settings.
+/// The most sets of compiled index definitions that are cached for one table. Older snapshots and open transactions may each see another
+/// table definition, and sessions may have other settings.
 const OF_TABLE_MAX: usize = 32;
 
-/// The run forms of all indexes of one table.
+/// The compiled definitions of all indexes of one table.
 pub type Forms = Arc<[Arc<RunForm>]>;
 
 #[derive(Default)]
@@ -40,13 +40,13 @@ impl CachedForms {
 }
 
 impl RunForms {
-    /// Returns the run forms that any session last used for a table definition. If there are none yet, returns the forms that need no
-    /// compilation.
+    /// Returns the compiled indexes that any session last used for a table definition. If there are none yet, returns the indexes that need
+    /// no SQL compiled.
     pub fn known(&self, table: &TableDef) -> Forms {
         self.find(table, |_| true).unwrap_or_else(|| RunForm::without_sql(table).into())
     }
 
-    /// Returns the cached run forms of a table whose settings pass `has_values`, or calls `make` and caches its result.
+    /// Returns the cached compiled indexes of a table whose settings pass `has_values`, or calls `make` and caches its result.
     pub fn get(
         &self,
         table: &TableDef,
@@ -98,7 +98,7 @@ impl RunForms {
     }
 }
 
-/// Returns the forms of the index runs that a segment should have but lacks, without duplicates.
+/// Returns the compiled definitions of the indexes whose entries a segment should store but lacks, without duplicates.
 pub fn lacking(forms: &[Arc<RunForm>], segment: &SegmentMeta, footer: &Footer) -> Vec<Arc<RunForm>> {
     let mut seen: HashSet<_> = footer.run_ids().collect();
     forms.iter().filter(|form| segment.rows >= RUN_ROWS_MIN && !form.is_clustered(footer) && seen.insert(form.id)).cloned().collect()

@@ -112,7 +112,7 @@ fn values_at_hand(
     (values.len() == positions.len()).then(|| concatenated(&values).map_err(arrow_error)).transpose()
 }
 
-/// An index search in the span that contains one row group.
+/// An index search in the part of a segment that contains one row group.
 pub(crate) struct SpanSearch<'a> {
     search: IndexSearch<'a>,
     lookup: Lookup,
@@ -122,8 +122,8 @@ pub(crate) struct SpanSearch<'a> {
 }
 
 impl<'a> SpanSearch<'a> {
-    /// Prepares an index search in a row group. Returns `None` if there is no run, and none is worth building yet. `is_look_quick` says
-    /// that the scan's filters are cheap for each row.
+    /// Prepares an index search in a row group. Returns `None` if the segment has no entries for the index, and they are not worth building
+    /// yet. `is_look_quick` says that the scan's filters are cheap for each row.
     pub(crate) fn new(
         access: &TableAccess,
         index: Arc<Index>,
@@ -189,7 +189,7 @@ impl<'a> SpanSearch<'a> {
         }
     }
 
-    /// Returns the ascending positions in the segment of the span's rows that may contain the wanted terms.
+    /// Returns the ascending positions in the segment of the rows that may contain the wanted terms, according to a GIN index.
     pub(crate) async fn with_terms(&mut self, wanted: RequiredTerms) -> Result<Vec<u32>, SqlError> {
         self.lookup.terms = Some(wanted);
         self.lookup.probe.set(&[], &KeyRange::ALL)?;

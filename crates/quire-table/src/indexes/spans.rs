@@ -24,18 +24,19 @@ use crate::indexes::key_runs::UNDECLARED;
 use crate::indexes::run_form::{RunForm, RunPart};
 use crate::page_reader::PageColumns;
 
-/// One index over a table's segments: an order of its rows, with cached bounds and spans.
+/// One index over a table's segments: an order of its rows, with cached key bounds and lookup state for each segment.
 pub struct Index {
     pub table: Arc<TableDef>,
-    /// The index's run form, or `None` for all rows in storage order.
+    /// The index's compiled definition, or `None` for all rows in storage order.
     pub form: Option<Arc<RunForm>>,
-    /// The positions in the table of the columns that the form reads.
+    /// The positions in the table of the columns that the index reads.
     pub reads: Vec<usize>,
     /// A cache of the per-segment indexes for the list of segments that was used last.
     segments: Mutex<(Arc<Segments>, Arc<[Arc<SegmentIndex>]>)>,
-    /// The column id under which the page cache stores this index's in-memory runs.
+    /// The column id under which the page cache stores the entries of this index that were built in memory.
     kept_as: OnceLock<Option<ColumnId>>,
-    /// The lock under which runs are built one at a time. It bounds memory, and builds each run once for all waiting readers.
+    /// The lock under which an index's entries are built in memory, for one part of a segment at a time. It bounds memory, and builds each
+    /// part once for all waiting readers.
     building: tokio::sync::Mutex<()>,
 }
 
@@ -49,21 +50,22 @@ pub(crate) struct SegmentIndex {
 pub struct Span {
     pub segment: Arc<SegmentMeta>,
     pub row_groups: Range<usize>,
-    /// The positions of the span's rows in the segment.
+    /// The positions in a segment of the rows that one sorted order of an index covers.
     pub rows: Range<u32>,
     pub bounds: KeyBounds,
     pub order: SpanOrder,
     pub(crate) dead: DeadRanks,
-    /// Whether the span's run is known to have no row whose key expressions have failed.
+    /// Whether the index entries for a part of a segment are known to include no row whose key expressions have failed.
     pub(crate) has_no_failed_rows: AtomicBool,
 }
 
 pub enum SpanOrder {
-    /// The index has no keys.
+    /// The index has no keys, and returns the rows in storage order.
     None,
-    /// The rows are stored in the index's order. Holds the key columns of the span's marks (sampled keys), once fetched.
+    /// The segment's rows are stored in the index's order. Holds the key columns of some sampled rows, once fetched.
     Clustered(OnceLock<Option<Vec<ArrayRef>>>),
-    /// The segment stores a run. The flag is set once a block of it could not be read, so that an in-memory run may replace it.
+    /// The segment stores the index's sorted entries. The flag is set once a block of them could not be read, so that entries built in
+    /// memory may replace them.
     Stored(StoredRun, AtomicBool),
     InMemory,
 }
@@ -91,7 +93,7 @@ impl Index {
         self.form.as_ref().is_none_or(|form| form.scheme.is_none() && !self.has_expressions())
     }
 
-    /// Whether this is one of the table's declared indexes, whose runs segments store.
+    /// Whether this is one of the table's declared indexes, whose entries segments store.
     pub(crate) fn is_declared(&self) -> bool {
         self.form.as_ref().is_some_and(|form| form.ordinal != UNDECLARED)
     }
@@ -115,7 +117,7 @@ impl Index {
         Arc::new(SegmentIndex { segment: segment.clone(), bounds, spans: OnceLock::new() })
     }
 
-    /// Returns the index span that contains a row group.
+    /// Returns the part of a segment that contains a row group and is covered by one sorted order of the index.
     pub(crate) fn span(&self, source: &PageColumns, segment: &Arc<SegmentMeta>, row_group: usize) -> Result<Span, SqlError> {
         let (all, one) = (0..segment.row_groups.len(), row_group..row_group + 1);
         let (order, row_groups) = match &self.form {
@@ -135,7 +137,7 @@ impl Index {
         Ok(Span { segment: segment.clone(), dead, has_no_failed_rows, row_groups, rows, bounds, order })
     }
 
-    /// Returns the id under which the page cache stores a span's in-memory run.
+    /// Returns the id under which the page cache stores the index entries built in memory for a part of a segment.
     pub(crate) fn page_of(&self, source: &PageColumns, span: &Span) -> Result<PageId, SqlError> {
         // Clones may give a column that a segment lacks different values.
         let missing = || self.reads.iter().map(|at| &self.table.columns[*at].missing).collect::<Vec<_>>();
@@ -144,14 +146,14 @@ impl Index {
         Ok(PageId { segment: span.segment.id, row_group: span.row_groups.start as u32, column })
     }
 
-    /// Requests that the run which a span's segment lacks be built and stored, if the segment should have one.
+    /// Requests that the index entries which a segment lacks be built and stored, if the segment should have them.
     pub(crate) fn note_missed(&self, source: &PageColumns, span: &Span) {
         if span.segment.rows >= RUN_ROWS_MIN && self.is_declared() {
             source.runs.missed(self.table.id);
         }
     }
 
-    /// Builds a span's run in memory, and puts it in the page cache.
+    /// Builds the index entries for a part of a segment in memory, and puts them in the page cache.
     pub async fn build(&self, source: &PageColumns, span: &Span, counters: &ScanCounters) -> Result<(PageId, ArrayRef), SqlError> {
         let (form, page) = (self.form.clone().expect("only keys and terms have runs"), self.page_of(source, span)?);
         let _turn = self.building.lock().await;
@@ -181,7 +183,8 @@ impl Index {
 }
 
 impl SegmentIndex {
-    /// Returns the spans of the segment. They need its footer, so they are created only when the bounds first admit a probe.
+    /// Returns the parts of a segment that are each covered by one sorted order of the index. They need the segment's footer, so they are
+    /// created only when a search first falls within its key bounds.
     #[inline]
     pub(crate) fn spans(&self, index: &Index, source: &PageColumns) -> Result<&[Arc<Span>], SqlError> {
         if let Some(spans) = self.spans.get() {
@@ -225,7 +228,7 @@ impl KeyBounds {
         KeyBounds { least, beyond, parts: extremes.into_iter().map(|part| half_open(part.unwrap_or_default())).collect() }
     }
 
-    /// Whether a key may be in the probe's range.
+    /// Whether any index key within these bounds may be in the searched range `probe`.
     #[inline]
     pub fn admit(&self, probe: &Probe) -> bool {
         probe.low < self.beyond && self.least < probe.high && (self.parts.len() < 2 || self.parts_admit(probe)) || probe.seeks_failed

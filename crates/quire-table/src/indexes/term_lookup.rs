@@ -24,9 +24,11 @@ pub(crate) struct TermLookup {
     access: Arc<TableAccess>,
     index: Arc<Index>,
     wanted: RequiredTerms,
-    /// Whether the filters are fast without the index, thanks to [member columns](members_contained).
+    /// Whether the scan's filters are fast without the GIN index, because the JSON keys that they test have [columns of their
+    /// own](members_contained).
     has_quick_filters: bool,
-    /// The positions found in the last span, with its segment and first row. A scan asks for each row group of a span in turn.
+    /// The rows that the GIN index found in the last searched part of a segment, with that part's segment and first row. A scan asks for
+    /// each row group of such a part in turn.
     last: Mutex<Option<((SegmentId, u32), Arc<Vec<u32>>)>>,
 }
 

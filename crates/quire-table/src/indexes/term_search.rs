@@ -14,14 +14,14 @@ pub(crate) struct TermSearch {
 }
 
 enum Node {
-    /// The terms from `low` up to `high`, which have at most `rows` rows.
+    /// The terms of a GIN index from `low` up to `high`, which have at most `rows` rows.
     Terms { low: Vec<u8>, high: Vec<u8>, leaves: Range<usize>, rows: usize },
-    /// The rows that at least `count` of the parts find.
+    /// The rows that at least `count` of the sub-searches `parts` find in a GIN index.
     AtLeast { count: usize, parts: Vec<Node>, rows: usize },
 }
 
 impl TermSearch {
-    /// Plans the search for the wanted terms in a run. Returns `None` if any row may match.
+    /// Plans the search for the wanted terms in a segment's GIN index. Returns `None` if any row may match.
     pub(crate) fn new(run: &Run, wanted: &RequiredTerms) -> Option<TermSearch> {
         let (root, mut leaves) = (Node::of(run, wanted)?, vec![]);
         root.add_leaves(&mut leaves);
@@ -30,7 +30,7 @@ impl TermSearch {
         Some(TermSearch { root, leaves })
     }
 
-    /// Returns the ascending numbers of the run's leaves that the search needs.
+    /// Returns the ascending numbers of the GIN index's leaf blocks that a term search needs.
     pub(crate) fn leaves(&self) -> &[usize] {
         &self.leaves
     }

@@ -129,7 +129,7 @@ impl UniqueKey {
         self.keyed.iter().any(Option::is_some) || self.collations.iter().any(Option::is_some)
     }
 
-    /// Returns the claims on these keys that the commit sends to the log.
+    /// Returns the hashes of these unique key values, which a commit sends to the log to be checked for concurrent writes.
     pub fn asserts(&self, keys: &RecordBatch) -> Result<Vec<KeyAssert>, SqlError> {
         Ok(self.hashes(keys)?.into_iter().map(|hash| KeyAssert { constraint: self.ordinal, hash }).collect())
     }

@@ -17,7 +17,7 @@ use crate::indexes::spans::{Index, Span, SpanOrder};
 use crate::indexes::term_search::TermSearch;
 use crate::row_reader::{RowReader, WantedOrder, Window, run_error};
 
-/// The state that all walks of one index lookup share.
+/// The state of one index lookup that its iterators over batches and segments share.
 pub(crate) struct Lookup {
     pub(crate) index: Arc<Index>,
     pub(crate) probe: Probe,
@@ -35,7 +35,7 @@ impl Lookup {
     }
 }
 
-/// Where the rows of a walk are.
+/// Where the rows are whose index entries a cursor iterates: in an in-memory batch or in a part of a segment.
 pub(crate) enum Rows {
     /// The rows are in an in-memory batch. `base` is the row id of its first row.
     Batch {
@@ -47,20 +47,20 @@ pub(crate) enum Rows {
 }
 
 enum Entries {
-    /// The probe has not been looked up yet.
+    /// The searched key range has not been looked up in this batch or segment yet.
     Unknown,
     /// The positions of the rows that a term search has found.
     Listed(Vec<u32>),
     /// All rows of a batch in storage order.
     Batch(Arc<BatchIndex>),
     Sorted(Arc<BatchIndex>),
-    /// The rows of a span in storage order, with the key columns that were read last.
+    /// The rows of a part of a segment in storage order, with the key columns that were read last.
     Span(Vec<Window>),
-    /// The entries of a run, with the leaf that was read last and the rank of its first entry.
+    /// An index's sorted entries for a segment, with the leaf block that was read last and the number of its first entry.
     Run(Option<(u32, Block)>),
 }
 
-/// What comes next in a walk.
+/// The next item of an iterator over index entries.
 pub(crate) enum Head {
     /// A live row; or, without an id, one that may be live and whose id has to be fetched.
     Row {
@@ -74,9 +74,10 @@ pub(crate) enum Head {
 pub(crate) struct Walk {
     pub(crate) rows: Rows,
     entries: Entries,
-    /// The ranks of the index entries that the walk has yet to visit.
+    /// The positions, in index order, of the entries that an index iterator has yet to visit.
     pub(crate) ranks: Range<u32>,
-    /// The key by which a merge orders this walk: its next row's key, truncated as in runs, or a bound on that key.
+    /// The key by which an ordered merge sorts this index iterator: its next row's key, truncated as in stored indexes, or a bound on that
+    /// key.
     pub(crate) key: Vec<u8>,
 }
 
@@ -86,19 +87,20 @@ impl Walk {
         Walk { rows, entries: Entries::Unknown, ranks: 0..0, key: vec![] }
     }
 
-    /// A walk over the ranks that the batch's index has found.
+    /// Creates an iterator over the entries `ranks` of an in-memory batch's index.
     #[inline]
     pub(crate) fn sorted(rows: Rows, index: Arc<BatchIndex>, ranks: Range<u32>) -> Walk {
         Walk { rows, entries: Entries::Sorted(index), ranks, key: vec![] }
     }
 
-    /// Whether the walk is known to have no more entries.
+    /// Whether an index iterator is known to have no more entries.
     #[inline]
     pub(crate) fn is_over(&self) -> bool {
         self.ranks.is_empty() && !matches!(self.entries, Entries::Unknown)
     }
 
-    /// Looks up the probe, unless that has been done. Returns false if data must be fetched first.
+    /// Looks up the searched key range in an index iterator's batch or segment, unless that has been done. Returns false if data must be
+    /// fetched first.
     pub(crate) fn open(&mut self, lookup: &mut Lookup) -> Result<bool, SqlError> {
         if !matches!(self.entries, Entries::Unknown) {
             return Ok(true);
@@ -113,7 +115,7 @@ impl Walk {
         Ok(true)
     }
 
-    /// Returns the rank of the walk's next entry: the last remaining one if `backward`, otherwise the first.
+    /// Returns the position, in index order, of an index iterator's next entry: the last remaining one if `backward`, otherwise the first.
     #[inline]
     pub(crate) fn rank(&self, backward: bool) -> u32 {
         if backward { self.ranks.end - 1 } else { self.ranks.start }
@@ -124,7 +126,7 @@ impl Walk {
         if backward { self.ranks.end -= 1 } else { self.ranks.start += 1 }
     }
 
-    /// The position of an entry's row in its batch or segment; `None` if a leaf has to be fetched.
+    /// Returns the position of an index entry's row in its batch or segment; `None` if a leaf block of the index has to be fetched.
     #[inline]
     pub(crate) fn position(&mut self, lookup: &mut Lookup, rank: u32) -> Result<Option<u32>, SqlError> {
         Ok(Some(match (&mut self.entries, &self.rows) {
@@ -142,7 +144,7 @@ impl Walk {
         }))
     }
 
-    /// Returns the walk's next row, skipping the rows that the statement does not see.
+    /// Returns an index iterator's next row, skipping the rows that the statement does not see.
     pub(crate) fn head(&mut self, lookup: &mut Lookup, table: &OpenTable, backward: bool) -> Result<Head, SqlError> {
         let mut dead_in_a_row = 0;
         loop {
@@ -190,7 +192,7 @@ impl Walk {
         }
     }
 
-    /// Whether the key of the entry that the walk has just passed may be truncated.
+    /// Whether the key of the entry that an index iterator has just passed may be truncated.
     pub(crate) fn has_cut_key(&self, backward: bool) -> bool {
         let Entries::Run(Some((first, leaf))) = &self.entries else { return false };
         let rank = if backward { self.ranks.end } else { self.ranks.start - 1 };
@@ -198,7 +200,8 @@ impl Walk {
         prefix.len() + suffix.len() == KEY_BYTES_MAX
     }
 
-    /// Sets `key` to the key of the entry whose position was requested last. Returns false if data must be fetched first.
+    /// Sets an index iterator's `key` to the key of the entry whose position was requested last. Returns false if data must be fetched
+    /// first.
     pub(crate) fn read_key(&mut self, lookup: &mut Lookup, rank: u32) -> Result<bool, SqlError> {
         let before = self.key.len();
         match (&mut self.entries, &self.rows) {

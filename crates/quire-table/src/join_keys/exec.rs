@@ -43,7 +43,7 @@ impl JoinKeysExec {
 }
 
 impl CollectedKeys {
-    /// Records that a partition starts. A second start abandons the keys, since it may read other rows.
+    /// Records that a partition starts collecting join keys. A second start abandons the keys, since it may read other rows.
     fn begin(&self, partition: usize) {
         if self.begun.get(partition).is_none_or(|begun| begun.swap(true, Ordering::Relaxed)) {
             self.give_up();

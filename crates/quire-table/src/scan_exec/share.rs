@@ -28,7 +28,7 @@ const SIZE_MAX: usize = 8192;
 /// The serialized form of one node's share of a distributed scan.
 #[derive(Serialize, Deserialize)]
 struct Encoded {
-    /// The encoded [`ScanShare`], which names the rows to read.
+    /// The encoded [`ScanShare`], which names the rows that one node reads of a distributed scan.
     rows: Bytes,
     /// The name of the column of row ids, if there is one.
     row_id: Option<String>,

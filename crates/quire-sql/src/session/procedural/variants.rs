@@ -169,7 +169,8 @@ impl Shape {
         Ok(Shape::Row(ty, fields))
     }
 
-    /// Returns whether a value has this shape. Stores the value in `values` at `place`, and the fields of a row from `next` on.
+    /// Returns whether an argument of a PL/pgSQL query has this type structure. Stores the value in `values` at `place`, and the fields of
+    /// a row from `next` on.
     fn takes(&self, ty: &SqlType, datum: &Datum, (place, next): (usize, &mut usize), values: &mut [RowValue]) -> bool {
         if let Datum::Single(value) = datum {
             values[place] = value.clone();

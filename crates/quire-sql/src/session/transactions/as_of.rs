@@ -26,7 +26,7 @@ use crate::transaction::state::Transaction;
 pub(crate) const AS_OF: &str = "quire.as_of";
 
 impl Session {
-    /// Returns a snapshot of the given past point, or a current snapshot for `None`.
+    /// Returns a snapshot of the given point in the database's history, or a current snapshot for `None`.
     pub(crate) async fn snapshot_at(&self, point: Option<PastPoint>) -> Result<Arc<View>, SqlError> {
         match point {
             None => self.snapshot().await,

@@ -30,8 +30,8 @@ impl Session {
         locks.newest(Lsn(0)).filter(|_| taken.has_asked).map(|view| self.statement.of_database(&view)).transpose()
     }
 
-    /// Runs a statement, and restarts it whenever its locks require that. In the first attempt, its functions postpone their locks to the
-    /// statement's end.
+    /// Runs a statement, and restarts it whenever its locks require that. In the first attempt, the functions that it calls defer their
+    /// lock requests to the statement's end.
     pub(crate) async fn attempts(&mut self, job: Job<'_>, transaction: &mut Transaction) -> Result<Response, SqlError> {
         let (may_restart, is_outermost) = (transaction.may_restart, !transaction.is_within_statement);
         // Functions that only read run beside the statement that calls them, and share its locks.

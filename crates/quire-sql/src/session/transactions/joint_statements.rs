@@ -22,12 +22,13 @@ use crate::session::transactions::commit::send;
 use crate::transaction::joint::{Host, Part, SharedOutcome, WAIT_MAX, WaitingStatement};
 use crate::transaction::state::Transaction;
 
-/// The time limit for all guest statements of a joint transaction together, because a cancel cannot undo what has already run.
+/// The time limit for all statements of other sessions that run in one shared autocommit transaction, because a cancel cannot undo what has
+/// already run.
 const GUESTS_TIME_MAX: Duration = Duration::from_millis(100);
 
 impl Session {
-    /// Whether an autocommit statement that addresses rows by key may share a joint transaction, because it will likely do nothing but
-    /// change those rows.
+    /// Whether an autocommit statement that addresses rows by key may share one transaction with other sessions' statements, because it
+    /// will likely do nothing but change those rows.
     pub(super) fn may_join(&self, expected: &Executable) -> bool {
         let is_patient = self.statement.in_force().lock_timeout.is_none_or(|limit| limit >= WAIT_MAX);
         // The transaction of another session lacks this session's temporary tables.
@@ -37,8 +38,8 @@ impl Session {
             && expected.change().is_some_and(PreparedChange::may_join)
     }
 
-    /// Runs a statement in a joint transaction with other sessions' statements. Returns `None` if the statement had no effect and must run
-    /// alone.
+    /// Runs an autocommit statement in one transaction with other sessions' statements that change the same rows. Returns `None` if the
+    /// statement had no effect and must run alone.
     pub(super) async fn run_jointly(&mut self, job: Job<'_>, rows: &NamedRows) -> Result<Option<Response>, SqlError> {
         let done = match self.statement.engine.hosts.join(&rows.names) {
             Part::Host(host) => self.as_host(host, job, rows).await,
@@ -115,8 +116,8 @@ impl Session {
     }
 }
 
-/// Returns the response if the joint transaction has committed. Otherwise returns `None`, and each statement finds its own error by running
-/// alone, because the rejection may concern another session's privileges.
+/// Returns the response if the transaction that several sessions' autocommit statements share has committed. Otherwise returns `None`, and
+/// each statement finds its own error by running alone, because the rejection may concern another session's privileges.
 async fn if_committed(verdict: SharedOutcome, response: Response) -> Result<Option<Response>, SqlError> {
     Ok(verdict.await?.committed().map(|_| response))
 }

@@ -21,7 +21,7 @@ use crate::session::transactions::transaction_block::Block;
 use crate::transaction::state::Transaction;
 
 /// The maximum number of attempts, each on a new snapshot, before an autocommit statement reports a conflict to its client. Locks leave few
-/// conflicts: deadlocks, and those of definitions, of the higher isolation levels, and of a log below level 7.
+/// conflicts: deadlocks, and those of definitions, of the higher isolation levels, and of a log below feature level 7.
 const ATTEMPTS_MAX: usize = 100;
 
 impl Session {
@@ -196,7 +196,8 @@ impl Session {
         self.statement.of_database(&view)
     }
 
-    /// Sets the scope in which the next statement is analysed to the one it will run in, or an equivalent. Takes a snapshot if needed.
+    /// Gives the session the catalog and read view that the next statement will run on, or equivalent ones, for analysing that statement.
+    /// Takes a snapshot if needed.
     pub(crate) async fn enter_scope(&mut self) -> Result<(), SqlError> {
         match &mut self.block {
             Block::Open(transaction) if !transaction.is_within_statement && (!transaction.is_repeatable() || !transaction.queried) => {

@@ -48,7 +48,7 @@ pub(crate) struct Savepoint {
     pub(crate) cursors: Vec<(String, Weak<CursorRows>)>,
     /// The position in the transaction's advisory locks to which a rollback to the savepoint returns.
     pub(crate) advisory_locks: usize,
-    /// The lock mark of the table and row locks that the transaction has taken since the savepoint.
+    /// The savepoint's number, with which the table and row locks taken since the savepoint are tagged.
     pub(crate) mark: u64,
 }
 

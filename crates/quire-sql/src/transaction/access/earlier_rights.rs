@@ -32,13 +32,13 @@ impl ScopeCell {
         if is_allowed { Ok(()) } else { Err(history_denied()) }
     }
 
-    /// Whether the point is a snapshot that the session has imported from an open transaction.
+    /// Whether a point in the database's history is a snapshot that the session has imported from an open transaction.
     pub(crate) fn is_imported(&self, point: PastPoint) -> bool {
         *self.imported.lock() == Some(point)
     }
 
-    /// Returns the earlier point that the statement reads, or `None` if the session's role is a superuser. The owner of a SECURITY DEFINER
-    /// function does not count here, because the session has chosen the point.
+    /// Returns the point in the database's history that the statement reads, or `None` if the session's role is a superuser. The owner of a
+    /// SECURITY DEFINER function does not count here, because the session has chosen the point.
     pub(crate) fn restricted_point(&self) -> Result<Option<PastPoint>, SqlError> {
         let Some(point) = self.point() else { return Ok(None) };
         let catalog = self.catalog();

@@ -9,7 +9,7 @@ use crate::transaction::locks::advisory_counts::Level;
 use crate::transaction::locks::advisory_locks::Grant;
 use crate::transaction::scope::ScopeCell;
 
-/// The level, mode and waiting behaviour of an advisory lock function, as its name specifies.
+/// The duration (session or transaction), mode and waiting behaviour of an advisory lock function, as its name specifies.
 #[derive(Clone, Copy)]
 pub(crate) struct LockFunction {
     pub(crate) level: Level,

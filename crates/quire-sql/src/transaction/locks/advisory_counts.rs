@@ -29,16 +29,16 @@ struct Acquisition {
 /// The counts of one session's advisory locks. The leader has one hold for each entry of `session` and of `transaction`.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
-    /// The hold count of each session-level advisory lock. A count of 0 means that only an undone attempt has taken the lock.
+    /// The hold count of each session-level advisory lock. A count of 0 means that the lock was taken only before the statement restarted.
     session: BTreeMap<AdvisoryLock, u64>,
     transaction: BTreeMap<AdvisoryLock, Acquisition>,
     next_number: usize,
-    /// Each change that the current statement made to a session-level lock's count, with the previous count.
+    /// Each change that the current statement made to a session-level advisory lock's count, with the previous count.
     journal: Vec<(AdvisoryLock, u64)>,
-    /// For each advisory lock that is now released, how often undone attempts have unlocked it. That many unlocks of the next attempt
-    /// succeed.
+    /// For each advisory lock that is now released, how often the statement had unlocked it before being restarted. That many unlocks
+    /// succeed when the statement runs again.
     unlocked: BTreeMap<AdvisoryLock, u64>,
-    /// The advisory locks whose count an undone attempt has left at 0.
+    /// The advisory locks whose count the restart of a statement has reset to 0, and which the storage leader still holds for the session.
     spare: Vec<AdvisoryLock>,
     /// The advisory locks that the leader must still be told to release.
     pub(crate) unwanted: Vec<AdvisoryLock>,
@@ -53,7 +53,7 @@ impl Counts {
         !self.session.is_empty()
     }
 
-    /// Takes an advisory lock once more if the session already holds it at this level. Returns whether it did.
+    /// Takes an advisory lock once more if the session already holds it for the same duration (`level`). Returns whether it did.
     pub(super) fn take_again(&mut self, lock: AdvisoryLock, level: Level, depth: usize) -> bool {
         let is_held = match level {
             Level::Session => self.session.contains_key(&lock),
@@ -123,7 +123,7 @@ impl Counts {
         self.journal.len()
     }
 
-    /// Restores the counts of session-level advisory locks to their values before an attempt.
+    /// Restores the counts of session-level advisory locks to their values at the journal position `attempt`, because a statement restarts.
     pub(super) fn undo(&mut self, attempt: usize) {
         if attempt >= self.journal.len() {
             return;
@@ -145,7 +145,8 @@ impl Counts {
         }
     }
 
-    /// Makes all attempts so far final: clears the journal, and queues the release of advisory locks that only undone attempts took.
+    /// Makes a statement's advisory locks and unlocks final: clears their journal, and queues the release of locks that were taken only
+    /// before a restart.
     pub(super) fn end_attempts(&mut self) {
         self.journal = vec![];
         self.unlocked.clear();

@@ -60,7 +60,7 @@ struct Shared {
 #[derive(Default)]
 struct State {
     counts: Counts,
-    /// Whether the lock stream may be open or in use. If not, statements skip all advisory lock work.
+    /// Whether the session's stream for advisory locks may be open or in use. If not, statements skip all advisory lock work.
     is_in_use: bool,
     /// Whether the advisory locks were lost, so that other sessions may hold locks which this session believes it has.
     is_lost: bool,
@@ -70,7 +70,7 @@ struct State {
 /// The outcome of a request for an advisory lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Grant {
-    /// The leader has granted the lock now.
+    /// The storage leader has just granted the advisory lock.
     New,
     /// The session held the lock already.
     Again,
@@ -78,7 +78,7 @@ pub(crate) enum Grant {
     Busy,
 }
 
-/// The operations that the session calls.
+/// The operations on advisory locks that the session calls.
 impl AdvisoryLocks {
     /// Makes this handle the owner of the advisory locks of a client's session.
     pub(crate) fn belong_to(&mut self, locker: &Arc<Locker>) {
@@ -210,7 +210,8 @@ impl AdvisoryLocks {
         }
     }
 
-    /// Sends the pending releases if the lock stream is free. Otherwise the call that is using the stream sends them when it ends.
+    /// Sends the pending releases of advisory locks if the stream to the storage leader is free. Otherwise the call that is using the
+    /// stream sends them when it ends.
     fn send_if_free(&self) {
         if let Ok(mut stream) = self.shared.stream.try_lock() {
             self.send_unwanted(&mut stream);
@@ -228,7 +229,7 @@ impl AdvisoryLocks {
     }
 }
 
-/// The operations that the SQL functions call.
+/// The operations on advisory locks that the SQL functions call.
 impl AdvisoryLocks {
     /// Runs the work of an advisory lock function until it completes, or its statement is cancelled or interrupted.
     pub(crate) async fn call<T>(&self, work: BoxFuture<'_, Result<T, SqlError>>) -> Result<T, SqlError> {

@@ -13,7 +13,8 @@ const LOCKS_MAX: usize = 65_536;
 
 #[derive(Default)]
 pub(crate) struct DrawnKeys {
-    /// The locks on generated keys that have not been sent to the leader, each with its savepoint's lock mark, in ascending order.
+    /// The locks on generated keys that have not been sent to the storage leader, each with the number of its savepoint, in ascending
+    /// order.
     unsent: Vec<(u64, WantedLock)>,
     sent: usize,
 }

@@ -32,7 +32,8 @@ pub(crate) struct KeyValues<'a> {
     pub(crate) modes: &'a [LockMode],
 }
 
-/// A key lock that the leader has skipped because of a conflicting bitmap lock, with its key and value.
+/// A lock on a unique key's value that the storage leader has skipped because of a conflicting lock on a bitmap of row ids, with its key
+/// and value.
 struct SkippedKeyLock<'a> {
     lock: WantedLock,
     key: &'a UniqueKey,
@@ -47,8 +48,8 @@ impl Scope {
         keys > 0 && takes_locks && self.shares_rows(table) && self.locks.count() + keys <= locks_max
     }
 
-    /// Locks keys without checking for bitmap locks. Used for keys of rows that the transaction has already locked, and for exclusion
-    /// constraints.
+    /// Locks key values without checking for locks on bitmaps of row ids. Used for keys of rows that the transaction has already locked,
+    /// and for exclusion constraints.
     pub(crate) async fn lock_keys(&self, table: TableId, wanted: &[WantedLock], locks_max: usize) -> Result<(), SqlError> {
         if self.locks_keys(table, wanted.len(), locks_max) {
             self.locks.take(wanted, IfLocked::Wait, self.view.lsn).await?;
@@ -88,8 +89,8 @@ impl Scope {
         Ok(wanted)
     }
 
-    /// Requests skipped key locks together with their row ids. Repeats if a row has got a new id meanwhile, because the next bitmap may
-    /// contain that id.
+    /// Requests again, together with their row ids, the key locks that were skipped because of a lock on a bitmap of rows. Repeats if a row
+    /// has got a new id meanwhile, because the next bitmap may contain that id.
     async fn lock_with_rows(&self, table: &Arc<TableDef>, mut left: Vec<SkippedKeyLock<'_>>, source: &PageColumns) -> Result<(), SqlError> {
         for (skipped, row) in self.rows_of(table, &left, source).await?.into_iter().enumerate() {
             left[skipped].lock.row = row;

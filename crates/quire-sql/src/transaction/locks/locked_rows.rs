@@ -8,15 +8,15 @@ use quire_types::{Commit, LockMode, Lsn, RowId, RowSet, RowsCheckedAt, TableDef,
 /// them.
 const LISTED_MAX: usize = 1 << 18;
 
-/// The rows that a transaction has locked, and at which LSN. Each entry has the lock mark of the preceding savepoint.
+/// The rows that a transaction has locked, and at which LSN. Each entry has the number of the preceding savepoint.
 #[derive(Default)]
 pub(crate) struct LockedRows {
     listed: Vec<(u64, TableId, RowId, Lsn)>,
-    /// For the locked rows that are not listed singly, by table: the lock mark and statement of the first such lock, and the LSN of the
-    /// last.
+    /// For the locked rows that are not listed singly, by table: the savepoint number and statement of the first such lock, and the LSN of
+    /// the last.
     others: BTreeMap<TableId, (u64, u64, Lsn)>,
-    /// The rows locked by FOR UPDATE or FOR SHARE clauses, with the table's version. Keyed by table, lock mark and whether the lock is
-    /// shared.
+    /// The rows locked by FOR UPDATE or FOR SHARE clauses, with the table's version. Keyed by table, savepoint number and whether the lock
+    /// is shared.
     clauses: BTreeMap<(TableId, u64, bool), (u64, RowSet)>,
     /// The number of the transaction's current statement.
     statement: u64,
@@ -93,8 +93,8 @@ impl LockedRows {
         self.clauses.retain(|(_, taken_at, _), _| *taken_at < mark);
     }
 
-    /// Adds the rows locked by FOR UPDATE or FOR SHARE to the reads that a commit certifies. A row that the transaction has deleted needs
-    /// no lock in the log.
+    /// Adds the rows locked by FOR UPDATE or FOR SHARE to the reads that the log validates at commit. A row that the transaction has
+    /// deleted needs no lock in the log.
     pub(crate) fn add_clauses(&self, reads: &mut BTreeMap<TableId, TableRead>, deleted: impl Fn(TableId) -> Option<RowSet>) {
         let mut all: BTreeMap<(TableId, bool), (u64, RowSet)> = BTreeMap::new();
         for ((table, _, is_shared), (version, rows)) in &self.clauses {

@@ -28,7 +28,7 @@ const PAUSE_MAX: u32 = 4096;
 /// A lock that is recorded now and requested later: on a row, or on a key that is inserted, referenced or removed.
 pub(crate) struct PostponedLock {
     pub(crate) lock: WantedLock,
-    /// The lock mark of the savepoint after which the lock was needed.
+    /// The number of the savepoint after which the lock was needed.
     pub(crate) mark: u64,
     /// The read view on which the row was found or the key was checked.
     pub(crate) view: Arc<View>,
@@ -55,18 +55,19 @@ pub(crate) struct PostponedRequest {
 /// The locks that the current statement has postponed, and what is needed to validate them or to run the statement again.
 #[derive(Default)]
 pub(crate) struct PostponedLocks {
-    /// The lock mark at the start of the statement. Set only while the statement may postpone locks.
+    /// The savepoint number among the transaction's locks at the start of the statement. Set only while the statement may defer its lock
+    /// requests.
     pub(crate) allowed_at: Option<u64>,
     /// Whether a postponed lock was contended, so that the statement must run again.
     pub(crate) has_failed: bool,
-    /// The lock mark of the locks that were taken after the first postponed lock, and thus out of order.
+    /// The savepoint number that tags the locks which were taken after the first postponed lock request, and thus out of order.
     pub(crate) first_mark: Option<u64>,
     locks: Vec<PostponedLock>,
     names: Option<HashSet<(LockName, LockMode)>>,
     /// The number of postponed locks that have already been requested from the leader.
     asked: usize,
     /// The postponed locks that were rolled back before being requested. They must still be free, because their holder may change the data
-    /// that made the block fail.
+    /// that made the PL/pgSQL exception block fail.
     undone: Vec<WantedLock>,
     /// The tables read after the first postponed lock that is not yet requested. An earlier holder of the lock may have written them
     /// meanwhile.
@@ -114,7 +115,8 @@ impl PostponedLocks {
         }
     }
 
-    /// Returns the sequence values that the statement's first run got at this point, for reuse. Returns `None` once the runs have diverged.
+    /// Returns the sequence values that a repeated statement got at this point of its first execution, for reuse. Returns `None` once the
+    /// two executions have diverged.
     pub(crate) fn draw_again(&mut self, sequence: TableId, count: usize) -> Option<Vec<i64>> {
         if self.redrawn.len() < count || self.redrawn.iter().take(count).any(|(of, _)| *of != sequence) {
             self.redrawn.clear();
@@ -123,7 +125,8 @@ impl PostponedLocks {
         Some(self.redrawn.drain(..count).map(|(_, value)| value).collect())
     }
 
-    /// Resets the postponed locks at the end of a statement's first run, and returns the mark of the locks taken out of order.
+    /// Resets the postponed locks at the end of a statement's first execution, and returns the savepoint number that tags the locks taken
+    /// out of order.
     pub(super) fn end_run(&mut self, runs_again: bool) -> Option<u64> {
         let PostponedLocks { first_mark, drawn, .. } = std::mem::take(self);
         if runs_again {
@@ -145,7 +148,8 @@ impl PostponedLocks {
         request
     }
 
-    /// Returns the postponed locks from before a savepoint that are not yet requested, with their marks. Probes are left out.
+    /// Returns the postponed locks from before a savepoint that are not yet requested, with their savepoint numbers. Locks that only have
+    /// to be free are left out.
     pub(super) fn unasked_before(&self, mark: u64) -> Vec<(u64, WantedLock)> {
         let earlier = self.locks[self.asked..].iter().filter(|postponed| postponed.mark < mark && !postponed.is_probe());
         earlier.map(|postponed| (postponed.mark, postponed.lock)).collect()
@@ -162,8 +166,8 @@ impl PostponedLocks {
         !self.has_failed
     }
 
-    /// Takes all postponed locks, and builds the final request. The request repeats earlier locks, because the node forgets those taken
-    /// within a block that has failed.
+    /// Removes all postponed locks from the list, and builds the final request for them. The request repeats earlier locks, because the
+    /// node forgets those taken within a PL/pgSQL exception block that has failed.
     pub(super) fn take_locks(&mut self) -> (PostponedRequest, Vec<PostponedLock>) {
         let (asked, mut request) = (self.asked, self.next_request());
         request.kept.extend(self.locks[..asked].iter().filter(|postponed| !postponed.is_probe()).map(|postponed| postponed.lock));

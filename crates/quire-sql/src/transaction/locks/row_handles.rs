@@ -25,7 +25,7 @@ use crate::transaction::locks::row_locks::{FoundKeys, FoundRows, row_key};
 use crate::transaction::row_keys::RowKey;
 use crate::transaction::scope::{Scope, ScopeCell};
 
-/// The prefix of the names of columns that contain row handles.
+/// The name prefix of the hidden columns that identify the rows to lock.
 pub(crate) const HANDLE_COLUMN: &str = "quire:lock:";
 
 /// Returns the unique key by which a table's rows are locked, if the table has one.
@@ -58,7 +58,7 @@ impl RowHandle<'_> {
     }
 }
 
-/// Locks rows by their handles, in the scope in which the rows were found.
+/// Locks the rows that a query has found, given the table, row id and key of each.
 #[derive(Clone)]
 pub(crate) struct RowLocker {
     pub(crate) lock: RowLock,
@@ -123,7 +123,7 @@ impl fmt::Debug for RowLocker {
     }
 }
 
-/// Compares only the lock, because all lockers of one plan have the same scope.
+/// Compares only the requested lock, because all row lockers of one plan have the same snapshot and transaction.
 impl PartialEq for RowLocker {
     fn eq(&self, other: &Self) -> bool {
         self.lock == other.lock

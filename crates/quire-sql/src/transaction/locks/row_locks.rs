@@ -311,7 +311,7 @@ impl Scope {
 }
 
 impl FoundRows<'_> {
-    /// Returns `rows` of the found rows, starting at position `from`.
+    /// Returns a slice of the rows to lock: `rows` of them, starting at position `from`.
     pub(crate) fn slice(&self, from: usize, rows: usize) -> FoundRows<'_> {
         FoundRows {
             table: self.table,
@@ -335,7 +335,7 @@ impl Locks {
         self.owner().map_or(0, |owner| owner.count())
     }
 
-    /// Marks the statement as locking many rows, and gives its locks their own lock mark.
+    /// Records that the statement locks many rows, and tags its locks with a new savepoint number so that they can be released separately.
     fn begin_large(&self) {
         if let Some(mut state) = self.state() {
             state.large.get_or_insert_with(|| (self.new_mark(), None));

@@ -25,7 +25,7 @@ impl Locks {
         }
     }
 
-    /// Makes the statement take each further lock at once. Returns whether it has postponed locks to settle.
+    /// Makes the statement take each further lock at once. Returns whether it has postponed locks that must still be requested.
     pub(crate) fn end_postponing(&self) -> bool {
         self.state().is_some_and(|mut state| {
             state.postponed.allowed_at = None;
@@ -37,14 +37,15 @@ impl Locks {
         self.state().is_some_and(|state| state.postponed.needs_settling())
     }
 
-    /// Reserves the locks that were postponed before the current exception block, under their original marks. Call this before a lock
-    /// request in mid-statement: a lock has the mark of its first grant, and the block's rollback must not release earlier locks.
+    /// Reserves the locks that were postponed before the current PL/pgSQL exception block, under their original savepoint numbers. Call
+    /// this before a lock request in mid-statement: a lock has the number of its first grant, and the block's rollback must not release
+    /// earlier locks.
     pub(super) fn keep_marks(&self) {
         self.reserve(&self.postponed_before_block());
     }
 
-    /// Reserves, under their original marks, the locks among `wanted` that were postponed before the current exception block. Used before a
-    /// request that does not wait, and so leaves the other postponed locks for later.
+    /// Reserves, under their original savepoint numbers, the locks among `wanted` that were postponed before the current PL/pgSQL exception
+    /// block. Used before a request that does not wait, and so leaves the other postponed locks for later.
     pub(super) fn keep_marks_of(&self, wanted: &[WantedLock]) {
         let mut earlier = self.postponed_before_block();
         earlier.retain(|(_, lock)| wanted.iter().any(|other| other.name == lock.name));
@@ -65,8 +66,8 @@ impl Locks {
 }
 
 impl ScopeCell {
-    /// Takes and validates the postponed locks, and stops postponing. Call this before a step that a second run of the statement could not
-    /// undo.
+    /// Takes and validates the postponed locks, and stops postponing. Call this before an action that a second execution of the statement
+    /// could not undo.
     pub(crate) fn require_locks(&self) -> Result<(), SqlError> {
         let scope = self.get();
         if scope.locks.end_postponing() { task::wait(scope.require_locks(self.source())) } else { Ok(()) }
@@ -134,7 +135,7 @@ impl Scope {
         Ok(true)
     }
 
-    /// Whether the row or key that a postponed lock protects is the same in the newest read view as in this scope's.
+    /// Whether the row or key that a postponed lock protects is the same in the newest read view as in the statement's own.
     async fn is_unchanged(&self, PostponedLock { lock, mark, value, .. }: &PostponedLock, source: &PageColumns) -> Result<bool, SqlError> {
         let id = lock.name.table().unwrap_or_default();
         if let Some(value) = value {

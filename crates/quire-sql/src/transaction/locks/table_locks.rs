@@ -54,7 +54,7 @@ impl Scope {
         self.lock_tables(&[(table, mode)], IfLocked::Wait, Stage::UnderWay).await
     }
 
-    /// Whether a newer read view still accepts writes, or reads, made under this scope's definition of a relation.
+    /// Whether a newer read view still accepts writes, or reads, made under the statement's definition of a relation.
     fn is_current(&self, id: TableId, writes: bool, newer: &View) -> bool {
         match (self.view.catalog.tables.get(&id), newer.catalog.tables.get(&id)) {
             (Some(known), Some(now)) if writes => now.accepts_writes_of(known.version),
@@ -69,8 +69,8 @@ impl Scope {
         self.locks.restart(outcome_error(&Outcome::SchemaConflict { table }, |id| self.catalog.tables.get(&id).cloned()))
     }
 
-    /// Returns the scope's read view, with these tables updated to the newest rows that the transaction's locks have brought. Keys are
-    /// checked on such a view at every isolation level.
+    /// Returns the statement's read view, with these tables updated to the newest rows that came with the transaction's lock grants. Keys
+    /// are checked on such a view at every isolation level.
     pub(crate) fn newest_view(&self, tables: impl IntoIterator<Item = TableId>) -> Result<Arc<View>, SqlError> {
         let Some(newest) = self.locks.newest(self.view.lsn).filter(|_| self.as_of.is_none()) else { return Ok(self.view.clone()) };
         let mut view = View { lsn: newest.lsn, ..View::clone(&self.view) };
@@ -91,7 +91,8 @@ impl Scope {
         }
     }
 
-    /// Returns this scope with the given tables updated to the newest rows that the transaction's locks have brought.
+    /// Returns the data that the statement sees, with the given tables updated to the newest rows that came with the transaction's lock
+    /// grants.
     pub(crate) fn at_newest(self, tables: impl IntoIterator<Item = TableId>) -> Result<Scope, SqlError> {
         Ok(Scope { view: self.newest_view(tables)?, ..self })
     }

@@ -114,7 +114,8 @@ pub(crate) struct State {
     restarts: bool,
     /// The locks that the statement took before it ran, and has not yet turned out to need.
     pub(crate) taken_ahead: Vec<(LockName, LockMode)>,
-    /// Set once the current statement locks many rows: the mark of those locks, and the table in which it has found a changed row.
+    /// Set once the current statement locks many rows: the savepoint number that tags those locks, and the table in which it has found a
+    /// changed row.
     pub(crate) large: Option<(u64, Option<TableId>)>,
     /// Whether statements skip key locks, because the leader takes them at commit or the keys are being rechecked.
     pub(crate) skips_key_locks: bool,
@@ -268,7 +269,7 @@ impl Locks {
         Box::pin(held.ask_with_view(Request::Named(wanted), if_locked, None)).await
     }
 
-    /// Attaches locks to the next request to the leader, which grants those that are free, each under its given mark.
+    /// Attaches locks to the next request to the storage leader, which grants those that are free, each under its given savepoint number.
     pub(super) fn reserve(&self, locks: &[(u64, WantedLock)]) {
         let Some(owner) = self.owner() else { return };
         for part in locks.chunk_by(|one, other| one.0 == other.0) {
@@ -403,7 +404,7 @@ impl Locks {
         self.release(self.state().map(|mut state| std::mem::take(&mut state.taken_ahead)).unwrap_or_default());
     }
 
-    /// Starts a savepoint among the transaction's locks, and returns its lock mark.
+    /// Starts a savepoint among the transaction's locks, and returns the number that tags the locks taken after it.
     pub(crate) fn new_mark(&self) -> u64 {
         self.0.as_ref().map_or(0, |held| held.owner.new_mark())
     }
@@ -433,7 +434,7 @@ impl Locks {
         }
     }
 
-    /// Requires the transaction to still hold its current locks at commit, because the log cannot certify what they protect.
+    /// Requires the transaction to still hold its current locks at commit, because the log cannot validate what they protect.
     pub(crate) fn need_at_commit(&self) {
         if let (Some(owner), Some(mut state)) = (self.owner(), self.state()) {
             owner.need_at_commit();
@@ -458,7 +459,7 @@ impl Locks {
         self.state().into_iter().for_each(|mut state| state.has_shown_id = true);
     }
 
-    /// Whether the transaction's locks must be certified by a commit, even if it has written nothing.
+    /// Whether the transaction must send a commit so that the log validates its locks, even if it has written nothing.
     pub(crate) fn are_certified(&self) -> bool {
         self.state().is_some_and(|state| state.are_needed || state.rows.has_clauses())
     }

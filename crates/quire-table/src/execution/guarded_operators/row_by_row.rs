@@ -140,7 +140,7 @@ impl Step {
 #[derive(Debug)]
 struct RowByRowExec {
     input: Arc<dyn ExecutionPlan>,
-    /// The operators that this one replaces, the uppermost first.
+    /// The projections and filters that a row-by-row operator replaces, the uppermost first.
     steps: Arc<[Step]>,
     /// The lock that lets only one partition evaluate rows at a time.
     turn: Arc<Mutex<()>>,

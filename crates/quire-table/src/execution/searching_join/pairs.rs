@@ -23,12 +23,12 @@ use crate::execution::guarded_operators::copied_arrays::{copies_at_once, copy_by
 
 /// The most rows of the right side that are sorted at a time. The sort takes about 100 ms and cannot be cancelled.
 const SORTED_ROWS_MAX: usize = 1 << 20;
-/// The most rows that search the sorted side in one step, however few matches they find.
+/// The most rows of a join that search its sorted side at a time, however few matches they find.
 const LOOKS_MAX: u32 = 8192;
 /// The memory of a sorted join key for one row: two copies of the value, and its position.
 const KEY_BYTES: usize = 36;
 
-/// The definition of a searching join, shared by all its partitions.
+/// The definition of a join that sorts one side and searches it, shared by all its partitions.
 pub(super) struct Join {
     pub(super) kind: JoinType,
     pub(super) search: Search,
@@ -80,14 +80,14 @@ fn batch(
     Ok(RecordBatch::try_new_with_options(schema.clone(), arrays, &RecordBatchOptions::new().with_row_count(Some(rows)))?)
 }
 
-/// The buffered left side of a searching join.
+/// The buffered left side of a join that sorts one side and searches it.
 pub(super) struct BuildSide {
     rows: RecordBatch,
     array_bytes: usize,
-    /// The sorted keys, if the left side is the one that is searched.
+    /// The sorted keys, if the join's left side is the one that is searched.
     sorted: Option<Arc<SortedSide>>,
     met: Vec<AtomicBool>,
-    /// The number of partitions that may still match rows. The last one returns the left rows that have no partner.
+    /// The number of a join's partitions that may still match rows. The last one returns the left rows that have no partner.
     open: AtomicUsize,
     _memory: MemoryReservation,
 }
@@ -107,14 +107,14 @@ struct Part {
     array_bytes: usize,
     met: Vec<bool>,
     finder: Finder,
-    /// The rows of the unsorted side that have yet to search.
+    /// The rows of a join's unsorted side that have yet to search the sorted side.
     seeking: std::ops::Range<u32>,
-    /// The matches of the last searching row that are not paired yet.
+    /// The matches in a join's sorted side that the last search found, and that are not paired yet.
     found: Vec<u32>,
 }
 
 impl Part {
-    /// Returns up to `most` further candidate pairs, as the row numbers of the searching side and of the sorted side.
+    /// Returns up to `most` further candidate pairs of a join, as the row numbers of the searching side and of the sorted side.
     fn pairs(&mut self, most: usize) -> (Vec<u32>, Vec<u32>) {
         let (mut seeking, mut found) = (vec![], vec![]);
         let last = self.seeking.start.saturating_add(LOOKS_MAX);
@@ -133,10 +133,10 @@ impl Part {
 }
 
 enum Step {
-    /// The next rows of the right side must be read.
+    /// The join must read the next rows of its right side.
     Read,
     Pair(Box<Part>),
-    /// The right rows without a partner are being returned, from this row on.
+    /// The join is returning the right rows without a partner, from this row on.
     RightAlone(Box<Part>, usize),
     LeftAlone(usize),
     Done,
@@ -145,7 +145,7 @@ enum Step {
 pub(super) struct JoinPartition {
     join: Arc<Join>,
     left: Arc<BuildSide>,
-    /// The right input, or `None` after its end.
+    /// The join's right input, or `None` after its end.
     right: Option<SendableRecordBatchStream>,
     step: Step,
     batch_rows: usize,
@@ -202,7 +202,7 @@ impl JoinPartition {
         }
     }
 
-    /// Reads the next rows of the right side. If that side is sorted, reads as many rows as the left side has, or fewer when memory is
+    /// Reads the next rows of a join's right side. If that side is sorted, reads as many rows as the left side has, or fewer when memory is
     /// short.
     async fn read(&mut self) -> Result<Option<Part>> {
         let wanted = if self.left.sorted.is_some() { 1 } else { self.left.rows.num_rows().clamp(1, SORTED_ROWS_MAX) };

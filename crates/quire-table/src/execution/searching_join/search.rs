@@ -32,21 +32,21 @@ const ASCENDING: SortOptions = SortOptions { descending: false, nulls_first: fal
 
 /// The search that a join's condition allows: which side to sort by which keys, and what to look for.
 pub(super) struct Search {
-    /// The side that is sorted.
+    /// The side of the join that is sorted and searched.
     pub(super) sorted: JoinSide,
-    /// The expressions by which the sorted side is sorted, each in a separate order.
+    /// The expressions by which a join's searched side is sorted, each in a separate order.
     pub(super) keys: Vec<Expression>,
     wanted: KeyCondition<Expression>,
     /// Whether the condition is exactly `key = ANY (array)`. It is then not evaluated, which would copy the array for each of its items.
     pub(super) is_among: bool,
 }
 
-/// What a row of the searching side requires of the sorted side's keys, which are identified by their numbers.
+/// What a row of a join's searching side requires of the sorted side's keys, which are identified by their numbers.
 enum KeyCondition<T> {
     Between(usize, T, T),
-    /// The key equals the value, or either of them is null.
+    /// The join key equals the value, or either of them is null.
     NotUnequal(usize, T),
-    /// The key equals one of an array's items.
+    /// The join key equals one of an array's items.
     Among(usize, T),
     Any(Vec<KeyCondition<T>>),
     All(Vec<KeyCondition<T>>),
@@ -66,7 +66,7 @@ impl Search {
         })
     }
 
-    /// Sorts rows of the sorted side by each key.
+    /// Sorts the rows of a join's searched side by each key.
     pub(super) fn sort(&self, rows: &RecordBatch) -> Arc<SortedSide> {
         let by = |key: &Expression| {
             let values = comparable(&key.evaluate(rows)?.into_array(rows.num_rows())?)?;
@@ -76,7 +76,7 @@ impl Search {
         Arc::new(SortedSide { rows: rows.num_rows(), orders: unless_failed(self.keys.iter().map(by).collect()) })
     }
 
-    /// Prepares rows of the other side to search the sorted rows.
+    /// Prepares rows of a join's unsorted side to search the sorted rows.
     pub(super) fn finder(&self, sorted: Arc<SortedSide>, rows: &RecordBatch) -> Finder {
         let wanted = sorted.orders.as_ref().and_then(|orders| unless_failed(self.wanted.of_rows(rows, orders)));
         Finder { sorted, wanted, spans: vec![] }
@@ -116,7 +116,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Derives a search from a conjunction. Returns `None` if no conjunct restricts the sorted side.
+    /// Derives a search of a join's sorted side from a conjunction. Returns `None` if no conjunct restricts that side.
     fn all(&mut self, condition: &Expression) -> Option<KeyCondition<Expression>> {
         let conditions = conjuncts(condition);
         let mut all: Vec<_> = conditions.iter().filter_map(|condition| self.one(condition)).collect();
@@ -154,7 +154,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Derives a search from a call that stands for `key = ANY (array)`.
+    /// Derives a search of a join's sorted side from a call that stands for `key = ANY (array)`.
     fn among(&mut self, call: &ScalarFunctionExpr) -> Option<KeyCondition<Expression>> {
         let ("quire_any", [op, key, array]) = (call.name(), call.args()) else { return None };
         let (Some("="), DataType::List(item)) = (constant(op)?.try_as_str()?, self.type_of(array)?) else { return None };
@@ -164,7 +164,7 @@ impl Reader<'_> {
         (compared_as(&self.type_of(key)?)? == ty).then(|| KeyCondition::Among(self.number(&own), array))
     }
 
-    /// Splits a comparison between the two sides into the sorted side's key, the operator, and the other side's value.
+    /// Splits a comparison between a join's two sides into the sorted side's key, the operator, and the other side's value.
     fn compared(&self, condition: &Expression) -> Option<(Expression, Operator, Expression)> {
         let binary = condition.downcast_ref::<BinaryExpr>()?;
         if compared_as(&self.type_of(binary.left())?)? != compared_as(&self.type_of(binary.right())?)? {
@@ -248,7 +248,7 @@ pub(super) struct SortedSide {
     orders: Option<Vec<Order>>,
 }
 
-/// One key's values and row numbers in sorted order, nulls last.
+/// One join key's values and row numbers in sorted order, nulls last.
 struct Order {
     values: ArrayRef,
     rows: UInt32Array,
@@ -260,12 +260,13 @@ struct Order {
 struct SearchValues {
     values: ArrayRef,
     arrays: Option<ListArray>,
-    /// Compares the sorted key at a rank with one of the sought values.
+    /// Compares the join key at a position in sorted order with one of the sought values.
     compare: DynComparator,
 }
 
 impl SearchValues {
-    /// Returns the ranks of the keys between this value and `high` at index `at`. The range is empty if either is null.
+    /// Returns the positions in sorted order of the join keys between this value and `high` at index `at`. The range is empty if either is
+    /// null.
     fn up_to(&self, high: &SearchValues, at: usize, order: &Order) -> Range<usize> {
         if self.values.is_null(at) || high.values.is_null(at) {
             return 0..0;
@@ -303,11 +304,11 @@ impl KeyCondition<Expression> {
     }
 }
 
-/// A key's number, and a range of ranks in that key's order.
+/// A join key's number, and a range of positions in that key's sorted order.
 type Span = (usize, Range<usize>);
 
 impl KeyCondition<SearchValues> {
-    /// Appends to `spans` the ranges of ranks in which a row's candidates lie.
+    /// Appends to `spans` the ranges of a join's sorted side in which a row's candidate matches lie.
     fn spans(&self, row: usize, orders: &[Order], spans: &mut Vec<Span>) {
         match self {
             KeyCondition::Between(key, low, high) => spans.push((*key, low.up_to(high, row, &orders[*key]))),
@@ -345,12 +346,12 @@ pub(super) struct Finder {
 }
 
 impl Finder {
-    /// Whether a key or bound failed to evaluate, so that all rows are candidates for each row.
+    /// Whether a join's key or search bound failed to evaluate, so that all sorted rows are candidates for each row.
     pub(super) fn has_failed(&self) -> bool {
         self.wanted.is_none()
     }
 
-    /// Fills `found` with the candidates that `row` may match, without duplicates.
+    /// Fills `found` with the rows of a join's sorted side that `row` may match, without duplicates.
     pub(super) fn find(&mut self, row: usize, found: &mut Vec<u32>) {
         found.clear();
         let (Some(wanted), Some(orders)) = (&self.wanted, &self.sorted.orders) else { return found.extend(0..self.sorted.rows as u32) };
