@@ -13,18 +13,18 @@ use tokio_postgres::{Client, Error, NoTls};
 
 use crate::schedule::Action;
 
-/// A statement gives an answer or an error by then, whatever has happened: the server's own limits are below.
+/// The time within which a statement must return a result or an error, whatever the fault. The server's own timeouts are shorter.
 const ANSWER_WITHIN: Duration = Duration::from_secs(90);
-/// A killed compute node is back by then.
+/// The timeout for a killed compute node to accept connections again.
 const BACK_WITHIN: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(50);
 
-/// What a client may be told when nodes die. Anything else is a bug.
+/// The SQLSTATEs that a client may get when nodes die. Any other error is a bug.
 pub(crate) const EXPECTED: &[&str] = &["58030", "08007", "40001", "57P01", "57P03", "53300"];
-/// The one error that says "perhaps".
+/// The SQLSTATE that means that a transaction may or may not have committed.
 const IN_DOUBT: &str = "08007";
 
-/// What became of a transaction, as far as its client was told.
+/// The outcome of a transaction, as reported to its client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Told {
     Committed,
@@ -32,17 +32,17 @@ pub(crate) enum Told {
     Nothing,
 }
 
-/// One transaction.
+/// A client's record of one transaction of the chaos test.
 #[derive(Clone, Debug)]
 pub(crate) struct Transaction {
-    /// Unique among all clients; in every row that it wrote.
+    /// The transaction's number, unique among all clients and stored in every row that it wrote.
     pub(crate) op: u64,
     pub(crate) keyed: u64,
     pub(crate) plain: u64,
     pub(crate) told: Told,
 }
 
-/// What all clients together have done.
+/// The progress counters and the stop flag that all clients of the chaos test share.
 #[derive(Default)]
 pub(crate) struct Tally {
     written: AtomicU64,
@@ -60,7 +60,7 @@ impl Tally {
         self.stopped.store(true, Ordering::Relaxed);
     }
 
-    /// Until clients have got so many answers more, or the time is over.
+    /// Waits until the clients have received `answers` more responses, or for `at_most`.
     pub(crate) async fn wait_for(&self, answers: u64, at_most: Duration) {
         let goal = self.answered.load(Ordering::Relaxed).saturating_add(answers);
         let polling = async {
@@ -87,7 +87,7 @@ impl Tally {
     }
 }
 
-/// Writes until the tally says stop; what it was told of each transaction.
+/// Runs random writing transactions until the shared stop flag is set, and returns each with its reported outcome.
 pub(crate) async fn write(mut random: Random, client: u64, address: String, other: String, tally: Arc<Tally>) -> Result<Vec<Transaction>> {
     let mut done: Vec<Transaction> = vec![];
     let mut connection = connect(&address).await?;
@@ -136,7 +136,7 @@ pub(crate) async fn write(mut random: Random, client: u64, address: String, othe
     Ok(done)
 }
 
-/// The key of a transaction's row: transactions share none.
+/// Returns the primary key for a row of a transaction. Different transactions never share a key.
 fn key(op: u64, row: u64) -> u64 {
     op * 100_000 + row
 }
@@ -175,7 +175,7 @@ async fn act(connection: &Client, action: Action, op: u64, there: Option<u64>) -
     }
 }
 
-/// What the client knows now, and the SQLSTATE.
+/// Derives a transaction's outcome (committed, failed or unknown) from its result, and returns it with the SQLSTATE.
 fn verdict(result: &Result<(), Error>) -> (Told, Option<String>) {
     match result {
         Ok(()) => (Told::Committed, None),
@@ -189,7 +189,8 @@ fn verdict(result: &Result<(), Error>) -> (Told, Option<String>) {
     }
 }
 
-/// Reads a transaction that was acknowledged, through the other node. It may be down, but it may not be wrong.
+/// Checks through another compute node that the rows of an acknowledged transaction are visible. The node may be unavailable, but must not
+/// return a wrong count.
 async fn look(address: &str, op: u64, keyed: u64, plain: u64) -> Result<()> {
     let connection = connect(address).await?;
     for (table, rows) in [("keyed", keyed), ("plain", plain)] {
@@ -205,7 +206,7 @@ async fn look(address: &str, op: u64, keyed: u64, plain: u64) -> Result<()> {
     Ok(())
 }
 
-/// A connection, as soon as the node is there.
+/// Connects to a compute node, retrying until the node accepts the connection.
 async fn connect(address: &str) -> Result<Client> {
     let (host, port) = address.rsplit_once(':').context("an address is host:port")?;
     let config = format!("host={host} port={port} user=quire dbname=quire");

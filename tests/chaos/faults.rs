@@ -9,24 +9,25 @@ use tokio::task::JoinSet;
 use crate::client::Tally;
 use crate::schedule::Fault;
 
-/// Between storage nodes: 1 Gbit/s.
+/// The bandwidth between storage nodes: 1 Gbit/s.
 const LINK_BYTES_PER_SECOND: u64 = 120 << 20;
-/// Longer than the group needs to elect another leader, and than any connection may be silent.
+/// The longest pause or network partition, in milliseconds. It exceeds the time for a leader election and the timeout of any silent
+/// connection.
 const HANGS_MAX: u64 = 6000;
-/// After so many of a hundred requests for locks, the leader forgets the locks of the asking transaction.
+/// The percentage of lock requests after which the leader forgets the requesting transaction's locks.
 const FORGET_LOCKS_PERCENT: &str = "5";
-/// How a storage node ends that was removed.
+/// The exit code of a storage node that was removed from the Raft group.
 const REMOVED: i32 = 4;
-/// What it says when it was started with changed bytes in its log: an ERROR.
+/// The ERROR that a storage node logs when it starts with a corrupted log.
 const DAMAGED: &str = "this node's log has lost what it had acknowledged";
 
-/// A cluster to which all this happens.
+/// A cluster into which faults are injected.
 pub(crate) struct World {
     pub(crate) cluster: Cluster,
 }
 
 impl World {
-    /// Whole. So many rows of a table are a segment.
+    /// Starts a healthy cluster that writes a table's committed rows as a segment once there are `seal_rows` of them.
     pub(crate) async fn begin(seal_rows: u64) -> Result<World> {
         let cluster = Cluster::builder().spare_nodes(1).linked(LINK_BYTES_PER_SECOND);
         let cluster = cluster.storage_flag("--seal-rows", &seal_rows.to_string()).storage_flag("--seal-age", "1s");
@@ -35,7 +36,7 @@ impl World {
         Ok(World { cluster })
     }
 
-    /// One fault after the other, each healed before the next, until the time is over.
+    /// Injects random faults for `duration`, and lets the cluster recover from each before the next.
     pub(crate) async fn disturb(&mut self, mut random: Random, tally: &Tally, duration: Duration) -> Result<()> {
         let mut time = JoinSet::new();
         time.spawn(tokio::time::sleep(duration));
@@ -115,7 +116,8 @@ impl World {
         Ok(())
     }
 
-    /// Replaces a storage node by a new one. Another one may be killed meanwhile; then the change is asked for again.
+    /// Replaces a storage node by a new one. If `killed` is set, that node is killed during the membership change, which is then requested
+    /// again.
     async fn replace(&mut self, node: usize, killed: Option<usize>) -> Result<()> {
         let new = self.cluster.start_spare().await?;
         let (old, storage) = (self.cluster.member(node), self.cluster.storage_addresses().join(","));

@@ -30,9 +30,10 @@ use crate::client::{Tally, write};
 use crate::faults::World;
 
 const CLIENTS: u64 = 6;
-/// After the last fault, clients go on for so long without one: they must all get through.
+/// How long clients continue after the last fault. They must all succeed in this time.
 const CALM: Duration = Duration::from_secs(3);
-/// Its first seventeen faults are kills and a stop: what hangs or is cut off takes more time than all checks have for it.
+/// The default seed. Its first seventeen faults are kills and a stop, because pauses and network partitions take too long for the regular
+/// checks.
 const KILLS: u64 = 39_084_823;
 const POLL: Duration = Duration::from_millis(20);
 

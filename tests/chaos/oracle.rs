@@ -7,10 +7,11 @@ use quire_tests::Cluster;
 
 use crate::client::{Told, Transaction};
 
-/// How many rows a transaction has: in the table with a key, and in the one without.
+/// The number of stored rows of each transaction, in the table with a key and in the table without one.
 type Rows = HashMap<u64, (u64, u64)>;
 
-/// Fails when a transaction is lost, doubled, halved, or there although it failed; and when the nodes do not agree.
+/// Checks the stored rows against the outcomes reported to clients. Fails if a transaction is lost, duplicated, partly applied or present
+/// although it failed, or if the compute nodes disagree.
 pub(crate) async fn check(cluster: &Cluster, said: &[Transaction]) -> Result<()> {
     let mut views = vec![];
     for node in 0..cluster.addresses().len() {

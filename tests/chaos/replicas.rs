@@ -6,7 +6,7 @@ use quire_tests::Cluster;
 use crate::client::Transaction;
 use crate::oracle;
 
-/// Every storage node leads for a time, and compute nodes that know nothing yet are told by it what there is.
+/// Makes each storage node the leader in turn, and checks its data through compute nodes with empty caches.
 pub(crate) async fn check(cluster: &mut Cluster, said: &[Transaction]) -> Result<()> {
     for node in 0..3 {
         while cluster.leader_and_follower().await?.0 != node {
@@ -22,7 +22,7 @@ pub(crate) async fn check(cluster: &mut Cluster, said: &[Transaction]) -> Result
     Ok(())
 }
 
-/// The leader stops, and of the other two only this node can take over.
+/// Transfers leadership to the storage node `to`, by stopping the leader while the third node is paused.
 async fn hand_over(cluster: &mut Cluster, to: usize) -> Result<()> {
     let (leader, _) = cluster.leader_and_follower().await?;
     let Some(other) = (0..3).find(|node| *node != leader && *node != to).filter(|_| leader != to) else { return Ok(()) };

@@ -2,53 +2,53 @@
 
 use quire_tests::Random;
 
-/// What is done to the cluster.
+/// A fault that the chaos test injects into the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
     KillLeader,
     KillFollower,
     KillMajority,
-    /// SIGTERM.
+    /// A storage node is stopped with SIGTERM and started again.
     RestartNode,
     KillCompute,
     KillEverything,
-    /// It hangs for a time.
+    /// The Raft leader's process is suspended for a while.
     PauseLeader,
     PauseCompute,
-    /// The others do not reach it, nor it them. Clients reach all.
+    /// The Raft leader is partitioned from the other storage nodes. Clients still reach all nodes.
     IsolateLeader,
     IsolateFollower,
-    /// Killed, and started with an empty disk.
+    /// A storage node is killed, and restarted with an empty disk.
     LoseDisk,
-    /// Killed, and started with changed bytes in its log.
+    /// A storage node is killed, and restarted with corrupted bytes in its log.
     DamageDisk,
-    /// A new storage node takes the place of one.
+    /// A storage node is replaced by a new one.
     ReplaceNode,
-    /// The same, and the leader is killed meanwhile.
+    /// A storage node is replaced by a new one, and the leader is killed during the change.
     ReplaceWithoutLeader,
-    /// The object store fails whatever it is asked for, and a storage node starts meanwhile.
+    /// All requests to the object store fail for a while, and a storage node restarts meanwhile.
     FailObjects,
 }
 
 /// What a client does in one transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
-    /// One INSERT of so many rows into the table with a key.
+    /// An INSERT of this many rows into the table with a key.
     Keyed(u64),
-    /// One INSERT of so many rows into the table without: a doubled effect would be seen there.
+    /// An INSERT of this many rows into the table without a key, where a transaction that was applied twice would show.
     Plain(u64),
-    /// A block with an INSERT into each.
+    /// A transaction block with an INSERT into each of the two tables.
     Block(u64),
-    /// The same, and then ROLLBACK.
+    /// A transaction block with an INSERT into each of the two tables, ended by ROLLBACK.
     Undone(u64),
-    /// COPY of so many rows into the table with a key.
+    /// A COPY of this many rows into the table with a key.
     Copy(u64),
-    /// An INSERT whose last row has a key that is there: it must fail.
+    /// An INSERT whose last row has a duplicate key, so that it must fail.
     Doubled(u64),
 }
 
 impl Fault {
-    /// The next one.
+    /// Chooses a random fault to inject.
     pub(crate) fn any(random: &mut Random) -> Fault {
         match random.between(0, 23) {
             0..=2 => Fault::KillLeader,
@@ -71,7 +71,7 @@ impl Fault {
 }
 
 impl Action {
-    /// The next one.
+    /// Chooses a random transaction for a client.
     pub(crate) fn any(random: &mut Random) -> Action {
         match random.between(0, 99) {
             0..=29 => Action::Keyed(random.between(1, 3)),

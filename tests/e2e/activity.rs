@@ -8,16 +8,16 @@ use tokio_postgres::Client;
 
 use crate::raw::{Raw, field, message, query, values};
 
-/// Nothing here takes so long.
+/// The timeout of each wait in these tests.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// What is seen of a session: state, wait event, text.
+/// Returns a session's state, wait event and query text from `pg_stat_activity`.
 async fn seen(watcher: &Client, pid: i32) -> Result<Option<(String, Option<String>, String)>> {
     let row = watcher.query_opt("SELECT state, wait_event, query FROM pg_stat_activity WHERE pid = $1", &[&pid]).await?;
     Ok(row.map(|row| (row.get(0), row.get(1), row.get(2))))
 }
 
-/// Waits until a session runs, or did last, that text and is in that state.
+/// Waits until `pg_stat_activity` shows this state and query text for a session.
 async fn comes_to(watcher: &Client, pid: i32, state: &str, text: &str) -> Result<()> {
     let mut last = None;
     let found = tokio::time::timeout(PATIENCE, async {
@@ -42,7 +42,7 @@ async fn open(quire: &Quire) -> Result<(Raw, i32)> {
     Ok((client, values(&row.1)?[0].parse()?))
 }
 
-/// The code of the error that ends a connection.
+/// Returns the severity and SQLSTATE of the error with which the server closes a connection.
 async fn last_words(client: &mut Raw) -> Result<String> {
     let ended = tokio::time::timeout(PATIENCE, async {
         let messages = client.until(b'E').await?;
@@ -185,7 +185,8 @@ async fn the_use_of_tables_and_indexes_is_counted() -> Result<()> {
     until_lines(&client, tables, &["0 0 0 0 0 0 0 19999 2"]).await
 }
 
-/// Where that plan fails, each run is made by itself, and no answer tells.
+/// A correlated subquery must scan its table once for all outer rows. If that plan failed, the subquery would run once per row, which the
+/// result would not show.
 #[tokio::test]
 async fn the_runs_of_a_subquery_read_their_table_once() -> Result<()> {
     let quire = Quire::dev().await?;

@@ -6,11 +6,11 @@ use anyhow::{Context, Result, ensure};
 use quire_tests::{Cluster, blocked, lines};
 use tokio_postgres::{Client, Config, NoTls};
 
-/// Long enough for a lock to be granted that is free.
+/// A time long enough for a free lock to be granted. A request that takes longer is waiting.
 const SOON: Duration = Duration::from_millis(300);
-/// Nothing here takes so long.
+/// The timeout of each wait in these tests.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// What a cluster says while a node of it is gone.
+/// The log text of warnings, which are allowed while a node is down.
 const WARN: &str = "\"level\":\"WARN\"";
 
 async fn truth(client: &Client, call: &str) -> Result<bool> {

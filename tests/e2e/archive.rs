@@ -9,11 +9,11 @@ use tokio::task::JoinSet;
 use tokio_postgres::types::ToSql;
 
 const WRITERS: i64 = 4;
-/// The archive is looked after every second; the rest is for the put.
+/// The longest time for which commits may be missing from the archive. The log is archived every second; the rest allows for the upload.
 const LAG_MAX: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(50);
 
-/// Waits until the archive has everything that was committed.
+/// Waits until all commits are archived in the object store.
 async fn archived(storage: &[String]) -> Result<()> {
     let archived = async {
         loop {
@@ -30,7 +30,7 @@ async fn archived(storage: &[String]) -> Result<()> {
     tokio::time::timeout(Duration::from_secs(60), archived).await.context("the archive does not go on")?
 }
 
-/// Inserts 1, 2, 3, … until the cluster is gone; when each was acknowledged.
+/// Returns a future that inserts 1, 2, 3, … until the cluster is gone, and yields the time at which each row was acknowledged.
 async fn write(cluster: &Cluster, writer: i64, mut stop: watch::Receiver<bool>) -> Result<impl Future<Output = Vec<Instant>> + use<>> {
     let client = cluster.connect(0).await?;
     Ok(async move {
@@ -102,7 +102,7 @@ async fn a_database_comes_back_when_only_the_object_store_is_left() -> Result<()
     cluster.stop().await
 }
 
-/// What a new data directory needs beside rows.
+/// A new data directory must recover definitions such as roles and identity columns from the object store, not only rows.
 #[tokio::test(flavor = "multi_thread")]
 async fn quire_dev_goes_on_where_the_lost_database_was() -> Result<()> {
     let objects = tempfile::tempdir()?;

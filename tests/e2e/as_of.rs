@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use quire_tests::{Cluster, Quire};
 use tokio_postgres::Client;
 
-/// What is committed after this has a later time.
+/// Returns the server's current time, with pauses so that earlier and later commits have different times.
 async fn now(client: &Client) -> Result<String> {
     tokio::time::sleep(Duration::from_millis(5)).await;
     let now = client.query_one("SELECT clock_timestamp()::text", &[]).await?.get(0);
@@ -76,7 +76,7 @@ async fn a_transaction_reads_the_database_as_it_was() -> Result<()> {
     cluster.stop().await
 }
 
-/// Definitions that are dropped or changed afterwards, and some that stay.
+/// The definitions that exist at the earlier point in time. The test later drops or changes some of them.
 const THEN: &str = "
     CREATE ROLE clerk; CREATE ROLE quire_read_history;
     CREATE TABLE staff (id int PRIMARY KEY, name text, salary int, phone text);

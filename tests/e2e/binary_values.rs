@@ -7,7 +7,7 @@ use quire_tests::Quire;
 
 use crate::raw::{Raw, field, message, query, sync, values};
 
-/// Type, its oid, a value, its bytes.
+/// Test values, each with its type, the type's oid, its text and its binary form in hex.
 const VALUES: &[(&str, u32, &str, &str)] = &[
     ("date", 1082, "infinity", "7fffffff"),
     ("date", 1082, "-infinity", "80000000"),
@@ -33,7 +33,7 @@ const VALUES: &[(&str, u32, &str, &str)] = &[
     ("text[]", 1009, "{ab,\"\"}", "000000010000000000000019000000020000000100000002616200000000"),
 ];
 
-/// What PostgreSQL refuses as a parameter, and how.
+/// Binary parameters that PostgreSQL rejects, each with its type's oid, its bytes in hex and the error.
 const REFUSED: &[(u32, &str, &str)] = &[
     (1082, "7ffffffe", "22008 date out of range"),
     (1082, "00", "08P01 insufficient data left in message"),
@@ -56,7 +56,7 @@ fn hex(bytes: &[u8]) -> String {
     })
 }
 
-/// The one value of a statement's one row, its parameters in binary and its result in that format; or the error.
+/// Runs a statement with an optional binary parameter. Returns its single value in the format `result`, or its error.
 async fn ask(raw: &mut Raw, sql: &str, parameter: Option<(u32, &[u8])>, result: u8) -> Result<std::result::Result<Vec<u8>, String>> {
     let (count, oid, value) = match parameter {
         Some((oid, value)) => (1u8, oid.to_be_bytes().to_vec(), [&(value.len() as i32).to_be_bytes()[..], value].concat()),

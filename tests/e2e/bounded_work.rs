@@ -8,13 +8,14 @@ use anyhow::{Context, Result, ensure};
 use quire_tests::{Quire, lines, sqlstate};
 use tokio_postgres::{Client, NoTls};
 
-/// The processor time of one statement, with room for a slow machine. A statement whose work doubles at each level takes hours.
+/// The most CPU time that one statement may use, with room for a slow machine. A statement whose work doubles at each nesting level takes
+/// hours.
 const PROCESSOR_TIME_MAX: Duration = Duration::from_secs(20);
 /// How long a node may go on working after a cancel, with room for a slow machine.
 const BUSY_MAX: Duration = Duration::from_secs(3);
 const RESIDENT_BYTES_MAX: u64 = 1 << 30;
 
-/// Expressions in which `{x}` is the level below and `{n}` the level's number, with PostgreSQL's sum for 25 levels.
+/// Expression templates to nest 25 times, each with PostgreSQL's sum. `{x}` is the inner expression and `{n}` the nesting depth.
 const NESTED: &[(&str, &str)] = &[
     ("coalesce({x}, b + {n})", "4948610"),
     ("CASE WHEN {x} > 1 THEN a ELSE b END", "4958852"),
@@ -29,7 +30,8 @@ const NESTED: &[(&str, &str)] = &[
     ("(({x}, b) < (a, {n}))::int", "90847"),
 ];
 
-/// What each of 20 WITH queries makes of the column `a` of the one before, with PostgreSQL's count and sum of the positive results.
+/// Expressions that each of 20 chained WITH queries applies to the previous query's column `a`, with PostgreSQL's count and sum of the
+/// positive results.
 const CHAINED: &[(&str, &str)] = &[
     ("coalesce(a, b + {n})", "98846|4948610"),
     ("CASE WHEN a > {n} THEN a ELSE b END", "96924|4872307"),
@@ -38,7 +40,7 @@ const CHAINED: &[(&str, &str)] = &[
     ("(a IN (0, 2, 3) OR b = {n})::int", "38462|38462"),
 ];
 
-/// Each spends at least several seconds in one call of one function.
+/// Queries that each spend at least several seconds in a single function call.
 const LONG_CALLS: &[&str] = &[
     "SELECT length(to_tsvector('english', repeat('1.5 (a/b) ', 2400000)))",
     "SELECT length(ts_headline('english', repeat('cat cat dog ', 200000), 'cat & mouse', 'MaxWords=5000'))",
@@ -52,7 +54,7 @@ const LONG_CALLS: &[&str] = &[
     "SELECT length(unaccent(repeat('ỳ', 20000000)))",
 ];
 
-/// A node with a table that is too large for a row program. The columns `c24` to `c0` stand in that order.
+/// Starts a server with a table that is too large for the row-at-a-time executor. Its columns are ordered from `c24` to `c0`.
 async fn start() -> Result<(Quire, Client)> {
     let quire = Quire::builder().flag("--memory-limit", "512MiB").start().await?;
     let client = quire.connect().await?;
@@ -68,13 +70,13 @@ fn nested(form: &str, levels: usize) -> String {
     (0..levels).fold("a".to_string(), |below, n| form.replace("{n}", &n.to_string()).replace("{x}", &below))
 }
 
-/// A WITH clause whose last query is `w20`.
+/// Builds a chain of WITH queries up to `w20`, each of which applies the expression template `form` to the previous one.
 fn chained(form: &str, table: &str) -> String {
     let link = |n: usize| format!("w{} AS (SELECT {} AS a, b FROM w{n})", n + 1, form.replace("{n}", &n.to_string()));
     format!("WITH w0 AS (SELECT a, b FROM {table}), {}", (0..20).map(link).collect::<Vec<_>>().join(", "))
 }
 
-/// Runs a statement, and checks what it cost the node.
+/// Runs a statement, and checks the server's CPU time and peak memory against their limits.
 async fn bounded<T>(quire: &mut Quire, what: &str, statement: impl Future<Output = Result<T>>) -> Result<T> {
     let before = quire.process().processor_time()?;
     let outcome = statement.await.with_context(|| what.to_string())?;

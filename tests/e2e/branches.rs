@@ -8,7 +8,7 @@ use quire_tests::{Cluster, Quire, connect_with, lines, program, sqlstate};
 use crate::compaction::{at_rest, objects};
 use crate::undo::{each, point};
 
-/// A segment with deleted rows, and rows that are in no segment.
+/// Statements that create a table with a segment that has deleted rows, and with rows that are not yet in a segment.
 pub(super) const ORDERS: &[&str] = &[
     "CREATE TABLE orders (id serial PRIMARY KEY, n int NOT NULL)",
     "INSERT INTO orders SELECT id, 1 FROM generate_series(1, 50000) id; SELECT setval('orders_id_seq', 50000)",

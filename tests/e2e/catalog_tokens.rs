@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use quire_tests::{Cluster, http, lines};
 use serde_json::Value;
 
-/// Tokens for `analyst` that are signed with the two keys of its verifier.
+/// A query that forges Iceberg catalog tokens for the role `analyst`, signed with the two keys of its SCRAM verifier.
 const FORGED: &str = "
     SELECT format('YW5hbHlzdA.%s.%s', expires, translate(encode(hmac(convert_to(claim, 'UTF8'), key, 'sha256'), 'base64'), '+/=', '-_'))
     FROM (

@@ -8,10 +8,10 @@ use quire_tests::{Cluster, program};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio_postgres::Client;
 
-/// What clients see of an election, and some.
+/// The timeout of each wait in these tests. It exceeds the outage that a leader election causes.
 const PATIENCE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(20);
-/// What a cluster says while a node of it is gone: a WARN here and there, never an ERROR.
+/// The log text of warnings, which are allowed while a node is down. Errors are never allowed.
 const WARN: &str = "\"level\":\"WARN\"";
 
 const LINEITEM_ROWS: i64 = 60_175;
@@ -25,7 +25,7 @@ async fn load(cluster: &Cluster, node: usize, scale: &str) -> Result<()> {
     Ok(())
 }
 
-/// All 22 queries, each answer checked.
+/// Runs the 22 TPC-H queries on a compute node, and checks that all answers are right.
 async fn right(cluster: &Cluster, node: usize, scale: &str) -> Result<()> {
     let ran = program::run(&["tpch", "run", "--url", &url(cluster, node), "--scale", scale, "--warmup", "0", "--repeats", "1"]).await?;
     let ran = ran.ok().context("tpch run")?;
@@ -37,7 +37,7 @@ async fn number(client: &Client, sql: &str) -> Result<i64> {
     Ok(client.query_one(sql, &[]).await.with_context(|| sql.to_string())?.get(0))
 }
 
-/// Waits until the query gives at least this. Errors count as not yet: the table may not be there.
+/// Waits until a query returns a number of at least `least`. Errors are retried, because the table may not exist yet.
 async fn at_least(client: &Client, sql: &str, least: i64) -> Result<()> {
     let polling = async {
         while !number(client, sql).await.is_ok_and(|n| n >= least) {
@@ -251,7 +251,8 @@ async fn small_commits_go_on_while_each_node_is_killed_in_turn() -> Result<()> {
     cluster.stop().await
 }
 
-/// Until it has what it may have acknowledged, its vote would be a danger; until it votes, nobody should stop another.
+/// A storage node that has lost its disk must not vote until it has recovered the entries that it may have acknowledged. It must not report
+/// ready before it votes, since stopping another node is unsafe until then.
 #[tokio::test]
 async fn a_node_with_a_new_disk_is_ready_when_it_votes() -> Result<()> {
     let mut cluster = Cluster::builder().compute_nodes(1).allow_log(WARN).start().await?;
@@ -282,7 +283,7 @@ async fn a_node_with_a_new_disk_is_ready_when_it_votes() -> Result<()> {
     cluster.stop().await
 }
 
-/// Rows in segments and rows in the delta.
+/// Loads test data, some of it as segments and some as rows that are not yet in a segment.
 async fn fill(cluster: &Cluster) -> Result<()> {
     load(cluster, 0, "0.01").await?;
     let client = cluster.connect(1).await?;
@@ -293,7 +294,7 @@ async fn fill(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// That what [`fill`] wrote is there, on both nodes.
+/// Checks on both compute nodes that the data from [`fill`] is complete.
 async fn full(cluster: &Cluster) -> Result<()> {
     for node in 0..2 {
         let client = cluster.connect(node).await?;

@@ -12,9 +12,10 @@ use tokio_postgres::Client;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
-/// Rows that are updated again and again.
+/// The number of rows that the test updates repeatedly.
 const HOT: i64 = 40;
-/// Seven of each of four tiers, the bound that docs/internals/architecture.md names, and what two seals bring.
+/// The most small segments that a table may have: seven in each of four compaction tiers (the bound in docs/internals/architecture.md),
+/// plus two that were just written.
 const SMALL_SEGMENTS_MAX: u64 = 28 + 2;
 
 async fn numbers(client: &Client, sql: &str) -> Result<(i64, i64)> {
@@ -22,7 +23,7 @@ async fn numbers(client: &Client, sql: &str) -> Result<(i64, i64)> {
     Ok((row.get(0), row.get(1)))
 }
 
-/// Updates hot rows of one half and inserts others, one row a transaction.
+/// Updates the even or the odd hot rows and inserts new rows, with one row per transaction.
 async fn write(client: &Client, half: i64, rounds: i64) -> Result<()> {
     for round in 0..rounds {
         let id = half + 2 * (round % (HOT / 2));
@@ -49,7 +50,7 @@ pub(super) fn objects(dir: &Path) -> Result<BTreeSet<String>> {
     Ok(found)
 }
 
-/// Waits until every delta is empty and compaction has come to rest, and gives the number of segments.
+/// Waits until all rows are in segments and compaction has stopped, and returns the number of segments.
 pub(super) async fn at_rest(cluster: &Cluster) -> Result<u64> {
     let mut before = 0;
     let polling = async {
@@ -119,7 +120,7 @@ async fn sustained_updates_stay_within_bounds_and_old_snapshots_read_on() -> Res
     cluster.stop().await
 }
 
-/// 150 more updates and 50 inserts, of keys that are new each time.
+/// Runs 150 more updates and 50 inserts, with keys that are new in each call.
 async fn write_again(client: &Client, half: i64) -> Result<()> {
     let row = client.query_one("SELECT coalesce(max(id), 0) FROM hot WHERE id % 2 = $1 AND id >= 10000", &[&half]).await?;
     let base = row.get::<_, i64>(0).max(10_000 + half);

@@ -10,16 +10,16 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_postgres::{Client, Error};
 
 const PATIENCE: Duration = Duration::from_secs(120);
-/// Between two looks at something that will happen.
+/// The polling interval.
 const LOOK: Duration = Duration::from_millis(20);
-/// More than the delta takes at once: such a COPY becomes segments.
+/// A number of rows that is too large for the log, so that COPY writes segments directly.
 const MANY: i64 = 200_000;
 
 async fn in_time<T>(what: impl Future<Output = Result<T>>) -> Result<T> {
     tokio::time::timeout(PATIENCE, what).await.context("it hangs")?
 }
 
-/// What an error says: SQLSTATE, message, detail, context.
+/// The SQLSTATE, message, detail and context of an error.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Said {
     code: String,
@@ -34,7 +34,7 @@ fn said(error: &Error) -> Result<Said> {
     Ok(Said { code: db.code().code().into(), message: db.message().into(), detail: text(db.detail()), context: text(db.where_()) })
 }
 
-/// Sends `data` in pieces as a client would.
+/// Runs COPY FROM STDIN, sending `data` in several messages.
 async fn copy_in(client: &Client, sql: &str, data: impl Into<Bytes>) -> Result<u64, Error> {
     let mut data = data.into();
     let sink = client.copy_in(sql).await?;
@@ -67,7 +67,7 @@ async fn count(client: &Client, table: &str) -> Result<i64> {
     Ok(client.query_one(&format!("SELECT count(*) FROM {table}"), &[]).await?.get(0))
 }
 
-/// `id,name` lines; `line` may say something else for one id.
+/// Builds CSV lines of `id,name`. The callback `line` may replace the line of any id.
 fn csv(rows: i64, line: impl Fn(i64) -> Option<String>) -> String {
     (1..=rows).map(|id| line(id).unwrap_or_else(|| format!("{id},name of {id}\n"))).collect()
 }
@@ -214,7 +214,7 @@ async fn a_failed_copy_leaves_the_block_failed_and_the_session_usable() -> Resul
     .await
 }
 
-/// A connection that speaks the protocol by hand, in order to stop in the middle of a word.
+/// A hand-written protocol client, which can stop sending at any byte.
 struct Raw(tokio::net::TcpStream);
 
 impl Raw {

@@ -6,7 +6,7 @@ use futures::{SinkExt, pin_mut};
 use quire_tests::Quire;
 use tokio_postgres::Client;
 
-/// What is in the table afterwards, or what the error says: its code, its message, its hint.
+/// Runs a COPY into an emptied table. Returns the table's contents, or the error's code, message and hint.
 async fn load(client: &Client, table: &str, options: &str, data: &[u8]) -> Result<String> {
     client.batch_execute(&format!("TRUNCATE {table}")).await?;
     let sink = client.copy_in(&format!("COPY {table} FROM STDIN {options}")).await;
@@ -144,7 +144,7 @@ async fn what_is_no_table_is_told_from_one() -> Result<()> {
     check(&client, "words", cases).await
 }
 
-/// A value that begins with what marks encodings is no mark when it comes from here.
+/// A value that begins with U+FEFF must survive COPY TO and COPY FROM, and not be taken for a byte order mark.
 #[tokio::test]
 async fn what_copy_writes_comes_in_again() -> Result<()> {
     let (_quire, client) = tables().await?;

@@ -6,7 +6,7 @@ use quire_tests::Quire;
 
 use crate::raw::{Raw, query};
 
-/// What begins binary data.
+/// The header of COPY's binary format.
 const HEADER: &[u8] = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0";
 
 #[tokio::test]

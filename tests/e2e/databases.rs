@@ -152,7 +152,7 @@ async fn collations_and_configurations_outlast_a_branch_and_a_restart() -> Resul
     Ok(())
 }
 
-/// The answers are PostgreSQL's.
+/// The expected results are PostgreSQL's.
 #[tokio::test]
 async fn a_databases_collation_orders_partitions_documents_and_rows() -> Result<()> {
     const SCHEMA: &str = r#"CREATE TYPE pair AS (t text, n int);

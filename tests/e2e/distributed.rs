@@ -12,10 +12,10 @@ use crate::peers::{named, pid_of};
 
 const ALWAYS: &str = "SET quire.distribute = always; SET quire.pushdown = always";
 const OFF: &str = "SET quire.distribute = off; SET quire.pushdown = off";
-/// It computes on every node until it is cancelled.
+/// A query that computes on every node until it is cancelled.
 const ENDLESS: &str = "SELECT count(*) FROM t x, t y, t z WHERE x.k + y.k + z.k < 0";
 
-/// Three nodes, and two tables in three segments each.
+/// Starts three compute nodes, with two tables of three segments each.
 async fn three_nodes() -> Result<(Cluster, Client)> {
     with_tables(named(3)).await
 }
@@ -39,7 +39,7 @@ async fn metric(cluster: &mut Cluster, node: usize, name: &str) -> Result<u64> {
     Ok(program::metric(&cluster.compute(node).metrics().await?, name, &[]))
 }
 
-/// Waits until the two other nodes have tasks, or none.
+/// Waits until the second and third compute nodes have distributed tasks, or have none if `wanted` is false.
 async fn until_tasks(cluster: &mut Cluster, wanted: bool, within: Duration) -> Result<()> {
     let began = Instant::now();
     for node in [1, 2] {
@@ -51,7 +51,7 @@ async fn until_tasks(cluster: &mut Cluster, wanted: bool, within: Duration) -> R
     Ok(())
 }
 
-/// The query gives the rows of one node, and really uses the others.
+/// Checks that a query returns the same rows when distributed as on one node, and that it really runs tasks on another node.
 async fn is_alike(cluster: &mut Cluster, client: &Client, query: &str) -> Result<()> {
     client.batch_execute(OFF).await?;
     let alone = lines(client, query).await?;

@@ -6,7 +6,7 @@ use tokio_postgres::Client;
 
 use crate::undo::{each, point};
 
-/// A superuser's session, and one of the database's owner, who may read the history.
+/// Returns sessions of a superuser and of the database's owner `dev`, who may read the history.
 async fn with_dev(quire: &Quire) -> Result<(Client, Client)> {
     let admin = quire.connect().await?;
     let roles = "CREATE ROLE dev LOGIN CREATEDB; CREATE ROLE other; CREATE ROLE quire_read_history ROLE dev;

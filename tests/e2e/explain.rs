@@ -14,7 +14,7 @@ async fn lines(client: &Client, sql: &str) -> Result<Vec<String>> {
     Ok(messages.iter().filter_map(|m| if let SimpleQueryMessage::Row(row) = m { row.get(0).map(str::to_string) } else { None }).collect())
 }
 
-/// What a plan's first scan has counted.
+/// Returns the value of a named counter of the first scan in the output of EXPLAIN ANALYZE.
 fn figure(shown: &str, name: &str) -> Result<u64> {
     let figure = shown.split(&format!(" {name}=")).nth(1).and_then(|rest| rest.split(',').next());
     Ok(figure.with_context(|| format!("no {name}: {shown}"))?.parse()?)
@@ -81,7 +81,7 @@ Limit
     cluster.stop().await
 }
 
-/// Of a scan on the second node, which of these figures are more than nothing, and all that was said.
+/// Runs EXPLAIN ANALYZE of a scan on the second compute node. Returns which of its byte counters are nonzero, and the whole output.
 async fn scanned(cluster: &Cluster) -> Result<(Vec<bool>, String)> {
     let client = cluster.connect(1).await?;
     let shown = lines(&client, "EXPLAIN ANALYZE SELECT sum(n) FROM numbers WHERE n > 1000").await?.join("\n");

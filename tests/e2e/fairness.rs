@@ -7,8 +7,8 @@ use quire_tests::Quire;
 use quire_tests::pg::{Protocol, Session};
 use tokio_postgres::{Client, NoTls};
 
-/// Each takes minutes without a pause of its own. The machine may be busy with other tests; a server that such a statement stops would
-/// not answer before its end.
+/// Queries that each compute for minutes without waiting. The machine may be busy with other tests, but a server blocked by such a query
+/// would not answer before the query ends.
 const LONG: &[(&str, &str)] = &[
     ("a join that finds nothing", "SELECT count(*) FROM numbers a, numbers b WHERE a.n + b.n < 0"),
     ("a join that finds all", "SELECT count(*) FROM generate_series(1, 1000000) a, generate_series(1, 1000000) b"),
@@ -17,7 +17,7 @@ const LONG: &[(&str, &str)] = &[
     ("a window", "SELECT count(*) FROM (SELECT sum(a) OVER (ORDER BY a) FROM generate_series(1, 1000000000) a) s"),
 ];
 
-/// Others are answered within this while it runs, and it ends within this.
+/// The time within which other sessions must be served during a long statement, and within which that statement must end when told to.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 async fn in_time<T>(what: &str, doing: impl Future<Output = Result<T>>) -> Result<T> {
@@ -31,7 +31,7 @@ async fn start() -> Result<Quire> {
     Ok(quire)
 }
 
-/// What others see: their statements, and whoever watches over the process.
+/// Checks that the server still answers another session, a new session and its HTTP port in time.
 async fn others_are_served(quire: &mut Quire, other: &Client, query: &str) -> Result<()> {
     in_time("a statement of another session", async { Ok(other.simple_query("SELECT 1").await?) }).await?;
     in_time("a new session", async { Ok(quire.connect().await?.simple_query(query).await?) }).await?;
@@ -98,7 +98,7 @@ async fn idle(quire: &mut Quire) -> Result<()> {
     }
 }
 
-/// A text that takes the parser and the planner seconds.
+/// A query text that takes seconds to parse and plan must not block other sessions.
 #[tokio::test]
 async fn long_texts_stop_nobody() -> Result<()> {
     let mut quire = Quire::dev().await?;
@@ -117,7 +117,7 @@ async fn long_texts_stop_nobody() -> Result<()> {
     quire.stop().await
 }
 
-/// A text is refused before there is a tree of it that the node has no memory for; so is a partition that a window cannot spill.
+/// A huge query text must fail before its syntax tree exceeds the memory limit. A window partition that cannot spill must fail too.
 #[tokio::test]
 async fn what_statements_hold_has_a_limit() -> Result<()> {
     let mut quire = Quire::builder().flag("--memory-limit", "128MiB").start().await?;

@@ -17,12 +17,12 @@ use tokio_postgres::error::DbError;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
-/// A statement that cannot be served says so within this.
+/// The time within which a statement that cannot be served must fail.
 const ERROR_WITHIN: Duration = Duration::from_secs(30);
 const WARN: &str = "\"level\":\"WARN\"";
-/// More than the delta takes at once: a COPY of so many becomes a segment.
+/// A number of rows that is too large for the log, so that COPY writes a segment directly.
 const MANY: i64 = 150_000;
-/// What its rows add up to.
+/// The sum of the ids of a table with [`MANY`] rows.
 const SUM: i64 = MANY * (MANY + 1) / 2;
 
 async fn in_time<T>(what: impl Future<Output = Result<T>>) -> Result<T> {
@@ -40,7 +40,7 @@ async fn fails(client: &Client, sql: &str) -> Result<DbError> {
     error.as_db_error().cloned().with_context(|| format!("{sql}: not an error of the server: {error:?}"))
 }
 
-/// A table of [`MANY`] rows, in a segment of its own.
+/// Creates a table of [`MANY`] rows in one segment.
 async fn fill(client: &Client, table: &str) -> Result<()> {
     client.batch_execute(&format!("CREATE TABLE {table} (id bigint PRIMARY KEY, name text)")).await?;
     let sink = client.copy_in(&format!("COPY {table} FROM STDIN (FORMAT csv)")).await?;
@@ -53,7 +53,7 @@ async fn fill(client: &Client, table: &str) -> Result<()> {
     Ok(())
 }
 
-/// Reads every page of the table.
+/// Returns a query that reads every page of the table.
 fn all_of(table: &str) -> String {
     format!("SELECT sum(id)::bigint, min(name), max(name) FROM {table}")
 }
@@ -92,7 +92,7 @@ fn flip_bit(path: &Path, at: usize) -> Result<()> {
     Ok(fs::write(path, bytes)?)
 }
 
-/// Only the log and the objects are left.
+/// Stops the cluster and deletes all page caches, so that only the log and the object store remain.
 async fn forget_caches(cluster: &mut Cluster) -> Result<()> {
     cluster.stop().await?;
     for node in 0..cluster.storage_addresses().len() {
@@ -311,7 +311,7 @@ async fn get(address: std::net::SocketAddr, path: &str) -> Result<(u16, String)>
 struct SmallDisk(tempfile::TempDir);
 
 impl SmallDisk {
-    /// `None` when this user may not mount.
+    /// Mounts a tmpfs of this size. Returns `None` if the user may not mount.
     fn mount(megabytes: u32) -> Result<Option<SmallDisk>> {
         let directory = tempfile::tempdir()?;
         let mut mount = Command::new("mount");
@@ -334,7 +334,7 @@ impl Drop for SmallDisk {
     }
 }
 
-/// Takes nearly all the space that is left on the disk of this file.
+/// Writes the file `ballast` so that only `leave_bytes` remain free on its disk.
 fn take_space(ballast: &Path, leave_bytes: u64) -> Result<()> {
     let directory = ballast.parent().context("a file is in a directory")?;
     let output = Command::new("df").args(["--output=avail", "-B1"]).arg(directory).output()?;
@@ -437,7 +437,7 @@ async fn say(address: &str, bytes: &[u8]) -> Result<Vec<u8>> {
     }
 }
 
-/// Bytes without meaning, the same in every run.
+/// Returns pseudo-random bytes that depend only on the seed.
 fn noise(seed: u64, length: usize) -> Vec<u8> {
     let mut state = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
     let mut next = || {

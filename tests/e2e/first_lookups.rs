@@ -5,10 +5,11 @@ use quire_tests::{Cluster, lines, program};
 use tokio_postgres::error::SqlState;
 
 const ROWS: u64 = 150_000;
-/// At the ends of row groups, strips and marks, and between.
+/// The row numbers to look up: at the borders of row groups and of the blocks of 1,024 and 8,192 rows within them, and in between.
 const WANTED: [u64; 9] = [0, 1023, 1024, 8191, 8192, 77_777, 131_071, 131_072, ROWS - 1];
 
-/// `by_text` is loaded in another order than that of its key, and `sealed` comes from a delta, so that it has a column of row ids.
+/// Starts a cluster with the test's tables. `by_text` is loaded out of key order, and `sealed` goes through the log, so that its segment
+/// has a column of row ids.
 async fn loaded() -> Result<Cluster> {
     let builder = Cluster::builder().storage_nodes(1).compute_nodes(1).storage_flag("--seal-age", "3s");
     let cluster = builder.start().await?;
@@ -91,7 +92,7 @@ async fn rows_are_found_in_strips_and_changed() -> Result<()> {
 
 #[tokio::test]
 async fn a_unique_key_is_looked_for_without_its_column() -> Result<()> {
-    /// A third of the column of codes.
+    /// The most bytes that a lookup may transfer: a third of the column `code`.
     const BYTES_MAX: u64 = ROWS * 32 / 3;
     let mut cluster = loaded().await?;
     let client = cluster.connect(0).await?;

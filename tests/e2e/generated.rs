@@ -29,7 +29,7 @@ async fn man_pages_and_completions_have_each_command_but_the_hidden_one() -> Res
     Ok(())
 }
 
-/// As in `quire admin status | head -1`.
+/// A command whose output pipe is closed, as in `quire admin status | head -1`, must exit without an error message.
 #[tokio::test]
 async fn a_command_whose_reader_has_gone_ends_without_a_word() -> Result<()> {
     for (command, code) in [(&["generate", "settings"][..], 0), (&["admin", "status", "--storage", "127.0.0.1:1"], 1)] {

@@ -68,7 +68,7 @@ const G1B_SNAPSHOT: Case = "
 2 COMMIT
 ";
 
-/// G1c, circular information flow. PostgreSQL: the same; at SERIALIZABLE the second COMMIT fails.
+/// G1c, circular information flow. PostgreSQL behaves alike; at SERIALIZABLE the second COMMIT fails.
 const G1C: [Case; 3] = [
     G1C_ALLOWED,
     G1C_ALLOWED,
@@ -256,7 +256,7 @@ const G_SINGLE_WRITE_SNAPSHOT: Case = "
 2 SELECT * FROM test => 1|12 2|18
 ";
 
-/// G-single by a write predicate, and the other gives up.
+/// G-single (read skew) by a write predicate, where the other transaction rolls back.
 const G_SINGLE_WRITE_2: Case = "
 1 SELECT * FROM test WHERE id = 1 => 1|10
 2 SELECT * FROM test => 1|10 2|20
@@ -313,7 +313,7 @@ const G2_ALLOWED: Case = "
 2 COMMIT
 ";
 
-/// G2 of keys that are not there: each finds the other's missing, and writes its own.
+/// G2 (write skew) on absent keys: each transaction finds the other's key missing, and inserts its own.
 const G2_ABSENT: [Case; 3] = [
     G2_ABSENT_ALLOWED,
     G2_ABSENT_ALLOWED,
@@ -335,7 +335,7 @@ const G2_ABSENT_ALLOWED: Case = "
 2 COMMIT
 ";
 
-/// Fekete's read-only anomaly, G2 with two anti-dependency edges. PostgreSQL: the same.
+/// Fekete's read-only anomaly, G2 with two anti-dependency edges. PostgreSQL behaves alike.
 const G2_TWO_EDGES: [Case; 3] = [
     "
 1 SELECT * FROM test => 1|10 2|20
@@ -365,7 +365,7 @@ const G2_TWO_EDGES: [Case; 3] = [
 ",
 ];
 
-/// What is not of the same row does not conflict: SERIALIZABLE certifies rows by key where it can.
+/// Transactions on different rows do not conflict, because SERIALIZABLE checks reads by key where it can.
 const OTHER_ROWS: Case = "
 1 SELECT * FROM test WHERE id = 1 => 1|10
 2 SELECT * FROM test WHERE id = 2 => 2|20
@@ -375,7 +375,7 @@ const OTHER_ROWS: Case = "
 2 COMMIT
 ";
 
-/// A row that was only locked is locked by the next session at every level.
+/// A row that one transaction locked without changing it can be locked by the next session, at every isolation level.
 const LOCKED: [Case; 3] = [
     "
 1 SELECT * FROM test WHERE id = 1 FOR UPDATE => 1|10
@@ -432,7 +432,7 @@ const LOCKED_TOO_LATE_SNAPSHOT: Case = "
 1 <ends> !40001
 ";
 
-/// What a savepoint's statements locked is given back with them.
+/// Rolling back to a savepoint releases the locks taken since the savepoint.
 const LOCK_GIVEN_BACK: Case = "
 1 SAVEPOINT s
 1 SELECT * FROM test WHERE id = 1 FOR UPDATE => 1|10
@@ -443,7 +443,7 @@ const LOCK_GIVEN_BACK: Case = "
 1 COMMIT
 ";
 
-/// What was read before going back to a savepoint is known all the same.
+/// Reads still count for conflict detection after a rollback to an earlier savepoint.
 const READ_NOT_GIVEN_BACK: Case = "
 1 SAVEPOINT s
 1 SELECT * FROM test WHERE id = 1 => 1|10
@@ -466,7 +466,7 @@ async fn run_case(quire: &Quire, level: usize, case: Case) -> Result<()> {
     schedules::run(&sessions, case).await.context(LEVELS[level])
 }
 
-/// A test for each case, at each of its levels.
+/// Defines a test for each anomaly case at each of its isolation levels.
 macro_rules! cases {
     ($($name:ident: $case:expr;)*) => {
         $(#[tokio::test]

@@ -4,7 +4,7 @@ use anyhow::Result;
 use quire_tests::{Quire, connect_with, lines};
 use tokio_postgres::Client;
 
-/// Only a row of another tenant has the first pay, and no row has the second.
+/// Two salaries to probe for. Only a hidden row of another tenant has the first, and no row has the second.
 const PAYS: [u32; 2] = [900_300, 900_301];
 
 const SETUP: &str = "

@@ -8,9 +8,9 @@ use quire_tests::history::{Op, Promise, Told, Transaction, check};
 use quire_tests::workload::{self, Clients, Stop};
 use quire_tests::{Quire, program};
 
-/// How long clients go on at least.
+/// The minimum duration of a workload.
 const SLICE: Duration = Duration::from_secs(3);
-/// They have sent enough commits by then, unless something hangs.
+/// The timeout for a workload to send the required number of commits.
 const PATIENCE: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const SEED: u64 = 20;
@@ -24,7 +24,7 @@ fn clients(quire: &Quire, isolation: &'static str) -> Clients {
     Clients { addresses: quire.addresses().to_vec(), count: 6, seed: SEED, isolation, expected: &[] }
 }
 
-/// Runs a workload for a time, and on a busy machine until it has sent so many commits.
+/// Runs a workload for at least `time`, and on a busy machine until it has sent `commits` commits.
 async fn run<T>(quire: &mut Quire, (time, commits): (Duration, u64), workload: impl AsyncFnOnce(Stop) -> Result<T>) -> Result<T> {
     let (stop, process) = (Stop::default(), &*quire.process());
     let sent = async || anyhow::Ok(program::metric(&process.metrics().await?, "quire_client_commits_per_request_sum", &[]));
@@ -108,7 +108,7 @@ fn r(list: u64, seen: &[u64]) -> Op {
     Op::Read(list, seen.to_vec())
 }
 
-/// What the judge says at each promise: nothing, or a part of it.
+/// Checks a history at snapshot isolation and at serializability. Each expected text is part of the reported anomaly, or empty for none.
 #[track_caller]
 fn judged(history: &[Transaction], snapshot: &str, serializable: &str) {
     for (promise, expected) in [(Promise::Snapshot, snapshot), (Promise::Serializable, serializable)] {

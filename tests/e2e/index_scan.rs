@@ -7,16 +7,17 @@ use quire_tests::{Quire, lines};
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
-/// Nothing here takes longer, unless it hangs.
+/// The timeout after which a test counts as hung.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Storage, which has no indexes, would filter the pages that are read for the first time.
+/// The statement that turns off pushdown. Otherwise storage nodes, which have no indexes, would filter the pages that are read for the
+/// first time.
 const READ_PAGES: &str = "SET quire.pushdown = off";
 
 async fn plan(client: &Client, sql: &str) -> Result<String> {
     Ok(lines(client, sql).await?.join("\n"))
 }
 
-/// A figure, summed over all scans. A row program has a scan for each arm of an OR.
+/// Sums a counter over all scans in the output of EXPLAIN ANALYZE. The row-at-a-time executor has a scan for each arm of an OR.
 fn counted(run: &str, figure: &str) -> Result<u64> {
     let label = format!(" {figure}=");
     ensure!(run.contains(&label), "no {figure}: {run}");
@@ -85,7 +86,7 @@ async fn an_index_finds_the_first_rows_in_its_order() -> Result<()> {
     Ok(())
 }
 
-/// Of 20,000 rows in one row group.
+/// EXPLAIN must report how many rows an index found among 20,000 rows in one row group.
 #[tokio::test]
 async fn explain_says_which_rows_an_index_found() -> Result<()> {
     let quire = Quire::dev().await?;

@@ -6,10 +6,11 @@ use anyhow::{Context, Result, ensure};
 use quire_tests::{Quire, lines};
 use tokio_postgres::Client;
 
-/// Nothing here takes longer, unless it hangs.
+/// The timeout after which a test counts as hung.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// `probe` is in segments, `build` in the delta. Some keys are NULL, some are in one of them only, and some are out of the other's bounds.
+/// Statements that create the join's tables: `probe` in segments, and `build` with rows not yet in a segment. Some keys are NULL, some are
+/// in only one table, and some are outside the other table's bounds.
 const TABLES: &str = "CREATE TABLE probe (id int PRIMARY KEY, i int, b bigint, s smallint, d date, t text);
     INSERT INTO probe SELECT g, CASE WHEN g % 50 = 7 THEN NULL ELSE g * 7 % 30011 END, g % 40009, g % 251, DATE '2020-01-01' + g % 900, 'row ' || g
         FROM generate_series(1, 200000) AS x(g);
@@ -17,7 +18,7 @@ const TABLES: &str = "CREATE TABLE probe (id int PRIMARY KEY, i int, b bigint, s
     INSERT INTO build SELECT CASE WHEN g % 40 = 3 THEN NULL ELSE g * 11 - 60 END, g * 13, g % 300, DATE '2019-12-01' + g, g
         FROM generate_series(1, 3000) AS x(g)";
 
-/// Whether keys answer a scan's filter; `None` where that is left to estimates.
+/// Join queries, each with whether the join's keys must answer the scan's filter; `None` where estimates decide.
 const QUERIES: [(Option<bool>, &str); 17] = [
     (Some(true), "SELECT count(*), sum(v), sum(id) FROM probe JOIN build USING (i)"),
     (Some(true), "SELECT count(*), sum(v), sum(id) FROM probe JOIN build ON probe.b = build.b"),

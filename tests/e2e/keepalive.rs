@@ -34,7 +34,7 @@ async fn values_are_in_their_units_and_zero_is_the_systems() -> Result<()> {
     Ok(())
 }
 
-/// Seconds until the kernel asks whether the client is still there, of the server's end of a connection.
+/// Returns the seconds until the next TCP keepalive probe on the server's end of a connection.
 #[cfg(target_os = "linux")]
 async fn asks_after(raw: &Raw) -> Result<u64> {
     let (local, remote) = (format!(":{:04X}", raw.stream.peer_addr()?.port()), format!(":{:04X}", raw.stream.local_addr()?.port()));

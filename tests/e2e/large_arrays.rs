@@ -26,7 +26,7 @@ async fn a_changed_row_takes_only_its_own_texts_into_the_log() -> Result<()> {
     quire.stop().await
 }
 
-/// Few rows, which are more than a commit may carry.
+/// A load of few rows with long arrays exceeds the size limit of a commit, and must still succeed.
 #[tokio::test]
 async fn long_arrays_make_a_big_load() -> Result<()> {
     let mut quire = Quire::dev().await?;
@@ -38,7 +38,7 @@ async fn long_arrays_make_a_big_load() -> Result<()> {
     quire.stop().await
 }
 
-/// All copies together are 1.8 GB, and those of a whole batch 1 GB.
+/// Copying a long array for each result row takes 1.8 GB in total and 1 GB for a whole batch, so it must be done in smaller steps.
 #[tokio::test]
 async fn a_long_array_is_copied_for_a_few_rows_at_a_time() -> Result<()> {
     let mut quire = Quire::builder().flag("--memory-limit", "256MiB").start().await?;

@@ -7,7 +7,7 @@ use quire_tests::program::{self, Ran};
 use quire_tests::{Quire, lines, sqlstate};
 use tokio_postgres::Client;
 
-/// Writes the files and loads them by a glob.
+/// Writes the files to a temporary directory, and runs `quire load` on a glob that matches them.
 async fn load(quire: &Quire, files: &[(&str, &[u8])], options: &[&str]) -> Result<Ran> {
     let directory = tempfile::tempdir()?;
     for (name, bytes) in files {

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use quire_tests::Quire;
 use tokio_postgres::error::SqlState;
 
-/// Far more than any of these statements needs, and far less than one that looks through its whole list for each item.
+/// A statement timeout far above what these statements need, and far below the time of scanning a whole list for each item.
 const PATIENCE: &str = "SET statement_timeout = '20s'";
 
 fn list(count: usize, item: impl Fn(usize) -> String) -> String {
@@ -38,7 +38,7 @@ async fn long_lists_are_read_once() -> Result<()> {
     quire.stop().await
 }
 
-/// Each for itself may be as long as a text can be: none is written out for every row, or looked through for it.
+/// Each list of constants may be as long as a query text allows. No list may be copied or scanned for every row.
 #[tokio::test]
 async fn long_lists_of_constants_mean_what_short_ones_do() -> Result<()> {
     let mut quire = Quire::builder().flag("--memory-limit", "512MiB").start().await?;
@@ -177,7 +177,7 @@ async fn many_volatile_operands_that_are_held_back_are_planned_in_time() -> Resu
     quire.stop().await
 }
 
-/// Each would try some ten billion pairs, or plan a run for each row.
+/// Without lookups, each of these joins would compare some ten billion pairs, or plan a subquery for each row.
 #[tokio::test]
 async fn ranges_arrays_and_alternatives_are_looked_up() -> Result<()> {
     let mut quire = Quire::dev().await?;

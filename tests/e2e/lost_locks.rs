@@ -11,9 +11,9 @@ use tokio_postgres::error::SqlState;
 
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0), (3, 0)";
 const INCREMENT: &str = "UPDATE t SET n = n + 1 WHERE id = 1 RETURNING n";
-/// So many transactions commit before a fault, and again after it.
+/// The number of transactions that commit before a fault, and again after it.
 const TICKETS: i64 = 100;
-/// They have committed by then, unless something hangs.
+/// The timeout for the workload's transactions to commit.
 const PATIENCE: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -21,7 +21,7 @@ fn three_nodes() -> ClusterBuilder {
     Cluster::builder().compute_nodes(3)
 }
 
-/// A session on each of the first two nodes, and the table.
+/// Opens a session on each of the first two compute nodes, and creates the test's table.
 async fn two_sessions(cluster: &Cluster) -> Result<(Client, Client)> {
     let (first, second) = (cluster.connect(0).await?, cluster.connect(1).await?);
     first.batch_execute(TABLE).await?;
@@ -113,7 +113,7 @@ async fn a_new_foreign_key_to_a_partitioned_table_holds_without_locks() -> Resul
     fails_to_commit(&first).await
 }
 
-/// Waits until so many more tickets are there.
+/// Waits until the workload has committed `TICKETS` more rows to the table `tickets`.
 async fn more_tickets(observer: &Client) -> Result<()> {
     let polling = async {
         let mut goal = None;
@@ -135,7 +135,7 @@ enum Fault {
     Killed,
 }
 
-/// Eight clients draw tickets on three nodes. In the middle the leader may meet a fault.
+/// Runs the ticket workload with eight clients on three compute nodes, and injects `fault` at the leader halfway through.
 async fn draw(cluster: ClusterBuilder, fault: Fault) -> Result<Drawn> {
     let mut cluster = cluster.start().await?;
     let expected: &[&str] = if fault == Fault::Killed { &["58030", "08007"] } else { &[] };

@@ -6,7 +6,7 @@ use tokio_postgres::Client;
 
 use super::compaction::objects;
 
-/// As many rows as a commit carries in the log: one more, and the table's rows become a segment.
+/// An INSERT of as many rows as a commit carries in the log. With one more row, the table's rows are written as a segment.
 const FILL: &str = "INSERT INTO t SELECT g, 0 FROM generate_series(16384, 1, -1) g";
 const STATEMENTS: i32 = 40;
 
@@ -26,7 +26,7 @@ async fn totals(client: &Client) -> Result<String> {
     Ok(lines(client, "SELECT count(*) || ' ' || sum(n) FROM t").await?.concat())
 }
 
-/// Runs a step many times after [`FILL`], in one transaction, and checks the totals that it commits. `{i}` counts from 1.
+/// Runs the SQL `step` many times after [`FILL`] in one transaction, and checks the committed totals. `{i}` in the step counts from 1.
 async fn check(step: &str, expected: &str) -> Result<()> {
     let (mut quire, client) = start().await?;
     client.batch_execute(&format!("BEGIN; {FILL}")).await?;
@@ -72,7 +72,8 @@ async fn inserts_of_a_function() -> Result<()> {
     quire.stop().await
 }
 
-/// 100,000 rows come 2,500 at a time, and are written out before a statement whenever more than 32,768 of them wait.
+/// A transaction inserts 100,000 rows, 2,500 at a time. They are written as a segment before a statement whenever more than 32,768 are
+/// buffered.
 #[tokio::test]
 async fn keys_stay_unique_among_rows_that_were_written_out() -> Result<()> {
     let (mut quire, client) = start().await?;

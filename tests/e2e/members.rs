@@ -9,19 +9,19 @@ use serde_json::Value;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-/// What a cluster says while a node of it is gone: a WARN here and there, never an ERROR.
+/// The log text of warnings, which are allowed while a node is down. Errors are never allowed.
 const WARN: &str = "\"level\":\"WARN\"";
 const WRITERS: i64 = 4;
 const PATIENCE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
-/// Compute nodes ask for the members every second.
+/// The time after which compute nodes know the new members of the storage group. They ask every second.
 const LEARNED: Duration = Duration::from_secs(2);
-/// Who could lead would by then. Writers wait for 15 s.
+/// The time within which a storage node that could win an election would have become the leader. Writers wait for 15 s.
 const LEADS_WITHIN: Duration = Duration::from_secs(4);
-/// How a node ends that was removed.
+/// The exit code of a storage node that was removed from the Raft group.
 const REMOVED: i32 = 4;
 
-/// `quire admin members` with these arguments, which asks all storage nodes that ever ran.
+/// Runs `quire admin members` with these arguments against the cluster's storage nodes.
 async fn members(cluster: &Cluster, arguments: &[&str]) -> Result<Ran> {
     let storage = cluster.storage_addresses().join(",");
     program::run(&[&["admin", "members"], arguments, &["--storage", &storage]].concat()).await
@@ -92,7 +92,7 @@ impl Writers {
         Ok(Writers { stop, tasks })
     }
 
-    /// All rows that were acknowledged are there.
+    /// Stops the writers, and checks that all acknowledged rows are stored.
     async fn check(mut self, cluster: &Cluster) -> Result<()> {
         self.stop.send(true)?;
         let mut acknowledged = 0;
@@ -106,7 +106,8 @@ impl Writers {
     }
 }
 
-/// One node, three, five, three others. The compute node was told of the first one only, which is the first to go.
+/// The storage group goes from one node to three, to five, and to three other nodes. The compute node was configured with only the first
+/// node, which is the first to leave.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_grows_and_shrinks_under_load() -> Result<()> {
     let cluster = Cluster::builder().storage_nodes(1).spare_nodes(4).compute_nodes(1).allow_log(WARN);
@@ -170,7 +171,8 @@ async fn a_lost_node_is_replaced_and_a_majority_is_kept() -> Result<()> {
     cluster.stop().await
 }
 
-/// A disk is lost whose node once was the whole group. On its way through the old log it meets a time in which its own vote was a majority.
+/// A storage node that once was the only member loses its disk. While it replays the old log it passes a membership in which its own vote
+/// was a majority, and must not become leader by it.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_once_was_alone_does_not_lead_from_memory() -> Result<()> {
     let cluster = Cluster::builder().storage_nodes(1).spare_nodes(2).compute_nodes(1).allow_log(WARN);
@@ -230,7 +232,7 @@ async fn a_reader_serves_pages_and_does_not_vote() -> Result<()> {
     cluster.stop().await
 }
 
-/// As many storage nodes as it says, also on the data of one.
+/// `quire dev` must run as many storage nodes as `--storage-nodes` says, even on the data of a single node.
 #[tokio::test(flavor = "multi_thread")]
 async fn quire_dev_grows_and_does_not_shrink_silently() -> Result<()> {
     let mut quire = Quire::builder().storage_nodes(1).spare_storage_nodes(4).start().await?;

@@ -6,10 +6,10 @@ use anyhow::{Context, Result, ensure};
 use quire_tests::{Quire, lines, program};
 use tokio_postgres::Client;
 
-/// Keys lie far apart: of dense ones a join makes an array, which is small.
+/// The statements that create the table `pairs`. Its keys are sparse, because a join over dense keys uses a small array.
 const FILL: &str = "CREATE TABLE pairs (id bigint, n bigint, m bigint);
     INSERT INTO pairs SELECT i::bigint * 1000, i::bigint, i::bigint * 2 FROM generate_series(1, {rows}) AS s(i)";
-/// Each side reads another column, so that nothing is shared between them.
+/// A self-join whose sides read different columns, so that they share no memory.
 const JOIN: &str = "SELECT count(*), sum(a.n + b.m)::bigint FROM pairs a JOIN pairs b ON a.id = b.id";
 
 async fn start(memory_limit: &str) -> Result<Quire> {
@@ -28,7 +28,7 @@ async fn run_again(quire: &mut Quire) -> Result<u64> {
     Ok(program::metric(&quire.process().metrics().await?, "quire_sql_merged_joins_total", &[]))
 }
 
-/// The side that a hash join keeps takes 40 MB, and its tables twice 36 MB. Joins that sort hold 10 MB for each of four sorts, and spill.
+/// The hash join's build side takes 40 MB, and its hash tables twice 36 MB. Sort-merge joins hold 10 MB for each of four sorts, and spill.
 #[tokio::test]
 async fn a_hash_join_that_does_not_fit_is_run_again_with_joins_that_sort() -> Result<()> {
     let mut quire = start("64MiB").await?;
@@ -48,7 +48,8 @@ async fn a_hash_join_that_does_not_fit_is_run_again_with_joins_that_sort() -> Re
     quire.stop().await
 }
 
-/// A nested loop keeps one side; when that does not fit it asks for it again in parts, of which scans would give what is left.
+/// A nested loop join buffers one side. If that does not fit, the join would read the side again in parts, but scans would return only
+/// their remaining rows. The query must fail instead.
 #[tokio::test]
 async fn a_nested_loop_that_does_not_fit_fails() -> Result<()> {
     let mut quire = start("16MiB").await?;
@@ -66,7 +67,7 @@ async fn a_nested_loop_that_does_not_fit_fails() -> Result<()> {
     quire.stop().await
 }
 
-/// One side of the hash join is larger than all memory, and so is what two sorts hold.
+/// One side of the hash join exceeds the memory limit, and so does the memory of the two sorts of a sort-merge join.
 #[tokio::test]
 async fn a_query_that_does_not_fit_at_all_fails_and_the_session_goes_on() -> Result<()> {
     let mut quire = start("16MiB").await?;
@@ -93,7 +94,7 @@ async fn a_sort_with_a_long_limit_spills() -> Result<()> {
     quire.stop().await
 }
 
-/// The partitions merge their files at the same time, and what they give is merged, too.
+/// The sort's partitions merge their spill files at the same time, and their outputs are merged too.
 #[tokio::test]
 async fn a_sort_of_wide_rows_leaves_room_for_its_last_merge() -> Result<()> {
     let mut quire = start("200MiB").await?;
@@ -109,8 +110,8 @@ async fn a_sort_of_wide_rows_leaves_room_for_its_last_merge() -> Result<()> {
     quire.stop().await
 }
 
-/// The product gives the seven words as a batch 3,840 times, and they are in a page of 128 KiB. Each other table is smaller than the
-/// product before it, so it is the side that is kept.
+/// The cross join emits the seven words as a batch 3,840 times, and they are in a page of 128 KiB. Each other table is smaller than the
+/// cross join before it, so it is the buffered side.
 #[tokio::test]
 async fn a_page_is_not_counted_for_each_row_of_a_product() -> Result<()> {
     let mut quire = Quire::builder().flag("--memory-limit", "256MiB").seal_rows(1).start().await?;
@@ -132,7 +133,8 @@ async fn a_page_is_not_counted_for_each_row_of_a_product() -> Result<()> {
     quire.stop().await
 }
 
-/// What one kind of statement frees does not fit what the next one needs: kept, it came to more than five times the limit.
+/// Memory that one kind of statement frees does not fit the allocations of the next. When it was retained, it came to more than five times
+/// the limit.
 #[tokio::test]
 async fn freed_memory_does_not_pile_up_above_the_limit() -> Result<()> {
     const LIMIT_MIB: u64 = 256;
@@ -165,7 +167,8 @@ async fn freed_memory_does_not_pile_up_above_the_limit() -> Result<()> {
     }
 }
 
-/// The join and the groups leave no room for the batches between partitions. Which of them spill is chance, so it is tried several times.
+/// The join and the aggregation leave no memory for the batches that partitions exchange. Which batches spill is random, so the query runs
+/// several times.
 #[tokio::test]
 async fn rows_that_spill_between_partitions_arrive() -> Result<()> {
     let mut quire = start("128MiB").await?;
@@ -299,7 +302,7 @@ async fn full_temporary_tables_leave_room_for_small_statements() -> Result<()> {
     quire.stop().await
 }
 
-/// The value fits, but not with the copies that a plan makes of a constant.
+/// The value fits into the memory limit, but not together with the copies that a plan makes of a constant.
 #[tokio::test]
 async fn the_copies_of_a_long_constant_count() -> Result<()> {
     let mut quire = start("64MiB").await?;

@@ -15,14 +15,14 @@ use tokio::net::TcpListener;
 const EXPIRES: &str = "quire_node_certificate_expires_seconds";
 const DAY: u64 = 86_400;
 
-/// `quire admin certs` into a directory.
+/// Runs `quire admin certs` to create a cluster's certificates in a directory.
 pub(crate) async fn certificates(dir: &str, cluster: &str) -> Result<()> {
     let ran = program::run(&["admin", "certs", "--dir", dir, "--cluster", cluster]).await?;
     ensure!(ran.code == Some(0), "{ran:?}");
     Ok(())
 }
 
-/// `quire admin status` with the certificate of that name.
+/// Runs `quire admin status` with the named client certificate.
 async fn status(cluster: &Cluster, dir: &str, name: &str) -> Result<Ran> {
     let addresses = cluster.storage_addresses().join(",");
     let (ca, certificate, key) = (format!("{dir}/ca.crt"), format!("{dir}/{name}.crt"), format!("{dir}/{name}.key"));
@@ -30,7 +30,7 @@ async fn status(cluster: &Cluster, dir: &str, name: &str) -> Result<Ran> {
     program::run(&[&["admin", "status", "--storage", &addresses][..], &files].concat()).await
 }
 
-/// A cluster whose nodes have the certificates of a directory.
+/// Configures a cluster whose nodes use the certificates in a directory.
 pub(crate) fn cluster_with(dir: &str) -> ClusterBuilder {
     let mut cluster = Cluster::builder().compute_nodes(1);
     for (flag, file) in [("--node-ca", "ca.crt"), ("--node-cert", "storage-{node}.crt"), ("--node-key", "storage-{node}.key")] {

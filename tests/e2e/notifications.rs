@@ -8,10 +8,10 @@ use quire_tests::Cluster;
 use tokio::sync::mpsc;
 use tokio_postgres::{AsyncMessage, Client, NoTls};
 
-/// Nothing here takes so long.
+/// The timeout of each wait in these tests.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// A client, and what it is notified of.
+/// Connects to a compute node, and returns the client and a channel with its notifications.
 async fn connect(cluster: &Cluster, node: usize) -> Result<(Client, mpsc::UnboundedReceiver<String>)> {
     let address = cluster.addresses().get(node).context("there is no such compute node")?.clone();
     let (client, mut connection) = tokio_postgres::connect(&format!("postgresql://quire@{address}/quire"), NoTls).await?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use quire_tests::Cluster;
 
-/// What was replaced is kept for so long in any case: longer than it takes to say that somebody reads it.
+/// The minimum time for which storage keeps replaced data. It is longer than a compute node needs to report an open snapshot.
 const RETENTION: Duration = Duration::from_secs(12);
 
 #[tokio::test]

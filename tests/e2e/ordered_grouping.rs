@@ -8,16 +8,16 @@ use anyhow::{Context, Result, ensure};
 use quire_tests::{Quire, lines};
 use tokio_postgres::Client;
 
-/// Nothing here takes longer, unless it hangs.
+/// The timeout after which a test counts as hung.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// 400,003 rows in two segments and four row groups, three rows of a key. Key 119,999 has three in each segment; others have rows on both
-/// sides of where row groups meet.
+/// Statements that create 400,003 rows in two segments and four row groups, three rows per key. Key 119,999 has three in each segment;
+/// other keys span the border of two row groups.
 const TABLE: &str = "CREATE TABLE line (ok int, ln int, v int, t text, PRIMARY KEY (ok, ln));
     INSERT INTO line SELECT i / 3, i % 3, i % 977, 'more than a view has room for: ' || i FROM generate_series(0, 359999) AS s(i);
     INSERT INTO line SELECT i / 3, i % 3 + 10, i % 977, 'the same: ' || i FROM generate_series(359997, 399999) AS s(i)";
 
-/// Whether a query groups in order when its table can be read so; `None` where that is left to estimates.
+/// Whether a query must use ordered grouping when its table can be read in key order; `None` where estimates decide.
 type Expected = Option<bool>;
 
 const QUERIES: [(Expected, &str); 10] = [
@@ -50,7 +50,7 @@ async fn plan(client: &Client, sql: &str) -> Result<String> {
     Ok(lines(client, &format!("EXPLAIN {sql}")).await?.join("\n"))
 }
 
-/// Asks with the rule and without.
+/// Runs all queries with ordered grouping on and off, and checks their results and plans.
 async fn check(client: &Client, state: &str, in_order: bool) -> Result<()> {
     // One partition alone groups in one step anyway.
     let parallel = std::thread::available_parallelism().is_ok_and(|cores| cores.get() > 1);

@@ -18,11 +18,11 @@ const P256: &[&str] = &["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256
 const P384: &[&str] = &["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:secp384r1", "-sha384"];
 const RSA: &[&str] = &["-newkey", "rsa:2048", "-sha256"];
 const ED25519: &[&str] = &["-newkey", "ed25519"];
-/// Files are read every 30 s.
+/// The timeout for a changed password or certificate file to take effect. The server rereads the files every 30 s.
 const PATIENCE: Duration = Duration::from_secs(90);
 const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
 
-/// Files that a server's flags name.
+/// A temporary directory for the password, rule and certificate files of a server.
 struct Files(TempDir);
 
 impl Files {
@@ -39,7 +39,7 @@ impl Files {
         Ok(self.path(name))
     }
 
-    /// Makes `name.crt` and `name.key`: for localhost, and signed by itself, unless the options say otherwise.
+    /// Creates the certificate `name.crt` and its key `name.key`. By default it is self-signed and for localhost.
     fn certificate(&self, name: &str, kind: &[&str], options: &[&str]) -> Result<()> {
         let (certificate, key) = (self.path(&format!("{name}.crt")), self.path(&format!("{name}.key")));
         let mut openssl = Command::new("openssl");
@@ -54,7 +54,7 @@ impl Files {
     }
 }
 
-/// What psql is told as this role: "TLS" or "clear" when it comes in, and else why it does not.
+/// Logs in with psql as this role. Returns "TLS" or "clear" on success, and the error message otherwise.
 fn psql(quire: &Quire, role: &str, password: &str, settings: &str) -> Result<String> {
     let (host, port) = quire.address().rsplit_once(':').context("an address is host:port")?;
     let connection = format!("host=localhost hostaddr={host} port={port} dbname=quire user={role} {settings}");
@@ -78,7 +78,7 @@ fn psql(quire: &Quire, role: &str, password: &str, settings: &str) -> Result<Str
     Ok(if is_encrypted { "TLS" } else { "clear" }.into())
 }
 
-/// One line for each: role, password, settings, and what psql is told.
+/// Checks login attempts with psql. Each case has a role, a password, connection settings and the expected output.
 fn expect(quire: &Quire, cases: &[(&str, &str, &str, &str)]) -> Result<()> {
     for (role, password, settings, expected) in cases {
         let told = psql(quire, role, password, settings)?;
@@ -253,7 +253,7 @@ hostssl all quire 127.0.0.1/32 cert
     Ok(())
 }
 
-/// What the server says on an encrypted connection to these bytes.
+/// Sends bytes to the server over TLS, and returns the response.
 async fn encrypted(quire: &Quire, options: &[&str], bytes: &[u8]) -> Result<Vec<u8>> {
     let mut openssl = tokio::process::Command::new("openssl");
     openssl.args(["s_client", "-quiet", "-connect", quire.address()]).args(options).kill_on_drop(true);
@@ -315,7 +315,7 @@ async fn encryption_begins_cleanly_or_not_at_all() -> Result<()> {
     Ok(())
 }
 
-/// Waits until psql is told this.
+/// Retries a login with psql until its output contains `expected`.
 async fn told_in_time(quire: &Quire, password: &str, settings: &str, expected: &str) -> Result<()> {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -356,7 +356,7 @@ async fn changed_files_are_in_force_and_broken_ones_are_not() -> Result<()> {
     told_in_time(&quire, "after", &trusting("new.crt"), "TLS").await
 }
 
-/// Logs in from an address of loopback; the SQLSTATE of a refusal.
+/// Logs in from the given loopback address. Returns "in" on success, or else the SQLSTATE.
 async fn log_in_from(quire: &Quire, from: &str, password: &str) -> Result<String> {
     let socket = TcpSocket::new_v4()?;
     socket.bind(format!("{from}:0").parse()?)?;
@@ -371,7 +371,7 @@ async fn log_in_from(quire: &Quire, from: &str, password: &str) -> Result<String
 
 #[tokio::test]
 async fn who_guesses_waits_and_nobody_else_does() -> Result<()> {
-    /// Five are free, and the others come at 2.5 a second.
+    /// The number of wrong passwords to try. The first five are not delayed, and the others are checked at 2.5 per second.
     const GUESSES: usize = 15;
     let files = Files::new()?;
     let quire = Quire::builder().flag("--admin-password-file", files.write("password", PASSWORD)?).start().await?;

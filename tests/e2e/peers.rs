@@ -4,7 +4,7 @@ use anyhow::{Context, Result, ensure};
 use quire_tests::{Cluster, ClusterBuilder, connect_with, lines, sqlstate, until_lines};
 use tokio_postgres::{Client, NoTls};
 
-/// Compute nodes named c1, c2 and so on.
+/// Configures a cluster whose compute nodes are named c1, c2 and so on.
 pub(crate) fn named(compute_nodes: u16) -> ClusterBuilder {
     Cluster::builder().storage_nodes(1).compute_nodes(compute_nodes).compute_flag("--node-name", "c{node}")
 }

@@ -36,7 +36,7 @@ INSERT INTO parent (name, price) VALUES ('a\\b', 1.5), (E'tab\\tand\\nline', 2);
 INSERT INTO child (parent, day) VALUES (1, '2025-01-01'), (1, NULL);
 SELECT nextval('own');";
 
-/// Everything that has to come back, and that the sequences go on where they were.
+/// Statements whose output must be equal after a dump and restore, including the next values of sequences.
 const LOOK: &str = "\
 SELECT * FROM parent ORDER BY id;
 SELECT * FROM child ORDER BY id;
@@ -52,7 +52,7 @@ SELECT pg_get_functiondef(oid), proacl, obj_description(oid, 'pg_proc') FROM pg_
 SELECT conname, contype, pg_get_constraintdef(oid) FROM pg_constraint WHERE connamespace = 'public'::regnamespace ORDER BY 1;
 SELECT indexname, indexdef FROM pg_indexes WHERE schemaname = 'public' ORDER BY 1;";
 
-/// A client of PostgreSQL's, connected to this server.
+/// Builds the command for a PostgreSQL client program that connects to this server.
 fn client(program: &str, quire: &Quire, database: &str) -> Result<Command> {
     let (host, port) = quire.address().rsplit_once(':').context("an address is host:port")?;
     let mut command = Command::new(program);
@@ -76,7 +76,7 @@ fn psql(quire: &Quire, script: &str) -> Result<String> {
     Ok(out.into_owned())
 }
 
-/// Without the lines that have a random key.
+/// Runs pg_dump, and returns its output without the lines that have a random key.
 fn dump(quire: &Quire, database: &str) -> Result<String> {
     let dump = client("pg_dump", quire, database)?.output().context("cannot run pg_dump (apt-get install postgresql-client)")?;
     ensure!(dump.status.success(), "{}", String::from_utf8_lossy(&dump.stderr));
@@ -129,7 +129,7 @@ async fn a_dump_names_things_as_they_are_called_now() -> Result<()> {
     check(database, look).await
 }
 
-/// Names are such that their order is the wrong one.
+/// The objects are named so that alphabetical order contradicts their dependencies.
 #[tokio::test]
 async fn a_dump_has_each_thing_behind_those_that_it_needs() -> Result<()> {
     let database = "

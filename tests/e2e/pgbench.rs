@@ -6,13 +6,13 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use quire_tests::Quire;
 
-/// The program, wherever the distribution keeps it.
+/// Returns the path of pgbench: the newest installed version, or else the one on the `PATH`.
 fn program() -> PathBuf {
     let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten().map(|entry| entry.path().join("bin/pgbench"));
     versions.filter(|path| path.is_file()).max().unwrap_or_else(|| Path::new("pgbench").to_path_buf())
 }
 
-/// Runs it; what it printed.
+/// Runs pgbench against the server, and returns its output.
 async fn pgbench(quire: &Quire, arguments: &[&str]) -> Result<String> {
     let (host, port) = quire.address().rsplit_once(':').context("an address is host:port")?;
     let mut command = Command::new(program());

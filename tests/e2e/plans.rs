@@ -31,19 +31,19 @@ impl Served {
         Ok(program::metric(&self.quire.process().metrics().await?, "quire_sql_plans_reused_total", &[]))
     }
 
-    /// Queries that ran by kept operators.
+    /// Returns the number of queries that reused cached physical operators.
     async fn operators(&mut self) -> Result<u64> {
         Ok(program::metric(&self.quire.process().metrics().await?, "quire_sql_operators_reused_total", &[]))
     }
 
-    /// The answer, as psql -At shows it, and whether it came by a kept plan.
+    /// Runs a query. Returns its result as `psql -At` prints it, and whether it used a cached plan.
     async fn ask(&mut self, sql: &str) -> Result<(String, bool)> {
         let before = self.reused().await?;
         let answer = answer(&self.client, sql).await?;
         Ok((answer, self.reused().await? > before))
     }
 
-    /// Asks until a plan is kept: once to be known, once to be kept.
+    /// Runs a query twice, after which its plan is cached.
     async fn keep(&mut self, sql: &str) -> Result<()> {
         for _ in 0..2 {
             let (_, reused) = self.ask(sql).await?;
@@ -337,7 +337,7 @@ async fn a_kept_plan_holds_for_other_literals() -> Result<()> {
     served.quire.stop().await
 }
 
-/// Operators remember what they have seen: of another run, or of other values, they are not to know anything.
+/// Operators accumulate state while they run. Cached operators must not carry state over from other executions or other values.
 #[tokio::test]
 async fn kept_operators_know_nothing_of_other_runs() -> Result<()> {
     let mut served = Served::start().await?;
@@ -422,7 +422,7 @@ async fn kept_operators_know_nothing_of_other_runs() -> Result<()> {
     served.quire.stop().await
 }
 
-/// What was certain of the rows, or of what conditions leave, when operators were kept is not so for others.
+/// Facts about the rows or about a filter's output that held when operators were cached need not hold for later executions.
 #[tokio::test]
 async fn kept_operators_take_nothing_for_certain() -> Result<()> {
     let mut served = Served::start().await?;
@@ -485,7 +485,7 @@ async fn kept_operators_take_nothing_for_certain() -> Result<()> {
     served.quire.stop().await
 }
 
-/// The binder alone finds out what a statement takes and gives.
+/// The binder alone determines a prepared statement's parameter and result types.
 #[tokio::test]
 async fn a_statement_is_prepared_without_a_plan() -> Result<()> {
     let mut served = Served::start().await?;
@@ -525,7 +525,7 @@ async fn a_statement_is_prepared_without_a_plan() -> Result<()> {
     served.quire.stop().await
 }
 
-/// Each part is a level of the plan, and the threads that walk it have a stack.
+/// Each branch of a UNION adds a level to the plan, and the threads that traverse the plan have a limited stack.
 #[tokio::test]
 async fn a_union_of_thousands_of_parts_is_planned_or_refused() -> Result<()> {
     let served = Served::start().await?;

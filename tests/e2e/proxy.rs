@@ -13,13 +13,13 @@ use crate::raw::{Raw, fatal, query, values};
 
 const OWN_NODE: &str = "SELECT node FROM quire_sessions WHERE pid = pg_backend_pid()";
 
-/// The compute node of a session, from 0.
+/// Returns the zero-based index of the compute node that runs a session.
 async fn node_of(client: &Client) -> Result<usize> {
     let name = lines(client, OWN_NODE).await?.concat();
     Ok(name.strip_prefix('c').with_context(|| format!("the session is on {name:?}"))?.parse::<usize>()? - 1)
 }
 
-/// Two compute nodes, a table `t`, and a client of the proxy.
+/// Starts two compute nodes behind a proxy, creates a table `t`, and connects through the proxy.
 async fn behind_a_proxy() -> Result<(Cluster, Client)> {
     let cluster = named(2).proxies(1).start().await?;
     let client = connect(&cluster.proxy_address(0)).await?;

@@ -10,9 +10,9 @@ use quire_tests::Quire;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::Command;
 
-/// One script takes seconds; nothing here takes longer, unless it hangs.
+/// The timeout after which psql counts as hung. One script takes seconds.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Between two looks at something that will happen.
+/// The polling interval.
 const LOOK: Duration = Duration::from_millis(50);
 
 /// Whether there is a psql to test with: `make setup` installs it.
@@ -24,7 +24,7 @@ async fn psql_is_installed() -> bool {
     found
 }
 
-/// psql as `user` on `database`, without anybody's ~/.psqlrc, in `directory`.
+/// Builds a psql command for `user` and `database` that runs in `directory` and ignores ~/.psqlrc.
 fn psql(quire: &Quire, user: &str, database: &str, directory: &Path) -> Result<Command> {
     let (host, port) = quire.address().rsplit_once(':').context("an address is host:port")?;
     let mut command = Command::new("psql");
@@ -65,7 +65,7 @@ fn golden(name: &str) -> PathBuf {
     quire_tests::paths::package().join("golden").join("psql").join(name)
 }
 
-/// The lines that differ, each with its neighbours.
+/// Returns the lines in which two texts differ, with their context, or `None` if the texts are equal.
 fn difference(expected: &str, got: &str) -> Option<String> {
     let (expected, got): (Vec<&str>, Vec<&str>) = (expected.lines().collect(), got.lines().collect());
     // the length of the longest common subsequence of what follows
@@ -92,7 +92,7 @@ fn difference(expected: &str, got: &str) -> Option<String> {
     differs.then(|| (0..out.len()).filter(|&at| near(at)).map(|at| out[at].clone()).collect::<Vec<_>>().join("\n"))
 }
 
-/// What Quire says beyond what PostgreSQL says, on purpose: what a syntax error expected.
+/// Whether an output line is a deliberate addition to PostgreSQL's output: the detail of a syntax error that says what was expected.
 fn is_ours(line: &str) -> bool {
     line.starts_with("DETAIL:  Expected ")
 }

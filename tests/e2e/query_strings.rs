@@ -11,7 +11,7 @@ use crate::raw::{Message, Raw, bind, execute, field, parse, query, sync, values}
 const STEPS: &str = include_str!("../golden/query_strings.txt");
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Messages as the steps have them.
+/// Formats the server's messages in the notation of the tests' expected results.
 fn answer(messages: &[Message]) -> Result<String> {
     let mut parts = vec![];
     for (kind, body) in messages {

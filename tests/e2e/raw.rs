@@ -5,7 +5,7 @@ use quire_tests::Quire;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// A client that says exactly what it is told to.
+/// A protocol client that sends exactly the bytes that a test gives it.
 pub(crate) struct Raw {
     pub(crate) stream: TcpStream,
 }
@@ -44,7 +44,7 @@ impl Raw {
         Ok((kind, body))
     }
 
-    /// Messages up to one of that kind.
+    /// Reads the server's messages up to and including the first of this type.
     pub(crate) async fn until(&mut self, kind: u8) -> Result<Vec<Message>> {
         let mut messages = vec![];
         loop {
@@ -57,7 +57,7 @@ impl Raw {
         }
     }
 
-    /// What comes for these messages up to ReadyForQuery: kinds in order, and the errors' codes.
+    /// Sends messages and reads up to ReadyForQuery. Returns the types of the responses in order, and the SQLSTATEs of the errors.
     pub(crate) async fn ask(&mut self, bytes: &[u8]) -> Result<(String, Vec<String>)> {
         self.write(bytes).await?;
         let messages = self.until(b'Z').await?;
@@ -65,7 +65,7 @@ impl Raw {
         Ok((kinds, messages.iter().filter(|m| m.0 == b'E').map(|m| field(&m.1, b'C')).collect()))
     }
 
-    /// Everything up to the end of the connection.
+    /// Reads all remaining bytes until the server closes the connection.
     pub(crate) async fn rest(&mut self) -> Result<Vec<u8>> {
         let mut rest = vec![];
         match self.stream.read_to_end(&mut rest).await {
@@ -121,7 +121,7 @@ pub(crate) fn field(error: &[u8], wanted: u8) -> String {
     found.map(|f| String::from_utf8_lossy(&f[1..]).into_owned()).unwrap_or_default()
 }
 
-/// The code of the one error in bytes that end a connection.
+/// Returns the SQLSTATE of the ErrorResponse at the start of a connection's last bytes, or else a dump of their beginning.
 pub(crate) fn fatal(bytes: &[u8]) -> String {
     if bytes.first() == Some(&b'E') && bytes.len() > 5 { field(&bytes[5..], b'C') } else { format!("{:?}", &bytes[..bytes.len().min(40)]) }
 }

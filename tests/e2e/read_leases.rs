@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use quire_tests::{Cluster, program};
 
-/// Time enough for leases to begin again.
+/// The pause between writes, long enough for a compute node to get a new read lease.
 const BETWEEN: Duration = Duration::from_millis(350);
 const WAITS: u64 = 8;
 const WRITES_MAX: i32 = 200;

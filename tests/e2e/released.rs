@@ -12,12 +12,12 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-/// Where the storage nodes of every kept data directory are: the log remembers it. Only one test may use it.
+/// The storage address that the logs of all released data directories record. Only one test may use it.
 const STORAGE: &str = "127.0.0.1:27101";
 const PATIENCE: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(50);
 
-/// A folder for each released version, oldest first.
+/// Returns the folder of each released version's test data, oldest first.
 fn released() -> Result<Vec<PathBuf>> {
     let directory = paths::package().join("golden").join("released");
     let entries = std::fs::read_dir(&directory)?.collect::<std::io::Result<Vec<_>>>()?;
@@ -27,7 +27,7 @@ fn released() -> Result<Vec<PathBuf>> {
     Ok(versions)
 }
 
-/// Another run of the tests on this machine may have it.
+/// Waits until the fixed storage port is free. Another test run on this machine may be using it.
 async fn storage_ports_are_free() -> Result<()> {
     let waiting = async {
         while TcpListener::bind(STORAGE).await.is_err() {
@@ -72,7 +72,7 @@ async fn data_of_every_released_version_opens_whole() -> Result<()> {
     Ok(())
 }
 
-/// What a program of this version offers.
+/// The public names that a version offers, such as flags and metrics, by kind.
 #[derive(Default)]
 struct Surface(BTreeMap<&'static str, BTreeSet<String>>);
 
@@ -86,7 +86,7 @@ impl Surface {
     }
 }
 
-/// Names that are made of these characters and begin with `prefix`.
+/// Returns the words of a text that begin with `prefix`. A word consists of ASCII letters, digits, `_` and `-`.
 fn words(text: &str, prefix: &str) -> BTreeSet<String> {
     let is_part = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
     text.split(|c| !is_part(c)).filter(|word| word.starts_with(prefix)).map(str::to_string).collect()
@@ -101,7 +101,7 @@ async fn get(quire: &Quire, route: &str) -> Result<(u16, String)> {
     Ok((head.split(' ').nth(1).context("no status")?.parse()?, body.to_string()))
 }
 
-/// Flags of these commands, as `quire COMMAND --help` lists them, and environment variables.
+/// Collects the flags and environment variables that `quire COMMAND --help` lists for these commands.
 async fn flags(surface: &mut Surface, commands: &BTreeSet<String>) -> Result<()> {
     for command in commands {
         let arguments: Vec<&str> = command.split(' ').filter(|word| !word.is_empty()).chain(["--help"]).collect();
@@ -112,13 +112,13 @@ async fn flags(surface: &mut Surface, commands: &BTreeSet<String>) -> Result<()>
     Ok(())
 }
 
-/// Names of metrics, as they are in the text of `/metrics`: a summary's have endings.
+/// Extracts the metric names from the TYPE lines of `/metrics`, which lack the suffixes of a summary's series.
 fn metrics(text: &str) -> BTreeSet<String> {
     let names = text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
     names.map(str::to_string).collect()
 }
 
-/// The fields of the events that statements are.
+/// Returns the field names of the statement events in a log.
 fn event_fields(log: &str) -> BTreeSet<String> {
     let events = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
     let mut fields = BTreeSet::new();

@@ -10,7 +10,7 @@ use tokio_postgres::{Client, NoTls};
 const PATIENCE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(100);
 
-/// The blocks of shell commands between a heading of the page and the next heading.
+/// Returns the blocks of shell commands in one section of docs/operating/backup.md.
 fn blocks(heading: &str) -> Result<Vec<String>> {
     let page = std::fs::read_to_string(paths::package().join("../docs/operating/backup.md"))?;
     let (_, rest) = page.split_once(&format!("# {heading}\n")).with_context(|| format!("the page has no heading {heading}"))?;

@@ -14,14 +14,15 @@ const PROPERTIES: &str = "SELECT datdba::regrole, datacl, datconnlimit, shobj_de
     WHERE datname = 'shop'";
 const KEPT: [&str; 1] = ["dev|{=T/dev,dev=CTc/dev}|50|the shop"];
 
-/// The guide's statements for a wrong migration, with the point of a clause AS OF in the place of its ten minutes.
+/// Returns the guide's statements for undoing a wrong migration, with its ten minutes replaced by the point in the clause `as_of`.
 fn recipe(as_of: &str) -> Result<String> {
     let (_, section) = GUIDE.split_once("**A wrong migration.**").context("the guide has the recipe")?;
     let block = section.split("```").nth(1).and_then(|block| block.strip_prefix("sql")).context("the recipe is SQL")?;
     Ok(block.replace("'-10 min'", as_of.trim_start_matches("AS OF ")))
 }
 
-/// Makes the database `shop` of the role `dev`, and gives a superuser's session in `postgres`, and the point at which `shop` is whole.
+/// Creates the database `shop`, owned by the role `dev`. Returns a superuser's session in `postgres`, and the point at which `shop` is
+/// intact.
 async fn shop(quire: &Quire) -> Result<(Client, String)> {
     let admin = quire.connect_in(0, "postgres").await?;
     let properties = "REVOKE CONNECT ON DATABASE shop FROM PUBLIC; COMMENT ON DATABASE shop IS 'the shop';
@@ -42,7 +43,7 @@ async fn left(admin: &Client) -> Result<()> {
     until_lines(admin, "SELECT count(*) FROM pg_stat_activity WHERE datname = 'shop'", &["0"]).await
 }
 
-/// The database has its rows of before, and is what it was in every other way.
+/// Checks that the rewound database has its earlier rows, and that its other properties are unchanged.
 async fn is_mended(quire: &Quire) -> Result<()> {
     assert!(connect_with(quire.address(), "user=other dbname=shop").await.is_err());
     let dev = connect_with(quire.address(), "user=dev dbname=shop").await?;

@@ -8,11 +8,11 @@ use quire_tests::pg::Protocol;
 use tokio_postgres::{Client, Config, NoTls};
 
 const PASSWORD: &str = "correct horse battery staple";
-/// How often a right is given and taken away.
+/// How many times a privilege is granted and revoked.
 const ROUNDS: usize = if cfg!(debug_assertions) { 100 } else { 1000 };
 const PATIENCE: Duration = Duration::from_secs(300);
 
-/// Somebody else than the first role.
+/// Connects as the given role with a password.
 async fn enter(address: &str, user: &str, password: &str) -> Result<Client> {
     let (host, port) = address.rsplit_once(':').context("an address is host:port")?;
     let mut config = Config::new();
@@ -22,7 +22,7 @@ async fn enter(address: &str, user: &str, password: &str) -> Result<Client> {
     Ok(client)
 }
 
-/// The SQLSTATE of what fails, or "ok".
+/// Runs a statement, and returns its SQLSTATE if it fails, or "ok".
 async fn code(client: &Client, sql: &str) -> Result<String> {
     match client.batch_execute(sql).await {
         Ok(()) => Ok("ok".into()),
@@ -30,7 +30,7 @@ async fn code(client: &Client, sql: &str) -> Result<String> {
     }
 }
 
-/// Each way to a table's rows, its definition, or something beside it.
+/// Statements that access a table's rows, its definition or related objects in every possible way.
 const WAYS: &[&str] = &[
     "SELECT * FROM t",
     "SELECT a FROM t WHERE id = 1",

@@ -24,7 +24,7 @@ async fn explained(client: &Client, sql: &str) -> Result<String> {
     Ok(client.query(&format!("EXPLAIN {sql}"), &[]).await?.iter().map(|row| row.get(0)).collect::<Vec<&str>>().join("\n"))
 }
 
-/// The programs that have run to their end, and those that have given up.
+/// Returns how many statements the row-at-a-time executor has completed, and how many it has abandoned.
 async fn programs(quire: &mut Quire) -> Result<[u64; 2]> {
     let metrics = quire.process().metrics().await?;
     Ok(["quire_sql_row_programs_total", "quire_sql_row_programs_abandoned_total"].map(|name| program::metric(&metrics, name, &[])))

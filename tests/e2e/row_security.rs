@@ -7,7 +7,7 @@ use futures::TryStreamExt;
 use quire_tests::{Quire, blocked};
 use tokio_postgres::{Client, Config, NoTls};
 
-/// How often a policy changes.
+/// How many times the test changes a row-level security policy.
 const ROUNDS: i32 = if cfg!(debug_assertions) { 50 } else { 300 };
 const PATIENCE: Duration = Duration::from_secs(300);
 
@@ -19,7 +19,7 @@ const SETUP: &str = "
     CREATE POLICY some ON t USING (a = 0);
     ALTER TABLE t ENABLE ROW LEVEL SECURITY;";
 
-/// A role that policies are for.
+/// Connects as the role `app`, to which the policies apply.
 async fn enter(address: &str) -> Result<Client> {
     let (host, port) = address.rsplit_once(':').context("an address is host:port")?;
     let (client, connection) = Config::new().host(host).port(port.parse()?).user("app").dbname("quire").connect(NoTls).await?;

@@ -10,7 +10,7 @@ use quire_tests::{Quire, paths};
 
 use crate::schedules;
 
-/// No schedule takes so long, unless a statement waits that should not.
+/// The timeout of a schedule, which is reached only if a statement waits when it should not.
 const PATIENCE: Duration = Duration::from_secs(90);
 
 async fn run_schedule(quire: &Quire, nodes: usize, schema: &str, definitions: &str, schedule: &str) -> Result<()> {

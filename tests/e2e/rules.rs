@@ -18,7 +18,8 @@ use serde_json::Value;
 use table::Table;
 use text::Query;
 
-/// Each has a switch: the session's parameter `quire.…`. `quire.ordered_grouping`, which wants larger tables, is in ordered_grouping.rs.
+/// The optimizer rules, each switched by the session parameter `quire.` plus its name. `quire.ordered_grouping` needs larger tables, and is
+/// tested in ordered_grouping.rs.
 const RULES: [&str; 13] = [
     "join_reordering",
     "semi_join_pushdown",
@@ -34,21 +35,21 @@ const RULES: [&str; 13] = [
     "join_reduction",
     "late_columns",
 ];
-/// Those that plans show.
+/// The optimizer rules whose effect is visible in EXPLAIN.
 const IN_PLANS: [&str; 7] =
     ["join_reordering", "semi_join_pushdown", "magic_sets", "shared_subplans", "narrow_decimals", "join_keys", "direct_grouping"];
-/// Those that change the shape of a plan.
+/// The optimizer rules that change the shape of a plan.
 const OF_SHAPE: [&str; 4] = ["join_reordering", "semi_join_pushdown", "magic_sets", "shared_subplans"];
 
-/// Seeds of parameters and of orders in FROM.
+/// The seeds for random query parameters and for the order of FROM lists.
 const SEEDS: [u64; 2] = [1, 2];
 
-/// Rows are sealed within this.
+/// The timeout for committed rows to be written as segments.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Between two looks at whether they are.
+/// The interval at which the test polls whether all rows are in segments.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// A session, and which rules it has.
+/// A session with a particular set of optimizer rules enabled.
 struct Variant {
     name: String,
     session: Session,
@@ -63,7 +64,7 @@ async fn session(quire: &Quire, on: impl Fn(&str) -> bool) -> Result<Session> {
     Ok(session)
 }
 
-/// All rules first.
+/// Opens sessions with all optimizer rules (first), with none, and with all but one for each rule.
 async fn variants(quire: &Quire) -> Result<Vec<Variant>> {
     let mut variants = vec![
         Variant { name: "all rules".into(), session: session(quire, |_| true).await? },
@@ -75,7 +76,8 @@ async fn variants(quire: &Quire) -> Result<Vec<Variant>> {
     Ok(variants)
 }
 
-/// Asks in each session. The first answer is what the others must be, unless another text of the query had one before.
+/// Runs a query in each session, and adds to `wrong` every result that differs from `expected`. If `expected` is `None`, the first result
+/// sets it.
 async fn ask(variants: &mut [Variant], query: &Query, expected: &mut Option<Table>, wrong: &mut Vec<String>) {
     for variant in variants {
         match variant.session.run(Protocol::Simple, &query.sql).await {
@@ -113,7 +115,7 @@ async fn each_has_an_effect(quire: &Quire, rules: &[&str], queries: &[Query]) ->
     Ok(())
 }
 
-/// Whether scans of a query counted any such rows.
+/// Whether EXPLAIN ANALYZE of a query shows a nonzero value for this scan counter.
 async fn counted(session: &mut Session, query: &Query, counter: &str) -> Result<bool> {
     let run = session.run(Protocol::Simple, &format!("EXPLAIN ANALYZE {}", query.sql)).await.with_context(|| query.name.clone())?;
     let lines = run.rows.iter().flatten().flatten();
@@ -121,7 +123,7 @@ async fn counted(session: &mut Session, query: &Query, counter: &str) -> Result<
     Ok(lines.flat_map(|line| line.split(&counter).skip(1)).any(|rest| !rest.starts_with('0')))
 }
 
-/// Fails unless some query's conditions are answered as the rule has it, which a counter tells, and none when that is off.
+/// Checks that an optimizer rule makes a scan counter nonzero for some query, and that the counter stays zero when the rule is off.
 async fn has_an_effect(quire: &Quire, queries: &[Query], rule: &str, counter: &str) -> Result<()> {
     // Keys leave nothing to tables.
     let on = |name: &str| name == rule || name != "join_keys";
@@ -136,12 +138,12 @@ async fn has_an_effect(quire: &Quire, queries: &[Query], rule: &str, counter: &s
     Ok(())
 }
 
-/// A server that makes segments of rows as soon as it can.
+/// Starts a server that writes committed rows as segments very soon.
 async fn start() -> Result<Quire> {
     Quire::builder().seal_rows(1000).seal_age(Duration::from_millis(200)).start().await
 }
 
-/// Waits until all rows are in segments: what the rules know of columns comes with them.
+/// Waits until all rows are in segments, which provide the column statistics that the optimizer rules use.
 async fn sealed(quire: &Quire) -> Result<()> {
     let storage = quire.storage_addresses().join(",");
     let polling = async {
@@ -246,7 +248,7 @@ async fn shapes_of_tpcds() -> Result<()> {
     shapes("retail", &OF_SHAPE).await
 }
 
-/// A query's operators, one a line.
+/// Returns the output of EXPLAIN for a query, with one operator per line.
 async fn operators(session: &mut Session, sql: &str) -> Result<String> {
     let shown = session.run(Protocol::Simple, &format!("EXPLAIN {sql}")).await?;
     Ok(shown.rows.iter().flatten().flatten().map(|line| format!("{line}\n")).collect())

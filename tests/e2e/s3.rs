@@ -10,7 +10,7 @@ use tokio::net::{TcpListener, TcpStream};
 mod proxy;
 
 const WARN: &str = "\"level\":\"WARN\"";
-/// A statement that cannot be served says so within this.
+/// The time within which a statement that cannot be served must fail.
 const ERROR_WITHIN: Duration = Duration::from_secs(60);
 
 fn url(cluster: &Cluster, node: usize) -> String {
@@ -29,7 +29,7 @@ async fn right(cluster: &Cluster, node: usize, scale: &str) -> Result<()> {
     Ok(())
 }
 
-/// A restart that leaves nothing but the log and the bucket.
+/// Kills and restarts the cluster with all caches deleted, so that only the log and the bucket remain.
 async fn restart_without_caches(cluster: &mut Cluster) -> Result<()> {
     cluster.kill9_all()?;
     for node in 0..3 {
@@ -161,7 +161,7 @@ async fn a_read_works_at_once_when_the_bucket_is_back_from_a_silence() -> Result
     cluster.stop().await
 }
 
-/// Says to everything that it is done, as a store does that knows no conditions.
+/// Answers every HTTP request with success, like an object store that ignores conditional writes.
 async fn accept_everything(connection: TcpStream) -> Result<()> {
     let mut connection = BufReader::new(connection);
     loop {

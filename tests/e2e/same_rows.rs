@@ -40,7 +40,7 @@ async fn upserts_of_the_same_rows_all_count() -> Result<()> {
     Ok(())
 }
 
-/// Of these nobody can know which rows they change before they run.
+/// Concurrent updates must all take effect, also when their rows cannot be known before they run.
 #[tokio::test]
 async fn changes_of_unnamed_rows_all_count() -> Result<()> {
     let quire = Quire::dev().await?;
@@ -55,7 +55,8 @@ async fn changes_of_unnamed_rows_all_count() -> Result<()> {
     Ok(())
 }
 
-/// Of a statement with RETURNING, which each client runs so often: what they were given, ascending. None may fail but with these codes.
+/// Runs a statement with RETURNING `rounds` times on each client, and returns all values in ascending order. Only errors with these
+/// SQLSTATEs are tolerated.
 async fn returned(clients: &[Client], sql: &str, rounds: usize, codes: &[SqlState]) -> Result<Vec<i32>> {
     let run = |client| async move {
         let mut given = vec![];
@@ -94,7 +95,7 @@ async fn those_that_wait_share_a_commit_and_each_has_its_own_answer() -> Result<
     Ok(())
 }
 
-/// What is cancelled has not happened, and what waits for another node happens once.
+/// A cancelled update must have no effect, and an update that waits for another node must take effect exactly once.
 #[tokio::test]
 async fn cancels_and_other_nodes_lose_no_count() -> Result<()> {
     let quire = Quire::builder().compute_nodes(2).start().await?;

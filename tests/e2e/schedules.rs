@@ -15,7 +15,7 @@ use tokio_postgres::Client;
 
 const SESSIONS: usize = 4;
 
-/// The sessions of a schedule, dealt out to so many compute nodes.
+/// Opens the sessions for a schedule of interleaved statements, spread over `nodes` compute nodes.
 pub(crate) async fn sessions(quire: &Quire, nodes: usize) -> Result<Vec<Client>> {
     let mut sessions = vec![];
     for number in 0..SESSIONS {

@@ -9,7 +9,7 @@ use quire_tests::{Cluster, Random, S3, program};
 
 const WARN: &str = "\"level\":\"WARN\"";
 const POLL: Duration = Duration::from_millis(50);
-/// Well below the minute after which a request to the object store fails by itself.
+/// The timeout of each wait in these tests, well below the minute after which a request to the object store fails by itself.
 const PATIENCE: Duration = Duration::from_secs(40);
 
 /// Bytes that do not compress.

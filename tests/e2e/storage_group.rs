@@ -12,9 +12,9 @@ use tokio_postgres::Client;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(20);
-/// What a cluster says while a node of it is gone or its disk full: a WARN here and there, never an ERROR.
+/// The log text of warnings, which are allowed while a node is down or its disk is full. Errors are never allowed.
 const WARN: &str = "\"level\":\"WARN\"";
-/// Half of what an ordinary network carries.
+/// The bandwidth between storage nodes: half of that of an ordinary network.
 const LINK_BYTES_PER_SECOND: u64 = 60_000_000;
 
 async fn number(client: &Client, sql: &str) -> Result<i64> {
@@ -28,7 +28,7 @@ struct Writer {
 }
 
 impl Writer {
-    /// Begins with a table of its own, and returns when commits go through.
+    /// Starts a client that inserts rows continuously into its own table. Returns after the first commit.
     async fn start(cluster: &Cluster) -> Result<Writer> {
         let client = cluster.connect(0).await?;
         client.batch_execute("CREATE TABLE steady (id bigint PRIMARY KEY); INSERT INTO steady VALUES (0)").await?;
@@ -48,7 +48,7 @@ impl Writer {
         Ok(Writer { stop, task })
     }
 
-    /// The longest that it had to wait for a row.
+    /// Stops the inserting client, and returns the longest time that one insert took.
     async fn longest_wait(mut self) -> Result<Duration> {
         self.stop.send(true)?;
         let (rows, longest) =
@@ -58,7 +58,7 @@ impl Writer {
     }
 }
 
-/// The entry takes 0.7 s from one node to the next. Others' commits pass it on the way.
+/// The large log entry takes 0.7 s from one node to the next. Other clients' commits must overtake it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_of_43_megabytes_does_not_hold_up_others() -> Result<()> {
     let mut cluster = Cluster::builder().compute_nodes(1).linked(LINK_BYTES_PER_SECOND).start().await?;
@@ -112,7 +112,7 @@ async fn a_leader_that_hangs_is_left_within_seconds() -> Result<()> {
     cluster.stop().await
 }
 
-/// Nobody closes it: the node is there, and so is the leader, but nothing comes through.
+/// The connection between leader and follower stays open and both nodes run, but no data gets through.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_connection_that_fell_silent_is_replaced() -> Result<()> {
     let mut cluster = Cluster::builder().compute_nodes(1).linked(LINK_BYTES_PER_SECOND).allow_log(WARN).start().await?;
@@ -174,14 +174,14 @@ async fn who_writes_to_one_table_does_not_wait_for_another() -> Result<()> {
 struct SmallDisk(tempfile::TempDir);
 
 impl SmallDisk {
-    /// `None` when this user may not mount.
+    /// Mounts a tmpfs of 512 MiB. Returns `None` if the user may not mount.
     fn mount() -> Result<Option<SmallDisk>> {
         let directory = tempfile::tempdir()?;
         let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", "size=512m", "tmpfs"]).arg(directory.path()).output();
         Ok(mounted.is_ok_and(|o| o.status.success()).then(|| SmallDisk(directory)))
     }
 
-    /// Takes the place of a directory, with what is in it.
+    /// Moves a directory's contents to the small file system, and replaces the directory with a symbolic link.
     fn replace(&self, directory: &Path) -> Result<()> {
         let inside = self.0.path().join("data");
         let copied = Command::new("cp").arg("-a").args([directory, &inside]).status()?;
@@ -190,7 +190,7 @@ impl SmallDisk {
         Ok(std::os::unix::fs::symlink(inside, directory)?)
     }
 
-    /// Leaves so much room. The file that takes the rest.
+    /// Writes a file that leaves only `left` bytes free on the file system, and returns its path.
     fn fill(&self, name: &str, left: usize) -> Result<PathBuf> {
         let output = Command::new("df").args(["--output=avail", "-B1"]).arg(self.0.path()).output()?;
         let free: usize = String::from_utf8(output.stdout)?.lines().nth(1).context("df")?.trim().parse()?;

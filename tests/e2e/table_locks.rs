@@ -14,10 +14,10 @@ const MODES: [&str; 8] = [
     "EXCLUSIVE",
     "ACCESS EXCLUSIVE",
 ];
-/// For each of the modes, which modes it excludes: the table of PostgreSQL's manual.
+/// The conflict matrix of table lock modes, from PostgreSQL's manual. `X` marks a conflict.
 const CONFLICTS: [&str; 8] = [".......X", "......XX", "....XXXX", "...XXXXX", "..XX.XXX", "..XXXXXX", ".XXXXXXX", "XXXXXXXX"];
 
-/// The mode in which another session holds a relation, found out by the modes that NOWAIT is refused.
+/// Determines the mode in which another session has locked a relation, from the modes in which LOCK … NOWAIT fails.
 async fn held_mode(client: &Client, relation: &str) -> Result<&'static str> {
     let mut refused = String::new();
     for mode in MODES {
@@ -108,7 +108,7 @@ const SCHEMA: &str = "CREATE TABLE parent (id int PRIMARY KEY); CREATE TABLE oth
     CREATE TABLE parted (a int) PARTITION BY LIST (a); CREATE TABLE first PARTITION OF parted FOR VALUES IN (1);
     CREATE TABLE rest PARTITION OF parted DEFAULT; CREATE TABLE loose (a int)";
 
-/// Definitions, and the modes in which they hold relations.
+/// DDL statements, each with the lock modes that it takes on relations.
 const DEFINITIONS: &[(&str, &[(&str, &str)])] = &[
     ("ALTER TABLE t ADD COLUMN b int", &[("t", "ACCESS EXCLUSIVE"), ("parent", "none")]),
     ("ALTER TABLE t ADD CHECK (a < 9) NOT VALID", &[("t", "ACCESS EXCLUSIVE")]),

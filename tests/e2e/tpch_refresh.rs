@@ -17,25 +17,26 @@ use tokio_postgres::{Client, SimpleQueryMessage};
 
 use super::compaction::{at_rest, counted};
 
-/// A query of the first round ends within this.
+/// The timeout of a query in the first round.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// What a cluster says after kill -9: a WARN here and there, never an ERROR.
+/// The log text of warnings, which are allowed after a node is killed. Errors are never allowed.
 const WARN: &str = "\"level\":\"WARN\"";
 
 const SCALE: &str = "0.01";
-/// Orders at this scale, and those that one set inserts and deletes.
+/// The number of TPC-H orders at the test's scale. `SET_ORDERS` is the number that one refresh set inserts and deletes.
 const ORDERS: i64 = 15_000;
 const SET_ORDERS: i64 = 15;
-/// Refresh sets: two writers at once run RF1 and RF2 in one transaction, as fast as they can; then one runs each in its own, and its
-/// rows are segments before the next set comes: however fast the writers are, eight segments of a table are there to be merged.
+/// The TPC-H refresh sets of the first writer. Two concurrent writers run RF1 and RF2 in one transaction, as fast as they can. Then one
+/// writer runs each function in its own transaction, and its rows become segments before the next set, so that a table has eight segments
+/// to compact however fast the writers are.
 const FIRST: &str = "1-16";
 const SECOND: &str = "17-32";
 const APART: RangeInclusive<usize> = 33..=40;
 const SETS: &str = "1-40";
 const SETS_COUNT: i64 = 40;
 
-/// What a snapshot has, in one row: keys of orders or of lines; those with an order; those with lines; orders of RF1, by their
-/// keys; orders that do not cost what their lines do, cut off to cents as the generator does it.
+/// A query that counts, in one row: the order keys in orders or lineitem; those with an order; those with lines; the orders from RF1,
+/// recognized by their keys; and the orders whose price differs from that of their lines, truncated to cents as the generator does.
 const LOOK: &str = "
     SELECT
         count(*), count(o_orderkey), count(l_orderkey),
@@ -48,7 +49,8 @@ const LOOK: &str = "
         FROM lineitem GROUP BY l_orderkey
     ) AS priced ON o_orderkey = l_orderkey";
 
-/// The tables that change, and their rows as `tpch generate` writes them: a char(n) without its blanks, a quantity without its fraction.
+/// The tables that the refresh functions change, with select lists that format rows as `tpch generate` does: a char(n) without its blanks,
+/// a quantity without its fraction.
 const CHANGING: [(&str, &str); 2] = [
     (
         "orders",
@@ -72,13 +74,13 @@ async fn tpch(arguments: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// Runs refresh sets.
+/// Runs `quire tpch refresh` for these refresh sets.
 async fn refresh(url: &str, sets: &str, flags: &[&str]) -> Result<()> {
     let arguments = [&["refresh", "--url", url, "--scale", SCALE, "--sets", sets][..], flags].concat();
     tpch(&arguments).await
 }
 
-/// The answers of all 22 queries, each as text.
+/// Returns the results of all 22 TPC-H queries, each as text.
 async fn answers(client: &Client) -> Result<Vec<String>> {
     let mut answers = vec![];
     for query in 1..=22 {
@@ -99,7 +101,7 @@ async fn answers(client: &Client) -> Result<Vec<String>> {
     Ok(answers)
 }
 
-/// Fails unless the 22 answers are these.
+/// Checks that the 22 TPC-H queries return the expected results.
 async fn answered(client: &Client, expected: &[String], when: &str) -> Result<()> {
     for (ours, theirs) in answers(client).await?.iter().zip(expected) {
         ensure!(ours == theirs, "{when}: {ours}\nwas\n{theirs}");
@@ -107,7 +109,7 @@ async fn answered(client: &Client, expected: &[String], when: &str) -> Result<()
     Ok(())
 }
 
-/// Checks what must hold in every snapshot; the number of whole sets that it has.
+/// Checks the invariants between orders and lineitem in one snapshot, and returns the number of refresh sets that the snapshot contains.
 async fn look(client: &Client) -> Result<i64> {
     let row = client.query_one(LOOK, &[]).await.context(LOOK)?;
     let [all, orders, with_lines, new, wrong] = [0usize, 1, 2, 3, 4].map(|column| row.get::<_, i64>(column));
@@ -118,7 +120,8 @@ async fn look(client: &Client) -> Result<i64> {
     Ok(new / SET_ORDERS)
 }
 
-/// Looks by one node and by the other until it is told to stop: no look sees less than the one before. The number of looks.
+/// Checks snapshots on two compute nodes in turn until stopped; no snapshot may contain fewer refresh sets than the previous one. Returns
+/// the number of checks.
 async fn look_on(clients: [Client; 2], stopped: watch::Receiver<bool>) -> Result<usize> {
     let (mut looks, mut seen) = (0, 0);
     while !*stopped.borrow() {

@@ -116,7 +116,7 @@ async fn of_a_block_s_statements_only_those_that_read_others_rows_ask() -> Resul
     Ok(())
 }
 
-/// Prepared INSERTs of values are tried on a snapshot that others took before: what they come to is as if they had taken their own.
+/// A prepared INSERT of values is first tried on an earlier statement's snapshot. Its outcome must be the same as with a fresh snapshot.
 #[tokio::test]
 async fn an_insert_tried_early_sees_what_others_have_committed() -> Result<()> {
     let quire = Quire::builder().compute_nodes(2).start().await?;

@@ -14,7 +14,7 @@ pub(super) async fn each(client: &Client, texts: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// The clause AS OF for the last change of a table.
+/// Returns an AS OF clause for the latest commit in `quire_history`.
 pub(super) async fn point(client: &Client) -> Result<String> {
     Ok(format!("AS OF 'lsn {}'", lines(client, "SELECT max(lsn) FROM quire_history").await?.concat()))
 }

@@ -10,11 +10,12 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 const WRITERS: i64 = 4;
-/// An election takes up to two seconds; a leader that stops gives the lead away before.
+/// The longest pause that a writer may see. An election takes up to two seconds, and a stopping leader transfers its leadership first.
 const GAP_MAX: Duration = Duration::from_secs(3);
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Inserts 1, 2, 3, … by whichever compute node answers. What was acknowledged, and the longest time from one to the next.
+/// Inserts 1, 2, 3, … through whichever compute node answers. Returns the number of acknowledged rows, and the longest time between two of
+/// them.
 async fn write(addresses: Vec<String>, writer: i64, stop: watch::Receiver<bool>) -> Result<(i64, Duration)> {
     let (mut next, mut longest, mut last) = (1, Duration::ZERO, Instant::now());
     for node in addresses.iter().cycle().skip(writer as usize) {
@@ -32,7 +33,7 @@ async fn write(addresses: Vec<String>, writer: i64, stop: watch::Receiver<bool>)
     Ok((next - 1, longest))
 }
 
-/// A row that is there already was committed by a try that got no answer.
+/// Inserts one row. A unique violation means that an earlier attempt committed without being acknowledged.
 async fn inserted(client: &tokio_postgres::Client, writer: i64, n: i64) -> Result<(), &'static str> {
     match client.execute("INSERT INTO kept VALUES ($1, $2)", &[&writer, &n]).await {
         Ok(_) => Ok(()),
@@ -41,7 +42,7 @@ async fn inserted(client: &tokio_postgres::Client, writer: i64, n: i64) -> Resul
     }
 }
 
-/// Storage stays at the level of the program that `QUIRE_BEFORE` names.
+/// Only a compute node is upgraded; storage stays at the feature level of the binary in `QUIRE_BEFORE`.
 #[tokio::test(flavor = "multi_thread")]
 async fn collations_and_locales_are_accepted_before_storage_is_upgraded() -> Result<()> {
     let mut cluster = Cluster::builder().program(std::env::var_os("QUIRE_BEFORE").map(PathBuf::from)).start().await?;
@@ -62,7 +63,7 @@ async fn collations_and_locales_are_accepted_before_storage_is_upgraded() -> Res
     cluster.stop().await
 }
 
-/// From the program that `QUIRE_BEFORE` names, as `make upgrade` does; else from this one to itself.
+/// Upgrades from the binary in `QUIRE_BEFORE`, which `make upgrade` sets, or else from the binary under test to itself.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rolling_upgrade_loses_nothing_and_is_hardly_noticed() -> Result<()> {
     let before = std::env::var_os("QUIRE_BEFORE").map(PathBuf::from);

@@ -12,7 +12,7 @@ use tokio_postgres::{NoTls, SimpleQueryMessage};
 
 use crate::raw::{Message, Raw, bind, execute, fatal, message, parse, query, startup, sync};
 
-/// Nothing here takes longer, unless it hangs.
+/// The timeout after which a test counts as hung.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 async fn in_time<T>(what: impl Future<Output = Result<T>>) -> Result<T> {
@@ -83,7 +83,8 @@ async fn parameters_of_every_kind_come_back() -> Result<()> {
     .await
 }
 
-/// What is prepared once goes on meaning what its text means: by key, by an index, for values that no row has, and after definitions changed.
+/// A prepared statement must keep the meaning of its text: for lookups by key and by index, for values that no row has, and after
+/// definitions change.
 #[tokio::test]
 async fn prepared_statements_by_key_mean_what_their_text_means() -> Result<()> {
     let quire = Quire::dev().await?;

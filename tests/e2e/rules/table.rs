@@ -6,13 +6,13 @@ use quire_tests::pg::Answer;
 const FLOATS: [u32; 2] = [700, 701];
 const NUMERIC: u32 = 1700;
 
-/// Allowed in a sum of floating-point numbers, which depends on their order.
+/// The relative error allowed in a sum of floating-point numbers, which depends on their order.
 const FLOAT_RELATIVE: f64 = 1e-9;
 
-/// Differing values are shown up to here.
+/// The most characters of differing values that a failure message shows.
 const SHOWN_CHARS: usize = 300;
 
-/// The rows of an answer. They are sorted unless the query says their order.
+/// The rows of a query's result, for comparison. They are sorted unless the query determines their order.
 #[derive(Clone, Debug)]
 pub(super) struct Table {
     types: Vec<u32>,
@@ -26,7 +26,7 @@ impl Table {
         Table::new(types, answer.rows.iter().map(|row| row.iter().map(text).collect()).collect(), ordered)
     }
 
-    /// Rows from elsewhere, as an answer with columns of the same types.
+    /// Builds a result with this result's column types and the given rows.
     pub(super) fn like(&self, rows: &[Vec<String>], ordered: bool) -> Table {
         Table::new(self.types.clone(), rows.to_vec(), ordered)
     }
@@ -50,7 +50,7 @@ impl Table {
         self.rows.is_empty()
     }
 
-    /// How another answer differs from this one.
+    /// Describes how another query result differs from this one; `None` if they agree.
     pub(super) fn difference(&self, other: &Table) -> Option<String> {
         if self.types != other.types {
             return Some(format!("columns of types {:?}, not {:?}", other.types, self.types));

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use quire_tests::Random;
 
-/// A query and what it is called.
+/// A test query with its name.
 #[derive(Debug)]
 pub(super) struct Query {
     pub(super) name: String,
@@ -11,13 +11,15 @@ pub(super) struct Query {
 }
 
 impl Query {
-    /// Whether it says the order of all rows. An ORDER BY that leaves ties is in small letters, as in the texts of TPC-H.
+    /// Whether the query determines the order of all its rows. An ORDER BY that leaves ties is written in lower case, as in the texts of
+    /// TPC-H.
     pub(super) fn is_ordered(&self) -> bool {
         self.sql.lines().any(|line| line.starts_with("ORDER BY "))
     }
 }
 
-/// A file's parts, each below a line `-- name_of_the_part`. Other comments have several words and stand above the first.
+/// Splits a file into named sections, each below a line `-- name_of_the_part`. Other comments have several words and precede the first
+/// section.
 fn parts(text: &str) -> Result<Vec<(String, Vec<&str>)>> {
     let mut parts: Vec<(String, Vec<&str>)> = vec![];
     for line in text.lines() {
@@ -56,7 +58,7 @@ pub(super) fn statements(text: &str) -> Vec<String> {
     lines.join("\n").split(';').map(|statement| statement.trim().to_string()).filter(|statement| !statement.is_empty()).collect()
 }
 
-/// The query with the items of each FROM list in another order.
+/// Returns the query with the items of each FROM list shuffled.
 pub(super) fn shuffled(sql: &str, random: &mut Random) -> String {
     let mut sql = sql.to_string();
     let count = marks(&sql).iter().filter(|mark| mark.is("from")).count();
@@ -123,7 +125,8 @@ fn marks(sql: &str) -> Vec<Mark> {
     marks
 }
 
-/// Where the list of a FROM begins, and its items with the blanks around them. What follows FROM in `extract` is a list of one.
+/// Returns the offset of a query's FROM list with this number, and the list's items with their surrounding blanks. The FROM in `extract`
+/// counts as a list of one.
 fn list(sql: &str, number: usize) -> (usize, Vec<String>) {
     let marks = marks(sql);
     let (place, from) =

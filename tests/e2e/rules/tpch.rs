@@ -8,7 +8,7 @@ use super::read;
 pub(super) const SCALE: &str = "0.01";
 
 const REGIONS: [&str; 5] = ["AFRICA", "AMERICA", "ASIA", "EUROPE", "MIDDLE EAST"];
-/// Each with its region.
+/// The TPC-H nations, each with the index of its region.
 const NATIONS: [(&str, usize); 25] = [
     ("ALGERIA", 0),
     ("ARGENTINA", 1),
@@ -44,7 +44,7 @@ const TYPES: [&[&str]; 3] = [
     &["TIN", "NICKEL", "BRASS", "STEEL", "COPPER"],
 ];
 const CONTAINERS: [&[&str]; 2] = [&["SM", "LG", "MED", "JUMBO", "WRAP"], &["CASE", "BOX", "BAG", "JAR", "PKG", "PACK", "CAN", "DRUM"]];
-/// Some of the 92 words in names of parts.
+/// Some of the 92 words in the names of TPC-H parts.
 const COLORS: [&str; 16] = [
     "almond",
     "azure",
@@ -65,14 +65,14 @@ const COLORS: [&str; 16] = [
 ];
 const WORDS: [&[&str]; 2] = [&["special", "pending", "unusual", "express"], &["packages", "requests", "accounts", "deposits"]];
 
-/// A query's text with the parameters that the specification validates by.
+/// Returns a TPC-H query's text with the specification's validation parameters.
 pub(super) fn text(number: u64) -> Result<String> {
     let text = read(&format!("../crates/quire-bench/queries/q{number:02}.sql"))?;
     // 0.0001 / scale
     Ok(text.trim_end().replace("{fraction}", "0.01"))
 }
 
-/// The same text with other parameters.
+/// Returns a TPC-H query's text with random substitution parameters.
 pub(super) fn with_parameters(number: u64, text: &str, random: &mut Random) -> Result<String> {
     let swaps = swaps(number, random);
     let mut sql = text.to_string();
@@ -87,7 +87,7 @@ pub(super) fn with_parameters(number: u64, text: &str, random: &mut Random) -> R
     Ok(sql)
 }
 
-/// What stands in the text, and what is to stand there.
+/// Returns pairs of a parameter in a TPC-H query's text and its random replacement.
 fn swaps(number: u64, random: &mut Random) -> Vec<(&'static str, String)> {
     match number {
         1 => vec![("'90' day", format!("'{}' day", random.between(60, 120)))],
@@ -157,7 +157,7 @@ fn one<'a>(random: &mut Random, of: &[&'a str]) -> &'a str {
     of[random.between(0, of.len() as u64 - 1) as usize]
 }
 
-/// Different ones.
+/// Chooses `count` distinct random elements.
 fn some<T>(random: &mut Random, mut of: Vec<T>, count: usize) -> Vec<T> {
     let mut chosen = Vec::with_capacity(count);
     for _ in 0..count {
@@ -167,7 +167,7 @@ fn some<T>(random: &mut Random, mut of: Vec<T>, count: usize) -> Vec<T> {
     chosen
 }
 
-/// One of each, in a row.
+/// Joins one random word from each list with spaces.
 fn joined(random: &mut Random, of: &[&[&str]]) -> String {
     of.iter().map(|words| one(random, words)).collect::<Vec<_>>().join(" ")
 }
@@ -180,12 +180,12 @@ fn brand(random: &mut Random) -> String {
     format!("Brand#{}{}", random.between(1, 5), random.between(1, 5))
 }
 
-/// The first day of one of five years.
+/// Returns January 1 of a random year from 1993 to 1997.
 fn year(random: &mut Random) -> String {
     format!("{}-01-01", random.between(1993, 1997))
 }
 
-/// The first day of a month, from the `first` to the `last` after January of `year`.
+/// Returns the first day of a random month, from `first` to `last` months after January of `year`.
 fn month(random: &mut Random, year: u64, first: u64, last: u64) -> String {
     let month = random.between(first, last);
     format!("{}-{:02}-01", year + month / 12, month % 12 + 1)

@@ -10,9 +10,9 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
-/// Enough rows to be uploaded as a segment before the commit.
+/// A statement that loads enough rows to be uploaded as a segment before the commit.
 const LOAD: &str = "CREATE TABLE loaded AS SELECT i FROM generate_series(1, 20000) g(i)";
-/// What the proxy gives out when it plays the instance's metadata service: the S3 server's keys.
+/// The credentials that the test's proxy returns when it acts as the instance metadata service: the S3 server's keys.
 const KEYS_OF_ROLE: &str = r#"{"AccessKeyId":"quire","SecretAccessKey":"quirequire","Token":"","Expiration":"2999-01-01T00:00:00Z"}"#;
 
 /// The status and body that the proxy answers a request with, given the request's line and headers; `None` passes the request on.
@@ -39,7 +39,7 @@ impl Proxy {
         Ok(Proxy { url, passed, serving })
     }
 
-    /// A small cluster whose only ways to the store and to a metadata service lead here.
+    /// Configures a small cluster that uses this proxy as both its S3 endpoint and its metadata service.
     fn cluster(&self) -> ClusterBuilder {
         let cluster = Cluster::builder().storage_nodes(1).compute_nodes(1).object_store("s3://quire/proxied");
         cluster.env("AWS_ENDPOINT", &self.url).env("AWS_METADATA_ENDPOINT", &self.url).env("AWS_ALLOW_HTTP", "true")
