@@ -7,8 +7,8 @@ use quire_types::{ColumnDef, ColumnId, ROW_ID_COLUMN};
 
 /// The first cache id for computed pages. Real column ids count up from 1, and never come near it.
 const FIRST_ID: u32 = 1 << 31;
-/// The most values extracted from JSON documents that have page cache ids at a time. Beyond that all get new ids, and pages under the old
-/// ids are evicted when there is no room.
+/// The most computed columns, such as values extracted from JSON documents, that have page cache ids at a time. Beyond that all get new
+/// ids, and pages under the old ids are evicted when there is no room.
 const PARTS_MAX: usize = 16_384;
 
 /// Assigns page cache ids to the computed parts of columns' documents. Columns of several tables share an id only if they read a segment

@@ -74,7 +74,7 @@ impl JointTransactions {
     }
 
     /// Queues an autocommit statement that changes `rows` for a shared transaction that waits for these rows, or else makes the statement
-    /// the leader (host) of a new one.
+    /// the owner of a new shared transaction.
     pub(crate) fn join(self: &Arc<Self>, rows: &[LockName]) -> Part {
         let mut hosts = self.waiting.lock();
         let (guest, offer) = oneshot::channel();

@@ -29,7 +29,8 @@ pub(crate) struct ComputedIndexes {
 }
 
 impl ComputedIndexes {
-    /// Returns the expression and inverted indexes that a session's scan may search, or `None` if the table has none.
+    /// Returns the compiled indexes, such as expression, partial and inverted ones, that a session's scan may search; `None` if the table
+    /// has none.
     pub(crate) fn of_session(state: &dyn Session, source: &PageColumns, table: &Arc<TableDef>) -> Option<Arc<ComputedIndexes>> {
         let searched = has_any(table).then(|| state.config().get_extension::<SearchedForms>()).flatten()?;
         let forms = searched
