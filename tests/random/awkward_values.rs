@@ -16,13 +16,13 @@ const FORMS: &str = include_str!("awkward_values.sql");
 
 const DEFINED: &str = "CREATE TYPE mood AS ENUM ('sad', 'ok', 'happy'); CREATE TYPE pair AS (a int, b text)";
 
-/// They come in three commits.
+/// The number of rows in the test table. They are inserted in three commits.
 const ROWS: usize = 90;
 
-/// Statements over one table.
+/// The number of statements that run against one table.
 const ROUND: u64 = 20;
 
-/// Ways by which the values may come. Their type has to be known behind each.
+/// Queries that pass the test values on through different constructs. Each must preserve the values' type.
 const VIEWS: &[&str] = &[
     "SELECT id, g, CASE WHEN id % 9 > 0 THEN v END AS v FROM kept",
     "SELECT id, g, coalesce(v, lag(v) OVER (ORDER BY id)) AS v FROM kept",
@@ -38,7 +38,7 @@ const VIEWS: &[&str] = &[
     "WITH RECURSIVE r AS (SELECT id, g, v FROM kept WHERE id < 46 UNION ALL SELECT id + 45, g, v FROM r WHERE id < 46) SELECT * FROM r",
 ];
 
-/// Each with its values, between bars.
+/// The tested types, each with its values separated by `|`.
 const TYPES: &[(&str, &str)] = &[
     ("int2", "-32768|32767|0|1|-1"),
     ("int8", "-9223372036854775808|9223372036854775807|0|5"),
@@ -127,7 +127,7 @@ pub(crate) async fn run(mut length: Length, engine: Engine) -> Result<()> {
     Ok(())
 }
 
-/// Some values come in runs that are longer than a batch.
+/// Creates the test table on both servers with random values of one type. Some values repeat in runs that are longer than a batch.
 async fn load(servers: &mut Servers, ty: &str, values: &[String], random: &mut Random) -> Result<()> {
     let index = if random.chance(50) { "; CREATE INDEX ON m (v)" } else { "" };
     servers
@@ -148,7 +148,7 @@ async fn load(servers: &mut Servers, ty: &str, values: &[String], random: &mut R
     Ok(())
 }
 
-/// The form with `v::type` for each `v`.
+/// Replaces each `v` in an SQL template with `v::type`.
 fn with_casts(form: &str, ty: &str) -> String {
     let ends_word = |c: char| !c.is_alphanumeric() && c != '_';
     let cast = |piece: &str| match piece.strip_prefix('v') {
@@ -158,7 +158,7 @@ fn with_casts(form: &str, ty: &str) -> String {
     form.split_inclusive(ends_word).map(cast).collect()
 }
 
-/// The form with something for each of its names.
+/// Fills the placeholders of an SQL template with random choices.
 fn drawn(form: &str, values: &[String], random: &mut Random) -> String {
     let Some((before, (name, rest))) = form.split_once('{').and_then(|(before, rest)| Some((before, rest.split_once('}')?))) else {
         return form.to_string();

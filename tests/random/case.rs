@@ -10,7 +10,7 @@ use crate::statements::Statement;
 use crate::text::joined;
 use crate::unevaluated;
 
-/// Statements that are put to both servers one after the other, and how they are sent.
+/// A test case: statements that run in order on both Quire and PostgreSQL, and the protocol by which they are sent.
 #[derive(Clone, Debug)]
 pub(crate) struct Case {
     pub(crate) statements: Vec<Statement>,
@@ -19,7 +19,7 @@ pub(crate) struct Case {
     pub(crate) errors: bool,
 }
 
-/// A difference, with both answers to the statement of that number.
+/// A difference between Quire and PostgreSQL, with the statement's index and both outcomes.
 pub(crate) struct Judgement {
     pub(crate) difference: Difference,
     pub(crate) statement: usize,
@@ -27,7 +27,7 @@ pub(crate) struct Judgement {
     pub(crate) ours: Outcome,
 }
 
-/// Puts statements to both servers up to the first that differs. Those that change tables find them as they were made.
+/// Runs a case's statements on both servers, starting from the original tables, and returns the first difference.
 pub(crate) async fn judge(servers: &mut Servers, case: &Case) -> Result<Option<Judgement>> {
     servers.undo_changes().await?;
     let mut found = None;
@@ -58,7 +58,7 @@ pub(crate) async fn judge(servers: &mut Servers, case: &Case) -> Result<Option<J
     Ok(certain.then_some(found))
 }
 
-/// Whether PostgreSQL always gives this answer. If it does not, there is no right one.
+/// Whether PostgreSQL returns the same rows with another row order and other plans. If not, the statement has no single right result.
 async fn is_certain(servers: &mut Servers, case: &Case, found: &Judgement) -> bool {
     let mut last = None;
     for statement in &case.statements[..=found.statement] {

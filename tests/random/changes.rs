@@ -6,7 +6,7 @@ use crate::tables::{Column, Table, plain};
 use crate::tree::{Body, Expr, From, Item, Order, Query, Select, Type};
 
 impl Maker<'_> {
-    /// A sequence of statements. At its end all tables are read.
+    /// Generates a random sequence of changes, queries and transaction commands, which ends by reading all tables.
     pub(crate) fn sequence(&mut self) -> Vec<Statement> {
         let (mut statements, mut savepoints) = (vec![], None);
         for _ in 0..2 + self.skewed(3) * 3 + self.random.between(0, 3) {
@@ -23,7 +23,7 @@ impl Maker<'_> {
         statements
     }
 
-    /// BEGIN, or what may follow it. `savepoints` is how many there are, `None` outside of a transaction.
+    /// Generates a random transaction command. `savepoints` is the number of open savepoints, or `None` outside a transaction.
     fn control(&mut self, savepoints: &mut Option<u64>) -> String {
         let Some(count) = *savepoints else {
             *savepoints = Some(0);
@@ -78,7 +78,7 @@ impl Maker<'_> {
         statement
     }
 
-    /// What stands beside the table that is changed.
+    /// Generates the optional additional FROM item of a statement that changes a table.
     fn others(&mut self) -> Vec<From> {
         if self.random.chance(70) {
             return vec![];
@@ -86,7 +86,8 @@ impl Maker<'_> {
         vec![self.source(false)]
     }
 
-    /// What goes into WHERE. Of the other table, what follows may name only what is certain.
+    /// Generates the WHERE conditions of a statement that changes a table. Later expressions may reference the joined table only where its
+    /// row is uniquely determined.
     fn filters(&mut self) -> Vec<Expr> {
         let joined = self.own().sources.len() > 1;
         let by_key = self.by_key();
@@ -102,7 +103,7 @@ impl Maker<'_> {
         filters
     }
 
-    /// Says of each column of the other table's key what it equals, so that one row of it at most belongs to one that is changed.
+    /// Generates an equality for each key column of the joined table, so that at most one of its rows matches each changed row.
     fn by_key(&mut self) -> Vec<Expr> {
         let Some(other) = self.own().sources.get(1).cloned() else { return vec![] };
         let target = self.own().sources[0].clone();
@@ -121,7 +122,7 @@ impl Maker<'_> {
         (0..count).map(|_| Item { expr: self.some_expr(1), name: None }).collect()
     }
 
-    /// A value for a column; mostly a plain one, since keys and lengths are to be kept.
+    /// Generates random SET assignments. The values are mostly simple, so that keys and length limits are seldom violated.
     fn assignments(&mut self, table: &Table) -> Vec<(String, Expr)> {
         let mut set: Vec<(String, Expr)> = vec![];
         for _ in 0..=self.skewed(2) {

@@ -5,27 +5,27 @@ use quire_tests::pg::{Answer, Column};
 use crate::servers::Outcome;
 use crate::text::joined;
 
-/// The worst first.
+/// The kind of a difference between Quire and PostgreSQL, ordered from the most severe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
-    /// The process ended, or the connection did.
+    /// Quire's process or connection ended.
     Died,
     WrongRows,
-    /// XX000: an assertion of ours, or of DataFusion.
+    /// Quire returned XX000, from an assertion in Quire or DataFusion.
     Internal,
-    /// No answer in time.
+    /// Quire did not answer in time.
     Late,
     /// The rows are right, a column's type is not.
     WrongType,
-    /// An error where PostgreSQL has an answer.
+    /// Quire returned an error where PostgreSQL returns a result.
     Refused,
-    /// An answer where PostgreSQL has an error.
+    /// Quire returned a result where PostgreSQL returns an error.
     Accepted,
-    /// Another SQLSTATE.
+    /// Both servers failed, with different SQLSTATEs.
     WrongCode,
     /// The rows are right, a column's name is not.
     WrongName,
-    /// 0A000.
+    /// Quire returned 0A000, feature not supported.
     NotSupported,
 }
 
@@ -49,12 +49,12 @@ impl Kind {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Difference {
     pub(crate) kind: Kind,
-    /// What tells one cause from another of the same kind, as far as an answer shows it: the error without the names in it.
+    /// The error message without names, which distinguishes differences of the same kind by their cause.
     pub(crate) cause: String,
 }
 
 impl Difference {
-    /// Whether both have the same cause, as far as the beginnings of errors tell.
+    /// Whether two differences seem to have the same cause, judged by their kinds and the beginnings of their errors.
     pub(crate) fn is_like(&self, other: &Difference) -> bool {
         self.kind == other.kind && (self.kind == Kind::WrongRows || self.cause == other.cause)
     }
@@ -64,15 +64,15 @@ impl Difference {
     }
 }
 
-/// How answers to a statement are to be read.
+/// The rules for comparing two servers' outcomes of a statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Reading {
     pub(crate) ordered: bool,
-    /// Whether errors are compared too. What a query over many rows fails with depends on which it looks at first, and whether at all.
+    /// Whether errors are compared too. The error of a query over many rows depends on which rows are evaluated, and in which order.
     pub(crate) errors: bool,
 }
 
-/// How our answer differs from theirs; `None` also where there is nothing to compare with.
+/// Returns how Quire's outcome differs from PostgreSQL's. `None` if they agree, or if PostgreSQL has no outcome to compare with.
 pub(crate) fn difference(theirs: &Outcome, ours: &Outcome, reading: Reading) -> Option<Difference> {
     match (theirs, ours) {
         (Outcome::Late | Outcome::Lost(_), _) => None,
@@ -106,7 +106,7 @@ pub(crate) fn difference(theirs: &Outcome, ours: &Outcome, reading: Reading) -> 
     }
 }
 
-/// So many words of an error tell its cause; what follows is of the statement.
+/// The number of leading words of an error message that identify its cause. The rest depends on the statement.
 const CAUSE_WORDS: usize = 10;
 
 /// The beginning of a message without its names and numbers, to see whether another has the same cause.
@@ -157,7 +157,8 @@ const FLOATS: [u32; 2] = [700, 701];
 const NUMERIC: u32 = 1700;
 const INTERVAL: u32 = 1186;
 
-/// `1 day` and `24:00:00` are equal: either may stand for a group, be the least, or come first. Likewise behind months.
+/// Normalizes an interval's text so that `24:00:00` reads `1 day`, also after months. The two are equal, so either may represent a group,
+/// be the minimum, or sort first.
 fn one_spelling(value: &str, column: &Column) -> String {
     let (before, time) = value.split_at(value.rfind(' ').map_or(0, |blank| blank + 1));
     match (column.oid, time) {
@@ -167,7 +168,7 @@ fn one_spelling(value: &str, column: &Column) -> String {
     }
 }
 
-/// Values that [`same_value`] takes for equal come together.
+/// Returns a sort key under which the values that [`same_value`] treats as equal are adjacent.
 fn sorted_by(value: &Option<String>, column: &Column) -> Option<String> {
     let value = value.as_ref()?;
     Some(match value.parse::<f64>() {
@@ -176,8 +177,8 @@ fn sorted_by(value: &Option<String>, column: &Column) -> Option<String> {
     })
 }
 
-/// Equal to the letter, but for the last digits of fractions: `docs/guide/coming-from-postgresql.md`, "Digits of numerics". Sums of floats depend on
-/// the order in which they are added.
+/// Whether two values have the same text, except for the last digits of fractions; see `docs/guide/coming-from-postgresql.md`, "Digits of
+/// numerics". Sums of floats depend on the order in which they are added.
 fn same_value(theirs: &Option<String>, ours: &Option<String>, column: &Column) -> bool {
     let (Some(theirs), Some(ours)) = (theirs, ours) else { return theirs == ours };
     if one_spelling(theirs, column) == one_spelling(ours, column) {
@@ -192,7 +193,7 @@ fn same_value(theirs: &Option<String>, ours: &Option<String>, column: &Column) -
     }
 }
 
-/// So many digits after the point are always there; where there are more, the last ones may be rounded.
+/// The number of fractional digits that a numeric result always has. If it has more, the last ones may be rounded.
 const DIGITS_MIN: u32 = 9;
 
 fn same_numeric(theirs: &str, ours: &str) -> bool {

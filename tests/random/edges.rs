@@ -5,7 +5,7 @@ use crate::tree::Type;
 
 type Forms = &'static [&'static str];
 
-/// Values as a table takes them.
+/// Returns the boundary values of a type, as literals for INSERT.
 pub(crate) fn values(ty: Type) -> Forms {
     match ty {
         Type::SmallInt => &["0", "1", "-1", "7", "32767", "-32768"],
@@ -105,7 +105,7 @@ const TEXTS: Forms = &[
     "'x\ny'",
 ];
 
-/// What gives the type, besides what queries have.
+/// Returns additional expression templates of a type, which may fail and so are not used in random queries.
 pub(crate) fn of(ty: Type) -> Forms {
     match ty {
         Type::SmallInt => &[

@@ -13,13 +13,13 @@ use crate::servers::{Engine, Outcome, Servers};
 
 const FORMS: &str = include_str!("every_type.sql");
 
-/// The short run gives each statement one in so many of the types.
+/// The short run tests each statement with one in this many types.
 const SHORT_STRIDE: usize = 5;
 
 const DEFINED: &str =
     "CREATE TYPE mood AS ENUM ('sad', 'ok', 'happy'); CREATE TYPE pair AS (a int, b text); CREATE DOMAIN posint AS int CHECK (VALUE > 0)";
 
-/// Each with two values, the lesser first.
+/// The tested types, each with two values, the lesser first.
 const TYPES: &[(&str, &str, &str)] = &[
     ("int2", "1", "7"),
     ("int4", "1", "7"),
@@ -63,7 +63,7 @@ const TYPES: &[(&str, &str, &str)] = &[
     ("name", "a", "b"),
 ];
 
-/// Compares all statements that PostgreSQL answers, or a share of them.
+/// Runs statements for each type on both servers, and compares those that PostgreSQL accepts. A short run takes only a sample.
 pub(crate) async fn run(is_short: bool, engine: Engine) -> Result<()> {
     // The first statements read the delta, the others segments.
     let quire = Quire::builder().seal_rows(1).seal_age(Duration::from_millis(50)).allow_log("");
@@ -102,7 +102,7 @@ pub(crate) async fn run(is_short: bool, engine: Engine) -> Result<()> {
     Ok(())
 }
 
-/// A statement with literals; and, if it has values and is a single one, with parameters.
+/// Instantiates an SQL template for a type with literals, and also with parameters if it is a single statement with values.
 fn ways(form: &str, (ty, a, b): (&str, &str, &str)) -> Vec<Sent> {
     // As drivers cast: to a length only where that is 1 otherwise.
     let cast = if ty.starts_with("numeric(") || ty.starts_with("varchar(") { ty.split('(').next().unwrap_or(ty) } else { ty };
@@ -121,7 +121,8 @@ fn ways(form: &str, (ty, a, b): (&str, &str, &str)) -> Vec<Sent> {
     [Sent { sql: written + rest, parameters: vec![], simple: true }].into_iter().chain(bound).collect()
 }
 
-/// What both say, in a transaction that is undone; `None` where PostgreSQL refuses.
+/// Runs a statement on both servers in a transaction that is rolled back, and returns both outcomes. `None` if PostgreSQL returns no
+/// result.
 async fn answers(servers: &mut Servers, sent: &Sent) -> Result<Option<(Outcome, Outcome)>> {
     servers.on_both("BEGIN").await?;
     let both = match servers.theirs(sent).await {

@@ -7,22 +7,22 @@ use crate::forms::{self, Piece, pieces};
 use crate::tables::{Table, plain};
 use crate::tree::{Body, Call, Expr, From, Over, Query, Select, Type};
 
-/// What stands in a FROM, as those who name it see it.
+/// An item of a FROM clause, with the columns that generated expressions can reference.
 #[derive(Clone, Debug)]
 pub(crate) struct Source {
-    /// Empty for columns that a join has merged.
+    /// The FROM item's alias; empty for the columns that a join has merged.
     pub(crate) alias: String,
     pub(crate) columns: Vec<(String, Type)>,
-    /// Columns that no two rows have alike, where they are known.
+    /// The columns of a unique key of the FROM item, if one is known.
     pub(crate) unique: Vec<String>,
-    /// Whether these are the primary key: who groups by it may name every column.
+    /// Whether the unique columns are a primary key, so that a query that groups by them may reference every column.
     pub(crate) primary: bool,
-    /// An estimate.
+    /// The estimated number of rows of the FROM item.
     pub(crate) rows: u64,
 }
 
 impl Source {
-    /// Whether its primary key is among the keys.
+    /// Whether the GROUP BY `keys` include this FROM item's primary key.
     pub(crate) fn is_grouped_by(&self, keys: &[Expr]) -> bool {
         let among =
             |column: &String| keys.iter().any(|key| matches!(key, Expr::Column { of, name, .. } if *of == self.alias && name == column));
@@ -30,35 +30,35 @@ impl Source {
     }
 }
 
-/// A query from the inside.
+/// The scope of one query that is being generated: its FROM items and grouping.
 #[derive(Default)]
 pub(crate) struct Level {
     pub(crate) sources: Vec<Source>,
-    /// Names merged by USING, and of how many columns each is made.
+    /// The column names merged by USING, each with the number of columns that it combines.
     pub(crate) merged: Vec<(String, usize)>,
-    /// In what follows GROUP BY: its keys, the only columns that may be named there outside of aggregates.
+    /// The GROUP BY keys of a grouped query, which are the only expressions allowed outside aggregates.
     pub(crate) keys: Option<Vec<Expr>>,
-    /// Whether no two groups have the same keys: not with grouping sets.
+    /// Whether no two groups have the same keys. False with grouping sets.
     pub(crate) keys_unique: bool,
 }
 
-/// Makes a statement. Everything comes from `random`, so the same numbers make the same statement.
+/// A generator of random statements. All choices come from `random`, so the same seed produces the same statement.
 pub(crate) struct Maker<'a> {
     pub(crate) random: Random,
     pub(crate) tables: &'a [Table],
-    /// WITH queries in reach.
+    /// The WITH queries that are in scope.
     pub(crate) with: Vec<Source>,
-    /// From the outermost query to the one that is being made.
+    /// The scopes of the nested queries, from the outermost to the one being generated.
     pub(crate) levels: Vec<Level>,
-    /// How many more queries the statement may have.
+    /// How many more subqueries the generated statement may have.
     pub(crate) queries: u64,
-    /// Whether a window function may stand here.
+    /// Whether the expression being generated may contain a window function.
     pub(crate) windows: bool,
-    /// Whether columns of the queries around may be named here.
+    /// Whether the expression being generated may reference columns of enclosing queries.
     pub(crate) correlated: bool,
-    /// Whether values are to be at the ends of what their types hold, and forms may fail: see `edges.rs`.
+    /// Whether to generate boundary values and expressions that may fail; see `edges.rs`.
     pub(crate) edges: bool,
-    /// For names that are not taken.
+    /// A counter for generating unique names.
     pub(crate) names: u64,
 }
 
@@ -67,7 +67,8 @@ impl<'a> Maker<'a> {
         Maker { random, tables, with: vec![], levels: vec![], queries: 0, windows: false, correlated: true, edges: false, names: 0 }
     }
 
-    /// 0 half of the time, 1 a quarter of it, and so on: many small things are worth more than a few large ones.
+    /// Returns a random number up to `max`: 0 half of the time, 1 a quarter of the time, and so on. Many small statements are worth more
+    /// than a few large ones.
     pub(crate) fn skewed(&mut self, max: u64) -> u64 {
         u64::from(self.random.number().trailing_ones()).min(max)
     }
@@ -77,7 +78,7 @@ impl<'a> Maker<'a> {
         format!("{prefix}{}", self.names)
     }
 
-    /// An expression, so many operators deep at most.
+    /// Generates a random expression of a type, at most `depth` operators deep.
     pub(crate) fn expr(&mut self, ty: Type, depth: u64) -> Expr {
         if depth == 0 {
             return self.leaf(ty);
@@ -101,7 +102,7 @@ impl<'a> Maker<'a> {
         }
     }
 
-    /// Fills in a form: `any` is what stands for `{any}`.
+    /// Generates the arguments for an expression template. `any` is the type for the placeholder `{any}`.
     pub(crate) fn call(&mut self, form: &'static str, ty: Type, any: Type, depth: u64) -> Call {
         let (other, mut args) = (self.some_type(), vec![]);
         for piece in pieces(form) {
@@ -124,7 +125,7 @@ impl<'a> Maker<'a> {
         Call { form, ty, args, query: None, filter: None, over: None }
     }
 
-    /// A column, where there is one.
+    /// Generates an expression without operators, usually a column if one of the type is in scope.
     fn leaf(&mut self, ty: Type) -> Expr {
         if self.random.chance(90)
             && let Some(column) = self.column(ty)
@@ -145,7 +146,7 @@ impl<'a> Maker<'a> {
         self.literal(ty)
     }
 
-    /// A column or key that is in reach; mostly of this query, else of one around it.
+    /// Picks a column or grouping key of a type, usually from the current query and sometimes from an enclosing one.
     fn column(&mut self, ty: Type) -> Option<Expr> {
         let own = self.levels.len().checked_sub(1)?;
         let around = own > 0 && self.correlated && self.random.chance(12);
@@ -175,7 +176,7 @@ impl<'a> Maker<'a> {
         Expr::Literal { text, ty }
     }
 
-    /// A statement that is one expression, over one row or none.
+    /// Generates a query of a single expression, over one row or without FROM.
     pub(crate) fn expression(&mut self) -> Query {
         self.edges = true;
         let table = if self.random.chance(60) { Some(self.random.pick(self.tables)) } else { None };
@@ -194,7 +195,7 @@ impl<'a> Maker<'a> {
         Query::new(Body::Select(Box::new(Select::new([expr], from))))
     }
 
-    /// A type that there are columns of, mostly.
+    /// Picks a random type, usually that of a column in scope.
     pub(crate) fn some_type(&mut self) -> Type {
         let types: Vec<Type> =
             self.levels.last().iter().flat_map(|level| &level.sources).flat_map(|source| &source.columns).map(|(_, ty)| *ty).collect();
@@ -241,7 +242,7 @@ impl<'a> Maker<'a> {
         Expr::Call(Box::new(call))
     }
 
-    /// Columns by which no two rows of this query are equal, if there are any.
+    /// Returns expressions that are unique among the current query's rows, if any, for use as tie-breakers.
     fn ties(&self) -> Option<Vec<Expr>> {
         let level = self.levels.last()?;
         if let Some(keys) = &level.keys {
@@ -267,13 +268,13 @@ pub(crate) fn columns(source: &Source) -> impl Iterator<Item = Expr> {
     source.columns.iter().map(|(name, ty)| Expr::Column { of: source.alias.clone(), name: name.clone(), ty: *ty })
 }
 
-/// The same for any value: 2147483648 with a minus before it is no int.
+/// Formats a boundary value as an expression of its type. Numbers are always cast, because 2147483648 with a minus before it is no int.
 fn edge(value: &str, ty: Type) -> String {
     let number = if value.starts_with('-') { format!("({value})") } else { value.to_string() };
     if matches!(ty, Type::Text | Type::Bool) { number } else { format!("{number}::{}", ty.name()) }
 }
 
-/// A value of a table as an expression that has its type.
+/// Formats a table's value as an SQL expression of its type.
 pub(crate) fn written(value: &str, ty: Type) -> String {
     let number = if value.starts_with('-') { format!("({value})") } else { value.to_string() };
     match ty {

@@ -12,21 +12,21 @@ use crate::reduce::reduce;
 use crate::servers::{Outcome, Servers};
 use crate::tables::Table;
 
-/// From here on, a difference fails a run.
+/// The least severe kind of difference that fails a test run.
 pub(crate) const BAD: Kind = Kind::Late;
-/// Rows of an answer that are shown.
+/// The most rows of a result that a report shows.
 const ROWS_SHOWN: usize = 12;
 
-/// All differences of a run, one of each cause told in full.
+/// The differences between Quire and PostgreSQL that a test run has found. One of each cause is reported in full.
 pub(crate) struct Findings {
     pub(crate) cases: u64,
-    /// Statements that would run into known defects.
+    /// The number of statements that were skipped because they would hit known defects.
     left_out: u64,
-    /// Whether they are tried all the same.
+    /// Whether statements that would hit known defects are run anyway.
     gaps_too: bool,
-    /// What is not as bad as this is counted and not told.
+    /// The least severe kind of difference that is reported. Lesser kinds are only counted.
     told: Kind,
-    /// By kind and cause: how often.
+    /// The number of differences by kind and cause.
     found: BTreeMap<(Kind, String), u64>,
 }
 
@@ -35,7 +35,7 @@ impl Findings {
         Findings { cases: 0, left_out: 0, gaps_too, told, found: BTreeMap::new() }
     }
 
-    /// Compares one statement. `seed` is what repeats it.
+    /// Runs one test case on both servers and records any difference. `seed` tells how to reproduce the case.
     pub(crate) async fn try_one(&mut self, servers: &mut Servers, tables: &[Table], case: &Case, seed: &str) -> Result<()> {
         self.cases += 1;
         let mut case = case.clone();
@@ -99,13 +99,13 @@ impl Findings {
         lines.join("\n")
     }
 
-    /// Whether anything was found that is worse than what is not there yet.
+    /// Whether a difference was found that is severe enough to fail the test run.
     pub(crate) fn are_bad(&self) -> bool {
         self.found.keys().any(|(kind, _)| *kind <= BAD)
     }
 }
 
-/// A statement without what differs from one finding of the same cause to the next: names, numbers, texts.
+/// Strips names, numbers and strings from a statement, so that findings with the same cause look alike.
 fn shape(sql: &str) -> String {
     let mut shape = String::new();
     for (number, part) in sql.split('\'').enumerate() {
@@ -128,7 +128,7 @@ fn shape(sql: &str) -> String {
     shape.trim().to_string()
 }
 
-/// All that is needed to see it again.
+/// Formats a difference with everything needed to reproduce it: the seed, tables and statements.
 fn told(case: &Case, tables: &[Table], judgement: &Judgement, seed: &str) -> String {
     let mut lines = vec![format!("-- {}: {}", judgement.difference.kind.label(), judgement.difference.cause)];
     lines.push(format!("-- {seed}, {:?}", case.way));

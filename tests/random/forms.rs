@@ -10,14 +10,14 @@ use crate::tree::Type;
 
 pub(crate) enum Piece {
     Text(&'static str),
-    /// An argument, by the word in the braces.
+    /// A placeholder for an argument in an expression template, with the word in its braces.
     Arg(&'static str),
     Again(usize),
     Query,
     Tail,
 }
 
-/// Takes a form apart.
+/// Splits an expression template into its text and placeholders.
 pub(crate) fn pieces(form: &'static str) -> impl Iterator<Item = Piece> {
     form.split_inclusive(['{', '}']).map(|part| match part.strip_suffix('}') {
         None => Piece::Text(part.trim_end_matches('{')),
@@ -29,7 +29,7 @@ pub(crate) fn pieces(form: &'static str) -> impl Iterator<Item = Piece> {
 
 type Forms = &'static [&'static str];
 
-/// For each type. `{any}` is it.
+/// Expression templates that work for every type, for which `{any}` stands.
 pub(crate) const ANY: Forms = &[
     "coalesce({any}, {any})",
     "nullif({any}, {any})",
@@ -41,13 +41,14 @@ pub(crate) const ANY: Forms = &[
     "same({any})",
 ];
 
-/// Defines `same` for each type: volatile, as users' functions are unless they say otherwise, and with results that can be compared.
+/// Returns the SQL that defines the identity function `same` for each type. It is volatile, as user-defined functions are by default, yet
+/// has comparable results.
 pub(crate) fn functions() -> String {
     let of = |ty: Type| format!("CREATE FUNCTION same(x {0}) RETURNS {0} LANGUAGE plpgsql AS 'BEGIN RETURN x; END';", ty.name());
     Type::ALL.map(of).concat()
 }
 
-/// Conditions of joins by which rows are looked for in an order: of a column of one side, and two of the other.
+/// Templates of join conditions that can be answered by an ordered search. They compare a column of one side with two of the other.
 pub(crate) const SEARCHING: Forms = &[
     "({any} BETWEEN {any} AND {any})",
     "({any} > least({any}, {any}) AND {0} <= greatest({1}, {2}))",
@@ -56,7 +57,7 @@ pub(crate) const SEARCHING: Forms = &[
     "({any} IS NOT DISTINCT FROM {any} OR {0} = {any})",
 ];
 
-/// Those that give a value of the type.
+/// Returns the expression templates whose result has this type.
 pub(crate) fn of(ty: Type) -> Forms {
     match ty {
         Type::SmallInt => {
@@ -252,7 +253,7 @@ const BOOL: Forms = &[
     "({int} IN (-9, -7, -3, -1, 2, 4, 6, 8, 11, 13, 17, 19, 23, 29, 31, 37, 41, 43, 47, 53, 59, {few}))",
 ];
 
-/// Sub-queries that say yes or no; the query has a column for each argument.
+/// Templates of boolean subquery expressions. The subquery has one column for each argument.
 pub(crate) const ASKING: Forms = &[
     "EXISTS ({query})",
     "EXISTS ({query})",
@@ -269,14 +270,14 @@ pub(crate) const ASKING: Forms = &[
     "(({any}, {other}) NOT IN ({query}))",
 ];
 
-/// True wherever there are rows: what is drawn once is one value for all who read it.
+/// Templates that read one random value twice, and are true whenever there are rows: all readers must see the same value.
 pub(crate) const READ_TWICE: Forms = &[
     "(SELECT bool_and(one = other) FROM (SELECT r AS one, r AS other FROM (SELECT random() AS r FROM ({query}) AS q) AS drawn) AS named)",
     "(WITH drawn AS (SELECT gen_random_uuid() AS r FROM ({query}) AS q) SELECT count(*) = 0 FROM (SELECT r FROM drawn EXCEPT SELECT r FROM drawn) AS rest)",
     "(SELECT bool_and(r BETWEEN 0 AND 1 AND r + 1 > r) FROM (SELECT random() AS r FROM ({query}) AS q GROUP BY 1) AS drawn)",
 ];
 
-/// Aggregates that give the type; `{any}` is it. None of min and max is there for booleans.
+/// Returns the templates of aggregates whose result has this type, for which `{any}` stands. Booleans have no min and max.
 pub(crate) fn aggregates(ty: Type) -> Forms {
     match ty {
         Type::BigInt => &[
@@ -326,7 +327,7 @@ pub(crate) fn aggregates(ty: Type) -> Forms {
     }
 }
 
-/// Window functions for which equal rows are equal; `{any}` is the type.
+/// Returns the templates of window functions that give peer rows equal results. `{any}` stands for the result type.
 pub(crate) fn windows(ty: Type) -> Forms {
     match ty {
         Type::BigInt => {
@@ -339,7 +340,7 @@ pub(crate) fn windows(ty: Type) -> Forms {
     }
 }
 
-/// Window functions that tell equal rows apart, so their order has to be total.
+/// Returns the templates of window functions that distinguish peer rows, and so need a total order.
 pub(crate) fn counting_windows(ty: Type) -> Forms {
     match ty {
         Type::BigInt => &["row_number(){tail}", "lag({any}){tail}", "sum({int}){tail}"],
@@ -362,7 +363,7 @@ pub(crate) fn counting_windows(ty: Type) -> Forms {
     }
 }
 
-/// Frames that take equal rows together.
+/// Window frames that treat peer rows alike.
 pub(crate) const FRAMES: Forms = &[
     "",
     "",
@@ -374,7 +375,7 @@ pub(crate) const FRAMES: Forms = &[
     "GROUPS BETWEEN CURRENT ROW AND 1 FOLLOWING",
 ];
 
-/// Frames for one key, a number.
+/// Window frames with RANGE offsets, for a single numeric sort key.
 pub(crate) const DISTANCE_FRAMES: Forms = &[
     "RANGE BETWEEN 2 PRECEDING AND 1 FOLLOWING",
     "RANGE 3 PRECEDING",
@@ -383,7 +384,7 @@ pub(crate) const DISTANCE_FRAMES: Forms = &[
     "RANGE BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING",
 ];
 
-/// Likewise a moment. Months and days are compared by their lengths.
+/// Window frames with interval offsets, for a single date or time sort key. Months and days are compared by their lengths.
 pub(crate) const MOMENT_FRAMES: Forms = &[
     "RANGE '36:00:00' PRECEDING",
     "RANGE BETWEEN '1 month' PRECEDING AND '30 days' PRECEDING",
@@ -392,7 +393,7 @@ pub(crate) const MOMENT_FRAMES: Forms = &[
     "RANGE BETWEEN '1 day' FOLLOWING AND '10000 hours' FOLLOWING",
 ];
 
-/// Frames that count rows.
+/// Window frames that count rows.
 pub(crate) const COUNTING_FRAMES: Forms = &[
     "",
     "",

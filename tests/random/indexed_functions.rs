@@ -14,21 +14,21 @@ use crate::servers::{Engine, Outcome, Servers};
 use crate::templates::{Grammar, differs, simple};
 
 const GRAMMAR: &str = include_str!("indexed_functions.sql");
-/// Statements over the same table.
+/// The number of statements that run against one table.
 const ROUND: usize = 30;
-/// The keys that one round's indexes and statements are about.
+/// The number of index keys that one round of the test uses.
 const KEYS: usize = 3;
 const SMALL_ROWS: u64 = 150;
-/// A segment of so many rows stores its runs.
+/// The number of rows in a large table, enough for its segment to store its index data.
 const LARGE_ROWS: u64 = 4200;
-/// Each so many rounds have a large table.
+/// One in this many rounds uses a large table.
 const LARGE_EVERY: u64 = 6;
 
-/// The choices of one round.
+/// The random choices for one round of the test, which has its own table and indexes.
 struct Round<'a> {
     grammar: &'a Grammar,
     random: Random,
-    /// Each has a key of an index, and a condition that the index serves.
+    /// The round's index keys, each with a condition that the index can answer.
     keys: Vec<(&'static str, &'static str)>,
     rows: u64,
 }
@@ -41,7 +41,8 @@ impl<'a> Round<'a> {
         Round { grammar, random, keys, rows: if seed.is_multiple_of(LARGE_EVERY) { LARGE_ROWS } else { SMALL_ROWS } }
     }
 
-    /// A choice of a rule. `KEY` and `TEST` are about one of the round's keys, and `OTHER` is the test of any of them.
+    /// Expands a grammar rule at random. `KEY` and `TEST` stand for one of the round's index keys and its condition, and `OTHER` for the
+    /// condition of any key.
     fn draw(&mut self, rule: &str) -> String {
         let ((key, test), (other_key, other)) = (*self.random.pick(&self.keys), *self.random.pick(&self.keys));
         let choice = self.random.pick(self.grammar.choices(rule)).replace("OTHER", &other.replace("KEY", other_key));
@@ -49,7 +50,8 @@ impl<'a> Round<'a> {
         self.grammar.fill(&choice, &mut self.random)
     }
 
-    /// Statements that make the table anew, with sealed, fresh and deleted rows. Some rounds have rows for which casts fail.
+    /// Returns statements that recreate the table with rows in segments, newer rows and deleted rows. Some rounds have rows for which casts
+    /// fail.
     fn table(&mut self) -> Vec<String> {
         let rows = self.grammar.choices("rows")[0];
         let mut insert = |from: u64, to: u64| self.grammar.fill(&format!("{rows} FROM generate_series({from}, {to}) g"), &mut self.random);
@@ -59,7 +61,7 @@ impl<'a> Round<'a> {
         statements
     }
 
-    /// One index for each key.
+    /// Returns a CREATE INDEX statement for each of the round's keys.
     fn indexes(&mut self) -> Vec<String> {
         let mut indexes = vec![];
         for (key, _) in self.keys.clone() {
@@ -71,7 +73,8 @@ impl<'a> Round<'a> {
     }
 }
 
-/// PostgreSQL's indexes are right only while the settings stay, and refuse rows that fail. So it has only the unique indexes.
+/// Compares queries over indexed expressions with PostgreSQL. PostgreSQL gets only the unique indexes, because its indexes are right only
+/// while the settings stay, and reject rows for which an expression fails.
 pub(crate) async fn against_postgres(mut length: Length, engine: Engine) -> Result<()> {
     let quire = Quire::builder().seal_rows(100).seal_age(Duration::from_millis(50)).allow_log("");
     let (mut servers, grammar) = (Servers::start(quire.start().await?, engine).await?, Grammar::of(GRAMMAR));

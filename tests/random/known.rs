@@ -2,7 +2,7 @@
 
 use crate::compare::{Difference, Kind};
 
-/// Differences that are wanted: `docs/guide/coming-from-postgresql.md`. Each has its reason.
+/// The intended differences from PostgreSQL, each with its reason; see `docs/guide/coming-from-postgresql.md`.
 const WANTED: &[(&str, fn(&Difference, &str) -> bool)] = &[
     ("unique keys are checked at the end of a statement", |difference, sql| {
         difference.kind == Kind::Accepted
@@ -43,13 +43,14 @@ const WANTED: &[(&str, fn(&Difference, &str) -> bool)] = &[
     }),
 ];
 
-/// Why a difference is wanted, if it is.
+/// Returns the reason for a difference from PostgreSQL, if the difference is intended.
 pub(crate) fn reason(difference: &Difference, sql: &str) -> Option<&'static str> {
     WANTED.iter().find(|(_, is_it)| is_it(difference, sql)).map(|(reason, _)| *reason)
 }
 
-/// Defects that are known, each with words that are in every statement which runs into it, and in how it differs. Those are left out, so that a
-/// run finds what is new, and the short one passes. Take a line out when its defect is gone; `QUIRE_RANDOM_GAPS=1` tries all of them.
+/// The known defects, each with words that occur in every statement that hits it or in the resulting difference. Such statements are
+/// skipped, so that a run finds new defects and the short run passes. Remove a line when its defect is fixed; `QUIRE_RANDOM_GAPS=1` tries
+/// all of them.
 const GAPS: &[(&str, &[&str])] = &[
     ("an interval has at most 2,562,047 hours beside its days", &["refused: 22008 interval out of range"]),
     ("a timestamp that an interval moves may be before 4713 BC", &["accepted, PostgreSQL refuses: 22008 timestamp out of range"]),
@@ -67,28 +68,28 @@ const GAPS: &[(&str, &[&str])] = &[
     ("NaN and infinities are no values of a numeric with digits", &["not supported: 0A000 numeric value"]),
 ];
 
-/// Why a statement or an error is left out, if it is.
+/// Returns the known defect for which a statement or an error is skipped, if any.
 pub(crate) fn gap(text: &str) -> Option<&'static str> {
     GAPS.iter().find(|(_, words)| words.iter().all(|word| text.contains(word))).map(|(reason, _)| *reason)
 }
 
-/// Each with its types, and words of which the statement has one.
+/// A list of known defects, each with the affected types and with words of which an affected statement contains one.
 type Defects = &'static [(&'static str, &'static [&'static str], &'static [&'static str])];
 
-/// Known defects of `every_type`.
+/// The known defects that the test `every_type` hits.
 const OF_TYPES: Defects = &[("no mode of arrays", &["int4[]", "text[]", "numeric[]", "uuid[]", "mood[]"], &["mode("])];
 
-/// Those of `awkward_values`.
+/// The known defects that the test `awkward_values` hits.
 const OF_AWKWARD: Defects = &[("no percentile of arrays", ARRAYS, &["percentile_disc("])];
 
 const ARRAYS: &[&str] = &["int4[]", "text[]", "numeric[]", "float8[]", "interval[]", "mood[]", "jsonb[]", "pair[]"];
 
-/// Why a statement of `every_type` may differ for a type, if it may.
+/// Returns the known defect for which a statement of the test `every_type` may differ for a type, if any.
 pub(crate) fn of_type(ty: &str, form: &str) -> Option<&'static str> {
     among(OF_TYPES, ty, form)
 }
 
-/// Likewise one of `awkward_values`.
+/// Returns the known defect for which a statement of the test `awkward_values` may differ for a type, if any.
 pub(crate) fn of_awkward(ty: &str, form: &str) -> Option<&'static str> {
     among(OF_AWKWARD, ty, form)
 }

@@ -62,7 +62,7 @@ use crate::servers::{Engine, Servers};
 use crate::statements::Statement;
 use crate::tables::Table;
 
-/// Statements over the same tables: making those takes as long as some statements.
+/// The number of test cases that share the same tables, because creating tables takes as long as several statements.
 const ROUND: u64 = 50;
 
 fn number(variable: &str) -> Result<Option<u64>> {
@@ -70,7 +70,7 @@ fn number(variable: &str) -> Result<Option<u64>> {
     value.map(|value| value.parse().with_context(|| format!("{variable} is a number"))).transpose()
 }
 
-/// What a run is made of.
+/// The kind of random statements that a test run generates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Family {
     Queries,
@@ -144,23 +144,24 @@ async fn aggregate_order() -> Result<()> {
     aggregate_order::run(Length::of(60)?).await
 }
 
-/// Nearly all tables here are small enough for row programs, so each family runs once without them.
+/// Runs a test with `quire.row_programs` off and then on. Nearly all tables here are small enough for the row-at-a-time executor, so
+/// DataFusion would otherwise hardly be tested.
 async fn with_each_engine(family: impl AsyncFn(Engine) -> Result<()>) -> Result<()> {
     let planned = family(Engine::DataFusion).await.context("with quire.row_programs off");
     planned.and(family(Engine::RowPrograms).await)
 }
 
-/// Where a run begins and ends.
+/// The first seed of a test run, and its limit in cases or time.
 struct Length {
     first_seed: u64,
-    /// The short run is the same each time and tells only what fails it; a long one looks where nobody has looked yet.
+    /// Whether this is the short run, which has a fixed seed and reports only what fails it. A long run explores new seeds.
     is_short: bool,
     cases: u64,
     time: JoinSet<()>,
 }
 
 impl Length {
-    /// So many cases, unless told otherwise.
+    /// Reads the run's seed and length from the environment. The default is a short run of `cases` cases.
     fn of(cases: u64) -> Result<Length> {
         let (seed, given, seconds) = (number("QUIRE_SEED")?, number("QUIRE_RANDOM_COUNT")?, number("QUIRE_RANDOM_SECONDS")?);
         let is_short = seed.or(given).or(seconds).is_none();
@@ -203,7 +204,7 @@ async fn run(family: Family, cases: u64, engine: Engine) -> Result<()> {
 }
 
 impl Family {
-    /// That of its test.
+    /// Returns the name of the test that generates this kind of statement.
     fn name(self) -> &'static str {
         match self {
             Family::Queries => "queries",
@@ -222,7 +223,7 @@ impl Family {
         }
     }
 
-    /// The case of that number in the round of that seed.
+    /// Generates the test case for a seed and a case number.
     fn case(self, seed: u64, number: u64, tables: &[Table]) -> Case {
         let mut random = Random::new(seed, number);
         let way = *random.pick(&[Way::Simple, Way::Simple, Way::Simple, Way::Extended, Way::Parameters]);

@@ -6,7 +6,7 @@ use crate::shrink::plain;
 use crate::statements::Statement;
 use crate::tree::{Body, By, Expr, From, Query, Sets, Visitor};
 
-/// Puts literals in the place of columns whose table was taken away.
+/// Repairs a shrunk statement by replacing references to columns of removed tables with literals.
 pub(crate) fn mend(statement: &mut Statement) {
     let mut there = There(BTreeMap::from([("excluded".to_string(), None)]));
     statement.walk(&mut there);
@@ -14,7 +14,7 @@ pub(crate) fn mend(statement: &mut Statement) {
     statement.walk(&mut LiteralKeys);
 }
 
-/// The columns of each source by its alias; `None` for those of tables, which stay.
+/// The columns of each FROM item by alias; `None` for tables, whose columns never change.
 struct There(BTreeMap<String, Option<Vec<String>>>);
 
 impl Visitor for There {
@@ -49,7 +49,7 @@ impl Visitor for Mender {
     }
 }
 
-/// GROUP BY 1 and ORDER BY 1 mean a column of the result, not the literal that took a column's place.
+/// A visitor that repairs literals in GROUP BY and ORDER BY: `1` there means a result column, not the literal that replaced a column.
 struct LiteralKeys;
 
 impl Visitor for LiteralKeys {

@@ -11,7 +11,7 @@ use crate::servers::{Engine, Servers};
 use crate::templates::{Grammar, differs};
 
 const GRAMMAR: &str = include_str!("other_settings.sql");
-/// The statements of a round. Each runs once under each of the round's settings.
+/// The number of statements in a round. Each runs once under each of the round's settings.
 const STATEMENTS: usize = 12;
 const SETTINGS: usize = 3;
 

@@ -8,20 +8,20 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 
-/// The yardstick: see `docs/guide/coming-from-postgresql.md`.
+/// The PostgreSQL version that Quire is compared with; see `docs/guide/coming-from-postgresql.md`.
 const VERSION: &str = "15";
 
 const PORTS_TRIED: u8 = 3;
 
 pub(crate) struct Postgres {
     programs: PathBuf,
-    /// `host:port`.
+    /// The PostgreSQL server's `host:port`.
     pub(crate) address: String,
     dir: TempDir,
 }
 
 impl Postgres {
-    /// Starts it, with an empty database.
+    /// Starts a temporary PostgreSQL server with an empty database.
     pub(crate) fn start() -> Result<Postgres> {
         let programs = programs()?;
         let dir = tempfile::Builder::new().prefix("quire-random-").tempdir()?;
@@ -48,7 +48,7 @@ impl Postgres {
         Ok(port)
     }
 
-    /// Runs one of the programs that take a data directory.
+    /// Runs a PostgreSQL program such as `initdb` or `pg_ctl` on the server's data directory.
     fn run(&self, program: &str, arguments: &[&str]) -> Result<()> {
         let mut command = command(&self.programs.join(program), self.dir.path())?;
         command.args(arguments).arg("-D").arg(self.dir.path().join("data"));
@@ -66,14 +66,15 @@ impl Drop for Postgres {
     }
 }
 
-/// The programs of that version, wherever the distribution keeps them.
+/// Returns the directory with the programs of the reference PostgreSQL version.
 fn programs() -> Result<PathBuf> {
     let path = Path::new("/usr/lib/postgresql").join(VERSION).join("bin");
     ensure!(path.join("initdb").is_file(), "there is no PostgreSQL {VERSION}: scripts/setup.sh tests");
     Ok(path)
 }
 
-/// PostgreSQL refuses to run as root: who owns the directory that we made tells who we are.
+/// Builds the command for a PostgreSQL program. PostgreSQL refuses to run as root, so it runs as `postgres` if root owns the test's
+/// directory `ours`.
 fn command(program: &Path, ours: &Path) -> Result<Command> {
     let mut command = if std::fs::metadata(ours)?.uid() == 0 {
         let mut command = Command::new("runuser");

@@ -5,10 +5,10 @@ use crate::forms;
 use crate::statements::Statement;
 use crate::tree::{ALL_ROWS, Body, By, Call, Distinct, Expr, From, Item, Order, Query, Select, Sets, Type, Visitor, With};
 
-/// Rows that a query looks at may be so many, those of the queries around it multiplied: more takes seconds.
+/// The most rows that a generated query may read, multiplied by those of its enclosing queries. More would take seconds.
 pub(crate) const ROWS_MAX: u64 = 100_000;
 
-/// Puts other literals in the places of those that conditions have.
+/// A visitor that replaces the literals in conditions with new random ones.
 struct Compared<'a, 'b>(&'a mut Maker<'b>);
 
 impl Visitor for Compared<'_, '_> {
@@ -30,7 +30,7 @@ impl Visitor for Literals<'_, '_> {
 }
 
 impl Maker<'_> {
-    /// One statement, or one that comes again with other literals: a node plans it once for all of them.
+    /// Generates a query, and sometimes repeats it with other literals, for which a node reuses one plan.
     pub(crate) fn statements(&mut self) -> Vec<Statement> {
         let mut query = self.statement();
         let again = if self.random.chance(25) { 3 } else { 0 };
@@ -42,7 +42,7 @@ impl Maker<'_> {
         statements
     }
 
-    /// A whole statement.
+    /// Generates a random top-level query.
     pub(crate) fn statement(&mut self) -> Query {
         self.queries = 1 + self.skewed(6);
         let mut query = self.query(None);
@@ -52,7 +52,8 @@ impl Maker<'_> {
         if query.order.is_none() && self.random.chance(10) { self.sorted_again(query) } else { query }
     }
 
-    /// Rows that are sorted by one column, and then by that and the others: the first sort does not do for the second.
+    /// Wraps a query so that it is sorted by one column, and then by that column and all others. The first sort does not satisfy the
+    /// second.
     fn sorted_again(&mut self, mut query: Query) -> Query {
         let column = self.random.between(0, query.width() as u64 - 1) as usize;
         let keys = vec![(By::Position(column), *self.random.pick(forms::DIRECTIONS))];
@@ -62,7 +63,7 @@ impl Maker<'_> {
         Query { order: Some(Order { keys, limit: None, offset: None }), ..Query::new(Body::Select(Box::new(select))) }
     }
 
-    /// All columns of a query, which have these types.
+    /// Builds a SELECT of all columns of a subquery, which have these types.
     fn all_of(&mut self, query: Query, types: &[Type]) -> Select {
         let (alias, names) = (self.name("q"), (0..types.len()).map(|number| format!("c{number}")).collect::<Vec<_>>());
         let items = names.iter().zip(types).map(|(name, ty)| Expr::Column { of: alias.clone(), name: name.clone(), ty: *ty });
@@ -70,7 +71,7 @@ impl Maker<'_> {
         Select::new(items, [From::Query { query: Box::new(query), alias, columns: names, lateral: false }])
     }
 
-    /// A query with columns of these types, or of any.
+    /// Generates a random query with columns of these types, or of any types for `None`.
     pub(crate) fn query(&mut self, types: Option<&[Type]>) -> Query {
         self.queries = self.queries.saturating_sub(1);
         if self.queries > 0 && self.random.chance(3) {
@@ -120,7 +121,8 @@ impl Maker<'_> {
         Body::Set { operator, sides: Box::new((self.query(Some(&types)), self.query(Some(&types)))) }
     }
 
-    /// What is left of rows that are there two or three times, sorted and cut off: no part may be cut off before it is without duplicates.
+    /// Generates a sorted and limited SELECT DISTINCT over a UNION ALL of two or three copies of a query. The limit must not be applied
+    /// before duplicates are removed.
     fn distinct_of_union(&mut self, types: Option<&[Type]>) -> Query {
         let types = types.map_or_else(|| self.some_types(), <[Type]>::to_vec);
         let part = self.query(Some(&types));
@@ -139,7 +141,7 @@ impl Maker<'_> {
         Body::Values((0..rows).map(|_| types.iter().map(|ty| self.literal(*ty)).collect()).collect())
     }
 
-    /// A SELECT, and what its rows may be sorted by besides its columns. `single` for exactly one row.
+    /// Generates a SELECT, and additional expressions that it may be sorted by. With `single` it returns exactly one row.
     pub(crate) fn select(&mut self, types: Option<&[Type]>, single: bool) -> (Select, Vec<Expr>) {
         let windows = std::mem::take(&mut self.windows);
         self.levels.push(Level::default());
@@ -167,7 +169,7 @@ impl Maker<'_> {
         (Select { distinct, items, from, filter, group, sets, having }, sort)
     }
 
-    /// Of what follows GROUP BY. A table whose primary key is among the keys can be named whole.
+    /// Restricts the current query's scope to its GROUP BY keys. All columns of a table stay in scope if its primary key is among the keys.
     fn may_name_keys_only(&mut self, group: &[Expr], sets: &Sets) {
         let level = self.own();
         let mut keys = group.to_vec();
@@ -189,7 +191,7 @@ impl Maker<'_> {
         self.expr(ty, depth)
     }
 
-    /// What goes into WHERE.
+    /// Generates the WHERE conditions of the current query.
     fn conditions(&mut self) -> Vec<Expr> {
         let mut conditions = vec![];
         // Without one, few sub-queries would depend on the row around them.
@@ -204,7 +206,7 @@ impl Maker<'_> {
         conditions
     }
 
-    /// A column of this query is compared with one of a query around it.
+    /// Generates a comparison between a column of the current query and a column of an enclosing query.
     fn correlation(&mut self) -> Option<Expr> {
         let own = self.levels.pop().expect("a query is being made");
         let outer = self.some_column();
@@ -218,7 +220,7 @@ impl Maker<'_> {
         (!inner.is_empty()).then(|| Expr::call(form, Type::Bool, vec![self.random.pick(&inner).clone(), outer]))
     }
 
-    /// A column or key of the innermost query.
+    /// Picks a random column or grouping key of the innermost query.
     fn some_column(&mut self) -> Option<Expr> {
         let level = self.levels.last()?;
         let all: Vec<Expr> = match &level.keys {
@@ -250,7 +252,7 @@ impl Maker<'_> {
         (keys, sets)
     }
 
-    /// A sub-query in the place of a value: it has one row.
+    /// Generates a scalar subquery of a type.
     pub(crate) fn value_of_query(&mut self, ty: Type) -> Expr {
         let query = if self.random.chance(70) {
             self.queries -= 1;
@@ -265,7 +267,7 @@ impl Maker<'_> {
         Expr::Call(Box::new(Call { query: Some(query), ..self.call("({query})", ty, ty, 0) }))
     }
 
-    /// EXISTS, IN and the like.
+    /// Generates a boolean subquery expression, such as EXISTS or IN.
     pub(crate) fn asking(&mut self, depth: u64) -> Expr {
         let asked = if self.random.chance(8) { forms::READ_TWICE } else { forms::ASKING };
         let (form, any) = (*self.random.pick(asked), self.some_type());
@@ -286,7 +288,7 @@ impl Maker<'_> {
         With { name, columns, recursive, materialized, query }
     }
 
-    /// Counts up to a few, and carries a value along.
+    /// Generates a recursive WITH query that counts up to a small number and carries a value along.
     fn recursive(&mut self, name: &str) -> Query {
         let (ty, form) = *self.random.pick(&[(Type::Int, "{int}::int"), (Type::Text, "{text}::text")]);
         let plain = |select| Query::new(Body::Select(Box::new(select)));

@@ -10,13 +10,13 @@ use crate::shrink;
 use crate::statements::Statement;
 use crate::tables::{self, Table};
 
-/// Steps that are tried to make a statement smaller, and then its tables. A step takes some milliseconds where only a query is run, and
-/// much longer where tables are to be made again; one without an answer in time counts as many.
+/// The most shrinking steps that are tried on a failing statement; its tables are shrunk afterwards. A step takes some milliseconds if only
+/// a query runs, and much longer if tables must be recreated. A step that times out counts as many.
 const QUERY_STEPS_MAX: usize = 3000;
 const TABLE_STEPS_MAX: usize = 400;
 const LATE_STEPS: usize = 1000;
 
-/// Smaller for as long as the same kind of difference remains and PostgreSQL goes on to accept the statement.
+/// Shrinks a failing test case for as long as the same kind of difference remains and PostgreSQL still accepts the statement.
 pub(crate) async fn reduce(
     servers: &mut Servers,
     tables: &[Table],

@@ -8,9 +8,10 @@ use quire_tests::{Quire, Random};
 use crate::Length;
 
 const FORMS: &str = include_str!("row_programs.sql");
-/// Statements over the same tables.
+/// The number of statements that run against the same tables.
 const ROUND: u64 = 200;
-/// The first two loads of a table reach this size and are sealed. Later changes stay in the delta.
+/// The number of rows at which the server writes a segment. The first two loads of a table reach it, and later changes stay outside
+/// segments.
 const SEAL_ROWS: u64 = 100;
 
 const TABLES: &str = "DROP TABLE IF EXISTS item, shop, part;
@@ -34,7 +35,7 @@ const INDEXES: &[&str] = &[
     "USING gin (tags)",
 ];
 
-/// `#` stands for the relation.
+/// The expressions that generated statements use, in which `#` stands for the relation.
 const COLUMNS: &[&str] = &["#.id", "#.shop", "#.rank", "#.name", "lower(#.name)", "#.price"];
 const TESTS: &[&str] = &[
     "#.id {operator} {id}",
@@ -117,14 +118,14 @@ async fn load(session: &mut Session, seed: u64) -> Result<()> {
     Ok(())
 }
 
-/// The choices for one statement.
+/// The random generator and the collected parameters for one statement.
 struct Drawn {
     random: Random,
     parameters: Vec<(u32, Option<String>)>,
 }
 
 impl Drawn {
-    /// The form with a choice for each of its names.
+    /// Fills the placeholders of an SQL template with random choices.
     fn text(&mut self, form: &str) -> String {
         let Some((before, (name, rest))) = form.split_once('{').and_then(|(before, rest)| Some((before, rest.split_once('}')?))) else {
             return form.to_string();
@@ -150,7 +151,7 @@ impl Drawn {
         self.random.pick(choices).to_string()
     }
 
-    /// A literal or a parameter.
+    /// Generates a random value, as either a literal or a parameter.
     fn value(&mut self, name: &str) -> String {
         let (oid, value) = match name {
             "text" => (25, self.random.pick(&["", "a", "ab", "a_", "a\\_", "b", "B"]).to_string()),
@@ -163,7 +164,7 @@ impl Drawn {
         format!("${}", self.parameters.len())
     }
 
-    /// The rows, or the error's message.
+    /// Runs a statement with its parameters, and returns its rows or its error message.
     async fn answer(&self, session: &mut Session, sql: &str) -> Result<Result<Vec<String>, String>> {
         let answer = match session.run_with(sql, &self.parameters).await {
             Err(PgError::Server(report)) => return Ok(Err(report.message)),

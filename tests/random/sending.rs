@@ -7,15 +7,15 @@ use crate::tree::{Expr, Type, Visitor};
 pub(crate) enum Way {
     Simple,
     Extended,
-    /// Extended, with parameters in the place of literals.
+    /// The statement is sent by the extended protocol, with parameters in place of literals.
     Parameters,
 }
 
-/// A statement as it is sent.
+/// A statement's SQL text, parameters and protocol, ready to be sent.
 #[derive(Clone, Debug)]
 pub(crate) struct Sent {
     pub(crate) sql: String,
-    /// Each a type's oid and a value.
+    /// The statement's parameters, each a type's oid and a value as text.
     pub(crate) parameters: Vec<(u32, Option<String>)>,
     pub(crate) simple: bool,
 }
@@ -31,7 +31,7 @@ impl Way {
     }
 }
 
-/// Takes the literals out of a statement.
+/// A visitor that replaces a statement's literals with parameters, and collects their values.
 struct Parameters(Vec<(u32, Option<String>)>);
 
 impl Visitor for Parameters {
@@ -45,7 +45,7 @@ impl Visitor for Parameters {
     }
 }
 
-/// A literal's value without its type. Some types are left as they are: drivers send few others.
+/// Converts a literal to a parameter: its type's oid and its value. Returns `None` for types that drivers seldom send.
 fn parameter(text: &str, ty: Type) -> Option<(u32, Option<String>)> {
     let oid = match ty {
         Type::SmallInt => 21,

@@ -11,35 +11,38 @@ use crate::postgres::Postgres;
 use crate::sending::Sent;
 use crate::tables::Table;
 
-/// A statement that takes longer than this has failed.
+/// The timeout of a statement on Quire, in seconds.
 const STATEMENT_SECONDS_MAX: u64 = 10;
-/// PostgreSQL gets less: what takes it so long is too large to say anything.
+/// The timeout of a statement on PostgreSQL, in seconds. It is shorter than Quire's: a statement that takes PostgreSQL longer is too large
+/// for a useful comparison.
 const POSTGRES_SECONDS_MAX: u64 = 1;
-/// A server that does not even say that the time is over hangs.
+/// The time after which a server that has not even reported its statement timeout counts as hung.
 const HANG: Duration = Duration::from_secs(STATEMENT_SECONDS_MAX + 5);
 const POLL: Duration = Duration::from_millis(50);
-/// Rows of a batch, partitions of a query (0: the processors), and whether joins hash: those that do not fit in memory sort.
+/// Execution settings: the rows per batch, the partitions per query (0 for the number of processors), and whether joins use hashing. Joins
+/// that do not fit in memory sort instead.
 type Cut = (u32, u32, bool);
 const CUTS: [Cut; 7] = [(WHOLE, 0, true), (2, 2, true), (WHOLE, 5, true), (7, 3, false), (WHOLE, 1, true), (3, 1, true), (WHOLE, 0, false)];
 const WHOLE: u32 = 8192;
-/// Not UTC, and with a summer time: where a time without a zone meets one that has one, the session's counts.
+/// The statement that sets the sessions' time zone. It is not UTC and has daylight saving time, because it decides how times with and
+/// without a zone are combined.
 const ZONE: &str = "SET TimeZone = 'America/Chicago'";
-/// What the second schema of PostgreSQL does otherwise, so that an answer which depends on how it is found is not the same there.
+/// The settings of a second PostgreSQL session with its own schema and other plans, which reveals results that depend on the plan.
 const OTHERWISE: &str = "CREATE SCHEMA IF NOT EXISTS otherwise; SET search_path = otherwise; \
     SET enable_hashjoin = off; SET enable_hashagg = off; SET enable_nestloop = off; SET enable_memoize = off";
 
-/// What a server gave.
+/// A server's response to a statement: a result, an error, a timeout or a lost connection.
 #[derive(Clone, Debug)]
 pub(crate) enum Outcome {
     Answer(Answer),
     Refused(Report),
-    /// Not in time.
+    /// The statement timed out.
     Late,
     /// The connection ended.
     Lost(String),
 }
 
-/// What runs Quire's small statements.
+/// The executor that runs Quire's small statements.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Engine {
     DataFusion,
@@ -52,14 +55,14 @@ pub(crate) struct Servers {
     _postgres: Postgres,
     ours: Session,
     theirs: Session,
-    /// PostgreSQL with the rows of each table the other way round.
+    /// A second PostgreSQL session, whose tables have their rows in reverse order.
     otherwise: Session,
     tables: Vec<Table>,
-    /// One of [`CUTS`].
+    /// Quire's current batch size, partition count and join method, taken from [`CUTS`].
     cut: Cut,
-    /// Whether the tables may be others than these by now.
+    /// Whether statements may have changed the servers' tables since they were loaded.
     pub(crate) changed: bool,
-    /// How often Quire had no answer in time, since somebody last looked.
+    /// How many statements on Quire have timed out or lost their connection since the counter was last reset.
     pub(crate) late: usize,
     /// Whether the last statement on Quire has ended its session.
     pub(crate) is_lost: bool,
@@ -90,7 +93,7 @@ impl Servers {
         Ok(servers)
     }
 
-    /// Makes these tables the only ones.
+    /// Replaces the tables on both servers with these tables.
     pub(crate) async fn load(&mut self, tables: &[Table]) -> Result<()> {
         if std::mem::take(&mut self.changed) {
             for session in [&mut self.theirs, &mut self.otherwise, &mut self.ours] {
@@ -123,13 +126,14 @@ impl Servers {
         Ok(())
     }
 
-    /// Has Quire cut rows into batches and partitions, and join them, as a seed says: a few rows then meet what otherwise only many thousand do.
+    /// Sets Quire's batch size, partition count and join method from a seed, so that a few rows exercise code that otherwise needs many
+    /// thousands.
     pub(crate) async fn cut_rows(&mut self, seed: u64) -> Result<()> {
         self.cut = CUTS[seed as usize % CUTS.len()];
         self.set_cut().await
     }
 
-    /// Batches of the usual size, until the next seed: tiny ones take long for many rows.
+    /// Restores Quire's usual batch size until the next seed, because tiny batches are slow for many rows.
     pub(crate) async fn keep_batches_whole(&mut self) -> Result<()> {
         self.cut.0 = WHOLE;
         self.set_cut().await
@@ -142,7 +146,7 @@ impl Servers {
         run(&mut self.ours, &settings).await.map(drop)
     }
 
-    /// Runs what must not fail, on Quire and where PostgreSQL's answers come from.
+    /// Runs a statement that must succeed on Quire and in the main PostgreSQL session.
     pub(crate) async fn on_both(&mut self, sql: &str) -> Result<()> {
         run(&mut self.theirs, sql).await.with_context(|| format!("PostgreSQL: {sql}"))?;
         run(&mut self.ours, sql).await.with_context(|| format!("Quire: {sql}")).map(drop)
@@ -155,7 +159,7 @@ impl Servers {
         Ok(())
     }
 
-    /// Makes the same tables again, if statements may have changed them, or have left a transaction behind.
+    /// Reloads the tables if statements may have changed them or left a transaction open.
     pub(crate) async fn undo_changes(&mut self) -> Result<()> {
         if !self.changed {
             return Ok(());
@@ -164,17 +168,18 @@ impl Servers {
         self.load(&tables).await
     }
 
-    /// What PostgreSQL answers.
+    /// Runs a statement on PostgreSQL and returns its outcome.
     pub(crate) async fn theirs(&mut self, sent: &Sent) -> Outcome {
         outcome(send(&mut self.theirs, sent).await)
     }
 
-    /// What PostgreSQL answers when it finds the rows in another order and joins them in other ways.
+    /// Runs a statement in the second PostgreSQL session, which has another row order and other join methods.
     pub(crate) async fn otherwise(&mut self, sent: &Sent) -> Outcome {
         outcome(send(&mut self.otherwise, sent).await)
     }
 
-    /// What Quire answers. If it does not, it is started again.
+    /// Runs a statement on Quire and returns its outcome. After a timeout or a lost connection, opens a new session and restarts the server
+    /// if needed.
     pub(crate) async fn ours(&mut self, sent: &Sent) -> Result<Outcome> {
         let answer = tokio::time::timeout(HANG, send(&mut self.ours, sent)).await;
         let outcome = answer.map_or(Outcome::Late, outcome);

@@ -5,7 +5,7 @@ use crate::mend::mend;
 use crate::statements::{Statement, Then};
 use crate::tree::{Body, Distinct, Expr, From, Item, On, Order, Query, Select, Sets, Type, Visitor};
 
-/// The statements with the step of that number taken; `None` when there are no more. Large steps come first.
+/// Applies the shrinking step with this number to the statements. Returns `None` if there is no such step. Large steps come first.
 pub(crate) fn step(statements: &[Statement], number: usize) -> Option<Vec<Statement>> {
     let mut statements = statements.to_vec();
     let mut edit = Edit { left: number, taken: false };
@@ -31,14 +31,14 @@ pub(crate) fn step(statements: &[Statement], number: usize) -> Option<Vec<Statem
     edit.taken.then_some(statements)
 }
 
-/// Counts the places where something could be simpler, and acts at one of them.
+/// A counter of the places where a statement could be simplified, which applies the simplification at one chosen place.
 pub(crate) struct Edit {
     left: usize,
     taken: bool,
 }
 
 impl Edit {
-    /// True once.
+    /// Counts one possible simplification, and returns true only for the chosen one.
     fn here(&mut self) -> bool {
         let here = !self.taken && self.left == 0;
         self.taken |= here;
@@ -46,7 +46,7 @@ impl Edit {
         here
     }
 
-    /// Leaves out one of them, if it is the turn of one.
+    /// Removes an element from a list if that is the chosen simplification. At least `keep` elements remain.
     fn leave_out<T>(&mut self, from: &mut Vec<T>, keep: usize) {
         let mut at = from.len();
         while from.len() > keep && at > 0 {
@@ -318,7 +318,7 @@ fn replace(select: &mut Select, old: &Expr, new: &Expr) {
     exprs.for_each(|expr| expr.walk(&mut Replace(old, new)));
 }
 
-/// Puts a WITH query where it is named.
+/// Replaces the references to one WITH query by its definition.
 fn inline(query: &mut Query, number: usize) {
     struct Inline(crate::tree::With);
     impl Visitor for Inline {

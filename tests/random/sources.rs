@@ -6,16 +6,16 @@ use crate::queries::ROWS_MAX;
 use crate::tree::{Body, Expr, From, On, Query, Type};
 
 const JOINS: &[&str] = &["JOIN", "JOIN", "JOIN", "LEFT JOIN", "LEFT JOIN", "LEFT JOIN", "RIGHT JOIN", "FULL JOIN", "CROSS JOIN"];
-/// More tables in one FROM only take longer.
+/// The most items in one generated FROM clause. More would only make the tests slower.
 const SOURCES_MAX: usize = 5;
 
 impl Maker<'_> {
-    /// The query that is being made.
+    /// Returns the scope of the innermost query that is being generated.
     pub(crate) fn own(&mut self) -> &mut Level {
         self.levels.last_mut().expect("a query is being made")
     }
 
-    /// All that follows FROM. Its columns can be named afterwards.
+    /// Generates a FROM clause, and brings its columns into scope.
     pub(crate) fn from(&mut self) -> Vec<From> {
         let count = 1 + if self.random.chance(20) { 1 + self.skewed(1) } else { 0 };
         let from = (0..count).map(|_| self.joined(true)).collect();
@@ -36,7 +36,7 @@ impl Maker<'_> {
         from
     }
 
-    /// A table, or several that are joined. `lateral`: whether a sub-query may name what stands before it.
+    /// Generates a table or a tree of joins. With `lateral`, a subquery may reference the FROM items before it.
     fn joined(&mut self, lateral: bool) -> From {
         let first = self.own().sources.len();
         let mut tree = self.source(lateral);
@@ -51,7 +51,7 @@ impl Maker<'_> {
         tree
     }
 
-    /// One table or sub-query.
+    /// Generates one FROM item, such as a table or a subquery.
     pub(crate) fn source(&mut self, lateral: bool) -> From {
         if self.queries > 0 && self.random.chance(22) {
             return self.sub_query(lateral);
@@ -110,7 +110,7 @@ impl Maker<'_> {
         From::Query { query: Box::new(query), alias, columns, lateral }
     }
 
-    /// How the sources from `middle` on are joined to those from `first` on.
+    /// Generates the join condition between the FROM items from `first` on and those from `middle` on.
     fn on(&mut self, kind: &'static str, first: usize, middle: usize) -> (&'static str, On) {
         if kind == "CROSS JOIN" {
             return (kind, On::Nothing);
@@ -140,7 +140,8 @@ impl Maker<'_> {
         (kind, On::Condition(conditions))
     }
 
-    /// The names that both sides have, if each has them once and in one type: otherwise they cannot be merged.
+    /// Returns the column names common to both sides of a join. `None` unless each side has them once and with the same type, as merging
+    /// requires.
     fn common_names(&mut self, first: usize, middle: usize) -> Option<Vec<String>> {
         let level = self.own();
         let mut names = vec![];
@@ -157,7 +158,7 @@ impl Maker<'_> {
         Some(names)
     }
 
-    /// A column of one side is between two of the other, or is one of them.
+    /// Generates a join condition that a column of one side lies between two columns of the other side, or equals one of them.
     fn search(&mut self, middle: usize) -> Option<Expr> {
         let is_turned = self.random.chance(50);
         let (left, right) = self.own().sources.split_at(middle);
@@ -170,7 +171,7 @@ impl Maker<'_> {
         Some(Expr::call(form, Type::Bool, std::iter::once(key).chain(bounds).collect()))
     }
 
-    /// A column of the left side equals one of the right side.
+    /// Generates a join condition that a column of the left side equals a column of the right side.
     pub(crate) fn equality(&mut self, middle: usize) -> Option<Expr> {
         let (left, right) = self.own().sources.split_at(middle);
         let mut pairs = vec![];
@@ -183,7 +184,7 @@ impl Maker<'_> {
     }
 }
 
-/// Gives each column a name of its own: that of the column it shows, where it can.
+/// Gives each result column of a query a unique name, where possible that of the column it selects. Returns the names.
 fn name_columns(query: &mut Query) -> Vec<String> {
     let select = match &mut query.body {
         Body::Select(select) => select,

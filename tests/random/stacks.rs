@@ -15,10 +15,10 @@ use crate::sending::Sent;
 use crate::servers::{Engine, Outcome, Servers};
 use crate::{Length, ROUND};
 
-/// Rows of the tables, by turns: at last more than a batch.
+/// The table sizes that the test uses in turn. The last exceeds one batch.
 const SIZES: [u64; 4] = [12, 60, 300, 9000];
 
-/// What `{name}` may be. `@` is the step below.
+/// Returns the SQL templates for the placeholder `{name}`. In them, `@` stands for the input query.
 fn choices(name: &str) -> &'static [&'static str] {
     match name {
         "step" => &["{sorted}", "{sorted}", "{windows}", "{windows}", "{windows}", "{rows}", "{groups}", "{joined}", "{sets}"],
@@ -101,7 +101,7 @@ fn choices(name: &str) -> &'static [&'static str] {
     }
 }
 
-/// The form with something for each of its names.
+/// Fills the placeholders of an SQL template with random choices.
 fn drawn(form: &str, random: &mut Random) -> String {
     let Some((before, (name, rest))) = form.split_once('{').and_then(|(before, rest)| Some((before, rest.split_once('}')?))) else {
         return form.to_string();
@@ -110,13 +110,13 @@ fn drawn(form: &str, random: &mut Random) -> String {
     format!("{before}{}{}", drawn(choice, random), drawn(rest, random))
 }
 
-/// The statement of steps above each other. The first is a table, the last a sort.
+/// Nests query templates into one statement, each reading the previous one. The first is a table, and the last a sort.
 fn stacked(steps: &[String]) -> String {
     let (table, steps) = steps.split_first().expect("there is a table");
     steps.iter().enumerate().fold(table.clone(), |below, (at, step)| step.replace('@', &if at == 0 { below } else { format!("({below})") }))
 }
 
-/// Tables whose rows come in three commits, in no order.
+/// Creates the test tables on both servers. Their rows are inserted in three commits, out of order.
 async fn load(servers: &mut Servers, rows: u64) -> Result<()> {
     let tables = "DROP TABLE IF EXISTS t, u; \
         CREATE TABLE t (id int PRIMARY KEY, a int, b int); CREATE TABLE u (id int PRIMARY KEY, a int NOT NULL, b int UNIQUE)";
@@ -131,7 +131,7 @@ async fn load(servers: &mut Servers, rows: u64) -> Result<()> {
     Ok(())
 }
 
-/// Both answers, if PostgreSQL has one and Quire another.
+/// Runs nested queries on both servers, and returns both outcomes if PostgreSQL has a result and Quire's differs.
 async fn answers(servers: &mut Servers, steps: &[String]) -> Result<Option<(Outcome, Outcome)>> {
     let sent = Sent { sql: stacked(steps), parameters: vec![], simple: true };
     let theirs = servers.theirs(&sent).await;
@@ -149,7 +149,7 @@ async fn answers(servers: &mut Servers, steps: &[String]) -> Result<Option<(Outc
     Ok(None)
 }
 
-/// What differs, told without the steps that it does not take.
+/// Describes how the servers differ on nested queries, after removing the nesting levels that the difference does not need.
 async fn finding(servers: &mut Servers, mut steps: Vec<String>) -> Result<Option<String>> {
     let Some(mut found) = answers(servers, &steps).await? else { return Ok(None) };
     for at in (1..steps.len() - 1).rev() {

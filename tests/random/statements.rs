@@ -12,7 +12,7 @@ pub(crate) enum Statement {
     Update(Update),
     Delete(Delete),
     Merge(Merge),
-    /// BEGIN and the like.
+    /// A transaction command, such as BEGIN.
     Control(String),
 }
 
@@ -74,7 +74,7 @@ pub(crate) enum Then {
 }
 
 impl Statement {
-    /// Whether tables may be others afterwards.
+    /// Whether the statement may change the contents of tables.
     pub(crate) fn changes(&self) -> bool {
         !matches!(self, Statement::Query(_))
     }
@@ -120,7 +120,7 @@ impl Statement {
     }
 }
 
-/// A word and a list, or nothing for an empty one.
+/// Formats an SQL clause from a keyword and a list. Returns an empty string for an empty list.
 fn clause<T: Display>(word: &str, parts: &[T], between: &str) -> String {
     if parts.is_empty() { String::new() } else { format!(" {word} {}", joined(parts, between)) }
 }

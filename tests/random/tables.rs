@@ -8,7 +8,7 @@ use crate::edges;
 use crate::text::joined;
 use crate::tree::Type;
 
-/// Names of columns, each with its type, so that tables which share a name can be joined by it.
+/// The column names for random tables. Each has a fixed type, so that tables that share a name can be joined by it.
 const COLUMNS: &[(&str, Type, &str)] = &[
     ("i", Type::Int, "int"),
     ("j", Type::Int, "int"),
@@ -27,17 +27,17 @@ const COLUMNS: &[(&str, Type, &str)] = &[
     ("q", Type::Interval, "interval"),
     ("z", Type::Instant, "timestamptz"),
 ];
-/// Mostly small tables: what goes wrong does so with few rows, and joins multiply them.
+/// The size limits from which a random table's is picked. Most are small: bugs show with few rows, and joins multiply rows.
 const ROWS_MAX: &[u64] = &[0, 1, 3, 6, 8, 10, 12, 15, 20, 20, 30, 30, 60, 60, 300];
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Table {
     pub(crate) name: String,
     pub(crate) columns: Vec<Column>,
-    /// Columns by their number; the first is the primary key, if `primary`.
+    /// The table's unique keys, as column positions. The first is the primary key if `primary` is set.
     pub(crate) keys: Vec<Vec<usize>>,
     pub(crate) primary: bool,
-    /// Literals.
+    /// The table's rows, as SQL literals.
     pub(crate) rows: Vec<Vec<String>>,
 }
 
@@ -49,12 +49,12 @@ pub(crate) struct Column {
     pub(crate) not_null: bool,
 }
 
-/// What a server of its own would have at the start.
+/// Generates `count` random tables, named t1, t2 and so on.
 pub(crate) fn tables(random: &mut Random, count: u64) -> Vec<Table> {
     (1..=count).map(|number| table(random, format!("t{number}"))).collect()
 }
 
-/// Tables of one row, with values at the ends of what their types hold.
+/// Generates tables of one row with boundary values of their types.
 pub(crate) fn edges(random: &mut Random) -> Vec<Table> {
     let row = |random: &mut Random, number| {
         let columns = COLUMNS.iter().filter(|(name, ..)| *name != "v");
@@ -107,7 +107,7 @@ fn table(random: &mut Random, name: String) -> Table {
     table
 }
 
-/// A value for a column of a table of so many rows.
+/// Generates a random literal for a column of a table with `rows` rows.
 fn value(random: &mut Random, column: &Column, rows: u64) -> String {
     if !column.not_null && random.chance(15) {
         return "NULL".into();
@@ -118,7 +118,7 @@ fn value(random: &mut Random, column: &Column, rows: u64) -> String {
     plain(random, column.ty)
 }
 
-/// A value as a column of the type takes it. There are few of each, so they meet.
+/// Generates a random literal of a type, from a small set so that values often match.
 pub(crate) fn plain(random: &mut Random, ty: Type) -> String {
     let small = |random: &mut Random| random.between(0, 12) as i64 - 3;
     match ty {
@@ -146,7 +146,7 @@ pub(crate) fn plain(random: &mut Random, ty: Type) -> String {
 }
 
 impl Table {
-    /// Leaves out rows that a key would refuse.
+    /// Removes the generated rows that would violate a unique key.
     fn keep_keys_unique(&mut self) {
         for key in &self.keys {
             let mut seen = HashSet::new();
@@ -159,7 +159,7 @@ impl Table {
         }
     }
 
-    /// Columns that no two rows have alike and that are never NULL.
+    /// Returns the columns of a unique key that are all NOT NULL, if there is such a key.
     pub(crate) fn unique(&self) -> Option<&Vec<usize>> {
         self.keys.iter().find(|key| key.iter().all(|column| self.columns[*column].not_null))
     }
@@ -178,14 +178,15 @@ impl Table {
         format!("CREATE TABLE {} ({})", self.name, joined(columns.chain(keys), ", "))
     }
 
-    /// Nothing for an empty table.
+    /// Returns the INSERT statement for the table's rows; `None` for an empty table.
     pub(crate) fn insert(&self) -> Option<String> {
         let rows = joined(self.rows.iter().map(|row| format!("({})", row.join(", "))), ", ");
         (!self.rows.is_empty()).then(|| format!("INSERT INTO {} VALUES {rows}", self.name))
     }
 }
 
-/// Tables with a part left out: the step of that number, `None` when there are no more. Halves of the rows come first.
+/// Applies the shrinking step with this number to the tables. Returns `None` if there is no such step. Steps that remove half of the rows
+/// come first.
 pub(crate) fn step(tables: &[Table], number: usize) -> Option<Vec<Table>> {
     let mut left = number;
     for (at, table) in tables.iter().enumerate() {
@@ -200,19 +201,19 @@ pub(crate) fn step(tables: &[Table], number: usize) -> Option<Vec<Table>> {
     None
 }
 
-/// How many rows are left out at once, and from where on.
+/// Returns the ranges of rows that shrinking tries to remove, as (start, length), the longest first.
 fn chunks(rows: usize) -> impl Iterator<Item = (usize, usize)> {
     let sizes = std::iter::successors(Some(rows.div_ceil(2)), |size| (*size > 1).then(|| size.div_ceil(2))).filter(move |_| rows > 0);
     sizes.flat_map(move |size| (0..rows).step_by(size).map(move |from| (from, size)))
 }
 
-/// Rows, then columns, keys and NOT NULL.
+/// Returns the number of shrinking steps for a table: those that remove rows, columns, keys and NOT NULL.
 fn steps(table: &Table) -> usize {
     chunks(table.rows.len()).count() + table.columns.len() * 2 + table.keys.len()
 }
 
 impl Table {
-    /// What cannot be left out gives the same table again.
+    /// Returns the table after one shrinking step. The table is unchanged if the step's part cannot be removed.
     fn step(&self, number: usize) -> Table {
         let mut table = self.clone();
         let chunks: Vec<_> = chunks(self.rows.len()).collect();

@@ -27,12 +27,12 @@ impl Grammar {
         Grammar(rules)
     }
 
-    /// The choices of a rule, as they are written.
+    /// Returns the unexpanded alternatives of a grammar rule.
     pub(crate) fn choices(&self, rule: &str) -> &[&'static str] {
         self.0.get(rule).unwrap_or_else(|| panic!("the grammar has no rule {rule}"))
     }
 
-    /// One choice of a rule, filled in.
+    /// Expands a random alternative of a grammar rule.
     pub(crate) fn draw(&self, rule: &str, random: &mut Random) -> String {
         if let Some((Ok(least), Ok(greatest))) = rule.split_once("..").map(|(least, greatest)| (least.parse(), greatest.parse())) {
             return random.between(least, greatest).to_string();
@@ -41,7 +41,7 @@ impl Grammar {
         self.fill(choice, random)
     }
 
-    /// A text with a choice for each rule that it names.
+    /// Replaces each `{rule}` in a text with a random expansion of that grammar rule.
     pub(crate) fn fill(&self, text: &str, random: &mut Random) -> String {
         match text.split_once('{').and_then(|(before, rest)| Some((before, rest.split_once('}')?))) {
             Some((before, (rule, rest))) => format!("{before}{}{}", self.draw(rule, random), self.fill(rest, random)),
@@ -55,7 +55,7 @@ pub(crate) fn simple(sql: &str) -> Sent {
     Sent { sql: sql.to_string(), parameters: vec![], simple: true }
 }
 
-/// Puts a statement to both servers. If their answers differ, it prints them below `context`, and is true.
+/// Runs a statement on both servers, and returns whether their outcomes differ. If so, prints them below `context`.
 pub(crate) async fn differs(servers: &mut Servers, sql: &str, context: &str) -> Result<bool> {
     let sent = simple(sql);
     let (theirs, ours) = (servers.theirs(&sent).await, servers.ours(&sent).await?);

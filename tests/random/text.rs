@@ -5,7 +5,7 @@ use std::fmt::{self, Display, Formatter};
 use crate::forms::{Piece, pieces};
 use crate::tree::{Body, By, Distinct, Expr, From, Item, On, Order, Over, Query, Select, Sets, With};
 
-/// With something between each two of them.
+/// Joins the texts of `parts` with a separator.
 pub(crate) fn joined<T: Display>(parts: impl IntoIterator<Item = T>, between: &str) -> String {
     parts.into_iter().map(|part| part.to_string()).collect::<Vec<_>>().join(between)
 }
@@ -79,7 +79,7 @@ impl Display for Query {
 }
 
 impl Query {
-    /// DISTINCT ON wants its columns first; what is left out follows at the end.
+    /// Returns the query's ORDER BY keys as SQL. The columns of DISTINCT ON come first, and the columns without a key are appended.
     fn order_keys(&self) -> Vec<String> {
         let given = self.order.iter().flat_map(|order| &order.keys);
         let first = match &self.body {
@@ -113,7 +113,7 @@ impl Query {
     }
 }
 
-/// One side of a UNION: in parentheses where it would mean something else without.
+/// One operand of a set operation, printed in parentheses where they are needed.
 struct Side<'a>(&'a Query);
 
 impl Display for Side<'_> {

@@ -4,7 +4,7 @@
 //! What cannot be compared cannot be written: an ORDER BY ends with every column of the result, so it is total, and LIMIT is a part
 //! of it.
 
-/// The types of expressions. Columns of `varchar` are texts.
+/// The type of a generated expression. Columns of `varchar` count as text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Type {
     SmallInt,
@@ -36,7 +36,7 @@ impl Type {
     ];
     pub(crate) const NUMBERS: [Type; 5] = [Type::SmallInt, Type::Int, Type::BigInt, Type::Numeric, Type::Float];
 
-    /// As SQL has it.
+    /// Returns the type's SQL name.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Type::SmallInt => "smallint",
@@ -66,13 +66,13 @@ impl Type {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Expr {
-    /// A column of the table `of`; of none, where a join has merged two.
+    /// A reference to a column of the table `of`, which is empty for a column that a join has merged.
     Column {
         of: String,
         name: String,
         ty: Type,
     },
-    /// Written as it is, a cast included.
+    /// A literal, as SQL text that includes any cast.
     Literal {
         text: String,
         ty: Type,
@@ -80,8 +80,8 @@ pub(crate) enum Expr {
     Call(Box<Call>),
 }
 
-/// An operator, a function, a CASE, an aggregate, a sub-query: `form` is its text, and what is in braces there is put in. `forms.rs`
-/// says what there may be.
+/// An operator, function call, CASE, aggregate or subquery. `form` is its SQL template from `forms.rs`, whose placeholders in braces take
+/// the arguments.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Call {
     pub(crate) form: &'static str,
@@ -97,13 +97,13 @@ pub(crate) struct Call {
 pub(crate) struct Over {
     pub(crate) partition: Vec<Expr>,
     pub(crate) order: Vec<(Expr, Direction)>,
-    /// Keys that make the order total; for functions which would tell equal rows apart.
+    /// Additional sort keys that make the window's order total, for functions that distinguish peer rows.
     pub(crate) ties: Vec<Expr>,
-    /// Empty for none.
+    /// The window's frame clause; empty if there is none.
     pub(crate) frame: &'static str,
 }
 
-/// ` DESC NULLS LAST`, or nothing.
+/// The direction of a sort key as SQL text, such as ` DESC NULLS LAST`; empty for the default.
 pub(crate) type Direction = &'static str;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -118,7 +118,7 @@ pub(crate) struct With {
     pub(crate) name: String,
     pub(crate) columns: Vec<String>,
     pub(crate) recursive: bool,
-    /// ` MATERIALIZED`, ` NOT MATERIALIZED` or nothing.
+    /// The WITH query's option as SQL text: ` MATERIALIZED`, ` NOT MATERIALIZED` or empty.
     pub(crate) materialized: &'static str,
     pub(crate) query: Query,
 }
@@ -127,17 +127,18 @@ pub(crate) struct With {
 pub(crate) enum Body {
     Select(Box<Select>),
     Values(Vec<Vec<Expr>>),
-    /// UNION and the like.
+    /// A set operation, such as UNION.
     Set {
         operator: &'static str,
         sides: Box<(Query, Query)>,
     },
 }
 
-/// A limit that no query reaches: it keeps a subquery's sort in the plan, and no row out of it.
+/// A LIMIT that no query reaches. It keeps a subquery's sort in the plan without removing any row.
 pub(crate) const ALL_ROWS: u64 = i64::MAX as u64;
 
-/// What is left out of `keys` is added behind them, so the order is total up to equal rows; but see [`Query::leaves_ties`].
+/// A query's ORDER BY, LIMIT and OFFSET. The columns missing from `keys` are appended, so the order is total up to equal rows; but see
+/// [`Query::leaves_ties`].
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Order {
     pub(crate) keys: Vec<(By, Direction)>,
@@ -147,7 +148,7 @@ pub(crate) struct Order {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum By {
-    /// A column of the result, from 0.
+    /// A sort by the result column at this zero-based position.
     Position(usize),
     Expression(Expr),
 }
@@ -157,7 +158,7 @@ pub(crate) struct Select {
     pub(crate) distinct: Distinct,
     pub(crate) items: Vec<Item>,
     pub(crate) from: Vec<From>,
-    /// Joined by AND.
+    /// The WHERE conditions, joined by AND.
     pub(crate) filter: Vec<Expr>,
     pub(crate) group: Vec<Expr>,
     pub(crate) sets: Sets,
@@ -168,7 +169,7 @@ pub(crate) struct Select {
 pub(crate) enum Distinct {
     No,
     Yes,
-    /// DISTINCT ON the first so many columns of the result.
+    /// DISTINCT ON this many leading result columns.
     On(usize),
 }
 
@@ -178,26 +179,26 @@ pub(crate) struct Item {
     pub(crate) name: Option<String>,
 }
 
-/// How the keys of GROUP BY are put together.
+/// How the keys of GROUP BY form grouping sets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Sets {
     Plain,
     Rollup,
     Cube,
-    /// The first key, and a ROLLUP of the others.
+    /// GROUP BY the first key and a ROLLUP of the others.
     Partial,
-    /// Keys by their number, from 0.
+    /// Explicit GROUPING SETS, as zero-based positions of keys.
     Listed(Vec<Vec<usize>>),
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum From {
-    /// Of the database, or of a WITH.
+    /// A FROM item that names a table or a WITH query.
     Table {
         name: String,
         alias: String,
     },
-    /// `columns` is empty where the names are those of the query.
+    /// A subquery in FROM. `columns` has its column aliases, and is empty if it keeps its own names.
     Query {
         query: Box<Query>,
         alias: String,
@@ -216,7 +217,7 @@ pub(crate) enum On {
     Nothing,
     Natural,
     Using(Vec<String>),
-    /// Joined by AND.
+    /// The conditions of a join's ON clause, joined by AND.
     Condition(Vec<Expr>),
 }
 
@@ -261,7 +262,7 @@ impl Query {
         Query { with: vec![], body, order: None }
     }
 
-    /// The number of its columns.
+    /// Returns the number of the query's result columns.
     pub(crate) fn width(&self) -> usize {
         match &self.body {
             Body::Select(select) => select.items.len(),
@@ -281,7 +282,7 @@ impl Query {
         }
     }
 
-    /// The names of its columns, where all have one.
+    /// Returns the names of the query's result columns, if all have a name.
     pub(crate) fn names(&self) -> Option<Vec<String>> {
         match &self.body {
             Body::Select(select) => select.items.iter().map(Item::name).collect(),
@@ -290,13 +291,13 @@ impl Query {
         }
     }
 
-    /// Whether it is sorted by its keys alone. It gives all its rows then, so they do not depend on the order of ties.
+    /// Whether the query is sorted by its listed keys alone. It then returns all its rows, so they do not depend on the order of ties.
     pub(crate) fn leaves_ties(&self) -> bool {
         matches!(self.order, Some(Order { limit: Some(ALL_ROWS), offset: None, .. }))
             && !matches!(&self.body, Body::Select(select) if matches!(select.distinct, Distinct::On(_)))
     }
 
-    /// Whether it has an ORDER BY.
+    /// Whether the query's SQL has an ORDER BY.
     pub(crate) fn is_ordered(&self) -> bool {
         self.order.is_some() || matches!(&self.body, Body::Select(select) if matches!(select.distinct, Distinct::On(_)))
     }
@@ -328,7 +329,7 @@ impl Query {
     }
 }
 
-/// Sees every part of a statement, the outer before the inner, and may change it.
+/// A visitor that sees every part of a statement, the outer before the inner, and may change it.
 pub(crate) trait Visitor {
     fn query(&mut self, _query: &mut Query) {}
     fn from(&mut self, _from: &mut From) {}

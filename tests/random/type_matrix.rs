@@ -7,17 +7,18 @@ use quire_tests::Quire;
 use crate::sending::Sent;
 use crate::servers::{Engine, Outcome, Servers};
 
-/// The shares that must agree, of the statements that PostgreSQL answers and of those that it refuses.
+/// The share of the statements that PostgreSQL accepts on which Quire must agree. The next constant is the share for those that PostgreSQL
+/// rejects.
 const ANSWERS_MIN: f64 = 0.995;
 const REFUSALS_MIN: f64 = 0.98;
 
 /// A short run takes every seventh statement. No list below has a multiple of seven items, so the run meets all items.
 const SHORT_STEP: usize = 7;
 
-/// The two servers give the enum different oids, both from here on.
+/// The lowest oid of a user-defined type. The two servers give the test's enum different oids, both at or above it.
 const FIRST_USER_OID: u32 = 16_384;
 
-/// The columns of the table, and its one row.
+/// The columns of the test table, each with its name, type and value in the only row.
 const COLUMNS: [(&str, &str, &str); 23] = [
     ("a_bool", "boolean", "true"),
     ("a_int2", "smallint", "2"),
@@ -48,7 +49,7 @@ const LITERALS: [&str; 4] = ["NULL", "1", "1.5", "'1'"];
 
 const OPERATORS: [&str; 8] = ["=", "<", "+", "-", "*", "/", "%", "||"];
 
-/// `{a}` and `{b}` are the two values.
+/// Expression templates over a pair of values, `{a}` and `{b}`.
 const PAIRS: [&str; 8] = [
     "CASE WHEN a_bool THEN {a} ELSE {b} END",
     "coalesce({a}, {b})",
@@ -60,7 +61,7 @@ const PAIRS: [&str; 8] = [
     "{a} IN (SELECT {b} FROM m)",
 ];
 
-/// Calls, with blanks between them. A name alone takes the value as its one argument.
+/// Templates of function calls, separated by blanks. A bare name takes the value as its only argument.
 const FUNCTIONS: &str = "abs ceil floor round round({a},1) trunc sign sqrt exp ln power({a},2) mod({a},2) length octet_length lower upper \
     btrim left({a},1) substr({a},1) replace({a},'a','b') md5 concat({a},'x') quote_literal format('%s',{a}) to_char({a},'99') \
     date_trunc('day',{a}) date_part('epoch',{a}) isfinite to_json to_jsonb cardinality array_to_string({a},',') unnest pg_typeof \
@@ -96,7 +97,7 @@ fn statements() -> Vec<String> {
     queries.iter().flat_map(|query| values.iter().map(|a| query.replace("{a}", a))).collect()
 }
 
-/// What counts of an outcome: types with their modifiers and the rows in any order, or the SQLSTATE.
+/// Formats the compared parts of an outcome: the types with their modifiers and the sorted values, or the SQLSTATE.
 fn compared(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Answer(answer) => {

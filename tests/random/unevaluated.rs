@@ -12,10 +12,11 @@ use crate::servers::{Outcome, Servers};
 use crate::statements::Statement;
 use crate::tree::{Body, Expr, From, Query, Select, Type, Visitor};
 
-/// Forms that are written to keep an error away: what they hold back has to stay unevaluated. That is all but their first argument.
+/// The markers of expression templates that guard against errors: all but their first argument must be evaluated lazily.
 const GUARDS: [&str; 4] = ["CASE", "coalesce(", "{bool} AND ", "{bool} OR "];
 
-/// Whether each server's error, or our lack of time, is the other's too, of a part.
+/// Whether a difference is explained by evaluation order: each server's error, or Quire's timeout, also occurs on the other server for some
+/// part of the query.
 pub(crate) async fn explains(servers: &mut Servers, case: &Case, found: &Judgement) -> Result<bool> {
     let statement = &case.statements[found.statement];
     let Statement::Query(query) = statement else { return Ok(is_of_constant(servers, case.way.of(statement), found).await) };
@@ -39,7 +40,7 @@ pub(crate) async fn explains(servers: &mut Servers, case: &Case, found: &Judgeme
     Ok(false)
 }
 
-/// Whether PostgreSQL has failed while it planned a change that has no rows.
+/// Whether PostgreSQL failed already while planning a statement that changes no rows on Quire.
 async fn is_of_constant(servers: &mut Servers, sent: Sent, found: &Judgement) -> bool {
     let has_no_rows = matches!(&found.ours, Outcome::Answer(answer) if answer.tag.ends_with(" 0"));
     let planned = Sent { sql: format!("EXPLAIN {}", sent.sql), ..sent };
@@ -47,7 +48,7 @@ async fn is_of_constant(servers: &mut Servers, sent: Sent, found: &Judgement) ->
     has_no_rows && failure(&found.theirs).is_some() && failure(&servers.otherwise(&planned).await) == failure(&found.theirs)
 }
 
-/// The code of an error that comes from values, or of a time-out.
+/// Returns the SQLSTATE of a data exception or a timeout; `None` for any other outcome.
 fn failure(outcome: &Outcome) -> Option<&str> {
     match outcome {
         Outcome::Refused(report) if report.code.starts_with("22") => Some(&report.code),
@@ -56,7 +57,7 @@ fn failure(outcome: &Outcome) -> Option<&str> {
     }
 }
 
-/// The queries within a query, its joins, and the expressions of its select list, each as a statement.
+/// Returns a query's subqueries, joins and select-list expressions, each as a separate query.
 fn parts(query: &Query, with_guarded: bool) -> Vec<Query> {
     let mut within = Within::default();
     query.clone().walk(&mut within);
@@ -88,7 +89,7 @@ fn parts(query: &Query, with_guarded: bool) -> Vec<Query> {
     parts
 }
 
-/// What is left of a list of relations without each of them, which may be empty: how many rows the others have together.
+/// For each item of a FROM list, which may be empty of rows, returns a query that counts the rows of the other items' product.
 fn without_one(from: &[From]) -> impl Iterator<Item = Query> {
     (0..from.len()).filter(|_| from.len() > 2).map(|at| {
         let others = from[..at].iter().chain(&from[at + 1..]).cloned();
@@ -98,7 +99,7 @@ fn without_one(from: &[From]) -> impl Iterator<Item = Query> {
 
 #[derive(Default)]
 struct Within {
-    /// The outer before the inner.
+    /// The collected queries, the outer before the inner.
     queries: Vec<Query>,
     has_column: bool,
 }

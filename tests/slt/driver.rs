@@ -67,7 +67,7 @@ impl AsyncDB for Driver {
 }
 
 impl Driver {
-    /// What is no SQL: see main.rs.
+    /// Runs a backslash command of an .slt file; main.rs lists the commands.
     async fn command(&mut self, command: &str, sql: &str) -> Result<DBOutput<Class>, PgError> {
         let table = |rows: Vec<Vec<String>>, width: usize| DBOutput::Rows {
             types: vec![Class('T'); width],
@@ -92,7 +92,7 @@ impl Driver {
         })
     }
 
-    /// A type that the file has made.
+    /// Asks the server for the name of a column's user-defined type.
     async fn user_type(&mut self, column: &Column) -> Result<String, PgError> {
         let answer = self.session.run(self.protocol, &format!("SELECT format_type({}, {})", column.oid, column.modifier)).await?;
         Ok(answer.rows.into_iter().flatten().next().flatten().unwrap_or_default())
@@ -108,12 +108,12 @@ fn affected(answer: &Answer) -> u64 {
     answer.tag.rsplit(' ').next().and_then(|n| n.parse().ok()).unwrap_or(0)
 }
 
-/// A row as one value, so that it is compared to the letter.
+/// Joins a row's values into one string, so that sqllogictest compares the row exactly.
 fn line(values: impl Iterator<Item = String>) -> Vec<String> {
     vec![values.collect::<Vec<_>>().join(" | ")]
 }
 
-/// One value in one line, without a blank that an editor would eat.
+/// Formats a value on one line. A value with leading or trailing blanks, which an editor might strip, is quoted.
 fn shown(value: &Option<String>) -> String {
     match value.as_deref() {
         None => "NULL".into(),
@@ -125,9 +125,9 @@ fn shown(value: &Option<String>) -> String {
     }
 }
 
-/// Where the oids of what users make begin.
+/// The lowest oid of user-defined objects.
 const FIRST_USER_OID: u32 = 16_384;
-/// Types of arrays, and of what is in them.
+/// The oids of array types, each with the oid of its element type.
 const ARRAYS: [(u32, u32); 36] = [
     (199, 114),
     (651, 650),

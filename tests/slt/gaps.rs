@@ -11,7 +11,8 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-/// The differences that are not known, and the known ones that are gone. `lines` and `differences` belong together.
+/// Compares a file's differences with `known_gaps.txt`. Returns the new differences, and the known ones that are gone. `lines` has the line
+/// number of each of `differences`.
 pub(super) fn compare(
     directory: &Path,
     name: &str,

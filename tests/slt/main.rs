@@ -34,10 +34,10 @@ use quire_tests::workers;
 use servers::{Database, Servers};
 use sqllogictest::{QueryExpect, Record, Runner, SortMode, StatementExpect, TestErrorKind, strict_column_validator};
 
-/// Files of one test under nextest: they take well under a minute.
+/// The number of .slt files in one test under nextest. Together they take well under a minute.
 const GROUP_FILES: usize = 12;
 
-/// One way to run all files.
+/// A configuration, such as protocol and settings, in which all .slt files are run.
 #[derive(Clone, Copy)]
 struct Pass {
     name: &'static str,
@@ -46,7 +46,7 @@ struct Pass {
     settings: &'static [(&'static str, &'static str)],
 }
 
-/// The answers are PostgreSQL's, and so are the refusals.
+/// The setting with which Quire rejects what PostgreSQL rejects, since the expected errors are PostgreSQL's too.
 const STRICT: (&str, &str) = ("quire.strict_sql", "on");
 
 const PASSES: [Pass; 3] = [
@@ -55,7 +55,8 @@ const PASSES: [Pass; 3] = [
     Pass { name: "extended", protocol: Protocol::Extended, settings: &[STRICT] },
 ];
 
-/// A test for each file and pass. nextest gives each test a process of its own, so there a test is a group of files, which share a server.
+/// Registers a test for each .slt file and configuration. nextest runs each test in its own process, so there a test is a group of files
+/// that share a server.
 fn main() -> Result<ExitCode> {
     let files = files()?;
     let group_files = if std::env::var_os("NEXTEST").is_some() { GROUP_FILES } else { 1 };
@@ -88,7 +89,7 @@ fn files() -> Result<Vec<String>> {
     Ok(found)
 }
 
-/// Runs every file of the group, also after a failure.
+/// Runs every .slt file of a group, and continues after a failure.
 fn run_group(servers: &Servers, files: &[String], pass: Pass) -> Result<()> {
     let mut failures = vec![];
     for name in files {
@@ -107,7 +108,7 @@ fn directory() -> PathBuf {
     quire_tests::paths::package().join("slt")
 }
 
-/// Runs a file in a database of its own.
+/// Runs an .slt file in a database of its own.
 async fn run(servers: &Servers, name: &str, pass: Pass) -> Result<()> {
     let text = std::fs::read_to_string(directory().join(format!("{name}.slt")))?;
     let mut database = servers.database_for(name, &text, pass.protocol).await?;
@@ -119,7 +120,7 @@ async fn run(servers: &Servers, name: &str, pass: Pass) -> Result<()> {
     servers.take_back(database).await
 }
 
-/// Runs a file to its end and fails with everything that was not as it says.
+/// Runs all records of an .slt file, and fails with every difference from the expected results.
 async fn run_records(database: &Database, name: &str, text: &str, pass: Pass) -> Result<()> {
     let protocol = pass.protocol;
     let records = sqllogictest::parse_with_name(text, directory().join(format!("{name}.slt")).display().to_string())?;
@@ -181,7 +182,7 @@ async fn run_records(database: &Database, name: &str, text: &str, pass: Pass) ->
     Ok(())
 }
 
-/// On several nodes, rows come in no order unless the query ends with one.
+/// Makes a query's record ignore row order when several compute nodes are used, unless the query ends with ORDER BY.
 fn in_any_order(mut record: Record<Class>) -> Record<Class> {
     if let Record::Query { sql, expected: QueryExpect::Results { sort_mode, results, .. }, .. } = &mut record
         && workers::count() > 0
@@ -194,7 +195,8 @@ fn in_any_order(mut record: Record<Class>) -> Record<Class> {
     record
 }
 
-/// A query's plan is kept the second time and used the third, and each of the three answers has to be right.
+/// Returns how many times to run a record. A read-only query runs three times, because its plan is cached by the second run and reused by
+/// the third.
 fn runs_of(record: &Record<Class>) -> usize {
     match record {
         Record::Query { expected: QueryExpect::Error(_), .. } | Record::Statement { expected: StatementExpect::Error(_), .. } => 1,
@@ -203,14 +205,15 @@ fn runs_of(record: &Record<Class>) -> usize {
     }
 }
 
-/// Whether it may be asked again, and is likely to tell the same. One that calls a function that writes says `/* writes */`.
+/// Whether a statement can be repeated and is likely to return the same result. A statement that calls a writing function must contain `/*
+/// writes */`.
 fn reads_only(sql: &str) -> bool {
     const WRITES: [&str; 9] = ["/* writes */", "nextval", "setval", "lastval", "insert ", "update ", "delete ", "merge ", "random"];
     let sql = sql.trim_start().to_lowercase();
     (sql.starts_with("select") || sql.starts_with("with")) && !WRITES.iter().any(|word| sql.contains(word))
 }
 
-/// A difference: the statement, what was expected, what came.
+/// Formats a failed record with its statement and its expected and actual results.
 fn told(kind: &TestErrorKind) -> String {
     match kind {
         TestErrorKind::QueryResultMismatch { sql, expected, actual } => format!("{sql}\nexpected:\n{expected}\ngot:\n{actual}"),

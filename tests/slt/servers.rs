@@ -9,7 +9,8 @@ use anyhow::Result;
 use quire_tests::pg::{Protocol, Session};
 use quire_tests::{Quire, workers};
 
-/// So soon are rows sealed in the runs through the extended protocol: while the file goes on.
+/// The time after which committed rows become segments in the runs with the extended protocol. It is short, so that this happens while a
+/// file runs.
 const SEAL_AGE: Duration = Duration::from_millis(50);
 
 /// A file with one of these words changes or shows more than its own database, or shows the database's name, which is `quire` in
@@ -27,17 +28,17 @@ const SERVER_WIDE: &[&str] = &[
     "from quire.",
 ];
 
-/// The servers that no file is using.
+/// A pool of the servers that no .slt file is using.
 #[derive(Default)]
 pub(crate) struct Servers {
     idle: Mutex<Vec<(Protocol, Quire)>>,
 }
 
-/// An empty database for one file.
+/// An empty database for one .slt file.
 pub(crate) struct Database {
     server: Quire,
     protocol: Protocol,
-    /// `None` is the first database of a server that is not shared.
+    /// The database's name; `None` for the default database of a server that is not shared.
     name: Option<String>,
 }
 
@@ -46,7 +47,7 @@ impl Database {
         self.server.address()
     }
 
-    /// See [`workers::distributed`]; `None` on one compute node.
+    /// Returns the server's counts of distributed queries and fallbacks ([`workers::distributed`]); `None` with a single compute node.
     pub(crate) async fn distributed(&mut self) -> Result<Option<(u64, u64)>> {
         if workers::count() == 0 { Ok(None) } else { workers::distributed(self.server.process()).await.map(Some) }
     }

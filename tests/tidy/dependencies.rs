@@ -145,7 +145,8 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
     ("quire-tests", 11, &["quire-kit"]),
 ];
 
-/// (crate, what it never reaches, be it through others): only the wire joins the halves.
+/// Crates, each with the crates that it must not depend on even indirectly. Compute and storage are connected only by their network
+/// protocol.
 const NEVER_REACHES: &[(&str, &[&str])] = &[
     ("quire-pg", &["quire-storage", "quire-log", "quire-objects"]),
     ("quire-sql", &["quire-storage", "quire-log", "quire-objects"]),
@@ -155,7 +156,7 @@ const NEVER_REACHES: &[(&str, &[&str])] = &[
     ("quire-scan", &["quire-client", "quire-storage", "quire-cache"]),
 ];
 
-/// (dependency, the crates that may name it).
+/// Dependencies, each with the only crates whose manifests may name it.
 const NAMED_ONLY_IN: &[(&str, &[&str])] = &[
     (
         "datafusion",

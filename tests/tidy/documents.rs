@@ -4,10 +4,10 @@ use anyhow::{Context, Result, ensure};
 
 use crate::repository::{files, has_word, none, root};
 
-/// Where this machine's paths would show.
+/// Path prefixes of a development machine, which committed files must not contain.
 const PRIVATE_PATHS: &[&str] = &[concat!("/wor", "k/"), concat!("/roo", "t/")];
 
-/// A container's own directories are not this machine's.
+/// The files that may contain those path prefixes, because there they are directories of a container.
 const PRIVATE_PATHS_ALLOWED: &[&str] = &["deploy/Dockerfile"];
 
 /// Openings that make a doc comment depend on the comment before it, or leave it without a subject.
@@ -120,7 +120,7 @@ fn an_error_in_the_log_names_a_page() -> Result<()> {
     none(&breaches)
 }
 
-/// Links of a Markdown text to what is in the repository, with their lines. What stands in blocks of code is none.
+/// Returns the links of a Markdown text into the repository, with their line numbers. Code blocks are skipped.
 fn links(text: &str) -> Vec<(usize, &str)> {
     let mut links = Vec::new();
     let mut is_code = false;
@@ -132,7 +132,7 @@ fn links(text: &str) -> Vec<(usize, &str)> {
     links
 }
 
-/// What a heading is called in links.
+/// Returns the anchor by which links refer to a Markdown heading.
 fn anchor(heading: &str) -> String {
     let heading = heading.trim_start_matches('#').trim().to_lowercase();
     heading.chars().filter(|c| c.is_alphanumeric() || " -_".contains(*c)).map(|c| if c == ' ' { '-' } else { c }).collect()

@@ -47,7 +47,7 @@ const KERNEL_MODULES: &[&str] = &[
 /// The most files that one folder of quire-sql may contain, not counting its subfolders. A longer listing hides the subjects.
 const FOLDER_FILES_MAX: usize = 30;
 
-/// Files of a crate that may use each other in one circle: whoever reads one of them needs the others.
+/// The most files of a crate that may form one dependency cycle. A reader of one such file needs all the others.
 const CIRCLE_MAX: usize = 10;
 
 #[test]
@@ -129,7 +129,7 @@ fn named_modules(text: &str, own: &[&str]) -> Vec<Vec<String>> {
     named
 }
 
-/// Takes a path, or a group of them; gives what comes after it.
+/// Parses a `use` path or a group of paths into `named`, and returns the remaining text.
 fn named_below<'a>(mut text: &'a str, mut base: Vec<String>, named: &mut Vec<Vec<String>>) -> &'a str {
     loop {
         text = text.trim_start();
@@ -158,7 +158,7 @@ fn named_below<'a>(mut text: &'a str, mut base: Vec<String>, named: &mut Vec<Vec
     }
 }
 
-/// A reader of one file of such a circle is sent to all others.
+/// Dependency cycles between files must stay small, because a reader of one file of a cycle is sent to all the others.
 #[test]
 fn few_files_need_each_other() -> Result<()> {
     check_circles("crates/quire-sql/src/")?;

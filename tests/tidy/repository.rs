@@ -41,7 +41,7 @@ pub(crate) fn packages() -> Result<BTreeMap<String, Package>> {
     Ok(packages)
 }
 
-/// What is in the repository or about to be: (path from the root, text). Binary files are left out.
+/// Returns the path and text of every file that is tracked by git or not ignored. Binary files are left out.
 pub(crate) fn files() -> Result<Vec<(String, String)>> {
     let list = output(Command::new("git").args(["ls-files", "--cached", "--others", "--exclude-standard", "-z"]).current_dir(root()))?;
     let mut files = Vec::new();

@@ -4,12 +4,12 @@ use anyhow::{Context, Result, ensure};
 
 use crate::repository::{code, files, has_word, none, packages};
 
-/// What the log's meaning must not depend on: it is the same on every replica, for ever.
+/// The only dependencies that `quire-log` may have, because the log's meaning must be the same on every replica and in every version.
 const LOG_USES: &[&str] = &["quire-types", "bytes", "thiserror", "roaring"];
 
 const LOG_WORDS: &[&str] = &["async", "await", "f32", "f64", "Instant", "SystemTime", "tokio", "rand", "HashMap::new().iter"];
 
-/// The world is had through `quire-kit`, so that a seed can replay a cluster.
+/// Direct uses of the environment, such as the clock. Code must go through `quire-kit` instead, so that a seed can replay a cluster.
 const WORLD: &[&str] = &[
     "Instant::now",
     "SystemTime::now",
@@ -21,8 +21,8 @@ const WORLD: &[&str] = &[
     "rand::rng(",
 ];
 
-/// What a storage group consists of: there a simulation's seed decides everything. `select!` draws whom to ask first unless told not to, and an
-/// instant's `elapsed` looks at the machine's clock.
+/// The crates of a storage group, in which a simulation's seed must decide everything. `select!` polls its branches in random order unless
+/// told not to, and an instant's `elapsed` reads the machine's clock.
 const SIMULATED: &[&str] = &["quire-storage", "quire-objects", "quire-kit"];
 
 /// The ways into DataFusion's own SQL front end, whose rules for names and types are not PostgreSQL's.
@@ -124,7 +124,7 @@ fn the_check_of_clauses_names_every_field_and_variant() -> Result<()> {
     none(&breaches)
 }
 
-/// Clippy reads a crate when it compiles its tests: `scripts/compile-ours.sh`.
+/// Clippy checks a crate only while compiling its tests (`scripts/compile-ours.sh`), so no code may be excluded from that build.
 #[test]
 fn no_code_is_left_out_of_a_crates_tests() -> Result<()> {
     let mut breaches = Vec::new();
