@@ -1,6 +1,5 @@
-//! TPC-H with its refresh functions beside the queries: a snapshot's answers stay exact, whoever looks sees whole sets, and what is
-//! there in the end is the base without what was deleted, and what was inserted, row for row; before and after sealing, compaction
-//! and kill -9.
+//! TPC-H with its refresh functions beside the queries: a snapshot's answers stay exact, every reader sees whole sets, and what is there
+//! in the end is the base without what was deleted, and what was inserted, row for row; before and after sealing, compaction and kill -9.
 
 use std::collections::HashSet;
 use std::fs;

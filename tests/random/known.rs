@@ -1,4 +1,4 @@
-//! What is no news: differences that are there on purpose, and defects that somebody is to mend.
+//! Known differences from PostgreSQL: those that are intended, and defects that are not fixed yet.
 
 use crate::compare::{Difference, Kind};
 

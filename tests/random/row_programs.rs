@@ -1,4 +1,4 @@
-//! The same statement with `quire.row_programs` on and off, over indexed tables that have segments, delta rows and the transaction's own
+//! Compares a statement with `quire.row_programs` on and off, over indexed tables that have segments, delta rows and the transaction's own
 //! rows.
 
 use anyhow::{Result, ensure};

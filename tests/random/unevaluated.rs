@@ -89,7 +89,7 @@ fn parts(query: &Query, with_guarded: bool) -> Vec<Query> {
     parts
 }
 
-/// For each item of a FROM list, which may be empty of rows, returns a query that counts the rows of the other items' product.
+/// Returns a query for each item of a FROM list that counts the rows without that item, since the item may have no rows.
 fn without_one(from: &[From]) -> impl Iterator<Item = Query> {
     (0..from.len()).filter(|_| from.len() > 2).map(|at| {
         let others = from[..at].iter().chain(&from[at + 1..]).cloned();

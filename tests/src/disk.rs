@@ -1,4 +1,4 @@
-//! What becomes of a storage node's disk while the node does not run.
+//! Finds and corrupts the write-ahead log of a stopped storage node.
 
 use std::fs;
 use std::path::{Path, PathBuf};

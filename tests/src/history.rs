@@ -1,9 +1,9 @@
-//! Is there an order of transactions that explains what their clients saw?
+//! Checks whether some order of transactions explains what their clients saw.
 //!
-//! Transactions append numbers to lists, each number once, and read lists. A list that was read shows the order in which it was written, and
-//! so who wrote over whom (ww), who read whom (wr), and who read what another was to change (rw). A cycle of these dependencies is an anomaly
-//! (Adya, "Weak consistency", 1999; Kingsbury and Alvaro, "Elle", VLDB 2020). Clocks take part too: who began after another had
-//! been answered comes after it.
+//! Transactions append unique numbers to lists, and read lists. A list that was read shows the order of its appends, and so the
+//! write-write (ww), write-read (wr) and read-write (rw) dependencies between transactions. A cycle of these dependencies is an anomaly
+//! (Adya, "Weak consistency", 1999; Kingsbury and Alvaro, "Elle", VLDB 2020). Real time counts too: a transaction that began after another
+//! was acknowledged must follow it.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;

@@ -1,4 +1,4 @@
-//! As little of HTTP as the tests need.
+//! A minimal HTTP client for tests.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The network between storage nodes, as bad as a test wants it: a proxy on loopback before each node.
+//! Injects network faults between storage nodes, with a TCP proxy on loopback in front of each node.
 
 use std::collections::HashSet;
 use std::io::{Read, Write};

@@ -1,4 +1,4 @@
-//! What a process must not say: a WARN or an ERROR is an event that nobody expected, so a test that did not expect it fails.
+//! Checks the logs of test processes. A WARN or an ERROR fails a test that has not allowed it.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Ports for the processes of a test, although many tests run at once.
+//! Reserves ports for the processes of a test, so that many tests can run at once.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 

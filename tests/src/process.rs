@@ -1,4 +1,4 @@
-//! One process of the product: started, asked whether it is ready, killed, stopped, started again on the same directories.
+//! Controls one `quire` process in a test: start, readiness, kill, stop, and restart on the same directories.
 
 use std::ffi::OsString;
 use std::fs::OpenOptions;

@@ -1,4 +1,4 @@
-//! An S3 server: another people's, as a process of its own (see tests/s3/server.py).
+//! Runs a third-party S3 server as a separate process (see tests/s3/server.py).
 
 use std::fs::OpenOptions;
 use std::net::{Ipv4Addr, SocketAddr};

@@ -1,4 +1,4 @@
-//! What `quire admin status` says of a cluster, as far as tests ask.
+//! Reads a test cluster's status from `quire admin status`, and waits for conditions on it.
 
 use std::time::Duration;
 

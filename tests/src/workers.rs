@@ -1,5 +1,5 @@
-//! `QUIRE_TEST_WORKERS=2` runs tests of SQL on several compute nodes: each `quire dev` gets so many more as processes of their own, cuts
-//! its rows into a segment for each node, and its sessions distribute and push down whatever they can.
+//! `QUIRE_TEST_WORKERS=2` runs SQL tests on several compute nodes. Each `quire dev` gets that many additional compute processes and splits
+//! its rows into a segment for each node, and its sessions distribute queries and push down filters wherever they can.
 
 use std::net::SocketAddr;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Clients that hop between compute nodes, and what they were told: histories for [`crate::history`], and sums, counters and queues.
+//! Workloads whose clients switch between compute nodes: list appends for [`crate::history`], bank transfers, a counter and a job queue.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
