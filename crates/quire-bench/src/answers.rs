@@ -126,7 +126,8 @@ fn canonical(cell: Option<&str>) -> String {
     if number == "-0" { "0".to_owned() } else { number.to_owned() }
 }
 
-/// Orders two rows by their exact columns, then by their approximate columns.
+/// Orders two TPC-H result rows: first by the columns that must match the reference answer exactly, then by those that may match
+/// approximately.
 fn exact_first(query: &Query, a: &[String], b: &[String]) -> Ordering {
     let exact = |row: &[String]| {
         let cells = row.iter().enumerate().filter(|(column, _)| !query.approximate.contains(column));

@@ -21,7 +21,7 @@ pub(crate) const BASE_KEYS: i64 = 8;
 /// The period after which the pattern of used and free order keys repeats.
 pub(crate) const KEY_PERIOD: i64 = 32;
 
-/// An inclusive range of numbers of refresh sets.
+/// An inclusive range of the numbers of TPC-H refresh sets: the rows that RF1 inserts and RF2 deletes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Sets {
     first: u16,

@@ -77,8 +77,8 @@ fn counted_rows(footer: &ParquetMetaData) -> i64 {
     footer.row_groups().iter().fold(0, |sum: i64, group| sum.saturating_add(group.num_rows()))
 }
 
-/// Returns the footer with its row count set to the sum of its row groups. Some writers leave it at zero, and the library makes no batch
-/// longer. The count is at least one, so that uncounted rows are noticed.
+/// Returns a Parquet footer with its row count set to the sum of its row groups. Some writers leave the count at zero, and the Parquet
+/// reader returns no batch longer than the count. It is set to at least one, so that uncounted rows are noticed.
 fn recounted(footer: &ParquetMetaData) -> Arc<ParquetMetaData> {
     let (file, rows) = (footer.file_metadata(), counted_rows(footer).max(1));
     let file = FileMetaData::new(file.version(), rows, None, file.key_value_metadata().cloned(), file.schema_descr_ptr(), None);

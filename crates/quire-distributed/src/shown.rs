@@ -57,8 +57,8 @@ struct PlanAnnotator<'a> {
 }
 
 impl<'a> PlanAnnotator<'a> {
-    /// Attaches the tasks' summed metrics to an operator and its inputs. The per-execution rules add and wrap operators, but those of one
-    /// kind keep their order.
+    /// Attaches the summed metrics of a distributed query's tasks to an operator and its inputs. Metrics are matched by operator kind and
+    /// order: the rules applied at each execution add and wrap operators, but keep the order of those of one kind.
     fn operator(&self, plan: &Plan, unmatched: &mut UnmatchedReports<'a>) -> Result<Plan> {
         if let Some(inner) = unwrap_cut_operator(plan).or_else(|| plan.is::<DistributedExec>().then(|| plan.children()[0])) {
             return self.operator(inner, unmatched);

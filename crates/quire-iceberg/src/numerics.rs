@@ -105,7 +105,8 @@ impl<'a> Finite<'a> {
     }
 }
 
-/// The unscaled value of a decimal, if the decimal holds the numeric exactly.
+/// Converts a stored numeric to the unscaled value of an Iceberg decimal with this scale. Returns `None` if the decimal cannot hold it
+/// exactly.
 pub(crate) fn numeric_decimal(bytes: &[u8], scale: i8) -> Option<i128> {
     let number = Finite::parse(bytes)?;
     let (size, scale) = (number.size(), i64::from(scale));

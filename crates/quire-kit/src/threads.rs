@@ -33,7 +33,7 @@ pub fn divide(serving: Handle, working: Handle) {
     assert!(is_first, "a process says once which threads do what");
 }
 
-/// Spawns a short, latency-sensitive task on the serving threads.
+/// Spawns a short, latency-sensitive task on the threads that serve connections.
 pub fn serve<F>(name: &'static str, future: F) -> JoinHandle<F::Output>
 where
     F: Future + Send + 'static,

@@ -14,7 +14,7 @@ use quire_kit::clock::{self, Instant};
 
 /// The age at which a request rereads the credentials file. Old keys may be revoked seconds after the file changes.
 const READ_EVERY: Duration = Duration::from_secs(1);
-/// Variables that name other credentials. They take precedence over the file.
+/// The environment variables that supply AWS credentials by other means than the credentials file. They take precedence over the file.
 const OTHER_CREDENTIALS: [&str; 5] = [
     "AWS_ACCESS_KEY_ID",
     "AWS_SECRET_ACCESS_KEY",

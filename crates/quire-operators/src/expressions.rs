@@ -74,7 +74,7 @@ impl Expressions {
         Expressions { columns: (0..nodes.len()).map(NodeId).collect(), nodes, schema, known: HashMap::new(), narrows }
     }
 
-    /// Adds a projection to the graph, so that expressions added later read its output columns.
+    /// Adds a projection to an aggregation's expression graph, so that expressions added later read its output columns.
     pub(crate) fn project(&mut self, projection: &ProjectionExec) -> Result<()> {
         self.columns = projection.expr().iter().map(|column| self.add(&column.expr)).collect::<Result<_>>()?;
         self.schema = projection.schema();
@@ -126,7 +126,7 @@ impl Expressions {
         Ok(node)
     }
 
-    /// Returns the lazily computed values of all nodes for one input batch.
+    /// Returns the values of all expressions in an aggregation's expression graph for one input batch. Each is computed on first use.
     pub(crate) fn of<'a>(&'a self, batch: &'a RecordBatch) -> Values<'a> {
         Values { nodes: &self.nodes, batch, forms: vec![Forms::default(); self.nodes.len()], zeros: OnceCell::new() }
     }

@@ -55,7 +55,7 @@ pub struct GroupingOptions {
     pub direct: bool,
     /// Whether DataFusion's hash aggregations are replaced by Quire's.
     pub hashed: bool,
-    /// Whether arithmetic is done in 64 bits.
+    /// Whether an aggregation evaluates integer and numeric expressions in 64 bits where a batch's bounds rule out overflow.
     pub narrow: bool,
     pub packed_rows: PackedRows,
     /// A callback that tells whether an operator passes its single input's batches through unchanged.

@@ -119,7 +119,7 @@ fn is_of_pairs(part: &Expr) -> bool {
     part.column_refs().is_empty() && varies(part)
 }
 
-/// Applies `treat` to a join with the conjuncts that match `is_apart` removed, and adds them back afterwards.
+/// Applies `treat` to a join without the conjuncts of its filter that match `is_apart`, and then adds those conjuncts back.
 pub(crate) fn without_conjuncts(
     mut join: Join,
     is_apart: fn(&Expr) -> bool,

@@ -25,7 +25,8 @@ use crate::sizes::expression_size;
 
 /// The longest NOT IN list that is expanded into comparisons. A longer one would be slow.
 const COMPARED_MAX: usize = 100;
-/// The largest expression, in nodes, that is repeated for each comparison when a NOT IN list is expanded.
+/// The largest left operand of NOT IN, in expression nodes, for which the list is expanded into comparisons, each of which repeats the
+/// operand.
 const SUBJECT_SIZE_MAX: usize = 16;
 
 /// A wrapper around DataFusion's expression simplifier that preserves three-valued logic and lazy CASE evaluation.

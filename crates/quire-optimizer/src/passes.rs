@@ -72,7 +72,7 @@ fn with_split_aggregates(mut last: Vec<Rule>, tables: &Arc<dyn TableStatistics>)
     last
 }
 
-/// Returns one of DataFusion's rules, preceded by the rule that establishes its preconditions, if it needs one.
+/// Returns one of DataFusion's optimizer rules, preceded by Quire's rule that establishes its preconditions, if it needs one.
 fn on_true_grounds(rule: Rule) -> impl Iterator<Item = Rule> {
     let before: Option<Rule> = match rule.name() {
         "decorrelate_predicate_subquery" => Some(Arc::new(not_in::SoughtColumns)),

@@ -73,7 +73,8 @@ impl StateAccount {
         !self.withheld.is_empty()
     }
 
-    /// Turns changes of the session's state into the entries to send. For a value that is withheld, the proxy drops the older value.
+    /// Turns changes of the session's state into the entries to send to its proxy. A value that would exceed the size limit is withheld and
+    /// sent as empty, so that the proxy drops the older value.
     pub(crate) fn entries_to_send(&mut self, mut changes: Vec<StateEntry>) -> Vec<StateEntry> {
         for (key, value) in &mut changes {
             self.sent_bytes -= self.sent.remove(key.as_str()).unwrap_or(0);

@@ -32,7 +32,7 @@ struct Item {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Binding {
-    /// The start of a block, with the block's label as its name. The block's variables follow.
+    /// A scope entry that marks the start of a PL/pgSQL block and is named by the block's label. The block's variables follow it.
     Block,
     /// The start of a loop, with the loop's label as its name.
     Loop,

@@ -29,7 +29,8 @@ const NUMBERS_FREE: usize = 1 << 19;
 pub struct BuildKeys {
     base: i64,
     numbers: usize,
-    /// The words of the key bitmap. The bits beyond the range are set, at least one whole word, and stand for all out-of-range values.
+    /// The words of the bitmap of a join's build-side keys. The bits beyond its key range, at least one whole word, are set and stand for
+    /// all out-of-range values.
     words: OnceLock<Vec<AtomicU64>>,
     /// The keys of a join's build side, collected while they are too few for a bitmap.
     few: Mutex<Vec<i64>>,

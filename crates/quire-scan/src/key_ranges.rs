@@ -33,7 +33,8 @@ const STRAY_ROW_GROUPS: usize = 64;
 pub struct KeyRanges {
     column: usize,
     row_groups: usize,
-    /// The morsels of all ranges in order. Within a range, the out-of-order morsels come first.
+    /// The morsels (units of scan work, such as row groups) of all key ranges, in order. Within a range, those whose rows are out of key
+    /// order come first.
     morsels: Vec<Morsel>,
     begins: Vec<Begin>,
 }
@@ -165,13 +166,13 @@ impl KeyRanges {
         &self.morsels
     }
 
-    /// Returns the average number of morsels per row group, rounded up.
+    /// Returns the average number of morsels (a scan's units of work) per row group, rounded up.
     pub(crate) fn morsels_of_row_group(&self) -> usize {
         let of_segments = self.morsels.iter().filter(|morsel| matches!(morsel, Morsel::RowGroup { .. }));
         of_segments.count().div_ceil(self.row_groups)
     }
 
-    /// Returns the morsel indexes of the key range with this number. They are empty beyond the last range.
+    /// Returns the indexes of the morsels (a scan's units of work) in the key range with this number. They are empty beyond the last range.
     pub(crate) fn range(&self, number: usize) -> MorselRanges {
         let end = self.morsels.len();
         let Some(begin) = self.begins.get(number) else { return MorselRanges::default() };

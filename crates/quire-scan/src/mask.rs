@@ -21,7 +21,7 @@ const GATHER_COST: usize = 48;
 const KEYS_COST: usize = 14;
 const UNPACKED_COST: usize = 32;
 
-/// The number of rows that a predicate sees before its selectivity is judged.
+/// The number of rows after which a scan checks an optional predicate's selectivity, and skips the predicate if it keeps most rows.
 const JUDGED_AFTER: usize = 65_536;
 /// The fraction of rows kept above which an optional predicate costs more than it saves.
 const KEEPS_MOST: f64 = 0.8;

@@ -369,7 +369,7 @@ fn consecutive_ids(first: RowId, rows: usize) -> ArrayRef {
 /// The state of one partition's stream of a scan.
 struct Reader {
     scan: Arc<Scan>,
-    /// The morsels that this stream has taken and not yet started.
+    /// The morsels (units of scan work, such as row groups) that this stream has claimed and not yet started.
     taken: MorselRanges,
     /// In an ordered scan, the out-of-order rows that are merged into the output.
     strays: Option<OutOfOrderRows>,

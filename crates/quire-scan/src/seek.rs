@@ -21,7 +21,8 @@ use crate::{ScanError, datum_scalar};
 
 /// The most values that are looked up in an index one by one. For more, the search costs as much as scanning the row group.
 const VALUES_MAX: usize = 1024;
-/// The most values of a runtime filter that are looked up in a column that the rows are not sorted by.
+/// The most values of a runtime filter that are looked up through an index on a column that the rows are not sorted by. More values are
+/// looked up only where the rows are sorted.
 const DYNAMIC_VALUES_MAX: usize = 16;
 /// The most searched values for which few matching rows are expected. For more, pages are prefetched.
 const FEW_VALUES_MAX: usize = 4;

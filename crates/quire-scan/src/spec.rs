@@ -182,7 +182,7 @@ impl Predicate {
         Ok(kept.is_valid(0) && kept.value(0))
     }
 
-    /// Returns a number that changes whenever the predicate's runtime filter or keys change.
+    /// Returns a number that changes whenever the predicate's runtime filter changes, or a join supplies its keys.
     pub(crate) fn generation(&self) -> u64 {
         snapshot_generation(&self.expr) * 2 + u64::from(self.has_keys())
     }

@@ -118,7 +118,8 @@ fn is_any(expr: &Arc<dyn PhysicalExpr>, such: impl Fn(&Arc<dyn PhysicalExpr>) ->
 }
 
 impl CurrentPredicate {
-    /// Evaluates the predicate on a batch of its columns. Rows answered by a lookup table or by runs are added to `counters`.
+    /// Evaluates the predicate on a batch of its columns. `counters` counts the rows whose result was memoized: in a lookup table, or once
+    /// for a run of equal values.
     pub(crate) fn evaluate(&self, predicate: &Predicate, batch: &RecordBatch, counters: &ScanCounters) -> Result<BooleanBuffer, ScanError> {
         let answered = match batch.columns() {
             [column] if self.costly && column.null_count() == 0 => match column.data_type() {

@@ -152,7 +152,7 @@ impl ChunkWriter {
     }
 }
 
-/// An LZ4 block without matches: the length, in four bits and then in bytes that add up, and the bytes themselves.
+/// Encodes bytes as an uncompressed LZ4 block: one sequence of literals, without matches.
 fn literal_block(bytes: &[u8]) -> Vec<u8> {
     let mut block = Vec::with_capacity(bytes.len() + bytes.len() / 255 + 2);
     block.push((bytes.len().min(15) as u8) << 4);

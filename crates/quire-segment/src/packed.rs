@@ -22,7 +22,7 @@ const DICTIONARY_ROWS_MIN: usize = 1024;
 const ROWS_PER_ENTRY: usize = 8;
 /// The maximum number of entries in a packed page's dictionary.
 const ENTRIES_MAX: usize = 1 << 16;
-/// The number of values narrowed at a time, so that they stay in a core's L1 cache.
+/// The number of values that are converted to a narrower integer type at a time, so that they stay in a core's L1 cache.
 pub(crate) const PART_ROWS: usize = 4096;
 
 /// Packs an array into narrower integers or a dictionary, if possible. [`unpack`] reverses this.

@@ -334,7 +334,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever the bytes, decoding ends: with rows or an error.
+        /// Checks that decoding corrupted or truncated bytes terminates, with rows or an error.
         #[test]
         fn damaged_bytes_are_an_error_or_rows(flips in prop::collection::vec((0usize..2000, any::<u8>()), 1..8), cut in 0usize..2000) {
             let mut bytes = encode_rows(&rows(9)).unwrap().to_vec();

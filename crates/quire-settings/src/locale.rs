@@ -75,7 +75,7 @@ pub fn set_collation(database: &mut DatabaseDef, icu_locale: Option<String>) -> 
     Ok(())
 }
 
-/// Whether a name among a database's settings stands for its locale.
+/// Whether a name is one of the settings in which a database's locale is stored.
 pub fn is_stored_name(name: &str) -> bool {
     Category::ALL
         .map(Category::stored_name)

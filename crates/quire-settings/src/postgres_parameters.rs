@@ -37,7 +37,7 @@ const VALUES: &[(&str, &str)] = &[
     ("wal_level", "minimal"),
 ];
 
-/// Parameters whose other values ask for a behaviour that Quire does not have.
+/// The PostgreSQL parameters that accept only their default value, because any other asks for a behaviour that Quire does not have.
 const DEFAULT_ONLY: &[&str] = &[
     "allow_in_place_tablespaces",
     "allow_system_table_mods",

@@ -11,8 +11,8 @@ use quire_kit::clock::{self, Instant};
 pub(crate) const LEASE: Duration = Duration::from_millis(5);
 /// The time after a write during which no read lease is granted, so that writers spend at most a fiftieth of their time waiting.
 const QUIET: Duration = Duration::from_millis(250);
-/// The number of snapshot requests without a pause before read leases are granted. Those requests have cost about as much as a write would
-/// wait.
+/// The number of snapshot requests in quick succession after which the leader grants read leases: promises to commit nothing for a few
+/// milliseconds. By then the requests have cost about as much as a write would wait for a lease.
 const SERIES: u32 = 16;
 const PAUSE: Duration = Duration::from_millis(20);
 

@@ -26,8 +26,8 @@ const RELATION: usize = 17 << 10;
 const WITHIN_MAX: usize = 250;
 /// The maximum nesting depth of subqueries in expressions, and of WITH within WITH. Each level doubles the planning time.
 const SUBQUERIES_MAX: usize = 16;
-/// The maximum number of operators in one chain. DataFusion formats each operator's operands whenever it asks for a type, so its time grows
-/// with the cube of the length.
+/// The most operators in one chain, such as `a + b + c`; a longer chain fails with 54001. DataFusion formats each operator's operands
+/// whenever it asks for a type, so its time grows with the cube of the length.
 const OPERATORS_MAX: usize = 1000;
 
 /// The maximum number of columns in a select list, as in PostgreSQL.

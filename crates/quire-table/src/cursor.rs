@@ -35,7 +35,7 @@ use chunks::{Chunk, Hit};
 pub enum Direction {
     Forward,
     Backward,
-    /// Any order. Small results come in scan order.
+    /// The index cursor may return rows in any order. Small results come in scan order.
     Unordered,
 }
 
@@ -66,7 +66,7 @@ struct State {
     /// The table positions of the columns that the cursor reads.
     columns: Arc<[usize]>,
     lookup: Lookup,
-    /// The committed segments, then the transaction's own.
+    /// The index of each segment that the cursor reads: first the committed segments, then the transaction's own.
     segments: Option<Arc<[Arc<SegmentIndex>]>>,
     phase: Phase,
     /// Whether the cursor's current search ends at the first live row.

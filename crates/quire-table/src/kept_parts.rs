@@ -25,7 +25,8 @@ struct AssignedIds {
 }
 
 impl ComputedPageIds {
-    /// Returns the cache id for a part of a column's documents, or `None` when ids are exhausted.
+    /// Returns the synthetic column id under which values extracted from a column's JSON documents are cached, or `None` when ids are
+    /// exhausted.
     pub fn id(&self, column: &ColumnDef, part: String) -> Option<ColumnId> {
         self.named(format!("{} {part} {:?} {:?}", column.id, column.ty, column.missing))
     }

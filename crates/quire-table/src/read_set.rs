@@ -77,7 +77,7 @@ impl TableReadSet {
         change(tables.entry(self.table).or_insert_with(|| TableReads { version: self.version, ..TableReads::default() }))
     }
 
-    /// Whether the whole table already counts as read.
+    /// Whether a SERIALIZABLE transaction's read set already covers the whole table.
     #[inline]
     pub fn is_whole(&self) -> bool {
         self.with(|of| of.whole)

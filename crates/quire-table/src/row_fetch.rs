@@ -49,7 +49,8 @@ enum FetchedData {
     Page(PageId, ArrayRef),
     Values(Vec<(Place, Window)>),
     BetweenMarks(Place, Window),
-    /// The fetch has no result to hand over: sampled keys are stored with their segment's index, and a batch's index in the batch.
+    /// A fetch that returns no data because it has cached its result: sampled keys with their segment's index, or a batch's index in the
+    /// batch.
     Kept,
 }
 

@@ -22,7 +22,8 @@ const LIKE_A_KEY: f64 = 0.5;
 #[derive(Default)]
 pub(crate) struct ManifestStatistics {
     tables: Mutex<HashMap<TableId, CachedSummaries>>,
-    /// The summaries of tables that have only delta rows, with their first batch and next row id at the time.
+    /// The cached column statistics of tables without segments, each with the table's first delta batch and next row id when they were
+    /// computed.
     small: Mutex<HashMap<TableId, ((DeltaMeta, RowId), Arc<Vec<Summary>>)>>,
 }
 

@@ -21,7 +21,8 @@ pub enum Property {
     /// The function casts its arguments to `text`, so it depends on the same settings as those casts.
     CastsToText,
 
-    /// The function refuses values of its last argument that queries commonly test for first, such as a divisor of zero.
+    /// The function fails for certain values of its last argument that queries commonly guard against with an earlier condition, such as a
+    /// divisor of zero.
     FailsOnLastArgument,
     /// The function refuses values of any argument that queries commonly test for first, such as the square root of a negative number.
     FailsOnAnyArgument,
@@ -59,7 +60,7 @@ pub enum Property {
 
     /// The function may block its thread for a long time, so it must not run in a session's task.
     BlocksThread,
-    /// Unless the function is immutable, it reads the catalog or the state of the server.
+    /// The function reads the catalog or the server's state, except in its immutable overloads.
     AsksServer,
     /// The function is volatile or reads the server's state, but needs no snapshot and leaves no work for the end of a statement.
     SelfContained,

@@ -139,7 +139,7 @@ grouped_by_field! {
     (TableId, String) => TriggerDef, table: TableId;
 }
 
-/// A column belongs to its relation, and any other object to itself.
+/// Groups privilege targets: a column is in its relation's group, and any other object is its own group.
 impl<V> GroupedKey<V> for RightsTarget {
     type Group = RightsTarget;
 

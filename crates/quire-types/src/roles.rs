@@ -116,7 +116,7 @@ pub enum AccessChange {
         group: RoleId,
         /// The role that gains or loses the membership.
         member: RoleId,
-        /// The membership before the change.
+        /// A role's membership in another role before the change, if it had one.
         was: Option<Membership>,
         /// The membership after the change.
         now: Option<Membership>,

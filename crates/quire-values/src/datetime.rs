@@ -114,7 +114,7 @@ impl<'a> TimeContext<'a> {
         &self.zone
     }
 
-    /// Returns the session's output style.
+    /// Returns the session's settings for the text formats of values, such as `datestyle` and `extra_float_digits`.
     #[inline]
     pub fn style(&self) -> Style {
         self.style

@@ -71,7 +71,8 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Returns the cost of the conversions beyond PostgreSQL's that one overload needs, and the argument types after them.
+    /// Returns the total cost of the implicit conversions that one overload needs and that PostgreSQL does not allow, and the argument
+    /// types after them. Returns `None` if the arguments cannot be converted.
     fn fitted_types(&self, attempt: &Attempt<'_>) -> Option<(usize, Vec<Type>)> {
         let (taken, priced) = (attempt.overload.taken, || CONVERSIONS.into_iter().zip(1_usize..));
         let (mut cost, mut types) = (0, attempt.values.iter().map(|value| value.ty).collect::<Vec<Type>>());

@@ -15,7 +15,7 @@ use crate::scope::ValueKind;
 use crate::tree::{Expr, Grouping, GroupingSet, Id};
 use crate::{Binder, Clause, Result, SqlError};
 
-/// The maximum number of elements in a CUBE, as in PostgreSQL. The limit on a query's grouping sets below is also PostgreSQL's.
+/// The maximum number of elements in a CUBE. This limit and [`SETS_MAX`], the limit on a query's grouping sets, are PostgreSQL's.
 const CUBE_ELEMENTS_MAX: usize = 12;
 const SETS_MAX: usize = 4096;
 

@@ -192,7 +192,7 @@ impl LegacyRewriter<'_> {
     }
 }
 
-/// Returns the query whose rows a legacy `SELECT array_agg(x ORDER BY …) FROM …` collects.
+/// Recovers the original subquery from the `SELECT array_agg(x ORDER BY …) FROM …` into which an older release rewrote it for storage.
 fn collected(query: &Query) -> Option<Box<Query>> {
     let select = query.body.as_select()?;
     if let Some(rows) = only_source(select, "quire:items") {

@@ -12,7 +12,7 @@ pub(super) struct Quoting {
     separator: Option<char>,
     /// Whether quotes certainly enclose fields: the header is quoted, or some field could not be written without its quotes.
     is_proven: bool,
-    /// The first line with a quoted field.
+    /// The number of the first line of a delimited file that has a quoted field.
     enclosing: Option<u64>,
     /// The first line with a quote inside an unquoted field, which a program that quotes fields does not write.
     bare: Option<u64>,

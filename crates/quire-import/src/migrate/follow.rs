@@ -96,7 +96,7 @@ struct Follower<'a> {
     received: Position,
     /// The commit position of the source transaction that is being received, if any.
     transaction: Option<Position>,
-    /// When the target's open transaction began.
+    /// When the open transaction on the migration's target database began.
     open_since: Option<Instant>,
     batch_bytes: usize,
     changed: BTreeSet<u32>,

@@ -23,7 +23,7 @@ pub(super) enum Term {
     Choice(NodeId, NodeId, Option<NodeId>),
 }
 
-/// An operand node, with the power of ten that brings it to the result's scale.
+/// An operand of integer or decimal arithmetic, with the power of ten that brings it to the result's scale.
 pub(super) struct ScaledOperand(NodeId, i64);
 
 /// Returns the scale and greatest value of an integer or numeric type, or `None` for other types.

@@ -46,7 +46,8 @@ const QUERIES: [&str; 11] = [
     "SELECT k, v, count(s) FROM (SELECT * FROM t ORDER BY v, k LIMIT 999) GROUP BY k, v",
 ];
 
-/// Returns a plan's output as a stream in which the batches with an odd number of rows are packed.
+/// Returns a leaf plan's output as a stream in which the batches with an odd number of rows are packed into narrower integers or
+/// dictionaries.
 fn packed_rows(plan: &dyn ExecutionPlan, partition: usize) -> Option<Result<SendableRecordBatchStream>> {
     let pack = |column: &ArrayRef| match column.data_type() {
         _ if column.len().is_multiple_of(2) || column.null_count() == column.len() => column.clone(),

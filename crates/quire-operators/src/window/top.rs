@@ -108,7 +108,8 @@ struct Pruner {
 }
 
 impl Pruner {
-    /// Returns the mask of the batch's rows to keep, or `None` if pruning should stop.
+    /// Returns a mask of the batch's rows that may still rank among the top rows of their window partition, or `None` if this pre-filtering
+    /// should stop.
     fn kept(&mut self, batch: &RecordBatch) -> Result<Option<BooleanArray>> {
         check_cancelled()?;
         if self.tried >= TRIAL_ROWS && std::mem::take(&mut self.dropped) * DROPPED_ONE_IN < std::mem::take(&mut self.tried) {

@@ -146,7 +146,7 @@ impl NodeAssignment {
         MoveDecision::MoveTo(Box::new(better))
     }
 
-    /// Counts the session on its current node again after a failed move.
+    /// Adds the session back to its current compute node's session count for load balancing, after a move to another node has failed.
     pub(super) fn stay(&mut self) {
         if !std::mem::replace(&mut self.is_counted, true) {
             self.balancer.state.lock().node(self.peer.id).into_iter().for_each(|node| node.seats += 1);

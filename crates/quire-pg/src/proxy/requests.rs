@@ -18,7 +18,7 @@ const KEPT_MAX: usize = 256;
 /// Tracks the client messages that were sent to a node and which of them are answered.
 #[derive(Default)]
 pub(super) struct Requests {
-    /// The first bytes of the most recent unanswered messages.
+    /// The first bytes of the client's most recent messages that the compute node has not answered yet.
     kept: VecDeque<Bytes>,
     sent: u64,
     answered: u64,

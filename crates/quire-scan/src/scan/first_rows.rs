@@ -18,7 +18,8 @@ use crate::morsel::Morsel;
 use crate::seek::{is_searched, partition_point};
 use crate::{IndexSearch, ScanCounters, ScanError, ScanSpec, datum_scalar};
 
-/// The factor by which a top-k scan tries more of a row group's first rows when the predicates leave too few.
+/// The factor by which an ORDER BY … LIMIT scan increases the number of rows that it takes from a row group in index order, when too few of
+/// them pass the predicates.
 const GROWTH: usize = 4;
 
 /// A hint to a scan that only the first rows in the order of an indexed column are needed.

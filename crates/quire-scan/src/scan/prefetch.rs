@@ -115,7 +115,7 @@ impl Scan {
         }
     }
 
-    /// Whether the scan reads remote pages: one has already arrived, or morsel `at` needs one.
+    /// Whether the scan reads remote pages: one has already arrived, or the row group at index `at` of its work list needs one.
     fn is_far(&self, at: usize) -> bool {
         if self.counters.bytes_remote.load(Ordering::Relaxed) > 0 {
             return true;
@@ -155,8 +155,8 @@ impl Scan {
         widths >= (highest - lowest) * f64::from(row_groups) * SPREAD_ABOVE
     }
 
-    /// Prefetches `columns` of the next morsels from `from` on, and of about `ahead` morsels while fewer than `bytes` are in flight. `done`
-    /// tracks how far they have been requested.
+    /// Prefetches `columns` for the next morsels (a scan's units of work, such as row groups) starting at `from`, and for about `ahead`
+    /// morsels while fewer than `bytes` are in flight. `done` tracks how far they have been requested.
     fn advance(self: &Arc<Self>, done: &AtomicUsize, from: usize, ahead: usize, bytes: usize, columns: &[usize]) -> Result<(), ScanError> {
         loop {
             let last = done.load(Ordering::Relaxed);

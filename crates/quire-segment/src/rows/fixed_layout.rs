@@ -193,7 +193,7 @@ impl Writer<'_> {
         written.map(|()| self.end_buffer())
     }
 
-    /// Writes a view column's views, and one data buffer with only the values that they reference.
+    /// Writes the 16-byte views of an Arrow string or binary view column, and one data buffer with only the values that they reference.
     fn views<T: ByteViewType>(&mut self, column: &GenericByteViewArray<T>) -> Option<()> {
         let views = || column.views().iter().enumerate().map(|(row, view)| ByteView::from(if column.is_valid(row) { *view } else { 0 }));
         let mut offset = 0u32;

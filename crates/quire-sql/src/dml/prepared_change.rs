@@ -263,7 +263,7 @@ pub(crate) async fn settle_locks(cx: &StatementContext, locks: &Locks) -> Result
     Box::pin(Scope { locks: locks.clone(), ..cx.cell.get() }.settle_locks(&cx.cell)).await
 }
 
-/// Acquires a statement's postponed locks before a function does something that cannot be repeated.
+/// Acquires the locks that a statement has recorded instead of taking at once, before a function does something that cannot be repeated.
 pub(crate) async fn require_locks(cx: &StatementContext, locks: &Locks) -> Result<(), SqlError> {
     Box::pin(Scope { locks: locks.clone(), ..cx.cell.get() }.require_locks(&cx.engine.source)).await
 }

@@ -173,7 +173,7 @@ impl RowKernel {
 
 /// A compiled aggregate over the arrays of its arguments. The caller applies FILTER, DISTINCT and ORDER BY.
 pub(crate) struct AggregateKernel {
-    /// DataFusion's aggregates, each with its arguments.
+    /// The DataFusion aggregate calls that together implement one SQL aggregate, each with its arguments.
     calls: Vec<(AggregateFunctionExpr, Vec<Step>)>,
     /// The expression that computes the final result from the results of DataFusion's aggregates.
     result: Step,

@@ -110,7 +110,8 @@ fn nobody_serves() -> SqlError {
 }
 
 impl StatementContext {
-    /// Optimizes and starts a plan whose rows the session itself consumes, and runs the functions that it calls; see [`query::start`].
+    /// Optimizes and starts a query whose rows go to the session instead of the client, and runs the user-defined functions that it calls;
+    /// see [`query::start`].
     pub(crate) async fn start(
         &mut self,
         query: &Query,

@@ -29,7 +29,8 @@ pub(crate) struct PlanNode {
     pub(crate) waits_for_all: bool,
     /// The number of rows that a plan node returned, if it has run and its operator counts them.
     pub(crate) actual_rows: Option<usize>,
-    /// How often a node of a row program was started. `actual_rows` is then the mean for each start.
+    /// How often the plan node was started, in a query that is interpreted without DataFusion. `actual_rows` is then the mean for each
+    /// start.
     pub(crate) loops: Option<u64>,
     /// The processor time of a plan node over all threads, excluding its children.
     pub(crate) time: Duration,

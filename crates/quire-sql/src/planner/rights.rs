@@ -42,7 +42,7 @@ struct Checker<'a> {
     is_earlier: bool,
 }
 
-/// The privileges that a check has confirmed.
+/// The privileges that a statement needs and that the session's role has been verified to hold.
 #[derive(Default)]
 struct ConfirmedPrivileges {
     /// The privileges that must still hold when the transaction commits.

@@ -35,7 +35,7 @@ pub(super) struct Program {
     pub(super) counters: usize,
     /// Whether all of the program's expressions are quick to evaluate.
     pub(super) is_cheap: bool,
-    /// Whether the program reads a single row by the key that row locks use.
+    /// Whether the compiled query reads a single row, by the key that identifies rows in row locks.
     pub(super) is_keyed: bool,
     /// The amount of work after which a row program gives up, and the query falls back to DataFusion.
     pub(super) budget: u64,
@@ -52,7 +52,7 @@ pub(super) enum Instruction {
     Jump(Label),
     /// Continues a row program at the label that is stored in a slot.
     JumpVia(Slot),
-    /// Continues a row program at the label if the slot's value is true.
+    /// Jumps to the instruction at the label if the slot (a register of the query interpreter) holds true.
     JumpIf(Slot, Label),
     Set(Slot, RowValue),
     Evaluate(RowExpr, Slot),

@@ -59,8 +59,8 @@ impl ExplainedProgram {
         self.shown(context, &RunStatistics::default())
     }
 
-    /// Runs a row program, and returns its rows and its EXPLAIN ANALYZE tree. Returns `None` if the program gives up and leaves the query
-    /// to DataFusion.
+    /// Runs a small query in the interpreter that bypasses DataFusion, and returns its rows and its EXPLAIN ANALYZE tree. Returns `None` if
+    /// the interpreter gives up and leaves the query to DataFusion.
     pub(crate) async fn run(
         &self,
         context: &mut StatementContext,

@@ -15,7 +15,8 @@ const NODES_MAX: usize = 20_000;
 /// The maximum number of queries within a row program. It bounds the depth of the planner's recursion, of a plan, and of subqueries that
 /// wait for each other.
 const QUERIES_MAX: usize = 40;
-/// The maximum number of relations in a row program. The planner keeps a set of relations in the bits of a `u64`.
+/// The most relations in a query that is interpreted without DataFusion; with more, DataFusion runs it. The planner keeps a set of
+/// relations in the bits of a `u64`.
 const RELATIONS_MAX: usize = 40;
 
 #[derive(Default)]

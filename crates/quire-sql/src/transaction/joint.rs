@@ -192,8 +192,8 @@ mod tests {
         Transaction::begin(Arc::default(), Isolation::ReadCommitted, false, 0)
     }
 
-    /// Runs a statement in a shared transaction, which appends a digit to the transaction's start time. Returns whether the statement
-    /// receives a commit outcome.
+    /// Runs a test statement in a transaction that several statements share. The statement leaves its mark by appending `digit` to the
+    /// transaction's start time. Returns whether it receives a commit outcome.
     async fn adds(guest: WaitingStatement, digit: i64) -> bool {
         let Some(mut offer) = guest.offer().await else { return false };
         offer.transaction.begin_at(10 * offer.transaction.began() + digit);

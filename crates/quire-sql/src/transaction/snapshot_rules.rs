@@ -9,8 +9,8 @@ use crate::transaction::locks::row_locks::concurrent;
 use crate::transaction::state::Transaction;
 
 impl Transaction {
-    /// Fails with 40001 if a transaction at REPEATABLE READ or above has reached one of these rows on a newer read view only, through a key
-    /// or a foreign key's action.
+    /// Fails with 40001 if the transaction is at REPEATABLE READ or above and one of these rows was committed after its snapshot. A key or
+    /// a foreign key's action can reach such a row.
     pub(crate) fn check_visible(&self, table: quire_types::TableId, ids: &[u64]) -> Result<(), SqlError> {
         let Some(rows) = self.is_repeatable().then(|| self.view().tables.get(&table)).flatten() else { return Ok(()) };
         if ids.iter().any(|id| (rows.next_row_id.0..OWN_SEGMENT_ROWS).contains(id)) { Err(concurrent("update")) } else { Ok(()) }

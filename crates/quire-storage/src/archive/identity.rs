@@ -72,7 +72,8 @@ pub(crate) enum Role<'a> {
     Leader,
     /// This node is not the leader.
     Follower,
-    /// This node is about to join, and another node has found the log's name in the store with this URL.
+    /// This node is about to join a storage group, another node of which has found the log's name in the object store at the URL
+    /// `others_use`.
     Joining { others_use: &'a str },
 }
 

@@ -255,7 +255,8 @@ struct Rows {
     pruned: usize,
 }
 
-/// The number of delta batches, beyond twice the count after the last pruning, that triggers another pruning.
+/// An archive replay discards its unreferenced delta batches when their count exceeds twice the count after the last such pruning, plus
+/// this number.
 const PRUNED_ROWS: usize = 4096;
 
 impl ReplayObserver for Rows {

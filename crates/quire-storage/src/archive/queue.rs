@@ -113,7 +113,7 @@ fn read(value: Bytes) -> Result<v1::Decided, ArchiveError> {
     v1::Decided::decode(value).map_err(|e| ArchiveError::Damaged { key: "the queue of the archive".to_string(), reason: e.to_string() })
 }
 
-/// The delta batch that a change adds.
+/// Returns the table and first row id of the delta batch that a change adds, if it adds one.
 pub(crate) fn added(change: &v1::Change) -> Option<(TableId, RowId)> {
     match &change.change {
         Some(Kind::DeltaAdded(added)) => Some((TableId(added.table), RowId(added.delta.as_ref()?.first))),

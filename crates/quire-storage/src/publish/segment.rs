@@ -34,7 +34,7 @@ pub(super) struct Reader<'a> {
     footer: Arc<Footer>,
 }
 
-/// The columns that the segment has, and those that were added later with a default.
+/// Returns those of `columns` that have values for a segment's rows: the columns that it stores, and those added later with a default.
 pub(super) fn with_values<'a>(segment: &'a SegmentMeta, columns: &'a [ColumnDef]) -> impl Iterator<Item = &'a ColumnDef> {
     columns.iter().filter(|column| column.missing.is_some() || segment.column_ordinal(column.id).is_some())
 }

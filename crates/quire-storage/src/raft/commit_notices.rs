@@ -39,8 +39,8 @@ pub(super) fn joined(requests: impl Stream<Item = Request> + Send + Unpin + 'sta
 pub(super) struct LastNotice(Option<(LogIdOf<Group>, Instant)>);
 
 impl LastNotice {
-    /// Repeats the previous commit index while it is recent, so that the follower applies several appends at once. Changes only requests
-    /// with uncommitted entries, whose commit triggers another notice.
+    /// Replaces the commit index in a Raft append request with the one last sent, while that is recent, so that the follower applies
+    /// several appends at once. Changes only requests with uncommitted entries, whose commit makes the leader send the index again.
     pub(super) fn hold_back(&mut self, request: &mut Request, now: Instant) {
         let Some(committed) = request.leader_commit else { return };
         match self.0 {

@@ -33,7 +33,7 @@ const READING_KIB_MAX: usize = 16 * (READ_BYTES_MAX >> 10);
 const READING_PAGE_BYTES_MAX: u64 = (READING_KIB_MAX as u64) << 9;
 /// The number of page replies buffered for a connection.
 const REPLIES_WAITING_MAX: usize = 4;
-/// The minimum size of a page's parts, regardless of what the caller requests.
+/// The minimum size of the parts into which a page is split when it is sent, even if the caller requests smaller ones.
 const PART_BYTES_MIN: usize = 4 << 10;
 /// The timeout for sending a page reply. After that the caller counts as gone and its buffered pages are freed.
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);

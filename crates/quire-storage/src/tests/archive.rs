@@ -210,7 +210,8 @@ async fn a_time_leads_to_what_was_committed_by_then() {
     assert!(later.to_string().contains("future"), "{later}");
 }
 
-/// The restored data is on a node other than the founder; the other nodes start with empty disks.
+/// Checks that a restored database runs in a group of three nodes. The restored data is on a node other than the group's founder, and the
+/// others start with empty disks.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restored_database_goes_on_in_a_group_of_three() {
     let dir = tempfile::tempdir().unwrap();
@@ -305,7 +306,7 @@ async fn a_damaged_or_missing_part_is_said() {
     assert_eq!(history.restore(&dir.path().join("reached"), RestoreTarget::Lsn(reached)).await.unwrap().lsn, reached);
 }
 
-/// Both databases continue in one object store, and neither deletes what the other needs.
+/// Checks that a database and its restored copy both keep running in one object store, and that neither deletes what the other needs.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_old_database_and_the_restored_one_live_side_by_side() {
     let dir = tempfile::tempdir().unwrap();

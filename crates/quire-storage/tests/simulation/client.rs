@@ -59,7 +59,7 @@ impl Client {
         Client { network, name, leader }
     }
 
-    /// Asks one node after the other; `None` when there was no answer in time.
+    /// Sends a call to one simulated storage node after another until one answers. Returns `None` if none answers in time.
     async fn ask<T, F, Fut>(&mut self, call: F) -> Option<T>
     where
         F: Fn(PeerChannel) -> Fut,

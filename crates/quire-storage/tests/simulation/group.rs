@@ -55,7 +55,7 @@ struct Running {
 pub(super) struct Group {
     pub(super) network: Network,
     pub(super) bucket: Bucket,
-    /// The current and prospective members.
+    /// The current and prospective members of the simulated storage group.
     members: BTreeMap<Name, Member>,
     /// The last node id in use. Ids are not reused.
     last: Name,
@@ -132,7 +132,7 @@ impl Group {
         member.running.as_ref().map_or(member.was_whole, |running| Inspector(&running.node).is_whole())
     }
 
-    /// Whether all others would still have what this node has acknowledged.
+    /// Whether a simulated node may lose its data: all other nodes would still have what it has acknowledged.
     pub(super) fn may_forget(&self, name: Name) -> bool {
         self.members.keys().all(|other| *other == name || self.is_whole(*other))
     }
@@ -219,7 +219,7 @@ impl Group {
         }
     }
 
-    /// Waits until all nodes are ready. Removed nodes find out and stop.
+    /// Waits until all simulated storage nodes are ready, and those removed from the group have stopped.
     pub(super) async fn gather(&mut self) {
         let mut awaited = String::new();
         let ready = async {
@@ -311,7 +311,7 @@ fn copy_of(node: Inspector<'_>) -> Vec<(&'static str, Vec<u8>, Vec<u8>)> {
     families.into_iter().flat_map(|(family, pairs)| pairs.into_iter().map(move |(key, value)| (family, key, value))).collect()
 }
 
-/// Clears the queued byte count in an archive record, which differs between nodes.
+/// Zeroes the archive queue's byte count in an encoded archive record, so that records can be compared: the count differs between nodes.
 fn without_count(decided: &[u8]) -> Vec<u8> {
     v1::Decided { queued_bytes: 0, ..v1::Decided::decode(decided).unwrap() }.encode_to_vec()
 }

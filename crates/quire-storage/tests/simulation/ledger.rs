@@ -19,7 +19,7 @@ use quire_types::{CatalogChange, Commit, Isolation, KeyAssert, LockName, Lsn, Ou
 use super::client::Client;
 use crate::two_columns::{self, Rows, T, table};
 
-/// A transaction of a client.
+/// A simulated client's transaction, as the test oracle records it.
 #[derive(Clone, Debug)]
 pub(super) struct Transaction {
     id: TxnId,

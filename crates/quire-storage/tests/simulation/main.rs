@@ -72,7 +72,7 @@ impl Drop for Running {
     }
 }
 
-/// Runs a seed and returns its events.
+/// Runs the simulation that a seed determines, and returns its events.
 fn run(seed: u64) -> Vec<String> {
     if seed >= CLONES_FROM && seed.is_multiple_of(4) {
         run_story(seed, clones::tell())

@@ -34,7 +34,7 @@ const USUAL: Duration = Duration::from_micros(800);
 const SLOW: u64 = 300;
 /// The silence after which a connection counts as dead.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
-/// The interval for polling whether a cut link is back.
+/// The interval for polling whether a cut link of the simulated network has been restored.
 const LOOK: Duration = Duration::from_millis(20);
 /// The size from which a message queues for the link; smaller ones pass between the others.
 const BULK_BYTES: usize = 64 << 10;
@@ -238,7 +238,7 @@ impl Network {
         })))
     }
 
-    /// Completes when the message has arrived or is lost.
+    /// Waits for a message's simulated transit over a link. Fails if the message is lost.
     async fn travel(&self, way: Way, message: &Message) -> Result<(), Status> {
         let usual = USUAL.as_micros() as u64;
         let latency = random::below(if random::below(SLOW) == 0 { 100 * usual } else { usual });

@@ -28,7 +28,7 @@ const VOTERS_MAX: usize = 5;
 /// The address of the first client.
 const FIRST_CLIENT: Name = 100;
 const ADMIN: Name = 99;
-/// The longest pause between two faults.
+/// The longest pause between two faults that the simulation injects.
 const PAUSE: Duration = Duration::from_secs(3);
 
 /// The time limit for a pending membership change to end.

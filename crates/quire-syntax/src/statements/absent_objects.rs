@@ -38,7 +38,7 @@ const KINDS: &[Kind] = &[
     kind(&["TEXT", "SEARCH", "TEMPLATE"], "text search template", Some(("pg_ts_template", "tmplname"))),
 ];
 
-/// The leading keywords of further unsupported statements, such as CREATE CAST, which are rejected outright.
+/// The leading keywords of the unsupported statements that are rejected outright, such as CREATE CAST and SECURITY LABEL.
 const OTHERS: [&[&str]; 6] = [
     &["CREATE", "CAST"],
     &["CREATE", "OPERATOR"],

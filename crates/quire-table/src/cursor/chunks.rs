@@ -17,7 +17,7 @@ const _: () = assert!(ROWS_MAX <= quire_client::PICKED_ROWS_MAX, "one request ha
 /// The number of rows that an index cursor first collects in an ordered read without a limit. It is small because such callers often stop
 /// early.
 const FIRST_MERGED_ROWS: usize = 32;
-/// The factor by which each chunk of a cursor is larger than the previous chunk.
+/// The factor by which each chunk of rows that an index cursor collects is larger than the previous chunk.
 const GROWTH: usize = 4;
 /// In an unordered read, up to this many matching index entries of one batch or segment part are taken at once, so that their rows come in
 /// scan order.

@@ -34,7 +34,8 @@ pub struct IndexSettings {
 }
 
 impl IndexSettings {
-    /// Whether an index's keys may change while everything that a cached plan depends on stays the same.
+    /// Whether an index's functions read run-time parameters through `current_setting`, so that its keys may change without invalidating a
+    /// cached plan.
     pub fn has_explicit_reads(&self) -> bool {
         self.reads_any || !self.explicit.is_empty()
     }

@@ -40,7 +40,7 @@ pub struct Index {
     building: tokio::sync::Mutex<()>,
 }
 
-/// An index within one segment.
+/// The part of a table's index that covers one segment, with its key bounds.
 pub(crate) struct SegmentIndex {
     segment: Arc<SegmentMeta>,
     pub(crate) bounds: KeyBounds,

@@ -66,7 +66,7 @@ impl Point {
         })
     }
 
-    /// Appends a key that sorts as the values of range bounds do.
+    /// Appends the byte-comparable sort key of a range bound's value.
     fn write_key(&self, out: &mut Vec<u8>) {
         match self {
             Point::Whole(value) => out.extend_from_slice(&(value ^ i64::MIN).to_be_bytes()),

@@ -137,7 +137,8 @@ impl Stemmer {
         }))
     }
 
-    /// Removes the combining dot from the lower case of `İ`, as PostgreSQL does. English keeps it, since stored vectors have it.
+    /// Removes the combining dot from the lower case of `İ`, as PostgreSQL does. The English stemmer keeps the dot, since stored `tsvector`
+    /// values have it.
     fn respelled(self, word: String) -> String {
         if !word.is_ascii() && !matches!(self, Stemmer::Snowball2(Algorithm::English)) { word.replace("i\u{307}", "i") } else { word }
     }

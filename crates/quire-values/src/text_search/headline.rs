@@ -113,7 +113,7 @@ enum Kind {
     Whole,
 }
 
-/// A token of the document, or the text between two tokens.
+/// A token of the document that `ts_headline` excerpts, or the text between two tokens.
 struct Part<'a> {
     text: &'a str,
     kind: Kind,

@@ -50,8 +50,8 @@ fn numbered(shape: Shape, number: i32) -> Option<Dimension> {
     shape.dimensions().get(usize::try_from(number).ok()?.checked_sub(1)?).copied()
 }
 
-/// Returns a function that corrects the bounds of the first argument's dimensions: a vector of the system catalogs is stored from 1 but
-/// counts from 0.
+/// Returns a function that shifts the bounds of the first argument's dimensions down by one if it is a system catalog vector such as
+/// `int2vector`, which is stored from 1 but subscripted from 0.
 fn rebased(call: &Call) -> impl Fn(Dimension) -> Dimension + Copy + use<> {
     let shift = i32::from(call.fields.first().is_some_and(|field| is_catalog_vector(field)));
     move |dimension| Dimension { first: dimension.first - shift, ..dimension }

@@ -10,7 +10,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use datafusion::common::Result;
 use datafusion::logical_expr::Expr;
 
-/// How many levels of nested calls are written out in an expression's name.
+/// How many levels of nested function calls are written out in an expression's name in a plan. Deeper calls have a hash in place of their
+/// arguments.
 const LEVELS: u32 = 8;
 
 thread_local! {

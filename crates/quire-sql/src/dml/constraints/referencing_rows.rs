@@ -30,7 +30,7 @@ use crate::transaction::state::Transaction;
 /// each.
 const LISTED_MAX: usize = 1000;
 
-/// The most foreign key values for which a cached, prepared query or referential action is used.
+/// The most foreign key values for which the search for referencing rows, or a referential action, uses a cached prepared statement.
 pub(super) const PREPARED_KEYS_MAX: usize = 64;
 
 /// Foreign key values as an in-memory relation for queries. Each row has a key, its new value after an update, and a row number.

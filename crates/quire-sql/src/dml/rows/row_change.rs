@@ -28,8 +28,8 @@ use crate::transaction::row_keys::IndexedKey;
 
 /// The most rows that a statement writes one by one, as values. From about this number, writing Arrow batches makes up for its setup time.
 const ROWS_MAX: usize = 512;
-/// The most rows that a statement writes one by one if each costs a lookup or call that an Arrow batch would share, or if they are
-/// constants, which a batch reads by column.
+/// The most rows that a statement writes one by one instead of as an Arrow batch, in two cases: each row needs a lookup or call that a
+/// batch would do once, or the rows are constants, which a batch parses by column.
 const COSTLY_ROWS_MAX: usize = 64;
 /// The most rows that a statement writes as single values if their triggers access tables. Such rows are written one by one in any case,
 /// but their keys are buffered in memory that is not accounted for.

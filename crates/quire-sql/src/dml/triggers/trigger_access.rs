@@ -43,7 +43,7 @@ fn body(function: &FunctionDef) -> &str {
     }
 }
 
-/// A word of a text, and all that follows the word.
+/// A word in a trigger function's source, with all the text that follows it.
 struct Word<'a> {
     text: &'a str,
     rest: &'a str,

@@ -74,7 +74,7 @@ enum Handles {
     Returned,
 }
 
-/// The state of a query's lowering.
+/// The state kept while a bound query is lowered to a DataFusion logical plan.
 #[derive(Default)]
 pub(super) struct Context {
     /// The lowered value of each column id, with the subquery depth at which it is defined.

@@ -85,7 +85,7 @@ impl Lowering<'_> {
         if value.expr.try_as_col().is_some_and(|column| list.passed.contains(column)) { value } else { self.append(list, value, label) }
     }
 
-    /// Adds exactly one field for a value to a projection, and returns the value that reads it above.
+    /// Adds exactly one field for a value to a projection, and returns the value by which plan nodes above the projection read that field.
     pub(super) fn append(&mut self, list: &mut List, value: Value, label: &str) -> Value {
         if let Some(column) = value.expr.try_as_col().filter(|column| !list.names.contains(&column.name)) {
             list.pass(column.clone(), &value.field);

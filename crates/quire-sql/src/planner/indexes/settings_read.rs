@@ -24,7 +24,7 @@ const TRIGRAM_SETTINGS: [&str; 3] =
 
 /// Words through which a function body can read any run-time parameter.
 const DYNAMIC_WORDS: [&str; 4] = ["execute", "show", "pg_settings", "pg_show_all_settings"];
-/// Keywords that read the role and are not the names of functions.
+/// The SQL keywords that return the current role and are not also the names of functions.
 const ROLE_KEYWORDS: [&str; 2] = ["current_role", "user"];
 
 /// Returns the SQL texts that run when a function is called: its argument defaults and its body.
@@ -151,7 +151,7 @@ fn may_hold_time(ty: Type, catalog: &Catalog) -> bool {
 /// The dependencies of a function body, as far as its tokens show them.
 #[derive(Default)]
 struct BodyTokens {
-    /// Identifiers without a qualifier, and string constants.
+    /// The unqualified identifiers and the string constants in a function's body.
     names: Vec<String>,
     /// The constant arguments of `current_setting`.
     settings: Vec<String>,

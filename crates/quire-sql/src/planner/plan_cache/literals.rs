@@ -151,7 +151,8 @@ pub(super) fn stand_ins(literals: &[Literal]) -> Option<Vec<Literal>> {
 
 struct LiteralExtractor<'a> {
     literals: Vec<Literal>,
-    /// How each literal is used: [`ITEM`], or a hash of the expression that the literal is a bound of.
+    /// How each literal extracted from a query is used: [`ITEM`] in an equality or IN list, or else a hash of the expression that the
+    /// literal is a bound of.
     uses: Vec<u64>,
     compute: Compute<'a>,
 }

@@ -94,8 +94,8 @@ async fn at_once(session: &SessionState, subquery: &LogicalPlan, outer: Vec<Arra
     Ok(Some((0..count).map(|run| rows.slice(start(run), start(run + 1) - start(run))).collect()))
 }
 
-/// Builds a table of a subquery's outer values, with one numbered row for each run. The table has the same name as the column of run
-/// numbers.
+/// Builds a table of a correlated subquery's outer values, with one numbered row for each execution of the subquery. The table has the same
+/// name as the column of those numbers.
 pub(super) fn table_of_runs(outer: &[(FieldRef, Column)], values: &[ArrayRef]) -> Result<LogicalPlanBuilder> {
     let fields = outer.iter().zip(values).enumerate().map(|(at, ((field, _), values))| {
         field.as_ref().clone().with_name(outer_name(at)).with_data_type(values.data_type().clone()).with_nullable(true)

@@ -102,7 +102,8 @@ impl Resolver for Compiler<'_> {
 }
 
 impl Compiler<'_> {
-    /// Compiles a plan that jumps to `done` when it has no more rows. Returns the label at which it is resumed for the next row.
+    /// Compiles a plan to interpreter instructions that jump to `done` when there are no more rows. Returns the label at which they resume
+    /// for the next row.
     #[recursive::recursive]
     fn rows(&mut self, plan: &Plan, done: Label, demand: Demand) -> Option<Label> {
         let Some(probes) = &mut self.probes else { return self.operator(plan, done, demand) };

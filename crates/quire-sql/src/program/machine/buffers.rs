@@ -44,7 +44,8 @@ impl Buffer {
         Buffer { rows: ValueRows::new(width), ..Buffer::default() }
     }
 
-    /// Appends a row to a row program's buffer, selects the row for loading, and returns its size in bytes.
+    /// Appends a row to the buffer of a sort, grouping, hash table or WITH query, adds it to the rows to be read back, and returns its size
+    /// in bytes.
     #[inline]
     pub(super) fn push(&mut self, row: impl IntoIterator<Item = RowValue>) -> usize {
         self.selected.push(self.rows.len());

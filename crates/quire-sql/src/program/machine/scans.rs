@@ -88,8 +88,8 @@ impl Machine<'_> {
         Ok(())
     }
 
-    /// Opens at once the tables whose indexes may lack rows, if the row program may be unable to fall back to DataFusion when it reaches
-    /// them.
+    /// Opens in advance the tables whose indexes may lack rows, if the compiled query has side effects or takes locks. After those it could
+    /// no longer fall back to DataFusion on reaching such a table.
     pub(super) async fn open_before_effects(&mut self) -> Result<()> {
         let program = self.program;
         if !program.code.iter().any(|instruction| matches!(instruction, Instruction::Persist | Instruction::Lock(_))) {

@@ -18,7 +18,8 @@ use crate::transaction::locks::row_locks::row_key;
 use crate::transaction::row_keys::RowKey;
 use crate::transaction::scope::Scope;
 
-/// The maximum number of tables in one relation of a row program, since each partition is planned and compiled separately.
+/// The most partitions or child tables of one relation in a query that is interpreted without DataFusion, since each is planned and
+/// compiled separately. With more, DataFusion runs the query.
 const TABLES_MAX: usize = 256;
 /// The maximum length of an IN list that is used to prove the predicate of a partial index.
 const PROVEN_ELEMENTS_MAX: usize = 16;

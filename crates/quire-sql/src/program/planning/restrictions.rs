@@ -29,7 +29,7 @@ pub(super) enum KeyTest<'c> {
     Null,
     /// The index key must be an element of the array.
     Among(&'c Expr),
-    /// A lower or upper bound: one key and value, or several for a row comparison.
+    /// A lower or upper bound for an index search: one pair of key and value, or several for a row comparison.
     Bound {
         pairs: Vec<(&'c Expr, Cow<'c, Expr>)>,
         is_upper: bool,

@@ -22,7 +22,7 @@ pub(crate) enum Block {
 /// The group of statements that shares an implicit transaction outside a transaction block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ImplicitTransaction {
-    /// The statements of one query string.
+    /// An implicit transaction that spans the statements of one query string.
     QueryString,
     /// The statements of the extended protocol up to the next Sync.
     Pipeline,

@@ -166,8 +166,8 @@ impl PostponedLocks {
         !self.has_failed
     }
 
-    /// Removes all postponed locks from the list, and builds the final request for them. The request repeats earlier locks, because the
-    /// node forgets those taken within a PL/pgSQL exception block that has failed.
+    /// Empties the list of locks that functions and triggers have recorded instead of taking at once, and builds the final request for
+    /// them. The request repeats earlier locks, because the node forgets those taken within a PL/pgSQL exception block that has failed.
     pub(super) fn take_locks(&mut self) -> (PostponedRequest, Vec<PostponedLock>) {
         let (asked, mut request) = (self.asked, self.next_request());
         request.kept.extend(self.locks[..asked].iter().filter(|postponed| !postponed.is_probe()).map(|postponed| postponed.lock));

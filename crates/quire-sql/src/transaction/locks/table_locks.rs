@@ -81,8 +81,8 @@ impl Scope {
         Ok(Arc::new(view))
     }
 
-    /// Returns the newest read view that the transaction's locks have brought. Unlike with [`Scope::newest_view`], the caller may use only
-    /// the view's LSN and this table's rows.
+    /// Returns the newest read view that has arrived with one of the transaction's lock grants. Unlike with [`Scope::newest_view`], the
+    /// caller may use only the view's LSN and this table's rows.
     pub(crate) fn newest_rows(&self, table: TableId) -> Result<Arc<View>, SqlError> {
         match self.locks.newest(self.view.lsn).filter(|_| self.is_shared(table)) {
             Some(newest) if self.is_current(table, false, &newest) => Ok(newest),

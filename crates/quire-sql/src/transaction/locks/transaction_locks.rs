@@ -287,7 +287,8 @@ impl Locks {
         if is_empty || Box::pin(self.try_postponed(request)).await? { Ok(()) } else { Err(rerun_error()) }
     }
 
-    /// Requests postponed locks without waiting. Returns whether all were free, and the tables read without them are unchanged.
+    /// Requests, without waiting, the locks that functions and triggers have recorded instead of taking at once. Returns whether all were
+    /// free, and the tables read without them are unchanged.
     pub(super) async fn try_postponed(&self, request: PostponedRequest) -> Result<bool, SqlError> {
         let Some(held) = &self.0 else { return Ok(true) };
         let PostponedRequest { kept: mut wanted, mut probes } = request;
@@ -362,7 +363,7 @@ impl Locks {
         self.state()?.newest.clone().filter(|newest| newest.lsn > than)
     }
 
-    /// Records a snapshot as the transaction's newest read view, as if it had come with a lock.
+    /// Records a snapshot as the transaction's newest read view, as if it had arrived with a lock grant.
     pub(crate) fn note_view(&self, view: Arc<View>) {
         self.0.iter().for_each(|held| held.note_view(view.clone()));
     }

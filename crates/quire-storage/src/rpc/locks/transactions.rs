@@ -159,7 +159,8 @@ impl LockService {
         self.state.lock().note_snapshot(ClientId(connection), lsn);
     }
 
-    /// Returns a guard that keeps a compute node from counting as silent while its request waits, such as behind a large log entry.
+    /// Returns a guard that keeps a compute node from counting as unresponsive while its lock request waits, such as behind a large log
+    /// entry.
     pub(crate) fn hear(&self, message: &v1::LockOperations) -> Option<Arc<()>> {
         self.state.lock().nodes.get(&ClientId(message.connection)).map(|node| node.requests.clone())
     }

@@ -50,7 +50,8 @@ fn with_limit(node: Arc<dyn ExecutionPlan>, limit: usize) -> Result<Transformed<
     }
 }
 
-/// Returns the replacement for a filter that has side effects and a limit.
+/// Replaces a filter that has side effects and a limit with an operator that evaluates no more rows than the limit requires. Returns `None`
+/// for other operators.
 pub(super) fn of(operator: &dyn ExecutionPlan) -> Result<Option<Arc<dyn ExecutionPlan>>> {
     let Some((filter, limit)) = operator.downcast_ref::<FilterExec>().and_then(|filter| Some((filter, filter.fetch()?))) else {
         return Ok(None);
