@@ -25,7 +25,7 @@ const OVERHEAD_BYTES: usize = 1 << 10;
 const SHARED_BYTES_MAX: usize = 64 << 10;
 /// The size above which a commit request uses the bulk connection for pages and uploads.
 const LARGE_BYTES: usize = 1 << 20;
-/// The most commits in one request.
+/// The most commits in one group-commit request to the leader.
 const SHARED_MAX: usize = 256;
 /// The most group-commit requests in flight. Meanwhile commits queue for the next: the fewer requests, the more commits share a flush and a
 /// round trip.

@@ -28,7 +28,7 @@ const DEADLINE: Duration = Duration::from_secs(120);
 pub enum PastPoint {
     /// The state as of this LSN.
     Lsn(Lsn),
-    /// The state with everything that was committed by this time.
+    /// The database's state with everything that was committed by this time.
     Time(LogTime),
 }
 

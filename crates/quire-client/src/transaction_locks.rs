@@ -80,7 +80,7 @@ pub struct AcquiredLocks {
     pub since: Lsn,
     /// Whether the last lock was granted after the client's last snapshot was taken.
     pub has_waited: bool,
-    /// Whether the leader was asked, so that the client's last snapshot is no older than the lock request.
+    /// Whether the lock request went to the storage leader, so that the client's last snapshot is no older than the request.
     pub has_asked: bool,
     /// The number of requested locks that were granted or skipped: all of them, except with [`IfLocked::Skip`].
     pub done: usize,
@@ -411,7 +411,8 @@ impl TransactionLocks {
         }
     }
 
-    /// Releases locks that the leader granted and that turned out to be unnecessary. Reserved locks are kept.
+    /// Releases locks that the leader granted and that turned out to be unnecessary. Locks also requested through
+    /// [`TransactionLocks::reserve`] are kept.
     pub fn release(&self, locks: impl IntoIterator<Item = (LockName, LockMode)>) {
         let is_due = self.with(|connection| {
             let owner = self.owner(connection);

@@ -53,7 +53,7 @@ pub fn manifest(
     Ok((Manifest { path, files, content, lsn, bytes: bytes.len() as u64 }, bytes))
 }
 
-/// Makes the list of a snapshot's manifests.
+/// Encodes an Iceberg snapshot's manifest list in Avro.
 pub fn manifest_list(manifests: &[Manifest]) -> Result<Bytes, IcebergError> {
     let (listed_type, _) = listed(&Manifest { path: String::new(), files: vec![], content: Content::Data, lsn: Lsn(0), bytes: 0 });
     write(&listed_type, &[], manifests.iter().map(|manifest| listed(manifest).1))
@@ -113,7 +113,7 @@ fn write(ty: &Value, metadata: &[(&str, &str)], records: impl Iterator<Item = Av
     Ok(writer.into_inner()?.into())
 }
 
-/// A value with its Avro type, so that each field is written down once.
+/// An Avro type with a value of that type, so that one definition of a field gives both its schema and its data.
 type TypedValue = (Value, Avro);
 
 fn int(value: i32) -> TypedValue {

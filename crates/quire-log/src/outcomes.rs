@@ -24,7 +24,7 @@ pub(crate) struct Outcomes {
 
 #[derive(Clone, Debug, PartialEq)]
 struct Block {
-    /// The block's outcomes, sorted by transaction id.
+    /// The commit outcomes of the block's transactions, sorted by transaction id.
     entries: Box<[Entry]>,
     /// The LSN of the block's first commit.
     base: Lsn,

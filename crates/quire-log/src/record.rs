@@ -49,7 +49,7 @@ pub enum Record {
     },
     /// Deletes the records of deleted rows that were physically removed up to an LSN.
     PurgedTrimmed {
-        /// The last LSN whose physically removed rows are no longer remembered.
+        /// The LSN up to which the records of physically removed rows are deleted.
         through: Lsn,
     },
     /// Rows that the commit at `lsn` had locked. Key: the LSN.

@@ -88,7 +88,8 @@ fn can_compact(rows: &TableView, compact: &Compact) -> bool {
         && rows.deleted.is_superset(&compact.dropped)
 }
 
-/// Whether the segments are valid outputs of a seal or compaction: non-empty, of this table, and with row ids in the hidden column.
+/// Whether the segments are valid outputs of a compaction or of flushing committed rows: non-empty, of this table, and with row ids in the
+/// hidden column.
 fn are_outputs(table: TableId, segments: &[SegmentMeta]) -> bool {
     segments.iter().all(|s| s.table == table && s.row_ids == RowIds::Column && s.rows > 0)
 }

@@ -109,7 +109,6 @@ impl State {
         self.horizon = to;
     }
 
-    /// Returns the current read view.
     pub fn view(&self) -> &View {
         &self.view
     }

@@ -50,7 +50,7 @@ fn commit(txn: u128, snapshot: u64, catalog: Vec<CatalogChange>, writes: Vec<Tab
     })
 }
 
-/// A commit that does nothing but assert what it read.
+/// Builds a commit that writes nothing and only has its reads checked for conflicts.
 fn read(txn: u128, snapshot: u64, read: TableRead) -> LogEntry {
     let LogEntry::Commit(commit) = commit(txn, snapshot, vec![], vec![]) else { unreachable!() };
     LogEntry::Commit(Commit { reads: vec![TableRead { table: T, version: 1, ..read }], ..commit })

@@ -233,8 +233,8 @@ impl Lifetime {
         )
     }
 
-    /// Wraps a statement's result stream so that it ends with an error on cancellation. Unless `is_at_hand`, its items are computed on the
-    /// threads for statements.
+    /// Wraps a statement's result stream so that it ends with an error on cancellation. Its items are computed in the statement thread
+    /// pool, unless `is_at_hand` says that they are ready.
     pub fn give<T: Send + 'static>(
         self,
         items: BoxStream<'static, Result<T, SqlError>>,

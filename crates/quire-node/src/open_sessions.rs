@@ -68,7 +68,7 @@ pub struct Costs {
     pub queued: Duration,
     /// The most memory that one large query held.
     pub peak_bytes: usize,
-    /// The plan of a query that had to run again.
+    /// The physical plan of the latest attempt, if the query had to be planned and run again.
     pub plan: Option<Arc<dyn ExecutionPlan>>,
 }
 

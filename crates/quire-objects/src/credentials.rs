@@ -36,7 +36,7 @@ impl Environment {
         self.0.get(name).map(String::as_str)
     }
 
-    /// Gives `builder` each variable that begins with `prefix` and is one of its settings.
+    /// Configures an object store's `builder` from each environment variable that begins with `prefix` and names one of its settings.
     pub(crate) fn configure<B, K: FromStr>(&self, prefix: &str, builder: B, set: impl Fn(B, K, String) -> B) -> B {
         let variables = self.0.iter().filter(|(name, _)| name.starts_with(prefix));
         let settings = variables.filter_map(|(name, value)| Some((name.to_ascii_lowercase().parse().ok()?, value.clone())));

@@ -36,7 +36,7 @@ pub fn with_narrow_decimals(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn Exec
     Ok(plan.transform_up(|node| Ok(changed(&node)?.map_or_else(|| Transformed::no(node), Transformed::yes)))?.data)
 }
 
-/// Returns the binary expression that `expr` is, or that its 64-bit replacement wraps.
+/// Returns `expr` as a binary expression, looking through the wrapper that computes decimal arithmetic in 64 bits.
 pub(crate) fn binary_of(expr: &Arc<dyn PhysicalExpr>) -> Option<&BinaryExpr> {
     expr.downcast_ref::<NarrowDecimals>().map(|narrow| narrow.binary.as_ref()).or(expr.downcast_ref())
 }

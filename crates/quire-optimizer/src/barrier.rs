@@ -43,7 +43,8 @@ use quire_walk::Walk;
 #[derive(Debug)]
 pub(crate) struct RaiseBarriers;
 
-/// The physical rule that removes all barrier operators from a plan.
+/// The physical rule that removes the temporary barrier operators, which keep DataFusion's rules from pushing down filters, sorts and
+/// limits.
 #[derive(Debug)]
 pub(crate) struct RemoveBarriers;
 

@@ -94,8 +94,8 @@ pub fn physical_rules(same_leaf: SameLeaf, leaf_in_order: LeafInOrder) -> Vec<Ph
     rules
 }
 
-/// A wrapper that runs DataFusion's physical filter pushdown only on plans with a filter operator, and behind barriers. Logical rules leave
-/// few filters, and the rule rebuilds all that it visits.
+/// A wrapper that runs DataFusion's physical filter pushdown only on plans with a filter operator, and blocks it at operators where it
+/// would be wrong. Logical rules leave few filters, and the rule rebuilds all that it visits.
 #[derive(Debug)]
 struct OnlyWithFilters(Arc<dyn PhysicalOptimizerRule + Send + Sync>);
 

@@ -171,7 +171,7 @@ struct Search<'a> {
 struct CostAbove {
     /// The estimated row count of the plan node directly above a candidate position for a semi join.
     rows: f64,
-    /// The cap on the row count assumed for any join above a candidate position for a semi join.
+    /// The cap on the estimated rows of each join that runs after a semi join, used when costing where to place the semi join.
     rows_max: f64,
     /// The total rows that the plan nodes above a candidate position for a semi join return or group.
     work: f64,

@@ -233,7 +233,8 @@ impl ExecutionPlan for OnceExec {
         Ok(TreeNodeRecursion::Continue)
     }
 
-    /// Claims not to preserve order for a CTE copy. A sort would otherwise be pushed below one copy, which might then run for all.
+    /// Claims not to preserve order for a copy of a volatile CTE. A sort would otherwise be pushed into one copy, which might then supply
+    /// the rows of all copies.
     fn maintains_input_order(&self) -> Vec<bool> {
         vec![self.copy_of.is_none()]
     }

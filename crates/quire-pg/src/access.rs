@@ -56,7 +56,7 @@ pub struct Access {
     tls: Option<WatchedFiles<Tls>>,
     password: Option<WatchedFiles<AdminPassword>>,
     rules: Option<WatchedFiles<Rules>>,
-    /// A random verifier from which mock verifiers of unknown roles are derived while no role has a password.
+    /// A random SCRAM verifier. While no role has a password, the mock verifiers that hide whether a role exists are derived from it.
     unknown: Verifier,
     attempts: LoginAttempts,
 }

@@ -373,7 +373,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Turns a query string into one request per statement, using the session's statement cache if possible.
+    /// Turns a query string into one execution request per statement, using the session's statement cache if possible.
     async fn requests(&mut self, sql: String) -> Result<Result<Vec<Request>, SqlError>, WireError> {
         if let Some(known) = self.unless_panicking(|session| session.cached_request(&sql)) {
             return Ok(Ok(vec![known]));

@@ -47,7 +47,7 @@ pub struct Stop {
     pub close: Shutdown,
     /// Signals that sessions must end with 57P01, or move, as soon as they are outside a transaction.
     pub drain: Shutdown,
-    /// Signals that running statements and sessions are aborted.
+    /// The shutdown signal on which the server aborts its running statements and sessions.
     pub abandon: Shutdown,
 }
 

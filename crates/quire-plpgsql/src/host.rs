@@ -68,7 +68,7 @@ pub struct Outcome {
     pub row: Option<Vec<Value>>,
     /// The number of rows that the statement returned or changed.
     pub count: u64,
-    /// Whether the statement is a SELECT, or looks like one to the user.
+    /// Whether the statement is a SELECT, or looks like one to the user. If its result has no destination, the error then suggests PERFORM.
     pub is_select: bool,
 }
 

@@ -10,7 +10,7 @@ use crate::host::Columns;
 /// The declared type of a variable, an argument or a function result.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Type {
-    /// A type whose values are held whole. This includes arrays, and composite values in columns.
+    /// A PL/pgSQL type whose values are not split into fields. This includes arrays, and composite values in columns.
     Scalar(Scalar),
     /// A composite type or a table's row type, whose fields can be used as variables.
     Row(Arc<RowType>),

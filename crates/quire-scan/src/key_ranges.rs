@@ -39,7 +39,7 @@ pub struct KeyRanges {
     begins: Vec<Begin>,
 }
 
-/// The indexes at which a key range's out-of-order and in-order morsels begin.
+/// The positions in a scan's list of morsels (units of work) at which one key range's unsorted and sorted morsels begin.
 #[derive(Debug)]
 struct Begin {
     strays: usize,
@@ -138,7 +138,8 @@ impl KeyRanges {
         (0..self.begins.len()).filter_map(|number| self.portable_as(&self.range(number))).collect()
     }
 
-    /// Selects the key ranges that begin with one of `row_groups`, and those that no other node can read.
+    /// Selects the coordinator's key ranges in a distributed ordered scan: those that begin with one of `row_groups`, and those that no
+    /// other node can read.
     pub fn share(&self, row_groups: &HashSet<(SegmentId, usize)>) -> KeyRanges {
         let (mut morsels, mut begins) = (vec![], vec![]);
         for range in (0..self.begins.len()).map(|number| self.range(number)) {

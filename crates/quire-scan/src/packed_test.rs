@@ -19,7 +19,8 @@ use crate::mask::truth;
 /// call.
 const DEPTH_MAX: usize = 32;
 
-/// A predicate that can be evaluated on packed pages without unpacking them. Columns are given as indexes into the predicate's columns.
+/// A predicate that can be evaluated directly on packed pages (narrow integers or dictionary codes). Columns are given as indexes into the
+/// predicate's columns.
 #[derive(Debug)]
 pub(crate) enum PackedTest {
     Constant(bool),
@@ -76,8 +77,8 @@ impl PackedTest {
         }
     }
 
-    /// Estimates the bytes per row that evaluating the predicate reads. Returns `None` if the columns are not packed in a form that it
-    /// supports.
+    /// Estimates the bytes per row that evaluating the predicate on packed columns (narrow integers or dictionary codes) reads. Returns
+    /// `None` if it does not support the columns' form.
     pub(crate) fn cost(&self, columns: &[ArrayRef]) -> Option<usize> {
         let width = |column: &usize| Integers::of(&columns[*column]).and(columns[*column].data_type().primitive_width());
         match self {

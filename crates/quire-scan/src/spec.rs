@@ -59,7 +59,7 @@ pub struct ScanSpec {
     /// The uncommitted changes of the scanning transaction.
     pub own: OwnRows,
     /// The output columns, as positions in the table. The position after the last column is the row id, if `schema` has it, and later
-    /// positions are `parts`.
+    /// positions are the values extracted from JSON documents (`parts`).
     pub projection: Vec<usize>,
     /// The virtual columns that are extracted from JSON documents.
     pub parts: Vec<Part>,

@@ -11,7 +11,8 @@ use crate::members::FIRST_MEMBER;
 /// The base of the field ids for array elements, to which the column's id is added. A table reaches such a column id only after a million
 /// ADD COLUMNs.
 const FIRST_ELEMENT: u32 = 1 << 20;
-/// The field id of the hidden row id column: above the array elements, below the shredded columns.
+/// The Parquet field id of the hidden row id column. It is above the ids of array elements, and below those of columns extracted from JSON
+/// documents.
 const ROW_ID: u32 = FIRST_MEMBER - 1;
 
 /// An upper bound of all field ids in a segment.

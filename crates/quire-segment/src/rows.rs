@@ -37,7 +37,7 @@ thread_local! {
     static WRITTEN: RefCell<VecDeque<(RowSchema, Vec<u8>)>> = const { RefCell::new(VecDeque::new()) };
 }
 
-/// A schema of delta rows, with its fixed message layout for small batches if it has one.
+/// The Arrow schema of a commit's inserted rows, with the fixed-offset IPC message layout for small batches if the schema allows one.
 #[derive(Debug)]
 struct RowSchema {
     schema: SchemaRef,
@@ -164,7 +164,7 @@ impl RowDecoder {
     }
 }
 
-/// The parts of a batch of encoded delta rows.
+/// The header, Arrow IPC message and body of the encoded rows that one commit inserted into a table.
 struct Parts<'a> {
     header: &'a [u8],
     message: &'a [u8],

@@ -180,8 +180,8 @@ impl<'a> PathStatistics<'a> {
     }
 }
 
-/// Whether a quoted JSON key is safe to shred. A path could take a numeric key for an array index, and keys with escapes are not worth
-/// handling.
+/// Whether the values under a quoted JSON key may be extracted into a column of their own. A path could take a numeric key for an array
+/// index, and keys with escapes are not worth handling.
 fn is_plain(key: &str) -> bool {
     let first = key.as_bytes().get(1);
     !key.contains('\\') && first.is_some_and(|first| !matches!(first, b'"' | b'+' | b'-' | b'0'..=b'9') && !first.is_ascii_whitespace())
@@ -266,7 +266,7 @@ impl Keys {
     }
 }
 
-/// A builder for one shredded path's values in a row group.
+/// A builder for the column that stores one JSON path's values, extracted from the documents of a row group.
 struct Column {
     kind: Kind,
     ty: SqlType,

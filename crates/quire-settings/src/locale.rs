@@ -6,7 +6,7 @@
 use quire_error::SqlError;
 use quire_types::{COLLATION_SETTING, Collation, DatabaseDef, ICU_LOCALE_SETTING};
 
-/// The locale of a database that was made without one.
+/// The default locale, for a database that was created without one.
 const DEFAULT: &str = "C.UTF-8";
 
 /// A locale category that CREATE DATABASE can set.

@@ -173,8 +173,8 @@ impl Collector {
         }
     }
 
-    /// Returns the LSN up to which replaced or dropped segments are not needed to restore the newest point. Unlimited below feature level
-    /// 3, which has no archive.
+    /// Returns the LSN up to which the log's archive is complete, so that restoring its newest point needs no segment that was replaced or
+    /// dropped by then. Unlimited below feature level 3, which has no archive.
     fn archived(&self) -> Lsn {
         let level = self.replica.published().agreed().level();
         if level < Level::THIRD { Lsn(u64::MAX) } else { self.archived.progress().through }

@@ -74,7 +74,7 @@ struct State {
 }
 
 impl PositionWriter {
-    /// Durably creates the position file with the store's current durable position, and starts the flush thread.
+    /// Durably creates the file that records how far the log is durable, starting at `upto`, and starts the thread that flushes the file.
     pub(crate) fn begin(dir: &Path, upto: u64) -> io::Result<PositionWriter> {
         let (path, new) = (dir.join(FILE), dir.join(format!("{FILE}.new")));
         let file = OpenOptions::new().create(true).write(true).truncate(true).open(&new)?;

@@ -110,7 +110,7 @@ pub(crate) struct LockTable {
     waiting: BTreeMap<u64, OwnerId>,
     /// The rows of each [`LockName::RowSet`], and the mode in which they are locked.
     sets: BTreeMap<(TableId, u64), (LockMode, RowSet)>,
-    /// A logical clock that orders grants and waits, and numbers row sets.
+    /// A counter that orders lock grants and waits, and gives ids to locks on bitmaps of rows.
     clock: u64,
     events: Vec<Event>,
 }
@@ -165,7 +165,7 @@ impl LockTable {
             && self.owners.get(&id).is_some_and(|owner| owner.holds.iter().any(|(_, name, mode)| !is_weak_table_lock(*name, *mode)))
     }
 
-    /// Whether any transaction holds more than weak table locks.
+    /// Whether any transaction holds a lock other than the table locks that queries and DML take (up to ROW EXCLUSIVE).
     pub(crate) fn has_writers(&self) -> bool {
         self.owners.keys().any(|owner| self.is_writer(*owner))
     }

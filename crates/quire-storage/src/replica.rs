@@ -80,7 +80,7 @@ pub(crate) struct AppliedEntry {
 
 /// The changes that bring a caller's view from its known LSN up to date.
 pub(crate) struct ViewUpdate {
-    /// The log's name.
+    /// The random name that identifies the Raft log.
     pub(crate) log_name: String,
     /// The LSN of the caller's read view once it has applied the update.
     pub(crate) lsn: Lsn,
@@ -88,7 +88,7 @@ pub(crate) struct ViewUpdate {
     pub(crate) full: bool,
     /// The changes of each log entry, in order.
     pub(crate) told: Vec<Arc<AppliedEntry>>,
-    /// The read view whose segments are sent by id only, if the update's changes omit the segments.
+    /// If the update omits the segments' metadata, the snapshot from which only the segments' ids are sent.
     pub(crate) ids_only: Option<Arc<View>>,
 }
 

@@ -193,7 +193,7 @@ impl Sealer {
         }
     }
 
-    /// Moves the oldest batches of the table's delta into a segment, as many as fill one.
+    /// Moves a table's oldest committed rows that are not yet in segments into a new segment, as many batches as fill one.
     async fn seal(&self, table: TableId) -> Result<SealCounts, SealError> {
         if !self.replica.is_leader() {
             return Err(SealError::NotLeader);

@@ -6,7 +6,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quire_kit::clock::{self, Instant};
 
-/// How long the result of a disk space check is cached. At a hundred megabytes a second the reserve lasts longer.
+/// How long the result of a disk space check is cached. Writing a hundred megabytes a second takes longer than this to fill the space that
+/// is kept free.
 const ANSWER_AGE_MAX: Duration = Duration::from_millis(200);
 /// The disk space kept free, unless the disk is small, for the log's files, a flush of each column family and a state machine snapshot.
 const RESERVE_BYTES_MAX: u64 = 512 << 20;

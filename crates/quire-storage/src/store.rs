@@ -319,7 +319,8 @@ fn families() -> [ColumnFamilyDescriptor; 5] {
     })
 }
 
-/// Returns the store's last sequence number. Fails if that is below the recorded durable position.
+/// Returns RocksDB's last sequence number after recovery. Fails if it is below `noted`, the number recorded as durable, since writes have
+/// then been lost.
 fn whole(db: &DB, noted: Option<u64>) -> Result<u64, OpenError> {
     let recovered = db.latest_sequence_number();
     match noted.filter(|noted| recovered < *noted) {

@@ -204,7 +204,8 @@ impl StoreWatch {
         }
     }
 
-    /// Writes a heartbeat, reads the store's clock off it, and removes the earlier ones. Returns its key.
+    /// Writes a heartbeat object, takes its modification time as the object store's clock, and deletes the earlier heartbeats. Returns the
+    /// new object's key.
     async fn replace_heartbeat(&self, log: &str, at: LogTime, previous: Option<String>) -> Result<String, ObjectError> {
         let key = heartbeats::put(&self.objects, log, at, self.replica.view().lsn).await?;
         self.replica.store_clock.set(self.objects.head(&key).await?.modified);

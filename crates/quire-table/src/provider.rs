@@ -110,7 +110,7 @@ impl QuireTable {
         self.schema.fields().len() == self.def.columns.len()
     }
 
-    /// Returns a copy of the table without a snapshot or rows.
+    /// Returns a copy of the table provider that holds no snapshot and no rows.
     pub fn without_rows(&self) -> QuireTable {
         QuireTable::new(self.def.clone(), Arc::default(), Lsn::default(), OwnRows::default(), self.source.clone())
     }

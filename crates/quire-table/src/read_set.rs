@@ -88,7 +88,7 @@ impl TableReadSet {
         self.with(|of| of.whole || !of.rows.is_empty() || !of.absent.is_empty())
     }
 
-    /// Records that the whole table is read.
+    /// Records in a SERIALIZABLE transaction's read set that the whole table is read.
     pub fn note_whole(&self) {
         self.with(|of| *of = TableReads { version: of.version, whole: true, ..TableReads::default() });
     }

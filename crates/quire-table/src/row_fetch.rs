@@ -29,7 +29,8 @@ use crate::strip_reader::RowGroup;
 
 /// The most concurrent reads of one lookup.
 const READS_MAX: usize = 256;
-/// The most pages that are read concurrently for single rows whose values storage does not extract. They may have to be read whole.
+/// The most pages that a lookup reads concurrently for values that the storage node does not pick out for it. Such pages may have to be
+/// read whole.
 const PAGES_MAX: usize = 8;
 /// The most segment parts whose index entries one fetch builds in memory. The lookup releases those without a match before it requests
 /// more.
@@ -40,7 +41,7 @@ const CACHE_PER_COLUMN: u64 = 4;
 const CACHE_PER_INDEX: u64 = 16;
 /// The most index leaves that are read ahead at a time: a few megabytes.
 const LEAVES_AHEAD: usize = 256;
-/// The pages of a segment with at most this many rows are read whole, however large its table is.
+/// The most rows of a segment for which a lookup always reads whole pages instead of single values, however large the table is.
 const SMALL_SEGMENT_ROWS_MAX: u64 = 32_768;
 /// When a lookup needs this many values of a page at once, the page is read whole if its column fits in memory.
 const MANY_VALUES: usize = 64;
@@ -69,13 +70,14 @@ impl RowReader {
         segment.page_read(page.row_group as usize, page.column).is_none_or(is_small)
     }
 
-    /// Whether the page's column fits in memory, if its other pages are like this one.
+    /// Whether a page's whole column fits in its share of the page cache, assuming that its other pages have as many bytes per row.
     fn fits(&self, segment: &SegmentMeta, read: PageRead) -> bool {
         let row_bytes = decoded_bytes(segment, read) / u64::from(segment.row_groups[read.page.row_group as usize].rows.max(1));
         row_bytes.saturating_mul(self.table_rows) <= self.source.cache().memory_bytes_max() / CACHE_PER_COLUMN
     }
 
-    /// Whether the lookup should wait for the whole page. If not, a frequently used page starts loading in the background.
+    /// Whether a lookup of single values should wait for their whole page to be read. If not, a frequently used page starts loading in the
+    /// background.
     fn takes_whole(&self, page: PageId, wanted: &WantedPage) -> Result<bool, SqlError> {
         let (segment, source) = (&wanted.segment, &self.source);
         let Some(read) = segment.page_read(page.row_group as usize, page.column) else { return Ok(true) };

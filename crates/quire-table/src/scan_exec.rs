@@ -408,7 +408,8 @@ pub fn scan_in_order(plan: &dyn ExecutionPlan, column: usize) -> Result<Option<A
     Ok(scan.in_order(column)?.map(|scan| Arc::new(scan) as Arc<dyn ExecutionPlan>))
 }
 
-/// Starts a partition of a scan for an operator that reads packed columns; `None` for any other operator.
+/// Starts one partition of a scan that may return columns still packed (as narrow integers or dictionary codes). Returns `None` if `plan`
+/// is not a scan.
 pub(crate) fn packed_rows(plan: &dyn ExecutionPlan, partition: usize) -> Option<Result<SendableRecordBatchStream>> {
     plan.downcast_ref::<ScanExec>().map(|scan| scan.rows(partition, Output::Packed))
 }

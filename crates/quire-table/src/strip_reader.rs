@@ -34,7 +34,7 @@ const NEAR_ROWS: usize = 1024;
 /// A page is read whole if the wanted rows form more than this many separate ranges.
 const PLACES_MAX: usize = 8;
 
-/// Tracks when a read of parts of pages was last late.
+/// Remembers when a partial read of a column's page last took too long, so that whole pages are preferred for a while.
 #[derive(Default)]
 pub(crate) struct StripReads {
     last_late: Mutex<Option<clock::Instant>>,

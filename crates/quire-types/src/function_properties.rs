@@ -24,7 +24,8 @@ pub enum Property {
     /// The function fails for certain values of its last argument that queries commonly guard against with an earlier condition, such as a
     /// divisor of zero.
     FailsOnLastArgument,
-    /// The function refuses values of any argument that queries commonly test for first, such as the square root of a negative number.
+    /// The function fails for some values of any of its arguments, and queries commonly guard against those values, as with the square root
+    /// of a negative number.
     FailsOnAnyArgument,
     /// The function may fail when its last argument is a negative constant.
     FailsOnNegativeLength,

@@ -45,8 +45,8 @@ pub(crate) fn rounded_span(span: IntervalMonthDayNano, digits: i32) -> IntervalM
     IntervalMonthDayNano { nanoseconds: rounded.saturating_mul(1000), ..span }
 }
 
-/// Rounds time values to a column's `digits`. Its low three bits are the precision. The other bits are 0, or the number of an interval's
-/// field range, from 1.
+/// Rounds time values to a column's declared precision, which is the low three bits of `digits`. The other bits are 0, or number an
+/// interval's field range (such as DAY TO HOUR) from 1.
 pub fn with_digits(array: ArrayRef, ty: SqlType, digits: u8) -> ArrayRef {
     use Field::{Day, Hour, Minute, Month, Second, Year};
     const LAST_FIELDS: [Field; 14] = [Second, Year, Month, Day, Hour, Minute, Second, Month, Hour, Minute, Second, Minute, Second, Second];

@@ -11,8 +11,8 @@ use crate::{Binder, Result, Type};
 const BIN_ORIGIN: &str = "1970-01-01 00:00:00+00";
 
 impl Binder<'_> {
-    /// Applies conversions that PostgreSQL lacks to arguments that no overload accepts, if an overload accepts the result. Returns whether
-    /// it changed the arguments.
+    /// If no overload accepts a call's arguments, tries conversions that PostgreSQL lacks, and applies them if an overload then matches.
+    /// Returns whether it changed the arguments.
     pub(super) fn fit_arguments(&mut self, name: &QualifiedName, args: &mut Arguments) -> Result<bool> {
         let means_function = |binder: &Self, types: &[Type]| {
             let values = types.iter().map(|ty| Expr::null(*ty)).collect();

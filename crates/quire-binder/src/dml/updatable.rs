@@ -19,7 +19,8 @@ use crate::{Binder, Result, SqlError};
 
 const NOT_ONE: &str = "Views that do not select from a single table or view are not automatically updatable.";
 
-/// The maximum number of nodes that substituting one view's expressions may add to a statement. Each view in a chain can double the size.
+/// The most expression nodes that expanding one updatable view may add to a statement, which fails with 54001 beyond that. Each view in a
+/// chain can double the size.
 const ADDED_NODES_MAX: usize = 100_000;
 
 /// Returns the single base relation of an updatable view's query, and the base column index of each view column that is not computed. The

@@ -11,7 +11,8 @@ const CONVERSIONS: [Leniency; 5] = {
     [TextParameter, NarrowedInteger, FloatAsNumeric, ValueAsText, ParsedText]
 };
 
-/// How a function overload uses its arguments, which decides the conversions beyond PostgreSQL's that keep their meaning.
+/// How a function overload uses its arguments, such as for equality or ordering. This decides which implicit conversions that PostgreSQL
+/// lacks are safe for them.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Usage {
     Equality,

@@ -27,7 +27,8 @@ pub(crate) enum Leniency {
     /// Accepts a value where a string is required, by casting it to text: `a_uuid = a_text`, `an_enum LIKE 'o%'`, `string_agg(id, ',')`,
     /// `coalesce(an_enum, a_text)`.
     ValueAsText,
-    /// Parses a string as the date, time or enum that it is compared with, or as the `uuid` that a user-defined function takes.
+    /// Accepts a string where PostgreSQL needs a cast: parses it as the date, time or enum that it is compared with, or as the `uuid` that
+    /// a user-defined function takes.
     ParsedText,
     /// Accepts the assignment of a string to a column of another type.
     AssignedText,

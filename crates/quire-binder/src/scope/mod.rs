@@ -16,8 +16,8 @@ use crate::query::{NamedResult, WithQueries};
 use crate::tree::{Aggregate, Column, Expr, ExprKind, HiddenColumn, Id, Relation, Source, Window};
 use crate::{Binder, Clause, Dependency, Result, SqlError, Type};
 
-/// The maximum number of column ids in a statement, which take some hundred megabytes. Views that each read the next one twice double the
-/// number at each step.
+/// The maximum number of column ids in a statement, which take some hundred megabytes; beyond it the statement fails with 54001. Views that
+/// each read the next one twice double the number at each step.
 const IDS_MAX: usize = 4_000_000;
 
 pub(crate) struct Scope {

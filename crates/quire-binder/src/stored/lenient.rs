@@ -44,8 +44,8 @@ impl Binder<'_> {
         })
     }
 
-    /// Returns the type that a definition from the catalog gives to values without a common type: the numeric type if one is a number, and
-    /// otherwise `text`.
+    /// Chooses a type for values without a common type in an expression stored by an earlier release: the type of the first number among
+    /// them, or else `text`. Returns `None` for SQL that is not from the catalog.
     pub(crate) fn lenient_common_type(&self, types: &[Type]) -> Option<Type> {
         let number = types.iter().map(|ty| ty.base(self.catalog).plain()).find(|ty| ty.is_number());
         self.options.is_stored.then(|| number.unwrap_or(Type::TEXT))

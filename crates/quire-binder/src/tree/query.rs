@@ -234,7 +234,7 @@ impl HiddenColumn {
         (self as usize).checked_sub(2).map(|at| ["tableoid", "ctid", "xmin", "xmax", "cmin", "cmax"][at])
     }
 
-    /// Returns the id of this hidden column in the relation with the given id.
+    /// Returns the column id of this hidden column, such as `ctid` or `tableoid`, in the bound relation with the given id.
     pub fn id(self, relation: Id) -> Id {
         Id(relation.0 + 1 + self as u32)
     }

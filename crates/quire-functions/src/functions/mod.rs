@@ -81,7 +81,6 @@ impl Default for Functions {
 }
 
 impl Functions {
-    /// Returns the scalar functions.
     pub fn scalar(&self) -> &[ScalarUDF] {
         &self.scalar
     }

@@ -13,7 +13,7 @@ pub(super) struct Batch {
     pub(super) is_truncated: bool,
     /// The identities of the rows to delete from the target. An identity is a row's key, or the whole row in a table without a key.
     pub(super) deleted: Vec<Row>,
-    /// The rows to insert, by identity. Only a table without a key has several rows with one identity.
+    /// The rows to insert, by replica identity. Only a table without a key has several rows with one identity.
     inserted: HashMap<Row, Vec<Row>>,
 }
 

@@ -126,8 +126,8 @@ impl Values<'_> {
         once(&self.forms[node.0].calculated, calculate).map(Option::as_ref)
     }
 
-    /// Returns an operand's values as 64-bit integers. If its result does not fit, it is not evaluated by itself, because a CASE may guard
-    /// the rows on which it fails.
+    /// Returns an operand's values as 64-bit integers. Arithmetic that may exceed 64 bits yields `None` and is not evaluated in a wider
+    /// type, because a CASE may guard the rows on which it fails.
     fn operand(&self, node: NodeId) -> Result<Option<Numbers>> {
         Ok(if self.nodes[node.0].term.is_some() { self.calculated(node)? } else { self.numbers(node)? }.cloned())
     }

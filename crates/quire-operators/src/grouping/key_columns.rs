@@ -133,7 +133,7 @@ struct Views<T: ByteViewType> {
     values: GenericByteViewBuilder<T>,
 }
 
-/// The inline prefix that stands for a NULL key. No view of an empty value has these bits.
+/// The value that stands for a NULL group key in place of an Arrow string view. No view of an empty string has these bits.
 const NULL_HEAD: u128 = 1 << 127;
 
 /// Returns the comparable part of a string view: all of a short value, or the length and first four bytes of a long one.

@@ -73,8 +73,8 @@ impl Requests {
         self.kept.iter().flatten().copied().collect()
     }
 
-    /// Decides how to answer the requests of a lost node. Returns `None` if a request cannot be parsed, so that the client's transaction
-    /// status is unknown.
+    /// Decides how the proxy answers the client requests that a lost compute node left unanswered. Returns `None` if a request cannot be
+    /// parsed, so that the client's transaction status is unknown.
     pub(super) fn loss(&self, mut is_in_block: bool, state: &State) -> Option<Loss> {
         let is_whole = |head: &Bytes| header(head).is_some_and(|(_, length)| length == head.len());
         let mut loss = Loss { errors: vec![], is_unfinished: false, is_harmless: !is_in_block && self.kept.iter().all(is_whole) };

@@ -15,7 +15,7 @@ use quire_types::compact;
 use crate::ScanError;
 use crate::morsel::Keys;
 
-/// The out-of-order rows of one stream that have been read and not yet returned.
+/// The rows that one stream of an ordered scan has read from data not stored in key order, and has not yet merged into its output.
 pub(super) struct OutOfOrderRows {
     /// The position of the key column in the output.
     key: usize,
@@ -91,7 +91,8 @@ impl OutOfOrderRows {
         Ok(rest)
     }
 
-    /// Sorts the newly read rows into the sorted ones. The sort exploits the ascending runs that they arrive in.
+    /// Merges the rows that a scan has newly read out of key order into its sorted buffer. The sort exploits the ascending runs that they
+    /// arrive in.
     fn sort(&mut self) -> Result<(), ScanError> {
         if self.read.is_empty() {
             return Ok(());

@@ -42,7 +42,7 @@ pub(super) struct Layout {
     buffers_at: Vec<usize>,
 }
 
-/// A fixed-layout IPC message with its body.
+/// An Arrow IPC message in which every number has a fixed offset, with its body.
 pub(super) struct Message<'a> {
     numbers: &'a [u8],
     body: &'a [u8],

@@ -231,7 +231,8 @@ fn check_name(object: &TextObject, catalog: &Catalog) -> Result<(), SqlError> {
     Err(SqlError::new(code, format!("{} \"{}\" already exists", kind.name(), object.name)))
 }
 
-/// Gives a new version to each table with an index that may use a user's configuration, so that nodes compute its keys again.
+/// Increments the version of each table with an index that may use a user-defined text search configuration, so that nodes recompute the
+/// index's keys.
 fn outdate_indexes(tag: &str, transaction: &mut Transaction) -> Result<(), SqlError> {
     let catalog = transaction.catalog().clone();
     for table in catalog.tables.values() {

@@ -35,7 +35,7 @@ pub(super) struct CachedTable {
     last_use: u64,
     pub(super) definition: NamedEntries<PreparedTable>,
     pub(super) trigger_expressions: NamedEntries<TriggerExpression>,
-    /// The prepared queries for the rows that reference given keys.
+    /// The prepared queries that find the rows whose foreign keys reference given key values.
     pub(super) key_queries: NamedEntries<PreparedQuery>,
     /// The compiled referential actions of foreign keys; `None` for an action that runs only over Arrow batches.
     pub(super) key_actions: NamedEntries<Option<RowChange>>,

@@ -124,8 +124,8 @@ impl StatementContext {
             .map(|found| self.grant_permits(&found, transaction))
     }
 
-    /// Checks the privileges of a statement that was bound after [`Self::fetch_rights`], and grants its permits. Fails with 42501 if one is
-    /// missing.
+    /// Checks the privileges of a statement that was bound after [`Self::fetch_rights`], and allows the statement to open its tables. Fails
+    /// with 42501 if a privilege is missing.
     pub(crate) fn authorize_bound(&self, findings: &Findings, transaction: &mut Transaction) -> Result<(), SqlError> {
         self.check_bound(findings, transaction.catalog()).map(|found| self.grant_permits(&found, transaction))
     }

@@ -34,7 +34,8 @@ impl Parameters {
         }
     }
 
-    /// Replaces each row in a bound statement by a constructor of its fields, or by the field that is selected.
+    /// Replaces each row-valued parameter in a bound statement by a row constructor over its fields' parameters, or by the parameter of the
+    /// field that is selected.
     pub(crate) fn spread_rows(&self, statement: &mut Statement) {
         if self.rows.is_empty() {
             return;

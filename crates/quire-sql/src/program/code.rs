@@ -45,12 +45,12 @@ pub(super) struct Program {
 pub(super) enum Instruction {
     /// The instruction that ends a row program or a subquery.
     Return,
-    /// The instruction that adds the current row to a row program's result.
+    /// An instruction that adds the current row to the query's result.
     Yield,
     /// Marks that a side effect follows, so the row program can no longer give up and leave the query to DataFusion.
     Persist,
     Jump(Label),
-    /// Continues a row program at the label that is stored in a slot.
+    /// An instruction that jumps to the label that is stored in a slot.
     JumpVia(Slot),
     /// Jumps to the instruction at the label if the slot (a register of the query interpreter) holds true.
     JumpIf(Slot, Label),
@@ -133,7 +133,7 @@ pub(super) enum Instruction {
     /// Adds the current row to the aggregates of the selected GROUP BY group. The flag says that none of them has to await a subquery or a
     /// function.
     Accumulate(usize, Arc<[RowAggregate]>, bool),
-    /// Stores in slots the aggregate results of the GROUP BY group that was just loaded.
+    /// An instruction that stores in slots the aggregate results of the GROUP BY group that was just loaded.
     Finish(usize, Arc<[RowAggregate]>, Vec<Slot>),
     Window(Box<WindowCode>),
     /// Loads `slots` from the buffer row at `position`, and advances the position. Jumps to `empty` at `end`, or at the end of the buffer.

@@ -27,7 +27,8 @@ use crate::transaction::state::Transaction;
 const BRIEF_COST_MAX: f64 = 4_000.0;
 /// The maximum number of executions of a query that go to DataFusion before a row program that gave up is tried again.
 const PAUSE_RUNS_MAX: u32 = 64;
-/// The amount of work, a few milliseconds, after which a program's tables are compared with the sizes that it was planned for.
+/// The work (a few milliseconds' worth) after which a query compiled to run without DataFusion checks whether its tables still have the
+/// sizes that it was planned for.
 const REVIEW_WORK: u64 = 20_000;
 
 static RUNS: LazyLock<metrics::Counter> = LazyLock::new(|| metrics::counter!("quire_sql_row_programs_total"));
@@ -60,7 +61,8 @@ struct State {
     wants_values: bool,
     /// The binary logarithms of the tables' sizes at planning time.
     sizes: Vec<u32>,
-    /// The work that a row program has done since its tables' sizes were last compared with those at planning time.
+    /// The work that a query compiled to run without DataFusion has done since its tables' sizes were last compared with those at planning
+    /// time.
     work: u64,
     /// The number of executions that go to DataFusion before the query is planned as a row program again. `next_pause` is that number after
     /// the next failure.
@@ -195,7 +197,8 @@ impl PreparedQuery {
         })
     }
 
-    /// Runs the query of a DML statement as a row program for EXPLAIN ANALYZE, and records its plan.
+    /// Runs the query of a DML statement for EXPLAIN ANALYZE in the interpreter for small queries, and records its plan. Returns `None` if
+    /// the query needs DataFusion.
     fn analyze<'a>(
         &'a self,
         context: &'a mut StatementContext,

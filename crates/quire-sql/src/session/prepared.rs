@@ -31,8 +31,8 @@ pub(crate) struct ReusableStatement {
     pub(super) is_of_rows: bool,
     /// Whether the statement does not count as activity that keeps compute nodes running.
     pub(super) is_lightweight: bool,
-    /// Whether the statement stands for texts that have constants in place of its parameters. That holds only under the role, settings and
-    /// catalog with which it was first prepared.
+    /// Whether the statement is a template for query strings that have literals in place of its parameters. It is valid as such only under
+    /// the role, settings and catalog with which it was first prepared.
     pub(super) is_template: bool,
     pub(super) shape: OnceLock<Option<Shape>>,
     executable: Mutex<Option<Arc<Executable>>>,

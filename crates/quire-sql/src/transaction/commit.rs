@@ -18,8 +18,8 @@ impl Transaction {
         permanent.filter_map(|(id, write)| Some((self.catalog().tables.get(id)?, write)))
     }
 
-    /// Builds the transaction's commit to send to the log. Below feature level 7 of the log, all its checks count as made on the oldest of
-    /// their read views.
+    /// Builds the transaction's commit to send to the log. Below feature level 7, a commit carries no LSN for each conflict check, so all
+    /// count as made on the oldest snapshot that any of them used.
     pub(crate) fn to_commit(&self) -> Result<Commit, SqlError> {
         let has_locks = self.locks().owner().is_some();
         let writes = self.writes.iter().filter(|(id, write)| !write.is_empty() && !self.is_temp(**id));

@@ -19,7 +19,8 @@ pub(crate) struct CursorPosition {
 }
 
 impl CursorPosition {
-    /// Creates a cursor position before the first row.
+    /// Creates a cursor position before the first row. `handles` is the number of trailing result columns that identify table rows, for
+    /// WHERE CURRENT OF.
     pub(crate) fn new(handles: usize) -> CursorPosition {
         CursorPosition { handles, rows: Mutex::default() }
     }

@@ -29,7 +29,7 @@ pub(crate) struct Cursor {
     pub(crate) is_binary: bool,
     /// Whether the cursor was declared WITH HOLD, and so outlives its transaction if that commits.
     pub(crate) is_held: bool,
-    /// Whether the cursor is held and its transaction has committed.
+    /// Whether the cursor was declared WITH HOLD and its transaction has committed.
     pub(crate) is_kept: bool,
 }
 

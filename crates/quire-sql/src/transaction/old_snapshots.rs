@@ -57,7 +57,7 @@ impl LsnHistory {
         }
     }
 
-    /// Returns a lower bound of the LSN that the node knew at the given time.
+    /// Returns a lower bound on the newest LSN that this node had seen at the given time.
     fn at(&self, time: i64) -> Lsn {
         self.0.iter().rev().find(|(at, _)| *at <= time).map_or(Lsn(0), |(_, lsn)| *lsn)
     }

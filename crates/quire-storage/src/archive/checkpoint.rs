@@ -31,9 +31,10 @@ const PART_BYTES: usize = 64 << 20;
 /// The minimum volume of changes that triggers a new checkpoint; the last checkpoint's size if that is larger. So replaying the changes
 /// takes no longer than reading the checkpoint, or than a few hundred milliseconds.
 const CHANGED_BYTES_MIN: u64 = 64 << 20;
-/// The number of change objects that triggers a new checkpoint regardless of their size: five minutes of commits, and five rounds of reads.
+/// The number of archive objects with log changes that triggers a new checkpoint regardless of their size: five minutes of commits, and
+/// five rounds of reads.
 const OBJECTS_MAX: u64 = 300;
-/// The age of the last checkpoint at which any change triggers a new one.
+/// The age of the archive's last checkpoint beyond which any committed change triggers a new checkpoint.
 const AGE_MAX: Duration = Duration::from_secs(3600);
 /// The delay before a failed checkpoint is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
@@ -59,7 +60,7 @@ struct LastCheckpoint {
     queued_bytes: u64,
     /// The number of change objects that earlier leaders wrote after the checkpoint.
     objects_before: u64,
-    /// The number of change objects that this node had uploaded when the checkpoint was written or found.
+    /// The number of archive objects with log changes that this node had uploaded when the checkpoint was written or found.
     uploaded: u64,
     /// When the checkpoint was written or found; `None` if there is no checkpoint.
     made: Option<Instant>,

@@ -24,7 +24,7 @@ pub(crate) fn encode(message: &impl Message) -> Bytes {
     encode_as(FORMAT, message)
 }
 
-/// Encodes a checkpoint's `done` object in the oldest format that can represent it.
+/// Encodes the object that marks an archive checkpoint as complete, in the oldest format that can represent it.
 pub(crate) fn encode_done(done: &v1::ArchiveCheckpoint) -> Bytes {
     let of_names = if done.tables.is_empty() { FORMAT_OF_NAMES } else { FORMAT_OF_SHARES };
     encode_as(if done.segments.is_empty() { FORMAT } else { of_names }, done)

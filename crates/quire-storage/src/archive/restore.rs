@@ -345,7 +345,8 @@ impl Archive {
     }
 }
 
-/// Returns the name of the store's only log that is not gone. Fails if there is none or more than one.
+/// Returns the name of the only log in the object store that has not been declared permanently gone. Fails if there is none or more than
+/// one.
 async fn only(objects: &Objects) -> Result<String, RestoreError> {
     let mut timelines = Timelines::default();
     timelines.read(objects).await?;

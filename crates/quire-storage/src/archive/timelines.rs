@@ -92,7 +92,8 @@ impl RemovalScope {
 }
 
 impl Timelines {
-    /// Refreshes the records of the store's logs from the object store.
+    /// Rereads from the object store which databases' logs share it: the original, those restored from it, and those declared permanently
+    /// gone.
     pub(crate) async fn read(&mut self, objects: &Objects) -> Result<(), ArchiveError> {
         if self.first.is_none() {
             self.first = first(objects).await?;

@@ -78,7 +78,7 @@ impl ArchiveStatus {
         *self.inner.lock() = progress;
     }
 
-    /// Returns the number of change objects that this node has uploaded since it started.
+    /// Returns the number of archive objects with log changes that this node has uploaded since it started.
     pub(crate) fn uploaded(&self) -> u64 {
         self.uploaded.load(Ordering::Relaxed)
     }
@@ -242,7 +242,7 @@ impl Uploader {
         }
     }
 
-    /// Updates the archive's lag from the age of the oldest queued change after the published position.
+    /// Updates how far the log's archive lags behind, from the age of the oldest change that is still queued for upload.
     async fn measure(&self) {
         let Some(after) = self.archived.position.lock().map(|position| position.through) else { return };
         let store = self.store.clone();

@@ -49,7 +49,7 @@ pub struct VerifyReport {
     pub segments: usize,
     /// The total size of the segments at the newest LSN.
     pub bytes: u64,
-    /// The database's last heartbeat. Released versions write none.
+    /// The last heartbeat that the database wrote to the object store. Released versions write none.
     pub heartbeat: Option<Heartbeat>,
     /// A message for each missing or corrupt item.
     pub problems: Vec<String>,

@@ -19,7 +19,7 @@ const REST_MAX: Duration = Duration::from_secs(1);
 /// The maximum number of one table's segment footers parsed in one pass, which takes some milliseconds.
 const FOOTERS_MAX: usize = 32;
 
-/// The segments that are known to have the data of all column-only indexes of one table version.
+/// The segments that are known to have the data of all indexes over plain columns, for one version of a table's definition.
 #[derive(Default)]
 pub(super) struct IndexedSegments {
     version: u64,
@@ -27,7 +27,7 @@ pub(super) struct IndexedSegments {
 }
 
 impl Compactor {
-    /// Rewrites one segment of the table that lacks the data of a column-only index. Returns whether a segment was rewritten.
+    /// Rewrites one segment of the table that lacks the data of an index over plain columns. Returns whether a segment was rewritten.
     pub(super) async fn index_next(&self, def: &TableDef) -> bool {
         let Some(segment) = self.unindexed(def) else { return false };
         let start = clock::now();

@@ -164,7 +164,7 @@ mod tests {
         }
     }
 
-    /// Uses the exact bytes that versions before feature levels wrote.
+    /// Checks that a Raft entry decodes from, and encodes to, the exact bytes that versions before feature levels wrote.
     #[test]
     fn a_record_of_the_first_version_is_read() {
         let old = b"\x82\xa6log_id\x82\xa9leader_id\x82\xa4term\x07\xa7node_id\x02\xa5index\x05\xa7payload\x81\xa6Normal\x81\xa7Entries\x91\xc4\x02hi";

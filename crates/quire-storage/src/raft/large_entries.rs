@@ -82,7 +82,8 @@ impl LargeEntrySender {
         self.others.lock().retain(|node, _| is_member(*node));
     }
 
-    /// Sends a large entry's bytes to the other nodes. Returns when a majority has them or cannot get them this way.
+    /// Sends a large Raft entry's bytes to the followers before the entry is appended, so that it holds up no other commit. Returns when a
+    /// majority has the bytes or cannot get them in advance.
     pub(crate) async fn send(self: &Arc<Self>, bytes: &Bytes) {
         if bytes.len() < BYTES_MIN {
             return;

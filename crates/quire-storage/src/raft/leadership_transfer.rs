@@ -22,7 +22,8 @@ const CATCH_UP_LOOK: Duration = Duration::from_millis(20);
 /// How long to wait for a successor to take over before asking the next one too. Flushing its log and getting votes takes some
 /// milliseconds.
 const SUCCESSION: Duration = Duration::from_millis(300);
-/// The total wait for a successor to take over. After that the others hold an ordinary election.
+/// The total wait for the chosen successor to take over in a Raft leadership transfer. After that the other nodes hold an ordinary
+/// election.
 const SUCCESSION_MAX: Duration = Duration::from_secs(1);
 /// The interval between checks of free disk space.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);

@@ -17,7 +17,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The HTTP/2 keepalive interval. A silent connection is replaced after this interval plus the keepalive timeout.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The timeout for another node's status request.
+/// The timeout for requesting another storage node's status.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A gRPC channel to one address, which connects on first use and reconnects after a failure.

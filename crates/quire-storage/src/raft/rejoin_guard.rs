@@ -56,7 +56,7 @@ enum Participation {
 }
 
 impl Participation {
-    /// Checks that the node is a full member. The error is the reason.
+    /// Checks that the node belongs to the storage group and is not catching up on a new disk. The error says why it does not qualify.
     fn check(self) -> Result<(), &'static str> {
         match self {
             Participation::Member => Ok(()),
@@ -92,7 +92,8 @@ impl RejoinGate {
         *self.standing.lock() == Participation::Member
     }
 
-    /// Returns a probe of whether the node is a full member. The probe does not keep the store open.
+    /// Returns a probe of whether the node belongs to the storage group and is not catching up on a new disk. The probe does not keep the
+    /// store open.
     pub(crate) fn membership(&self) -> impl Fn() -> Result<(), &'static str> + Send + Sync + 'static {
         let standing = self.standing.clone();
         move || standing.lock().check()

@@ -24,7 +24,8 @@ const WAIT: Duration = Duration::from_millis(500);
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// The time without any compute node's report after which the leader assumes that it was stalled itself.
 const GAP_MAX: Duration = Duration::from_secs(2);
-/// The maximum number of compute nodes and proxies in the leader's list. Every node gets the whole list twice a second.
+/// The maximum number of compute nodes and proxies in the leader's list; further nodes are rejected. Every node gets the whole list twice a
+/// second.
 const NODES_MAX: usize = 1024;
 /// The maximum total size of one node's text fields. A host name has at most 253 bytes.
 const TEXT_BYTES_MAX: usize = 1024;
@@ -45,7 +46,7 @@ pub(crate) struct DirectoryService {
 #[derive(Default)]
 struct Directory {
     nodes: BTreeMap<u64, (v1::Peer, Instant)>,
-    /// The times of the first and last report from compute nodes in the current gapless series.
+    /// When the first and the latest report from compute nodes arrived, counting only since the last long gap between reports.
     heard: Option<(Instant, Instant)>,
     /// The ids of the nodes that left most recently. A node's earlier report may arrive after its last one.
     left: VecDeque<u64>,

@@ -18,7 +18,7 @@ use super::MESSAGE_BYTES_MAX;
 use super::scans::Scans;
 use crate::pages::{PageStore, StoreError};
 
-/// The maximum number of pages in one read request.
+/// The maximum number of pages in one read request. A request for more is rejected.
 const READS_MAX: usize = 4096;
 /// The maximum size of an oversized page that is sent in parts. No upload is that large, and compaction keeps a value at about its size.
 const PAGE_BYTES_LIMIT: usize = 2 * UPLOAD_BYTES_MAX as usize;

@@ -98,7 +98,7 @@ impl Client {
         self.commit_holding(log, commit, vec![]).await
     }
 
-    /// Like [`Client::commit`], with the locks of the transaction, if it has any.
+    /// Sends a commit together with the locks that its transaction holds, if any, and returns the outcome.
     pub(super) async fn commit_holding(&mut self, log: &str, commit: &Commit, locks: Vec<v1::CommitLocks>) -> Option<Outcome> {
         let request = v1::CommitRequest { log_id: log.to_string(), commits: vec![commit.into()], locks, ..Default::default() };
         let reply = self.ask(|line| {

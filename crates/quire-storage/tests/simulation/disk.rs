@@ -65,7 +65,7 @@ fn files(dir: &Path) -> Option<BTreeMap<PathBuf, u64>> {
     Some(files)
 }
 
-/// Deletes the durable position file.
+/// Deletes the file that records how far a node's log is durable.
 pub(super) fn forget_note(data_dir: &Path) {
     let note = durable_position_file(data_dir);
     if note.exists() {

@@ -29,10 +29,11 @@ pub(super) struct Transaction {
     locked: Option<(Guard, Lsn)>,
 }
 
-/// The mechanism that keeps two transactions from changing a key at the same time. Each guard has a key of its own.
+/// What keeps two simulated transactions from changing a key at the same time: the log's conflict check, a lock, or both. Each variant is
+/// tested on a key of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Guard {
-    /// The log certifies the key, and a transaction that has lost its lock may commit.
+    /// The log checks the key for write conflicts, and a transaction that has lost its lock may commit.
     Log,
     /// The log knows nothing of the key, and a commit needs its lock.
     Lock,
@@ -42,7 +43,7 @@ enum Guard {
 
 /// The usual maximum time for which a transaction holds its lock.
 const HOLDS: Duration = Duration::from_millis(200);
-/// The silence of one transaction in fifty, long enough for the leader to take its lock away.
+/// How long one in fifty simulated transactions hangs: long enough for the leader to take its lock away.
 const HANGS: Duration = Duration::from_secs(5);
 
 impl Guard {

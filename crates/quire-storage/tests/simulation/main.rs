@@ -40,7 +40,8 @@ const ALWAYS: Range<u64> = 1..8;
 const ALWAYS_MAX: Duration = Duration::from_secs(60);
 /// The upper bound of new seeds, which keeps them easy to type.
 const SEED_MAX: u64 = 1 << 32;
-/// The first seed whose simulation has clients that take locks. Lower seeds, which reproduce the faults of disabled safeguards, have none.
+/// The first seed whose simulation has clients that take locks. Lower seeds have none; they serve to show that disabling a safeguard causes
+/// a failure.
 const LOCKS_FROM: u64 = 100_000;
 /// The seed from which every fourth simulation has tables that are cloned and dropped.
 const CLONES_FROM: u64 = 200_000;

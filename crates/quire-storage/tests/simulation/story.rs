@@ -18,7 +18,7 @@ use super::ledger::{self, History, Ledger};
 use super::network::{Name, Network, address};
 use crate::two_columns::{Rows, T};
 
-/// Bytes a second of the links: 10 Gbit/s, 1 Gbit/s, and a slow one.
+/// The bandwidths of simulated network links in bytes per second: 10 Gbit/s, 1 Gbit/s, and a slow one.
 const RATES: [u64; 3] = [1200 << 20, 120 << 20, 12 << 20];
 const CLIENTS: Name = 4;
 /// The number of additional simulated clients whose transactions wait for each other's locks.

@@ -23,7 +23,8 @@ use sqlparser::ast::DataType;
 /// The argument name that stands for VARIADIC: `f(VARIADIC a)` is `f(mark => a)`. Written by `rewrite::expressions` and [`print_variadic`],
 /// read by [`is_variadic`].
 pub(crate) const VARIADIC: &str = "quire:variadic";
-/// The field name that stands for the star: `(row).*` is `(row).mark`. Written by `rewrite::expressions`, read by [`is_all_fields`].
+/// The placeholder field name to which the star of `(row).*` is rewritten, since sqlparser lacks that syntax. Written by
+/// `rewrite::expressions`, read by [`is_all_fields`].
 pub(crate) const ALL_FIELDS: &str = "quire:all";
 /// The function name that stands for WITH TIES: `FETCH FIRST (n) ROWS WITH TIES` is `LIMIT mark(n)`. Written by `rewrite::expressions` and
 /// [`print_limit_with_ties`], read by [`limit_count`].
@@ -94,8 +95,9 @@ pub(crate) const RETYPED: &str = "quire:retyped";
 /// The alias that stands for WITH NO DATA: `AS query WITH NO DATA` is `AS SELECT * FROM (query) AS mark LIMIT 0`. Written by
 /// `rewrite::create_table_as::with_data`, read by [`whole_query`].
 pub(crate) const NO_DATA: &str = "quire:source";
-/// The column name before the columns that a foreign key sets: `REFERENCES t (a) ON DELETE SET NULL (b)` is `REFERENCES t (a, mark, b) ON
-/// DELETE SET NULL`. Written by `rewrite::foreign_keys::move_list`, read by [`referenced_and_set`].
+/// The placeholder column name that carries the column list of a foreign key's SET action through sqlparser: `REFERENCES t (a) ON DELETE
+/// SET NULL (b)` becomes `REFERENCES t (a, "quire:set", b) ON DELETE SET NULL`. Written by `rewrite::foreign_keys::move_list`, read by
+/// [`referenced_and_set`].
 pub(crate) const SET_COLUMNS: &str = "quire:set";
 /// The prefix of a constraint name that carries SEQUENCE NAME: `GENERATED … AS IDENTITY (SEQUENCE NAME s)` is `CONSTRAINT "<mark>s"
 /// GENERATED … AS IDENTITY ()`. Written by `rewrite::identity::mark_sequence_names`, read by [`sequence_name`].
@@ -106,8 +108,8 @@ pub(crate) const COLLATED: &str = "quire:collated";
 /// The qualifier that carries a schema-qualified collation of an index key: `(a COLLATE s.c ops)` is `(a mark.s.c.ops)`. Written by
 /// `rewrite::indexes::collations`, read by [`collation_and_class`].
 pub(crate) const COLLATED_IN: &str = "quire:collated in";
-/// The schema name that stands for ONLY in CREATE INDEX: `INDEX i ON ONLY t` is `INDEX mark.i ON t`. Written by
-/// `rewrite::indexes::create_index`, read by [`only_index_name`].
+/// The placeholder schema name that carries the ONLY of CREATE INDEX through sqlparser: `INDEX i ON ONLY t` becomes `INDEX "quire:only".i
+/// ON t`. Written by `rewrite::indexes::create_index`, read by [`only_index_name`].
 pub(crate) const INDEX_ON_ONLY: &str = "quire:only";
 /// The type given to a column that PARTITION OF or CREATE TABLE AS lists without a type. PostgreSQL has no such type. Written by
 /// `rewrite::indexes::inherited_columns` and `rewrite::create_table_as::rewrite`, read by [`is_untyped`].

@@ -178,7 +178,8 @@ fn address(buffer: &Buffer) -> usize {
     buffer.as_ptr().addr()
 }
 
-/// Copies rows that use less than half of their buffers: a few rows of a page, or those that a DELETE has left.
+/// Copies a batch into smaller buffers if its rows use less than half of theirs, as with a few rows of a page or those that a DELETE has
+/// left.
 fn without_unused_bytes(rows: RecordBatch) -> Result<RecordBatch, ArrowError> {
     let buffer_bytes: usize = rows.columns().iter().map(|column| column.get_buffer_memory_size()).sum();
     if buffer_bytes <= 2 * bytes_of_rows(&rows) + COLUMN_SLACK_BYTES * rows.num_columns() {

@@ -40,8 +40,8 @@ impl ComputedIndexes {
         Some(Arc::new(ComputedIndexes { access: source.access(table), forms: forms.ok()? }))
     }
 
-    /// Returns the computed indexes for a worker's share of a distributed scan: those that this node has compiled and that depend on no
-    /// setting.
+    /// Returns the expression and inverted indexes that a worker node may search in a distributed scan: those that it has compiled and that
+    /// depend on no setting.
     pub(crate) fn of_worker(source: &PageColumns, table: &Arc<TableDef>) -> Option<Arc<ComputedIndexes>> {
         let forms = || source.runs.known(table).iter().filter(|form| form.settings.is_none()).cloned().collect();
         has_any(table).then(|| Arc::new(ComputedIndexes { access: source.access(table), forms: forms() }))

@@ -19,7 +19,7 @@ use crate::indexes::run_form::{IndexExpressions, RunForm};
 use crate::indexes::scan_lookup::{SpanSearch, external};
 use crate::indexes::spans::Index;
 
-/// The longest IN list whose values are looked up in an index one by one.
+/// The longest IN list whose values are looked up one by one in an expression index. A longer list does not use the index.
 const VALUES_MAX: usize = 64;
 
 /// A scan's lookup in an expression index, for the values that its filters require of the index's first expression.

@@ -175,7 +175,7 @@ fn write_bound(parts: &[RunPart], bound: Bound<&[RowValue]>, outside: KeyFit, ou
     Ok(true)
 }
 
-/// Appends one part of an encoded key: the value, or the nearest value that the part's type can represent.
+/// Appends one column's value to an encoded index search key, or the nearest value that the key column's type can represent.
 #[inline]
 pub(crate) fn write_value(part: &RunPart, value: &RowValue, out: &mut Vec<u8>) -> Result<KeyFit, SqlError> {
     match (value, part.ty) {

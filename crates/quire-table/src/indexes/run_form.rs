@@ -71,7 +71,7 @@ pub struct IndexExpressions {
     /// The compiled expression of each key of the index.
     pub keys: Vec<CompiledExpr>,
     pub predicate: Option<CompiledExpr>,
-    /// The text of the definitions on which the values of the index's expressions depend.
+    /// The text of the catalog definitions on which the values of the index's expressions depend.
     pub definitions: String,
     /// Whether a key or the predicate may raise an error for a row.
     pub may_fail: bool,

@@ -84,7 +84,7 @@ impl RunForms {
         Some(made[0].forms.clone())
     }
 
-    /// Requests that the index runs which a table's segments lack be built in the background.
+    /// Requests that the index data which a table's segments lack be built in the background.
     pub fn missed(&self, table: TableId) {
         let mut missed = self.missed.lock();
         if missed.len() < TABLES_MAX {

@@ -73,7 +73,7 @@ pub(crate) async fn leading(
     Ok((found.len() == search.most).then_some(found))
 }
 
-/// Reads `columns` at a few positions of a row group: see [`quire_scan::ColumnSource::few_rows`].
+/// Reads the values of `columns` for a few row positions of a row group, for [`quire_scan::ColumnSource::few_rows`].
 pub(crate) async fn few_rows(
     source: &PageColumns,
     search: IndexSearch<'_>,

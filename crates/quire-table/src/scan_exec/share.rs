@@ -22,7 +22,7 @@ use crate::page_reader::PageColumns;
 
 type Filter = Arc<dyn PhysicalExpr>;
 
-/// The most rows in a batch, and the most partitions, that a received scan may have. No setting allows more.
+/// The limit on the batch size and the partition count of a scan received from another node. No setting allows more.
 const SIZE_MAX: usize = 8192;
 
 /// The serialized form of one node's share of a distributed scan.
@@ -56,8 +56,8 @@ impl ScanExec {
         is_shared.then(|| ScanRows { schema: self.spec.schema.clone(), row_groups: row_groups.collect() })
     }
 
-    /// Returns a copy of the scan that reads only these row groups. The coordinator also reads the delta and the transaction's own rows; in
-    /// an ordered scan, the whole key ranges that have such rows.
+    /// Returns one node's part of a distributed scan, which reads only these row groups. The coordinator's part also reads the committed
+    /// rows not yet in segments and the transaction's own rows; in an ordered scan, the whole key ranges that have such rows.
     pub fn share(&self, row_groups: &[RowGroup], is_coordinators: bool) -> ScanExec {
         let mut row_groups: HashSet<_> = row_groups.iter().map(|group| (group.segment, group.ordinal)).collect();
         let mut share = self.anew();

@@ -19,7 +19,7 @@ const NEGATIVE_INFINITY: u8 = 0x10;
 const ZERO: u8 = 0x80;
 const INFINITY: u8 = 0xE0;
 const NAN: u8 = 0xF0;
-/// The bias that is added to the weight in the first three bytes of a stored numeric.
+/// The bias that is added to a numeric's weight (its exponent), which is stored in the first three bytes.
 const WEIGHTS: i64 = 0xA0_0000 + 0x1_0000;
 /// The number of bytes that hold the weight of a stored numeric.
 const HEAD: usize = 3;

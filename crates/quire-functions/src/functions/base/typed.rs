@@ -42,7 +42,7 @@ impl TypedCall {
         &self.inner
     }
 
-    /// Returns the fixed fields of the arguments.
+    /// Returns the Arrow fields of the arguments, which were fixed when the call was planned.
     pub fn arguments(&self) -> &[FieldRef] {
         &self.arguments
     }

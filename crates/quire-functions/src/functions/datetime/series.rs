@@ -48,7 +48,8 @@ enum Step {
     Span(IntervalMonthDayNano, Option<String>),
 }
 
-/// The scales of a series of numerics: of the unscaled integers in which it counts, of its first value, and of its later values.
+/// The scales of a `generate_series` over numerics: that of the unscaled integers used for counting, that of the first value, and that of
+/// the later values.
 #[derive(Clone, Copy, Debug, Default)]
 struct Digits {
     counted: usize,

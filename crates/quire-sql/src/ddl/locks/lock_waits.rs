@@ -18,7 +18,8 @@ use crate::transaction::state::Transaction;
 /// The first timeout of a DDL lock request that backs off: the length of a few short transactions. Each retry doubles it.
 const FIRST_PATIENCE: Duration = Duration::from_millis(50);
 
-/// Whether a statement is a query, INSERT, UPDATE, DELETE or MERGE. These change no definition, and so need only weak table locks.
+/// Whether a statement is a query, INSERT, UPDATE, DELETE or MERGE. These change no definition, and so need no table lock above ROW
+/// EXCLUSIVE.
 pub(crate) fn is_of_rows(statement: &Statement) -> bool {
     matches!(statement, Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Merge(_))
 }

@@ -44,7 +44,7 @@ pub(crate) fn as_batch(rows: &ValueRows, types: impl IntoIterator<Item = SqlType
     batch_of(types.into_iter().enumerate().map(column).collect::<Result<_, SqlError>>()?, rows.len())
 }
 
-/// Runs a query without parameters as a row program, the interpreter for small queries. Returns `None` if the query needs a DataFusion
+/// Runs a query without parameters in the interpreter for small queries, as a row program. Returns `None` if the query needs a DataFusion
 /// plan.
 pub(super) async fn program_rows(
     cx: &mut StatementContext,

@@ -30,7 +30,7 @@ use crate::transaction::pending_write::slices;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
 
-/// The action of a MERGE clause, prepared for batches.
+/// The action of a MERGE clause, prepared for execution over Arrow batches.
 enum Step {
     Update(ChangedColumns),
     Delete,

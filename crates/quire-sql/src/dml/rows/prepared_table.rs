@@ -54,7 +54,8 @@ pub(crate) struct PreparedTable {
     pub(crate) row_key: Option<Arc<IndexedKey>>,
     /// An empty collector of keys for the table's foreign keys and exclusion constraints, which each statement copies.
     pub(crate) effects: KeyEffects,
-    /// The lookup for each of the table's own foreign keys; `None` for a key that can only be checked over Arrow batches.
+    /// For each of the table's foreign keys, how to look up a single row's referenced key; `None` for a key that can only be checked over
+    /// Arrow batches.
     pub(crate) references: Vec<Option<Reference>>,
     pub(crate) places: Vec<PartitionConstraint>,
 }

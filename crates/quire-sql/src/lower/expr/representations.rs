@@ -34,7 +34,7 @@ impl Lowering<'_> {
         Ok(Value::new(expr, ty, field.clone()))
     }
 
-    /// Converts a value to the representation that holds every value of its type. A `record` is unchanged.
+    /// Converts a value to the Arrow type that can hold every value of its SQL type. A `record` is unchanged.
     pub(crate) fn widest(&self, value: Value) -> Result<Value> {
         if self.innermost(value.ty).is(Type::RECORD) {
             return Ok(value);

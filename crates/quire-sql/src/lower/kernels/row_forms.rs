@@ -60,8 +60,8 @@ pub(crate) enum RowForm {
     DenseRank,
 }
 
-/// The implementations over single values that need the session or the compiler of row programs. Each entry has blank-separated function
-/// names.
+/// The single-value implementations of built-in functions that need the session, or the compiler for statements that run without
+/// DataFusion. Each entry has blank-separated function names.
 const ROW_FORMS: &[(&str, RowForm)] = &[
     ("now current_timestamp transaction_timestamp localtimestamp localtime current_date", TransactionTime),
     ("statement_timestamp", SessionValue(|cell| Ok(RowValue::Int(cell.moments.statement())))),

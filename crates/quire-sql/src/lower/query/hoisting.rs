@@ -95,7 +95,8 @@ impl Lowering<'_> {
         Ok(())
     }
 
-    /// Runs `lower` with hoisting disabled, for expressions below which no projection can be added.
+    /// Runs `lower` without moving any subexpression into a projection below the current plan node, for places where no projection can be
+    /// added.
     pub(super) fn without_hoisting<T>(&mut self, lower: impl FnOnce(&mut Self) -> T) -> T {
         let hoisted = self.context.hoisted.take();
         let lowered = lower(self);
@@ -259,7 +260,8 @@ impl UseFinder {
         case.else_expr.iter_mut().try_for_each(|otherwise| self.find(otherwise))
     }
 
-    /// Returns a copy of a condition that always has the same value as the original. A volatile condition is hoisted for that purpose.
+    /// Returns a copy of a condition that always has the same value as the original. To ensure that, a volatile condition is computed once,
+    /// in a projection below.
     fn settled(&mut self, condition: &mut Expr) -> datafusion::common::Result<Expr> {
         self.find(condition)?;
         if varies(condition) && self.hoisted.len() < 2 * HOISTED_MAX {

@@ -100,7 +100,8 @@ impl Lowering<'_> {
         if self.has_hoisted() || targets.iter().any(needs_projection) { self.materialized(rows, &labels(columns)) } else { Ok(rows) }
     }
 
-    /// Projects the targets at the indexes `places` and replaces them with their fields. Also applies a plain DISTINCT.
+    /// Computes the select-list expressions at the indexes `places` in a projection, and replaces them with references to its columns. Also
+    /// applies a plain DISTINCT.
     fn early_targets(&mut self, query: &Query, plan: LogicalPlan, targets: &mut [Expr], places: &[usize]) -> Result<LogicalPlan> {
         let mut list = if places.len() < targets.len() { List::keeping(plan) } else { List::new(plan) };
         let mut values = vec![];

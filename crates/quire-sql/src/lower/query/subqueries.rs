@@ -190,8 +190,8 @@ impl Lowering<'_> {
         wrapped(if is_correlated { rows.plan } else { self.qualified(rows, COMPARED_ROWS)?.plan })
     }
 
-    /// Lowers ANY or ALL of a subquery in three-valued logic, as a maximum: a row that decides counts 2, and one whose comparison is NULL
-    /// counts 1.
+    /// Lowers ANY or ALL of a subquery in three-valued logic, as the maximum of a score over its rows: 2 for a row that decides the result,
+    /// and 1 for a row whose comparison is NULL.
     fn three_valued(&mut self, plan: LogicalPlan, holds: df::Expr, is_any: bool) -> Result<Value> {
         let case = |operand: df::Expr, branches: [(df::Expr, df::Expr); 2], otherwise: df::Expr| {
             let branches = branches.into_iter().map(|(when, then)| (Box::new(when), Box::new(then))).collect();

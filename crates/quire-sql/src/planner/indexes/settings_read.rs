@@ -220,7 +220,7 @@ impl BodyTokens {
     }
 }
 
-/// Whether a word may name a type or a built-in function by which a body gets a date, a time or an interval.
+/// Whether a word in a function's body may name a type or a built-in function that yields a date, a time or an interval.
 fn may_give_time(word: &str, catalog: &Catalog) -> bool {
     let is_time = |ty: &Type| matches!(ty.category(catalog), b'D' | b'T');
     // If only some overloads are for times, the time must come from elsewhere in the body.

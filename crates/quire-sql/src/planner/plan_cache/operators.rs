@@ -142,7 +142,7 @@ struct OperatorExpr {
     expr: Arc<dyn PhysicalExpr>,
     /// The schema of the rows that the expression is evaluated on.
     schema: SchemaRef,
-    /// Whether [`Copies`] can replace this expression in its operator.
+    /// Whether this expression can be replaced when its operator is copied for a new run of a cached plan.
     is_copied: bool,
 }
 

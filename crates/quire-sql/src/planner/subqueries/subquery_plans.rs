@@ -43,7 +43,8 @@ pub(crate) struct SubqueryPlans {
     pub(crate) is_same_each_time: bool,
     planned: RunTotals,
     open: RunTotals,
-    /// The subquery's generic operators: `None` before planning them was tried, `Some(None)` if they cannot be used.
+    /// The subquery's physical plan that is reused for all outer values: `None` before planning it was tried, `Some(None)` if no such plan
+    /// can be used.
     operators: Option<Option<SubqueryOperators>>,
     /// The optimized plans of a volatile subquery, by outer values. Only such a subquery runs again for the same values.
     optimized: HashMap<Vec<ScalarValue>, LogicalPlan>,

@@ -13,7 +13,7 @@ use crate::program::expr::kernel::Extent;
 use crate::program::expr::node::{Node, Traits};
 
 impl Compiler<'_> {
-    /// Whether a row has a composite type, and fields that are stored as its attributes are.
+    /// Whether `ty` is a composite type whose attributes have the same storage types as a row constructor's `fields`.
     pub(super) fn has_own_fields(&self, fields: &[(String, Expr)], ty: Type) -> bool {
         let held = |ty: Type| ty.sql_type(&self.catalog);
         let attributes = ty.attributes(&self.catalog);

@@ -32,10 +32,10 @@ type Result<T> = std::result::Result<T, SqlError>;
 
 /// The amount of work, a fraction of a millisecond, after which a row program checks its budget and yields to other tasks.
 const SLICE_WORK: u64 = 2_048;
-/// The work units that a row program is charged for one call of an Arrow kernel.
+/// The cost that one call of an Arrow kernel adds to the work counter of a statement that runs without DataFusion.
 const KERNEL_WORK: u64 = 4;
-/// The memory that a row program may hold without a reservation. Beyond it the program leaves the query to DataFusion if it can, because
-/// DataFusion streams and spills; otherwise it reserves memory in steps of this size.
+/// The memory that the interpreter for small queries may hold without a reservation. Beyond it the query falls back to DataFusion if it
+/// can, because DataFusion streams and spills; otherwise memory is reserved in steps of this size.
 const UNCOUNTED_BYTES_MAX: usize = 4 << 20;
 
 /// The inputs of one execution of a prepared query: parameter values, a row limit and in-memory relations.
@@ -48,7 +48,7 @@ pub(crate) struct Inputs<'a> {
     pub(crate) staged: &'a [&'a [RecordBatch]],
 }
 
-/// The statistics of one run of a row program, for EXPLAIN ANALYZE.
+/// The EXPLAIN ANALYZE statistics of one run of a row program (a small statement compiled to run without DataFusion).
 #[derive(Default)]
 pub(super) struct RunStatistics {
     /// For each EXPLAIN ANALYZE counter in a row program: how often it was reached, and the total time since the preceding counter.
@@ -243,8 +243,8 @@ impl<'a> Machine<'a> {
         Ok(Flow::Again)
     }
 
-    /// If an Arrow kernel is about to run, charges its work to the row program and checks for cancellation, since a kernel may take long
-    /// for one value.
+    /// If an Arrow kernel is about to run, adds its cost to the interpreter's work counter and checks for cancellation, since a kernel may
+    /// take long for one value.
     #[inline]
     fn note_kernel(&mut self, has_kernel: bool) -> Result<()> {
         if has_kernel {

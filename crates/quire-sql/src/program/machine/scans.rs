@@ -71,8 +71,8 @@ impl Machine<'_> {
         self.search(number)
     }
 
-    /// Opens a table for a row program's scan. The program leaves the query to DataFusion if the index lacks a row, because only the
-    /// statement's own conditions can tell whether that row is an error.
+    /// Opens a table for a scan in the interpreter for small queries. If a row is missing from the index because computing its key failed,
+    /// the query falls back to DataFusion, since only the statement's own conditions can tell whether that row is an error.
     async fn open(&mut self, number: usize, scope: &Scope, permit: Permit<'_>) -> Result<()> {
         let code = &self.program.scans[number];
         let ScanSource { access, path, .. } = &code.source;

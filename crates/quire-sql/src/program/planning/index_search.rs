@@ -18,7 +18,8 @@ const ROWS_PER_VALUE: f64 = 10.0;
 const SUBSET_SELECTIVITY: f64 = 0.2;
 /// The cap on the estimated rows of a closed range or an inverted index search. For an open range the cap is three times as high.
 const RANGE_ROWS_MAX: f64 = 100.0;
-/// The row estimate for a key above which it grows only slowly, since applications look for the rare values of a column.
+/// The threshold above which the row estimate for an index key's value grows only slowly, since applications look for the rare values of a
+/// column.
 const KEY_ROWS_TRUSTED: f64 = 1_000.0;
 
 /// A candidate way to read a table: an index and a search in it, or a full scan.

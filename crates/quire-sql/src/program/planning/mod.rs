@@ -93,7 +93,8 @@ impl Goal<'_> {
     }
 }
 
-/// Whether the session allows row programs. A session that forces distribution or pushdown runs every query through DataFusion.
+/// Whether the session allows small statements to run without DataFusion, as row programs. A session that forces distribution or pushdown
+/// runs every query through DataFusion.
 #[inline]
 pub(super) fn is_enabled(context: &StatementContext) -> bool {
     let allows =

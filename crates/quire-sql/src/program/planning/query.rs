@@ -27,7 +27,7 @@ struct BodyRows {
 }
 
 impl Planner<'_> {
-    /// Plans a query whose result sets the columns `outputs`. The goal's order refers to these columns.
+    /// Plans a query that stores its result in the column ids `outputs`. The sort order that `goal` requests refers to these ids.
     #[recursive::recursive]
     pub(super) fn query(&mut self, query: Query, outputs: &[Id], goal: Goal<'_>) -> Option<Plan> {
         let Query { with, body, columns, mut order, offset, limit, locks, with_ties: _ } = query;

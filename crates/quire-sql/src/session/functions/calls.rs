@@ -117,7 +117,7 @@ impl ReadOnlyRunner for ReadOnlySessions {
 }
 
 impl Session {
-    /// Gives the session's expressions a pool of sessions for read-only functions.
+    /// Sets up the pool of nested sessions in which this session's expressions run read-only user-defined functions.
     pub(crate) fn attach_read_only_runner(&self) {
         let StatementContext { engine, cell, options, settings, depth, .. } = &*self.statement;
         cell.calls.set_read_only_runner(Arc::new(ReadOnlySessions {

@@ -14,7 +14,7 @@ use crate::planner::binding::select_values;
 use crate::session::procedural::host::SessionHost;
 use crate::session::procedural::values::{RECORD, shown};
 
-/// The maximum number of PL/pgSQL assignment targets for which a session caches compiled assignments.
+/// The maximum number of PL/pgSQL assignment targets for which a session caches compiled assignments. The cache is cleared when it is full.
 const TARGETS_MAX: usize = 1000;
 
 /// The target of a PL/pgSQL assignment: its type, its declared oid and modifier, and the path to the assigned element or field.

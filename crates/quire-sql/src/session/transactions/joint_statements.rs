@@ -109,8 +109,8 @@ impl Session {
         Ok(done)
     }
 
-    /// Whether a transaction can still be shared with other sessions after a statement has run in it. A default, a check or a policy may
-    /// have called anything.
+    /// Whether other sessions' autocommit statements can still run in this transaction and share its commit. This is checked after a
+    /// statement, since a default, a check or a policy may have called any function.
     fn can_be_joined(&self, transaction: &Transaction) -> bool {
         transaction.changes_few_rows_only() && !self.advisory_locks.are_held()
     }

@@ -31,7 +31,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Default)]
 pub(crate) struct AdvisoryLocks {
     shared: Arc<Shared>,
-    /// The function call depth of the statements that use this handle.
+    /// The function call depth of the statements that take advisory locks through this handle.
     depth: usize,
     /// Whether dropping this handle releases the advisory locks, even if a plan still has another handle.
     is_owner: bool,

@@ -33,7 +33,7 @@ impl Locks {
         }
     }
 
-    /// Sends the pending locks on generated keys to the leader, without waiting for the reply.
+    /// Sends the leader the pending locks on keys that column defaults have generated, without waiting for the reply.
     pub(crate) fn send_drawn_keys(&self) {
         if self.reserve_drawn_keys()
             && let Some(owner) = self.owner()

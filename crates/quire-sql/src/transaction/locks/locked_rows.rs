@@ -12,8 +12,8 @@ const LISTED_MAX: usize = 1 << 18;
 #[derive(Default)]
 pub(crate) struct LockedRows {
     listed: Vec<(u64, TableId, RowId, Lsn)>,
-    /// For the locked rows that are not listed singly, by table: the savepoint number and statement of the first such lock, and the LSN of
-    /// the last.
+    /// Summarizes, for each table, the locked rows that are not recorded one by one: the savepoint number and statement of the first such
+    /// lock, and the LSN of the last.
     others: BTreeMap<TableId, (u64, u64, Lsn)>,
     /// The rows locked by FOR UPDATE or FOR SHARE clauses, with the table's version. Keyed by table, savepoint number and whether the lock
     /// is shared.

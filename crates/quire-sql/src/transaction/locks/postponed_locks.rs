@@ -16,8 +16,8 @@ use crate::SqlError;
 use crate::transaction::own_sequences::{OwnSequences, SequencesState};
 use crate::transaction::row_keys::{KeyValue, has_same_rows};
 
-/// The maximum number of postponed locks in one request. A long statement takes its locks when it reaches this number, and so detects
-/// contention early.
+/// The most lock requests that a statement postpones and then sends together. A long statement takes its locks when it reaches this number,
+/// and so detects contention early.
 const UNASKED_MAX: usize = 4096;
 /// The maximum number of sequence values saved for reuse when a statement runs again. Further values leave gaps.
 const DRAWN_MAX: usize = 4096;
@@ -125,8 +125,8 @@ impl PostponedLocks {
         Some(self.redrawn.drain(..count).map(|(_, value)| value).collect())
     }
 
-    /// Resets the postponed locks at the end of a statement's first execution, and returns the savepoint number that tags the locks taken
-    /// out of order.
+    /// Clears the locks that were postponed to the end of a statement's first execution. Returns the savepoint number under which locks
+    /// were taken ahead of them, so that a rerun can release those.
     pub(super) fn end_run(&mut self, runs_again: bool) -> Option<u64> {
         let PostponedLocks { first_mark, drawn, .. } = std::mem::take(self);
         if runs_again {
@@ -211,7 +211,8 @@ pub(crate) struct BackOff {
 }
 
 impl BackOff {
-    /// Counts a statement, and returns whether it may postpone locks.
+    /// Counts a statement against the back-off after lock contention, and returns whether the statement may postpone its lock requests to
+    /// its end.
     pub(crate) fn allows(&self) -> bool {
         self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_err()
     }

@@ -30,7 +30,8 @@ use crate::transaction::locks::transaction_locks::Locks;
 use crate::transaction::row_keys::RowKey;
 use crate::transaction::scope::Scope;
 
-/// The maximum number of rows that a statement can lock at once without counting as a large statement.
+/// The most rows that a statement can lock at once without counting as large. A large statement's locks get their own savepoint number, so
+/// that they can be released separately.
 const FEW_ROWS_MAX: usize = 16;
 /// The number of locks beyond which a transaction locks further rows by bitmaps instead of by name, unless those rows are few.
 const NAMES_MAX: usize = 4096;

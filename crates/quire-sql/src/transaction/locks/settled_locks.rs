@@ -91,7 +91,8 @@ impl Scope {
         }
     }
 
-    /// Takes and validates the postponed locks at the end of the outermost statement. Returns false if the statement must run again.
+    /// Takes the locks that functions and triggers postponed to the end of the outermost statement, and checks for conflicts in the
+    /// meantime. Returns false if the statement must run again.
     pub(crate) async fn settle_locks(&self, cell: &ScopeCell) -> Result<bool, SqlError> {
         let is_settled = self.take_and_check(cell.source()).await?;
         let sequences = self.locks.state().and_then(|mut state| state.postponed.sequences_before.take());

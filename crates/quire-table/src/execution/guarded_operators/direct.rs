@@ -24,7 +24,7 @@ pub(super) enum ReplacementMode {
     On(Option<TopRowsFilter>),
 }
 
-/// Returns the replacement for a sort or window, if quire-operators supports it.
+/// Returns Quire's own operator to run in place of a DataFusion sort or window, if quire-operators supports it.
 pub(super) fn of(operator: &Arc<dyn ExecutionPlan>, direct: &ReplacementMode) -> Result<Option<Arc<dyn ExecutionPlan>>> {
     let ReplacementMode::On(top) = direct else { return Ok(None) };
     if let Some(limit) = long_limits::of(operator.as_ref()) {
