@@ -53,7 +53,7 @@ struct PresumedLeader {
 pub(crate) struct LeaderCallError {
     /// The error message of the last attempt.
     pub(crate) reason: String,
-    /// True when no attempt can have had an effect.
+    /// Whether it is certain that no attempt of the failed call to the leader has taken effect.
     pub(crate) without_effect: bool,
     pub(crate) kind: FailedKind,
     /// Whether the call was rejected because some storage node runs an earlier version.

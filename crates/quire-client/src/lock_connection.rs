@@ -54,7 +54,8 @@ pub(crate) struct Connection {
     /// Tables whose cached lock the leader has revoked. They are surrendered with the next request, after the answer that may have cached
     /// them was read.
     revoked: Vec<TableId>,
-    /// The tables on which this node grants weak lock modes itself, each with the LSN of the snapshot that came with the cached lock.
+    /// The tables on which this node grants ACCESS SHARE, ROW SHARE and ROW EXCLUSIVE locks without asking the leader, each with the LSN of
+    /// the snapshot that came with that permission.
     pub(crate) cached: HashMap<TableId, Lsn>,
     pub(crate) owners: BTreeMap<u64, Owner>,
     /// The channels of the callers that await the leader's answer to a lock request, by request id.

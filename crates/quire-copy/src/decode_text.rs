@@ -21,7 +21,7 @@ pub(crate) struct TextDecoder {
 
 struct Lines {
     reader: LineReader,
-    /// The splitter for many lines at once, or `None` if each line must be read by itself.
+    /// The splitter that divides many lines of COPY data into fields at once, or `None` if each line must be parsed by itself.
     block: Option<Block>,
     /// The beginning of a line whose end has not arrived yet.
     input: BytesMut,

@@ -174,8 +174,8 @@ fn with_pins(plan: &Plan, is_ordered: bool) -> Result<Plan> {
     Ok(if is_ordered && plan.is::<UnionExec>() { Arc::new(OrderedUnionExec { input }) } else { input })
 }
 
-/// Returns the plan behind an operator that was needed only for cutting stages. Within a stage a broadcast has one reader, and would buffer
-/// its rows in vain.
+/// Returns the plan inside an operator that was needed only to split a distributed query into stages, or `None` for any other operator. A
+/// broadcast counts as such: within a stage it has one reader, and would buffer its rows in vain.
 pub(crate) fn unwrap_cut_operator(operator: &Plan) -> Option<&Plan> {
     let is_passed = operator.is::<OrderedUnionExec>() || operator.is::<BroadcastExec>();
     operator.downcast_ref::<PartialJoinExec>().map(|partial| &partial.0).or_else(|| is_passed.then(|| operator.children()[0]))

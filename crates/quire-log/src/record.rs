@@ -14,7 +14,7 @@ pub enum Record {
         next_outcome: u64,
         /// The LSN up to which the unique keys written by commits have been evicted from conflict detection.
         window_floor: Lsn,
-        /// The LSN up to which the row locks of commits have been evicted.
+        /// The LSN up to which the row locks recorded by commits have been evicted from conflict detection.
         locks_floor: Lsn,
     },
     /// The outcome of a transaction, keyed by its number.

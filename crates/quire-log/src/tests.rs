@@ -299,7 +299,7 @@ fn a_foreign_key_is_never_without_its_table() {
     check(&[commit(2, 1, child(), vec![]), commit(3, 2, both, vec![])], "Committed(Lsn(2)), Committed(Lsn(3))");
 }
 
-/// Returns table T with one more index.
+/// Returns the definition of the test table `T` with an index added on its first column.
 fn with_index(version: u64, name: &str, unique: bool) -> TableDef {
     let mut def = TableDef { version, ..table(T, "t") };
     def.constraints.push(ConstraintDef::new(name, ConstraintKind::Index { columns: vec![ColumnId(1)], unique, form: None }));

@@ -67,7 +67,7 @@ struct Call {
 }
 
 impl Expressions {
-    /// Creates an empty expression graph over `schema`. Without `narrows`, no arithmetic is done in 64 bits.
+    /// Creates an empty expression graph over `schema`. `narrows` enables the fast path that computes arithmetic in 64-bit integers.
     pub(crate) fn over(schema: SchemaRef, narrows: bool) -> Expressions {
         let nodes: Vec<Node> =
             schema.fields().iter().map(|field| Node { data_type: field.data_type().clone(), call: None, term: None }).collect();

@@ -44,7 +44,8 @@ pub use top::TopRowsFilter;
 /// The bytes of rows that a window operator keeps in memory whenever the memory pool grants them: a few batches, which is all that short
 /// frames need.
 const SHORT_BACKLOG_BYTES: usize = 16 << 20;
-/// The divisor of the memory pool's size that caps, in a small pool, the rows that a window operator buffers for short frames.
+/// A window operator's buffered rows count as large, and so may be spilled, once they exceed the memory limit divided by this number. This
+/// matters only in a small pool.
 const SHORT_BACKLOG_ONE_IN: usize = 8;
 
 /// Quire's window operator, which runs in place of a `WindowAggExec` or a `BoundedWindowAggExec`.

@@ -103,8 +103,8 @@ pub(crate) fn definitions(node: &LogicalPlan) -> Vec<(usize, Cow<'_, Expr>)> {
     own.map(|(place, expr)| (place, Cow::Borrowed(if let Expr::Alias(alias) = expr { alias.expr.as_ref() } else { expr }))).collect()
 }
 
-/// Protects from the optimizer each CASE and `coalesce` that becomes deeply nested once columns are inlined. Lowering has already sealed
-/// those that are deep by themselves. `coalesce` is the variant of that function that stays a call.
+/// Hides from the optimizer each CASE and `coalesce` that becomes deeply nested once columns are inlined, to keep planning time linear.
+/// Those that are deep by themselves were hidden during lowering. `coalesce` is the variant of that function that stays a call.
 pub fn with_sealed_choices(plan: LogicalPlan, coalesce: &Arc<ScalarUDF>) -> Result<LogicalPlan> {
     if !contains_expression(&plan, is_choice)? {
         return Ok(plan);

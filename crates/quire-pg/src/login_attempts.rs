@@ -54,7 +54,7 @@ impl LoginAttempts {
         Some((Attempt(key), wait))
     }
 
-    /// Refunds an attempt whose password was correct.
+    /// Removes a login attempt from the rate limit's count, because its password was correct.
     pub(crate) fn take_back(&self, Attempt(key): Attempt, now: Instant) {
         let mut known = self.known.lock();
         match known.get_mut(&key) {

@@ -222,7 +222,8 @@ pub(crate) struct RelayedState {
 }
 
 impl Connection {
-    /// Sends the proxy the changes of the session's state and of the reason why it cannot move, if the session is relayed.
+    /// If a proxy relays the session, sends that proxy any changes to the session's state and to the reason why the session cannot move to
+    /// another node.
     pub(crate) fn send_state_to_proxy(&mut self) {
         let Some(relayed) = &mut self.relayed else { return };
         let entries = relayed.state.entries_to_send(self.session.take_state_changes());

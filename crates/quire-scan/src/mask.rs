@@ -58,7 +58,8 @@ impl PredicateStatistics {
         (seen.saturating_sub(self.kept.load(Ordering::Relaxed)) + 1) as f64 / (seen + 2) as f64
     }
 
-    /// Resets the statistics if the runtime filter has changed since the last call. It should be called periodically.
+    /// Resets a predicate's counts of rows seen and kept if its runtime filter has changed since the last call. It should be called
+    /// periodically.
     fn look(&self, predicate: &Predicate) {
         if predicate.is_optional() {
             let generation = predicate.generation();

@@ -22,7 +22,7 @@ use crate::{ScanError, TakenMember};
 /// The bound below which integers convert to floats exactly.
 const EXACT_FLOATS_BELOW: i128 = 1 << 53;
 
-/// The recipe for computing a value extracted from JSON documents from the separate column that stores the document member.
+/// How to compute an expression over JSON documents from the separate column in which a segment stores the values at one JSON path.
 #[derive(Clone, Debug)]
 pub(crate) struct OfMember {
     /// The id of the column that holds the JSON documents.

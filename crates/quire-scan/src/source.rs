@@ -31,7 +31,7 @@ pub enum Tier {
 pub enum PageUse {
     /// The node has not read any of the page.
     New,
-    /// Storage has sent some of the page's rows through pushdown.
+    /// A storage node has filtered the page and sent only some of its rows.
     Filtered,
     /// The page is in one of the node's caches.
     Cached,

@@ -27,7 +27,7 @@ use crate::{Predicate, ScanCounters, ScanError, ScanSpec, equal_texts};
 const BLOCK: usize = 4096;
 /// The most values in a predicate's lookup table: 8 MiB of bits.
 const NUMBERS_MAX: u64 = 64 << 20;
-/// The size up to which a lookup table pays off for any number of rows.
+/// The number of distinct integers up to which a predicate's results are precomputed in a lookup table, however few rows the scan has.
 const NUMBERS_FREE: u64 = 65_536;
 
 /// The most IN lists of a partitioned join's filter that are searched one after the other.
@@ -216,7 +216,8 @@ impl Table {
         (!missing).then_some(rows)
     }
 
-    /// Computes one block of the lookup table. Two threads may do so at once, with the same result.
+    /// Evaluates a predicate for one block of consecutive integers, and stores the results in its lookup table. Two threads may do so at
+    /// once, with the same result.
     fn fill<T>(&self, current: &CurrentPredicate, predicate: &Predicate, block: usize) -> Result<(), ScanError>
     where
         T: ArrowPrimitiveType,

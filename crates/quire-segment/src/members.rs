@@ -7,7 +7,8 @@ use crate::SegmentError;
 
 /// The Parquet metadata key that describes the shredded JSON columns.
 pub(crate) const MEMBERS_KEY: &str = "quire.members";
-/// The column id of a segment's first shredded column. A table's own column ids start at 1 and never come near this.
+/// The column id of a segment's first shredded JSON column, which stores the values at one JSON path. A table's own column ids start at 1
+/// and never come near this.
 pub(crate) const FIRST_MEMBER: u32 = 1 << 30;
 
 /// A shredded column: a segment's extra column with the values that its JSON documents have at one path.

@@ -30,8 +30,8 @@ use crate::store_clock::StoreClock;
 const RECENT_MAX: usize = 4096;
 /// The maximum total number of changes cached for recent log entries.
 const RECENT_CHANGES_MAX: usize = 65_536;
-/// The maximum size of an entry whose rows are cached with its changes, since readers will want them next: 32 MiB in all. Larger rows are
-/// worth their own request.
+/// The maximum size of a log entry whose rows are cached along with the recent changes, since readers will want them next; that cache
+/// totals 32 MiB. The rows of larger entries are fetched by a separate request.
 pub(crate) const RECENT_ENTRY_BYTES_MAX: usize = 8 << 10;
 
 /// The timeout for a majority to confirm that this node leads, enough for a slow link. The caller looks for another leader meanwhile.

@@ -30,7 +30,7 @@ struct Inner {
     watching_since: (Instant, Lsn),
 }
 
-/// A segment that has left its last manifest.
+/// A segment that no table lists any more. Its object is retained for older snapshots.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RetiredSegment {
     /// When the segment left its last manifest.

@@ -98,8 +98,8 @@ pub(crate) fn in_order(mut writes: Vec<Write>) -> Vec<Write> {
     writes
 }
 
-/// Drops each range deletion that a later one covers. Once the log's window of recently written unique keys is full, every commit moves the
-/// end of one range.
+/// Drops from a write batch each range deletion that a later one covers. These are common: once the log's window of recently written unique
+/// keys is full, every commit extends the same deleted range.
 fn drop_covered_ranges(writes: &mut Vec<Write>) {
     let mut later: BTreeMap<(Family, Vec<u8>), Vec<u8>> = BTreeMap::new();
     writes.reverse();

@@ -114,7 +114,7 @@ impl Cursor {
         Ok(())
     }
 
-    /// Starts reading all rows of the access path.
+    /// Positions an index cursor to read all its rows, in no particular order.
     pub(crate) fn seek_all(&mut self) {
         self.0.lookup.probe.set(&[], &KeyRange::ALL).expect("no value is written");
         self.0.begin(Direction::Unordered, usize::MAX, false);

@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use parking_lot::Mutex;
 use quire_types::PageId;
 
-/// The range for the number of scans after which a page gets an in-memory index. Sorting costs as much as some hundred scans; the range
-/// keeps a table's pages from being sorted all at once.
+/// The lower end of the range for the number of scans after which a page gets an in-memory index. Building one costs as much as some
+/// hundred scans; using a range keeps a table's pages from being indexed all at once.
 const LOOKS_MIN: u32 = 32;
 const LOOKS_MAX: u32 = 256;
 /// The number of partial reads after which a page is read whole, if its column fits in memory.
@@ -31,7 +31,8 @@ struct AccessCounts {
 }
 
 impl AccessCounts {
-    /// Counts an access to a page. At the `looks_max`th, resets the count and returns the bytes missed since the first.
+    /// Counts an access to a page. Every `looks_max` accesses, resets the count and returns the bytes of all cache misses since the first
+    /// of them.
     fn count(&mut self, page: PageId, looks_max: u32) -> Option<u64> {
         if self.pages.len() >= PAGES_MAX {
             self.pages.clear();

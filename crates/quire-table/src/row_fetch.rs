@@ -119,7 +119,7 @@ impl RowReader {
         Ok(())
     }
 
-    /// Fetches all pages, values and index blocks that the reader has missed.
+    /// Fetches all pages, values and index blocks that the reader needed and did not find in memory.
     pub(crate) async fn fetch(&mut self, index: &Arc<Index>, counters: &ScanCounters) -> Result<(), SqlError> {
         let mut misses = self.misses.take().expect("something was missed");
         let fetch = Fetch { source: &self.source, counters };

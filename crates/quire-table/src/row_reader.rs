@@ -21,7 +21,8 @@ use crate::indexes::spans::{Index, Span, SpanOrder};
 use crate::page_reader::{PageColumns, decode_error, missing};
 use crate::usage::CursorCounts;
 
-/// The size of one generation of the [`SingleValues`] cache: some ten thousand rows.
+/// The size at which the [`SingleValues`] cache of column values starts a new generation and evicts the older of its two: some ten thousand
+/// rows.
 const GENERATION_BYTES: usize = 4 << 20;
 
 /// This many consecutive values of a column, starting at a multiple of this number, share one cache entry under the first one's position.

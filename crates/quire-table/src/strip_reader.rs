@@ -45,8 +45,9 @@ impl StripReads {
         self.last_late.lock().is_some_and(|then| clock::since(then) < LATE_FOR)
     }
 
-    /// Returns the result of `from_parts`, or of `from_pages` if the parts are unavailable, or late and overtaken. Only errors of
-    /// `from_pages` are returned, since a cache may have the pages. `are_near` says that this node has them cached.
+    /// Reads from pieces of pages (`from_parts`), and falls back to whole pages (`from_pages`) if the pieces are unavailable. If they are
+    /// slow, the two reads race. Only errors of `from_pages` are returned, since a cache may have the pages. `are_near` says that this node
+    /// has them cached.
     pub(crate) async fn sooner<T>(
         &self,
         are_near: bool,
@@ -98,7 +99,7 @@ impl RowGroup<'_> {
         Ok(copied.map_err(|error| scan_error(error.into()))?.column(0).clone())
     }
 
-    /// Reads consecutive rows of a column. The result may be packed.
+    /// Reads consecutive rows of a column. The result may be in a packed encoding instead of the column's plain Arrow type.
     pub(crate) async fn range(self, column: ColumnId, ty: SqlType, rows: Range<usize>) -> Result<ArrayRef, SqlError> {
         let whole = async { Ok(self.whole(column, ty).await?.slice(rows.start, rows.len())) };
         let from_strips = async {

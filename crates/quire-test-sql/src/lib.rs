@@ -46,7 +46,7 @@ struct Scope<'a> {
 }
 
 impl Scope<'_> {
-    /// Returns the scope of expressions over the rows that have these columns.
+    /// Returns a nested name resolution scope that adds the columns of `schema`.
     fn over(&self, schema: DFSchemaRef) -> Self {
         let mut inner = self.clone();
         inner.schemas.push(schema);

@@ -333,7 +333,7 @@ impl UserFunctions {
 }
 
 impl FunctionChange {
-    /// The function's id.
+    /// Returns the id of the function that is created, changed or dropped.
     pub fn id(&self) -> Option<FunctionId> {
         self.now.as_ref().or(self.was.as_ref()).map(|function| function.id)
     }

@@ -74,7 +74,7 @@ impl RequiredTerms {
     /// The requirement on GIN index terms that no value meets, for a condition that is never true.
     pub const NOTHING: RequiredTerms = RequiredTerms::Any(vec![]);
 
-    /// Whether the requirement excludes some values, so that an index search helps.
+    /// Whether these required GIN index terms rule out some values, so that searching the index helps.
     pub fn narrows(&self) -> bool {
         match self {
             RequiredTerms::Term(_) | RequiredTerms::Prefix(_) | RequiredTerms::AtLeast(..) => true,

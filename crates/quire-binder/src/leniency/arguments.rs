@@ -119,7 +119,8 @@ impl Binder<'_> {
         if value.ty.element(self.catalog).is_some() { converted.array(self.catalog) } else { Some(converted) }
     }
 
-    /// Whether a call can only mean the text form of the argument at `place`. For example, `a_date = 1` must not compare two strings.
+    /// Whether the argument at `place`, which no overload accepts as it is, can only be meant as text and so may be cast to text. For
+    /// example, `a_date = 1` must not compare two strings.
     fn stands_for_text(&self, attempt: &Attempt<'_>, place: usize) -> bool {
         let given = attempt.values[place].ty;
         let (scalar, category) = (self.scalar_type(given), given.category(self.catalog));

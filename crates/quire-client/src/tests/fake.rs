@@ -28,9 +28,9 @@ pub(super) enum Fault {
     RefuseCommit(u128),
     /// Answers that it cannot commit this transaction yet.
     NotYet(u128),
-    /// Delays this transaction with back-pressure.
+    /// A fault of the fake storage node: it delays the transaction with this id by back-pressure.
     HoldUp(u128),
-    /// Does not support long-lived streaming calls, so each request needs its own call.
+    /// A fault of the fake storage node: it does not support long-lived streaming calls, so each request needs its own call.
     CallForEachRequest,
     /// Closes each long-lived streaming call after one reply.
     EndCalls,

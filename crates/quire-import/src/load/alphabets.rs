@@ -30,7 +30,7 @@ pub(super) fn words(text: &str) -> HashSet<&str> {
     text.split(is_boundary).filter(|word| !word.is_ascii()).collect()
 }
 
-/// Counts the words that look wrong in the best-fitting language of the encoding.
+/// Counts the decoded words that are implausible in the language that fits `encoding` best, as a sign that the encoding is the wrong one.
 pub(super) fn odd_words(words: &HashSet<&str>, encoding: &'static Encoding) -> usize {
     let count = |is_plausible: &dyn Fn(&str) -> bool| {
         words.iter().map(|word| without_symbols(word)).filter(|word| !word.is_ascii() && !is_plausible(word)).count()

@@ -22,7 +22,7 @@ use crate::{ObjectError, Objects, PutOutcome};
 #[derive(Debug, Default)]
 struct Faulty {
     store: InMemory,
-    /// The number of reads that are never answered.
+    /// The number of reads that the mock object store never answers.
     hanging: AtomicUsize,
     /// Whether the mock bucket performs puts but loses their replies.
     loses_answers: AtomicBool,

@@ -317,7 +317,8 @@ pub fn is_less_known(plan: &dyn ExecutionPlan) -> bool {
     plan.is::<LessKnownExec>()
 }
 
-/// Returns which properties an operator hides, if it is the property-hiding pass-through.
+/// If `plan` is the pass-through operator that hides its input's ordering or equivalences from the optimizer, returns which of them it
+/// hides.
 pub(crate) fn hidden_by(plan: &dyn ExecutionPlan) -> Option<HiddenProperty> {
     plan.downcast_ref::<LessKnownExec>().map(|less| less.hidden)
 }
@@ -369,8 +370,8 @@ impl ExecutionPlan for LessKnownExec {
         Ok(TreeNodeRecursion::Continue)
     }
 
-    /// Claims to preserve order only when hiding keys. Otherwise a sort would be pushed below this operator and dropped there. Keys do hold
-    /// below, and may be hidden above a query's own sort.
+    /// Claims to preserve its input's order only when this operator hides unique keys from the optimizer. Otherwise a sort would be pushed
+    /// below it and dropped there. Unique keys do hold below, and may be hidden above a query's own sort.
     fn maintains_input_order(&self) -> Vec<bool> {
         vec![matches!(self.hidden, HiddenProperty::Keys)]
     }

@@ -175,7 +175,8 @@ mod tests {
         Peer { id, group: DEFAULT_GROUP.into(), is_draining, ..Peer::default() }
     }
 
-    /// Lets all sessions decide before any moves, and returns the number of sessions on each of three nodes.
+    /// Simulates one round of load balancing, in which all sessions choose a node before any of them moves. Returns the number of sessions
+    /// on each of three nodes.
     fn rebalance(seats: &mut [NodeAssignment]) -> [usize; 3] {
         let advice: Vec<MoveDecision> = seats.iter_mut().map(NodeAssignment::advice).collect();
         for (seat, advice) in seats.iter_mut().zip(advice) {

@@ -157,7 +157,8 @@ impl NodeSession {
         self.pin.as_deref().or(self.has_lost_state.then_some(LARGE_STATE))
     }
 
-    /// Whether a session that the proxy holds without a compute node has a small enough state to stay there.
+    /// Whether the proxy may keep serving a session without a compute node: nothing keeps the session from moving, and its state is small
+    /// enough.
     fn has_room(&self, state: &State) -> bool {
         self.pin().is_none() && state.bytes() <= PARKED_STATE_BYTES_MAX.min(self.first_state_bytes + PARKED_GROWTH_BYTES_MAX)
     }

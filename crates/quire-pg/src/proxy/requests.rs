@@ -10,8 +10,8 @@ use crate::frame::HEADER_BYTES;
 use crate::proxy::pipe::header;
 use crate::session_state::State;
 
-/// How many bytes of each client message the proxy keeps until it is answered. Beyond this, or beyond `KEPT_MAX` messages, a lost request
-/// cannot be classified.
+/// How many bytes of each client message the proxy keeps until it is answered. Beyond this, or beyond `KEPT_MAX` messages, the proxy cannot
+/// tell what kind of request was running if the compute node is lost.
 pub(super) const HEAD_BYTES: usize = 32 << 10;
 const KEPT_MAX: usize = 256;
 

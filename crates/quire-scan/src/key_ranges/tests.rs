@@ -32,7 +32,7 @@ type Given = (i32, i64, i64);
 
 /// The number of row ids reserved for each test segment.
 const SEGMENT_IDS: u64 = 10_000;
-/// The id of the delta's first row.
+/// The row id of the test table's first committed row that is in no segment.
 const DELTA_IDS: u64 = 1_000_000;
 
 /// An in-memory test table: each segment's rows by row group, and the rows outside segments.

@@ -79,8 +79,8 @@ impl Statistics<'_> {
         self.members.iter().find(|(part, _, _)| part.field.name() == &column.name)
     }
 
-    /// Iterates over the page metadata of the column that stores a JSON member, with `None` for row groups in which it does not describe
-    /// the member fully enough.
+    /// Iterates over the page metadata of the column that stores one JSON path's values. Yields `None` for row groups in which that column
+    /// lacks information that the expression `taken` needs.
     fn pages<'a>(&'a self, taken: &'a OfMember, member: &'a Member) -> Option<impl Iterator<Item = Option<&'a PageMeta>>> {
         let ordinal = self.segment.column_ordinal(member.column)?;
         let pages = self.segment.row_groups.iter().map(move |group| &group.pages[ordinal]);

@@ -23,7 +23,8 @@ const PREFETCH_FAR_BYTES: usize = 8 << 20;
 const PREFETCH_SMALL_TIMES: usize = 4;
 /// The most bytes prefetched before any rows are requested. A runtime filter that arrives later may make them needless.
 const BEGIN_BYTES: usize = 1 << 20;
-/// The fraction of row groups with surviving rows from which non-predicate columns are prefetched too.
+/// The fraction of row groups that must have rows passing the filter before a scan also prefetches the columns that the filter does not
+/// read.
 const PREFETCH_PAYLOAD_ABOVE: f64 = 0.5;
 /// The largest page that is prefetched with the predicate columns whether or not it will be needed. That takes less time than a second
 /// request.

@@ -37,7 +37,8 @@ pub(super) struct PushdownState {
     /// The conditions for storage to evaluate. Their columns, like that of `top`, are positions in the table.
     conditions: Vec<Condition>,
     top: Option<TopRows>,
-    /// Whether pushdown was abandoned because too many rows of a row group matched, and the others are probably alike.
+    /// Whether the scan has stopped pushing its filter down to storage nodes, because too many rows of one row group matched and the others
+    /// are probably alike.
     is_given_up: AtomicBool,
     /// The storage node's pending reply for each row group for which filter pushdown has been decided. `None` if its pages are read
     /// instead, or once the reply is taken.
@@ -48,7 +49,8 @@ pub(super) struct PushdownState {
 }
 
 impl PushdownState {
-    /// Prepares pushdown for a scan. Returns `None` for a scan that reads only pages.
+    /// Prepares the pushdown of a scan's filters to storage nodes. Returns `None` if the scan must fetch whole pages and filter them
+    /// itself.
     pub(super) fn of(spec: &ScanSpec) -> Option<PushdownState> {
         if spec.pushdown == Pushdown::Off || spec.ordered.is_some() || !spec.parts.is_empty() {
             return None;

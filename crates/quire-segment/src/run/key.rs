@@ -19,7 +19,8 @@ const PRESENT: u8 = 1;
 const NULL_LAST: u8 = 2;
 /// The byte that terminates a string or an array in an index key.
 const END: u8 = 0;
-/// The escape byte in a key's string. This byte and [`END`] are written as the escape followed by their value plus one.
+/// The escape byte for strings within an encoded index key. This byte and [`END`] are written as the escape followed by their value plus
+/// one.
 const ESCAPE: u8 = 1;
 /// The size of the display scale at the end of an encoded numeric, which equal numbers need not share.
 const SCALE_BYTES: usize = 2;

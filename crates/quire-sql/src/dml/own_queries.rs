@@ -157,7 +157,7 @@ pub(crate) fn stored_rows(binder: &mut Binder<'_>, table: &Arc<TableDef>) -> Rel
     table_relation(binder, table, !table.is_partitioned(), Purpose::Constraint)
 }
 
-/// Puts a table in scope to change or lock its own rows.
+/// Puts a table in scope, without its partitions or children, to change or lock its rows.
 pub(super) fn own_rows(binder: &mut Binder<'_>, table: &Arc<TableDef>) -> Relation {
     table_relation(binder, table, true, Purpose::Find)
 }

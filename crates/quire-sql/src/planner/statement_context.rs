@@ -185,7 +185,7 @@ impl StatementContext {
         Rows { columns, style, stream: stream.boxed(), tag, counted, run }
     }
 
-    /// Converts the result of a row program to a result set that streams Arrow batches.
+    /// Converts a result that is held as rows of scalar values to a result set that streams Arrow batches.
     pub(crate) fn streamed(&self, ValueResult { columns, rows, tag }: ValueResult) -> Result<Rows, SqlError> {
         let array = |(at, column): (usize, &OutputColumn)| RowValue::array_of(rows.iter().map(|row| &row[at]), column.ty.stored());
         let arrays = columns.iter().enumerate().map(array).collect::<Result<Vec<_>, _>>()?;

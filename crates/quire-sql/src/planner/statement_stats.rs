@@ -15,7 +15,7 @@ pub(crate) struct StatementStats {
     /// Whether the statement was parsed and has run, to its end or to an error.
     pub(crate) has_run: bool,
     pub(crate) plan: Option<Arc<dyn ExecutionPlan>>,
-    /// The counts of rows, pages and bytes that row programs have read.
+    /// The counts of rows, pages and bytes that the statement has read in row-by-row execution, outside DataFusion.
     pub(crate) scanned: Work,
     /// The plan nodes for EXPLAIN ANALYZE of a DML statement; set only while that runs. The first row program that uses an index adds its
     /// nodes.

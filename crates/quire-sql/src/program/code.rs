@@ -15,7 +15,7 @@ use super::expr::{RowExpr, RowFunction, ValueKey};
 use super::plan::{Fold, LockTarget, ScanSource, TermTest};
 use crate::base::row_value::RowValue;
 
-/// The index of a value in a row program's frame.
+/// The index of a register of the row-by-row query interpreter, which holds one value.
 pub(super) type Slot = usize;
 /// A jump target in a row program: an index into [`Program::labels`].
 pub(super) type Label = usize;
@@ -27,11 +27,11 @@ pub(super) struct Program {
     pub(super) labels: Vec<usize>,
     pub(super) slots: usize,
     pub(super) outputs: Vec<Slot>,
-    /// For each row buffer of a row program, the value slots that the buffer saves and loads.
+    /// For each row buffer of a compiled query, the slots (registers) that its rows are saved from and loaded into.
     pub(super) buffers: Vec<Vec<Slot>>,
     pub(super) scans: Vec<ScanCode>,
     pub(super) subqueries: Vec<SubqueryCode>,
-    /// The number of counters that the program updates for EXPLAIN ANALYZE.
+    /// The number of counters that a compiled query updates for EXPLAIN ANALYZE.
     pub(super) counters: usize,
     /// Whether all of the program's expressions are quick to evaluate.
     pub(super) is_cheap: bool,
@@ -41,7 +41,8 @@ pub(super) struct Program {
     pub(super) budget: u64,
 }
 
-/// An instruction of a row program. A `Label` operand is usually the jump target for when there is no row, or the row is rejected.
+/// An instruction of a row program, a small statement compiled to run row by row without DataFusion. A `Label` operand is usually the jump
+/// target for when there is no row, or the row is rejected.
 pub(super) enum Instruction {
     /// The instruction that ends a row program or a subquery.
     Return,
@@ -93,7 +94,7 @@ pub(super) enum Instruction {
         key: Option<ValueKey>,
         descending: bool,
     },
-    /// Fills a buffer with the rows of table functions, each listed with its number of columns.
+    /// An interpreter instruction that fills a row buffer with the rows of table functions, each listed with its number of columns.
     Functions(usize, Vec<(RowFunction, usize)>),
     Ephemeral {
         buffer: usize,
@@ -101,7 +102,8 @@ pub(super) enum Instruction {
         types: Vec<SqlType>,
     },
     Clear(usize),
-    /// Appends the current values of a buffer's slots to the buffer as a row.
+    /// An interpreter instruction that appends a row to the row buffer with this index. The row's values come from the slots (registers)
+    /// assigned to that buffer.
     Save(usize),
     /// Loads a buffer's next row into its slots, or jumps if there is none.
     Load(usize, Label),
@@ -124,7 +126,8 @@ pub(super) enum Instruction {
     },
     /// Jumps if the buffer has seen the key in the given slots before; otherwise records the key.
     Distinct(usize, Range<Slot>, Label),
-    /// Saves the current row in a buffer's hash table, under the key in the given slots.
+    /// An interpreter instruction that inserts the current row into a row buffer's hash table, under the key in the given slots
+    /// (registers).
     Insert(usize, Range<Slot>),
     /// Selects the rows of a buffer's hash table that match a key, for `Load` to read.
     Probe(usize, Range<Slot>),
@@ -148,7 +151,7 @@ pub(super) enum Instruction {
     /// none.
     Iterate(usize, [Slot; 2], Label),
     Copy(Slot, Slot),
-    /// Jumps while a row program's buffer has too few candidate rows for a lock request.
+    /// An interpreter instruction that jumps to the label while too few candidate rows are buffered to send a row lock request.
     JumpIfFew(Arc<LockCode>, Label),
     /// Takes row locks on the rows in a row program's buffer, and selects the locked rows for the `Load` instruction.
     Lock(Arc<LockCode>),

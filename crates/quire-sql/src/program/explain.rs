@@ -23,7 +23,7 @@ use crate::planner::plan_node::{PlanNode, VARYING_BYTES, order_words};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// A row program compiled for EXPLAIN, with counters for the rows of its operators.
+/// A query compiled for the row-by-row interpreter under EXPLAIN, with counters for the rows of its operators.
 pub(crate) struct ExplainedProgram {
     /// The plan of a row program under EXPLAIN. It is boxed because the row counters identify its operators by address.
     plan: Box<QueryPlan>,
@@ -54,7 +54,7 @@ impl ExplainedProgram {
         has_index.then(|| ExplainedProgram { plan, program, probes, columns, result: query.columns.clone() })
     }
 
-    /// Returns the program's EXPLAIN tree without execution statistics.
+    /// Returns the EXPLAIN tree of a compiled query, without execution statistics.
     pub(crate) fn nodes(&self, context: &StatementContext) -> Result<PlanNode, SqlError> {
         self.shown(context, &RunStatistics::default())
     }

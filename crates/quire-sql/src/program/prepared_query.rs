@@ -25,7 +25,8 @@ use crate::transaction::state::Transaction;
 
 /// The highest estimated cost, a few hundred microseconds, at which a row program may run on a thread that serves clients.
 const BRIEF_COST_MAX: f64 = 4_000.0;
-/// The maximum number of executions of a query that go to DataFusion before a row program that gave up is tried again.
+/// The maximum back-off after row-by-row execution of a query was abandoned: DataFusion runs the query at most this many times before
+/// row-by-row execution is tried again.
 const PAUSE_RUNS_MAX: u32 = 64;
 /// The work (a few milliseconds' worth) after which a query compiled to run without DataFusion checks whether its tables still have the
 /// sizes that it was planned for.
@@ -84,7 +85,7 @@ impl PreparedQuery {
         &self.query.columns
     }
 
-    /// Whether the next run of the query tries a row program.
+    /// Whether the query's next execution first tries the row-by-row interpreter instead of DataFusion.
     pub(crate) fn is_program(&self) -> bool {
         self.state.lock().program.is_some()
     }

@@ -12,8 +12,8 @@ use super::conditions::is_effect;
 
 /// The maximum number of tree nodes in the query of a row program. A larger query is mostly constants, which Arrow handles better.
 const NODES_MAX: usize = 20_000;
-/// The maximum number of queries within a row program. It bounds the depth of the planner's recursion, of a plan, and of subqueries that
-/// wait for each other.
+/// The maximum number of queries and subqueries in a statement that is compiled to run without DataFusion; with more, DataFusion runs it.
+/// It bounds the depth of the planner's recursion, of a plan, and of subqueries that wait for each other.
 const QUERIES_MAX: usize = 40;
 /// The most relations in a query that is interpreted without DataFusion; with more, DataFusion runs it. The planner keeps a set of
 /// relations in the bits of a `u64`.

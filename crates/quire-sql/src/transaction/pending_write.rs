@@ -134,7 +134,8 @@ impl PendingWrite {
         pin.add(&self.pins);
     }
 
-    /// Whether `pin` still pins the ids of this table's own rows. False after a TRUNCATE, which drops all pins.
+    /// Whether `pin` still keeps the ids of the transaction's uncommitted rows in this table from being renumbered. False after a TRUNCATE,
+    /// which drops all pins.
     pub(crate) fn is_pinned_by(&self, pin: &IdPin) -> bool {
         pin.has(&self.pins)
     }

@@ -26,7 +26,7 @@ use crate::raft::Horizon;
 use crate::replica::Replica;
 use crate::store::OrderedStore;
 
-/// The maximum number of cached historical views.
+/// The maximum number of past database states that are cached for time travel.
 const KEPT_MAX: usize = 4;
 /// The limit on the delta rows of all cached historical views, in bytes. The newest view is cached regardless.
 const KEPT_BYTES_MAX: usize = 256 << 20;

@@ -73,7 +73,7 @@ impl<F: ReplayObserver> Replay<F> {
         Replay { view: View::default(), at: LogTime(0), follower }
     }
 
-    /// Loads a checkpoint into an empty replay. Without a checkpoint the replay stays empty.
+    /// Starts a replay of the archive by loading the checkpoint `from`. Without a checkpoint the replay starts from an empty database.
     pub(crate) async fn begin(mut self, objects: &Objects, log: &str, from: Option<&CheckpointName>) -> Result<Replay<F>, RestoreError> {
         let Some(from) = from else { return Ok(self) };
         let done = checkpoint::read_done(objects, from).await?;

@@ -32,7 +32,7 @@ const GONE: &str = "quire/gone";
 pub(crate) struct Timeline(u32);
 
 impl Timeline {
-    /// Returns the timeline that a Raft term belongs to.
+    /// Returns the timeline (the number of a restored log, or 0 for the original) that a Raft term belongs to.
     pub(crate) fn of(term: Term) -> Timeline {
         Timeline((term.0 >> 32) as u32)
     }
@@ -43,7 +43,8 @@ impl Timeline {
         term.parse().ok().map(|term| Timeline::of(Term(term)))
     }
 
-    /// Returns the Raft term just before the timeline's first term with a leader.
+    /// Returns the Raft term just before the first term in which this timeline has a leader. Each restored log is a timeline with its own
+    /// range of terms.
     pub(crate) fn before(self) -> Term {
         Term(u64::from(self.0) << 32)
     }

@@ -144,7 +144,7 @@ impl Applied {
     }
 }
 
-/// The manual page for a node whose version is too old.
+/// The path of the manual page that explains what to do when a node's version is too old to apply a log entry.
 const PAGE: &str = "docs/operating/newer-entry.md";
 
 /// The Raft state machine of one replica.

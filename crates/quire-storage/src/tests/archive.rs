@@ -49,7 +49,7 @@ impl History {
         self.write(Commit { catalog: vec![], writes: vec![write], ..create(0) }).await;
     }
 
-    /// Records the current full snapshot.
+    /// Records the database's current full snapshot under its LSN, for a test to compare with later.
     pub(super) async fn remember(&mut self) {
         let parts = snapshot(&self.members, "", 0).await;
         self.lsn = parts[0].lsn;

@@ -26,7 +26,7 @@ use crate::store::{OrderedStore, RocksStore};
 enum Step {
     Insert(u8),
     Load(u8),
-    /// Deletes rows that are visible now.
+    /// A test step that deletes rows which are currently visible.
     Delete(Vec<u16>),
     Update(u16),
     /// A test step that deletes a row which an old snapshot sees, and which may be long gone.
@@ -208,7 +208,8 @@ impl World {
         self.begun.push(LogEntry::Compact(Compact { table: T, inputs: inputs.iter().map(|s| s.id).collect(), outputs, dropped }));
     }
 
-    /// Begins a compaction as `Compactor` does, counting deleted rows first where needed.
+    /// Begins the compaction job that `Compactor` would choose, in the model test. Counts a segment's deleted rows first where the choice
+    /// needs them.
     fn begin_chosen(&mut self) {
         let (def, rows) = (self.def(), self.state.view().tables[&T].clone());
         let mut counted = DeleteCounts::new();

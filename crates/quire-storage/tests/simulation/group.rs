@@ -29,7 +29,7 @@ const HEALED_WITHIN: Duration = Duration::from_secs(30);
 /// The time limit for the archive to catch up and for the log to record that.
 const ARCHIVED_WITHIN: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_millis(100);
-/// The free bytes of a disk that has room, and the size of every disk.
+/// The free bytes of a simulated disk that is not full. `ALL` is the size of every simulated disk.
 const FREE: u64 = 100 << 30;
 const ALL: u64 = 200 << 30;
 
@@ -69,7 +69,7 @@ impl Group {
         Group { network, bucket: Bucket::new(), members, last: FIRST[2], disks: disk::place() }
     }
 
-    /// Returns the current and prospective members.
+    /// Returns the addresses of the simulated storage group's current and prospective members.
     pub(super) fn names(&self) -> Vec<Name> {
         self.members.keys().copied().collect()
     }

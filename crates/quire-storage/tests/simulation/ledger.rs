@@ -35,9 +35,9 @@ pub(super) struct Transaction {
 enum Guard {
     /// The log checks the key for write conflicts, and a transaction that has lost its lock may commit.
     Log,
-    /// The log knows nothing of the key, and a commit needs its lock.
+    /// Only a lock protects the key from concurrent changes: the log does not check it for conflicts, and a commit must hold its lock.
     Lock,
-    /// The log certifies the key, and a commit needs its lock: so the log never finds a conflict.
+    /// Both a lock and the log's conflict check protect the key. A commit must hold the lock, so the check never finds a conflict.
     Both,
 }
 

@@ -50,7 +50,7 @@ const CLONES_FROM: u64 = 200_000;
 const GOES_ON_WITHIN: Duration = Duration::from_secs(3);
 /// The message delay of a slow link or a busy machine, multiplied by up to ten: answers come after 0.2 to 2 s.
 const SLOW: Duration = Duration::from_millis(100);
-/// The time that a slow group has to commit again; no client gives up earlier.
+/// The time limit for a simulated storage group with high latency to resume committing. No client gives up earlier.
 const SLOW_GOES_ON_WITHIN: Duration = Duration::from_secs(30);
 /// The failure that each disabled safeguard causes, and the seed to try first. A change of the nodes' messages may change what a seed does.
 const FAULTS: &[(Cure, &str, u64)] = &[

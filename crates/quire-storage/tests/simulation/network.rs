@@ -36,7 +36,7 @@ const SLOW: u64 = 300;
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// The interval for polling whether a cut link of the simulated network has been restored.
 const LOOK: Duration = Duration::from_millis(20);
-/// The size from which a message queues for the link; smaller ones pass between the others.
+/// The size from which a message queues behind earlier large messages on a simulated network link. Smaller messages do not queue.
 const BULK_BYTES: usize = 64 << 10;
 
 /// The address of a node or client.
@@ -51,7 +51,7 @@ pub(super) struct Network(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
-    /// Every node that has ever existed.
+    /// Every node that has ever existed in the simulated network.
     nodes: BTreeSet<Name>,
     ports: BTreeMap<Name, Open>,
     cut: BTreeSet<Way>,
@@ -263,7 +263,8 @@ impl Network {
         state.delay + Duration::from_micros(random::below(9 * state.delay.as_micros() as u64))
     }
 
-    /// Reserves the link for `bytes`, and returns the time until they and the large messages before them have passed.
+    /// Reserves a simulated network link for a message of `bytes`, and returns the time until the message has been transmitted. A large
+    /// message waits for the large messages before it.
     fn occupy(&self, way: Way, bytes: usize) -> Duration {
         let mut state = self.0.lock();
         let takes = Duration::from_micros(bytes as u64 * 1_000_000 / state.bytes_per_second);
@@ -328,7 +329,7 @@ impl std::fmt::Display for Message {
 /// A pending response from another process.
 struct Asked<T> {
     answer: task::JoinHandle<Result<T, Status>>,
-    /// Whether dropping the future cancels the call in the other process.
+    /// Whether dropping this future of a simulated remote call also cancels the call in the process that serves it.
     gives_up: bool,
 }
 

@@ -25,7 +25,7 @@ const CLIENTS: Name = 4;
 const LOCKING_CLIENTS: Name = 4;
 const VOTERS_MIN: usize = 3;
 const VOTERS_MAX: usize = 5;
-/// The address of the first client.
+/// The address of the first client in the simulated network.
 const FIRST_CLIENT: Name = 100;
 const ADMIN: Name = 99;
 /// The longest pause between two faults that the simulation injects.

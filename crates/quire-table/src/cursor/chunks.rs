@@ -42,8 +42,8 @@ pub(super) struct Chunk {
     /// A cursor's index iterators that have entries left, the next one last. In an ordered merge, an iterator also has its first row, once
     /// its key is that row's key and not just a bound.
     queue: Vec<(u32, Option<Hit>)>,
-    /// The last index key in a cursor's chunk of rows that may have been truncated, or empty. All rows that share this key must be in one
-    /// chunk.
+    /// The last key among a cursor's buffered rows that the index may have stored truncated; empty if there is none. All rows that share
+    /// this key must be buffered together.
     cut_key: Vec<u8>,
 }
 

@@ -36,7 +36,7 @@ impl Sum {
         **long = long.add(value);
     }
 
-    /// Returns the sum if all of it is in the 128-bit part.
+    /// Returns the sum as a 128-bit numeric, or `None` if part of it has overflowed into arbitrary precision.
     #[inline]
     pub fn short(&self) -> Option<ShortNumeric> {
         self.long.is_none().then_some(self.short)

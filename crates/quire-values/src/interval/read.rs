@@ -145,11 +145,11 @@ pub(crate) fn parse_interval(
 
 #[derive(Clone, Copy, PartialEq)]
 enum Kind {
-    /// A number with an optional fraction, or years and months with a hyphen between them.
+    /// A token of an interval literal: a number with an optional fraction, or years and months with a hyphen between them.
     Number,
     /// A time with colons, such as `04:05:06`.
     Time,
-    /// A number or a time that begins with a sign.
+    /// A token of an interval literal: a number or a time that begins with a sign.
     Signed,
     Letters,
 }

@@ -61,7 +61,7 @@ pub(super) fn bad_escape() -> SqlError {
 }
 
 pub(super) enum Token {
-    /// A character or a class of characters.
+    /// A regular expression token that is a character or a class of characters.
     Item(Item),
     /// A bracket expression.
     Set(Set),

@@ -196,7 +196,7 @@ fn either(one: Option<Node>, other: Option<Node>, join: fn(Node, Node) -> Node) 
     }
 }
 
-/// Whether a character separates words in a web search.
+/// Whether a character separates words in the input of `websearch_to_tsquery`.
 fn is_between(c: char) -> bool {
     c.is_whitespace() || matches!(c, '!' | '&' | '|' | '(' | ')' | '<')
 }

@@ -8,7 +8,7 @@ pub const DEFAULT_WEIGHTS: [f32; 4] = [0.1, 0.2, 0.4, 1.0];
 
 /// The position that ranking assumes for a lexeme without positions.
 const NOWHERE: [Place; 1] = [Place { at: PLACE_MAX - 1, weight: 0 }];
-/// The sum of 1/n² for all n.
+/// The sum of 1/n² for all n, which is π²/6. `ts_rank` divides each word's score by it.
 const SQUARES: f64 = 1.644_934_066_85;
 
 /// Computes `ts_rank`. `worth` has the factor for each weight, and `method` is the bit mask of length normalizations.

@@ -144,7 +144,8 @@ fn has_direct_arguments(call: &tree::Aggregate) -> bool {
     matches!(call.call.function, tree::Function::Builtin(signature) if matches!(signature.kind, OrderedSet | Hypothetical))
 }
 
-/// Adds projections for the hoisted values that are used, each after the values that it reads.
+/// Adds projections above `plan` that compute the subexpressions hoisted out of a node, each after those that it reads. Unused ones are
+/// skipped.
 fn computed(mut plan: LogicalPlan, hoisted: Vec<HoistedValue>) -> Result<LogicalPlan> {
     let mut waiting = vec![];
     for HoistedValue { column, mut value, skipped_if } in hoisted {

@@ -134,7 +134,7 @@ pub(super) fn in_case(case: Case) -> Result<Transformed<Expr>> {
     Ok(Transformed::new_transformed(Expr::Case(case), is_changed))
 }
 
-/// Restricts the subquery calls in a `coalesce` to the rows where its leading call-free arguments are NULL.
+/// Makes the subqueries in a `coalesce` run only for the rows where its leading arguments, those without subqueries, are all NULL.
 pub(super) fn in_coalesce(mut call: ScalarFunction) -> Result<Transformed<Expr>> {
     let is_known = |value: &&Expr| is_fixed(value) && !value.exists(|expr| Ok(is_call(expr))).unwrap_or(true);
     let decided = |value: &Expr| (Box::new(value.clone().is_not_null()), Box::new(lit(UNWANTED)));

@@ -56,7 +56,7 @@ pub(super) struct RunStatistics {
     pub(super) scans: Vec<CursorCounts>,
 }
 
-/// The interpreter's state for one run of a row program.
+/// The interpreter's state for one execution of a row program, a small statement compiled to run row by row without DataFusion.
 pub(super) struct Machine<'a> {
     program: &'a Program,
     context: &'a mut StatementContext,
@@ -122,8 +122,8 @@ impl<'a> Machine<'a> {
         }
     }
 
-    /// Runs a row program and returns its rows. Returns `None` if the program gave up and leaves the query to DataFusion, which happens
-    /// only before any side effect.
+    /// Runs a query in the row-by-row interpreter and returns its rows. Returns `None` if the interpreter gave up and leaves the query to
+    /// DataFusion, which happens only before any side effect.
     pub(super) async fn run(&mut self) -> Result<Option<ValueRows>> {
         let may_lack_rows = self.program.scans.iter().any(|scan| scan.source.may_lack_rows());
         let mut ended = if may_lack_rows { self.open_before_effects().boxed().await } else { Ok(()) };
@@ -254,7 +254,8 @@ impl<'a> Machine<'a> {
         Ok(())
     }
 
-    /// Stops a row program in favour of DataFusion if `more` work would exceed its budget and that fallback is still possible.
+    /// Stops row-by-row execution of a query in favour of DataFusion, if `more` work would exceed its budget and that fallback is still
+    /// possible.
     #[inline]
     fn expect_work(&mut self, more: u64) -> Result<()> {
         if self.may_give_up && self.work.saturating_add(more) > self.program.budget { Err(self.give_up()) } else { Ok(()) }
@@ -285,7 +286,7 @@ impl<'a> Machine<'a> {
         Ok(if self.inputs.rows_max.is_some_and(|rows| self.result.len() >= rows) { Flow::Return } else { Flow::Next })
     }
 
-    /// Reads the count, position or jump label that a row program has stored in a slot.
+    /// Reads the count, position or jump label that is stored in one of the query interpreter's slots (registers).
     #[inline]
     fn number(&self, slot: Slot) -> usize {
         self.slots[slot].as_int().expect("the code sets a counter before it reads it") as usize

@@ -20,7 +20,8 @@ use crate::program::code::{Demand, Instruction, Label, ScanCode, Slot};
 use crate::program::plan::{SEEK_COST, ScanSource};
 use crate::transaction::scope::Scope;
 
-/// The expected work for each row that a scan finds, including the operators above the scan.
+/// The expected cost of each row that an index scan finds, including the operators above the scan, in the units of the query interpreter's
+/// work budget.
 const CANDIDATE_WORK: u64 = 2;
 
 pub(super) struct OpenScan {

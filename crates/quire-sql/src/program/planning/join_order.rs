@@ -147,7 +147,8 @@ impl Planner<'_> {
         search.planned.len() - 1
     }
 
-    /// Plans the rows of a FROM item that meet `conditions`: by a search in each loop, or through a hash table.
+    /// Plans access to the rows of a FROM item that meet `conditions`: by a search in each iteration of a nested loop join, or through a
+    /// hash table.
     fn item_plan(&mut self, item: &Item, conditions: Vec<Expr>, goal: Goal<'_>, loops: f64, list: &FromList) -> Option<Plan> {
         let can_hash = item.reads.is_empty() && !matches!(item.kind, ItemKind::Nullable(_));
         if item.is_volatile && loops > 1.0 {

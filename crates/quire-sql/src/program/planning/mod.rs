@@ -33,7 +33,8 @@ use crate::transaction::scope::Scope;
 
 /// The cost for DataFusion to plan and start the scan of one relation, in units of one row read by a cursor.
 const RELATION_COST: f64 = 8_000.0;
-/// How many times faster DataFusion scans rows than a cursor does. For a join it may scan whole tables.
+/// How many times faster DataFusion scans rows than a row-by-row cursor does. Used to estimate DataFusion's cost for a join, for which it
+/// may scan whole tables.
 const VECTORIZED_SPEEDUP: f64 = 16.0;
 /// The highest estimated cost of any row program: a few milliseconds.
 const COST_MAX: f64 = 60_000.0;

@@ -13,7 +13,7 @@ use crate::program::conditions::{are_alike, bare, comparison, comparison_name, h
 const NEAR_DATE_BYTES: usize = 10;
 
 pub(super) struct Restriction<'c> {
-    /// The restricted expression over the table's columns, which may match an index key.
+    /// The expression over a table's columns that a query condition restricts, such as `a` in `a < 5`. It may match an index key.
     pub(super) key: &'c Expr,
     pub(super) test: KeyTest<'c>,
     /// The position of the query condition from which a restriction on an index key was derived.

@@ -10,7 +10,7 @@ use crate::planner::query_size::expected_rows;
 use crate::session::explain::format::{ExplainOptions, Figure, NOT_DISTRIBUTED, Part};
 use crate::session::explain::markup::{Format, Node, Value, count};
 
-/// The name that EXPLAIN shows for a statement that ran as a row program, without operators.
+/// The name that EXPLAIN shows for a statement that was interpreted row by row, and so has no DataFusion operators.
 const ROW_PROGRAM: &str = "Row Program";
 
 /// Formats the result rows of EXPLAIN with the engine's operators: one row for each line of text, or a single row in the other formats.

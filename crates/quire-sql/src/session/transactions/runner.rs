@@ -25,8 +25,8 @@ use crate::transaction::state::Transaction;
 const ATTEMPTS_MAX: usize = 100;
 
 impl Session {
-    /// Runs a statement in the open block, or in its own transaction, which is retried after a conflict. `expected` is the statement's
-    /// [forecast](crate::session::forecast), if the caller has one.
+    /// Runs a statement in the open transaction block, or else in its own transaction, which is retried after a conflict. `expected` is the
+    /// bound form that the statement [will probably have](crate::session::forecast), if the caller has one.
     pub(crate) fn in_transaction<'a>(
         &'a mut self,
         job: Job<'a>,

@@ -46,8 +46,8 @@ impl ScopeCell {
     }
 }
 
-/// Returns the error 42501 for a policy that has a subquery or user-defined function and would apply at an earlier point. Such a policy
-/// would see other tables as they were, and so admit a role that has been excluded since.
+/// Returns the error 42501 for a row security policy that has a subquery or user-defined function and would apply in a time travel query.
+/// Such a policy would see other tables as they were, and so admit a role that has been excluded since.
 pub(crate) fn querying_policy_denied(table: &str) -> SqlError {
     SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("permission denied for table {table}"))
         .with_detail("A policy with a subquery or a user-defined function cannot be applied at an earlier point.")

@@ -52,7 +52,8 @@ pub(crate) struct PostponedRequest {
     pub(crate) probes: Vec<WantedLock>,
 }
 
-/// The locks that the current statement has postponed, and what is needed to validate them or to run the statement again.
+/// The locks that the current statement has recorded instead of taking at once, to save round trips, and what is needed to validate them or
+/// to run the statement again.
 #[derive(Default)]
 pub(crate) struct PostponedLocks {
     /// The savepoint number among the transaction's locks at the start of the statement. Set only while the statement may defer its lock
@@ -66,8 +67,8 @@ pub(crate) struct PostponedLocks {
     names: Option<HashSet<(LockName, LockMode)>>,
     /// The number of postponed locks that have already been requested from the leader.
     asked: usize,
-    /// The postponed locks that were rolled back before being requested. They must still be free, because their holder may change the data
-    /// that made the PL/pgSQL exception block fail.
+    /// The deferred lock requests that were rolled back before being sent. These locks must still be free, because their holder may change
+    /// the data that made the PL/pgSQL exception block fail.
     undone: Vec<WantedLock>,
     /// The tables read after the first postponed lock that is not yet requested. An earlier holder of the lock may have written them
     /// meanwhile.
@@ -135,7 +136,7 @@ impl PostponedLocks {
         first_mark
     }
 
-    /// Returns the postponed locks that have not been requested from the leader yet, and marks them as requested.
+    /// Returns the deferred lock requests that have not been sent to the leader yet, and marks them as sent.
     pub(super) fn next_request(&mut self) -> PostponedRequest {
         let from = std::mem::replace(&mut self.asked, self.locks.len());
         let mut request = PostponedRequest { kept: vec![], probes: std::mem::take(&mut self.undone) };
@@ -148,8 +149,8 @@ impl PostponedLocks {
         request
     }
 
-    /// Returns the postponed locks from before a savepoint that are not yet requested, with their savepoint numbers. Locks that only have
-    /// to be free are left out.
+    /// Returns the deferred lock requests from before a savepoint that are not yet sent, with their savepoint numbers. Locks that only have
+    /// to be free, and need not be held, are left out.
     pub(super) fn unasked_before(&self, mark: u64) -> Vec<(u64, WantedLock)> {
         let earlier = self.locks[self.asked..].iter().filter(|postponed| postponed.mark < mark && !postponed.is_probe());
         earlier.map(|postponed| (postponed.mark, postponed.lock)).collect()
@@ -175,7 +176,7 @@ impl PostponedLocks {
         (request, std::mem::take(&mut self.locks))
     }
 
-    /// Removes the postponed locks recorded since a savepoint, which may be inside or before the current statement.
+    /// Discards the deferred lock requests recorded since a savepoint, which may be inside or before the current statement.
     pub(super) fn forget_since(&mut self, mark: u64) {
         if self.allowed_at.is_some_and(|began| mark <= began) {
             *self = self.after_end();
@@ -205,7 +206,8 @@ pub(super) fn rerun_error() -> SqlError {
 /// Suspends the postponing of locks for a session whose locks are contended, so that it does not keep running statements twice.
 #[derive(Default)]
 pub(crate) struct BackOff {
-    /// The length of the last pause in postponing locks, in statements. `left` is the remainder of that pause.
+    /// The number of statements that last had to take their locks at once, as a back-off after deferring lock requests had failed. `left`
+    /// counts how many of them remain.
     pause: AtomicU32,
     left: AtomicU32,
 }

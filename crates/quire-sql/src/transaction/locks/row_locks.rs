@@ -62,7 +62,7 @@ pub(crate) enum FoundKeys<'a> {
     /// The table has no key to lock rows by, so they are locked by id.
     None,
     Columns(&'a UniqueKey, RecordBatch),
-    /// The key's column values as single values, row after row.
+    /// The keys by which found rows are locked, as a flat list of scalar values, row after row.
     Values(&'a RowKey, &'a [RowValue]),
 }
 

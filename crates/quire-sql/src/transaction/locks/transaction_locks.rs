@@ -106,11 +106,11 @@ struct LockSet {
 
 #[derive(Default)]
 pub(crate) struct State {
-    /// The newest read view that came with a lock, with the catalog of all databases.
+    /// The newest database snapshot that the transaction has received along with a granted lock. It has the catalog of all databases.
     newest: Option<Arc<View>>,
     /// Whether the transaction has ended, and takes no more locks.
     has_ended: bool,
-    /// Whether the statement's current error requests a restart.
+    /// Whether the error that the statement is failing with only signals that it must run again on a newer snapshot.
     restarts: bool,
     /// The locks that the statement took before it ran, and has not yet turned out to need.
     pub(crate) taken_ahead: Vec<(LockName, LockMode)>,
