@@ -173,7 +173,7 @@ impl MovedRecord {
 pub(crate) enum AnswerRecord {
     /// The answer equals the reference.
     Right,
-    /// The answer differs from the reference.
+    /// The benchmark query's result differs from the reference answer.
     Wrong,
     /// The answer was not checked, because there is no reference at this scale.
     Unchecked,

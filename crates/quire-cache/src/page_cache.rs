@@ -135,7 +135,8 @@ struct Inner {
     /// The moving average of the source's latency per page; 0 before the first fetch.
     remote_micros: AtomicU64,
     counters: Counters,
-    /// The metric counter of each tier. Held here because a lookup by name and labels takes longer than finding a page in memory.
+    /// The metric that counts the pages served by each cache tier. The handles are cached, because a lookup by name and labels takes longer
+    /// than finding a page in memory.
     pages: [Counter; 3],
 }
 

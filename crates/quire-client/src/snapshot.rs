@@ -304,7 +304,8 @@ fn joined(parts: Vec<v1::SnapshotReply>, asked: Instant) -> Result<Answer, Statu
     answer.ok_or_else(|| Status::data_loss("a snapshot without parts"))
 }
 
-/// Applies the reply to a snapshot request that was based on `known`, unless a lock grant has already advanced the view as far.
+/// Updates the client's cached snapshot from the reply to a request that was based on `known`. If a snapshot at least as new has arrived
+/// with a granted lock meanwhile, returns that one instead.
 fn take_answer(inner: &Inner, known: Option<LeasedView>, answer: Answer, definitions: u64) -> Result<Arc<View>, Status> {
     let _advancing = inner.snapshots.advancing.lock();
     if let (Some(then), Some(now)) = (&known, &mut inner.snapshots.state.lock().known)

@@ -22,7 +22,7 @@ use crate::{Identity, Role, Trust, unencrypted};
 
 /// The timeout of a TLS handshake, which normally takes two round trips.
 const HANDSHAKE: Duration = Duration::from_secs(10);
-/// The number of established connections that may wait to be served.
+/// The most accepted connections from other nodes that are queued for the server. Further connections wait for room in the queue.
 const WAITING_MAX: usize = 64;
 /// The pause after a failed accept, such as when file descriptors run out.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -42,7 +42,8 @@ impl CancelHandle {
         *self.request.lock() = request;
     }
 
-    /// Interrupts the client's current request without cancelling the statement.
+    /// Ends the client's current request if that fetches rows of an older statement or waits for COPY data. Does not signal the running
+    /// statement's work to stop.
     pub fn interrupt(&self) {
         self.request.lock().trigger();
     }

@@ -15,7 +15,7 @@ pub struct OpenObject {
     /// The ranges that will be read and have not been prefetched yet.
     announced: Vec<Range<u64>>,
     pub(crate) bytes_read: u64,
-    /// Whether the file system has said that it cannot read without waiting.
+    /// Whether the file system has rejected a non-blocking read as unsupported.
     pub(crate) has_refused: bool,
 }
 

@@ -56,7 +56,7 @@ impl Bucket {
         self.0.is_in_trouble.store(is_in_trouble, Ordering::Relaxed);
     }
 
-    /// Simulates a request's latency and, while in trouble, a random failure.
+    /// Waits for a simulated bucket's request latency. While faults are switched on, fails at random.
     async fn pass(&self) -> Result<()> {
         let usual = USUAL.as_micros() as u64;
         let takes = random::below(if random::below(SLOW) == 0 { 100 * usual } else { usual });

@@ -89,8 +89,8 @@ pub(crate) async fn first_answer<'a, T>(
     ask_again_after(SILENCE_MAX, bytes, ask).await
 }
 
-/// Runs a put of `bytes` bytes and returns its first answer, repeating it while it is silent. One attempt may find the object that another
-/// has written.
+/// Runs an object store put of `bytes` bytes, starts further attempts while no answer arrives, and returns the first answer. One attempt
+/// may find the object that another has written.
 pub(crate) async fn first_answer_to_put<'a, T>(
     bytes: u64,
     ask: impl Fn(ConnectionKind) -> BoxFuture<'a, Result<T, object_store::Error>>,

@@ -170,7 +170,8 @@ fn give_key(plan: &mut Arc<LogicalPlan>, left: &Expr, right: &Expr) -> Result<bo
     Ok(give_key(&mut join.left, left, right)? || give_key(&mut join.right, left, right)?)
 }
 
-/// Whether a join key survives flattening: each side reads a single input, and the type can be hashed.
+/// Whether an equality can remain a join key when nested inner joins are flattened into one list of inputs: each side reads a single input,
+/// and the type can be hashed.
 fn is_of_two((left, right): &(Expr, Expr), join: &Join) -> bool {
     let is_hashed = || left.get_type(join.left.schema()).is_ok_and(|data_type| can_hash(&data_type));
     join.join_type != JoinType::Inner || is_of_one(left, &join.left) && is_of_one(right, &join.right) && is_hashed()

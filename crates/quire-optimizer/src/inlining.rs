@@ -18,7 +18,8 @@ use crate::volatile_expressions::fence;
 
 /// The most expression nodes that a column's definition may inherit from the columns that it reads. Real queries stay far below this.
 const INHERITED_MAX: usize = 1000;
-/// The most expression nodes that a predicate may gain in one pushdown step, beyond one copy of each definition.
+/// The most expression nodes that a predicate may gain when a pushdown step inlines column definitions, beyond one copy of each. A
+/// predicate that would gain more is not pushed down.
 const REPEATED_MAX: usize = 10_000;
 
 /// The optimizer phase, logical or physical, that must be kept from inlining large column definitions.

@@ -34,7 +34,8 @@ use quire_walk::Walk;
 /// The prefix of the names of user-defined functions in a plan.
 pub const USER_FUNCTION: &str = "function:";
 
-/// Whether any part of an expression [is a varying call](is_varying_call).
+/// Whether an expression contains a call whose result may differ on each evaluation, such as `random()` or `nextval`: see
+/// [`is_varying_call`].
 pub fn varies(expr: &Expr) -> bool {
     expr.exists(|expr| Ok(is_varying_call(expr))).unwrap_or(true)
 }

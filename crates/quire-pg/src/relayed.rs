@@ -73,7 +73,7 @@ pub(crate) struct Hello {
     /// The node's secret token, from the node list.
     pub(crate) token: String,
     pub(crate) proxy: String,
-    /// Whether the proxy has an admin password file, and whether it has a rule file.
+    /// Whether the proxy authenticates clients with an admin password file, and whether with a file of HBA rules.
     pub(crate) checks: (bool, bool),
     pub(crate) user: String,
     /// The id of the role that the proxy authenticated. A proxy of an earlier version omits it.

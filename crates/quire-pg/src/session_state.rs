@@ -15,7 +15,8 @@ const ENTRY_OVERHEAD_BYTES: usize = 128;
 /// The value of `quire_sessions.pinned_by` for a session whose state is over the limit.
 pub(crate) const LARGE_STATE: &str = "large session state";
 
-/// Returns the bytes that a state entry counts towards the size limit. An empty value means that the entry is absent.
+/// Returns the bytes that one entry counts towards the size limit of the session state that a proxy keeps. An empty value means that the
+/// entry is absent.
 fn entry_bytes(key: &str, value: &[u8]) -> usize {
     if value.is_empty() { 0 } else { key.len() + value.len() + ENTRY_OVERHEAD_BYTES }
 }

@@ -46,7 +46,7 @@ pub(crate) struct Part {
 }
 
 impl Morsel {
-    /// Returns one morsel for each row group of a segment.
+    /// Returns one unit of scan work (a morsel) for each row group of a segment.
     pub(crate) fn row_groups(segment: &Arc<SegmentMeta>) -> impl Iterator<Item = Morsel> + '_ {
         let mut first_row = 0;
         segment.row_groups.iter().enumerate().map(move |(row_group, meta)| {

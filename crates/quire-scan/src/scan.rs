@@ -373,7 +373,7 @@ struct Reader {
     taken: MorselRanges,
     /// In an ordered scan, the out-of-order rows that are merged into the output.
     strays: Option<OutOfOrderRows>,
-    /// Whether the current morsel consists of out-of-order rows.
+    /// Whether an ordered scan is currently reading rows that are out of key order and must be merged into its output.
     at_strays: bool,
     output: Output,
     pending: VecDeque<PendingRows>,

@@ -78,8 +78,8 @@ impl PredicateCache {
     }
 }
 
-/// Returns the current expression of a runtime filter. For a few partitions, searching all their lists is cheaper than computing which one
-/// applies.
+/// Returns the current expression of a join's runtime filter. If the filter has a key list for each of a few partitions, the result
+/// searches all lists, which is cheaper than computing a row's partition.
 fn at_present(predicate: &Predicate) -> Result<Arc<dyn PhysicalExpr>, ScanError> {
     let now = snapshot_physical_expr(predicate.expr.clone())?;
     let any = any_branch(&now);

@@ -14,7 +14,7 @@ pub(crate) struct MemberColumns {
     pub(crate) members: Vec<Member>,
     /// The names of the shredded columns.
     pub(crate) names: Vec<String>,
-    /// For each shredded column, whether it gets a dictionary.
+    /// For each column that is extracted from JSON documents, whether it gets a dictionary.
     pub(crate) repeats: Vec<bool>,
 }
 

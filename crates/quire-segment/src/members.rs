@@ -44,7 +44,7 @@ pub(crate) fn written(members: &[Member]) -> String {
     format!("[{}]", members.iter().map(member).collect::<Vec<_>>().join(", "))
 }
 
-/// Parses the descriptions of shredded columns from the file's metadata.
+/// Parses from the file's metadata the descriptions of the columns that hold values extracted from JSON documents.
 pub(crate) fn read(text: &str) -> Result<Vec<Member>, SegmentError> {
     let member = |text: &str| {
         let field = |name: &str| json::members(text).find(|(key, _)| plain(key) == name).map(|(_, value)| value);

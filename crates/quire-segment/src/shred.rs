@@ -25,9 +25,10 @@ const COLUMNS_MAX: usize = 32;
 const KEYS_MAX: usize = 256;
 /// The maximum depth of a shredded JSON path.
 const DEPTH_MAX: usize = 4;
-/// The maximum average length of the strings in a shredded column. Strings that queries compare are mostly shorter; a UUID has 36 bytes.
+/// The maximum average length of a JSON key's string values for the key to be extracted into its own column. Strings that queries compare
+/// are mostly shorter; a UUID has 36 bytes.
 const TEXT_BYTES_MAX: usize = 40;
-/// The average number of repeats from which a shredded text column gets a dictionary.
+/// The average number of repeats of a value from which a text column extracted from JSON documents gets a dictionary.
 const ROWS_PER_ENTRY: usize = 2;
 /// The maximum digits of a JSON number that is stored as a 64-bit integer.
 const DIGITS_MAX: u8 = 18;
@@ -164,7 +165,8 @@ impl<'a> PathStatistics<'a> {
         }
     }
 
-    /// Returns the JSON type and SQL type of a column for these values; `None` if they should not be shredded.
+    /// Returns the JSON type and SQL type of a column for these JSON values; `None` if they should not be extracted into a column of their
+    /// own.
     fn column(&self) -> Option<(Kind, SqlType)> {
         let kind = self.kind.filter(|_| !self.is_mixed)?;
         let ty = match (kind, self.scales) {

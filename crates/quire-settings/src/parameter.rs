@@ -26,7 +26,8 @@ pub struct Parameter {
 /// How far Quire supports a run-time parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Support {
-    /// The parameter's value takes effect, or concerns something that Quire lacks and that needs no notice.
+    /// Setting the run-time parameter gives no notice: either its value takes effect, or it concerns something that Quire lacks and that
+    /// needs no mention.
     Implemented,
     /// The parameter tunes something that Quire does not have. A client that sets it gets a notice.
     Ignored,

@@ -147,7 +147,7 @@ pub struct SettingsState {
     values: BTreeMap<String, String>,
     begun: BTreeMap<String, String>,
     custom: BTreeMap<String, String>,
-    /// The ids of the roles that the parameters of [`IDENTITY`] name in `values`, and in `begun`.
+    /// The ids of the roles that the current values of `session_authorization` and `role` name.
     role_ids: RoleIds,
     begun_role_ids: RoleIds,
     /// Whether the sending node has checked the privilege for each superuser-only parameter. Earlier versions did not.
@@ -449,7 +449,7 @@ impl Settings {
         }
     }
 
-    /// Whether the parameters still have the values in a serialized state.
+    /// Whether the session's run-time parameters still have the values that were saved in `state`.
     pub fn is_in(&self, state: &SettingsState) -> bool {
         let values = self.values.iter().map(|(name, value)| (*name, without_id(name, value)));
         self.custom == state.custom

@@ -446,7 +446,7 @@ impl LockTable {
     }
 }
 
-/// Rows that are locked by bitmaps of their ids.
+/// Row locks that cover many rows at once, given as bitmaps of row ids.
 impl LockTable {
     /// Finds another owner's row set lock that conflicts with the mode and whose rows satisfy `has`. A set does not block a key that
     /// `owner` already holds, because the set's owner was told of that key and waits for it.

@@ -100,7 +100,7 @@ impl Readers {
         self.by_id.lock().values().filter(|known| now - known.said < LEASE).cloned().collect()
     }
 
-    /// Drops all readers' leases, for when the disk has no room to retain their data.
+    /// Drops all compute nodes' leases on old snapshots. Used when the disk has no room to retain the data of those snapshots.
     pub(crate) fn forget(&self) {
         self.by_id.lock().clear();
     }

@@ -361,7 +361,7 @@ impl Replica {
         self.write(Proposal::Horizon(horizon)).await.map(|_| ())
     }
 
-    /// Sets the log's time back. Needs feature level 7.
+    /// Proposes a log entry that sets the replicated log's clock, which timestamps commits, back to `at`. Needs feature level 7.
     pub(crate) async fn propose_time(&self, at: LogTime) -> Result<(), ProposeError> {
         self.write(Proposal::SetTime(at)).await.map(|_| ())
     }

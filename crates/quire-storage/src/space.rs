@@ -48,7 +48,7 @@ impl DiskMonitor {
         &self.dir
     }
 
-    /// Checks that the disk has more than its reserve free. The error is a message.
+    /// Fails with a message unless the disk's free space exceeds the reserve kept for work that was already accepted.
     pub(crate) fn check(&self) -> Result<(), String> {
         let mut last = self.last.lock();
         if let Some((_, answer)) = last.as_ref().filter(|(at, _)| clock::since(*at) < ANSWER_AGE_MAX) {

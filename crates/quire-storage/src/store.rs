@@ -171,7 +171,7 @@ const BEHIND_BYTES_MAX: usize = 128 << 10;
 
 /// An ordered key-value store.
 pub(crate) trait OrderedStore: Send + Sync + 'static {
-    /// The value of a key.
+    /// Reads the value stored under a key in a column family; `None` if the key is absent.
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, StoreFailure>;
 
     /// Returns up to `limit` pairs in key order, from `start` inclusive to `end` exclusive.

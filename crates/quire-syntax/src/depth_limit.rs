@@ -15,8 +15,8 @@ pub const STACK_BYTES: usize = 64 << 20;
 /// The estimated stack bytes that one statement may use. The rest of the stack is left for frames that the estimate does not count.
 const NEEDED_MAX: usize = 48 << 20;
 
-/// The stack bytes that one level of parentheses needs. This constant and the next three are rounded up from the stack memory that
-/// statements with some hundred levels touched. Among operators, a cast needs the most.
+/// The stack bytes that one level of parentheses in a statement needs. The stack estimates are rounded up from the memory that statements
+/// with some hundred levels touched. Among operators, a cast needs the most.
 const LEVEL: usize = 48 << 10;
 const OPERATOR: usize = 18 << 10;
 const CONDITION: usize = 8 << 10;

@@ -88,7 +88,7 @@ impl PageColumns {
         })
     }
 
-    /// The access paths of a table's definition.
+    /// Returns the access paths and indexes by which a table's rows can be found, cached for each definition of the table.
     pub fn access(&self, table: &Arc<TableDef>) -> Arc<TableAccess> {
         self.accesses.of(table, &self.this)
     }
@@ -238,7 +238,8 @@ impl PageColumns {
     }
 }
 
-/// Adds to a page from the cache the number of bytes that moved between tiers for it.
+/// Returns a page from the cache with its tier, and the encoded bytes that were read from disk or the network for it: 0 for a page in
+/// memory.
 pub(crate) fn moved((array, tier): (ArrayRef, quire_cache::Tier), read: PageRead) -> (ArrayRef, Tier, u64) {
     match tier {
         quire_cache::Tier::Memory => (array, Tier::Memory, 0),

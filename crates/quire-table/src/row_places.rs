@@ -19,7 +19,7 @@ use quire_values::{tid_of_place, tid_place};
 
 /// The name of the function that computes `ctid` from a row id.
 const FUNCTION: &str = "quire_row_place";
-/// The names of the functions that compute `xmin` and (below) `xmax` from a row's `ctid`.
+/// The name of the function that computes the system column `xmin` from a row's `ctid`.
 pub(crate) const WRITTEN_BY: &str = "quire_row_xmin";
 pub(crate) const DELETED_BY: &str = "quire_row_xmax";
 /// The first ordinary transaction id in PostgreSQL.

@@ -22,7 +22,7 @@ const FIRST_LIBC_OID: u32 = 14_760;
 pub struct Collation {
     /// The collation's oid in `pg_collation`.
     pub oid: u32,
-    /// A BCP 47 language tag; empty for the order of bytes.
+    /// The collation's locale as a BCP 47 language tag; empty if texts are ordered by their bytes.
     pub locale: Arc<str>,
     /// Whether texts are equal only if their bytes are.
     pub is_deterministic: bool,

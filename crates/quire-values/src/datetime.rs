@@ -38,7 +38,8 @@ const FIRST_DAY: i64 = -2_440_588;
 /// The day after the last valid date, 5874898-01-01, in days since 1970.
 const DAYS_END: i64 = 2_145_042_906;
 
-/// The session state that parsing and formatting of values depend on: time zone, current time, output style and catalog.
+/// The session state that parsing and formatting of values depend on: time zone, current time, catalog, and format settings such as
+/// `datestyle`.
 #[derive(Clone, Debug)]
 pub struct TimeContext<'a> {
     zone: Cow<'a, str>,
@@ -76,8 +77,8 @@ impl<'a> TimeContext<'a> {
         TimeContext { objects, ..self }
     }
 
-    /// Returns the resolver of object names. Names change with the catalog and the search path, so the call is counted like a read of the
-    /// current time.
+    /// Returns the resolver between oids and object names. Names change with the catalog and the search path, so the call marks the value
+    /// being parsed or formatted as unfit for caching.
     pub fn objects(&self) -> Option<&dyn ObjectNames> {
         self.count_asking();
         self.objects.as_deref()

@@ -40,7 +40,8 @@ impl TimeContext<'_> {
         self.objects().ok_or_else(unknown)?.oid(of, text)
     }
 
-    /// The output function of `regclass` and similar types. The stored form of a nested value has numbers, since names may change.
+    /// Formats `regclass` and similar values as object names. Inside a stored array or composite value they stay numeric oids, since names
+    /// may change.
     pub(crate) fn object_names(&self, of: Reg, oids: &ArrayRef) -> ArrayRef {
         let oids = oids.as_primitive::<Int64Type>();
         Arc::new(match self.objects().filter(|_| !self.is_stored_form()) {

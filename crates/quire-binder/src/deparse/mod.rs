@@ -29,7 +29,7 @@ const INDENT_MAX: i32 = 40;
 /// The style of printed SQL, which depends on whether users or the catalog get the text.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Style {
-    /// SQL for users, with all parentheses.
+    /// Prints SQL for display to users, and keeps redundant parentheses.
     Plain,
     /// SQL for users, without unneeded parentheses.
     Pretty,

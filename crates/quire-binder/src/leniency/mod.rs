@@ -63,7 +63,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Counts one more rebinding of a clause in which a name gets another type. Returns false once the statement has reached its limit.
+    /// Counts one more attempt to bind a recursive term or a HAVING clause again. Returns false once the statement has had more than
+    /// `REBINDINGS_MAX` attempts.
     pub(crate) fn may_rebind(&mut self) -> bool {
         self.exprs.rebindings += 1;
         self.exprs.rebindings <= REBINDINGS_MAX

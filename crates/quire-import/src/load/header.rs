@@ -108,8 +108,8 @@ fn in_typed_columns(record: &Record, typed: &[bool]) -> Vec<usize> {
     (0..typed.len()).filter(|at| typed[*at] && !is_missing(record.field(*at))).collect()
 }
 
-/// Whether all of a header candidate's words in typed columns also occur in rows as placeholders, as in `Ann,unknown`. The candidate may
-/// then be a row.
+/// Whether all words that a possible header line has in non-text columns also occur there in data rows, as `unknown` might in
+/// `Ann,unknown`. The line may then be a data row.
 fn has_words_of_rows(header: &Record, rows: &[Record], typed: &[bool]) -> bool {
     let words = in_typed_columns(header, typed);
     let is_in_row = |at: &usize| rows.iter().any(|row| row.field(*at) == header.field(*at) && !row.repeats(header));

@@ -17,7 +17,8 @@ use crate::{ObjectError, PutOutcome};
 const TIMEOUT: Duration = Duration::from_millis(100);
 const LARGE_BYTES: usize = 33 << 20;
 
-/// Takes any put, and answers any other request with a large object.
+/// Serves one request as a mock of S3, after a delay longer than the timeout. Accepts any put, and answers any other request with a large
+/// object.
 async fn answer_late(connection: TcpStream) -> io::Result<()> {
     let (mut connection, mut head) = (BufReader::new(connection), String::new());
     while connection.read_line(&mut head).await? > "\r\n".len() {}

@@ -100,7 +100,7 @@ struct Partial {
 }
 
 impl Partial {
-    /// Aggregates a batch into the table, and returns the reason if the table must be flushed now.
+    /// Aggregates a batch into the partial aggregation's hash table, and returns the reason if that table must be flushed now.
     fn add(&mut self, batch: &RecordBatch) -> Result<Option<Reason>> {
         let (_timer, rows) = (self.step.time.timer(), batch.num_rows());
         if rows == 0 {

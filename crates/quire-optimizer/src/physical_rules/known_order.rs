@@ -114,7 +114,8 @@ fn infers_constants(node: &Arc<dyn ExecutionPlan>) -> bool {
     node.downcast_ref::<FilterExec>().is_some_and(|filter| !split_conjunction(filter.predicate()).iter().all(is_constant))
 }
 
-/// Hides the wrongly inferred properties of a node or of its inputs. The inputs must already have been processed.
+/// Hides from optimizer rules the orderings and equivalences that DataFusion infers wrongly for a plan node or its inputs. The inputs must
+/// already have been processed.
 fn hidden(node: Arc<dyn ExecutionPlan>, orders: Orders) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
     if has_sets(&node) {
         let node = with_inputs_hidden(node, orders)?.data;

@@ -28,7 +28,7 @@ use crate::{OptimizerOptions, USER_FUNCTION, is_enclosed};
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// The name prefix of the columns that a sort carries for expressions computed after it.
+/// The name prefix of the extra columns that pass through a sort as inputs of the expressions computed after the sort.
 const OPERAND: &str = "quire:operand";
 /// The highest LIMIT for which a sort may carry variable-length operands. They may be far longer than their results, and a sort with a
 /// limit does not spill.
@@ -55,8 +55,8 @@ impl PhysicalOptimizerRule for LateColumns {
     }
 }
 
-/// Defers columns past the query's final sort only, because windows, groupings and joins were planned with the properties of their inputs'
-/// columns.
+/// Moves the computation of non-key columns above the query's final sort. Lower sorts are left alone, because windows, groupings and joins
+/// were planned with the orderings and equivalences of their inputs' columns.
 fn at_top(plan: &Plan, rows_min: usize) -> Result<Plan> {
     if let Some(sort) = plan.downcast_ref::<SortExec>() {
         return Ok(sorted_first(sort, rows_min)?.unwrap_or_else(|| plan.clone()));

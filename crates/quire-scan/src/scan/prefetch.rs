@@ -108,7 +108,8 @@ impl Scan {
         row_groups * self.spec.ordered.as_ref().map_or(1, |ranges| ranges.morsels_of_row_group())
     }
 
-    /// Returns the most morsels to prefetch: about as many as the limit needs, if the scan has a limit and no predicates.
+    /// Returns the most units of scan work (row groups or batches) to prefetch: about as many as the LIMIT needs, if the scan has one and
+    /// no predicates.
     fn enough(&self) -> usize {
         match self.spec.limit {
             Some(limit) if self.spec.predicates.is_empty() => self.morsels_of((limit / ROW_GROUP_ROWS + 1).max(PREFETCH_ROW_GROUPS)),

@@ -76,7 +76,8 @@ impl Scan {
         if self.spec.pushdown == Pushdown::Always { rows } else { rows / ROWS_PER_FOUND }
     }
 
-    /// Returns those of `columns` for which storage should send rows. The result is empty if reading their pages is better.
+    /// Returns those of `columns` for which storage should send only the needed rows instead of whole pages. The result is empty if reading
+    /// the pages is better.
     fn columns_to_push(&self, segment: &SegmentMeta, row_group: usize, columns: &[usize]) -> Vec<usize> {
         let read = |index: &usize| segment.page_read(row_group, self.column(*index).id);
         let stored = columns.iter().copied().filter(|index| read(index).is_some());

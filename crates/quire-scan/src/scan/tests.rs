@@ -83,7 +83,7 @@ struct Rows {
     groups: Vec<Vec<Row>>,
     /// The positions of the deleted rows, in storage order.
     deleted: Vec<usize>,
-    /// Whether row ids are stored in a column.
+    /// Whether the test segments store row ids in a column, as segments with reordered rows do.
     reordered: bool,
 }
 

@@ -182,7 +182,8 @@ mod tests {
         (name.to_string(), value.to_string())
     }
 
-    /// Whether a session is a replica with these stored entries, and how many warnings it gets.
+    /// Starts a test session with these stored settings. Returns whether its `session_replication_role` is `replica`, and the number of
+    /// warnings.
     fn login(stored: &[Entry], is_superusers: bool) -> (bool, usize) {
         let mut settings = Settings::default();
         settings.start_with_stored(stored, is_superusers).unwrap();

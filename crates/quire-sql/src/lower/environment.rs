@@ -15,7 +15,7 @@ use crate::lower::kernels::foreign_signature;
 use crate::postgres::relations;
 use crate::transaction::scope::ScopeCell;
 
-/// The most bytes of function bodies that are inlined into one statement: about 10,000 more expressions to plan.
+/// The total bytes of function bodies after which no more are inlined into one statement: about 10,000 more expressions to plan.
 const INLINED_BYTES_MAX: usize = 100_000;
 
 /// The settings and the current time with which literals are parsed.

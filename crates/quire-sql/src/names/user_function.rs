@@ -34,8 +34,8 @@ pub(crate) struct QueuedCall {
     pub(crate) answer: oneshot::Sender<Result<ArrayRef, SqlError>>,
 }
 
-/// Runs a user's function without the caller's transaction. A function's body is SQL, so an expression has to call back into the folder
-/// `session`, which implements this trait.
+/// A runner of user-defined functions outside the caller's transaction. The module `session` implements it, because a function's body is
+/// SQL, which expressions cannot run themselves.
 pub(crate) trait ReadOnlyRunner: Send + Sync {
     /// Returns the function's value for each row of arguments.
     fn call(self: Arc<Self>, call: FunctionCall) -> BoxFuture<'static, Result<ArrayRef, SqlError>>;

@@ -17,7 +17,7 @@ use crate::base::row_value::RowValue;
 
 /// The index of a register of the row-by-row query interpreter, which holds one value.
 pub(super) type Slot = usize;
-/// A jump target in a row program: an index into [`Program::labels`].
+/// A jump target in a query compiled to run without DataFusion: an index into [`Program::labels`].
 pub(super) type Label = usize;
 
 #[derive(Default)]

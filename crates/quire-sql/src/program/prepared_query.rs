@@ -23,7 +23,8 @@ use crate::planner::parameters::substitute_values;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// The highest estimated cost, a few hundred microseconds, at which a row program may run on a thread that serves clients.
+/// The highest estimated cost, a few hundred microseconds, at which a query compiled to run without DataFusion may run on a thread that
+/// serves clients.
 const BRIEF_COST_MAX: f64 = 4_000.0;
 /// The maximum back-off after row-by-row execution of a query was abandoned: DataFusion runs the query at most this many times before
 /// row-by-row execution is tried again.
@@ -37,7 +38,7 @@ static RUNS: LazyLock<metrics::Counter> = LazyLock::new(|| metrics::counter!("qu
 /// A bound query with parameters, for the definitions and settings of one statement context.
 pub(crate) struct PreparedQuery {
     query: Query,
-    /// The analysis of the query; `None` if no row program can run it.
+    /// What the query reads and calls, for compiling it to run without DataFusion; `None` if only DataFusion can run it.
     survey: Option<Survey>,
     keyed_row: Option<KeyedRow>,
     state: Mutex<State>,

@@ -28,7 +28,7 @@ pub(super) struct Survey {
     pub(super) relations: usize,
     pub(super) has_effects: bool,
     pub(super) calls_users: bool,
-    /// Whether a call may change a setting while the query runs.
+    /// Whether a function that the query calls may change a run-time parameter while the query runs.
     pub(super) changes_settings: bool,
     takes_locks: bool,
     has_windows: bool,
@@ -37,7 +37,8 @@ pub(super) struct Survey {
 }
 
 impl Survey {
-    /// Analyzes a query for the planner of row programs. Returns `None` if only DataFusion can run it.
+    /// Collects what a query reads and calls, in order to compile it to run without DataFusion. Returns `None` if only DataFusion can run
+    /// it.
     pub(super) fn of(query: &Query) -> Option<Survey> {
         let (mut survey, mut is_supported) = (Survey::default(), true);
         query.walk(&mut |node| {

@@ -56,8 +56,8 @@ impl Session {
         if job.statement.is_of_rows { self.in_transaction(job, None) } else { self.run_nested_utility(job).boxed() }
     }
 
-    /// Runs a utility statement of a function. Postponed locks are taken first, because the statement may take long or have effects that a
-    /// restart does not undo.
+    /// Runs a utility statement inside a function. First takes the locks that earlier statements only recorded to save round trips, because
+    /// the statement may take long or have effects that a restart does not undo.
     async fn run_nested_utility(&mut self, job: Job<'_>) -> Result<Response, SqlError> {
         if let Some(action) = job.sql().and_then(session_state_change) {
             self.statement.cell.check_unrestricted(action)?;

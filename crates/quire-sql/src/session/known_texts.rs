@@ -168,7 +168,8 @@ fn only_statement(sql: &str) -> Option<ParsedStatement> {
     parse::split(&Arc::<str>::from(sql).into()).ok().filter(|statements| statements.len() == 1)?.pop()
 }
 
-/// Whether a constant may decide that an index with a predicate or an expression applies.
+/// Whether the statement uses a table with an index that has more than plain key columns, such as a predicate or an expression. A
+/// constant's value may then decide whether the index applies.
 fn has_computed_index(statement: &Statement) -> bool {
     let mut found = false;
     statement.walk(&mut |node| {

@@ -23,8 +23,8 @@ use crate::transaction::pinned_ids::{IdPin, PinCount};
 /// (`all_keys`). 64 Ki hashes take 1 MiB of log.
 pub(crate) const KEYS_MAX: usize = 65_536;
 
-/// The number of deleted own rows below which a transaction does not copy the remaining rows to free them, unless all rows together reach
-/// `COPIED_BYTES_MIN`.
+/// The fewest deleted rows among a transaction's uncommitted rows at which the remaining rows are copied to free memory. Fewer suffice once
+/// all the rows together reach `COPIED_BYTES_MIN`.
 const DEAD_ROWS_MIN: usize = 256;
 const COPIED_BYTES_MIN: usize = 256 << 10;
 

@@ -47,13 +47,13 @@ impl RowEvents {
         self.old.as_ref().or(self.new.as_ref()).map_or(0, RecordBatch::num_rows)
     }
 
-    /// Returns the event of a single row.
+    /// Returns the trigger event of one row: the operation, with the row's old and new versions.
     pub(crate) fn row(&self, row: usize) -> RowEvents {
         let one = |rows: &Option<RecordBatch>| rows.as_ref().map(|rows| rows.slice(row, 1));
         RowEvents { operation: self.operation, old: one(&self.old), new: one(&self.new) }
     }
 
-    /// Returns the events of the rows for which `wanted` is true.
+    /// Returns the trigger events of only the rows for which `wanted` is true.
     pub(crate) fn chosen(&self, wanted: &BooleanArray) -> Result<RowEvents, SqlError> {
         let left = |rows: &Option<RecordBatch>| rows.as_ref().map(|rows| filter_record_batch(rows, wanted)).transpose();
         let (old, new) = (left(&self.old), left(&self.new));

@@ -110,7 +110,8 @@ pub(crate) struct ScopeCell {
     own_sequences: Arc<Mutex<OwnSequences>>,
     /// The role whose privileges apply instead of the session's, such as the owner of a SECURITY DEFINER function.
     pub(crate) acting: Mutex<Option<RoleId>>,
-    /// While a foreign key's action runs as a table's owner: the value that `acting` had in the statement that caused the action.
+    /// While a foreign key's action runs as a table's owner: the role override, such as a SECURITY DEFINER function's owner, that applied
+    /// to the statement that caused the action.
     pub(super) acting_before_action: Mutex<Option<Option<RoleId>>>,
     /// The verified privileges by which the current statement may open tables.
     pub(crate) permits: Permits,

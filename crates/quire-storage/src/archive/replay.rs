@@ -244,7 +244,7 @@ pub(crate) async fn base(
     Err(RestoreError::Unreachable(begins))
 }
 
-/// Reads a checkpoint's time if the target is a time. Otherwise returns 0 and saves the request.
+/// Reads a checkpoint's time from the object store if the restore target is a time. For other targets, returns 0 without a request.
 async fn time_for(objects: &Objects, checkpoint: &CheckpointName, target: RestoreTarget) -> Result<u64, RestoreError> {
     match target {
         RestoreTarget::Time(_) => Ok(checkpoint::read_done(objects, checkpoint).await?.at_us),

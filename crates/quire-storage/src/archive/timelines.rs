@@ -130,8 +130,8 @@ impl Timelines {
         !self.forgotten.contains_key(log) && self.was_gone_by(other, gone_by)
     }
 
-    /// Whether a released version began this log in an object store that already had one, and the log is not gone. The names of its
-    /// segments look like the first log's.
+    /// Whether an earlier release started this log in an object store that already belonged to another log, and it was not declared gone by
+    /// `gone_by`. The two logs' segments cannot be told apart by name.
     pub(crate) fn is_intruder(&self, log: &str, gone_by: Duration) -> bool {
         self.first.as_deref() != Some(log) && !self.is_restored(log) && !self.was_gone_by(log, gone_by)
     }

@@ -35,7 +35,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// The sizes of the entries in the log. The log store keeps them up to date.
 #[derive(Default)]
 pub(crate) struct EntrySizes {
-    /// Each entry's index, and the bytes that were appended before it.
+    /// For each Raft log entry, its index and the total bytes appended to the log before it.
     starts: VecDeque<(u64, u64)>,
     /// The total bytes appended to the Raft log so far.
     end: u64,

@@ -44,7 +44,7 @@ pub(crate) struct Applied {
     pub(super) last: Option<LogIdOf<Group>>,
     pub(super) membership: StoredMembershipOf<Group>,
     pub(super) log_name: Option<String>,
-    /// The feature level in force. This field and the following ones are not stored at level 1.
+    /// The feature level in force. At level 1 it is not stored, and neither are the struct's later fields.
     #[serde(skip)]
     pub(super) level: Level,
     /// A Quire version that supports the current feature level, for error messages.

@@ -30,7 +30,7 @@ pub(crate) struct Decisions {
     replica: Arc<Replica>,
     proposals: Semaphore,
     objects: Objects,
-    /// A lock held for reading while a commit references uploaded segments, so that `collect` does not delete them as orphans.
+    /// A lock held for reading while a commit references uploaded segments, so that garbage collection does not delete them as orphans.
     uploads: Arc<RwLock<()>>,
     /// The commits in flight by transaction id, each with its proposal and its position in that proposal.
     under_way: Mutex<HashMap<TxnId, (Decision, usize)>>,

@@ -51,7 +51,8 @@ struct Directory {
     /// The ids of the nodes that left most recently. A node's earlier report may arrive after its last one.
     left: VecDeque<u64>,
     totals: VecDeque<Bytes>,
-    /// The oldest secret that any node has reported, which all nodes adopt. A new leader learns it from their next reports.
+    /// The secret with which compute nodes and proxies authenticate each other: the oldest that any node has reported, which all adopt. A
+    /// new leader learns it from their next reports.
     secret: Bytes,
     /// For each compute group, when it last had a node, and its nodes' load counters since the last sample.
     groups: BTreeMap<String, (Instant, v1::PeerLoad)>,
@@ -119,7 +120,8 @@ fn checked(mut node: v1::Peer, from: Option<SocketAddr>) -> Result<v1::Peer, Sta
 }
 
 impl Directory {
-    /// Records the arrival of a report, and removes the nodes that have been silent for too long.
+    /// Records that a compute node or proxy has just reported to the leader, and removes from the node list those that have been silent for
+    /// too long.
     fn hear(&mut self, now: Instant) {
         let since = self.heard.filter(|(_, last)| now - *last <= GAP_MAX).map_or(now, |(since, _)| since);
         self.heard = Some((since, now));

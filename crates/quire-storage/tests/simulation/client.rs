@@ -21,7 +21,7 @@ use super::network::{Name, Network};
 const ANSWER_MAX: Duration = Duration::from_secs(8);
 /// The time after which a client gives up, leaving a commit's outcome unknown.
 const GIVE_UP: Duration = Duration::from_secs(30);
-/// The longest pause between two attempts.
+/// The longest pause before a simulated client retries a request.
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// The lock owner of a simulated client, whose lock connection has only one transaction.

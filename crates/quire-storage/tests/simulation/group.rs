@@ -39,7 +39,7 @@ struct Member {
     /// The number of times that the simulated node has started, each on a new copy of its disk.
     starts: u64,
     is_full: Arc<AtomicBool>,
-    /// Whether the node is a learner.
+    /// Whether the simulated node is a Raft learner, which replicates the log but does not vote.
     only_reads: bool,
     /// Whether the node still had all entries it ever acknowledged when it last ended.
     was_whole: bool,

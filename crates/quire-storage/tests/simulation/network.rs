@@ -30,7 +30,7 @@ use super::cures::Cure;
 
 /// The usual maximum latency of a message.
 const USUAL: Duration = Duration::from_micros(800);
-/// One message in this many takes up to a hundred times as long.
+/// In the simulated network, one message in this many takes up to a hundred times the usual latency.
 const SLOW: u64 = 300;
 /// The silence after which a connection counts as dead.
 const SILENCE_MAX: Duration = Duration::from_secs(3);

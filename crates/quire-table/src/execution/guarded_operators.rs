@@ -163,7 +163,8 @@ pub(crate) struct ManagedExec {
     runs: Arc<dyn ExecutionPlan>,
     direct: ReplacementMode,
     keeps: Option<(Retention, Accounts)>,
-    /// Whether the operator's input and output are compacted by [`few_buffers`].
+    /// Whether the buffers of nested text values are compacted in the operator's input and output (see [`few_buffers`]), so that time and
+    /// memory do not grow with the square of the rows.
     has_few_buffers: bool,
     /// Whether the join runs with small batches, because it copies long arrays: see [`copied_arrays`].
     has_small_batches: bool,

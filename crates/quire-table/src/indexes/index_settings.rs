@@ -19,7 +19,7 @@ pub struct IndexSettings {
     pub implicit: BTreeSet<&'static str>,
     /// The run-time parameters that an index's functions read by `current_setting` with a constant name.
     pub explicit: BTreeSet<String>,
-    /// Whether a function that the index calls computes the name of a parameter that it reads.
+    /// Whether the index may depend on any run-time parameter, because one of its functions reads a parameter whose name is computed.
     pub reads_any: bool,
     /// Whether a function that the index calls reads the role or the clock.
     pub reads_session: bool,

@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 
 use crate::indexes::run_form::{FAILED_KEY, RunPart};
 
-/// An encoded key that is greater than every key of values.
+/// A byte string that sorts after every encoded index key.
 pub(crate) const BEYOND_ALL: &[u8] = &[u8::MAX];
 /// The initial capacity of the buffer for an encoded bound of an index search: four numbers, or a short text.
 const KEY_BYTES: usize = 48;

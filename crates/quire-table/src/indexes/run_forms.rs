@@ -92,7 +92,7 @@ impl RunForms {
         }
     }
 
-    /// Returns and clears the set of tables for which building index runs was requested.
+    /// Returns and clears the set of tables in which a lookup found a segment without its index data, and requested that the data be built.
     pub fn take_missed(&self) -> HashSet<TableId> {
         std::mem::take(&mut self.missed.lock())
     }

@@ -8,7 +8,7 @@ pub enum OperatorCoverage {
     Nothing,
     /// The shredded column answers `->>`. Some document has a JSON null, which the column cannot distinguish from a missing key.
     Texts,
-    /// The shredded column answers `->` and `->>`.
+    /// The column extracted from JSON documents can answer `->` and `->>` without the documents, but not `?`.
     Values,
     /// The shredded column also answers `?`, because every document is an object.
     Keys,

@@ -18,7 +18,7 @@ use crate::lower_letter;
 const STEPS_MAX: usize = 10_000_000;
 /// The maximum number of instructions of a compiled pattern. Counted repetitions such as `(a{100}){100}` multiply them.
 const PROGRAM_MAX: usize = 20_000;
-/// The maximum nesting depth of groups in a backtracking pattern.
+/// The maximum nesting depth of groups in a regular expression that is matched by backtracking. A deeper pattern fails as too complex.
 const DEPTH_MAX: usize = 100;
 
 #[derive(Clone)]

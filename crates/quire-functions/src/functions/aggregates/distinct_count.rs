@@ -33,7 +33,8 @@ struct DistinctCount {
     plain: Arc<AggregateUDF>,
 }
 
-/// Returns the argument's type if the call is DISTINCT over texts, bytes, arrays or rows, which need our own sets.
+/// Returns the argument's type if an aggregate call is DISTINCT over texts, bytes, arrays or rows. Quire counts those with its own sets
+/// instead of DataFusion's.
 fn kept_type<'a>(args: &'a AccumulatorArgs) -> Option<&'a DataType> {
     use DataType::{Binary, BinaryView, LargeBinary, LargeUtf8, List, Struct, Utf8, Utf8View};
     let ty = args.expr_fields[0].data_type();

@@ -118,7 +118,8 @@ pub fn count_memory_in(options: &mut ConfigOptions, pool: Arc<dyn MemoryPool>) {
 pub(crate) struct CallMemory<'a> {
     memory: Option<&'a Memory>,
     reservation: OnceCell<MemoryReservation>,
-    /// The bytes reserved in the memory pool for a function's result, which every row compares with.
+    /// The bytes reserved so far in the memory pool for a function's result. Each row's size check reads this number instead of asking the
+    /// pool.
     reserved: Cell<usize>,
     taken: Cell<usize>,
 }

@@ -349,7 +349,7 @@ fn digits() -> Vec<ScalarUDF> {
     ]
 }
 
-/// The overloads of `width_bucket` for buckets of equal width. `arrays` registers the function.
+/// Returns the overloads of `width_bucket` for buckets of equal width. The function is registered in the module `arrays`.
 pub(crate) fn bucket_forms() -> Vec<Form> {
     vec![
         form(&[Float8, Float8, Float8, Int4], ResultType::Is(Int4), |call| {

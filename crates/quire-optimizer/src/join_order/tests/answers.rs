@@ -175,7 +175,7 @@ proptest! {
     }
 }
 
-/// Returns four tables in which most rows match. The first is claimed to be the largest.
+/// Returns four small test tables in which most rows find a join partner. Their fake statistics make the first the largest.
 fn four_tables() -> Tables {
     let value = |seed: usize| match (seed * 7 + seed / 3) % 5 {
         4 => None,

@@ -153,7 +153,7 @@ fn tokens(sql: &str) -> Vec<Token> {
     all.into_iter().filter(|token| !matches!(token, Token::Whitespace(_))).collect()
 }
 
-/// Whether a stored text has a cast to the type of an extension.
+/// Whether a definition's stored SQL text has a cast to the extension type `name`.
 fn casts_to(sql: &str, name: &str) -> bool {
     let is_word = |token: &Token, wanted: &str| matches!(token, Token::Word(word) if word.value.eq_ignore_ascii_case(wanted));
     let is_cast = |tokens: &[Token]| match tokens {

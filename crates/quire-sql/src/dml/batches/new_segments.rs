@@ -21,7 +21,8 @@ use crate::transaction::state::Transaction;
 
 /// The most rows of one table that a commit sends in the log. From about this size, uploading a segment is cheaper.
 pub(super) const LOG_ROWS_MAX: usize = 16_384;
-/// The most bytes of one table's rows that a commit sends in the log; well below the limit of a log entry.
+/// The most bytes of one table's rows that a commit sends in its log entry, well below an entry's size limit. More rows are uploaded as
+/// segments.
 pub(super) const LOG_BYTES_MAX: usize = 4 << 20;
 /// The most memory that rows may take while they are buffered for a segment, whatever their number.
 pub(crate) const SEGMENT_BYTES_MAX: usize = 256 << 20;

@@ -317,7 +317,8 @@ impl<'a> RowWriter<'a> {
         self.has_effects || self.triggers.is_some()
     }
 
-    /// Enforces the constraints that [`RowWriter::check_keys`] has left, and fires or queues the AFTER triggers.
+    /// Enforces the constraints other than the unique keys, which [`RowWriter::check_keys`] checks, at the end of a statement. Then fires
+    /// or queues the AFTER triggers.
     pub(crate) async fn end(
         &mut self,
         cx: &mut WriteContext,

@@ -102,8 +102,8 @@ impl Lowering<'_> {
         reference
     }
 
-    /// Finishes a projection: passes on the columns that identify rows to lock, and adds projections below it for the values that are
-    /// computed only once.
+    /// Builds a projection node from a select list. Adds the columns that identify rows to lock, and puts values that must be computed only
+    /// once into projections below it.
     pub(super) fn projection(&mut self, mut list: List) -> Result<Projection> {
         let input = list.input.schema().clone();
         for target in &self.context.handles {

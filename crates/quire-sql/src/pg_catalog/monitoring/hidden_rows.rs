@@ -24,7 +24,7 @@ pub(super) fn databases_with_hidden_rows(cell: &ScopeCell, catalog: &Catalog) ->
     schemas.filter_map(|schema| Some(catalog.schemas.get(&schema)?.database)).collect()
 }
 
-/// Whether rows may be hidden from the current role in the session's database.
+/// Whether a row security policy or a security barrier view may hide rows from the current role in the session's database.
 pub(super) fn has_hidden_rows(cell: &ScopeCell) -> bool {
     [cell.catalog()].into_iter().chain(cell.newest_catalog()).any(|catalog| !databases_with_hidden_rows(cell, &catalog).is_empty())
 }

@@ -40,7 +40,8 @@ pub(crate) fn open(number: usize, value: &ScalarValue) -> Expr {
     Expr::Placeholder(Placeholder::new_with_field(id, Some(Arc::new(field))))
 }
 
-/// Returns the number and field of a placeholder for an outer value, or `None` for any other expression.
+/// Returns the number and field of a placeholder that stands for a value of the enclosing query in a correlated subquery's plan. Returns
+/// `None` for any other expression.
 fn as_open(expr: &Expr) -> Option<(usize, &FieldRef)> {
     let Expr::Placeholder(Placeholder { id, field: Some(field) }) = expr else { return None };
     Some((id.strip_prefix(OPEN)?.parse().ok()?, field))

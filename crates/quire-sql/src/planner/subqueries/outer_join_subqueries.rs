@@ -15,7 +15,7 @@ use quire_walk::{PlanWalk, Walk};
 use crate::lower::query::correlation::{as_subquery, expr_has_subquery, outer_references, subquery_of};
 use crate::planner::subqueries::per_row_subqueries::{State, lateral, lateral_subquery};
 
-/// Begins the names of the columns that hold the values of subqueries.
+/// The name prefix of the columns that hold the values of subqueries in an outer join's condition.
 const KEY: &str = "quire:key_";
 
 pub(crate) fn apply(plan: LogicalPlan, state: &State) -> Result<LogicalPlan> {

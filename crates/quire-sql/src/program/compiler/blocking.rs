@@ -40,9 +40,9 @@ struct Batches {
 }
 
 impl Compiler<'_> {
-    /// Compiles a Filter or Compute operator of a row program. If all rows are needed anyway, they are buffered before the first expression
-    /// that has an Arrow kernel, which then runs once for many rows, or that has a side effect, so that the program can still fall back to
-    /// DataFusion if there are too many rows.
+    /// Compiles a Filter or Compute operator to run without DataFusion. If all rows are needed anyway, they are buffered before the first
+    /// expression that has an Arrow kernel or a side effect. The kernel then runs once for many rows, and the query can still fall back to
+    /// DataFusion before any side effect if there are too many rows.
     pub(super) fn steps(&mut self, plan: &Plan, steps: Vec<Step<'_>>, done: Label, demand: Demand) -> Option<Label> {
         let input = &plan.inputs[0];
         let mut steps = steps.into_iter().map(|step| Some((step, self.expr(step.1, None)?))).collect::<Option<Vec<_>>>()?;

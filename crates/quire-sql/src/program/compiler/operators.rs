@@ -119,7 +119,7 @@ impl Compiler<'_> {
         Some(next)
     }
 
-    /// Compiles an Append, which runs its inputs in turn, or a Route, which runs one of them.
+    /// Compiles an Append operator, which runs its inputs in turn, or a Route operator, which runs only one of its inputs.
     fn alternatives(&mut self, plan: &Plan, done: Label, demand: Demand) -> Option<Label> {
         let (resume, row) = (self.new_slot(), self.label());
         let starts: Vec<Label> = plan.inputs.iter().map(|_| self.label()).collect();

@@ -30,7 +30,8 @@ use crate::transaction::state::Transaction;
 
 type Result<T> = std::result::Result<T, SqlError>;
 
-/// The amount of work, a fraction of a millisecond, after which a row program checks its budget and yields to other tasks.
+/// The amount of work, a fraction of a millisecond, after which a query that runs without DataFusion checks its work budget and yields to
+/// other tasks.
 const SLICE_WORK: u64 = 2_048;
 /// The cost that one call of an Arrow kernel adds to the work counter of a statement that runs without DataFusion.
 const KERNEL_WORK: u64 = 4;

@@ -32,7 +32,8 @@ pub(super) struct OpenScan {
     is_unchecked: bool,
 }
 
-/// Returns the read view for a scan: the statement's newer view for rows that it changes, and otherwise its snapshot.
+/// Returns the snapshot that a scan reads: a newer one, if the statement has one and the scan finds the rows to change, and otherwise the
+/// statement's own.
 pub(super) fn view_of<'s>(scope: &'s Scope, source: &ScanSource) -> &'s Arc<View> {
     scope.target_view.as_ref().filter(|_| source.is_target && source.purpose == tree::Purpose::Find).unwrap_or(&scope.view)
 }

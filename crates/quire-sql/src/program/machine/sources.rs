@@ -12,8 +12,8 @@ use crate::program::expr::{RowFunction, ValueKey};
 use crate::program::plan::SEEK_COST;
 use crate::program::planned_run::{STAGED, stored_columns};
 
-/// A generated series with more rows than a row program's work budget divided by this number is left to DataFusion, since each row passes
-/// several operators.
+/// A generated series is left to DataFusion if it has more rows than the work budget for running a query without DataFusion, divided by
+/// this number. Each row passes several operators.
 const SERIES_BUDGET_DIVISOR: u64 = 3;
 
 impl Machine<'_> {

@@ -10,7 +10,8 @@ use super::{Planner, WithSource, ids_of, is_volatile};
 use crate::program::conditions::{bare, conjuncts, equality, has_effects, is_leakproof, rejects_null, split};
 use crate::program::plan::LockTarget;
 
-/// The maximum number of conditions in a FROM list of a row program. Matching them with each other and with indexes takes quadratic time.
+/// The most conditions in a FROM list that is compiled to run without DataFusion; a query with more is left to DataFusion. Matching
+/// conditions with each other and with indexes takes quadratic time.
 const CONDITIONS_MAX: usize = 100;
 
 #[derive(Default)]
@@ -99,8 +100,8 @@ impl Planner<'_> {
         Some(())
     }
 
-    /// Builds the item for a FULL JOIN. Each side runs twice, so only table functions without side effects qualify. Such joins compare
-    /// documents and arrays.
+    /// Builds the FROM item for a FULL JOIN that runs without DataFusion. Each side runs twice, so only table functions without side
+    /// effects qualify, as in queries that compare two JSON documents or arrays.
     fn full_join(&mut self, sides: Vec<FromItem>, condition: Expr) -> Option<Item> {
         let is_repeatable = |expr: &Expr| !has_effects(expr) && !expr.has_subquery();
         let qualifies = |side: &FromItem| {

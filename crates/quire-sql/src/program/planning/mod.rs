@@ -36,14 +36,15 @@ const RELATION_COST: f64 = 8_000.0;
 /// How many times faster DataFusion scans rows than a row-by-row cursor does. Used to estimate DataFusion's cost for a join, for which it
 /// may scan whole tables.
 const VECTORIZED_SPEEDUP: f64 = 16.0;
-/// The highest estimated cost of any row program: a few milliseconds.
+/// The highest estimated cost, a few milliseconds, of a query that is compiled to run without DataFusion. A costlier query is left to
+/// DataFusion.
 const COST_MAX: f64 = 60_000.0;
 /// The cost of sorting, hashing or aggregating a row.
 const HELD_ROW_COST: f64 = 0.5;
 /// The assumed fraction of rows that pass a condition without statistics.
 const DEFAULT_SELECTIVITY: f64 = 0.5;
-/// The maximum number of relations that are planned for one query, alternatives included. Nested views would otherwise take exponential
-/// time.
+/// The most relations, alternatives included, that are planned for one query before it is left to DataFusion. Nested views would otherwise
+/// take exponential time.
 const STEPS_MAX: usize = 2_000;
 /// The base of the ids for the planner's own columns, above all ids that the binder assigns.
 const FIRST_ID: u32 = 1 << 30;

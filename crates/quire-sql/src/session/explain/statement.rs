@@ -160,7 +160,8 @@ impl Session {
         }
     }
 
-    /// Explains a query, as a row program if it compiles to one. With ANALYZE the query also runs.
+    /// Explains a query. If it compiles to run without DataFusion, shows that plan instead of DataFusion's. With ANALYZE the query also
+    /// runs.
     async fn explained_query(
         &mut self,
         query: tree::Query,

@@ -36,7 +36,7 @@ use crate::session::transactions::transaction_block::Block;
 use crate::transaction::scope::{Scope, ScopeCell};
 use crate::transaction::state::Transaction;
 
-/// The maximum nesting depth of function calls. Each level has its own planner.
+/// The maximum nesting depth of user-defined function calls, each of which has its own planner. A deeper call fails with 54001.
 const DEPTH_MAX: usize = 200;
 
 /// The role and settings that a session had before a function switched to its own.

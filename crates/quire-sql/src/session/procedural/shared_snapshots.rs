@@ -78,7 +78,8 @@ impl Session {
         }
     }
 
-    /// Takes the transaction's postponed locks. Call this before a step that a restart could not undo.
+    /// Takes the locks that the transaction has only recorded so far, to save round trips. Call this before a step that a restart of the
+    /// statement could not undo.
     pub(super) async fn take_postponed_locks(&mut self) -> Result<(), SqlError> {
         match &self.block {
             Block::Open(transaction) if transaction.locks().end_postponing() => {

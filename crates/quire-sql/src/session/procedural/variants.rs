@@ -43,7 +43,8 @@ enum Shape {
 /// The prepared variants of one piece of SQL in a PL/pgSQL function, one for each shape of its arguments.
 #[derive(Default)]
 pub(super) struct Variants {
-    /// The parameter properties that a PL/pgSQL statement has for all types of its arguments.
+    /// The part of a PL/pgSQL statement's parameter description that does not depend on the arguments' types, such as their collations.
+    /// Each prepared form starts from a copy.
     common: Parameters,
     /// The declared types of the variables whose type cannot be told from their value, such as `refcursor`.
     declared: Vec<Option<Type>>,

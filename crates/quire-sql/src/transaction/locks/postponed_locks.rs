@@ -61,7 +61,8 @@ pub(crate) struct PostponedLocks {
     pub(crate) allowed_at: Option<u64>,
     /// Whether a postponed lock was contended, so that the statement must run again.
     pub(crate) has_failed: bool,
-    /// The savepoint number that tags the locks which were taken after the first postponed lock request, and thus out of order.
+    /// The savepoint number that tags the locks which were taken while an earlier lock was only recorded for a later batched request, and
+    /// thus out of order.
     pub(crate) first_mark: Option<u64>,
     locks: Vec<PostponedLock>,
     names: Option<HashSet<(LockName, LockMode)>>,
@@ -156,8 +157,8 @@ impl PostponedLocks {
         earlier.map(|postponed| (postponed.mark, postponed.lock)).collect()
     }
 
-    /// Records the leader's reply to a request for postponed locks. Returns whether the statement may continue: the locks were free, and
-    /// the tables read are unchanged in `newest`.
+    /// Records the leader's reply to a batched request for locks that statements had only recorded. Returns whether the statement may
+    /// continue: the locks were free, and the tables read are unchanged in `newest`.
     pub(super) fn note_answer(&mut self, are_free: bool, newest: Option<&View>) -> bool {
         let are_current = self
             .reads

@@ -136,7 +136,8 @@ impl Scope {
         Ok(true)
     }
 
-    /// Whether the row or key that a postponed lock protects is the same in the newest read view as in the statement's own.
+    /// Whether a row or key, whose lock the statement only recorded instead of taking it at once, is the same in the newest snapshot as in
+    /// the statement's own.
     async fn is_unchanged(&self, PostponedLock { lock, mark, value, .. }: &PostponedLock, source: &PageColumns) -> Result<bool, SqlError> {
         let id = lock.name.table().unwrap_or_default();
         if let Some(value) = value {

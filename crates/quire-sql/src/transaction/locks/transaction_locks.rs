@@ -277,8 +277,8 @@ impl Locks {
         }
     }
 
-    /// Takes the postponed locks, which must precede anything that the statement may wait for. If one is not free, the error aborts the
-    /// statement, which runs again.
+    /// Takes the locks that were only recorded to save round trips. Must precede anything that the statement may wait for. If a lock is not
+    /// free, the error aborts the statement, which runs again.
     pub(crate) async fn take_postponed(&self) -> Result<(), SqlError> {
         self.send_drawn_keys();
         self.keep_marks();
@@ -337,7 +337,7 @@ impl Locks {
         Box::pin(held.ask_with_view(Request::Named(wanted), IfLocked::Wait, Some(timeout))).await
     }
 
-    /// Locks rows by a bitmap of their ids.
+    /// Takes row locks on all of `rows` in one request, which sends the row ids as a bitmap.
     pub(super) async fn take_set(
         &self,
         table: TableId,

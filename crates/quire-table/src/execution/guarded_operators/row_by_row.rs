@@ -92,8 +92,8 @@ fn may_read_own_change(filter: &FilterExec) -> Result<bool> {
     Ok(changing > 0 && changing + reading > 1)
 }
 
-/// Whether an operator calls a function with `property` for each row. PostgreSQL evaluates a condition only once if it reads no column and
-/// calls no function with the effect `doing`.
+/// Whether a projection or filter calls a function with `property` once for each row. A condition does not count if it reads no column and
+/// calls no function with the effect `doing`, since PostgreSQL evaluates it only once.
 fn calls(operator: &dyn ExecutionPlan, property: Property, doing: Property) -> Result<bool> {
     let is_call = |expr: &Arc<dyn PhysicalExpr>, property: Property| {
         expr.downcast_ref::<ScalarFunctionExpr>().is_some_and(|call| is_or_encloses(call.fun(), property))
