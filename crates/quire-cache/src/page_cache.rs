@@ -191,7 +191,8 @@ impl PageCache {
         Some(entry.value().clone())
     }
 
-    /// Whether the page is in one of the tiers. It may be wrong about the disk, and does not count as use of the page.
+    /// Whether the page is in the memory cache or the disk cache. The answer may be wrong about the disk, and the check does not count as
+    /// use of the page.
     pub fn has(&self, page: &PageId) -> bool {
         self.inner.memory.contains(page) || self.inner.disk.as_ref().is_some_and(|disk| disk.has(*page))
     }

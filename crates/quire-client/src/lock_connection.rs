@@ -51,8 +51,8 @@ pub(crate) struct Connection {
     pub(crate) id: u64,
     sequence: u64,
     operations: Vec<Operation>,
-    /// Tables whose cached lock the leader has revoked. They are surrendered with the next request, after the answer that may have cached
-    /// them was read.
+    /// Tables on which the leader has revoked this node's right to grant locks locally. The node surrenders that right with its next
+    /// request, after it has read the answer that may have granted it.
     revoked: Vec<TableId>,
     /// The tables on which this node grants ACCESS SHARE, ROW SHARE and ROW EXCLUSIVE locks without asking the leader, each with the LSN of
     /// the snapshot that came with that permission.

@@ -116,7 +116,8 @@ async fn ask(mut client: MembersClient<Channel>) -> Option<v1::ListMembersReply>
 }
 
 impl StorageClient {
-    /// Opens the connections for pages, so that the first query need not. A node that does not answer now is connected when it is needed.
+    /// Opens the connections over which pages are read from storage nodes, so that the first query need not. A node that does not answer
+    /// now is connected when it is needed.
     pub fn connect_for_pages(&self) -> impl Future<Output = ()> + Send + 'static {
         let questions: Vec<_> = self.inner.nodes.configured().iter().filter_map(|node| node.members_bulk().ok()).map(ask).collect();
         async move {

@@ -150,8 +150,8 @@ impl StorageClient {
         self.inner.snapshots.state.lock().known.as_ref().map(|k| k.view.clone())
     }
 
-    /// Returns two sets that contain the table's deleted rows that were physically removed since `lsn`, or `None` if this client has not
-    /// seen all changes since then.
+    /// Returns the table's deleted rows that were physically removed recently, in a newer and an older generation that together cover all
+    /// since `lsn`. Returns `None` if this client has not seen all changes since then.
     pub fn purged_since(&self, table: TableId, lsn: Lsn) -> Option<[RowSet; 2]> {
         let state = self.inner.snapshots.state.lock();
         (state.followed_since <= lsn).then(|| state.purged.get(&table).cloned().unwrap_or_default())

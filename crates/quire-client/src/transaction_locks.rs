@@ -52,8 +52,8 @@ pub enum IfLocked {
         /// The number of acquired locks after which the request stops.
         enough: usize,
     },
-    /// Wait for a lock before the statement has found its rows. A key whose row may be in a set of rows that another transaction has locked
-    /// is skipped.
+    /// Wait for a lock that is requested in advance, before the statement has found its rows. A key is skipped if its row may be among the
+    /// rows that another transaction has locked in bulk.
     WaitAhead,
     /// Wait until the current holders have released the lock, without blocking others and without acquiring it.
     Outwait,

@@ -7,7 +7,8 @@ use quire_values::ValueError;
 use crate::options::Dialect;
 use crate::split::{Field, fields};
 
-/// How many lines of COPY data are searched for a misplaced header line after an error, and the last line number at which that is done.
+/// How many lines of COPY data are searched for a misplaced header line, to give a hint after an error. An error at a later line number
+/// than this gets no such search.
 pub(crate) const TITLE_LINES_MAX: u64 = 20;
 /// The most bytes after a failed line of COPY data that are examined to find a hint for the error.
 const AHEAD_BYTES_MAX: usize = 64 << 10;

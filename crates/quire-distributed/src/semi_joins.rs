@@ -204,7 +204,7 @@ impl AgreedExec {
     }
 }
 
-/// Returns the number of tasks that run the join below `plan`: one, unless its rows come from another stage.
+/// Returns the number of distributed tasks that run the semi or anti join below `plan`: one, unless its rows come from another stage.
 fn voters(plan: &Plan) -> usize {
     match (plan.as_network_boundary(), &plan.children()[..]) {
         (Some(boundary), _) => boundary.input_stage().task_count(),

@@ -47,7 +47,7 @@ pub(crate) struct OperatorReport {
     pub(crate) counts: Vec<(String, usize)>,
 }
 
-/// Returns an operator's name as it was before the optimizer rules that run for each execution replaced the operator.
+/// Returns an operator's name. For an aggregation that Quire has replaced with its own operator, this is the name of DataFusion's original.
 pub(crate) fn kind(plan: &dyn ExecutionPlan) -> &str {
     aggregate_of(plan).map_or(plan.name(), |aggregate| aggregate.name())
 }

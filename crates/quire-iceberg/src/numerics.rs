@@ -49,7 +49,7 @@ impl NumericSize {
         (0..lists.len()).map(size).collect()
     }
 
-    /// Returns the size that covers the values of both operands.
+    /// Returns the digit counts, before and after the decimal point, that cover the numerics of both operands.
     pub fn union(self, other: NumericSize) -> NumericSize {
         NumericSize {
             whole: self.whole.max(other.whole),

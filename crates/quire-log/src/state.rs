@@ -45,7 +45,7 @@ pub struct ApplyResult {
 }
 
 impl State {
-    /// The state before the first entry.
+    /// Creates the log's state machine as it is before the first entry.
     pub fn new() -> State {
         State::default()
     }

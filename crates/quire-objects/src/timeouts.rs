@@ -15,7 +15,7 @@ use crate::error::ObjectError;
 
 /// The silence after which a request is repeated on a new connection. On a healthy S3, fewer than one answer in a thousand takes that long.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
-/// The time after which a silent request is no longer repeated and fails.
+/// The time after which an unanswered object store request is no longer repeated and fails.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The HTTP client ends a request over a pooled connection after this time, whatever its size.
 pub(crate) const POOLED_REQUEST_TIMEOUT: Duration = Duration::from_secs(60);

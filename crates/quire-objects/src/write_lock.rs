@@ -16,12 +16,12 @@ impl WriteLock {
         WriteLock(Arc::new(Mutex::new(Some(error))))
     }
 
-    /// Closes the lock, so that puts and deletes fail with this error.
+    /// Makes further puts and deletes on the object store fail with this error.
     pub fn close(&self, error: ObjectError) {
         *self.0.lock() = Some(error);
     }
 
-    /// Opens the lock, so that puts and deletes reach the store.
+    /// Allows puts and deletes to reach the object store.
     pub fn open(&self) {
         *self.0.lock() = None;
     }

@@ -19,7 +19,8 @@ use crate::volatile_expressions::{USER_FUNCTION, varies};
 
 pub(crate) const CAST: &str = "quire_cast";
 
-/// The most nesting levels of AND and OR that are short-circuited in a value context, where each level duplicates its operands.
+/// The most nesting levels of AND and OR that are rewritten to short-circuit where their result is used as a value. Each rewritten level
+/// duplicates its operands, so deeper levels stay as they are.
 const DOUBLED_MAX: usize = 4;
 
 fn is_negative(constant: &Expr) -> bool {

@@ -16,7 +16,8 @@ use crate::nested_choices::{definitions, operands_of_choice};
 use crate::sizes::expression_size;
 use crate::volatile_expressions::fence;
 
-/// The most expression nodes that a column's definition may inherit from the columns that it reads. Real queries stay far below this.
+/// The most expression nodes that a column's definition may gain by inlining the columns that it reads. Above this, a plan node is inserted
+/// that blocks the inlining. Real queries stay far below this.
 const INHERITED_MAX: usize = 1000;
 /// The most expression nodes that a predicate may gain when a pushdown step inlines column definitions, beyond one copy of each. A
 /// predicate that would gain more is not pushed down.

@@ -48,8 +48,9 @@ impl OptimizerRule for ThroughAliases {
     }
 }
 
-/// Whether DataFusion's rule can split these calls correctly: it applies each function to its own results, and names fields after their
-/// expressions. Sums beside a DISTINCT call are left to `distinct_counts`, which estimates the gain.
+/// Whether DataFusion's `SingleDistinctToGroupBy` rule can correctly split these aggregate calls into two groupings. The rule applies each
+/// function to its own results, and names fields after their expressions. Sums beside a DISTINCT call are left to `distinct_counts`, which
+/// estimates the gain.
 fn is_splittable(calls: &[Expr], keys: &[Expr]) -> bool {
     let mut names = HashSet::new();
     calls.iter().all(|call| matches!(call, Expr::AggregateFunction(call) if call.params.args.len() == 1 && (call.params.distinct || call.func.name() != "sum")))

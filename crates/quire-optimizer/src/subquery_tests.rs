@@ -18,7 +18,7 @@ use datafusion::prelude::{SessionConfig, SessionContext};
 
 use crate::{OptimizerOptions, TableStatistics, optimizer_rules};
 
-/// Claimed table statistics, by the name of the table's first column.
+/// Made-up table statistics for tests, by the name of the table's first column.
 #[derive(Debug, Default)]
 struct Claims(HashMap<String, Arc<Statistics>>);
 

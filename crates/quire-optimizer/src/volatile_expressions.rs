@@ -123,8 +123,8 @@ impl UserDefinedLogicalNodeCore for EvaluateOnce {
         vec![]
     }
 
-    /// Blocks filter pushdown on the volatile columns. Predicates on other columns may run first, as in PostgreSQL, unless the rows are
-    /// shared with other copies.
+    /// Returns the columns on which no filter may be pushed below this node: the volatile ones. Predicates on other columns may run first,
+    /// as in PostgreSQL, unless other references to the same subquery share the rows.
     fn prevent_predicate_push_down_columns(&self) -> HashSet<String> {
         match self.copy_of {
             Some(_) => self.input.schema().fields().iter().map(|field| field.name().clone()).collect(),

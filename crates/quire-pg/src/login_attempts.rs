@@ -18,7 +18,8 @@ const INTERVAL: Duration = Duration::from_millis(400);
 const AT_ONCE: u32 = 5;
 /// The longest delay for a password attempt. An attempt that would wait longer is rejected.
 const WAIT_MAX: Duration = Duration::from_secs(10);
-/// The most pairs of source and role that the rate limiter tracks. Each takes 16 bytes, however long the role's name is.
+/// The most pairs of source address and role that the login rate limiter tracks. Beyond it, the pair that expires first is evicted. Each
+/// takes 16 bytes, however long the role's name is.
 const KNOWN_MAX: usize = 16_384;
 
 /// A rate limiter for password attempts, by source address and role.

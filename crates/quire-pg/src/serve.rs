@@ -24,7 +24,8 @@ use crate::{relayed, startup};
 
 /// How long a client that is being disconnected may take to read the final error.
 pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The most cancel requests forwarded to other nodes at once. They need no authentication, and each costs a call to every node.
+/// The most cancel requests forwarded to other nodes at once; further ones wait. They need no authentication, and each costs a call to
+/// every node.
 const CANCELS_MAX: usize = 16;
 
 /// The configuration of the PostgreSQL protocol server.

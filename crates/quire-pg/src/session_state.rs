@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, HashMap};
 
 use quire_sql::StateEntry;
 
-/// The size limit of a session's state in the proxy: room for 2,000 prepared statements as an ORM writes them. A proxy with 1 GiB holds 200
-/// such sessions.
+/// The size limit of the copy of a session's state that its proxy keeps. A session with more state stays pinned to its node. The limit has
+/// room for 2,000 prepared statements as an ORM writes them, and a proxy with 1 GiB holds 200 such sessions.
 pub(crate) const STATE_BYTES_MAX: usize = 4 << 20;
 /// The memory that a map entry takes in addition to its key and value.
 const ENTRY_OVERHEAD_BYTES: usize = 128;
@@ -63,7 +63,7 @@ pub(crate) struct StateAccount {
 }
 
 impl StateAccount {
-    /// Creates the record for a session that arrived from the proxy with `state`.
+    /// Starts tracking which state the proxy holds, and its size, for a session that arrived from the proxy with `state`.
     pub(crate) fn new(state: &[StateEntry]) -> StateAccount {
         let sent: HashMap<_, _> = state.iter().map(|(key, value)| (key.clone(), entry_bytes(key, value))).collect();
         StateAccount { sent_bytes: sent.values().sum(), sent, ..StateAccount::default() }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use parking_lot::{Mutex, RwLock};
 use ring::digest::{Context, SHA256};
 
-/// The size limit of a watched file. It exceeds the whole CA bundle of an operating system.
+/// The size at which a certificate, password or HBA file is rejected as too large. It exceeds the whole CA bundle of an operating system.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 
 type Contents = Vec<Vec<u8>>;

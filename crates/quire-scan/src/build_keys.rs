@@ -17,7 +17,8 @@ use crate::morsel::Keys;
 
 /// The widest key range for which a bitmap is built: 32 MiB of bits.
 const NUMBERS_MAX: u64 = 256 << 20;
-/// The number of a join's build keys that is always accepted for a key bitmap, however narrow the key range is.
+/// The number of a join's build keys up to which their bitmap is always kept. Beyond it, the bitmap is abandoned if there are more keys
+/// than values in the key range.
 const KEYS_FREE: usize = 1 << 20;
 /// The most build keys for which no bitmap is built if the range exceeds `NUMBERS_FREE`. The join's filter lists so few keys, and scans
 /// look each one up.

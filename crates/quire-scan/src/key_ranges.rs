@@ -23,9 +23,11 @@ use crate::{ColumnSource, ScanError, ScanSpec};
 #[cfg(test)]
 mod tests;
 
-/// The least ratio of in-order rows to out-of-order (stray) rows for an ordered scan. A stray costs several times as much as another row.
+/// The least ratio of in-order rows to out-of-order rows at which a scan returns its rows in key order. An out-of-order row costs several
+/// times as much as another row.
 const IN_ORDER_FOR_STRAY: usize = 4;
-/// The most out-of-order row groups that may overlap one key range. A stream holds its range's stray rows in memory.
+/// The most out-of-order row groups that may overlap one key range of a scan in key order, which holds their rows in memory. With more, the
+/// scan is not split into key ranges.
 const STRAY_ROW_GROUPS: usize = 64;
 
 /// Ascending ranges of the clustering key's first column, with the morsels of each.

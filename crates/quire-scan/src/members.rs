@@ -31,7 +31,8 @@ pub(crate) struct OfMember {
     pub(crate) needs: OperatorCoverage,
     is_cast: bool,
     pub(crate) ascends: bool,
-    /// The expression that computes an extracted JSON value, over a `schema` that has only the values of the document member.
+    /// The expression that computes a value extracted from JSON documents. Its only input column, in `schema`, is the one JSON member that
+    /// the segment stores separately.
     expr: Arc<dyn PhysicalExpr>,
     schema: SchemaRef,
 }

@@ -17,7 +17,7 @@ use crate::{OWN_BATCH_ROWS, OwnRows};
 
 /// The number of small batches that are merged at once. With more, rows are copied less often, and a lookup searches more batches.
 const JOINED_BATCHES: usize = 6;
-/// The most rows in a merged batch. Loads write more rows than this as a segment.
+/// The most rows in a batch that is merged from smaller in-memory batches. A load with more rows than this is written as a segment.
 const JOINED_ROWS_MAX: usize = 16_384;
 /// The most bytes in a merged batch. Merging copies a long constant once for each row.
 const JOINED_BYTES_MAX: usize = 4 << 20;

@@ -92,7 +92,7 @@ pub enum Pushdown {
     /// Storage never filters; the scan always reads pages.
     #[default]
     Off,
-    /// Storage filters large pages that are needed for the first time, for as long as few rows match.
+    /// A filter is pushed down to storage nodes for large pages that are needed for the first time, for as long as few rows match.
     Auto,
     /// Storage filters whenever it can.
     Always,
@@ -160,7 +160,7 @@ impl Predicate {
         Predicate { expr, columns, schema, ..self.clone() }
     }
 
-    /// Whether the join's build keys are complete and can answer in place of the predicate.
+    /// Whether the bitmap of the join's build keys is complete, so that it can filter rows in place of the predicate's expression.
     pub(crate) fn has_keys(&self) -> bool {
         self.keys.as_ref().is_some_and(|keys| keys.are_complete())
     }

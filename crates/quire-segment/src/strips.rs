@@ -27,8 +27,8 @@ pub const MARK_ROWS: usize = 1024;
 const COUNT_BYTES: usize = 8;
 const ENTRY_BYTES: usize = 12 + CheckedRange::BYTES;
 
-/// The flag in a directory entry's ordinal that marks a column chunk's dictionary page; the next flag marks the data pages that need it.
-/// Released versions find neither kind of entry.
+/// The flag in the ordinal of a segment's page directory entry that marks a column chunk's dictionary page. `CODED` marks the data pages
+/// that need the dictionary. Released versions find no entry that has either flag.
 const DICTIONARY: u32 = 1 << 30;
 const CODED: u32 = 1 << 31;
 /// The minimum number of rows for a segment to get small Parquet data pages. A smaller segment's column chunks are soon cached, however

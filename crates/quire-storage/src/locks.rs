@@ -17,7 +17,7 @@ mod tests;
 
 use queue::{Hold, Lock, Wait};
 
-/// The maximum number of advisory locks per session, which take some megabytes of the leader's memory.
+/// The maximum number of advisory locks per session, which take some megabytes of the leader's memory. A request for more is refused.
 const ADVISORY_LOCKS_MAX: usize = 10_000;
 /// The maximum number of locks per transaction, which take about 150 MB. Compute nodes switch to bitmap row locks long before that, except
 /// with SKIP LOCKED.
@@ -390,7 +390,8 @@ impl LockTable {
     }
 }
 
-/// Cached table locks, under which compute nodes grant the weak modes locally.
+/// Cached table locks: a compute node that holds one grants ACCESS SHARE, ROW SHARE and ROW EXCLUSIVE on the table without asking the
+/// leader.
 impl LockTable {
     /// Grants a compute node a cached lock on a table, unless a conflicting mode is held or requested. Returns whether it was granted.
     pub(crate) fn cache(&mut self, client: ClientId, table: TableId) -> bool {
@@ -416,7 +417,7 @@ impl LockTable {
         }
     }
 
-    /// Revokes all cached locks, so that the lock table learns of every holder.
+    /// Revokes every compute node's right to grant table locks locally, so that the leader's lock table learns of every holder.
     pub(crate) fn revoke_all(&mut self) {
         let tables: Vec<LockName> = self.table_locks().map(|(name, _)| *name).collect();
         tables.into_iter().for_each(|name| self.revoke(name));

@@ -11,7 +11,8 @@ use crate::compact::choose::is_small;
 
 /// The maximum back-pressure delay of one commit. A client waits 30 s for an answer, and retries a few times within that.
 const DELAY_MAX: Duration = Duration::from_secs(1);
-/// The multiple of a limit at which the back-pressure delay reaches its maximum.
+/// The factor by which a table must exceed its limit on delta rows or small segments for the back-pressure delay of its commits to reach
+/// the maximum.
 const WORST: f64 = 4.0;
 
 /// The per-table limits above which commits to the table are delayed.

@@ -118,7 +118,8 @@ pub type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 pub struct Dump {
     /// The stored catalog, manifests, transaction outcomes and recently written unique keys.
     pub state: Pairs,
-    /// The delta rows that the view references. Each node removes other delta rows by its own clock.
+    /// The delta rows (committed, but in no segment yet) that the node's current read view references. Other delta rows are left out,
+    /// because each node removes them by its own clock.
     pub deltas: Pairs,
     /// The committed changes that are not archived yet.
     pub archive_queue: Pairs,

@@ -24,7 +24,7 @@ use crate::permits::Permit;
 /// The most definitions of one table that are cached. Old and new snapshots read a table that is being altered, and views use older
 /// columns.
 const DEFINITIONS_MAX: usize = 4;
-/// The most tables that are cached, at a few kilobytes each. A full cache is cleared.
+/// The most tables whose access paths and indexes are cached, at a few kilobytes each. A full cache is cleared.
 const TABLES_MAX: usize = 10_000;
 /// The most access paths and indexes that are cached for one table definition. Their number grows only with the functions and settings that
 /// the indexes depend on.
@@ -239,7 +239,8 @@ impl TableAccess {
         Box::pin(async { self.open_rows(self.source().rows(view, permit).await.map_err(scan_error)?, view.lsn, own).await }).await
     }
 
-    /// Opens the table from its committed rows at an LSN. The caller needed a permit to get these rows.
+    /// Opens the table for reading, from its committed rows at an LSN. Privileges are not checked again: the caller needed them to get
+    /// these rows.
     pub(crate) async fn open_rows(&self, rows: Arc<TableView>, lsn: Lsn, own: Option<&OwnRows>) -> Result<Arc<OpenTable>, SqlError> {
         let source = self.source();
         let rows = if own.is_some_and(|own| own.truncated) { Arc::default() } else { rows };

@@ -120,7 +120,8 @@ fn same_columns(a: &TableDef, b: &TableDef) -> bool {
 /// A table's cached delta rows (committed, but in no segment yet) in ascending order of row id, all in the schema of one definition.
 pub(crate) struct TableRuns {
     pub(crate) def: Arc<TableDef>,
-    /// A decoder's schema that is known to have exactly the definition's columns, and the definition's own schema.
+    /// A cached pair of schemas: that of decoded rows known to have exactly the table definition's columns, and the definition's own. Rows
+    /// with the first schema need no conversion.
     alike: OnceLock<[SchemaRef; 2]>,
     runs: Mutex<Vec<Run>>,
 }

@@ -11,7 +11,8 @@ const LOOKS_MIN: u32 = 32;
 const LOOKS_MAX: u32 = 256;
 /// The number of partial reads after which a page is read whole, if its column fits in memory.
 const FITTING_LOOKS: u32 = 4;
-/// The number of partial reads over which a page's reuse distance is measured, if its column does not fit in memory.
+/// The number of partial reads of an uncached page over which its reuse distance is averaged, to decide whether to read it whole. Applies
+/// if its column does not fit in memory.
 const REUSE_LOOKS: u32 = 16;
 /// Up to this many rows are sorted in a few milliseconds, so their in-memory index is built at the first lookup.
 const QUICK_ROWS_MAX: usize = 32_768;
@@ -24,7 +25,7 @@ pub(crate) struct PageAccessCounts(Mutex<AccessCounts>);
 
 #[derive(Default)]
 struct AccessCounts {
-    /// Each page's number of accesses, and the value of `missed_bytes` at the first of them.
+    /// Each page's number of accesses, and the running total of bytes missed in the cache (`missed_bytes`) at its first access.
     pages: HashMap<PageId, (u32, u64)>,
     /// The total size of the uncached pages that were accessed, counted once for each access.
     missed_bytes: u64,

@@ -20,7 +20,7 @@ use quire_values::keys::canonical_array;
 /// The seed of PostgreSQL's hash of a partition key.
 const HASH_SEED: u64 = 0x7A5B_2236_7996_DCFD;
 
-/// The most tables whose parsed partition bounds are cached.
+/// The most tables whose parsed partition bounds are cached. A full cache is cleared.
 const KNOWN_MAX: usize = 1024;
 
 /// A cache of parsed partition bounds, by table definition. A table gets a new definition whenever a partition is added or removed.

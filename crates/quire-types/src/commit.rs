@@ -141,7 +141,7 @@ pub struct Share {
     /// The LSN at which the clone's source table had the shared segments. They stay in the object store until the garbage collection
     /// horizon has passed this LSN.
     pub as_of: Lsn,
-    /// The source table's segments.
+    /// The segments that a table clone shares with its source table.
     pub segments: Vec<SharedSegment>,
     /// The deleted rows within the shared segments.
     pub deleted: RowSet,

@@ -74,7 +74,8 @@ impl NameAndOwner {
 }
 
 impl Event {
-    /// Derives the per-table history events from the changes of one log entry. A seal or a compaction has no events.
+    /// Derives the per-table history events from the changes of one log entry. A compaction or a move of delta rows into segments has no
+    /// events.
     pub fn all(lsn: Lsn, at: LogTime, changes: &[Change]) -> Vec<Event> {
         let mut events: BTreeMap<TableId, Event> = BTreeMap::new();
         for change in changes {

@@ -148,7 +148,7 @@ pub const READ_BYTES_MAX: usize = 16 << 20;
 /// The maximum size of a page. The encoder closes a row group early to stay below this limit.
 pub const PAGE_BYTES_MAX: usize = 8 << 20;
 const _: () = assert!(PAGE_BYTES_MAX <= READ_BYTES_MAX, "one page always fits in one reply");
-/// The maximum size of a segment that a compute node uploads. A segment of a million rows is well below this limit.
+/// The maximum size of a segment that a compute node uploads; a larger upload fails. A segment of a million rows is well below this limit.
 pub const UPLOAD_BYTES_MAX: u64 = 512 << 20;
 /// The slowest tolerated transfer rate to or from the object store. A timeout grows by one second for each this many bytes.
 pub const TRANSFER_BYTES_PER_SECOND_MIN: u64 = 1 << 20;

@@ -38,7 +38,7 @@ struct Chunk {
     ids: RoaringBitmap,
     /// A lazily built bit array over all possible ids of the chunk, cached for repeated scans.
     words: OnceLock<Box<[u64]>>,
-    /// The number of lookups made without the cached bit array.
+    /// The number of lookups in this chunk of row ids that were made before it had a cached bit array.
     looks: AtomicU32,
 }
 

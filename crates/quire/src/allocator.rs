@@ -71,7 +71,8 @@ const MEASURE_INTERVAL: Duration = Duration::from_millis(50);
 /// While memory in use stays above the process's memory bound, freed memory is returned to the kernel again once the process has grown by
 /// that bound divided by this number.
 const GROWTH: u64 = 16;
-/// The most measurements above the memory bound between two purges of freed memory.
+/// The number of measurements of resident memory above its bound after which freed memory is returned to the kernel, even if the process
+/// has hardly grown.
 const MEASURES_MAX: u32 = 20;
 
 /// Purges freed memory whenever the process has more than `bound` resident bytes. Returns only if the resident size cannot be read.

@@ -38,7 +38,7 @@ pub(crate) fn current(sql: &str) -> Option<String> {
     Some(line.replace("%n", "\n").replace("%r", "\r").replace("%p", "%"))
 }
 
-/// Returns the columns that the whole rows in an earlier release's stored text depend on.
+/// Returns the columns that whole-row references depend on, in a definition that an earlier release has stored.
 fn row_columns(sql: &str, reads: &[ViewRead]) -> Vec<Dependency> {
     if sql.starts_with(COMMENT) { vec![] } else { legacy_rows::listed_columns(sql, reads) }
 }

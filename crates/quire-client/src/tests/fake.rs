@@ -26,7 +26,7 @@ pub(super) enum Fault {
     RefuseCommits,
     /// Rejects commit requests that contain this transaction.
     RefuseCommit(u128),
-    /// Answers that it cannot commit this transaction yet.
+    /// The fake storage node answers that it cannot commit this transaction yet.
     NotYet(u128),
     /// A fault of the fake storage node: it delays the transaction with this id by back-pressure.
     HoldUp(u128),

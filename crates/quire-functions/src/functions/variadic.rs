@@ -19,7 +19,7 @@ use crate::functions::base::native::sql_error;
 /// Name of the kernel for VARIADIC calls. Its first argument is the name of the function to call, and its last is the array.
 pub const VARIADIC: &str = "quire_variadic";
 
-/// The most elements of a VARIADIC array. Each element becomes an argument, which is a column of its own.
+/// The most elements of a VARIADIC array; more fail with 54000. Each element becomes an argument, which is a column of its own.
 const ITEMS_MAX: usize = 1 << 16;
 
 /// The only variadic function that treats a NULL array as an empty array.

@@ -39,7 +39,7 @@ fn is_unique(plan: &LogicalPlan, mut columns: Vec<usize>, joins_left: usize) -> 
     }
 }
 
-/// Whether a plan node of a kind that [`origins`] looks through returns each row of this input at most once.
+/// Whether a plan node returns each row of this input at most once. The node must be of a kind through which [`origins`] traces columns.
 fn repeats_no_row(plan: &LogicalPlan, input: Input, joins_left: usize) -> bool {
     match plan {
         LogicalPlan::Join(join) if matches!(join.join_type, JoinType::Inner | JoinType::Left | JoinType::Right) => {

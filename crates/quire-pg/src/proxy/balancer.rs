@@ -16,7 +16,7 @@ const AVOIDED_FOR: Duration = Duration::from_secs(2);
 /// How long a draining node with sessions is kept after it disappears from the node list. A new leader needs 5 s to hear from all nodes,
 /// and the node may still have transactions.
 const DRAINING_KEPT_FOR: Duration = Duration::from_secs(6);
-/// The most compute group names that the balancer remembers, including groups whose last node is gone.
+/// The most compute group names that the balancer remembers, including groups whose last node is gone. Further names are not recorded.
 const GROUPS_MAX: usize = 1024;
 
 pub(crate) struct Balancer {

@@ -61,7 +61,7 @@ pub(crate) fn heading(change: &Change) -> (&'static str, String) {
     (operation, change.table().name.clone())
 }
 
-/// Runs a statement that [changes rows](changes_rows).
+/// Runs an INSERT, UPDATE, DELETE or MERGE, or a query that has one in its WITH.
 pub(crate) async fn run_change(cx: &mut WriteContext, statement: Statement, transaction: &mut Transaction) -> Result<Response, SqlError> {
     let statement = match statement {
         Statement::Change(change) if change.with.is_empty() => {

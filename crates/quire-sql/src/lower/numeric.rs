@@ -30,7 +30,7 @@ const SUM_DIGITS: u8 = 10;
 /// [`NARROW_SCALE_MAX`]: TPC-H's first query multiplies three `numeric(15, 2)`. An actual overflow is an error.
 const NARROW_PRECISION_MAX: u8 = 20;
 const NARROW_SCALE_MAX: u8 = 12;
-/// The highest precision of a subquery's computed column that is summed in 128 bits, like a product of narrow columns.
+/// The highest precision at which a `numeric` column, such as a product that a subquery has computed, is still summed in 128 bits.
 const NARROW_PRODUCT_MAX: u8 = 34;
 
 /// The most nodes of an expression that computes a numeric's scale, which repeats parts of the decimal's expression. Beyond this size,

@@ -51,7 +51,7 @@ pub(crate) struct AdmissionContext {
     pub(crate) cell: Weak<ScopeCell>,
 }
 
-/// The state needed to start a query, and to retry it until it returns its first rows.
+/// The state needed to start a query, and to retry it if memory runs out before it returns its first rows.
 struct Run {
     context: SessionContext,
     plan: LogicalPlan,

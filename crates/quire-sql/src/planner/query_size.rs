@@ -59,7 +59,7 @@ fn leaf_rows(leaf: &Arc<dyn ExecutionPlan>, wanted: usize) -> usize {
     rows.min(wanted)
 }
 
-/// Whether the plan is one scan that gets the keys of a join.
+/// Whether the plan reads a single scan that is filtered by the build-side keys of a hash join.
 fn takes_keys(plan: &Arc<dyn ExecutionPlan>) -> bool {
     match plan.children()[..] {
         [input] => takes_keys(input),

@@ -23,14 +23,14 @@ const TABLES: &[(&str, &str)] = tables! {
     pg_opfamily pg_proc pg_range pg_tablespace pg_ts_config pg_ts_dict pg_ts_parser pg_ts_template pg_type
 };
 
-/// Returns the fields of a fixed catalog table's header line, and then those of each row.
+/// Returns the column names of a system catalog's built-in rows, and then the fields of each row.
 fn lines(table: &str) -> impl Iterator<Item = std::str::Split<'static, char>> + use<> {
     let text = TABLES.iter().find(|(name, _)| *name == table).map_or("", |(_, text)| *text);
     let later = if table == "pg_proc" { include_str!("rows/later_functions.tsv") } else { "" };
     text.lines().skip(1).chain(later.lines().skip(1)).map(|line| line.split('\t'))
 }
 
-/// Returns the texts in one column of a fixed catalog table; none if the table lacks the column.
+/// Returns the texts in one column of a system catalog's built-in rows; none if the catalog lacks the column.
 pub(crate) fn texts(table: &str, column: &str) -> impl Iterator<Item = &'static str> + use<> {
     let mut lines = lines(table);
     let place = lines.next().and_then(|mut header| header.position(|name| name == column));

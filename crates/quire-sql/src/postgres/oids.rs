@@ -65,8 +65,8 @@ pub(crate) fn row_type_oid(relation: u32) -> i64 {
 /// The bit that is set in all oids that are derived by hashing, such as an index's, and in no allocated id.
 const ABOVE_IDS: u32 = 1 << 31;
 
-/// Derives the oid of an object without an id of its own, stable while the definition that contains it is. The kinds 4 and 10 are
-/// relations' row types and their arrays, which `quire_types` derives.
+/// Derives an oid for an object without an id of its own, by hashing its relation, ordinal and kind. The oid is stable while the definition
+/// that contains the object is. The kinds 4 and 10 are taken by relations' row types and their arrays, which `quire_types` derives.
 fn derived(relation: u32, ordinal: usize, kind: u32) -> i64 {
     let mixed = relation ^ (ordinal as u32).wrapping_mul(0x9E37_79B1) ^ kind.wrapping_mul(0x85EB_CA6B);
     i64::from(mixed | ABOVE_IDS)

@@ -131,7 +131,7 @@ pub(super) enum Instruction {
     Insert(usize, Range<Slot>),
     /// Selects the rows of a buffer's hash table that match a key, for `Load` to read.
     Probe(usize, Range<Slot>),
-    /// Selects the group for a key in a buffer, and creates the group if it is new.
+    /// Looks up the GROUP BY group for the key in the given slots, creates the group if it is new, and makes it the buffer's current group.
     Group(usize, Range<Slot>, Arc<[RowAggregate]>),
     /// Adds the current row to the aggregates of the selected GROUP BY group. The flag says that none of them has to await a subquery or a
     /// function.

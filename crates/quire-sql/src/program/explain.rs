@@ -25,7 +25,8 @@ use crate::transaction::state::Transaction;
 
 /// A query compiled for the row-by-row interpreter under EXPLAIN, with counters for the rows of its operators.
 pub(crate) struct ExplainedProgram {
-    /// The plan of a row program under EXPLAIN. It is boxed because the row counters identify its operators by address.
+    /// The plan, for EXPLAIN, of a query that runs row by row without DataFusion. It is boxed because the row counters identify its
+    /// operators by address.
     plan: Box<QueryPlan>,
     program: Program,
     probes: Probes,
@@ -35,8 +36,8 @@ pub(crate) struct ExplainedProgram {
 }
 
 impl ExplainedProgram {
-    /// Compiles a query for EXPLAIN. Returns `None` unless it would run as a row program that uses an index. Without an index DataFusion's
-    /// plan is more informative, since it applies once the tables have grown.
+    /// Compiles a query for EXPLAIN. Returns `None` unless it would run row by row, without DataFusion, and use an index. Without an index
+    /// DataFusion's plan is more informative, since it applies once the tables have grown.
     pub(crate) fn of(context: &StatementContext, query: &Query) -> Option<ExplainedProgram> {
         let survey = Survey::of(query).filter(|_| planning::is_enabled(context))?;
         let (plan, mut probes) = (Box::new(planning::plan(context, query.clone(), &survey).0?), Probes::default());

@@ -55,7 +55,8 @@ pub(crate) enum QueryRows {
 #[derive(Default)]
 struct State {
     program: Option<Arc<Program>>,
-    /// The row limit that a row program was planned for. It is ignored if the query returns at most one row anyway.
+    /// The row limit that the query was planned for as a row program, which runs without DataFusion. The limit is ignored if the query
+    /// returns at most one row anyway.
     rows_max: Option<usize>,
     is_single: bool,
     is_brief: bool,

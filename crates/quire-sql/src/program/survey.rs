@@ -10,7 +10,8 @@ use quire_types::function_properties::Property;
 
 use super::conditions::is_effect;
 
-/// The maximum number of tree nodes in the query of a row program. A larger query is mostly constants, which Arrow handles better.
+/// The maximum number of tree nodes in a query that runs row by row. A larger query runs through DataFusion: it is mostly constants, which
+/// Arrow handles better.
 const NODES_MAX: usize = 20_000;
 /// The maximum number of queries and subqueries in a statement that is compiled to run without DataFusion; with more, DataFusion runs it.
 /// It bounds the depth of the planner's recursion, of a plan, and of subqueries that wait for each other.

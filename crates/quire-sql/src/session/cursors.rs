@@ -26,7 +26,7 @@ use crate::transaction::cursor_rows::{Cursor, CursorMove, ScrollBuffer, Scrolled
 use crate::transaction::named_statements::ListedCursor;
 use crate::transaction::state::Transaction;
 
-/// The maximum number of open cursors in a session. Each cursor holds a running plan.
+/// The maximum number of open cursors in a session; opening another fails. Each cursor holds a running plan.
 const CURSORS_MAX: usize = 1000;
 
 impl Session {

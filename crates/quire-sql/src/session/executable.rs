@@ -55,9 +55,9 @@ pub(crate) enum Body {
 /// How long a bound statement stays valid, provided that role, settings and catalog do not change.
 enum Validity {
     Always,
-    /// Valid only in the transaction that began at this time, because the statement has a literal such as `'today'`.
+    /// The bound statement is valid only in the transaction that began at this time, because it has a literal such as `'today'`.
     Transaction(i64),
-    /// Valid for one execution, because the statement contains the current position of a sequence.
+    /// The bound statement is valid for one execution only, because it contains the current position of a sequence.
     OneRun,
 }
 

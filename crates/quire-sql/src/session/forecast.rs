@@ -22,8 +22,8 @@ use crate::session::executable::Executable;
 use crate::session::prepared::{Request, ReusableStatement};
 use crate::session::transactions::transaction_block::{Block, is_transaction_control};
 
-/// The maximum length of a statement that is bound before its snapshot. Longer ones are not, because a statement that fails early is bound
-/// twice.
+/// The maximum length of a statement that is bound speculatively, before it has its snapshot. Longer ones are not, because a statement that
+/// fails at that stage is bound twice.
 const TEXT_BYTES_MAX: usize = 16 << 10;
 
 impl Session {
@@ -94,8 +94,8 @@ impl Session {
         })
     }
 
-    /// Makes the session use the latest known catalog and table data for preparing a statement, because row programs are chosen by table
-    /// size. Returns `None` if they are not known.
+    /// Makes the session use the latest known catalog and table data for preparing a statement, because table sizes decide whether it runs
+    /// row by row or through DataFusion. Returns `None` if they are not known.
     pub(super) fn enter_scope_to_prepare(&mut self) -> Option<()> {
         self.apply_settings();
         match &self.block {

@@ -15,7 +15,8 @@ use crate::session::prepared::{Prepared, ReusableStatement};
 const BYTES_MAX: usize = 32 << 10;
 /// The maximum length of a cached statement text. A longer text would evict too many others.
 pub(super) const TEXT_BYTES_MAX: usize = BYTES_MAX / 8;
-/// The overhead added to the length of each cached statement text, since the trees of the shortest statement take several KiB.
+/// The fixed size that each cached statement counts towards the cache's capacity, in addition to its text's length, since the trees of even
+/// the shortest statement take several KiB.
 const ENTRY_BYTES: usize = 64;
 /// The number of recent statement texts whose hashes are stored, to recognize a text that arrives a second time.
 const SEEN_MAX: usize = 512;

@@ -319,7 +319,7 @@ fn summary(parent: String, log: String, view: &View, at: LogTime, heartbeat: Opt
     RestoreSummary { parent, log, lsn: view.lsn, at, tables, rows, heartbeat }
 }
 
-/// The archive of one log.
+/// A log's archived checkpoints and changes in the object store, opened for a restore.
 pub(crate) struct Archive {
     pub(crate) objects: Objects,
     pub(crate) log: String,

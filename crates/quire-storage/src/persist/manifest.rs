@@ -103,8 +103,8 @@ impl Manifests {
         }
     }
 
-    /// Appends the writes that record the segments which the log entry at `lsn` removed from their last manifest. Used from feature level 5
-    /// on.
+    /// Appends the store writes that record `segments` as no longer in any table's manifest since the log entry at `lsn`. Used from feature
+    /// level 5 on.
     pub(crate) fn note_left(&mut self, (lsn, at): (Lsn, LogTime), segments: &[Arc<SegmentMeta>], out: &mut Vec<Write>) {
         for segment in segments {
             out.push(removed_segments::write(lsn, at, segment));

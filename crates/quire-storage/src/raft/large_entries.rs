@@ -170,7 +170,7 @@ impl LargeEntrySender {
     }
 }
 
-/// A follower's in-memory buffer of the large entries that leaders have sent ahead.
+/// A follower's in-memory buffer of the large log entries that leaders have sent ahead of their Raft appends.
 #[derive(Default)]
 pub(crate) struct LargeEntryBuffer {
     kept: Mutex<HashMap<u128, Parts>>,

@@ -42,7 +42,7 @@ const TELL_TIMEOUT: Duration = Duration::from_secs(2);
 const MEMBERS_WAIT: Duration = Duration::from_secs(1);
 const MEMBERS_POLL: Duration = Duration::from_millis(20);
 
-/// How far a node may take part in Raft.
+/// How far a node may take part in Raft: a node with a new or damaged disk must catch up before it votes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Participation {
     /// The node's disk is new, and it is not yet known whether the group is new too.

@@ -23,7 +23,8 @@ use crate::store::{Family, OrderedStore, Write};
 /// The `meta` key that marks a restored directory whose Raft records are not completed yet.
 const RESTORED: &[u8] = b"restored";
 
-/// Returns the Raft records that a restore writes beside the database. `before` is lower than any term in which the log has a leader.
+/// Returns the Raft records with which a restored database starts its log, as if one entry had produced it. `before` is lower than any term
+/// in which the log has a leader.
 pub(crate) fn mark(log: &str, before: Term, lsn: Lsn, at: LogTime) -> Result<[Write; 2], std::io::Error> {
     // Use index 0 and no leader, so that an empty node is as valid a member as this one and no entry is missing.
     let last: LogIdOf<Group> = LogId { leader_id: LeaderId { term: before.0, node_id: 0 }, index: 0 };

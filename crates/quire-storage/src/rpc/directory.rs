@@ -34,7 +34,7 @@ const TEXT_BYTES_MAX: usize = 1024;
 const TOTALS_BYTES_MAX: usize = 64 << 20;
 const SAMPLE_EVERY: Duration = Duration::from_secs(5);
 const HISTORY: Duration = Duration::from_secs(3600);
-/// The maximum number of load samples retained: an hour for 64 compute groups.
+/// The maximum number of load samples retained: an hour for 64 compute groups. Beyond it the oldest are dropped.
 const SAMPLES_MAX: usize = 64 * 720;
 
 pub(crate) struct DirectoryService {

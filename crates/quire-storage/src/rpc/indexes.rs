@@ -16,7 +16,8 @@ use crate::replica::Replica;
 
 /// The maximum number of columns in a request for rows by position. A table has fewer, even with its row ids.
 const COLUMNS_MAX: usize = 2048;
-/// The maximum number of index runs (one index's sorted keys for a segment) in one request. Each stored run takes an entry in the manifest.
+/// The maximum number of index runs (one index's sorted keys for a segment) in one request; a larger request is rejected. Each stored run
+/// takes an entry in the manifest.
 const RUNS_MAX: usize = 4096;
 
 pub(crate) struct IndexService {

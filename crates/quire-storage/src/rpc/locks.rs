@@ -143,7 +143,8 @@ impl LockService {
         LockService { replica, state: Arc::default(), forget_percent, closing: Shutdown::new() }
     }
 
-    /// Returns a shutdown signal that follows `stop` once no transaction holds more than weak table locks, or after [`CLOSING_MAX`].
+    /// Returns a shutdown signal that follows `stop` once no transaction holds locks other than ACCESS SHARE, ROW SHARE and ROW EXCLUSIVE
+    /// on tables, or after [`CLOSING_MAX`].
     pub(crate) fn delayed_for_transactions(&self, stop: Shutdown) -> Shutdown {
         let (service, delayed) = (self.clone(), Shutdown::new());
         let signal = delayed.clone();

@@ -11,7 +11,8 @@ use crate::replica::ViewUpdate;
 const PART_BYTES: usize = 4 << 20;
 /// The maximum size of one change's deleted rows, in `RowSet::words`. A word takes at most 20 bytes, if no two rows are near each other.
 const ROWS_MAX: u64 = 128 << 10;
-/// The maximum number of segment ids in one list of a snapshot reply. Each takes at most 28 bytes, and usually 15.
+/// The maximum number of segment ids in one list of a snapshot reply; more are split into several lists. Each takes at most 28 bytes, and
+/// usually 15.
 const NAMES_MAX: usize = 128 << 10;
 /// The maximum size of the delta rows sent along with a snapshot. More rows are worth their own request.
 const SNAPSHOT_ROWS_BYTES_MAX: usize = 128 << 10;

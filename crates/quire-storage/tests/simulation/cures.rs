@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use tonic::Status;
 
-/// A safeguard that a simulation can disable. The code stays in place, and the calls that it needs fail.
+/// A safeguard against a past storage bug, which a simulation can disable to check that it finds the bug again. The safeguard's code stays
+/// in place, but the network calls that it needs fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cure {
-    /// A large entry gets enough time to arrive. Without that it is resent for ever, and nothing commits.
+    /// The replication of a large log entry gets enough time to arrive. Without that it is resent for ever, and nothing commits.
     TimeForLargeEntries,
     /// A node records its durable log position, and so detects lost entries. Without that it also votes for nodes that lack them.
     NoteBesideTheLog,

@@ -298,7 +298,7 @@ fn time_limit(headers: &HeaderMap) -> Option<Duration> {
     })
 }
 
-/// A complete request or response.
+/// A fully buffered gRPC request or response on the simulated network.
 struct Message {
     bytes: Bytes,
     trailers: Option<HeaderMap>,

@@ -124,7 +124,8 @@ async fn restore(group: &Group, log: String, history: &History) {
     }
 }
 
-/// Applies one random event to the group, on top of earlier ones.
+/// Applies one random event, such as a crash, a restart or a network cut, to the simulated group of storage nodes. Earlier events stay in
+/// effect.
 pub(super) async fn happen(group: &mut Group) {
     let name = any(&group.names());
     match random::below(104) {

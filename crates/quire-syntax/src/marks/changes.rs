@@ -53,7 +53,7 @@ pub fn insert_alias(insert: &Insert) -> Option<&Ident> {
     insert.table_alias.as_ref().map(|alias| &alias.alias).filter(|alias| overriding_of(&alias.value).is_none())
 }
 
-/// Whether the PARTITION list of an INSERT stands for an OVERRIDING clause.
+/// Whether the PARTITION list of a parsed INSERT is the placeholder that carries an OVERRIDING clause through sqlparser.
 pub(crate) fn is_overriding(partitions: &[Expr]) -> bool {
     matches!(partitions, [only] if quoted_text(only).and_then(overriding_of).is_some())
 }

@@ -35,11 +35,11 @@ pub(crate) const KEY_LOCK: &str = "quire:key";
 /// The column name that stands for DISTINCT: `GROUP BY DISTINCT a` is `GROUP BY mark, a`. Written by `rewrite::queries::set_quantifier`,
 /// read by [`grouping_keys`].
 pub(crate) const DISTINCT_SETS: &str = "quire:distinct";
-/// The column name before the alias of a USING list: `USING (a) AS j` is `USING (a, mark, j)`. Written by `rewrite::queries::using_alias`,
-/// read by [`using_columns`].
+/// The placeholder column name that carries the alias of a USING list through sqlparser: `USING (a) AS j` becomes `USING (a, placeholder,
+/// j)`. Written by `rewrite::queries::using_alias`, read by [`using_columns`].
 pub(crate) const USING_ALIAS: &str = "quire:alias";
-/// The function name that stands for ROWS FROM: `ROWS FROM (f(), g())` is `mark(f(), g())`. Written by `rewrite::queries::rows_from`, read
-/// by [`is_rows_from`].
+/// The placeholder function name that carries ROWS FROM through sqlparser: `ROWS FROM (f(), g())` becomes `placeholder(f(), g())`. Written
+/// by `rewrite::queries::rows_from`, read by [`is_rows_from`].
 pub(crate) const ROWS_FROM: &str = "quire:rows from";
 /// The function name that carries a column definition list within ROWS FROM: `f() AS (a int)` is `mark(f(), a => NULL::int)`. Written by
 /// `rewrite::queries::definition_list`, read by [`rows_from_function`].
@@ -47,8 +47,8 @@ pub(crate) const DEFINITION_LIST: &str = "quire:columns";
 /// The name of the extra WITH query that stands for `SEARCH DEPTH FIRST BY a SET o`: `mark (a, o) AS (VALUES (NULL))`. Written by
 /// `rewrite::queries::search`, read by [`traversal`].
 pub(crate) const DEPTH_FIRST: &str = "quire:depth first";
-/// The name of the extra WITH query that stands for `SEARCH BREADTH FIRST BY a SET o`: `mark (a, o) AS (VALUES (NULL))`. Written by
-/// `rewrite::queries::search`, read by [`traversal`].
+/// The placeholder name of the extra WITH query that carries `SEARCH BREADTH FIRST BY a SET o` through sqlparser, as `placeholder (a, o) AS
+/// (VALUES (NULL))`. Written by `rewrite::queries::search`, read by [`traversal`].
 pub(crate) const BREADTH_FIRST: &str = "quire:breadth first";
 /// The name of the extra WITH query that stands for `CYCLE a SET c TO 1 DEFAULT 0 USING p`: `mark (a, c, p) AS (VALUES (1, 0))`. Written by
 /// `rewrite::queries::cycle`, read by [`traversal`].
@@ -56,8 +56,8 @@ pub(crate) const CYCLE: &str = "quire:cycle";
 
 // Marks in INSERT, UPDATE, DELETE and MERGE.
 
-/// The function name that stands for an assignment to an element: `SET a[1][2] = v` is `SET a = mark(1, 2, v)`. Written by
-/// `rewrite::subscripts::rewrite_assignment`, read by [`assigned_subscripts`].
+/// The placeholder function name that carries an assignment to an array element through sqlparser: `SET a[1][2] = v` becomes `SET a =
+/// placeholder(1, 2, v)`. Written by `rewrite::subscripts::rewrite_assignment`, read by [`assigned_subscripts`].
 pub(crate) const PART: &str = "quire_part";
 /// The function name that stands for an assignment to a slice: `SET a[1:][:2] = v` is `SET a = mark('l--u', 1, 2, v)`. The string has a
 /// letter for each given bound. Written by `rewrite::subscripts::rewrite_assignment`, read by [`assigned_subscripts`].
@@ -77,8 +77,8 @@ pub(crate) const CONFLICT_KEY: &str = "quire:key ";
 /// The prefix of a column name that carries the text of the WHERE in the target of ON CONFLICT. Written by
 /// `rewrite::conflict_target::rewrite`, read by [`conflict_element`].
 pub(crate) const CONFLICT_WHERE: &str = "quire:where ";
-/// The column name that stands for MERGE's DO NOTHING, in an UPDATE or INSERT action. Written by `rewrite::merge_actions::rewrite`, read by
-/// [`is_do_nothing`].
+/// The placeholder column name that carries MERGE's DO NOTHING through sqlparser, in an UPDATE or INSERT action. Written by
+/// `rewrite::merge_actions::rewrite`, read by [`is_do_nothing`].
 pub(crate) const DO_NOTHING: &str = "quire:nothing";
 /// The column name that stands for DEFAULT VALUES in MERGE's INSERT action. Written by `rewrite::merge_actions::rewrite`, read by
 /// [`is_default_values`].
@@ -89,8 +89,8 @@ pub(crate) const CURRENT_OF: &str = "quire_current_of";
 
 // Marks in definitions.
 
-/// The column name that carries the collation of ALTER COLUMN: `TYPE t COLLATE c USING e` is `TYPE t USING (mark COLLATE c, e)`. Written by
-/// `rewrite::collations::rewrite_type_collation`, read by [`collation_and_using`].
+/// The placeholder column name that carries the collation of ALTER COLUMN through sqlparser: `TYPE t COLLATE c USING e` becomes `TYPE t
+/// USING (placeholder COLLATE c, e)`. Written by `rewrite::collations::rewrite_type_collation`, read by [`collation_and_using`].
 pub(crate) const RETYPED: &str = "quire:retyped";
 /// The alias that stands for WITH NO DATA: `AS query WITH NO DATA` is `AS SELECT * FROM (query) AS mark LIMIT 0`. Written by
 /// `rewrite::create_table_as::with_data`, read by [`whole_query`].
@@ -114,11 +114,11 @@ pub(crate) const INDEX_ON_ONLY: &str = "quire:only";
 /// The type given to a column that PARTITION OF or CREATE TABLE AS lists without a type. PostgreSQL has no such type. Written by
 /// `rewrite::indexes::inherited_columns` and `rewrite::create_table_as::rewrite`, read by [`is_untyped`].
 pub(crate) const UNTYPED: DataType = DataType::TinyBlob;
-/// The column name that stands for LIKE in CREATE TABLE: `LIKE t INCLUDING INDEXES` is `mark INT DEFAULT 'INDEXES' REFERENCES t`. Written
-/// by `rewrite::like::rewrite`, read by [`like_source`].
+/// The placeholder column name that carries CREATE TABLE's LIKE through sqlparser: `LIKE t INCLUDING INDEXES` becomes `placeholder INT
+/// DEFAULT 'INDEXES' REFERENCES t`. Written by `rewrite::like::rewrite`, read by [`like_source`].
 pub(crate) const LIKE: &str = "quire:like";
-/// The function name that stands for INCLUDE: `UNIQUE (a) INCLUDE (b)` is `UNIQUE (a, mark(b))`. Written by
-/// `statements::storage_clauses::of_element`, read by [`key_and_included`].
+/// The placeholder function name that carries INCLUDE through sqlparser: `UNIQUE (a) INCLUDE (b)` becomes `UNIQUE (a, placeholder(b))`.
+/// Written by `statements::storage_clauses::of_element`, read by [`key_and_included`].
 pub(crate) const INCLUDED: &str = "quire:included";
 /// The column name that stands for a function body's RETURN: `RETURN x` is stored as `SELECT x AS mark`. Written by `create` in
 /// `statements::routine_parser`, read by [`is_return_value`].

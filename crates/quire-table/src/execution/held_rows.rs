@@ -28,7 +28,7 @@ const UNCOUNTED_BATCH_BYTES_MAX: usize = 64 << 10;
 const BUFFER_OVERHEAD_BYTES: usize = 256;
 /// The unused bytes for each column that are tolerated before a batch is copied to release them.
 const COLUMN_SLACK_BYTES: usize = 1 << 10;
-/// A temporary table may grow to this size although those of other sessions have taken their whole share.
+/// The size up to which a temporary table may always grow, even if the node's memory limit for all temporary tables is reached.
 const SMALL_TABLE_BYTES_MAX: usize = 1 << 20;
 
 /// Memory accounting for the rows that the sessions of a compute node hold outside of query operators.
@@ -54,7 +54,7 @@ struct ChargedBuffer {
     charge: Charge,
 }
 
-/// The owner of the bytes of a counted [`Buffer`].
+/// The owner of the bytes of a [`Buffer`] that is counted against the memory limit.
 struct BufferOwner(Arc<ChargedBuffer>);
 
 impl HeldRows {

@@ -33,8 +33,8 @@ pub fn coalesce_as_case(arguments: Vec<Expr>) -> Expr {
     Coalesce::udf(true).call(arguments)
 }
 
-/// The function `coalesce`. Unless `becomes_case`, it stays a call, which the planner makes lazy after optimization if later arguments
-/// compute something.
+/// The function `coalesce`. With `becomes_case` it is rewritten as a CASE. Otherwise it stays a call, which the planner makes short-circuit
+/// after optimization if later arguments compute something.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Coalesce {
     signature: Signature,

@@ -249,7 +249,8 @@ async fn has_any_key(
     Ok(wanted.num_rows() > 0 && keys_present(cx, table, key, &wanted, transaction).await?.contains(&true))
 }
 
-/// Whether one new row conflicts with the table as the statement and its triggers have left it so far.
+/// Whether one new row of INSERT … ON CONFLICT violates a unique key or an exclusion constraint, counting the changes that the statement
+/// and its triggers have made so far.
 async fn conflicts_now(cx: &mut StatementContext, upsert: &Upsert, row: &RecordBatch, transaction: &Transaction) -> Result<bool, SqlError> {
     let table = &upsert.table;
     for key in &upsert.keys {

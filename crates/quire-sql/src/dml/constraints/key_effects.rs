@@ -34,7 +34,8 @@ pub(crate) struct OutgoingKeys {
     pub(crate) constraint: usize,
     pub(crate) positions: Vec<usize>,
     pub(crate) pointed: Vec<RecordBatch>,
-    /// Whether the referencing rows may have changed since they were written; see [`KeyEffects::may_be_outdated`].
+    /// Whether a trigger or another part of the statement may have changed or deleted the referencing rows since they were written. Only
+    /// the remaining rows are then checked against the foreign key.
     pub(crate) may_be_outdated: bool,
     /// The error for a row with nulls in only some of a foreign key's columns; `None` unless the foreign key is MATCH FULL.
     mixed: Option<SqlError>,

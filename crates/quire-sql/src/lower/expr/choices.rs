@@ -16,7 +16,7 @@ use crate::lower::Lowering;
 use crate::lower::numeric::ScaledNumerics;
 use crate::lower::value::{Value, is_repeatable, pinned};
 
-/// The largest operand of `coalesce`, in expression nodes, that is duplicated in a CASE.
+/// The largest operand of `coalesce`, in expression nodes, for which the call may be rewritten as a CASE, which duplicates the operand.
 const DOUBLED_SIZE_MAX: usize = 32;
 /// The largest total size of the conditions or operands that a CASE or similar expression over numerics repeats to compute its result's
 /// scale.

@@ -76,8 +76,8 @@ impl List {
 }
 
 impl Lowering<'_> {
-    /// Adds a value to a projection, and returns the value that reads it above. A column is passed on only once, and a numeric with a
-    /// per-row scale stays two fields.
+    /// Adds a value to a projection, and returns the value by which the plan nodes above read it. A column is passed on only once, and a
+    /// numeric with a per-row scale stays two fields.
     pub(super) fn provide(&mut self, list: &mut List, value: Value, label: &str) -> Value {
         if let Some([number, scale]) = scaled_parts(&value) {
             return from_scaled_parts(self.provide(list, number, label), self.provide(list, scale, "scale"));

@@ -17,15 +17,15 @@ use quire_table::scan_exec::ScanExec;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// The fixed cost of distributing a query: planning it again and starting its tasks. `STAGE` and `TASK` are added for each stage and task.
-/// More processors do not reduce these costs.
+/// The fixed cost of distributing a query, in units of one scanned row: planning it again and starting its tasks. `STAGE` and `TASK` are
+/// added for each stage and task. More processors do not reduce these costs.
 const START: f64 = 1_500_000.0;
 const STAGE: f64 = 500_000.0;
 const TASK: f64 = 100_000.0;
 /// The cost of aggregating or sorting one row.
 const AGGREGATED: f64 = 6.0;
 const KEPT: f64 = 12.0;
-/// The cost of sending one row to every node.
+/// The cost of sending one row to every node, in units of one scanned row.
 const BROADCAST: f64 = 4.0;
 const SHUFFLED: f64 = 8.0;
 const GATHERED: f64 = 3.0;

@@ -19,7 +19,7 @@ use crate::transaction::scope::ScopeCell;
 pub(crate) enum Purpose {
     /// Index keys that are stored in segments, computed under the settings that a session of the table's owner starts with.
     Storage,
-    /// Keys for an index search, computed under those of the session's settings that cached plans distinguish.
+    /// Index keys are computed for a search, under only those session settings that are part of a cached plan's key.
     Search,
     /// Keys for a uniqueness check, computed under all of the session's settings, as in PostgreSQL.
     Uniqueness,

@@ -25,7 +25,7 @@ use crate::planner::subqueries::{
     per_row_subqueries, scalar_subqueries,
 };
 
-/// Prepares a lowered plan for the optimizer.
+/// Runs the rewrite passes that a DataFusion logical plan needs before the optimizer, such as those for sorts and subqueries.
 pub(crate) fn before_optimizer(mut plan: LogicalPlan, has: Features, session: &State) -> Result<LogicalPlan> {
     if has.sorts {
         plan = sorted_subqueries::apply(plan).and_then(windows_in_order::apply)?;

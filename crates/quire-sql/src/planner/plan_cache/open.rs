@@ -181,7 +181,7 @@ fn with_values_in(expr: Expr, value: &impl Fn(&Placeholder) -> Option<Expr>) -> 
     })
 }
 
-/// Returns the number of the constant that a placeholder stands for.
+/// Returns the number `n` of a generic plan's placeholder `$n`, which identifies the constant that it stands for.
 pub(super) fn number(placeholder: &Placeholder) -> Option<usize> {
     placeholder.id.strip_prefix('$')?.parse().ok()
 }

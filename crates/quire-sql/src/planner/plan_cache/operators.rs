@@ -80,7 +80,7 @@ impl Operators {
     }
 
     /// Copies a cached plan's operators for one execution over `tables`, and applies the remaining optimizer rules. Returns `None` if the
-    /// scans must record what they read.
+    /// scans must record the transaction's read set.
     pub(super) async fn run(
         &self,
         values: &[Expr],

@@ -73,8 +73,8 @@ fn held_back(expr: &Expr) -> Vec<&Expr> {
     }
 }
 
-/// Whether a scalar subquery needs the single-row aggregate: it may return several rows, or no row although the planner takes its column to
-/// be non-null.
+/// Whether a scalar subquery must be wrapped in an aggregate that returns exactly one row: it may return several rows, or no row although
+/// the planner takes its column to be non-null.
 fn is_to_be_cut(subquery: &Subquery) -> bool {
     let plan = subquery.subquery.as_ref();
     let is_correlated = !subquery.outer_ref_columns.is_empty();

@@ -27,7 +27,8 @@ use crate::planner::subqueries::subquery_operators::SubqueryOperators;
 /// The number of subquery runs that are planned with their own values before generic operators are built.
 const PLANNED_RUNS: u64 = 3;
 
-/// The maximum number of optimized plans that a subquery caches by outer values. Each takes some tens of kilobytes.
+/// The maximum number of optimized plans that a correlated subquery caches by outer values; further plans are not cached. Each takes some
+/// tens of kilobytes.
 const OPTIMIZED_MAX: usize = 256;
 
 /// A callback that executes a subquery's physical plan and consumes its rows.

@@ -20,7 +20,7 @@ const SPARE_ROWS: usize = 16;
 /// A filter condition, or a computed value with the id of its column.
 type Step<'p> = (Option<Id>, &'p Expr);
 
-/// The columns of a row program's buffer, for expressions that are evaluated over its rows.
+/// The column ids of a row buffer, in slot order, for compiling the expressions that are evaluated over its rows.
 struct Layout(Vec<Id>);
 
 impl Resolver for Layout {
@@ -227,8 +227,8 @@ impl Compiler<'_> {
         batches
     }
 
-    /// Emits a row program's loop that processes a batch and yields its rows. The preceding code falls through with a full batch; `process`
-    /// selects its rows, and `refill` begins the next batch.
+    /// Emits the instructions of a loop that processes a batch and yields its rows one by one. The preceding code falls through with a full
+    /// batch; `process` selects its rows, and `refill` begins the next batch.
     fn end_batches(&mut self, Batches { buffer, has_ended, ended }: Batches, process: Instruction, refill: Label, done: Label) -> Label {
         let (full, drained) = (self.label(), self.label());
         self.jump_then(full, drained);

@@ -52,7 +52,8 @@ pub(crate) struct Inputs<'a> {
 /// The EXPLAIN ANALYZE statistics of one run of a row program (a small statement compiled to run without DataFusion).
 #[derive(Default)]
 pub(super) struct RunStatistics {
-    /// For each EXPLAIN ANALYZE counter in a row program: how often it was reached, and the total time since the preceding counter.
+    /// For each EXPLAIN ANALYZE counter in a query that runs row by row: how often it was reached, and the total time since the preceding
+    /// counter.
     pub(super) counters: Vec<(u64, Duration)>,
     pub(super) scans: Vec<CursorCounts>,
 }
@@ -268,7 +269,7 @@ impl<'a> Machine<'a> {
         SqlError::internal("a row program cannot go on")
     }
 
-    /// Accounts for `bytes` more memory held by a row program. Fails with 53200 if the memory limit is exceeded.
+    /// Accounts for `bytes` more memory held by a statement that runs row by row. Fails with 53200 if the memory limit is exceeded.
     #[inline]
     fn hold(&mut self, bytes: usize) -> Result<()> {
         self.held_bytes += bytes;

@@ -28,7 +28,8 @@ pub(super) struct OpenScan {
     cursor: Cursor,
     /// Whether each search must be recorded in the read set, because the transaction is SERIALIZABLE.
     notes_reads: bool,
-    /// Whether the size of an index search's range has yet to be checked against the row program's work budget.
+    /// Whether the size of an index search's range has yet to be checked against the work budget of a query that runs row by row, without
+    /// DataFusion.
     is_unchecked: bool,
 }
 

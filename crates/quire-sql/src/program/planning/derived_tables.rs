@@ -9,7 +9,8 @@ use super::{Goal, Planner};
 use crate::program::conditions::is_leakproof;
 use crate::program::plan::{Operator, Plan};
 
-/// The maximum number of expression nodes that pushing a condition into a subquery may add. Each query in a chain may double the condition.
+/// The maximum number of expression nodes that pushing a condition into a subquery may add; a larger condition is not pushed. Each query in
+/// a chain may double the condition.
 const PUSHED_NODES_MAX: usize = 2000;
 
 impl Planner<'_> {

@@ -16,8 +16,8 @@ use crate::dml::response::Response;
 use crate::session::connection::Session;
 use crate::session::transactions::transaction_block::{Block, Savepoint};
 
-/// The maximum number of savepoints in a transaction block. It is high because some drivers set one before every statement and never
-/// release them.
+/// The maximum number of savepoints in a transaction block; setting another fails. It is high because some drivers set one before every
+/// statement and never release them.
 const SAVEPOINTS_MAX: usize = 65_536;
 
 impl Session {

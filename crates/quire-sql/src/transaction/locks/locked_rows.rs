@@ -45,8 +45,8 @@ impl LockedRows {
         !self.clauses.is_empty()
     }
 
-    /// Records newly locked rows. Returns whether an earlier lock now has this lock's later LSN, in which case the log cannot tell if the
-    /// earlier lock was lost in between.
+    /// Records newly locked rows. Returns whether the LSN recorded for an earlier lock was advanced to this lock's LSN. In that case the
+    /// commit check cannot tell if the earlier lock was lost in between.
     pub(crate) fn add(&mut self, LockedRowGroup { table, rows, mode, is_set, mark, found_at, locked_at }: LockedRowGroup<'_>) -> bool {
         let (id, is_shared) = (table.id, matches!(mode, LockMode::ForKeyShare | LockMode::ForShare));
         self.oldest = Some(self.oldest.map_or(found_at, |oldest| oldest.min(found_at)));

@@ -21,7 +21,8 @@ use crate::transaction::row_keys::{KeyValue, has_same_rows};
 const UNASKED_MAX: usize = 4096;
 /// The maximum number of sequence values saved for reuse when a statement runs again. Further values leave gaps.
 const DRAWN_MAX: usize = 4096;
-/// The minimum number of statements for which a session stops postponing locks after contention. `PAUSE_MAX` is the maximum.
+/// The minimum number of statements for which a session takes its locks at once, instead of postponing them, after contention. `PAUSE_MAX`
+/// is the maximum.
 const PAUSE_MIN: u32 = 16;
 const PAUSE_MAX: u32 = 4096;
 
@@ -66,7 +67,7 @@ pub(crate) struct PostponedLocks {
     pub(crate) first_mark: Option<u64>,
     locks: Vec<PostponedLock>,
     names: Option<HashSet<(LockName, LockMode)>>,
-    /// The number of postponed locks that have already been requested from the leader.
+    /// The number of postponed locks (recorded by a statement, to be taken later) that have already been requested from the leader.
     asked: usize,
     /// The deferred lock requests that were rolled back before being sent. These locks must still be free, because their holder may change
     /// the data that made the PL/pgSQL exception block fail.
@@ -74,7 +75,8 @@ pub(crate) struct PostponedLocks {
     /// The tables read after the first postponed lock that is not yet requested. An earlier holder of the lock may have written them
     /// meanwhile.
     reads: Vec<(TableId, Arc<View>)>,
-    /// The sequence values generated before the first postponed lock. Later values are not saved, because the lock may be what orders them.
+    /// The sequence values that a statement generated before it first postponed taking a lock, saved for reuse if it runs again. Later
+    /// values are not saved, because the lock may be what orders them.
     drawn: VecDeque<(TableId, i64)>,
     /// When a statement runs again: the sequence values of its first run that have not been reused yet.
     pub(crate) redrawn: VecDeque<(TableId, i64)>,

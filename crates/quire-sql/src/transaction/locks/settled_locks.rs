@@ -16,7 +16,8 @@ use crate::transaction::row_keys::{KeyValue, has_same_rows};
 use crate::transaction::scope::{Scope, ScopeCell};
 
 impl Locks {
-    /// Lets an outermost statement that can be undone and run again postpone its locks, unless the session is backing off after contention.
+    /// Lets an outermost statement that can be undone and run again record its locks and take them later, to save round trips. Has no
+    /// effect while the session is backing off after contention.
     pub(crate) fn allow_postponing(&self) {
         let allowed_at = self.back_off().is_some_and(BackOff::allows).then(|| self.mark());
         if let Some(mut state) = self.state() {

@@ -112,7 +112,7 @@ pub(crate) struct State {
     has_ended: bool,
     /// Whether the error that the statement is failing with only signals that it must run again on a newer snapshot.
     restarts: bool,
-    /// The locks that the statement took before it ran, and has not yet turned out to need.
+    /// The locks that the statement took speculatively before it ran, and whose need it has not confirmed yet.
     pub(crate) taken_ahead: Vec<(LockName, LockMode)>,
     /// Set once the current statement locks many rows: the savepoint number that tags those locks, and the table in which it has found a
     /// changed row.

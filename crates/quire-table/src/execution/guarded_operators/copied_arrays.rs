@@ -30,7 +30,8 @@ use super::changed_input::{changed, with_inputs};
 
 /// The most bytes of copied arrays in one output batch.
 const COPIES_BYTES_MAX: usize = 16 << 20;
-/// The batch size, in rows, of a join whose input has arrays that an aggregate has built.
+/// The small batch size, in rows, of a join whose input has arrays that an aggregate has built. The join copies such an array for each
+/// output row.
 pub(super) const JOINED_ROWS: usize = 32;
 
 /// Returns an upper bound on the bytes that copying the arrays and long binary values of the widest row takes.

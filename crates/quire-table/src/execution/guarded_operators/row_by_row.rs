@@ -72,8 +72,9 @@ pub(super) fn of(operator: &dyn ExecutionPlan) -> Result<Option<Arc<dyn Executio
     }
 }
 
-/// Whether a condition has one call that may change a setting and another that may read it. Users' functions count only here: select lists
-/// often have several, and a call for each row costs more than one for a batch.
+/// Whether a filter's condition has one call that may change a setting and another that may read it, so that it must be evaluated row by
+/// row. User-defined functions count as such calls in conditions but not in select lists, which often have several: a call for each row
+/// costs more than one for a batch.
 fn may_read_own_change(filter: &FilterExec) -> Result<bool> {
     let (mut changing, mut reading) = (0, 0);
     filter.predicate().apply(|expr| {
