@@ -16,9 +16,9 @@ use tpchgen::generators::{LineItem, LineItemGenerator, LineItemGeneratorIterator
 pub(crate) const SETS_MAX: u16 = 1000;
 /// The smallest scale factor: below it a refresh set would have no orders.
 pub(crate) const SCALE_MIN: f64 = 0.001;
-/// The order keys that the initial data uses of every 32. The others are free for new orders.
+/// How many of every 32 TPC-H order keys the initial data uses. The others are free for new orders.
 pub(crate) const BASE_KEYS: i64 = 8;
-/// The period after which the pattern of used and free order keys repeats.
+/// TPC-H's order keys are sparse: their pattern of used and free values repeats after this many keys.
 pub(crate) const KEY_PERIOD: i64 = 32;
 
 /// An inclusive range of the numbers of TPC-H refresh sets: the rows that RF1 inserts and RF2 deletes.

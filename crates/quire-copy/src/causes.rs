@@ -72,7 +72,8 @@ impl HintContext<'_> {
         self.other_separator(line).or_else(|| self.other_columns())
     }
 
-    /// Returns how many lines ahead in `data` a line has the columns' names, if any does.
+    /// Looks for a header line with the table's column names near the start of COPY data, for an error's hint. Returns how many lines ahead
+    /// in `data` it is.
     fn lines_to_names(&self, data: &[u8]) -> Option<u64> {
         if self.line > TITLE_LINES_MAX {
             return None;

@@ -265,7 +265,7 @@ impl CopyEncoder {
     }
 }
 
-/// Whether no [numeral](Printer::NUMERAL_CHARACTERS) needs quotes or escapes.
+/// Whether numbers and other values made of [`Printer::NUMERAL_CHARACTERS`] never need quotes or escapes in this COPY format.
 fn numerals_are_plain(dialect: &Dialect) -> bool {
     let in_numerals = |byte: &u8| Printer::NUMERAL_CHARACTERS.contains(byte);
     ![dialect.delimiter, dialect.quote].iter().chain(dialect.null.first()).any(in_numerals)

@@ -142,7 +142,8 @@ fn binary_data_may_lack_the_mark_of_its_end_and_nothing_else() {
     }
 }
 
-/// Data that arrives byte by byte is never split as a block, so it serves as the reference.
+/// Checks that decoding many COPY lines at once gives the same rows and first error as decoding line by line. The reference is data that
+/// arrives byte by byte, which is never decoded in blocks.
 #[test]
 fn blocks_give_the_rows_and_the_first_error_that_single_lines_give() {
     // Each type with valid values, and with invalid or unusual ones.

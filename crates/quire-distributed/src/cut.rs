@@ -50,9 +50,9 @@ pub enum CutOutcome {
 }
 
 impl Node {
-    /// Cuts a plan into stages for the nodes in `team`. The plan must have at least two partitions and not yet have passed the
-    /// per-execution rules. `local` is the same query for this node alone. A scan of fewer than `rows_min` rows does not make its stage use
-    /// all nodes.
+    /// Splits a plan into the stages of a distributed query on the nodes in `team`. The plan must have at least two partitions, and must
+    /// not yet have passed the optimizer rules that run for each execution. `local` is the same query planned for this node alone. A scan
+    /// of fewer than `rows_min` rows does not make its stage use all nodes.
     pub async fn cut(
         self: &Arc<Self>,
         plan: Plan,
@@ -161,8 +161,8 @@ fn without_subqueries(plan: &Plan, waiting: &mut Vec<Plan>) -> Result<Plan> {
     replace_children_if_necessary(plan.clone(), inputs)
 }
 
-/// Pins each UNION ALL whose row order is visible to the coordinator, since only a single node returns its branches in order. `is_ordered`
-/// says whether the order of the plan's rows is visible.
+/// Marks each UNION ALL whose row order is observable to run on the query's coordinator, since only a single node returns the branches in
+/// order. `is_ordered` says whether the order of `plan`'s rows is observable.
 fn with_pins(plan: &Plan, is_ordered: bool) -> Result<Plan> {
     let inputs = plan.children();
     let streams = inputs.len() == 1 && !(plan.is::<AggregateExec>() || plan.is::<SortExec>() || plan.is::<RepartitionExec>());

@@ -28,7 +28,8 @@ struct Block {
     entries: Box<[Entry]>,
     /// The LSN of the block's first commit.
     base: Lsn,
-    /// The outcomes that do not fit a packed entry, by position: mainly those of transactions that did not commit.
+    /// The transaction outcomes that do not fit the compact entry format, by position in the block: mainly those of transactions that did
+    /// not commit.
     others: BTreeMap<u32, Outcome>,
 }
 

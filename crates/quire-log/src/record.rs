@@ -65,7 +65,7 @@ pub enum Record {
     },
     /// The LSNs of a table's latest writes, keyed by the table.
     Table { table: TableId, lsns: TableLsns },
-    /// Deletes the LSN record of a dropped table.
+    /// Deletes the stored LSNs of a dropped table's latest writes, locks and references, which conflict detection no longer needs.
     TableGone(TableId),
 }
 

@@ -751,7 +751,7 @@ struct Model {
     answered: std::collections::BTreeMap<u128, bool>,
 }
 
-/// What one transaction of the model does.
+/// The inserts, deletes and reads of one transaction in the model test of conflict detection.
 #[derive(Clone, Default)]
 struct Step {
     inserts: Vec<u64>,

@@ -51,7 +51,7 @@ pub type PackedRows = fn(&dyn ExecutionPlan, usize) -> Option<Result<SendableRec
 /// The session's switches for Quire's aggregation operators, and callbacks into the engine.
 #[derive(Clone, Copy, Debug)]
 pub struct GroupingOptions {
-    /// Whether groups may be identified by runs and by dictionary or integer codes, without hashing.
+    /// Whether an aggregation may identify groups without hashing: by runs of equal keys, or by dictionary or integer codes.
     pub direct: bool,
     /// Whether DataFusion's hash aggregations are replaced by Quire's.
     pub hashed: bool,

@@ -188,7 +188,8 @@ fn condition(expr: Expr, doubled: usize) -> Result<Expr> {
     })
 }
 
-/// Rewrites AND and OR to short-circuit in a value, which may be NULL: if no run before the last decides the result, all runs are computed.
+/// Rewrites AND and OR into a short-circuiting CASE, in an expression whose NULL result must stay distinct from false. If no earlier group
+/// of operands decides the result, the whole chain is evaluated.
 fn value(expr: Expr, doubled: usize) -> Result<Expr> {
     let changed = expr.transform_down(|expr| {
         let whole = match (chain_of(&expr), expr) {

@@ -29,7 +29,8 @@ use crate::sizes::subquery_plan;
 
 /// The most nesting levels of CASE and `coalesce` that the logical optimizer may rewrite. Each level multiplies its work by up to six.
 const PLAIN_LEVELS_MAX: usize = 2;
-/// The most nesting levels of CASE that DataFusion may build as one physical expression.
+/// The most nesting levels of CASE that DataFusion may build as one physical expression, which takes exponential time. Deeper nesting is
+/// split by wrapping a CASE in an opaque function.
 const PHYSICAL_LEVELS_MAX: usize = 5;
 
 const COALESCE: &str = "coalesce";

@@ -139,8 +139,8 @@ fn is_constant(expr: &Expr) -> bool {
     matches!(expr, Expr::Literal(..)) || !expr.any_column_refs() && !expr.is_volatile()
 }
 
-/// Folds the constants in an expression and simplifies each comparison by itself. Casts would otherwise hide them from the rewrites here,
-/// but not from the simplifier.
+/// Folds the constants in an expression and simplifies each comparison by itself. Without this, casts would hide constants from Quire's
+/// NULL-safe rewrites of IN lists, but not from DataFusion's simplifier.
 fn with_constants(expr: Expr, simplifier: &ExprSimplifier) -> Result<Expr> {
     let changed = expr.transform_down(|expr| {
         let is_whole = match &expr {

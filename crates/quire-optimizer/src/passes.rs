@@ -64,7 +64,8 @@ pub fn optimizer_rules(defaults: Vec<Rule>, tables: Arc<dyn TableStatistics>) ->
     first.into_iter().chain(again).chain(own).chain(keys).chain(last).chain([existence]).collect()
 }
 
-/// Adds the rules that aggregate in two steps. They need joins in their final order, and arguments that are still whole.
+/// Adds the optimizer rules for distinct counts and eager aggregation, which split an aggregate into two steps. They must run after joins
+/// are ordered, and before other rules take the aggregates' arguments apart.
 fn with_split_aggregates(mut last: Vec<Rule>, tables: &Arc<dyn TableStatistics>) -> Vec<Rule> {
     let place = last.iter().position(|rule| rule.name() == "eliminate_group_by_constant").expect("DataFusion has this rule");
     last.insert(place + 1, Arc::new(DistinctCounts::new(tables.clone())));

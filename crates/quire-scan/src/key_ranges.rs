@@ -154,7 +154,8 @@ impl KeyRanges {
         KeyRanges { column: self.column, row_groups, morsels, begins }
     }
 
-    /// Returns the row group that begins a key range, or `None` if the range has rows outside segments.
+    /// Returns the first row group of an ordered scan's key range, by which a distributed query assigns the range to a node. Returns `None`
+    /// if the range has rows outside segments.
     fn portable_as(&self, range: &MorselRanges) -> Option<(SegmentId, usize)> {
         if self.morsels[range.strays.clone()].iter().any(|stray| matches!(stray, Morsel::Rows { .. })) {
             return None;

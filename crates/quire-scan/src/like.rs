@@ -21,7 +21,7 @@ use memchr::memmem::Finder;
 
 /// The longest string that an Arrow string view stores inline.
 const INLINE_BYTES_MAX: u32 = 12;
-/// The largest gap in bytes between two strings that are still searched in one pass.
+/// LIKE searches consecutive strings of one buffer in a single pass if at most this many bytes lie between them.
 const GAP_MAX: u32 = 64;
 
 /// Replaces each LIKE with a suitable constant pattern in an expression by the fast implementation.

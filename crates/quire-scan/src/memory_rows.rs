@@ -19,7 +19,8 @@ use crate::{OWN_BATCH_ROWS, OwnRows};
 const JOINED_BATCHES: usize = 6;
 /// The most rows in a batch that is merged from smaller in-memory batches. A load with more rows than this is written as a segment.
 const JOINED_ROWS_MAX: usize = 16_384;
-/// The most bytes in a merged batch. Merging copies a long constant once for each row.
+/// The most bytes of small in-memory batches that are concatenated into one; larger ones stay separate. Concatenating copies a long
+/// constant once for each row.
 const JOINED_BYTES_MAX: usize = 4 << 20;
 
 /// An immutable batch of rows in memory, with the indexes that were built on it.

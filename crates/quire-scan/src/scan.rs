@@ -48,7 +48,8 @@ use prefetch::PrefetchProgress;
 use pushdown::PushdownState;
 use unordered_rows::OutOfOrderRows;
 
-/// The most out-of-order rows that a stream keeps at the end of a key range, to merge them with the next range's rows.
+/// The most out-of-order rows that an ordered scan keeps at the end of a key range, to merge them with the next range's rows. If there are
+/// more, it outputs them at once.
 const STRAYS_KEPT: usize = 1 << 16;
 
 /// The state of a running table scan, shared by its partitions.

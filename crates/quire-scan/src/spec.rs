@@ -36,8 +36,8 @@ pub struct OwnRows {
 
 /// The first temporary row id of a transaction's own segments, used until the log assigns real ids.
 pub const OWN_SEGMENT_ROWS: u64 = 1 << 61;
-/// The first temporary row id of a transaction's own batches. Ids count on over all its batches, including earlier ones
-/// ([`OwnRows::used_up`]).
+/// The first temporary row id for the rows that a transaction has inserted and holds in memory. Ids run consecutively over all its batches,
+/// including earlier ones ([`OwnRows::used_up`]).
 pub const OWN_BATCH_ROWS: u64 = 1 << 62;
 
 /// Returns the Arrow field of the row id column: Int64, never NULL.

@@ -30,7 +30,8 @@ const NUMBERS_MAX: u64 = 64 << 20;
 /// The number of distinct integers up to which a predicate's results are precomputed in a lookup table, however few rows the scan has.
 const NUMBERS_FREE: u64 = 65_536;
 
-/// The most IN lists of a partitioned join's filter that are searched one after the other.
+/// The most per-partition IN lists of a join's runtime filter that are all searched in turn. With more, the filter first computes which
+/// partition's list applies.
 const LISTS_MAX: usize = 8;
 
 /// A cache of one scan predicate as it is currently evaluated, valid until its runtime filter changes.
@@ -181,7 +182,8 @@ impl CurrentPredicate {
 }
 
 impl Table {
-    /// Creates an empty lookup table for the column's value range in the segments, if that range is small compared to their rows.
+    /// Creates an empty table that memoizes a predicate's result for each integer in its column's range. Returns `None` unless that range
+    /// is small compared to the segments' rows.
     fn over(predicate: &Predicate, spec: &ScanSpec) -> Option<Table> {
         let (min, max, rows) = spec.bounds(*predicate.columns.first()?)?;
         let numbers = max.checked_sub(min).and_then(|width| u64::try_from(width).ok())?.checked_add(1)?;

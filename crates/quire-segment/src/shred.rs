@@ -17,7 +17,7 @@ const ROWS_MIN: usize = 1024;
 /// The maximum number of documents sampled to find recurring keys. With the following byte limit, the sample takes some milliseconds.
 const SAMPLE_ROWS: usize = 1024;
 const SAMPLE_BYTES: usize = 4 << 20;
-/// A JSON key counts as recurring if it is in one of this many documents.
+/// A JSON key is frequent enough for a column of its own if it occurs in at least one in this many documents.
 const ROWS_PER_VALUE: usize = 20;
 /// The maximum number of shredded columns per document column. Each costs a few hundred bytes per row group in the manifest.
 const COLUMNS_MAX: usize = 32;
@@ -88,7 +88,7 @@ impl Shredder {
         Shredder { wanted, keys }
     }
 
-    /// Returns the shredder without the paths that `unwanted` matches.
+    /// Returns this extractor of JSON paths into columns without the paths that `unwanted` matches.
     pub(crate) fn without(self, unwanted: impl Fn(&ShreddedPath) -> bool) -> Shredder {
         Shredder::taking(self.wanted.into_iter().filter(|wanted| !unwanted(wanted)).collect())
     }

@@ -15,7 +15,8 @@ use crate::bounds::number_key;
 
 /// The base-2 logarithm of a sketch's register count. 2^11 registers give 2.3 % standard error in about 1 KB.
 const LG_REGISTERS: u8 = 11;
-/// The base-2 logarithm of the size of the recent values cache, which takes 32 KiB and fits a core's L1 cache.
+/// The base-2 logarithm of the number of entries in the cache that skips repeated values when a HyperLogLog sketch is built. The cache
+/// takes 32 KiB and fits a core's L1 cache.
 const LG_LATELY: u32 = 11;
 
 /// A cache of recently seen values, to skip duplicate sketch updates. An update costs ten times a lookup here, and most columns repeat a

@@ -80,7 +80,7 @@ pub enum Kind {
     Int(i64, i64, Unit),
     /// A floating-point number between a minimum and a maximum, in a unit.
     Real(f64, f64, Unit),
-    /// One of a fixed list of words.
+    /// The parameter's value is one of these words.
     OneOf(&'static [&'static str]),
     /// A date output format, an order of day, month and year, or both.
     DateStyle,

@@ -5,7 +5,7 @@ use quire_types::NodeId;
 /// The reason that a storage node failed to start or had to stop.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
-    /// The options contradict each other.
+    /// The storage node's options contradict each other. Holds the error message.
     #[error("{0}")]
     Options(String),
     /// The listen address is reachable from other machines, but the node has no certificates.

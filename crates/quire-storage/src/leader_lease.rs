@@ -8,7 +8,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quire_kit::clock::Instant;
 
-/// The duration of the leader lease: half of the margin that [`crate::node::LEASED_ANSWER_AGE_MAX`] leaves.
+/// How long the leader may assume that it still leads after Raft has confirmed it. This is half of the margin between
+/// [`crate::node::LEASED_ANSWER_AGE_MAX`] and the longest election timeout.
 const DURATION: Duration = Duration::from_millis(50);
 /// How long the leader lease is suspended when this node helps in an election, which does not wait for leases. Covers two of Raft's slowest
 /// calls.

@@ -159,7 +159,7 @@ impl LockTable {
         self.owners.get(&owner).is_some_and(|owner| owner.waits_for.is_some())
     }
 
-    /// Whether a transaction holds more than weak locks on tables.
+    /// Whether a transaction holds any lock other than ACCESS SHARE, ROW SHARE or ROW EXCLUSIVE on a table.
     pub(crate) fn is_writer(&self, id: OwnerId) -> bool {
         id.number != 0
             && self.owners.get(&id).is_some_and(|owner| owner.holds.iter().any(|(_, name, mode)| !is_weak_table_lock(*name, *mode)))
@@ -393,7 +393,8 @@ impl LockTable {
 /// Cached table locks: a compute node that holds one grants ACCESS SHARE, ROW SHARE and ROW EXCLUSIVE on the table without asking the
 /// leader.
 impl LockTable {
-    /// Grants a compute node a cached lock on a table, unless a conflicting mode is held or requested. Returns whether it was granted.
+    /// Grants a compute node the right to issue ACCESS SHARE, ROW SHARE and ROW EXCLUSIVE locks on a table by itself, unless a conflicting
+    /// mode is held or requested. Returns whether it was granted.
     pub(crate) fn cache(&mut self, client: ClientId, table: TableId) -> bool {
         let name = LockName::Table(table);
         self.clock += 1;
@@ -449,8 +450,8 @@ impl LockTable {
 
 /// Row locks that cover many rows at once, given as bitmaps of row ids.
 impl LockTable {
-    /// Finds another owner's row set lock that conflicts with the mode and whose rows satisfy `has`. A set does not block a key that
-    /// `owner` already holds, because the set's owner was told of that key and waits for it.
+    /// Finds another owner's lock on a set of rows that conflicts with the mode and whose rows satisfy `has`. Such a lock does not block a
+    /// key that `owner` already holds, because the set's owner was told of that key and waits for it.
     pub(crate) fn conflicting_set(
         &self,
         owner: OwnerId,

@@ -299,7 +299,7 @@ struct DeltaTracker {
 struct DeltaAge {
     /// Pairs of a row id and the time by which all lower ids had been seen, ascending.
     marks: Vec<(RowId, Instant)>,
-    /// When the oldest row still in the delta was first seen.
+    /// When the oldest of the table's committed rows that are not yet in a segment was first seen.
     since: Option<Instant>,
     retry: Option<(Instant, Backoff)>,
     now: Option<Instant>,

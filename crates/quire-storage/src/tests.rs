@@ -263,7 +263,8 @@ async fn status(member: &Member) -> v1::StatusReply {
     client.status(v1::StatusRequest {}).await.unwrap().into_inner()
 }
 
-/// In the same term, the leader could write different entries at indexes that it had sent to others but not flushed itself.
+/// Checks that a restarted leader leads in a new Raft term. In the same term, it could write different entries at indexes that it had sent
+/// to others but not flushed itself.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_comes_back_leads_in_a_new_term() {
     let dir = tempfile::tempdir().unwrap();

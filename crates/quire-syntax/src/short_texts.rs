@@ -1,7 +1,7 @@
 //! Tells which statements are short enough to parse on the threads that serve connections.
 
-/// The longest text that is parsed on a thread that serves connections. Within this limit and the two on parentheses, parsing takes some
-/// tens of microseconds; sqlparser tries some alternatives twice inside each pair of parentheses.
+/// The longest SQL text that is parsed directly on a thread that serves connections. Within this limit and those on the number and depth of
+/// parentheses, parsing takes some tens of microseconds; sqlparser tries some alternatives twice inside each pair of parentheses.
 const TEXT_BYTES_MAX: usize = 4 << 10;
 const PARENTHESES_MAX: usize = 64;
 const DEPTH_MAX: usize = 4;

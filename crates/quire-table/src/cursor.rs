@@ -291,8 +291,8 @@ impl State {
         Ok(())
     }
 
-    /// Adds an iterator over an in-memory batch's index entries to the cursor. Like `list_spans` and `list`, returns true if it has found
-    /// the single row that is wanted.
+    /// Adds an iterator over an in-memory batch's index entries to the cursor. Returns true if the cursor wants a single row and has found
+    /// it.
     fn list_batch(&mut self, batch: &Arc<MemoryRows>, base: u64, visible: Range<u32>) -> Result<bool, SqlError> {
         let Lookup { index, probe, .. } = &self.lookup;
         let rows = || Rows::Batch { batch: batch.clone(), base, visible: visible.clone() };

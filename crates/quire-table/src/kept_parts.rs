@@ -5,7 +5,8 @@ use std::collections::HashMap;
 use parking_lot::Mutex;
 use quire_types::{ColumnDef, ColumnId, ROW_ID_COLUMN};
 
-/// The first cache id for computed pages. Real column ids count up from 1, and never come near it.
+/// The first pseudo column id under which computed values, such as those extracted from JSON, are kept in the page cache. Real column ids
+/// count up from 1, and never come near it.
 const FIRST_ID: u32 = 1 << 31;
 /// The most computed columns, such as values extracted from JSON documents, that have page cache ids at a time. Beyond that all get new
 /// ids, and pages under the old ids are evicted when there is no room.

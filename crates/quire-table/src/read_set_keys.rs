@@ -26,7 +26,8 @@ use crate::provider::{QuireTable, tabulated};
 use crate::read_set::{AbsentKeys, TableReadSet};
 use crate::scan_exec::{ScanEstimate, ScanExec};
 
-/// The most primary keys that are looked up before a scan, to record its reads by key.
+/// The most primary key values in a scan's filter for which a SERIALIZABLE transaction records its reads by key. Each of them is looked up
+/// before the scan.
 const KEYS_MAX: usize = 1000;
 
 impl QuireTable {

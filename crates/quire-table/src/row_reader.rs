@@ -82,7 +82,8 @@ fn window_at(windows: &HashMap<Place, Window>, (page, position): Place) -> Optio
     windows.get(&(page, position)).or_else(stretch)
 }
 
-/// A node's cache of the values that were last read without their pages. It has two generations, and a full one replaces the older one.
+/// A node's cache of the column values that lookups have recently fetched without reading their whole pages. It has two generations: when
+/// the new one is full, it replaces the old one.
 #[derive(Default)]
 pub(crate) struct SingleValues(Mutex<Generations>);
 

@@ -227,8 +227,8 @@ impl ScanExec {
         self.spec.projection.iter().filter_map(column).any(|column| column.ty.is_document())
     }
 
-    /// Returns a copy of the scan that outputs the parts which `exprs` extract from documents, and `exprs` rewritten to read them. Returns
-    /// `None` if they extract nothing.
+    /// Returns a copy of the scan that outputs the values which `exprs` extract from JSON documents, and `exprs` rewritten to read those
+    /// outputs. Returns `None` if they extract nothing.
     #[allow(clippy::type_complexity)]
     pub(crate) fn giving_parts(&self, exprs: &[Arc<dyn PhysicalExpr>]) -> Result<Option<(ScanExec, Vec<Arc<dyn PhysicalExpr>>)>> {
         let Some((spec, exprs)) = self.spec.giving_parts(exprs, self.source.as_ref())? else { return Ok(None) };
@@ -272,8 +272,8 @@ impl ScanExec {
         self.rows_expected() + if self.indexes().is_empty() { self.rows_left_out() } else { 0 }
     }
 
-    /// Estimates the rows that the scan examines more closely and slowly: after pruning row groups, and using indexes for joins. `few_keys`
-    /// has the dynamic filters of joins with few keys, each with its number of keys.
+    /// Estimates how many rows the scan reads, allowing for row group pruning and for index lookups by join keys. Slower but more accurate
+    /// than `rows_read`. `few_keys` has the ids of the dynamic filters of joins with few keys, each with its number of keys.
     pub fn rows_read_closely(&self, few_keys: &[(u64, usize)]) -> usize {
         let rows = self.rows_read();
         let found_by_index = |(filter, keys): &(u64, usize)| {

@@ -18,8 +18,8 @@ use quire_types::{ColumnDef, ColumnId, PageId, ROW_ID_COLUMN, RowFilter, Segment
 use crate::indexes::scan_lookup::{self, external};
 use crate::page_reader::{PageColumns, decode_error, missing};
 
-/// The page latency from which storage counts as far. A page takes 1 or 2 ms from a storage node's cache, and 10 to 50 from an object
-/// store.
+/// The page latency from which scans prefetch speculatively. A page takes 1 or 2 ms from a storage node's cache, and 10 to 50 from an
+/// object store.
 const FAR: Duration = Duration::from_millis(5);
 /// The most pages that are remembered as filtered by storage, about 12 MB. Beyond that the set is cleared.
 const FILTERED_PAGES_MAX: usize = 500_000;

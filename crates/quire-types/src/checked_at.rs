@@ -57,7 +57,7 @@ impl RowsCheckedAt {
 /// How many versions of a table's definition before the current one a commit may have been planned with and still be accepted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct EarlierVersions {
-    /// The number of earlier table versions accepted from a commit that changes the table's rows.
+    /// How many versions a commit's table definition may lag behind the current one, if the commit changes the table's rows.
     pub writes: u64,
     /// The number of earlier table versions accepted from a commit that only reads, locks or references rows.
     pub reads: u64,

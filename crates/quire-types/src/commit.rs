@@ -152,7 +152,7 @@ pub struct Share {
 /// A segment that a clone shares with its source table.
 #[derive(Clone, Debug, PartialEq)]
 pub enum SharedSegment {
-    /// A shared segment given by id. The source table must still have the segment.
+    /// A segment that a cloned table shares with its source table, given by id only. The source table must still have the segment.
     Named(SegmentId),
     /// A shared segment given with its full metadata. The source table need not have the segment any more.
     Described(Arc<SegmentMeta>),

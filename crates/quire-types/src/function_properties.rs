@@ -14,7 +14,7 @@ pub enum Property {
     /// Each call may return another value or has an effect, so a plan must call the function exactly once for each row. DataFusion's
     /// volatility cannot tell this: every function implementation that holds a session is volatile there.
     Varies,
-    /// No two calls return the same value.
+    /// The function never returns the same value twice.
     Unique,
     /// A NULL argument makes the function's result NULL, although its implementation does not declare that to DataFusion.
     Strict,

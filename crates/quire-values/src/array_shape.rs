@@ -21,8 +21,8 @@ pub const DIMENSIONS_MAX: usize = 6;
 /// The maximum number of elements of an array, as in PostgreSQL.
 pub const ITEMS_MAX: usize = 134_217_727;
 
-/// The marker that ends an array's shape trailer: a NULL item for each 1 bit, highest bit first. The bits are those of the golden ratio,
-/// which an array is unlikely to end with by chance.
+/// The bit pattern that ends the trailer in which a stored array records its dimensions. The trailer consists of list items: a NULL for
+/// each 1 bit, highest bit first. The bits are those of the golden ratio, which an array is unlikely to end with by chance.
 const MARK: u64 = 0x9e37_79b9;
 const MARK_BITS: usize = 32;
 /// The width in bits of the length field in a stored array's shape trailer. The field precedes the end marker, and holds the bit length of

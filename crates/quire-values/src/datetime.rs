@@ -62,7 +62,7 @@ impl<'a> TimeContext<'a> {
         TimeContext { zone: zone.into(), now, style: Style::default(), catalog: None, objects: None, is_stored_form: false, asked: None }
     }
 
-    /// Returns the context with a session's output style.
+    /// Returns the context with a session's settings for text formats, such as `datestyle` and `intervalstyle`.
     pub fn styled(self, style: Style) -> TimeContext<'a> {
         TimeContext { style, ..self }
     }

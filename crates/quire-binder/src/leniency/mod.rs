@@ -44,10 +44,11 @@ pub(crate) enum Leniency {
     WidenedRecursion,
     /// Lets ON CONFLICT on a partitioned table use unique indexes that only the partitions have.
     PartitionArbiter,
-    /// Accepts DataFusion's form of a PostgreSQL function: `date_bin` without an origin, `first_value(a ORDER BY b)`.
+    /// A compatibility rule that accepts DataFusion's form of a PostgreSQL function: `date_bin` without an origin, `first_value(a ORDER BY
+    /// b)`.
     EngineCall,
-    /// Lets the collation of a function's argument or variable give way to another column's collation, and to bytewise matching in LIKE and
-    /// similar operators.
+    /// A compatibility rule that PostgreSQL lacks: the collation of a function's argument or variable gives way to another column's
+    /// collation, and to bytewise matching in LIKE and similar operators.
     VariableCollation,
 }
 

@@ -143,7 +143,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     named.into_iter().map(|(name, forms)| Function::udf(name, forms)).collect()
 }
 
-/// Returns the overloads of `length` for line segments and paths. Texts and other types have their overloads elsewhere.
+/// Returns the overloads of `length` for line segments and paths.
 pub(crate) fn lengths() -> Vec<Form> {
     let forms = plain! {
         length(s: Segment) -> f64 = s.length();

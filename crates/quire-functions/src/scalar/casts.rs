@@ -50,7 +50,7 @@ pub(super) fn cast(from: SqlType, to: SqlType, time_context: LazyTimeContext<'_>
     }
 }
 
-/// Whether [`RowValue::write_text`] prints the usual values of a type.
+/// Whether [`RowValue::write_text`] can format this type's values as text, apart from unusual values, without an Arrow kernel.
 pub(super) fn is_printed(ty: SqlType) -> bool {
     matches!(ty, Bool | Int2 | Int4 | Int8 | Float4 | Float8 | Numeric { .. } | Exact(_))
         || matches!(ty, SqlType::Date | SqlType::Time | SqlType::Timestamp | SqlType::Timestamptz)

@@ -15,7 +15,7 @@ use super::source::{Snapshot, Source};
 use super::state::{Progress, State};
 use crate::connect::explained;
 
-/// The maximum size of one COPY into a table with triggers, for which Quire holds the rows in memory.
+/// The size at which a COPY into a table with triggers ends and another begins, because Quire holds the rows of such a COPY in memory.
 const TRIGGERED_COPY_BYTES_MAX: u64 = 32 << 20;
 /// The interval between progress messages of a copy, long enough to suit a log file.
 const REPORT_EVERY: Duration = Duration::from_secs(10);

@@ -43,7 +43,7 @@ enum Task {
     /// A sort step that loads the next bytes of the keys of entries that are in input order and agree in their first `depth` bytes, and
     /// sorts by them.
     Refine { depth: usize },
-    /// A sort step for entries that have their next key bytes loaded and are in any order.
+    /// A pending step that sorts a range of unordered entries by the key bytes that are loaded into them.
     Sort,
     /// A sort step that finds the runs of ties among entries sorted up to key byte `depth`. Each run must then be sorted by later bytes.
     FindTies { depth: usize },

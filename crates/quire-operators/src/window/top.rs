@@ -26,7 +26,8 @@ use crate::sort::{check_cancelled, unshared};
 
 /// The number of rows after which top-k pruning is judged again. It bounds the cost to some milliseconds where groups are small.
 const TRIAL_ROWS: usize = 1 << 16;
-/// Top-k pruning continues if it drops at least one in this many rows. The share grows as the groups fill.
+/// Top-k pruning of a window's input stops if it drops fewer than one in this many rows of a trial period. The dropped share grows as the
+/// groups fill.
 const DROPPED_ONE_IN: usize = 8;
 /// The divisor of the memory pool's size that caps top-k pruning over all partitions, since the sorts need the memory more.
 const MEMORY_ONE_IN: usize = 32;

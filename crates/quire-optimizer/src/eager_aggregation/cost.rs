@@ -111,7 +111,8 @@ impl CostAbove {
         self.filters.iter().filter(|filter| filter.build_share < shrunk).map(|filter| filter.selectivity).product()
     }
 
-    /// Returns the nanoseconds saved by placing `partial` directly above `input`, if that is possible and clearly pays off.
+    /// Returns the estimated nanoseconds saved by placing the partial aggregate directly above `input`; `None` unless that is possible and
+    /// clearly pays off.
     pub(super) fn gain(&self, partial: &Partial, input: &EstimatedPlan<'_>) -> Result<Option<f64>> {
         let (schema, rows) = (input.plan.schema(), input.estimate.rows);
         let rows_before = rows * self.passing(1.0);

@@ -15,7 +15,7 @@ use crate::shape::name_of;
 /// The group keys and calls of a partial aggregate over some plan node.
 #[derive(Clone)]
 pub(super) struct Partial {
-    /// The group keys: the node's columns that the operators above it read.
+    /// The partial aggregate's group keys: the positions of the input columns that the operators above it read.
     pub(super) keys: BTreeSet<usize>,
     pub(super) calls: Vec<Expr>,
 }
@@ -96,7 +96,8 @@ impl Partial {
         Ok(is_complete.then_some(calls))
     }
 
-    /// Whether grouping rows of `schema` loses nothing and invents nothing: an aggregate without keys would give a row for no input.
+    /// Whether the partial aggregate can safely group rows of `schema`: its keys must compare bytewise and have usable names. It also needs
+    /// at least one key, or it would return a row for empty input.
     pub(super) fn can_group(&self, schema: &DFSchema) -> bool {
         !self.keys.is_empty() && self.keys.iter().all(|key| is_bytewise(schema.field(*key)) && name_of(*key, schema).is_some())
     }

@@ -30,7 +30,7 @@ pub(super) struct Conjunction {
     ranges: BTreeMap<usize, Range>,
 }
 
-/// The bounds and number of values that predicates leave a column.
+/// What predicates imply about one column, for selectivity estimates: its lower and upper bound, and how many distinct values remain.
 #[derive(Default)]
 struct Range {
     low: Option<(f64, ScalarValue)>,

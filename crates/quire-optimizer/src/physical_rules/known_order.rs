@@ -207,8 +207,8 @@ impl Orders {
     }
 }
 
-/// Returns `HiddenProperty::Keys` if `columns` put something else at the position of one of the input's key columns. That misleads only if one
-/// order is known and another is required.
+/// Returns `HiddenProperty::Keys`, to hide the input's unique keys from DataFusion, if `columns` put something else at the position of a
+/// key column. Such a key misleads the optimizer only if one sort order is known and another is required.
 fn moved_keys<'a>(
     input: &Arc<dyn ExecutionPlan>,
     columns: impl Iterator<Item = &'a Arc<dyn PhysicalExpr>>,
@@ -328,7 +328,8 @@ pub(crate) fn hiding(input: Arc<dyn ExecutionPlan>, hidden: HiddenProperty) -> R
     Ok(Arc::new(LessKnownExec::new(input, hidden)?))
 }
 
-/// A pass-through operator that hides some ordering or equivalence properties of its input.
+/// A pass-through operator that hides those sort orders or equivalences of its input from which DataFusion's optimizer would infer
+/// something wrong.
 #[derive(Debug)]
 struct LessKnownExec {
     input: Arc<dyn ExecutionPlan>,

@@ -30,8 +30,8 @@ type Plan = Arc<dyn ExecutionPlan>;
 
 /// The name prefix of the extra columns that pass through a sort as inputs of the expressions computed after the sort.
 const OPERAND: &str = "quire:operand";
-/// The highest LIMIT for which a sort may carry variable-length operands. They may be far longer than their results, and a sort with a
-/// limit does not spill.
+/// The highest LIMIT for which expressions over variable-length columns are computed after the sort instead of before it. The sort must
+/// then carry those columns, which may be far longer than the results, and a sort with a limit does not spill.
 const WIDE_ROWS_MAX: usize = 100;
 
 /// The physical rule that computes non-key columns after ORDER BY … LIMIT. It must run after projection pushdown, which would undo it.

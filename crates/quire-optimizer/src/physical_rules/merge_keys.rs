@@ -18,8 +18,8 @@ pub(super) fn completed(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn Executio
     plan.transform_up(|node| Ok(by_all_keys(node.as_ref()).map_or_else(|| Transformed::no(node), Transformed::yes))).data()
 }
 
-/// Rebuilds a merge with the longest order of its input that extends its keys. Returns `None` for other operators and if there is no longer
-/// order.
+/// Rebuilds a sort-preserving merge to compare further keys, if its input is sorted by more keys than the merge uses. Returns `None`
+/// otherwise, and for other operators.
 fn by_all_keys(node: &dyn ExecutionPlan) -> Option<Arc<dyn ExecutionPlan>> {
     let merge = node.downcast_ref::<SortPreservingMergeExec>()?;
     let known = merge.input().equivalence_properties();

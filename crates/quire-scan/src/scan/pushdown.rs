@@ -23,7 +23,8 @@ use crate::mask::Survivors;
 use crate::morsel::{Morsel, may_have_deletes};
 use crate::{FilterResponse, PageUse, Pushdown, ScanCounters, ScanError, ScanSpec};
 
-/// Pushdown is used while at most one in this many rows matches. A single row takes several times the bytes that it has in a page.
+/// Storage filters a row group for a scan only while at most one in this many rows matches. A row that is sent by itself takes several
+/// times the bytes that it has in a page.
 const ROWS_PER_FOUND: usize = 16;
 /// The fewest bytes of uncached pages for which pushdown is worth a separate request.
 const PAGE_BYTES_MIN: u64 = 128 << 10;

@@ -34,7 +34,8 @@ impl OutOfOrderRows {
         OutOfOrderRows { key, read: vec![], rows: empty, keys: vec![], given: 0 }
     }
 
-    /// Adds out-of-order rows of a key range from which nothing has been returned yet.
+    /// Buffers rows that an ordered scan has read out of key order, to merge them in later. Nothing of their key range may have been
+    /// returned yet.
     pub(super) fn push(&mut self, rows: &RecordBatch) -> Result<(), ScanError> {
         self.read.push(compact(rows)?);
         Ok(())

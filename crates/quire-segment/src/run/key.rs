@@ -67,7 +67,7 @@ impl KeyOrder {
         out.push(PRESENT);
     }
 
-    /// Appends a boolean, integer, date or time as a key part.
+    /// Appends a boolean, integer, date or time to an index key, as bytes that sort in the key column's direction.
     #[inline]
     pub fn int(self, value: i64, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.int_key(value));

@@ -33,7 +33,7 @@ pub(super) struct Program {
     pub(super) subqueries: Vec<SubqueryCode>,
     /// The number of counters that a compiled query updates for EXPLAIN ANALYZE.
     pub(super) counters: usize,
-    /// Whether all of the program's expressions are quick to evaluate.
+    /// Whether all expressions of the compiled query are quick to evaluate.
     pub(super) is_cheap: bool,
     /// Whether the compiled query reads a single row, by the key that identifies rows in row locks.
     pub(super) is_keyed: bool,
@@ -107,7 +107,8 @@ pub(super) enum Instruction {
     Save(usize),
     /// Loads a buffer's next row into its slots, or jumps if there is none.
     Load(usize, Label),
-    /// Reloads a row program's slots from a buffer's last saved row, at which the input was paused, and clears the buffer.
+    /// The instruction that restores the interpreter's registers from a buffer's last saved row, at which the input was paused, and clears
+    /// the buffer.
     Restore(usize),
     /// Evaluates an expression for all rows of a buffer. Stores the results in `column`, or without a column filters the rows.
     EvaluateAll {
@@ -168,7 +169,7 @@ pub(super) struct ScanCode {
     pub(super) bounds: [Option<(Range<Slot>, bool)>; 2],
     pub(super) pattern: Option<Slot>,
     pub(super) terms: Vec<(TermTest, Slot, SqlType)>,
-    /// The slots of the search values that match no row if they are NULL.
+    /// The interpreter registers of the index search values that, if NULL, make the scan match no row.
     pub(super) strict: Vec<Slot>,
     pub(super) demand: Demand,
     pub(super) is_single: bool,
@@ -198,7 +199,7 @@ pub(super) enum Demand {
     All,
     /// The consumer may stop reading rows at any time.
     Unknown,
-    /// The consumer reads about as many rows as the OFFSET and LIMIT counters in these slots add up to.
+    /// The operator's consumer reads about OFFSET plus LIMIT rows. These two interpreter registers hold the counts.
     Counted([Slot; 2]),
 }
 

@@ -25,7 +25,7 @@ pub(super) struct QueryPlan {
     /// The plans of subqueries, each under the column id that stands for it in expressions.
     pub(super) subplans: HashMap<Id, SubPlan>,
     pub(super) with: Vec<WithPlan>,
-    /// The cost above which DataFusion is expected to be faster than a row program.
+    /// The estimated cost above which DataFusion is expected to run the query faster than the row-at-a-time interpreter.
     pub(super) cost_max: f64,
 }
 

@@ -46,7 +46,7 @@ pub(crate) struct PreparedQuery {
 
 /// The rows from one run of a prepared query.
 pub(crate) enum QueryRows {
-    /// All rows of the result, from a row program. Any rows that a locking clause names are locked.
+    /// All rows of the result, computed by the row-at-a-time interpreter. Any rows that a locking clause names are locked.
     Values(ValueRows),
     /// DataFusion's rows, which are computed on the task that polls the stream.
     Stream(SendableRecordBatchStream),
@@ -229,7 +229,7 @@ impl PreparedQuery {
 }
 
 impl State {
-    /// Plans and compiles the query as a row program. Returns its `KeyedRow` if it reads a single row by key.
+    /// Plans and compiles the query for the row-at-a-time interpreter. Returns its `KeyedRow` if it reads a single row by key.
     fn plan(&mut self, context: &StatementContext, query: Query, survey: &Survey) -> Option<KeyedRow> {
         *self = State { rows_max: self.rows_max, next_pause: self.next_pause, pause: PAUSE_RUNS_MAX, ..State::default() };
         let (plan, wants_values) = planning::plan(context, query, survey);

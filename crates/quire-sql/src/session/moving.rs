@@ -201,7 +201,8 @@ impl Session {
         mobility.changes.push(encoded(&format!("{STATEMENT_KEY}{name}"), &state));
     }
 
-    /// Records in the state for the proxy that a prepared statement is about to be closed, if it exists.
+    /// Records that a prepared statement, if it exists, is about to be closed, so that the proxy removes it from its copy of the session's
+    /// state.
     pub(super) fn note_closed(&mut self, name: &str) {
         if let Some(mobility) = &mut self.mobility
             && (mobility.dormant.remove(name).is_some() || self.statements.contains_key(name))

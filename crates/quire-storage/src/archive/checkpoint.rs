@@ -58,7 +58,7 @@ struct LastCheckpoint {
     bytes: u64,
     /// The archive queue's total byte count at the time of the checkpoint.
     queued_bytes: u64,
-    /// The number of change objects that earlier leaders wrote after the checkpoint.
+    /// The number of archive objects with log changes that earlier leaders wrote after the checkpoint.
     objects_before: u64,
     /// The number of archive objects with log changes that this node had uploaded when the checkpoint was written or found.
     uploaded: u64,

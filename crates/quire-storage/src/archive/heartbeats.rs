@@ -19,7 +19,7 @@ const ALIVE: &str = "quire/alive";
 pub(crate) const INTERVAL: Duration = Duration::from_secs(5);
 /// The longest time that a running database goes without a heartbeat, even if a put fails or a leader is elected.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(12);
-/// The interval between listings while waiting for a heartbeat.
+/// The interval at which the object store is listed while waiting for a leader's heartbeat object.
 pub(crate) const POLL: Duration = Duration::from_millis(500);
 
 /// A record in the object store that the database was running at some time.

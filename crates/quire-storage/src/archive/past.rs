@@ -34,7 +34,8 @@ const KEPT_BYTES_MAX: usize = 256 << 20;
 const UNUSED_MAX: Duration = Duration::from_secs(300);
 /// The bytes read from the archive queue at a time.
 const QUEUED_BYTES: usize = 8 << 20;
-/// The maximum number of attempts to build a historical view. An attempt fails if the leader uploads part of the queue meanwhile.
+/// The maximum number of attempts to build a read view of a past point. An attempt fails if the leader uploads queued log changes to the
+/// archive meanwhile.
 const ATTEMPTS_MAX: usize = 3;
 
 /// Builds and caches historical views of the database for time travel.

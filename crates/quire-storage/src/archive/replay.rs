@@ -20,7 +20,8 @@ use super::{checkpoint, encoding, names, queue};
 
 /// The number of archive objects fetched concurrently. A store answers that many about as fast as one.
 const READ_AT_ONCE: usize = 64;
-/// The total size at which no further object is added to one concurrent fetch.
+/// The byte limit on the archive objects that are fetched concurrently during replay. Once it is reached, further objects wait for the next
+/// round.
 const READ_AT_ONCE_BYTES: u64 = 32 << 20;
 /// The number of checkpoints whose times are read concurrently. A day of history has hundreds.
 const TIMES_READ_AT_ONCE: usize = 16;

@@ -103,7 +103,7 @@ pub enum RestoreError {
     Hole {
         /// The last LSN before the hole in the archive.
         after: Lsn,
-        /// The formatted commit time of the last LSN before the hole.
+        /// The formatted commit time of the last LSN before the gap in the archive.
         at: String,
         /// The first LSN after the hole in the archive.
         next: Lsn,

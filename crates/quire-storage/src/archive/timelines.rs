@@ -76,7 +76,8 @@ pub(crate) struct RemovalScope {
 }
 
 impl RemovalScope {
-    /// Whether this log may delete a segment that has left its manifest.
+    /// Whether this log may delete the object of a replaced or dropped segment: the object must belong to one of the log's own timelines,
+    /// and must not be pinned.
     pub(crate) fn may_remove(&self, key: &str) -> bool {
         Timeline::of_key(key).is_some_and(|of| self.own.contains(&of)) && !self.pinned.contains(key)
     }

@@ -19,7 +19,8 @@ pub(crate) const FULL_BYTES: u64 = 64 << 20;
 /// The maximum input size of one merge. Decoded and sorted, the input is in memory a few times over.
 const INPUT_BYTES_MAX: u64 = 128 << 20;
 const _: () = assert!(2 * FULL_BYTES <= INPUT_BYTES_MAX, "two small segments always fit into one merge");
-/// The decoded size of its widest column at which a segment is no longer small. Large values may compress to a small fraction of that.
+/// The decoded size of a segment's widest column from which compaction no longer treats the segment as small. The stored size would
+/// mislead, since large values may compress to a small fraction.
 const FULL_DECODED_BYTES: u64 = 256 << 20;
 const INPUT_DECODED_BYTES_MAX: u64 = 2 * FULL_DECODED_BYTES;
 /// The maximum compression ratio of LZ4.

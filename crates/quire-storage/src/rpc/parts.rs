@@ -9,7 +9,8 @@ use crate::replica::ViewUpdate;
 
 /// The size at which a snapshot message is closed. A single change may be larger, but it arrived in one message itself.
 const PART_BYTES: usize = 4 << 20;
-/// The maximum size of one change's deleted rows, in `RowSet::words`. A word takes at most 20 bytes, if no two rows are near each other.
+/// The maximum size, in `RowSet::words`, of the deleted row ids in one change message; a larger set is split. A word takes at most 20
+/// bytes, if no two rows are near each other.
 const ROWS_MAX: u64 = 128 << 10;
 /// The maximum number of segment ids in one list of a snapshot reply; more are split into several lists. Each takes at most 28 bytes, and
 /// usually 15.

@@ -12,7 +12,8 @@ pub(super) enum Cure {
     TimeForLargeEntries,
     /// A node records its durable log position, and so detects lost entries. Without that it also votes for nodes that lack them.
     NoteBesideTheLog,
-    /// A leader that stops or has no disk space transfers leadership. Without that nothing commits until an election, or ever.
+    /// The safeguard that a leader which stops or has no disk space transfers its leadership. Without it, nothing commits until an
+    /// election, or ever.
     Succession,
 }
 

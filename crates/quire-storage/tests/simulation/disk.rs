@@ -12,7 +12,7 @@ use quire_storage::simulation::durable_position_file;
 pub(super) enum Damage {
     /// The last write is incomplete, and is not a valid record.
     Torn,
-    /// Some bytes of the log have changed.
+    /// Simulated disk damage in which some bytes of the log are corrupted.
     Changed,
     /// The disk is replaced by an empty one.
     Lost,

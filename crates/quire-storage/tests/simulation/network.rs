@@ -71,7 +71,7 @@ struct State {
 struct Open {
     process: Process,
     routes: Routes,
-    /// A token that each call in progress holds.
+    /// A reference count of the calls in progress on this simulated port. Each call holds a clone.
     calls: Arc<()>,
 }
 

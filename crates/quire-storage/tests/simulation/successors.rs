@@ -12,7 +12,7 @@ use super::network::{Name, Network};
 const BYTES_PER_SECOND: u64 = 120 << 20;
 const CLIENT: Name = 100;
 const KILLS: usize = 3;
-/// The number of transactions between two kills of the leader, and the time between two transactions.
+/// The number of transactions between two kills of the leader.
 const TRANSACTIONS: usize = 20;
 const PAUSE: Duration = Duration::from_millis(200);
 

@@ -306,7 +306,7 @@ impl ExecutionPlan for ManagedExec {
     }
 }
 
-/// The most bytes of parameters, or of a result, that count as small.
+/// The most bytes of parameters, or of a result, that can be serialized in negligible time.
 pub(crate) const VALUES_BYTES_MAX: usize = 64 << 10;
 
 /// Whether batches are small enough to be serialized for a client in negligible time.

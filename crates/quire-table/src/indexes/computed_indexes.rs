@@ -20,7 +20,7 @@ pub trait FormSource: Send + Sync {
     fn searchable_forms(&self, table: &TableDef) -> Result<Vec<Arc<RunForm>>, SqlError>;
 }
 
-/// The extension of a session's configuration through which scans find their [`FormSource`].
+/// The session configuration extension through which scans get the compiled definitions of the indexes that they may search.
 pub struct SearchedForms(pub Box<dyn FormSource>);
 
 pub(crate) struct ComputedIndexes {

@@ -211,8 +211,8 @@ fn write_other(part: &RunPart, value: &RowValue, out: &mut Vec<u8>) -> Result<Ke
     Ok(KeyFit::Exact)
 }
 
-/// Returns the greatest unscaled number from `least` to `greatest` that is not above a numeric, or else `least`, and where the numeric lies
-/// relative to it.
+/// Rounds a numeric down to a decimal key of this scale, as an unscaled integer clamped to `least..=greatest`. Also returns whether the
+/// numeric is equal to that key, above it or below it.
 fn nearest(value: &RowValue, scale: i8, mut least: i128, mut greatest: i128) -> (i128, KeyFit) {
     if let Some(unscaled) = value.unscaled(scale).filter(|unscaled| (least..=greatest).contains(unscaled)) {
         return (unscaled, KeyFit::Exact);

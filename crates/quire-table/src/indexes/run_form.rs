@@ -25,7 +25,8 @@ const BATCH_ROWS: usize = 8192;
 /// The SQLSTATE classes of errors that say nothing about a row: connections, conflicts, resources, locks, cancellation, the system, old
 /// snapshots, bugs.
 const PASSING_ERRORS: [&str; 8] = ["08", "40", "53", "55", "57", "58", "72", "XX"];
-/// The only key or term of a row for which an expression or the predicate fails. It lies above all keys of values.
+/// The index key, or sole GIN term, stored for a row on which the index's expression or predicate raises an error. It sorts after all keys
+/// of real values.
 pub(crate) const FAILED_KEY: &[u8] = b"\xff\xfffailed";
 
 type CompiledExpr = Arc<dyn PhysicalExpr>;

@@ -11,7 +11,7 @@ use quire_types::{Catalog, SegmentMeta, TableDef, TableId, UserFunctions, UserTy
 use crate::indexes::index_settings::IndexSettings;
 use crate::indexes::run_form::RunForm;
 
-/// The most tables for which compiled index definitions are cached.
+/// The most tables for which compiled index definitions are cached. Beyond that the cache is cleared.
 const TABLES_MAX: usize = 10_000;
 /// The most sets of compiled index definitions that are cached for one table. Older snapshots and open transactions may each see another
 /// table definition, and sessions may have other settings.

@@ -212,7 +212,8 @@ pub struct KeyBounds {
     pub(crate) least: Vec<u8>,
     /// An exclusive upper bound on the encoded keys.
     pub(crate) beyond: Vec<u8>,
-    /// The inclusive lower and exclusive upper bound of each key part by itself.
+    /// For each column of an index key, the inclusive lower and exclusive upper bound of its encoded values, independent of the other
+    /// columns.
     parts: Vec<[Vec<u8>; 2]>,
 }
 

@@ -169,7 +169,7 @@ fn plain_entries(kept: &str) -> Option<impl Iterator<Item = (&str, &str)>> {
     Some(std::iter::from_fn(move || pieces.next().zip(pieces.next())))
 }
 
-/// Sorts and deduplicates a lexeme's positions, keeping the greatest weight of each, and truncates them to the limit.
+/// Sorts and deduplicates a lexeme's positions, keeping the greatest weight of each, and truncates them to the first [`PLACES_MAX`].
 fn settle(places: &mut Vec<Place>) {
     places.sort_by_key(|place| (place.at, std::cmp::Reverse(place.weight)));
     places.dedup_by_key(|place| place.at);

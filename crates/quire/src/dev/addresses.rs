@@ -11,7 +11,7 @@ const POSTGRES_PORT: u16 = 5433;
 const HTTP_PORT: u16 = 8080;
 /// The port of the first storage node, where `quire admin` looks by default.
 pub(super) const STORAGE_PORT: u16 = 7101;
-/// The distance between the storage ports of two clusters. It leaves room for nodes that join later.
+/// The step between the first storage ports of two `quire dev` clusters on one machine. It leaves room for nodes that join later.
 const STORAGE_STEP: usize = 10;
 /// The number of first ports that `quire dev` tries for each kind of listener. A machine has no memory for more clusters.
 const CANDIDATES_MAX: usize = 100;

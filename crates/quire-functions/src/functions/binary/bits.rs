@@ -11,7 +11,7 @@ use crate::functions::base::overloads::{Form, Function, Kind, ResultType, each1,
 
 use Kind::{Bits, Int4, Int8, Varbits};
 
-/// Returns the overload of `&` for bit strings. Integers have their overloads of `&`, `|`, `#` and `~` elsewhere.
+/// Returns the overload of `&` (bitwise AND) for bit strings.
 pub(crate) fn and() -> Form {
     form(&[Bits, Bits], ResultType::Is(Bits), |call| paired(call, "AND"))
 }

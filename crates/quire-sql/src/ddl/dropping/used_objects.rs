@@ -23,9 +23,9 @@ pub(crate) enum UsedObject<'a> {
     /// A collation, a text search configuration or a dictionary.
     TextObject(u32),
     Type(TypeId),
-    /// The row type of any relation, as the object whose dependents a DROP looks for.
+    /// The object being dropped is a relation's row type. Matches a use of the row type of any relation.
     RowTypes,
-    /// The functions, operator classes and access method of an extension.
+    /// The object being dropped is the named extension, with its functions, operator classes and access method.
     Extension(&'a str),
 }
 

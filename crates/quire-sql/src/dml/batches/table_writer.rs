@@ -38,8 +38,8 @@ use crate::transaction::locks::key_locks::{KEY_LOCKS_MAX, KeyValues};
 use crate::transaction::pending_write::{PendingWrite, UNCOUNTED_WRITE_BYTES_MAX};
 use crate::transaction::scope::Scope;
 
-/// The most bytes that a statement keeps in memory once its transaction has buffered more than [`UNCOUNTED_WRITE_BYTES_MAX`]. A larger statement
-/// uploads its own rows.
+/// The most bytes of new rows that a statement buffers for the commit once its transaction has buffered more than
+/// [`UNCOUNTED_WRITE_BYTES_MAX`]. A larger statement uploads its rows as segments.
 pub(crate) const PILED_STATEMENT_BYTES_MAX: usize = 256 << 10;
 /// The most rows in a batch that stays in memory until the commit. A key check visits each batch.
 const BATCH_ROWS_MAX: usize = 1 << 20;

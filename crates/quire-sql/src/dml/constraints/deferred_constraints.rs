@@ -30,8 +30,8 @@ use crate::transaction::deferred_checks::{Key, PendingKeys};
 use crate::transaction::locks::key_locks::{KEY_LOCKS_MAX, key_names};
 use crate::transaction::state::Transaction;
 
-/// The most values of deferred foreign keys that are locked in one request before they are checked. Checking more keys takes longer than a
-/// round trip for their locks.
+/// The most values of deferred foreign keys that are locked in advance, in one request. With more values, the checks take longer than a
+/// round trip for their locks, so little would be saved.
 const AHEAD_KEYS_MAX: usize = 256;
 
 /// Fires the deferred triggers and runs the deferred checks of the constraints `keys`, or of all constraints if `keys` is `None`.

@@ -174,7 +174,8 @@ pub(crate) struct ExclusionValues {
     pub(crate) constraint: usize,
     pub(crate) positions: Vec<usize>,
     pub(crate) added: Vec<RecordBatch>,
-    /// Whether the new rows may have changed since they were written; see [`KeyEffects::may_be_outdated`].
+    /// Whether the rows collected for an exclusion constraint's check may have changed since they were written; see
+    /// [`KeyEffects::may_be_outdated`].
     pub(crate) may_be_outdated: bool,
 }
 

@@ -26,8 +26,8 @@ use crate::program::prepared_query::{Inputs, PreparedQuery, STAGED};
 use crate::transaction::ephemeral_relations::EphemeralRelation;
 use crate::transaction::state::Transaction;
 
-/// The most foreign key values that a query also lists as constants. For more, scanning the referencing table is cheaper than a lookup of
-/// each.
+/// The most foreign key values that the query for referencing rows also lists as constants, so that each can be looked up. For more,
+/// scanning the referencing table is cheaper.
 const LISTED_MAX: usize = 1000;
 
 /// The most foreign key values for which the search for referencing rows, or a referential action, uses a cached prepared statement.

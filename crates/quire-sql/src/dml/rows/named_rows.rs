@@ -37,7 +37,7 @@ impl NamedRows {
 /// Computes the lock name of the single row that a query reads by key.
 pub(crate) struct RowNamer {
     key: RowKey,
-    /// Whether the query waits for the row's lock, and the key alone decides that it takes the lock.
+    /// Whether the row can be locked before the query runs: its locking clause waits for the lock, and it has no filter besides the key.
     pub(crate) locks_ahead: bool,
 }
 

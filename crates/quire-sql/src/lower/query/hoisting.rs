@@ -69,8 +69,8 @@ impl Lowering<'_> {
         Ok(reference)
     }
 
-    /// Returns an aggregate call whose volatile operands and subqueries are hoisted. A sort key that repeats an argument shares the
-    /// argument's values.
+    /// Returns an aggregate call whose volatile operands and subqueries are moved into a projection below the aggregate. A sort key that
+    /// repeats an argument shares the argument's values.
     pub(super) fn with_plain_operands(&mut self, call: &tree::Aggregate) -> Result<tree::Aggregate> {
         let mut plain = call.clone();
         let arguments = if has_direct_arguments(call) { 0 } else { call.call.args.len() };

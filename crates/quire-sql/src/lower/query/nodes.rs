@@ -26,7 +26,8 @@ pub(super) struct List {
     fields: Vec<FieldRef>,
     /// The input columns that the projection passes on unchanged.
     passed: HashSet<Column>,
-    /// The names of the columns that are passed on. Two fields of one name could not share a qualifier.
+    /// The names of the input columns that the projection passes on. They are tracked because two fields of one name cannot share a
+    /// qualifier.
     names: HashSet<String>,
 }
 

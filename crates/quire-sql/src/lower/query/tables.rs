@@ -25,7 +25,8 @@ use crate::SqlError;
 use crate::lower::{Lowering, Result, Value};
 use crate::transaction::locks::row_handles::{HANDLE_COLUMN, MakeHandles, RowLocker, locking_key};
 
-/// The bit position at which a row id holds its table's index in `Catalog::with_rows`, when a relation has several tables.
+/// When a relation consists of several tables, such as partitions, the bits of a row id from this position up hold the table's index in
+/// `Catalog::with_rows`.
 pub(crate) const PLACE_BITS: u32 = 44;
 
 /// The range of the number that TABLESAMPLE gives each row. The rows with the lowest numbers are in the sample.

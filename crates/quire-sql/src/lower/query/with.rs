@@ -76,7 +76,8 @@ impl Lowering<'_> {
         Ok(Rows { plan: LogicalPlan::RecursiveQuery(recursion), values })
     }
 
-    /// Lowers one term of a recursive query, in representations that hold any value that an iteration may compute.
+    /// Translates one term of a recursive query to a DataFusion plan, with columns widened to Arrow types that hold any value that an
+    /// iteration may compute.
     fn term(&mut self, term: &Query, whole: &Query) -> Result<Rows> {
         let mut rows = self.query(term, Handles::Used)?;
         for (value, column) in rows.values.iter_mut().zip(&whole.columns) {

@@ -136,7 +136,7 @@ fn blockers(locks: &[ListedLock]) -> BTreeMap<i32, Vec<i32>> {
     locks.iter().enumerate().filter(|(_, listed)| !listed.is_granted).map(|(place, wait)| (wait.pid, of_wait(place, wait))).collect()
 }
 
-/// The blocking-related question that a SQL function answers about a session's pid.
+/// Which of the SQL functions that report blocked sessions is called, such as `pg_blocking_pids`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum BlockingQuestion {
     /// `pg_blocking_pids`: which sessions keep a session from getting a lock.

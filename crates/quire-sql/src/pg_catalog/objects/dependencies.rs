@@ -25,7 +25,7 @@ use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::postgres::oids::{composite_class_oid, constraint_oid, default_oid, extension_oid, index_oid, rule_oid};
 use crate::postgres::operator_classes::method_oid;
 
-/// The oid of `pg_class`. With the constants below, it identifies an object's catalog in `pg_depend`.
+/// The oid of `pg_class`, which marks an object as a relation in `pg_depend`.
 const CLASSES: i64 = 1259;
 const DEFAULTS: i64 = 2604;
 const RULES: i64 = 2618;

@@ -34,7 +34,7 @@ fn runs_before_cut(rule: &PhysicalRule) -> bool {
 }
 
 extensions_options! {
-    /// A planner option that marks a plan which will be cut into stages.
+    /// A planner option that marks a plan which will be split into the stages of a distributed query.
     pub(crate) struct Cutting {
         /// Whether the plan will be cut into the stages of a distributed query.
         pub(crate) follows: bool, default = true

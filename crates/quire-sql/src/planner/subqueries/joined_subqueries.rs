@@ -22,8 +22,8 @@ use crate::planner::subqueries::many_runs::table_of_runs;
 use crate::planner::subqueries::per_row_subqueries::{is_call, of_resolved};
 use crate::planner::subqueries::runs_at_once::{RUN, outer_name};
 
-/// The minimum number of outer rows for which a catalog subquery is joined. The join computes the select list for the whole catalog, which
-/// for fewer rows costs more than separate runs.
+/// The minimum number of outer rows for which a correlated subquery over system catalogs runs as one join instead of once per row. The join
+/// computes the select list for the whole catalog, which for fewer rows costs more.
 const ROWS_MIN: usize = 100;
 
 /// Computes the value of `subquery` for each row of `arrays`, which hold its `outer` columns, with one join. Returns `None` if the subquery

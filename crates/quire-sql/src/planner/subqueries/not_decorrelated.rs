@@ -216,16 +216,16 @@ fn is_lateral_misread(join: &Join) -> bool {
     })
 }
 
-/// Whether a plan has a volatile projection over correlated rows. The planner would compute the values only once, before its join, or,
-/// without a join, again at each reference.
+/// Whether a correlated subquery's select list is volatile. Decorrelation would compute its values only once, before the join, or, without
+/// a join, again at each reference.
 fn selects_varying(plan: &LogicalPlan) -> bool {
     let selects = |node: &LogicalPlan| matches!(node, LogicalPlan::Projection(list) if list.expr.iter().any(varies));
     let is_one = |node: &LogicalPlan| selects(node) && !node.all_out_ref_exprs().is_empty();
     plan.exists(|node| Ok(is_one(node))).unwrap_or(true)
 }
 
-/// Whether an ungrouped aggregate has anything above it but a select list whose items all read the aggregate. For an outer row without a
-/// match, the planner's join would return NULL for the rest.
+/// Whether a correlated subquery has anything above an ungrouped aggregate other than a select list whose items all read the aggregate.
+/// Decorrelating it into a join would wrongly yield NULL for an outer row without a match.
 fn makes_more_of_one_row(plan: &LogicalPlan) -> bool {
     let is_one_row = |node: &LogicalPlan| matches!(node, LogicalPlan::Aggregate(aggregate) if aggregate.group_expr.is_empty());
     match plan {

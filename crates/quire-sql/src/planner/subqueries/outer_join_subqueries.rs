@@ -32,7 +32,7 @@ pub(crate) fn apply(plan: LogicalPlan, state: &State) -> Result<LogicalPlan> {
     Ok(changed.data)
 }
 
-/// Whether an expression is a subquery that no join's condition can have: any but an uncorrelated scalar one.
+/// Whether an expression is a subquery that DataFusion does not allow in a join condition: any subquery except an uncorrelated scalar one.
 fn needs_a_side(expr: &Expr) -> bool {
     subquery_of(expr).is_some_and(|subquery| !matches!(expr, Expr::ScalarSubquery(_)) || !subquery.outer_ref_columns.is_empty())
 }

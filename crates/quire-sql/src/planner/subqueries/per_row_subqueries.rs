@@ -135,7 +135,7 @@ pub(crate) async fn physical_plan(
     }
 }
 
-/// Optimizes a plan and makes its operators.
+/// Optimizes a logical plan and builds its physical plan. Returns the physical and the optimized plan.
 pub(super) async fn of_resolved(session: &SessionState, plan: &LogicalPlan) -> Result<(Arc<dyn ExecutionPlan>, LogicalPlan)> {
     let optimized = session.optimizer().optimize(plan.clone(), session, |_, _| {})?;
     let physical = of_optimized(session, &optimized).await?;
@@ -317,8 +317,8 @@ fn with_calls(node: LogicalPlan, state: &State, in_conditions: bool) -> Result<T
     }
 }
 
-/// Replaces the subqueries in the left operand of an IN with calls, as in `(x IN (SELECT …)) IN (SELECT …)`. A join key cannot contain
-/// another join.
+/// Replaces the subqueries in the left operand of an IN, as in `(x IN (SELECT …)) IN (SELECT …)`, with function calls that run them per
+/// row. The operand becomes a join key, which cannot contain another join.
 fn operand_as_calls(expr: Expr, state: &State) -> Result<Expr> {
     let Expr::InSubquery(within) = expr else { return Ok(expr) };
     let operand = within.expr.as_ref().clone().transform_up(|expr| as_call(expr, state))?;

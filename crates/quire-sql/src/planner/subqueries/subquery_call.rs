@@ -50,7 +50,8 @@ const ANSWERS_BYTES_MAX: usize = 4 << 20;
 /// it.
 const SHARED_ROWS_MIN: u64 = 1 << 16;
 
-/// The number of outer batches after which a subquery call assumes that many more will follow.
+/// The number of outer batches after which a correlated subquery assumes that many more will follow, when it chooses between batched and
+/// separate runs.
 const FIRST_BATCHES: usize = 3;
 
 /// The value of a subquery call's first argument for a row that needs the result. It is an integer because the planner rewrites a boolean

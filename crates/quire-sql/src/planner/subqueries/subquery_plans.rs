@@ -24,7 +24,8 @@ use crate::planner::subqueries::outer_values::substituted;
 use crate::planner::subqueries::per_row_subqueries::{State, of_optimized, physical_plan};
 use crate::planner::subqueries::subquery_operators::SubqueryOperators;
 
-/// The number of subquery runs that are planned with their own values before generic operators are built.
+/// The number of runs of a correlated subquery that are each planned with their own outer values. After them, a reusable generic plan is
+/// tried.
 const PLANNED_RUNS: u64 = 3;
 
 /// The maximum number of optimized plans that a correlated subquery caches by outer values; further plans are not cached. Each takes some

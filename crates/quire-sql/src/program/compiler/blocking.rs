@@ -32,7 +32,8 @@ impl Resolver for Layout {
     }
 }
 
-/// The buffer, end flag and end label of an operator that processes its input in batches.
+/// The interpreter state of an operator that processes its input in batches: its row buffer, the register that flags the input's end, and
+/// the label to jump to then.
 struct Batches {
     buffer: usize,
     has_ended: Slot,

@@ -62,7 +62,7 @@ struct WithCode {
     entry: Label,
     has_started: Slot,
     has_ended: Slot,
-    /// The slot that holds the label at which the waiting reader of a WITH query resumes.
+    /// A WITH query runs as a coroutine. This interpreter register holds the label at which the query's waiting reader resumes.
     reader: Slot,
     /// The slots that hold the start and end of a recursive query's working table within its row buffer.
     working: [Slot; 2],

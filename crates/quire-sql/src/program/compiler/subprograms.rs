@@ -8,7 +8,7 @@ use crate::program::code::{Demand, Instruction, Label, SubqueryCode};
 use crate::program::plan::{Fold, SubPlan};
 
 impl Compiler<'_> {
-    /// Compiles all subqueries and WITH queries that a row program's code refers to, directly or indirectly.
+    /// Compiles to interpreter instructions all subqueries and WITH queries that the query's code refers to, directly or indirectly.
     pub(super) fn subprograms(&mut self) -> Option<()> {
         let (query, mut coroutines) = (self.query, 0);
         loop {

@@ -38,8 +38,8 @@ pub(super) struct Kernel {
     inputs: Vec<(Type, SqlType)>,
     result: SqlType,
     compiled: Mutex<Option<Arc<RowKernel>>>,
-    /// A cache of the last result, followed by its arguments. Only present for an immutable kernel whose arguments are the same for every
-    /// row.
+    /// The function's last result, followed by the arguments that gave it, to skip a repeated call. Only present for an immutable function
+    /// whose arguments are the same for every row.
     last: Option<Mutex<Vec<RowValue>>>,
 }
 

@@ -41,7 +41,8 @@ enum Source {
     Kernel(Box<Kernel>),
 }
 
-/// The arithmetic of a series of timestamps. The parameters of each node are a timestamp and the step.
+/// The compiled expressions for `generate_series` over timestamps: the next value, and whether the step is positive or negative. Each takes
+/// a timestamp and the step as parameters.
 struct SeriesArithmetic {
     next: Node,
     ascends: Node,

@@ -82,7 +82,7 @@ pub(super) struct Machine<'a> {
 enum Flow {
     Next,
     Jump(Label),
-    /// The row program's instruction has done nothing, and must run asynchronously in [`Machine::wait`].
+    /// The interpreter's current instruction has done nothing because it must wait, and runs asynchronously in [`Machine::wait`].
     Wait,
     /// The row program's current instruction runs again.
     Again,
@@ -263,7 +263,8 @@ impl<'a> Machine<'a> {
         if self.may_give_up && self.work.saturating_add(more) > self.program.budget { Err(self.give_up()) } else { Ok(()) }
     }
 
-    /// Records that a row program leaves its query to DataFusion, and returns an error that only serves to unwind to [`Machine::run`].
+    /// Records that the row-at-a-time interpreter abandons its query to DataFusion, and returns an error that only serves to unwind to
+    /// [`Machine::run`].
     fn give_up(&mut self) -> SqlError {
         self.has_given_up = self.may_give_up;
         SqlError::internal("a row program cannot go on")

@@ -104,8 +104,8 @@ pub(super) fn is_enabled(context: &StatementContext) -> bool {
     context.applied.as_deref().map_or_else(|| allows(&context.in_force()), allows)
 }
 
-/// Plans a query as a row program, if it is small enough. Also returns whether a partial index might be usable if the parameters' values
-/// were known.
+/// Plans a query for the row-at-a-time interpreter, which runs without DataFusion; `None` if the query is not small enough. Also returns
+/// whether a partial index might be usable if the parameters' values were known.
 pub(super) fn plan(context: &StatementContext, query: Query, survey: &Survey) -> (Option<QueryPlan>, bool) {
     let scope = context.cell.get();
     let mut planner = Planner::new(context, &scope, survey);

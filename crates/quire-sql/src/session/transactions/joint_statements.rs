@@ -22,8 +22,8 @@ use crate::session::transactions::commit::send;
 use crate::transaction::joint::{Host, Part, SharedOutcome, WAIT_MAX, WaitingStatement};
 use crate::transaction::state::Transaction;
 
-/// The time limit for all statements of other sessions that run in one shared autocommit transaction, because a cancel cannot undo what has
-/// already run.
+/// The total time for which a shared autocommit transaction runs other sessions' statements before it commits without the rest. It is short
+/// because a cancel cannot undo what has already run.
 const GUESTS_TIME_MAX: Duration = Duration::from_millis(100);
 
 impl Session {

@@ -26,7 +26,8 @@ struct Acquisition {
     depth: usize,
 }
 
-/// The counts of one session's advisory locks. The leader has one hold for each entry of `session` and of `transaction`.
+/// How often one session holds each advisory lock, at session level and at transaction level. The storage leader records one hold for each
+/// entry of these two maps, whatever its count.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
     /// The hold count of each session-level advisory lock. A count of 0 means that the lock was taken only before the statement restarted.

@@ -53,7 +53,7 @@ struct Shared {
     /// The lock stream to the leader, open while advisory locks are held. The mutex serializes requests, because the leader takes one at a
     /// time and parts of a query run in parallel.
     stream: tokio::sync::Mutex<Option<SessionLocks>>,
-    /// Interrupts the advisory lock calls in progress.
+    /// The signal that wakes the session's calls that are waiting for an advisory lock, so that they stop waiting.
     interrupt: Notify,
 }
 

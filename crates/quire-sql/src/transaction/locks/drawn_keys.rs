@@ -42,7 +42,8 @@ impl Locks {
         }
     }
 
-    /// Attaches the pending locks on generated keys to the next request to the leader. Returns whether there are any.
+    /// Attaches the unsent locks on keys that a column default has generated to the next request to the storage leader. Returns whether
+    /// there are any.
     pub(super) fn reserve_drawn_keys(&self) -> bool {
         let Some(mut state) = self.state() else { return false };
         let unsent = std::mem::take(&mut state.drawn_keys.unsent);

@@ -48,8 +48,8 @@ impl Scope {
         keys > 0 && takes_locks && self.shares_rows(table) && self.locks.count() + keys <= locks_max
     }
 
-    /// Locks key values without checking for locks on bitmaps of row ids. Used for keys of rows that the transaction has already locked,
-    /// and for exclusion constraints.
+    /// Locks key values without checking whether another transaction has locked their rows in bulk, by row id. Used for keys of rows that
+    /// the transaction has already locked, and for exclusion constraints.
     pub(crate) async fn lock_keys(&self, table: TableId, wanted: &[WantedLock], locks_max: usize) -> Result<(), SqlError> {
         if self.locks_keys(table, wanted.len(), locks_max) {
             self.locks.take(wanted, IfLocked::Wait, self.view.lsn).await?;

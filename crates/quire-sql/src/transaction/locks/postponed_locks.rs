@@ -45,7 +45,7 @@ impl PostponedLock {
     }
 }
 
-/// The postponed locks to send to the leader in one request.
+/// The locks that statements have recorded instead of taking at once, to send to the storage leader in one request.
 #[derive(Default)]
 pub(crate) struct PostponedRequest {
     pub(crate) kept: Vec<WantedLock>,
@@ -72,8 +72,8 @@ pub(crate) struct PostponedLocks {
     /// The deferred lock requests that were rolled back before being sent. These locks must still be free, because their holder may change
     /// the data that made the PL/pgSQL exception block fail.
     undone: Vec<WantedLock>,
-    /// The tables read after the first postponed lock that is not yet requested. An earlier holder of the lock may have written them
-    /// meanwhile.
+    /// The tables that the statement has read, with their read views, since it first postponed a lock request that is still unsent. An
+    /// earlier holder of that lock may have written them meanwhile.
     reads: Vec<(TableId, Arc<View>)>,
     /// The sequence values that a statement generated before it first postponed taking a lock, saved for reuse if it runs again. Later
     /// values are not saved, because the lock may be what orders them.

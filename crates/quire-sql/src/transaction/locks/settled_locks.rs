@@ -67,8 +67,8 @@ impl Locks {
 }
 
 impl ScopeCell {
-    /// Takes and validates the postponed locks, and stops postponing. Call this before an action that a second execution of the statement
-    /// could not undo.
+    /// Takes and validates the locks that the statement has recorded but not yet requested, and makes it take further locks at once. Call
+    /// this before an action that a second execution of the statement could not undo.
     pub(crate) fn require_locks(&self) -> Result<(), SqlError> {
         let scope = self.get();
         if scope.locks.end_postponing() { task::wait(scope.require_locks(self.source())) } else { Ok(()) }

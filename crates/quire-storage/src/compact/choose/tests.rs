@@ -51,7 +51,7 @@ fn merged(rows: &TableView) -> Vec<u64> {
     }
 }
 
-/// `count` segments with keys that descend, and dense row ids.
+/// Builds `count` test segments of `rows` rows each, with descending keys and consecutive row ids.
 fn run(first_id: u64, count: u64, rows: u64) -> Vec<Arc<SegmentMeta>> {
     (0..count).map(|i| segment(first_id + i, -(i as i64), rows, (i * rows, (i + 1) * rows - 1), &[1])).collect()
 }

@@ -20,7 +20,7 @@ use super::long_limits;
 #[derive(Clone)]
 pub(super) enum ReplacementMode {
     Off,
-    /// Replacement is on. A sort may have a filter that drops input rows early: see `top_rows`.
+    /// Quire's own sort and window operators replace DataFusion's. A sort may have a filter that drops input rows early: see `top_rows`.
     On(Option<TopRowsFilter>),
 }
 

@@ -36,7 +36,7 @@ const FOUND_BYTES: usize = 8;
 pub(super) enum Retention {
     /// Rows are buffered until the operator has returned all rows.
     All,
-    /// A row is buffered until the operator has returned that row.
+    /// The window operator buffers an input row only until it has returned that row.
     Some,
 }
 

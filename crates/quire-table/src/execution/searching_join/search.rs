@@ -265,8 +265,8 @@ struct SearchValues {
 }
 
 impl SearchValues {
-    /// Returns the positions in sorted order of the join keys between this value and `high` at index `at`. The range is empty if either is
-    /// null.
+    /// Returns the range of a join's sorted keys that lie between the lower bound `self` and the upper bound `high` of row `at`. The range
+    /// is empty if either bound is null.
     fn up_to(&self, high: &SearchValues, at: usize, order: &Order) -> Range<usize> {
         if self.values.is_null(at) || high.values.is_null(at) {
             return 0..0;
